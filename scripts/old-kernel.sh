@@ -52,7 +52,7 @@ default_tests() {
     MEMRING_BIN=${CARGO_TARGET_DIR:-target}/release/memring
   fi
   ring=$(test_executable memring_uring --lib)
-  server=$(test_executable server --test server)
+  server=$(test_executable daemon --test daemon)
   # With `uring`, a node that gets no ring fails instead of using epoll.
   echo 'export MEMRING_IO=uring'
   # Emulation is slow, so only the tests about receive buffers run.

@@ -91,7 +91,7 @@ run_part_with_binary() {
     # Where io_uring is allowed, all other parts use it. Most containers forbid it.
     epoll)
       step "the protocol, by epoll" env MEMRING_IO=epoll COMMANDS=100000 scripts/e2e.sh text random
-      step "slow and broken clients, by epoll" env MEMRING_IO=epoll cargo test --locked --test server -- --include-ignored
+      step "slow and broken clients, by epoll" env MEMRING_IO=epoll cargo test --locked --test daemon -- --include-ignored
       ;;
     old-kernel) step_seconds_max=3600 step "io_uring on Linux 6.1" scripts/old-kernel.sh ;;
     page) step "the page" scripts/page.sh ;;

@@ -10,7 +10,7 @@ step "build" "${tests[@]}" --no-run
 if [ "${#failures[@]}" -gt 0 ]; then summary "make test"; fi
 # These ask no clock, so they take the processor time that the tests of real nodes leave while they wait.
 beside "simulator, protocol and store" nice -n 19 "${tests[@]}" --test cluster --test protocol --test store_tiny -- --show-output
-step "real nodes" "${tests[@]}" --test cli --test server --test client -- --show-output --test-threads $(($(nproc) + 2))
+step "real nodes" "${tests[@]}" --test cli --test daemon --test client -- --show-output --test-threads $(($(nproc) + 2))
 step "unit tests" "${tests[@]}" --lib --bins -- --show-output
 step "examples in the documentation" "${tests[@]}" --doc
 summary "make test"

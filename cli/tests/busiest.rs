@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use memring_server::{UsageReport, UsageRow};
+use memring_daemon::{UsageReport, UsageRow};
 
 use crate::real::{capture, eventually, memring};
 use crate::terminal::Terminal;

@@ -3,7 +3,7 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use memring_server::config::{Accounts, Rights};
+use memring_config::{Accounts, Rights};
 
 fuzz_target!(|bytes: &[u8]| {
     check(bytes);

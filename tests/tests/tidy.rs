@@ -337,27 +337,27 @@ fn the_engines_layers_know_only_those_below_them() {
     assert_none(&violations);
 }
 
-/// The top-level modules of the server and of the CLI, lowest layer first. Those in one layer do not import each other.
-const CRATE_LAYERS: [(&str, &[&[&str]]); 2] = [
+/// The top-level modules of the server, the daemon and the CLI, lowest layer first. Those in one layer do not import each other.
+const CRATE_LAYERS: [(&str, &[&[&str]]); 3] = [
     (
         "server/src",
         &[
             &["runtime"],
-            &["config", "doctor"],
             &["net"],
             &["security", "limits"],
             &["telemetry"],
             &["peer", "storage"],
             &["node"],
-            &["admin", "connection"],
-            &["run"],
+            &["connection"],
+            &["worker"],
         ],
     ),
+    ("daemon/src", &[&["doctor", "net"], &["telemetry"], &["node"], &["admin"], &["run"]]),
     ("cli/src", &[&["output"], &["args"], &["remote"], &["items"], &["commands"]]),
 ];
 
 #[test]
-fn the_server_and_the_cli_import_only_lower_layers() {
+fn the_server_the_daemon_and_the_cli_import_only_lower_layers() {
     let (sources, mut violations) = (rust_sources(), Vec::new());
     for (root, layers) in CRATE_LAYERS {
         for (height, layer) in layers.iter().enumerate() {
@@ -577,6 +577,7 @@ fn only_the_outer_crates_may_use_what_is_not_deterministic() {
         ("engine/Cargo.toml", &["tokio", "memring-server", "memring-client", "bincode"]),
         ("client/Cargo.toml", &["memring-engine", "memring-server", "bincode"]),
         ("server/Cargo.toml", &["memring-client", "bincode"]),
+        ("daemon/Cargo.toml", &["memring-client", "bincode"]),
         ("cli/Cargo.toml", &["bincode"]),
     ] {
         let text = fs::read_to_string(top().join(file)).unwrap_or_else(|error| panic!("{file}: {error}"));

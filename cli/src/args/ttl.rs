@@ -1,7 +1,7 @@
 //! The `--ttl` flag.
 
 use clap::{Arg, ArgMatches};
-use memring_server::config;
+use memring_daemon::config;
 
 use crate::output::outcome::Failure;
 

@@ -6,7 +6,7 @@ use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command, value_parser};
-use memring_server::config::{self, Config};
+use memring_daemon::config::{self, Config};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, ChildStdin, Command as Process};
 use tokio::signal::unix::{SignalKind, signal};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgMatches, Command};
 use memring_client::{Connection, Error, Pipeline};
-use memring_server::config;
+use memring_daemon::config;
 
 use crate::output::outcome::{self, Failure, INTERRUPTED};
 use crate::output::{json, print};

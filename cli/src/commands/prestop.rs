@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use memring_server::config;
+use memring_daemon::config;
 use tokio::time::Instant;
 
 use crate::commands::drain;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use memring_client::Partition;
-use memring_server::doctor::{RingStatus, join_names};
+use memring_daemon::doctor::{RingStatus, join_names};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use memring_server::config::{self, Config};
+use memring_daemon::config::{self, Config};
 use serde_json::{Map, Value, json};
 
 use crate::output::outcome::{self, Failure};
@@ -61,13 +61,13 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
 /// Runs a node in this process, and calls `on_listening` as soon as it accepts clients.
 pub(crate) fn run_node(config: &Config, on_listening: impl FnOnce()) -> ExitCode {
     memring_allocator::enable_background_purge();
-    memring_server::serve_and_notify(config, on_listening)
+    memring_daemon::serve_and_notify(config, on_listening)
 }
 
 fn check(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let usage = |error: config::ConfigError| Failure::Usage(error.to_string());
     let config = config::from_arguments(matches).map_err(usage)?;
-    let in_use = memring_server::check_start(&config).map_err(Failure::Usage)?;
+    let in_use = memring_daemon::check_start(&config).map_err(Failure::Usage)?;
     let effective = config::effective(matches).map_err(usage)?;
     for unknown in config::unknown_variables() {
         outcome::print_error(&unknown);

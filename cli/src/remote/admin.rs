@@ -1,7 +1,7 @@
 //! Finds a node's admin port, and fetches the cluster status from a node.
 
 use memring_client::{Connection, Error};
-use memring_server::doctor::RingStatus;
+use memring_daemon::doctor::RingStatus;
 
 use super::http::AdminClient;
 use super::servers::{self, Servers};

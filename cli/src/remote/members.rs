@@ -4,7 +4,7 @@
 
 use std::fmt::Write;
 
-use memring_server::doctor::{EstimateView, OtherRing};
+use memring_daemon::doctor::{EstimateView, OtherRing};
 use serde::Deserialize;
 
 use crate::remote::cluster_health::ClusterHealth;

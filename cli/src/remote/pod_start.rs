@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use memring_server::config::Config;
+use memring_daemon::config::Config;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::output::outcome;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use memring_server::doctor::Remedy;
+use memring_daemon::doctor::Remedy;
 use tempfile::TempDir;
 
 use super::options::fill;

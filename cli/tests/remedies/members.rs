@@ -1,6 +1,6 @@
 //! Remedies that start, stop and remove nodes.
 
-use memring_server::doctor::Remedy;
+use memring_daemon::doctor::Remedy;
 
 use super::{Prescribed, prescribed};
 use crate::older_release::older_node;

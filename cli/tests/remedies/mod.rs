@@ -10,7 +10,7 @@ mod sizes;
 
 use std::process::Command;
 
-use memring_server::doctor::Remedy;
+use memring_daemon::doctor::Remedy;
 
 use crate::operator::findings;
 use crate::real::eventually;

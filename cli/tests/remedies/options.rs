@@ -3,7 +3,7 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
-use memring_server::doctor::Remedy;
+use memring_daemon::doctor::Remedy;
 
 use super::{Prescribed, prescribed};
 use crate::networks::{are_there_namespaces, beside, within};

@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::ops::Range;
 
-use memring_server::doctor::Remedy;
+use memring_daemon::doctor::Remedy;
 
 use super::{Prescribed, prescribed};
 use crate::operator::{are_healthy, doctor, node, run, stores};

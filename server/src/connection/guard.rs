@@ -7,13 +7,13 @@
 
 use std::cell::Cell;
 
+use memring_config::{Rights, Role};
 use memring_engine::now::{Mono, Now};
 use memring_protocol::text::{Access, AwaitedBlock, Command, ErrorReply, MetaKey, ParseStep};
 
 use super::Connection;
 use super::demand::RequiredAccess;
 use super::reply_filter::Payers;
-use crate::config::{Rights, Role};
 use crate::limits::rates::AppliedLimit;
 use crate::limits::token_bucket::Priority;
 use crate::net::listener::KeyPrefix;

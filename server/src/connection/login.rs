@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 use std::sync::{Arc, LazyLock};
 
+use memring_config::{Credential, Rights};
 use memring_engine::now::{Mono, Now};
 use memring_protocol::binary::{
     BINARY_HEADER_BYTES, BINARY_REQUEST, BinaryResponder, Mechanism, SASL_MECHANISM_LIST, SaslStep, Status,
@@ -17,7 +18,6 @@ use super::guard::AccessGuard;
 use super::input::Input;
 use super::pending::ReplyPart;
 use super::{Connection, Stall};
-use crate::config::{Credential, Rights};
 use crate::limits::logins::LOGIN_WAIT;
 use crate::limits::registry::ConnectionEntry;
 use crate::node::context::{Auth, ServerContext};

@@ -49,6 +49,8 @@ use memring_protocol::text::{LineScanner, WatchKinds};
 use memring_tls::{Session, TLS_HANDSHAKE, TlsError};
 
 pub(crate) use self::clients::Clients;
+use memring_config::Rights;
+
 use self::clients::Mailbox;
 use self::closing::Closing;
 use self::dump::{DUMP_AHEAD_BYTES, Dump};
@@ -61,7 +63,6 @@ use self::output::Output;
 use self::prefetch::PrefetchIndex;
 use self::timeouts::Timeouts;
 use self::watch::WatchStream;
-use crate::config::Rights;
 use crate::limits::connections::ConnectionPermit;
 use crate::limits::registry::{ConnectionEntry, ConnectionState};
 use crate::net::reactor::{LocalWaker, RawStream, ReadResult, Readiness, Schedule, Socket, Task};

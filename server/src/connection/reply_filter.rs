@@ -90,8 +90,9 @@ impl Meter {
 
 #[cfg(test)]
 mod tests {
+    use memring_config::{LimitScope, RateLimit};
+
     use super::*;
-    use crate::config::{LimitScope, RateLimit};
     use crate::limits::rates::RateLimits;
     use crate::limits::token_bucket::Priority;
 

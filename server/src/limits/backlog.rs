@@ -22,13 +22,13 @@ pub(crate) const OVERLOAD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The bytes that are buffered for all connections, with their limit.
 #[derive(Debug)]
-pub(crate) struct Backlog {
+pub struct Backlog {
     bytes: AtomicUsize,
     limit_bytes: usize,
 }
 
 impl Backlog {
-    pub(crate) fn new(memory_limit_bytes: usize) -> Arc<Self> {
+    pub fn new(memory_limit_bytes: usize) -> Arc<Self> {
         let limit_bytes = LIMIT_BYTES_MIN.max(memory_limit_bytes / MEMORY_DIVISOR);
         Arc::new(Self { bytes: AtomicUsize::new(0), limit_bytes })
     }
@@ -42,7 +42,7 @@ impl Backlog {
         if self.is_over() { normal.min(OVERLOAD_BYTES_MAX) } else { normal }
     }
 
-    pub(crate) fn limit_bytes(&self) -> usize {
+    pub fn limit_bytes(&self) -> usize {
         self.limit_bytes
     }
 

@@ -18,8 +18,8 @@ use crate::net::listener::{Endpoint, KeyPrefix};
 use crate::runtime::counter::SharedCounter;
 
 #[derive(Debug, Default)]
-pub(crate) struct Connections {
-    pub(crate) registry: Registry,
+pub struct Connections {
+    pub registry: Registry,
     /// The limit of connections from one address, if there is one. `by_address` counts them.
     per_address: Option<u32>,
     by_address: Mutex<BTreeMap<IpAddr, u32>>,
@@ -29,8 +29,8 @@ pub(crate) struct Connections {
     total: SharedCounter,
     rejected: SharedCounter,
     /// Connections that started with the text protocol, and with the binary protocol.
-    pub(crate) spoke_text: SharedCounter,
-    pub(crate) spoke_binary: SharedCounter,
+    pub spoke_text: SharedCounter,
+    pub spoke_binary: SharedCounter,
     /// Closed because they were idle.
     pub(crate) idle_kicks: SharedCounter,
     /// Closed because they sent nothing within a large data block.
@@ -51,18 +51,12 @@ pub(crate) struct Connections {
 
 impl Connections {
     /// Creates the counters, with a limit of connections from one address. 0 means no limit.
-    pub(crate) fn limited(per_address: u32) -> Self {
+    pub fn limited(per_address: u32) -> Self {
         Self { per_address: (per_address > 0).then_some(per_address), ..Self::default() }
     }
 
     /// Admits a connection. Counts it as rejected and returns `None` if `limit` are open, or too many from its address.
-    pub(crate) fn admit(
-        self: &Arc<Self>,
-        limit: u64,
-        from: Endpoint,
-        to: Endpoint,
-        now: Mono,
-    ) -> Option<ConnectionPermit> {
+    pub fn admit(self: &Arc<Self>, limit: u64, from: Endpoint, to: Endpoint, now: Mono) -> Option<ConnectionPermit> {
         // Only the control thread admits connections, so the check and the increment cannot race.
         if self.current() >= limit {
             self.rejected.increment();
@@ -101,19 +95,19 @@ impl Connections {
     }
 
     /// Notes that a listener cannot accept.
-    pub(crate) fn pause(&self) {
+    pub fn pause(&self) {
         self.pauses.increment();
         self.paused.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Adds to the time in which listeners could not accept.
-    pub(crate) fn paused_for(&self, time: Duration) {
+    pub fn paused_for(&self, time: Duration) {
         let us = u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         self.paused_us.add(us);
     }
 
     /// Notes that a listener can accept again.
-    pub(crate) fn resume(&self) {
+    pub fn resume(&self) {
         self.paused.fetch_sub(1, Ordering::Relaxed);
     }
 
@@ -129,7 +123,7 @@ impl Connections {
         self.paused_us.value()
     }
 
-    pub(crate) fn current(&self) -> u64 {
+    pub fn current(&self) -> u64 {
         self.current.load(Ordering::Relaxed)
     }
 
@@ -144,17 +138,17 @@ impl Connections {
 
 /// An admitted connection. It counts against the limits until it is dropped.
 #[derive(Debug)]
-pub(crate) struct ConnectionPermit {
+pub struct ConnectionPermit {
     connections: Arc<Connections>,
     entry: Arc<ConnectionEntry>,
     /// The key prefix of its listener.
-    pub(crate) prefix: Option<KeyPrefix>,
+    pub prefix: Option<KeyPrefix>,
     /// The protocol of its listener, if that overrides `--protocol`.
-    pub(crate) protocol: Option<&'static str>,
+    pub protocol: Option<&'static str>,
 }
 
 impl ConnectionPermit {
-    pub(crate) fn entry(&self) -> &Arc<ConnectionEntry> {
+    pub fn entry(&self) -> &Arc<ConnectionEntry> {
         &self.entry
     }
 }
@@ -170,7 +164,7 @@ impl Drop for ConnectionPermit {
 /// One worker's counters of client bytes and of requests in flight. Only that worker's thread writes to them.
 #[derive(Debug, Default)]
 #[repr(align(128))]
-pub(crate) struct Traffic {
+pub struct Traffic {
     read: Counter,
     written: Counter,
     started: Counter,
@@ -195,7 +189,7 @@ impl Traffic {
         self.finished.add(requests as u64);
     }
 
-    pub(crate) fn in_flight(&self) -> u64 {
+    pub fn in_flight(&self) -> u64 {
         // The worker may finish requests between the two loads.
         let finished = self.finished.value();
         self.started.value().saturating_sub(finished)

@@ -28,7 +28,7 @@ const MEMORY_SHARE: usize = 8;
 const UNIT_BYTES: usize = 4096;
 
 #[derive(Debug)]
-pub(crate) struct LargeValueBudget {
+pub struct LargeValueBudget {
     bytes_max: usize,
     /// The receive budget. A value holds it from its announcement until the store has it.
     incoming: Arc<Semaphore>,
@@ -51,7 +51,7 @@ struct Pinned {
 
 impl LargeValueBudget {
     /// Creates a budget of an eighth of the memory limit, but at least the largest item.
-    pub(crate) fn new(item_bytes_max: usize, memory_limit_bytes: usize) -> Arc<Self> {
+    pub fn new(item_bytes_max: usize, memory_limit_bytes: usize) -> Arc<Self> {
         let bytes_max = item_bytes_max.max(memory_limit_bytes / MEMORY_SHARE);
         Arc::new(Self {
             bytes_max,

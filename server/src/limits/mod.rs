@@ -1,11 +1,10 @@
 //! Limits on clients: connections, memory, rates and logins.
 
-pub(crate) mod backlog;
+pub mod backlog;
 pub(crate) mod bounded_map;
-pub(crate) mod cgroup;
-pub(crate) mod connections;
-pub(crate) mod large_values;
+pub mod connections;
+pub mod large_values;
 pub(crate) mod logins;
-pub(crate) mod rates;
+pub mod rates;
 pub(crate) mod registry;
 pub(crate) mod token_bucket;

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use memring_config::{LimitScope, RateLimit};
 use memring_engine::now::Mono;
 use parking_lot::Mutex;
 
-use crate::config::{LimitScope, RateLimit};
 use crate::limits::bounded_map::{BoundedMap, Forgettable};
 use crate::limits::token_bucket::{Priority, Rate, RateLimiter};
 use crate::runtime::counter::SharedCounter;
@@ -21,7 +21,7 @@ use crate::runtime::counter::SharedCounter;
 const SECOND: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(crate) struct RateLimits {
+pub struct RateLimits {
     rules: Mutex<Vec<Arc<Rule>>>,
     /// How often the rules were replaced.
     generation: AtomicU64,
@@ -63,7 +63,7 @@ pub(crate) struct AppliedLimit {
 }
 
 impl RateLimits {
-    pub(crate) fn new(limits: &[RateLimit]) -> Self {
+    pub fn new(limits: &[RateLimit]) -> Self {
         let rates = Self { rules: Mutex::default(), generation: AtomicU64::new(0), refused_total: Arc::default() };
         rates.replace(limits);
         rates
@@ -71,7 +71,7 @@ impl RateLimits {
 
     /// Replaces the limits. Unchanged ones keep their quotas. Clients keep their old limits until they look them up
     /// again.
-    pub(crate) fn replace(&self, limits: &[RateLimit]) {
+    pub fn replace(&self, limits: &[RateLimit]) {
         let mut rules = self.rules.lock();
         let rule = |limit: &RateLimit| match rules.iter().find(|rule| rule.limit.to_string() == limit.to_string()) {
             Some(rule) if rule.limit == *limit => Arc::clone(rule),
@@ -92,7 +92,7 @@ impl RateLimits {
     }
 
     /// Returns the name of each limit, and the reads and writes that it has refused.
-    pub(crate) fn refused(&self) -> impl Iterator<Item = (String, u64, u64)> {
+    pub fn refused(&self) -> impl Iterator<Item = (String, u64, u64)> {
         let rules = self.rules.lock().clone();
         rules.into_iter().map(|rule| (rule.limit.to_string(), rule.refused.reads.value(), rule.refused.writes.value()))
     }

@@ -17,14 +17,14 @@ use crate::net::listener::Endpoint;
 const LISTED_MAX: usize = 32 * 1024;
 
 #[derive(Debug, Default)]
-pub(crate) struct Registry {
+pub struct Registry {
     entries: Mutex<BTreeMap<u64, Arc<ConnectionEntry>>>,
     last: AtomicU64,
 }
 
 /// One connection or listener.
 #[derive(Debug)]
-pub(crate) struct ConnectionEntry {
+pub struct ConnectionEntry {
     number: u64,
     from: Endpoint,
     to: Option<Endpoint>,
@@ -71,7 +71,7 @@ impl Registry {
     }
 
     /// Adds a listener, which is never removed.
-    pub(crate) fn add_listener(&self, at: Endpoint, now: Mono) {
+    pub fn add_listener(&self, at: Endpoint, now: Mono) {
         self.add(at, None, ConnectionState::Listening, now);
     }
 
@@ -102,7 +102,7 @@ impl ConnectionEntry {
     }
 
     /// Returns a client's remote endpoint, or a listener's address.
-    pub(crate) fn from(&self) -> &Endpoint {
+    pub fn from(&self) -> &Endpoint {
         &self.from
     }
 

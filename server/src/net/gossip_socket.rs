@@ -19,13 +19,13 @@ const HEADER_BYTES: usize = 40 + 8;
 const _: () = assert!(HEADER_BYTES + memring_tls::ENVELOPE_BYTES + SENT_PACKET_BYTES_MAX <= MTU_BYTES);
 
 /// A UDP socket of one address family, or of both if it is bound to `::`.
-pub(crate) struct GossipSocket {
+pub struct GossipSocket {
     socket: UdpSocket,
     is_v6: bool,
 }
 
 impl GossipSocket {
-    pub(crate) async fn bind(address: SocketAddr) -> io::Result<Self> {
+    pub async fn bind(address: SocketAddr) -> io::Result<Self> {
         let socket = Socket::new(Domain::for_address(address), Type::DGRAM, None)?;
         socket.set_nonblocking(true)?;
         if address.is_ipv6() {

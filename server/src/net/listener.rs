@@ -7,14 +7,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 
+use memring_config::ListenTls;
 use tokio::net::{TcpListener, UnixListener};
 
-use crate::config::ListenTls;
 use crate::net::reactor::RawStream;
 
 /// One end of a connection, or the address of a listener. It is displayed as memcached does.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Endpoint {
+pub enum Endpoint {
     Tcp(SocketAddr),
     /// The path of the socket. Clients have none of their own, and are shown with the listener's.
     Unix(Arc<str>),
@@ -45,9 +45,9 @@ impl fmt::Display for Endpoint {
 }
 
 /// The prefix that a listener adds to each key of its clients.
-pub(crate) type KeyPrefix = Arc<[u8]>;
+pub type KeyPrefix = Arc<[u8]>;
 
-pub(crate) enum ClientListener {
+pub enum ClientListener {
     Tcp {
         listener: TcpListener,
         address: SocketAddr,
@@ -59,14 +59,14 @@ pub(crate) enum ClientListener {
     Unix(SocketFile, UnixListener),
 }
 
-pub(crate) struct AcceptedClient {
-    pub(crate) stream: RawStream,
-    pub(crate) from: Endpoint,
-    pub(crate) to: Endpoint,
+pub struct AcceptedClient {
+    pub stream: RawStream,
+    pub from: Endpoint,
+    pub to: Endpoint,
 }
 
 impl ClientListener {
-    pub(crate) fn endpoint(&self) -> Endpoint {
+    pub fn endpoint(&self) -> Endpoint {
         match self {
             Self::Tcp { address, .. } => Endpoint::Tcp(*address),
             Self::Unix(file, _) => file.endpoint(),
@@ -74,26 +74,26 @@ impl ClientListener {
     }
 
     /// Formats the address with its key prefix, as in `--listen`.
-    pub(crate) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let prefix = self.prefix().map(|prefix| format!("/{}", prefix.escape_ascii()));
         format!("{}{}", self.endpoint(), prefix.unwrap_or_default())
     }
 
     /// Returns the listener's TLS mode. Unix sockets are local and never use TLS.
-    pub(crate) fn tls(&self) -> ListenTls {
+    pub fn tls(&self) -> ListenTls {
         if let Self::Tcp { tls, .. } = self { *tls } else { ListenTls::Disabled }
     }
 
     /// Returns the listener's protocol, if it overrides `--protocol`.
-    pub(crate) fn protocol(&self) -> Option<&'static str> {
+    pub fn protocol(&self) -> Option<&'static str> {
         if let Self::Tcp { protocol, .. } = self { *protocol } else { None }
     }
 
-    pub(crate) fn prefix(&self) -> Option<&KeyPrefix> {
+    pub fn prefix(&self) -> Option<&KeyPrefix> {
         if let Self::Tcp { prefix, .. } = self { prefix.as_ref() } else { None }
     }
 
-    pub(crate) async fn accept(&self) -> io::Result<AcceptedClient> {
+    pub async fn accept(&self) -> io::Result<AcceptedClient> {
         match self {
             Self::Tcp { listener, address, .. } => {
                 let (stream, from) = listener.accept().await?;
@@ -114,19 +114,19 @@ impl ClientListener {
 
 /// The file of one of our Unix sockets. Dropping it removes the file, unless another has replaced it.
 #[derive(Debug)]
-pub(crate) struct SocketFile {
+pub struct SocketFile {
     path: Arc<str>,
     device: u64,
     inode: u64,
 }
 
 impl SocketFile {
-    pub(crate) fn of(path: Arc<str>) -> io::Result<Self> {
+    pub fn of(path: Arc<str>) -> io::Result<Self> {
         let file = fs::symlink_metadata(&*path)?;
         Ok(Self { path, device: file.dev(), inode: file.ino() })
     }
 
-    pub(crate) fn endpoint(&self) -> Endpoint {
+    pub fn endpoint(&self) -> Endpoint {
         Endpoint::Unix(Arc::clone(&self.path))
     }
 }

@@ -1,9 +1,5 @@
-//! Sockets, listeners and the reactor.
+//! The reactor, and the open sockets for clients and gossip.
 
-pub(crate) mod advertise;
-pub(crate) mod gossip_socket;
-pub(crate) mod http;
-pub(crate) mod listener;
-pub(crate) mod probe;
-pub(crate) mod reactor;
-pub(crate) mod sockets;
+pub mod gossip_socket;
+pub mod listener;
+pub mod reactor;

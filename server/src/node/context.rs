@@ -3,27 +3,27 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_config::{Accounts, AuthFile, Config};
 use memring_engine::state::Shared;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use crate::config::{Accounts, AuthFile, Config};
-use crate::doctor::recent::RecentCounts;
 use crate::limits::logins::LoginThrottle;
 use crate::node::resources::Resources;
 use crate::runtime::signals::StopReason;
 use crate::security::Security;
 use crate::storage::value_disks::ValueDisks;
 use crate::telemetry::inspect::{History, SlowRequests};
+use crate::telemetry::recent::RecentCounts;
 use crate::telemetry::spans::{Exemplars, SpanCounts};
 use crate::telemetry::usage::UsageWindow;
 use crate::telemetry::watch::Watchers;
 
-pub(crate) struct ServerContext {
+pub struct ServerContext {
     /// The limits and counters of connections and links.
-    pub(crate) resources: Resources,
+    pub resources: Resources,
     /// The accounts that may log in. With `None` every client has full rights.
-    pub(crate) auth: Option<Auth>,
+    pub auth: Option<Auth>,
     pub(crate) login_throttle: LoginThrottle,
     /// How long a client may take to send a command.
     pub(crate) request_timeout: Option<Duration>,
@@ -32,28 +32,28 @@ pub(crate) struct ServerContext {
     /// Requests the process to stop. The first request is enough.
     pub(crate) stops: mpsc::Sender<StopReason>,
     /// The engine's state: the store, the ring and the settings.
-    pub(crate) shared: Arc<Shared>,
+    pub shared: Arc<Shared>,
     /// The clients that have sent `watch`.
     pub(crate) watchers: Arc<Watchers>,
-    pub(crate) security: Arc<Security>,
+    pub security: Arc<Security>,
     /// Latency, hits and memory of the last half hour, for the dashboard.
-    pub(crate) history: History,
+    pub history: History,
     /// How much the counters of refusals and disk errors have grown lately, for `memring doctor`.
-    pub(crate) recent: RecentCounts,
+    pub recent: RecentCounts,
     /// The latest slow requests.
-    pub(crate) slow: Arc<SlowRequests>,
+    pub slow: Arc<SlowRequests>,
     /// The busiest clients, users and key prefixes.
-    pub(crate) usage: Arc<UsageWindow>,
+    pub usage: Arc<UsageWindow>,
     /// One traced request for each latency bucket.
-    pub(crate) exemplars: Arc<Exemplars>,
+    pub exemplars: Arc<Exemplars>,
     /// How many trace spans were sent and dropped.
-    pub(crate) spans: Arc<SpanCounts>,
+    pub spans: Arc<SpanCounts>,
     /// Files for values, if there are any.
-    pub(crate) disks: Option<ValueDisks>,
+    pub disks: Option<ValueDisks>,
 }
 
 impl ServerContext {
-    pub(crate) fn new(
+    pub fn new(
         config: &Config,
         shared: Arc<Shared>,
         resources: Resources,
@@ -89,7 +89,7 @@ impl ServerContext {
 }
 
 /// The current accounts of `--auth-file`.
-pub(crate) struct Auth {
+pub struct Auth {
     path: String,
     /// Locked only to clone the pointer at a login, and to replace it at a reload.
     accounts: Mutex<Arc<Accounts>>,
@@ -114,7 +114,7 @@ impl Auth {
 
     /// Reads the file again, and keeps the previous accounts if it is invalid. Clients that are logged in keep their
     /// rights.
-    pub(crate) fn reload(&self) {
+    pub fn reload(&self) {
         match Accounts::read(&self.path) {
             Ok(accounts) => {
                 self.log_warnings(&accounts);

@@ -21,7 +21,7 @@ use crate::peer::event_loop::{EffectHandler, EventLoop};
 use crate::security::gossip::SecureGossipSocket;
 use crate::storage::hint_disk::HintDisk;
 
-pub(crate) type ControlLoop = EventLoop<Control, ControlEffects>;
+pub type ControlLoop = EventLoop<Control, ControlEffects>;
 
 /// The largest packet that UDP carries.
 const PACKET_BYTES_MAX: usize = 64 * 1024;
@@ -39,7 +39,7 @@ const SAVE_WAIT: Duration = Duration::from_secs(10);
 const SAVE_POLL: Duration = Duration::from_millis(5);
 
 /// Performs the effects that only the control thread has.
-pub(crate) struct ControlEffects {
+pub struct ControlEffects {
     udp: Rc<SecureGossipSocket>,
     hint_disk: Option<HintDisk>,
     context: Arc<ServerContext>,
@@ -48,7 +48,7 @@ pub(crate) struct ControlEffects {
 }
 
 impl ControlEffects {
-    pub(crate) fn new(
+    pub fn new(
         udp: Rc<SecureGossipSocket>,
         hint_disk: Option<HintDisk>,
         context: Arc<ServerContext>,
@@ -92,19 +92,19 @@ type Call = Box<dyn FnOnce(&mut Control, Now, &mut Vec<Effect>) + Send>;
 
 /// Lets the handlers of the admin port call the engine's control.
 #[derive(Clone)]
-pub(crate) struct ControlHandle(mpsc::Sender<Call>);
+pub struct ControlHandle(mpsc::Sender<Call>);
 
-pub(crate) struct ControlCalls(mpsc::Receiver<Call>);
+pub struct ControlCalls(mpsc::Receiver<Call>);
 
 impl ControlHandle {
-    pub(crate) fn new() -> (Self, ControlCalls) {
+    pub fn new() -> (Self, ControlCalls) {
         let (sender, receiver) = mpsc::channel(1);
         (Self(sender), ControlCalls(receiver))
     }
 
     /// Runs `call` on the control loop and returns its result. Returns `None` without ever running it if the loop is
     /// not running, as while items are restored.
-    pub(crate) async fn call<T: Send + 'static>(
+    pub async fn call<T: Send + 'static>(
         &self,
         call: impl FnOnce(&mut Control, Now, &mut Vec<Effect>) -> T + Send + 'static,
     ) -> Option<T> {
@@ -123,7 +123,7 @@ impl ControlHandle {
 }
 
 /// Spawns the control thread's tasks, which run for ever.
-pub(crate) fn spawn_tasks(thread: &Rc<ControlLoop>, calls: ControlCalls) {
+pub fn spawn_tasks(thread: &Rc<ControlLoop>, calls: ControlCalls) {
     tokio::task::spawn_local(run_loop(Rc::clone(thread)));
     tokio::task::spawn_local(receive_packets(Rc::clone(thread)));
     tokio::task::spawn_local(poll_clock(Rc::clone(thread)));
@@ -162,7 +162,7 @@ async fn poll_clock(thread: Rc<ControlLoop>) {
 }
 
 /// Hands values that were read from disks to the engine for ever.
-pub(crate) async fn receive_values(thread: Rc<ControlLoop>, context: Arc<ServerContext>) {
+pub async fn receive_values(thread: Rc<ControlLoop>, context: Arc<ServerContext>) {
     let Some(disks) = &context.disks else { return };
     let (number, notified) = (usize::from(context.shared.settings().workers), Arc::new(Notify::new()));
     let call = Arc::clone(&notified);
@@ -179,17 +179,14 @@ pub(crate) async fn receive_values(thread: Rc<ControlLoop>, context: Arc<ServerC
 }
 
 /// Passes the results of the hint thread to the engine for ever.
-pub(crate) async fn receive_hint_results(
-    thread: Rc<ControlLoop>,
-    mut responses: mpsc::UnboundedReceiver<HintDiskResult>,
-) {
+pub async fn receive_hint_results(thread: Rc<ControlLoop>, mut responses: mpsc::UnboundedReceiver<HintDiskResult>) {
     while let Some(answer) = responses.recv().await {
         thread.call(|control, now, fx| control.on_hint_disk(now, answer, fx));
     }
 }
 
 /// Makes the engine write all hints to disk before the process exits.
-pub(crate) async fn save_hints(thread: &Rc<ControlLoop>, shared: &Shared) {
+pub async fn save_hints(thread: &Rc<ControlLoop>, shared: &Shared) {
     thread.call(Control::save_hints);
     let saved = async {
         while shared.has_unsaved_hints() {

@@ -18,29 +18,29 @@ use crate::security::Security;
 /// How often the statistics are published to the engine in the background.
 const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(crate) struct Resources {
-    pub(crate) clock: Clock,
-    pub(crate) connections: Arc<Connections>,
+pub struct Resources {
+    pub clock: Clock,
+    pub connections: Arc<Connections>,
     /// The counters of each worker.
-    pub(crate) traffic: Vec<Arc<Traffic>>,
-    pub(crate) large: Arc<LargeValueBudget>,
-    pub(crate) backlog: Arc<Backlog>,
+    pub traffic: Vec<Arc<Traffic>>,
+    pub large: Arc<LargeValueBudget>,
+    pub backlog: Arc<Backlog>,
     /// The bytes of partly received requests.
-    pub(crate) partial_requests: Arc<Backlog>,
-    pub(crate) link_budget: Arc<LinkBudget>,
-    pub(crate) rates: RateLimits,
-    pub(crate) conn_limit: usize,
-    pub(crate) security: Arc<Security>,
+    pub partial_requests: Arc<Backlog>,
+    pub link_budget: Arc<LinkBudget>,
+    pub rates: RateLimits,
+    pub conn_limit: usize,
+    pub security: Arc<Security>,
 }
 
 impl Resources {
     /// Publishes the current process statistics to the engine. It is called before `stats` is answered, so that they
     /// are fresh.
-    pub(crate) fn publish_stats(&self, shared: &Shared) {
+    pub fn publish_stats(&self, shared: &Shared) {
         shared.set_process_stats(self.gather(shared.wall_ahead()));
     }
 
-    pub(crate) async fn publish_stats_periodically(&self, shared: &Shared) {
+    pub async fn publish_stats_periodically(&self, shared: &Shared) {
         loop {
             self.publish_stats(shared);
             tokio::time::sleep(PUBLISH_INTERVAL).await;

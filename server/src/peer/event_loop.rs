@@ -42,16 +42,16 @@ use crate::telemetry::usage::RequestSampler;
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// Performs the effects that only this kind of thread has.
-pub(crate) trait EffectHandler: 'static {
+pub trait EffectHandler: 'static {
     fn perform(&self, now: Now, effect: Effect);
 }
 
 /// A state machine `M` with its links, its reactor and the handler `S` of its other effects.
-pub(crate) struct EventLoop<M, S> {
+pub struct EventLoop<M, S> {
     machine: RefCell<M>,
     pub(crate) handler: S,
     pub(crate) links: Links,
-    pub(crate) clock: Clock,
+    pub clock: Clock,
     pub(crate) reactor: Reactor,
     /// `None` where nothing is traced.
     pub(crate) tracer: Option<Box<Tracer>>,
@@ -68,16 +68,16 @@ pub(crate) struct EventLoop<M, S> {
 }
 
 /// What an event loop is built from, besides its machine and effect handler.
-pub(crate) struct LoopParts {
-    pub(crate) clock: Clock,
-    pub(crate) links: Links,
-    pub(crate) poller: Poller,
-    pub(crate) tracer: Option<Box<Tracer>>,
-    pub(crate) heartbeat: Arc<AtomicU64>,
+pub struct LoopParts {
+    pub clock: Clock,
+    pub links: Links,
+    pub poller: Poller,
+    pub tracer: Option<Box<Tracer>>,
+    pub heartbeat: Arc<AtomicU64>,
 }
 
 impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
-    pub(crate) fn new(machine: M, handler: S, parts: LoopParts) -> Rc<Self> {
+    pub fn new(machine: M, handler: S, parts: LoopParts) -> Rc<Self> {
         let LoopParts { clock, links, poller, tracer, heartbeat } = parts;
         Rc::new(Self {
             machine: RefCell::new(machine),
@@ -96,7 +96,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
     }
 
     /// Calls the machine, then performs its effects.
-    pub(crate) fn call(self: &Rc<Self>, input: impl FnOnce(&mut M, Now, &mut Vec<Effect>)) {
+    pub fn call(self: &Rc<Self>, input: impl FnOnce(&mut M, Now, &mut Vec<Effect>)) {
         self.call_at(self.clock.now(), input, |_effects| {});
     }
 

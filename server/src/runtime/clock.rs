@@ -15,7 +15,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 /// The monotonic and cluster clocks of this process. Copies read the same time.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Clock {
+pub struct Clock {
     /// The monotonic clock at the start, in microseconds.
     start_us: u64,
     /// The machine's total suspended time at the start, in microseconds.
@@ -35,7 +35,7 @@ struct ClusterClock {
 
 impl Clock {
     /// Starts the clocks. Call it once for each process.
-    pub(crate) fn start() -> Self {
+    pub fn start() -> Self {
         let wall_at_start = UnixMillis(millis(wall()).max(1));
         let cluster = ClusterClock {
             steady_base: AtomicU64::new(wall_at_start.0),
@@ -50,13 +50,13 @@ impl Clock {
     }
 
     #[inline]
-    pub(crate) fn now(&self) -> Now {
+    pub fn now(&self) -> Now {
         self.at(self.mono())
     }
 
     /// Reads only the monotonic clock, which is cheaper.
     #[inline]
-    pub(crate) fn mono(&self) -> Mono {
+    pub fn mono(&self) -> Mono {
         Mono(monotonic_us().saturating_sub(self.start_us))
     }
 
@@ -68,7 +68,7 @@ impl Clock {
     }
 
     /// Wall clock time in microseconds since 1970.
-    pub(crate) fn unix_us(&self) -> u64 {
+    pub fn unix_us(&self) -> u64 {
         u64::try_from(wall().as_micros()).unwrap_or(u64::MAX)
     }
 
@@ -79,7 +79,7 @@ impl Clock {
     }
 
     /// Returns the wall clock's reading at the start, which is the generation of this process.
-    pub(crate) fn wall_at_start(&self) -> UnixMillis {
+    pub fn wall_at_start(&self) -> UnixMillis {
         self.wall_at_start
     }
 

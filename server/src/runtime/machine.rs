@@ -13,7 +13,7 @@ use memring_protocol::frame::{Acknowledgements, CompareRequestRef};
 use memring_protocol::message::{ReplicateRef, Reply, Request, RequestId};
 
 /// A state machine that reacts to peers and timers by returning effects.
-pub(crate) trait Machine: 'static {
+pub trait Machine: 'static {
     fn on_peer_request(&mut self, now: Now, link: LinkId, id: RequestId, request: Request, fx: &mut Vec<Effect>);
     fn on_peer_reply(&mut self, now: Now, from: SocketAddr, id: RequestId, reply: Reply, fx: &mut Vec<Effect>);
     /// Reports that part of a long request was sent or part of its reply has arrived, which extends its timeout.

@@ -1,11 +1,9 @@
-//! What every other module runs on: threads, clocks, signals, files of the process, counters and random numbers.
+//! What every other module runs on: threads, clocks, signals, limits of the process, counters and random numbers.
 
-pub(crate) mod clock;
+pub mod clock;
 pub(crate) mod counter;
-pub(crate) mod data_dir;
 pub(crate) mod machine;
-pub(crate) mod pid_file;
-pub(crate) mod process;
-pub(crate) mod rng;
-pub(crate) mod signals;
-pub(crate) mod threads;
+pub mod process;
+pub mod rng;
+pub mod signals;
+pub mod threads;

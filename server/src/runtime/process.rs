@@ -19,12 +19,8 @@ pub(crate) fn cpu_time() -> CpuTime {
 }
 
 /// Returns the process's resident memory in bytes, or 0 if it is unknown.
-pub(crate) fn resident_bytes() -> u64 {
+pub fn resident_bytes() -> u64 {
     std::fs::read_to_string("/proc/self/status").ok().and_then(|status| parse_kilobytes(&status, "VmRSS:")).unwrap_or(0)
-}
-
-pub(crate) fn machine_memory_bytes() -> Option<u64> {
-    std::fs::read_to_string("/proc/meminfo").ok().and_then(|text| parse_kilobytes(&text, "MemTotal:"))
 }
 
 /// proc(5): in units of 1024 bytes, which it calls kB.
@@ -44,7 +40,7 @@ pub fn raise_open_files_max() -> Option<u64> {
 
 /// Raises the hard limit of open files until so many connections fit, as memcached does while it is root. Without
 /// `CAP_SYS_RESOURCE` nothing changes, and the node lowers its limit of connections later.
-pub(crate) fn allow_connections(count: usize) {
+pub fn allow_connections(count: usize) {
     let needed = Some(count as u64 + OTHER_FILES);
     if getrlimit(Resource::Nofile).maximum.is_some_and(|maximum| Some(maximum) < needed) {
         let _ = setrlimit(Resource::Nofile, Rlimit { current: needed, maximum: needed });
@@ -57,12 +53,12 @@ const OTHER_FILES: u64 = 256;
 
 /// Returns how many of the `requested` connections fit the limit of open files. Some files are reserved, because a node
 /// that cannot reach its peers is worse than one that refuses a client.
-pub(crate) fn connections_that_fit(requested: usize, open_files_max: Option<u64>) -> usize {
+pub fn connections_that_fit(requested: usize, open_files_max: Option<u64>) -> usize {
     let available = open_files_max.map_or(u64::MAX, |files| files - OTHER_FILES.min(files / 2));
     usize::try_from(available).map_or(requested, |available| requested.min(available.max(1)))
 }
 
-pub(crate) fn host_name() -> Option<String> {
+pub fn host_name() -> Option<String> {
     let name =
         ["/proc/sys/kernel/hostname", "/etc/hostname"].iter().find_map(|path| std::fs::read_to_string(path).ok())?;
     let name = name.trim();

@@ -5,10 +5,10 @@ use std::cell::Cell;
 use memring_splitmix::SplitMix64;
 
 /// A generator that the tasks of one thread share.
-pub(crate) struct Rng(Cell<u64>);
+pub struct Rng(Cell<u64>);
 
 impl Rng {
-    pub(crate) fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         Self(Cell::new(seed))
     }
 
@@ -20,7 +20,7 @@ impl Rng {
     }
 
     /// Returns a uniformly distributed number in (0, 1].
-    pub(crate) fn next_fraction(&self) -> f64 {
+    pub fn next_fraction(&self) -> f64 {
         ((self.next_u64() >> 11) + 1) as f64 / (1u64 << 53) as f64
     }
 }

@@ -10,7 +10,7 @@ use tokio::sync::{Notify, mpsc};
 use crate::runtime::threads;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum StopReason {
+pub enum StopReason {
     Terminate,
     /// memcached's signal for a graceful stop.
     User1,
@@ -24,7 +24,7 @@ pub(crate) enum StopReason {
 
 impl StopReason {
     /// Whether there is time to finish what is in flight.
-    pub(crate) fn is_graceful(self) -> bool {
+    pub fn is_graceful(self) -> bool {
         matches!(self, Self::Terminate | Self::User1 | Self::Shutdown { graceful: true })
     }
 }
@@ -45,7 +45,7 @@ impl fmt::Display for StopReason {
 }
 
 /// Waits for reasons to stop.
-pub(crate) struct Signals {
+pub struct Signals {
     terminate: Signal,
     user1: Signal,
     interrupt: Signal,
@@ -56,7 +56,7 @@ pub(crate) struct Signals {
 impl Signals {
     /// Installs the signal handlers, and watches stdin if `watch_stdin` is set. Stop requests from within the process
     /// arrive through `requests`, whose senders the caller keeps.
-    pub(crate) fn new(watch_stdin: bool, requests: mpsc::Receiver<StopReason>) -> io::Result<Self> {
+    pub fn new(watch_stdin: bool, requests: mpsc::Receiver<StopReason>) -> io::Result<Self> {
         let stdin_closed = Arc::new(Notify::new());
         if watch_stdin {
             let closed = Arc::clone(&stdin_closed);
@@ -76,7 +76,7 @@ impl Signals {
         })
     }
 
-    pub(crate) async fn next(&mut self) -> StopReason {
+    pub async fn next(&mut self) -> StopReason {
         tokio::select! {
             _ = self.terminate.recv() => StopReason::Terminate,
             _ = self.user1.recv() => StopReason::User1,
@@ -88,16 +88,16 @@ impl Signals {
 }
 
 /// Receives SIGHUP, which would otherwise end the process.
-pub(crate) struct Hangups(Signal);
+pub struct Hangups(Signal);
 
 impl Hangups {
     /// Watches from now on. A signal that arrives before [`Hangups::for_each`] runs is handled then.
-    pub(crate) fn new() -> io::Result<Self> {
+    pub fn new() -> io::Result<Self> {
         signal(SignalKind::hangup()).map(Self)
     }
 
     /// Calls `reload` at every SIGHUP, for ever.
-    pub(crate) async fn for_each(mut self, mut reload: impl FnMut()) {
+    pub async fn for_each(mut self, mut reload: impl FnMut()) {
         while self.0.recv().await.is_some() {
             reload();
         }

@@ -8,10 +8,7 @@ use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 /// The most threads of a runtime for tokio's blocking calls. Only name lookups use them, one at a time.
 const BLOCKING_THREADS_MAX: usize = 2;
 
-pub(crate) fn spawn<T: Send + 'static>(
-    name: String,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> io::Result<JoinHandle<T>> {
+pub fn spawn<T: Send + 'static>(name: String, work: impl FnOnce() -> T + Send + 'static) -> io::Result<JoinHandle<T>> {
     std::thread::Builder::new().name(name).spawn(work)
 }
 
@@ -29,12 +26,12 @@ pub(crate) fn run_parallel(name: &str, count: u16, work: impl Fn() + Sync) {
 }
 
 /// Builds a single-threaded tokio runtime.
-pub(crate) fn runtime() -> io::Result<LocalRuntime> {
+pub fn runtime() -> io::Result<LocalRuntime> {
     let mut builder = Builder::new_current_thread();
     builder.enable_all().max_blocking_threads(BLOCKING_THREADS_MAX).build_local(LocalOptions::default())
 }
 
 /// Returns the number of hardware threads that this process may use, or one if that is unknown.
-pub(crate) fn cores() -> u16 {
+pub fn cores() -> u16 {
     std::thread::available_parallelism().map_or(1, |cores| u16::try_from(cores.get()).unwrap_or(u16::MAX))
 }

@@ -14,7 +14,7 @@ use super::Security;
 use crate::net::gossip_socket::GossipSocket;
 use crate::runtime::clock::Clock;
 
-pub(crate) struct SecureGossipSocket {
+pub struct SecureGossipSocket {
     socket: GossipSocket,
     security: Arc<Security>,
     clock: Clock,
@@ -23,7 +23,7 @@ pub(crate) struct SecureGossipSocket {
 }
 
 impl SecureGossipSocket {
-    pub(crate) fn new(socket: GossipSocket, security: Arc<Security>, clock: Clock, cluster: &str) -> io::Result<Self> {
+    pub fn new(socket: GossipSocket, security: Arc<Security>, clock: Clock, cluster: &str) -> io::Result<Self> {
         let seal = match &security.current().keys {
             Some(keys) => Some((Arc::clone(keys), GossipSeal::new(cluster, Keyring::clone(keys), random_bytes()?))),
             None => None,

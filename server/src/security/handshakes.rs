@@ -33,24 +33,20 @@ const NICE: i32 = 5;
 /// A connection that has completed its handshake, in a form that can move between runtimes.
 pub(crate) type Secured = (net::TcpStream, Session);
 
-pub(crate) struct TlsAcceptor {
-    pub(crate) security: Arc<Security>,
+pub struct TlsAcceptor {
+    pub security: Arc<Security>,
     /// `None` if no port uses TLS.
     handshakes: Option<HandshakeThread>,
 }
 
 impl TlsAcceptor {
-    pub(crate) fn new(security: &Arc<Security>) -> io::Result<Self> {
+    pub fn new(security: &Arc<Security>) -> io::Result<Self> {
         let handshakes = security.is_enabled().then(HandshakeThread::start).transpose()?;
         Ok(Self { security: Arc::clone(security), handshakes })
     }
 
     /// Performs a handshake and counts its result. The caller logs the error.
-    pub(crate) async fn handshake(
-        &self,
-        stream: net::TcpStream,
-        session: Result<Session, TlsError>,
-    ) -> io::Result<Secured> {
+    pub async fn handshake(&self, stream: net::TcpStream, session: Result<Session, TlsError>) -> io::Result<Secured> {
         let Some(handshakes) = &self.handshakes else { return Err(io::ErrorKind::Unsupported.into()) };
         let result = handshakes.handshake(stream, session.map_err(io::Error::other)?).await;
         let count = if result.is_ok() { &self.security.handshakes } else { &self.security.failed_handshakes };
@@ -61,7 +57,7 @@ impl TlsAcceptor {
 
 /// Whether the other side has simply disconnected. The TCP check of a load balancer does so every few seconds, which is
 /// not worth logging.
-pub(crate) fn has_hung_up(error: &io::Error) -> bool {
+pub fn has_hung_up(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset)
 }
 

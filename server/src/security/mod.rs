@@ -4,8 +4,8 @@
 //! An invalid file changes nothing, and neither does a certificate that clients or other nodes would refuse. Must not
 //! know sockets or application protocols.
 
-pub(crate) mod gossip;
-pub(crate) mod handshakes;
+pub mod gossip;
+pub mod handshakes;
 mod plain_peers;
 
 use std::collections::BTreeMap;
@@ -16,13 +16,13 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_config::{Config, ListenTls, SecurityOptions};
 use memring_engine::now::Mono;
 use memring_protocol::ring::NodeName;
 use memring_tls::{Keyring, PeerConfigs, ServerConfig, ServerCredentials, Session, TlsError, Verify};
 use parking_lot::Mutex;
 
 use self::plain_peers::PlainPeers;
-use crate::config::{Config, ListenTls, SecurityOptions};
 use crate::runtime::clock::Clock;
 use crate::runtime::counter::SharedCounter;
 
@@ -41,7 +41,7 @@ const WITHHELD_CERTIFICATES: &str = "; if it has one with an unsupported key (P-
                                      Ed25519 or RSA";
 
 /// The node's TLS state: its current credentials, which can be reloaded, and counters of handshakes and refusals.
-pub(crate) struct Security {
+pub struct Security {
     options: SecurityOptions,
     cluster: String,
     node: String,
@@ -50,12 +50,12 @@ pub(crate) struct Security {
     plain_peers: Option<PlainPeers>,
     warned: Mutex<BTreeMap<String, Mono>>,
     /// Completed handshakes with clients and peers.
-    pub(crate) handshakes: SharedCounter,
-    pub(crate) failed_handshakes: SharedCounter,
+    pub handshakes: SharedCounter,
+    pub failed_handshakes: SharedCounter,
     /// Client connections that failed with a TLS error after their handshake.
     pub(crate) protocol_errors: SharedCounter,
     /// Links and packets that were refused.
-    pub(crate) refused_peers: SharedCounter,
+    pub refused_peers: SharedCounter,
 }
 
 /// The content of the certificate, key and token files at one time.
@@ -75,7 +75,7 @@ pub(crate) struct LoadedCredentials {
 }
 
 impl Security {
-    pub(crate) fn new(config: &Config, node: &NodeName, clock: Clock) -> Result<Self, String> {
+    pub fn new(config: &Config, node: &NodeName, clock: Clock) -> Result<Self, String> {
         let (options, cluster, node) = (config.security.clone(), config.engine.cluster.clone(), node.to_string());
         let current = LoadedCredentials::read(&options, &cluster, &node, clock.mono())?;
         // There is nothing better to fall back on, and memcached starts with such files too.
@@ -98,11 +98,11 @@ impl Security {
     }
 
     /// Whether client or peer connections use TLS.
-    pub(crate) fn is_enabled(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         self.options.clients().is_some() || self.options.peers().is_some()
     }
 
-    pub(crate) fn options(&self) -> &SecurityOptions {
+    pub fn options(&self) -> &SecurityOptions {
         &self.options
     }
 
@@ -111,7 +111,7 @@ impl Security {
     }
 
     /// Reloads the files for all future connections. If one is invalid, the previous credentials stay in use.
-    pub(crate) fn reload(&self) -> Result<(), String> {
+    pub fn reload(&self) -> Result<(), String> {
         if self.options.files().next().is_none() {
             return Ok(());
         }
@@ -132,7 +132,7 @@ impl Security {
     }
 
     /// Reloads the files whenever they change. Returns only if there are none.
-    pub(crate) async fn watch_files(&self) {
+    pub async fn watch_files(&self) {
         let file_states = || -> Vec<Option<(u64, i64, i64, u64)>> {
             // Follow symbolic links: Kubernetes updates a Secret by replacing the link.
             let state =
@@ -158,7 +158,7 @@ impl Security {
     }
 
     /// Creates a session for a client of `listener`, or returns `None` if that is plaintext.
-    pub(crate) fn client_session(&self, listener: ListenTls) -> Option<Result<Session, TlsError>> {
+    pub fn client_session(&self, listener: ListenTls) -> Option<Result<Session, TlsError>> {
         let [as_set, basic, mutual] = self.current().clients.clone()?;
         let config = match listener {
             ListenTls::Inherit => as_set,
@@ -171,17 +171,17 @@ impl Security {
     }
 
     /// Creates a session for an admin client, or returns `None` if the admin port is plaintext.
-    pub(crate) fn admin_session(&self) -> Option<Result<Session, TlsError>> {
+    pub fn admin_session(&self) -> Option<Result<Session, TlsError>> {
         self.current().admin.clone().map(Session::server)
     }
 
     /// Creates a session for an incoming peer link, or returns `None` if links are plaintext.
-    pub(crate) fn peer_session(&self) -> Option<Result<Session, TlsError>> {
+    pub fn peer_session(&self) -> Option<Result<Session, TlsError>> {
         self.current().peers.as_ref().map(PeerConfigs::accept)
     }
 
     /// Creates a session for an outgoing link to `peer`, or returns `None` if the link is plaintext.
-    pub(crate) fn dial(&self, peer: SocketAddr) -> Option<Result<Session, TlsError>> {
+    pub fn dial(&self, peer: SocketAddr) -> Option<Result<Session, TlsError>> {
         if self.plain_peers.as_ref().is_some_and(|plain| plain.is_plain(peer)) {
             return None;
         }
@@ -189,13 +189,13 @@ impl Security {
     }
 
     /// Returns the record of which peers use plaintext, or `None` without `--allow-plain-peers`.
-    pub(crate) fn plain_peers(&self) -> Option<&PlainPeers> {
+    pub fn plain_peers(&self) -> Option<&PlainPeers> {
         self.plain_peers.as_ref()
     }
 
     /// Checks that the other side of a link is the node that it claims to be. A plaintext link passes wherever
     /// plaintext is allowed.
-    pub(crate) fn check_peer(&self, session: Option<&Session>, node: &NodeName) -> io::Result<()> {
+    pub fn check_peer(&self, session: Option<&Session>, node: &NodeName) -> io::Result<()> {
         let wrong = |error: TlsError| io::Error::new(io::ErrorKind::PermissionDenied, error);
         match (session, &self.current().peers) {
             (Some(session), Some(peers)) => peers.check(session, node.as_str()).map_err(wrong),
@@ -207,12 +207,12 @@ impl Security {
     }
 
     /// Whether admin clients can authenticate, by a token or by a certificate.
-    pub(crate) fn has_admin_auth(&self) -> bool {
+    pub fn has_admin_auth(&self) -> bool {
         self.options.admin_token_file.is_some() || self.options.tls_ca.is_some() && self.options.tls_cert.is_some()
     }
 
     /// Whether this is the token of the admin port.
-    pub(crate) fn is_token(&self, presented: &[u8]) -> bool {
+    pub fn is_token(&self, presented: &[u8]) -> bool {
         self.current().token.as_ref().is_some_and(|token| constant_time_eq(token.as_bytes(), presented))
     }
 
@@ -235,19 +235,19 @@ impl Security {
         self.clock.mono().since(read).as_secs()
     }
 
-    pub(crate) fn certificate_expiry(&self) -> Option<u64> {
+    pub fn certificate_expiry(&self) -> Option<u64> {
         self.current().certificate_expiry
     }
 
     /// Counts a refused peer, and logs it without repeating the warning for each attempt.
-    pub(crate) fn refuse_peer(&self, from: SocketAddr, why: &dyn std::fmt::Display) {
+    pub fn refuse_peer(&self, from: SocketAddr, why: &dyn std::fmt::Display) {
         self.refused_peers.increment();
         // Omit the port, which changes with each connection.
         self.warn_once(format!("refused a node at {}: {why}", from.ip()));
     }
 
     /// Warns once if a client's handshake has failed for its certificate. Returns whether that was the cause.
-    pub(crate) fn warn_of_certificate(&self, from: Option<IpAddr>, error: &io::Error) -> bool {
+    pub fn warn_of_certificate(&self, from: Option<IpAddr>, error: &io::Error) -> bool {
         let Some((from, error)) = from.zip(TlsError::of(error).filter(|error| error.is_bad_certificate())) else {
             return false;
         };

@@ -13,7 +13,7 @@ const PEERS_MAX: usize = 8 * 1024;
 
 /// Whether each peer's last gossip packet was sealed.
 #[derive(Debug, Default)]
-pub(crate) struct PlainPeers(Mutex<BTreeMap<SocketAddr, bool>>);
+pub struct PlainPeers(Mutex<BTreeMap<SocketAddr, bool>>);
 
 impl PlainPeers {
     /// Whether to use plaintext with `peer`.

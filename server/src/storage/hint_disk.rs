@@ -10,22 +10,22 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
 use bytes::Bytes;
+use memring_config::DataDir;
 use memring_engine::cluster::hints::{HintDiskCall, HintDiskResult, SEGMENT_BYTES_MAX, SegmentError, SegmentId, scan};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
-use crate::runtime::data_dir::DataDir;
 use crate::runtime::threads;
 
 const DIRECTORY: &str = "hints";
 
-pub(crate) struct HintDisk {
+pub struct HintDisk {
     calls: mpsc::Sender<HintDiskCall>,
 }
 
 impl HintDisk {
     /// Starts the thread, which exits when the handle is dropped and its queue is empty. It is never joined, because a
     /// disk may hang.
-    pub(crate) fn start(dir: &DataDir) -> io::Result<(Self, UnboundedReceiver<HintDiskResult>)> {
+    pub fn start(dir: &DataDir) -> io::Result<(Self, UnboundedReceiver<HintDiskResult>)> {
         let (calls, requests) = mpsc::channel();
         let (answers, responses) = unbounded_channel();
         let files = SegmentFiles { directory: dir.subdirectory(DIRECTORY)?, is_listed: false, is_failing: false };

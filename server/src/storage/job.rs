@@ -21,18 +21,18 @@ const LOG_EVERY: u32 = 10;
 
 /// How much of the saved items has been restored, for the health probes.
 #[derive(Debug)]
-pub(crate) struct RestoreProgress(AtomicU8);
+pub struct RestoreProgress(AtomicU8);
 
 impl RestoreProgress {
     /// No restore is in progress.
     const NONE: u8 = u8::MAX;
 
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self(AtomicU8::new(Self::NONE))
     }
 
     /// Returns the percentage, or `None` if no restore is in progress.
-    pub(crate) fn percent(&self) -> Option<u8> {
+    pub fn percent(&self) -> Option<u8> {
         Some(self.0.load(Ordering::Relaxed)).filter(|&percent| percent != Self::NONE)
     }
 }
@@ -72,11 +72,11 @@ impl FileJob {
 }
 
 /// Runs a [`FileJob`] and waits for it, handling signals and heartbeats meanwhile.
-pub(crate) struct JobRunner<'a> {
-    pub(crate) clock: Clock,
+pub struct JobRunner<'a> {
+    pub clock: Clock,
     /// The heartbeats of the event loops that are not running. The waiting thread updates them instead.
-    pub(crate) heartbeats: &'a [Arc<AtomicU64>],
-    pub(crate) signals: &'a mut Signals,
+    pub heartbeats: &'a [Arc<AtomicU64>],
+    pub signals: &'a mut Signals,
 }
 
 impl JobRunner<'_> {

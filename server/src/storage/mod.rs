@@ -1,6 +1,6 @@
 //! Files on disk: snapshots, hints and values.
 
-pub(crate) mod hint_disk;
-pub(crate) mod job;
-pub(crate) mod snapshot;
-pub(crate) mod value_disks;
+pub mod hint_disk;
+pub mod job;
+pub mod snapshot;
+pub mod value_disks;

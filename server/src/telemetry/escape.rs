@@ -1,7 +1,7 @@
 //! Escapes keys and other client bytes for display.
 
 /// Returns a key as text, with backslashes and control characters escaped, and invalid UTF-8 shown as in `\xff`.
-pub(crate) fn readable(key: &[u8]) -> String {
+pub fn readable(key: &[u8]) -> String {
     let mut text = String::with_capacity(key.len());
     for chunk in key.utf8_chunks() {
         for letter in chunk.valid().chars() {

@@ -18,16 +18,16 @@ use memring_protocol::text::{Command, CommandName, Direction, Response};
 use smallvec::SmallVec;
 
 /// The upper bounds of all buckets but the last, in microseconds: from a local hit to what no client waits for.
-pub(crate) const BOUNDS_US: [u64; 17] = [
+pub const BOUNDS_US: [u64; 17] = [
     50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000,
     5_000_000, 10_000_000,
 ];
 
 const COMMANDS: &[&str] = CommandName::DATA;
 
-pub(crate) const LEVELS: [&str; 5] = ["one", "quorum", "all", "count", "none"];
+pub const LEVELS: [&str; 5] = ["one", "quorum", "all", "count", "none"];
 
-pub(crate) const OUTCOMES: [&str; 5] = ["hit", "miss", "error", "refused", "unmet"];
+pub const OUTCOMES: [&str; 5] = ["hit", "miss", "error", "refused", "unmet"];
 
 /// For each bit length of a latency, the first bucket that it may be in. Its bucket is that or one of the next two.
 const FIRST_BUCKETS: [u8; 65] = first_buckets();
@@ -151,7 +151,7 @@ const SERIES_COUNT: usize = COMMANDS.len() * LEVELS.len() * OUTCOMES.len();
 
 /// The histograms of one worker; only its thread adds to them.
 #[derive(Debug)]
-pub(crate) struct Latencies {
+pub struct Latencies {
     histograms: Box<[Histogram]>,
 }
 
@@ -164,13 +164,13 @@ struct Histogram {
 
 /// One histogram, summed up over all workers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct LatencySum {
-    pub(crate) command: &'static str,
-    pub(crate) level: &'static str,
-    pub(crate) outcome: &'static str,
+pub struct LatencySum {
+    pub command: &'static str,
+    pub level: &'static str,
+    pub outcome: &'static str,
     /// By bucket; the last one has no bound.
-    pub(crate) counts: [u64; BOUNDS_US.len() + 1],
-    pub(crate) sum_us: u64,
+    pub counts: [u64; BOUNDS_US.len() + 1],
+    pub sum_us: u64,
 }
 
 const fn first_buckets() -> [u8; 65] {
@@ -203,7 +203,7 @@ impl Histogram {
 }
 
 impl Latencies {
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self { histograms: (0..SERIES_COUNT).map(|_| Histogram::default()).collect() }
     }
 
@@ -215,7 +215,7 @@ impl Latencies {
     }
 
     /// Sums the histograms of all workers, and returns those that are not empty.
-    pub(crate) fn sums(workers: &[Arc<Self>]) -> Vec<LatencySum> {
+    pub fn sums(workers: &[Arc<Self>]) -> Vec<LatencySum> {
         let mut sums = Vec::new();
         for series in 0..SERIES_COUNT {
             let (rest, outcome) = (series / OUTCOMES.len(), series % OUTCOMES.len());

@@ -88,7 +88,7 @@ async fn bench(plan: &BenchPlan) -> Result<ExitCode, Failure> {
         Some(CsvTarget::Stdout) | None => None,
     };
     // Each connection needs a file descriptor.
-    let _ = memring_server::raise_open_files_max();
+    let _ = memring_daemon::raise_open_files_max();
     let mix = Arc::new(RequestMix {
         names: KeyFormat::new(&plan.prefix),
         sampler: KeySampler::new(plan.distribution, plan.keys),

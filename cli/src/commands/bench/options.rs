@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use memring_server::config;
+use memring_daemon::config;
 
 use super::keys::{Distribution, KEYS_MAX};
 use super::plot;

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use memring_server::config;
+use memring_daemon::config;
 use memring_splitmix::mix;
 
 use super::random::seeded;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use memring_client::{Connection, Ring};
-use memring_server::config;
+use memring_daemon::config;
 use tokio::time::Instant;
 
 use super::directory::{self, CertDir};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use memring_server::doctor::{NodeReport, NodeResult, ReportedMember, RingStatus};
+use memring_daemon::doctor::{NodeReport, NodeResult, ReportedMember, RingStatus};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 

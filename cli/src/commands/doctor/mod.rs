@@ -1,6 +1,6 @@
 //! `memring doctor`: looks for common mistakes in the setup of a cluster, and names the remedy for each.
 //!
-//! This module collects the nodes' reports and prints the findings. The rules are in `memring_server::doctor`, which
+//! This module collects the nodes' reports and prints the findings. The rules are in `memring_daemon::doctor`, which
 //! the admin port uses too.
 
 mod collect;
@@ -8,7 +8,7 @@ mod collect;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command};
-use memring_server::doctor::{DoctorFinding, findings};
+use memring_daemon::doctor::{DoctorFinding, findings};
 
 use crate::output::outcome::{self, FAILED, Failure};
 use crate::output::{json, print};

@@ -1,6 +1,6 @@
 //! Generates docs/options.md from the clap definitions, and keeps it current.
 
-#[path = "../../../../server/src/admin/reference/page.rs"]
+#[path = "../../../../daemon/src/admin/reference/page.rs"]
 mod page;
 
 use clap::{Arg, Command};

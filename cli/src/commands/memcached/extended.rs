@@ -3,7 +3,7 @@
 //! All are recognized, and their values are validated as memcached does, so that mistakes show here too. Few have an
 //! effect. `limits` checks their combinations.
 
-use memring_server::config::DISK_BYTES;
+use memring_daemon::config::DISK_BYTES;
 
 use super::UsageError;
 use super::numbers::{leading_decimal, leading_integer, signed, unsigned};

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use memring_server::MEMCACHED_VERSION;
+use memring_daemon::MEMCACHED_VERSION;
 
 use super::extended;
 use super::table::{Arity, OptionRow, ROWS, Support};

@@ -26,7 +26,7 @@ use std::net::{Ipv6Addr, UdpSocket};
 use std::process::ExitCode;
 
 use clap::Command;
-use memring_server::config::{self, Config, SystemUser};
+use memring_daemon::config::{self, Config, SystemUser};
 
 use self::translate::{Invocation, Translation, translate};
 use crate::commands::serve;

@@ -1,7 +1,7 @@
 //! Tables of what memcached's arguments mean and which are refused; the values are those that memcached 1.6.45 itself
 //! took or refused when it was tried. Must not start anything.
 
-use memring_server::config::MemcachedCompatSettings;
+use memring_daemon::config::MemcachedCompatSettings;
 
 use super::translate::{Invocation, Translation, translate};
 use super::*;

@@ -2,7 +2,7 @@
 //!
 //! Without `-Z`, memcached accepts the sub-options and uses plaintext. So does memring, with a warning.
 
-use memring_server::config::TranslatedOption;
+use memring_daemon::config::TranslatedOption;
 
 use super::UsageError;
 use super::numbers::leading_integer;

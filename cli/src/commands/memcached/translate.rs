@@ -3,7 +3,7 @@
 //! It accepts and rejects the same values as memcached. It does not touch files, the environment or the process, so
 //! table-driven tests cover all of it.
 
-use memring_server::config::{self, MemcachedCompatSettings, TranslatedOption};
+use memring_daemon::config::{self, MemcachedCompatSettings, TranslatedOption};
 
 use super::extended::ExtendedOptions;
 use super::getopt::{OptionParser, ParsedOption};

@@ -31,7 +31,7 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use memring_server::config;
+use memring_daemon::config;
 use rustix::process::{Signal, kill_current_process_group};
 use tokio::sync::mpsc::Receiver;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use memring_server::OPERATIONS;
+use memring_daemon::OPERATIONS;
 
 use super::view::NodeLoad;
 

@@ -1,6 +1,6 @@
 //! The busiest client addresses, users and key prefixes of the cluster, as lines of text.
 
-use memring_server::{UsageReport, UsageRow};
+use memring_daemon::{UsageReport, UsageRow};
 
 use super::cluster::ClusterMonitor;
 use super::format::{bytes, count, percent, sanitize};

@@ -31,11 +31,11 @@ use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 
 use self::registration::Registration;
-pub(crate) use self::socket::{RawStream, ReadResult, Readiness, Socket};
+pub use self::socket::{RawStream, ReadResult, Readiness, Socket};
 use self::tasks::Tasks;
 use self::tls::TlsBuffers;
 use self::waker::RunQueue;
-pub(crate) use self::waker::{LocalWaker, ThreadWaker};
+pub use self::waker::{LocalWaker, ThreadWaker};
 use crate::runtime::clock::Clock;
 
 /// The most epoll events that one iteration handles before it checks the deadlines.
@@ -70,26 +70,26 @@ pub(crate) enum Schedule {
 }
 
 /// The epoll instance of a reactor. It is created before the thread starts, so that other threads can get its waker.
-pub(crate) struct Poller {
+pub struct Poller {
     poll: Poll,
     remote: Arc<ThreadWaker>,
 }
 
 impl Poller {
-    pub(crate) fn new() -> io::Result<Self> {
+    pub fn new() -> io::Result<Self> {
         let poll = Poll::new()?;
         let remote = Arc::new(ThreadWaker::new(mio::Waker::new(poll.registry(), REMOTE)?));
         Ok(Self { poll, remote })
     }
 
     /// Returns the handle with which other threads wake this one.
-    pub(crate) fn remote(&self) -> &Arc<ThreadWaker> {
+    pub fn remote(&self) -> &Arc<ThreadWaker> {
         &self.remote
     }
 }
 
 /// Runs the tasks of one thread. The module's documentation describes the scheduling.
-pub(crate) struct Reactor {
+pub struct Reactor {
     clock: Clock,
     now: Cell<Now>,
     // Declared before `poll`, so that it is dropped before the epoll descriptor that it watches.
@@ -106,7 +106,7 @@ pub(crate) struct Reactor {
 }
 
 impl Reactor {
-    pub(crate) fn new(poller: Poller, clock: Clock) -> Self {
+    pub fn new(poller: Poller, clock: Clock) -> Self {
         let Poller { poll, remote } = poller;
         Self {
             clock,
@@ -125,14 +125,14 @@ impl Reactor {
 
     /// Uses io_uring for all sockets that are registered from now on. Only the calling thread may use the reactor
     /// afterwards. Fails if the system does not allow io_uring.
-    pub(crate) fn enable_uring(&self) -> io::Result<()> {
+    pub fn enable_uring(&self) -> io::Result<()> {
         let uring = Ring::new(&*self.poll.borrow())?;
         self.uring.get_or_init(|| Rc::new(RefCell::new(uring)));
         Ok(())
     }
 
     /// Whether the kernel reports this reactor's waits as iowait.
-    pub(crate) fn counts_as_iowait(&self) -> bool {
+    pub fn counts_as_iowait(&self) -> bool {
         self.uring.get().is_some_and(|uring| uring.borrow().counts_as_iowait())
     }
 

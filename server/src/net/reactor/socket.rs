@@ -21,7 +21,7 @@ use super::tls::{TlsBuffers, TlsLayer};
 
 /// The operations for which a socket is believed to be ready.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Readiness(u8);
+pub struct Readiness(u8);
 
 impl Readiness {
     pub(crate) const NOTHING: Self = Self(0);
@@ -58,7 +58,7 @@ impl Readiness {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ReadResult {
+pub enum ReadResult {
     Bytes(usize),
     WouldBlock,
     /// The peer has closed its sending side.
@@ -68,7 +68,7 @@ pub(crate) enum ReadResult {
 /// A non-blocking TCP or Unix stream. These are not mio's types, through which a large value's memory is zeroed before
 /// each read, and filled in small pieces.
 #[derive(Debug)]
-pub(crate) enum RawStream {
+pub enum RawStream {
     Tcp(TcpStream),
     Unix(UnixStream),
 }
@@ -76,7 +76,7 @@ pub(crate) enum RawStream {
 impl RawStream {
     /// Writes as much as the socket accepts without blocking.
     #[inline(always)]
-    pub(crate) fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+    pub fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Tcp(stream) => stream.write(bytes),
             Self::Unix(stream) => stream.write(bytes),
@@ -85,7 +85,7 @@ impl RawStream {
 }
 
 /// A non-blocking stream with its readiness, and optionally with TLS and io_uring.
-pub(crate) struct Socket {
+pub struct Socket {
     /// Present with io_uring. It is declared first so that it is dropped before the stream is closed.
     registration: Option<Registration>,
     stream: RawStream,

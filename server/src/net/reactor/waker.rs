@@ -53,7 +53,7 @@ impl RunQueue {
 }
 
 /// Wakes one task, from its own thread.
-pub(crate) struct LocalWaker {
+pub struct LocalWaker {
     index: usize,
     is_woken: Cell<bool>,
     run_queue: Rc<RunQueue>,
@@ -84,7 +84,7 @@ impl LocalWaker {
 }
 
 /// The handle with which other threads wake a reactor's thread.
-pub(crate) struct ThreadWaker {
+pub struct ThreadWaker {
     waker: mio::Waker,
     woken: Mutex<Vec<usize>>,
     /// Whether the thread itself has been notified, rather than one of its tasks.
@@ -97,7 +97,7 @@ impl ThreadWaker {
     }
 
     /// Makes the thread check for work from other threads.
-    pub(crate) fn notify(&self) {
+    pub fn notify(&self) {
         self.is_notified.store(true, Ordering::Release);
         self.interrupt();
     }

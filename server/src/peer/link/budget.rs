@@ -21,7 +21,7 @@ const MESSAGE_OVERHEAD_BYTES: usize = MESSAGE_BYTES_MAX - ITEM_BYTES_MAX;
 const UNIT_BYTES: usize = 64 * 1024;
 
 #[derive(Debug)]
-pub(crate) struct LinkBudget {
+pub struct LinkBudget {
     /// The budget for fragmented messages. Each holds its full length from its credit until its delivery.
     incoming: Arc<Semaphore>,
     incoming_bytes_max: usize,
@@ -40,7 +40,7 @@ pub(super) type PeerQueues = Mutex<BTreeMap<SocketAddr, usize>>;
 
 impl LinkBudget {
     /// Creates the budget of a node with these `-I` and `-m`.
-    pub(crate) fn new(item_bytes_max: usize, memory_limit_bytes: usize) -> Self {
+    pub fn new(item_bytes_max: usize, memory_limit_bytes: usize) -> Self {
         let largest = item_bytes_max.saturating_add(MESSAGE_OVERHEAD_BYTES);
         let incoming_bytes_max = largest.max(memory_limit_bytes / 8);
         Self {
@@ -61,7 +61,7 @@ impl LinkBudget {
     }
 
     /// Returns the unsent bytes of all threads for each peer that has a link. The numbers are at most a second old.
-    pub(crate) fn queued(&self) -> BTreeMap<SocketAddr, usize> {
+    pub fn queued(&self) -> BTreeMap<SocketAddr, usize> {
         let mut sums = BTreeMap::new();
         for queues in self.queues.lock().iter() {
             for (peer, bytes) in queues.lock().iter() {

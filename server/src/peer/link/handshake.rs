@@ -21,10 +21,10 @@ const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The most incoming links and handshakes at once: far above what a thousand nodes with many threads need, far below
 /// the kernel's limits.
-pub(crate) const PEER_LINKS_MAX: usize = 32 * 1024;
+pub const PEER_LINKS_MAX: usize = 32 * 1024;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum HandshakeError {
+pub enum HandshakeError {
     #[error("{0}")]
     Socket(#[from] io::Error),
     #[error("{0}")]
@@ -36,7 +36,7 @@ pub(crate) enum HandshakeError {
 }
 
 /// Encodes this node's preamble, with additional feature bits.
-pub(crate) fn preamble(settings: &Settings, features: u64) -> Bytes {
+pub fn preamble(settings: &Settings, features: u64) -> Bytes {
     let mut preamble = Preamble::new(&settings.cluster, settings.name.clone(), settings.generation);
     (preamble.features, preamble.address) = (preamble.features | features, Some(settings.peer));
     let mut encoded = BytesMut::new();
@@ -53,7 +53,7 @@ pub(super) fn with_ring(encoded: &Bytes, ring: LinkRing) -> Bytes {
 }
 
 /// Encodes the response to a node of another cluster.
-pub(crate) fn refusal(settings: &Settings) -> Bytes {
+pub fn refusal(settings: &Settings) -> Bytes {
     let mut bytes = BytesMut::from(&preamble(settings, 0)[..]);
     let message = RingMessage::OtherCluster { cluster: settings.cluster.clone() };
     let request = Request::Control(ControlRequest::Ring { from: settings.name.clone(), message });
@@ -63,7 +63,7 @@ pub(crate) fn refusal(settings: &Settings) -> Bytes {
 }
 
 /// Sends `refusal` if the caller belongs to another cluster, so that it can report that to its operator.
-pub(crate) async fn send_refusal(stream: &mut TcpStream, error: &HandshakeError, refusal: &[u8]) {
+pub async fn send_refusal(stream: &mut TcpStream, error: &HandshakeError, refusal: &[u8]) {
     if matches!(error, HandshakeError::Refused(PreambleError::Cluster(_))) {
         // A new socket accepts so few bytes at once. One that does not is closed without them.
         let _ = tokio::time::timeout(PREAMBLE_TIMEOUT, stream.write_all(refusal)).await;
@@ -72,7 +72,7 @@ pub(crate) async fn send_refusal(stream: &mut TcpStream, error: &HandshakeError,
 
 /// Peeks at the caller's first byte. Returns `None` if it closes first, as `memring doctor` and health checks do when
 /// they test the port.
-pub(crate) async fn first_byte(stream: &TcpStream) -> Result<Option<u8>, HandshakeError> {
+pub async fn first_byte(stream: &TcpStream) -> Result<Option<u8>, HandshakeError> {
     let mut first = [0];
     match tokio::time::timeout(PREAMBLE_TIMEOUT, stream.peek(&mut first)).await {
         Ok(Ok(0)) => Ok(None),
@@ -84,7 +84,7 @@ pub(crate) async fn first_byte(stream: &TcpStream) -> Result<Option<u8>, Handsha
 }
 
 /// Reads and checks the preamble. Returns it with the bytes that followed it.
-pub(crate) async fn handshake(
+pub async fn handshake(
     stream: &mut (impl AsyncRead + Unpin),
     cluster: &str,
 ) -> Result<(Preamble, BytesMut), HandshakeError> {

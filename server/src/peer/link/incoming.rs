@@ -23,12 +23,12 @@ use crate::peer::event_loop::{EffectHandler, EventLoop};
 use crate::runtime::machine::Machine;
 
 /// The peer that has dialled a link.
-pub(crate) struct Caller {
+pub struct Caller {
     /// The feature bits of its preamble.
-    pub(crate) features: u64,
+    pub features: u64,
     /// Stays valid while no other process has taken the peer's name.
-    pub(crate) pass: LinkPermit,
-    pub(crate) session: Option<Session>,
+    pub pass: LinkPermit,
+    pub session: Option<Session>,
 }
 
 struct IncomingLink<M, S> {
@@ -42,7 +42,7 @@ struct IncomingLink<M, S> {
 }
 
 /// Serves a link whose preamble was accepted, until it closes. `input` holds the bytes that followed the preamble.
-pub(crate) fn serve<M: Machine, S: EffectHandler>(
+pub fn serve<M: Machine, S: EffectHandler>(
     thread: &Rc<EventLoop<M, S>>,
     stream: std::net::TcpStream,
     Caller { features, pass, session }: Caller,

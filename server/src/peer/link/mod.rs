@@ -15,7 +15,7 @@
 
 mod budget;
 mod channel;
-pub(crate) mod handshake;
+pub mod handshake;
 mod inbox;
 mod incoming;
 mod input;
@@ -37,9 +37,9 @@ use memring_engine::state::PeerAddresses;
 use memring_protocol::message::{Acknowledgement, Message, RequestId};
 use socket2::TcpKeepalive;
 
-pub(crate) use self::budget::LinkBudget;
+pub use self::budget::LinkBudget;
 use self::budget::PeerQueues;
-pub(crate) use self::incoming::{Caller, serve};
+pub use self::incoming::{Caller, serve};
 use self::input::InputBuffers;
 pub(crate) use self::outbox::Outbox;
 pub(crate) use self::outgoing::send;
@@ -48,7 +48,7 @@ use crate::runtime::rng::Rng;
 use crate::security::Security;
 
 /// Set in a preamble's features by a control thread: the link is for the other side's control thread.
-pub(crate) const CONTROL_LINK: u64 = 1 << 63;
+pub const CONTROL_LINK: u64 = 1 << 63;
 
 /// The amount of unsent complete frames at which an outgoing link is closed and its peer counts as lost. Long messages
 /// have a limit of their own ([`LinkBudget`]).
@@ -93,7 +93,7 @@ const KERNEL_UNSENT_BYTES_MAX: u32 = 512 * 1024;
 
 const QUEUE_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
-pub(crate) struct Links {
+pub struct Links {
     preamble: Bytes,
     addresses: Arc<PeerAddresses>,
     security: Arc<Security>,
@@ -118,7 +118,7 @@ struct Backoff {
 impl Links {
     /// Creates a thread's links. `preamble` is the encoded preamble that it sends, `budget` is shared by the process,
     /// and `seed` is unique to the thread.
-    pub(crate) fn new(preamble: Bytes, security: Arc<Security>, budget: Arc<LinkBudget>, seed: u64) -> Self {
+    pub fn new(preamble: Bytes, security: Arc<Security>, budget: Arc<LinkBudget>, seed: u64) -> Self {
         Self {
             preamble,
             addresses: Arc::default(),
@@ -136,7 +136,7 @@ impl Links {
     }
 
     /// Makes the links that this thread dials name the node's ring, and close when the node leaves it.
-    pub(crate) fn with_addresses(self, addresses: &Arc<PeerAddresses>) -> Self {
+    pub fn with_addresses(self, addresses: &Arc<PeerAddresses>) -> Self {
         Self { addresses: Arc::clone(addresses), ..self }
     }
 

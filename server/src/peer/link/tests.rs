@@ -9,6 +9,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use memring_config::Config;
 use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::PeerAddresses;
@@ -29,7 +30,6 @@ use tokio::sync::Semaphore;
 
 use super::handshake::handshake;
 use super::{BACKOFF_RETENTION, Caller, LinkBudget, Links, REDIAL_PAUSE_MIN, STABLE_LINK_MIN, send, serve};
-use crate::config::Config;
 use crate::net::reactor::Poller;
 use crate::peer::event_loop::{EffectHandler, EventLoop, LoopParts};
 use crate::runtime::clock::Clock;

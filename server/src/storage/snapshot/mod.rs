@@ -34,12 +34,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use memring_config::DataDir;
 use memring_engine::now::Mono;
 use memring_engine::state::Shared;
 use memring_engine::state::saved::SavedCopies;
 
 use self::read::{OpenedSnapshot, SnapshotReader};
-use crate::runtime::data_dir::DataDir;
 use crate::runtime::threads;
 use crate::storage::job::{FileJob, JobRunner, RestoreProgress};
 
@@ -52,7 +52,7 @@ const READERS_MAX: u16 = 8;
 const MEMBER_SAVE_MIN: Duration = Duration::from_secs(10);
 
 /// The path of a node's snapshot, with the operations that save and restore it.
-pub(crate) struct SnapshotFile {
+pub struct SnapshotFile {
     path: PathBuf,
     location: SnapshotLocation,
 }
@@ -67,7 +67,7 @@ enum SnapshotLocation {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum SnapshotContent {
+pub enum SnapshotContent {
     Nothing,
     /// The items of a ring's only member.
     Items,
@@ -76,19 +76,19 @@ pub(crate) enum SnapshotContent {
 }
 
 impl SnapshotFile {
-    pub(crate) fn in_data_dir(dir: &DataDir) -> Self {
+    pub fn in_data_dir(dir: &DataDir) -> Self {
         Self { path: dir.path().join(NAME), location: SnapshotLocation::InDataDir { was_used: !dir.is_new() } }
     }
 
     /// Returns the snapshot of a node without a data directory, or `None` if the disk is not a regular file.
-    pub(crate) fn beside_disk(disk: &Path, id: u64) -> Option<Self> {
+    pub fn beside_disk(disk: &Path, id: u64) -> Option<Self> {
         disk.is_file()
             .then(|| Self { path: with_suffix(disk, ".snapshot"), location: SnapshotLocation::BesideDisk { id } })
     }
 
     /// Saves the node's items, until the deadline or the next stop signal at most. `saved` is set for a member of a
     /// larger ring.
-    pub(crate) async fn save(
+    pub async fn save(
         &self,
         shared: &Arc<Shared>,
         saved: Option<SavedCopies>,
@@ -115,7 +115,7 @@ impl SnapshotFile {
 
     /// Restores the last run's items if the snapshot is usable, and removes the file. Returns false if the node must
     /// stop instead.
-    pub(crate) async fn restore(
+    pub async fn restore(
         &self,
         shared: &Arc<Shared>,
         progress: &RestoreProgress,
@@ -149,7 +149,7 @@ impl SnapshotFile {
     }
 
     /// Renames the snapshot at once, and deletes it in the background, because that is slow for a large file.
-    pub(crate) fn discard(&self) {
+    pub fn discard(&self) {
         // Early releases wrote unfinished snapshots under this name, so such a file is deleted as well.
         let (path, discarded) = (&self.path, with_suffix(&self.path, ".tmp"));
         if std::fs::rename(path, &discarded).is_ok() {

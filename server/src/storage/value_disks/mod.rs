@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use memring_config::Config;
 use memring_engine::disk::{self, DiskFile, DiskWriter};
 use memring_engine::now::Mono;
 use memring_engine::state::Shared;
@@ -19,7 +20,6 @@ use parking_lot::{Condvar, Mutex};
 
 use self::file::ValueFile;
 use self::queue::ReadQueue;
-use crate::config::Config;
 use crate::runtime::clock::Clock;
 use crate::runtime::threads;
 
@@ -54,7 +54,7 @@ struct Disk {
     snapshot: AtomicU64,
 }
 
-pub(crate) struct ValueDisks {
+pub struct ValueDisks {
     disks: Vec<Arc<Disk>>,
     inboxes: Arc<[ReadInbox]>,
     clock: Clock,
@@ -63,7 +63,7 @@ pub(crate) struct ValueDisks {
 impl ValueDisks {
     /// Opens the configured files, or returns `None` if there are none. They accept values after
     /// [`ValueDisks::restore`].
-    pub(crate) fn start(config: &Config, shared: &Arc<Shared>, clock: Clock) -> Result<Option<Self>, String> {
+    pub fn start(config: &Config, shared: &Arc<Shared>, clock: Clock) -> Result<Option<Self>, String> {
         if config.disks.is_empty() {
             return Ok(None);
         }
@@ -110,7 +110,7 @@ impl ValueDisks {
 
     /// Registers the function that wakes a thread when its reads complete. `thread` is a worker's index, or the number
     /// of workers for the control thread.
-    pub(crate) fn register(&self, thread: usize, wake: WakeFn) {
+    pub fn register(&self, thread: usize, wake: WakeFn) {
         assert!(self.inboxes[thread].wake.set(wake).is_ok(), "a thread starts once");
     }
 

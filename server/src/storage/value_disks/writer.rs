@@ -28,7 +28,7 @@ const CLOSING_MIN: Duration = Duration::from_secs(2);
 
 impl ValueDisks {
     /// Restores the values in the files, and starts the writer threads. Returns false if the node must stop instead.
-    pub(crate) async fn restore(&self, progress: &RestoreProgress, mut runner: JobRunner<'_>) -> Result<bool, String> {
+    pub async fn restore(&self, progress: &RestoreProgress, mut runner: JobRunner<'_>) -> Result<bool, String> {
         let no_thread = |error| format!("cannot start a thread: {error}");
         if !runner.restore(progress, self.on_each(Disk::open)).await.map_err(no_thread)? {
             return Ok(false);
@@ -50,13 +50,13 @@ impl ValueDisks {
     }
 
     /// The id of the snapshot that the last run with the first file has written; 0 if none.
-    pub(crate) fn last_snapshot(&self) -> u64 {
+    pub fn last_snapshot(&self) -> u64 {
         self.disks.first().map_or(0, |disk| disk.snapshot.load(Ordering::Relaxed))
     }
 
     /// Closes the files for the next run, within the deadline or until the next stop signal. The values in memory are
     /// written too, unless a snapshot holds them.
-    pub(crate) async fn save(&self, deadline: Mono, snapshot_content: SnapshotContent, mut runner: JobRunner<'_>) {
+    pub async fn save(&self, deadline: Mono, snapshot_content: SnapshotContent, mut runner: JobRunner<'_>) {
         let deadline = deadline.max(self.clock.mono().after(CLOSING_MIN));
         let saved = runner.save(self.on_each(move |disk, job| disk.close(job, deadline, snapshot_content)));
         if tokio::time::timeout(self.clock.until(deadline) + CLOSING_MIN, saved).await.is_err() {

@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::timeline::{MemberChange, MemberSample, Timeline};
 use crate::telemetry::latency::BOUNDS_US;
 
-pub(crate) const HISTORY_INTERVAL: Duration = Duration::from_secs(5);
+pub const HISTORY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The number of intervals that are kept: half an hour, in less than 100 KB.
 const INTERVALS_MAX: usize = 360;
@@ -24,25 +24,25 @@ pub(crate) type LatencyBuckets = [u64; BOUNDS_US.len() + 1];
 
 /// The counters since the process started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct HistoryTotals {
-    pub(crate) waits: LatencyBuckets,
-    pub(crate) hits: u64,
-    pub(crate) misses: u64,
-    pub(crate) evictions: u64,
+pub struct HistoryTotals {
+    pub waits: LatencyBuckets,
+    pub hits: u64,
+    pub misses: u64,
+    pub evictions: u64,
 }
 
 /// The store's memory at the end of an interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
-pub(crate) struct MemoryUse {
+pub struct MemoryUse {
     /// The memory in use at the end of the interval.
-    pub(crate) memory_bytes: u64,
+    pub memory_bytes: u64,
     /// The memory limit at that time.
-    pub(crate) memory_limit_bytes: u64,
+    pub memory_limit_bytes: u64,
 }
 
 /// What was counted in one interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
-pub(crate) struct HistoryInterval {
+pub struct HistoryInterval {
     /// The end of the interval, in Unix milliseconds.
     pub(crate) at_ms: u64,
     /// Commands on keys, by latency bucket.
@@ -59,7 +59,7 @@ pub(crate) struct HistoryInterval {
 
 /// The latest intervals of this node, and the latest state changes of the members.
 #[derive(Debug, Default)]
-pub(crate) struct History(Mutex<HistoryState>);
+pub struct History(Mutex<HistoryState>);
 
 #[derive(Debug, Default)]
 struct HistoryState {
@@ -70,7 +70,7 @@ struct HistoryState {
 
 impl History {
     /// Closes the current interval. Totals that were reset count from zero.
-    pub(crate) fn end_interval(&self, now: UnixMillis, totals: HistoryTotals, memory: MemoryUse) {
+    pub fn end_interval(&self, now: UnixMillis, totals: HistoryTotals, memory: MemoryUse) {
         let HistoryState { last, intervals, .. } = &mut *self.0.lock();
         let before = std::mem::replace(last, totals);
         let delta = |now: u64, before: u64| now.checked_sub(before).unwrap_or(now);
@@ -90,16 +90,16 @@ impl History {
     }
 
     /// Records how the members differ from the last sample.
-    pub(crate) fn sample_members(&self, now: UnixMillis, members: &[MemberSample<'_>]) {
+    pub fn sample_members(&self, now: UnixMillis, members: &[MemberSample<'_>]) {
         self.0.lock().timeline.sample(now, members);
     }
 
-    pub(crate) fn changes(&self) -> Vec<MemberChange> {
+    pub fn changes(&self) -> Vec<MemberChange> {
         self.0.lock().timeline.changes()
     }
 
     /// Returns the intervals that ended after `at_ms`.
-    pub(crate) fn since(&self, at_ms: u64) -> Vec<HistoryInterval> {
+    pub fn since(&self, at_ms: u64) -> Vec<HistoryInterval> {
         self.0.lock().intervals.iter().filter(|interval| interval.at_ms > at_ms).copied().collect()
     }
 

@@ -12,7 +12,7 @@ use memring_protocol::text::put_uri_encoded;
 use super::{History, SlowRequests};
 use crate::telemetry::usage::UsageWindow;
 
-pub(crate) const HOT_KEYS_MAX: usize = 32;
+pub const HOT_KEYS_MAX: usize = 32;
 
 type StatsReply = Vec<(Cow<'static, str>, String)>;
 

@@ -7,7 +7,7 @@ pub(crate) mod lines;
 mod slow;
 mod timeline;
 
-pub(crate) use self::history::{HISTORY_INTERVAL, History, HistoryInterval, HistoryTotals, MemoryUse};
-pub(crate) use self::lines::HOT_KEYS_MAX;
-pub(crate) use self::slow::{SlowRequest, SlowRequestTracker, SlowRequests};
-pub(crate) use self::timeline::{MemberChange, MemberSample, SAMPLE_INTERVAL};
+pub use self::history::{HISTORY_INTERVAL, History, HistoryInterval, HistoryTotals, MemoryUse};
+pub use self::lines::HOT_KEYS_MAX;
+pub use self::slow::{SlowRequest, SlowRequestTracker, SlowRequests};
+pub use self::timeline::{MemberChange, MemberSample, SAMPLE_INTERVAL};

@@ -22,19 +22,19 @@ const LOG_ENTRIES_MAX: usize = 128;
 const TRACKED_MAX: usize = 64;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct SlowRequest {
+pub struct SlowRequest {
     /// When the request was answered, in Unix milliseconds.
-    pub(crate) at_ms: u64,
-    pub(crate) us: u64,
-    pub(crate) command: &'static str,
-    pub(crate) outcome: &'static str,
+    pub at_ms: u64,
+    pub us: u64,
+    pub command: &'static str,
+    pub outcome: &'static str,
     /// The request's first key.
-    pub(crate) key: Bytes,
+    pub key: Bytes,
 }
 
 /// The slow request log, shared by all workers.
 #[derive(Debug, Default)]
-pub(crate) struct SlowRequests(Mutex<VecDeque<SlowRequest>>);
+pub struct SlowRequests(Mutex<VecDeque<SlowRequest>>);
 
 impl SlowRequests {
     fn add(&self, request: SlowRequest) {
@@ -44,13 +44,13 @@ impl SlowRequests {
     }
 
     /// Returns the entries, newest first.
-    pub(crate) fn list(&self) -> Vec<SlowRequest> {
+    pub fn list(&self) -> Vec<SlowRequest> {
         self.0.lock().iter().cloned().collect()
     }
 }
 
 /// Tracks a sample of one worker's in-flight requests, and logs the slow ones.
-pub(crate) struct SlowRequestTracker {
+pub struct SlowRequestTracker {
     log: Arc<SlowRequests>,
     /// The time of the last loop iteration in which a request was sampled.
     sampled_at: Cell<Mono>,

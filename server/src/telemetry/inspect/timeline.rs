@@ -7,7 +7,7 @@ use memring_protocol::entry::UnixMillis;
 use serde::Serialize;
 
 /// How often the members are sampled. A start is never missed, since it carries its own time.
-pub(crate) const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Changes that are kept: enough for a rolling restart of a hundred nodes.
 const CHANGES_MAX: usize = 512;
@@ -16,16 +16,16 @@ const CHANGES_MAX: usize = 512;
 const RENEWAL_MS_MAX: u64 = 100;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct MemberSample<'a> {
-    pub(crate) name: &'a str,
-    pub(crate) state: &'static str,
+pub struct MemberSample<'a> {
+    pub name: &'a str,
+    pub state: &'static str,
     /// In milliseconds since 1970; 0 if it is not known.
-    pub(crate) started_at_ms: u64,
+    pub started_at_ms: u64,
 }
 
 /// A member started, or entered a state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize)]
-pub(crate) struct MemberChange {
+pub struct MemberChange {
     /// The time of the change, in Unix milliseconds.
     at_ms: u64,
     /// The member's name.

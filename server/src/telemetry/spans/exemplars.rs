@@ -8,23 +8,23 @@ use parking_lot::Mutex;
 pub(crate) type BucketKey = (&'static str, &'static str, &'static str, usize);
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(crate) struct Exemplar {
-    pub(crate) trace: [u8; 16],
-    pub(crate) us: u64,
+pub struct Exemplar {
+    pub trace: [u8; 16],
+    pub us: u64,
     /// When the request was answered, in Unix microseconds.
-    pub(crate) at_us: u64,
+    pub at_us: u64,
 }
 
 /// The latest exemplar of each bucket, shared by all threads.
 #[derive(Debug, Default)]
-pub(crate) struct Exemplars(Mutex<BTreeMap<BucketKey, Exemplar>>);
+pub struct Exemplars(Mutex<BTreeMap<BucketKey, Exemplar>>);
 
 impl Exemplars {
     pub(super) fn record(&self, bucket: BucketKey, exemplar: Exemplar) {
         self.0.lock().insert(bucket, exemplar);
     }
 
-    pub(crate) fn all(&self) -> BTreeMap<BucketKey, Exemplar> {
+    pub fn all(&self) -> BTreeMap<BucketKey, Exemplar> {
         self.0.lock().clone()
     }
 }

@@ -4,16 +4,13 @@
 //! frame that precedes the request, and each node exports its own spans.
 
 mod exemplars;
-mod export;
-mod messages;
-mod outcome;
 mod sampler;
+mod sink;
 mod span;
 mod tracer;
-mod traces;
-mod transport;
 
-pub(crate) use self::exemplars::{Exemplar, Exemplars};
-pub(crate) use self::export::SpanCounts;
-pub(crate) use self::tracer::Tracer;
-pub(crate) use self::traces::Traces;
+pub use self::exemplars::{Exemplar, Exemplars};
+pub use self::sampler::TraceSampler;
+pub use self::sink::{SpanCounts, SpanSink};
+pub use self::span::{RequestSummary, Span, SpanRole};
+pub use self::tracer::Tracer;

@@ -8,7 +8,7 @@ use memring_protocol::text::Command;
 
 use crate::runtime::rng::Rng;
 
-pub(crate) struct TraceSampler {
+pub struct TraceSampler {
     /// The fraction of requests that are traced, from 0 to 1.
     ratio: f64,
     rng: Rng,
@@ -17,7 +17,7 @@ pub(crate) struct TraceSampler {
 }
 
 impl TraceSampler {
-    pub(crate) fn new(ratio: f64, seed: u64) -> Self {
+    pub fn new(ratio: f64, seed: u64) -> Self {
         let sampler = Self { ratio, rng: Rng::new(seed), countdown: Cell::new(0) };
         sampler.draw();
         sampler

@@ -5,21 +5,21 @@ use std::net::SocketAddr;
 use memring_protocol::frame::TraceContext;
 
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Span {
+pub struct Span {
     /// The trace id and the span's own id.
-    pub(super) context: TraceContext,
+    pub context: TraceContext,
     /// The id of the parent span; `None` for a client's request.
-    pub(super) parent: Option<[u8; 8]>,
-    pub(super) name: &'static str,
-    pub(super) role: SpanRole,
+    pub parent: Option<[u8; 8]>,
+    pub name: &'static str,
+    pub role: SpanRole,
     /// The start by the wall clock, in Unix microseconds.
-    pub(super) start_us: u64,
-    pub(super) end_us: u64,
+    pub start_us: u64,
+    pub end_us: u64,
 }
 
 /// This node's role in a span, with the attributes of that role.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum SpanRole {
+pub enum SpanRole {
     /// The node handled a client's request.
     Coordinator(RequestSummary),
     /// The node sent a request to this peer.
@@ -29,11 +29,11 @@ pub(super) enum SpanRole {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct RequestSummary {
+pub struct RequestSummary {
     /// The consistency level.
-    pub(super) level: &'static str,
+    pub level: &'static str,
     /// The outcome, as labelled in the latency histograms.
-    pub(super) outcome: &'static str,
+    pub outcome: &'static str,
     /// The token of the first key, by which log lines identify it.
-    pub(super) token: Option<u64>,
+    pub token: Option<u64>,
 }

@@ -18,8 +18,8 @@ use memring_protocol::message::{ControlReply, Message, Reply, Request, RequestId
 use memring_protocol::text::Command;
 
 use super::exemplars::{Exemplar, Exemplars};
-use super::export::SpanSink;
 use super::sampler::TraceSampler;
+use super::sink::SpanSink;
 use super::span::{RequestSummary, Span, SpanRole};
 use crate::runtime::clock::Clock;
 use crate::runtime::machine::Machine;
@@ -32,7 +32,7 @@ const CALLS_MAX: usize = 512;
 /// A request that is unanswered after this long never will be, because its link has closed.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(crate) struct Tracer {
+pub struct Tracer {
     sampler: TraceSampler,
     sink: SpanSink,
     exemplars: Arc<Exemplars>,
@@ -79,7 +79,7 @@ struct TracedCall {
 }
 
 impl Tracer {
-    pub(crate) fn new(sampler: TraceSampler, sink: SpanSink, exemplars: Arc<Exemplars>, clock: Clock) -> Self {
+    pub fn new(sampler: TraceSampler, sink: SpanSink, exemplars: Arc<Exemplars>, clock: Clock) -> Self {
         Self { sampler, sink, exemplars, clock, is_busy: Cell::new(false), open: RefCell::default() }
     }
 

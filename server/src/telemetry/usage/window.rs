@@ -24,7 +24,7 @@ const NAMES_MAX: usize = 64;
 
 /// The samples of all workers of a process.
 #[derive(Debug, Default)]
-pub(crate) struct UsageWindow(Mutex<VecDeque<Period>>);
+pub struct UsageWindow(Mutex<VecDeque<Period>>);
 
 #[derive(Clone, Debug, Default)]
 struct Period {
@@ -53,7 +53,7 @@ impl UsageWindow {
     }
 
     /// The rates in the window that ends now. The monotonic clock starts with the process, and so does the first window.
-    pub(crate) fn report(&self, now: Mono) -> UsageReport {
+    pub fn report(&self, now: Mono) -> UsageReport {
         let first = (now.0 / PERIOD_US).saturating_sub(PERIODS - 1);
         let seconds = ((now.0 - first * PERIOD_US) as f64 / 1e6).max(1.0);
         let periods: Vec<Period> = self.0.lock().iter().filter(|period| period.number >= first).cloned().collect();

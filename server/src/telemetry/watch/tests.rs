@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::{Bytes, BytesMut};
+use memring_config::{BoundAddresses, Config};
 use memring_engine::event::Event;
 use memring_engine::state::Shared;
 use memring_engine::store::MissReason;
@@ -11,7 +12,6 @@ use memring_protocol::ring::NodeName;
 use memring_protocol::text::WatchKinds;
 
 use super::{WATCH_BUFFER_BYTES_MAX, WATCHERS_MAX, WatchHandle, Watchers};
-use crate::config::{BoundAddresses, Config};
 use crate::runtime::clock::Clock;
 
 fn watchers() -> (Arc<Shared>, Arc<Watchers>) {

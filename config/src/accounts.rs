@@ -1,0 +1,432 @@
+//! The accounts in `--auth-file`: who may log in, and with which rights.
+//!
+//! A line is memcached's `user:password`, optionally followed by a role and a key prefix. A line that begins with `#`
+//! is a comment. Errors and warnings never quote a password, or a line that could be one.
+
+use std::fmt;
+use std::fs::{self, File};
+use std::hint::black_box;
+use std::io::Read;
+
+use hmac::{Hmac, KeyInit, Mac};
+use md5::Md5;
+use memring_protocol::key::KEY_BYTES_MAX;
+
+/// The maximum number of accounts. A login is compared with all of them, which takes a few microseconds. memcached
+/// allows 8 and ignores the rest; here more is an error.
+const ACCOUNTS_MAX: usize = 256;
+
+/// The longest `user:password`, as in memcached. memcached truncates a longer one; here it is an error.
+const LOGIN_BYTES_MAX: usize = 255;
+
+/// The largest file: enough for the maximum number of accounts, each with the longest prefix.
+const FILE_BYTES_MAX: u64 = 160 * 1024;
+
+/// The markers of the role and of the key prefix that may follow it.
+const ROLE: &[u8] = b":role=";
+const PREFIX: &[u8] = b":prefix=";
+
+/// U+FEFF in UTF-8.
+const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
+
+/// Users with their passwords and rights.
+#[derive(Clone, PartialEq, Eq, Default)]
+pub struct Accounts {
+    all: Vec<Account>,
+    warnings: Vec<String>,
+}
+
+/// How a client proves that it knows a password.
+#[derive(Clone, Copy)]
+pub enum Credential<'a> {
+    /// The password itself.
+    Password(&'a [u8]),
+    /// The HMAC-MD5 of a challenge, with the password as its key (RFC 2195).
+    CramMd5 {
+        /// What the server has sent.
+        challenge: &'a [u8],
+        /// What the client has answered.
+        digest: [u8; 16],
+    },
+}
+
+#[derive(Clone, PartialEq, Eq)]
+struct Account {
+    line: usize,
+    user: Secret,
+    password: Secret,
+    rights: Rights,
+}
+
+/// What a user may do.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Rights {
+    /// The commands that the user may send.
+    pub role: Role,
+    /// What every key must begin with; empty for any key.
+    pub prefix: Vec<u8>,
+}
+
+/// Which commands a user may send.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub enum Role {
+    /// Commands that change nothing.
+    ReadOnly,
+    /// All commands except the administrative ones.
+    ReadWrite,
+    /// All commands. This is the default for a line without a role.
+    #[default]
+    Admin,
+}
+
+const ROLES: [(&[u8], Role); 3] =
+    [(b"read-only", Role::ReadOnly), (b"read-write", Role::ReadWrite), (b"admin", Role::Admin)];
+
+/// Bytes that are compared in constant time. They are padded, so the time depends only on the length of the other
+/// operand.
+#[derive(Clone, PartialEq, Eq)]
+struct Secret {
+    padded: [u8; LOGIN_BYTES_MAX],
+    len: usize,
+}
+
+impl fmt::Debug for Accounts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} accounts", self.all.len())
+    }
+}
+
+impl Accounts {
+    /// Reads a file of `user:password` lines. An error gives the line's number but not its content.
+    pub fn read(path: &str) -> Result<Self, String> {
+        // Opening a pipe would block until somebody writes to it, and stall the node at a SIGHUP.
+        if !fs::metadata(path).map_err(|error| error.to_string())?.is_file() {
+            return Err("not a regular file".to_owned());
+        }
+        let mut bytes = Vec::new();
+        let file = File::open(path).map_err(|error| error.to_string())?;
+        file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+        if bytes.len() as u64 > FILE_BYTES_MAX {
+            return Err(format!("more than {FILE_BYTES_MAX} bytes"));
+        }
+        Self::parse(&bytes)
+    }
+
+    /// Parses the content of an auth file.
+    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
+        // Some editors start a file with a byte-order mark.
+        let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
+        let (mut accounts, mut entries) = (Self::default(), Vec::new());
+        for (index, line) in bytes.split(|&byte| byte == b'\n').enumerate() {
+            let number = index + 1;
+            let line = line.strip_suffix(b"\r").unwrap_or(line);
+            if matches!(line.trim_ascii().first(), None | Some(b'#')) {
+                continue;
+            }
+            let colon = line.iter().position(|&byte| byte == b':').filter(|_| !line.contains(&0));
+            let Some(colon) = colon else { return Err(format!("line {number}: expected user:password")) };
+            let (user, rest_of_line) = (&line[..colon], &line[colon + 1..]);
+            let (password, rights) = split_rights(rest_of_line).unwrap_or((rest_of_line, Rights::default()));
+            if user.len() + 1 + password.len() > LOGIN_BYTES_MAX {
+                return Err(format!("line {number}: longer than {LOGIN_BYTES_MAX} bytes"));
+            }
+            if [ROLE, PREFIX].iter().any(|field| occurrences(password, field).next().is_some()) {
+                accounts.warnings.push(format!(
+                    "line {number}: taking what looks like a role or a prefix for a part of the password; expected \
+                     :role=read-only, :role=read-write or :role=admin at the end, or one of them and :prefix=TEXT"
+                ));
+            }
+            entries.push(Account { line: number, user: Secret::new(user), password: Secret::new(password), rights });
+        }
+        if entries.is_empty() {
+            return Err("empty: expected user:password lines".to_owned());
+        }
+        if entries.len() > ACCOUNTS_MAX {
+            return Err(format!("{} users exceed the limit of {ACCOUNTS_MAX}", entries.len()));
+        }
+        entries.into_iter().for_each(|account| accounts.add(account));
+        Ok(accounts)
+    }
+
+    /// Returns the rights of this user and password, or `None` if there is no such account.
+    pub fn find(&self, user: &[u8], password: &[u8]) -> Option<&Rights> {
+        self.authenticate(user, None, Credential::Password(password)).map(|(_, rights)| rights)
+    }
+
+    /// The user's name as the file has it, and its rights; `None` if the login fails. With a `realm`, `user` and
+    /// `user@realm` are the same name, as in Cyrus SASL.
+    pub fn authenticate(
+        &self,
+        user: &[u8],
+        realm: Option<&str>,
+        credential: Credential<'_>,
+    ) -> Option<(&[u8], &Rights)> {
+        let exact = self.account(user, credential);
+        let aliased = realm.and_then(|realm| alias(user, realm)).and_then(|alias| self.account(&alias, credential));
+        exact.or(aliased).map(|account| (account.user.bytes(), &account.rights))
+    }
+
+    /// Returns warnings, with line numbers, about lines that may not do what their author expects.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// A repeated login can take rights away but not add any, so a stray line never makes an administrator.
+    fn add(&mut self, account: Account) {
+        let line = account.line;
+        let same_login = |earlier: &&mut Account| earlier.user == account.user && earlier.password == account.password;
+        if let Some(earlier) = self.all.iter_mut().find(same_login) {
+            let before = earlier.line;
+            if earlier.rights.include(&account.rights) {
+                *earlier = account;
+            }
+            self.warnings.push(format!(
+                "line {line}: repeats the user and password of line {before}; using the rights of line {}. Delete one of them",
+                earlier.line
+            ));
+            return;
+        }
+        if let Some(earlier) = self.all.iter().find(|earlier| earlier.user == account.user) {
+            self.warnings.push(format!(
+                "line {line}: repeats the user of line {} with another password; both passwords are valid",
+                earlier.line
+            ));
+        }
+        self.all.push(account);
+    }
+
+    /// Finds the matching account. The running time reveals neither which byte was wrong nor whether the user exists.
+    fn account(&self, user: &[u8], credential: Credential<'_>) -> Option<&Account> {
+        match credential {
+            Credential::Password(password) => {
+                // One more than the index of the first match, found without branching.
+                let found = self.all.iter().enumerate().fold(0, |found, (index, account)| {
+                    let is_match =
+                        usize::from(black_box(account.user.equals(user) & account.password.equals(password)));
+                    found + (index + 1) * (is_match & usize::from(found == 0))
+                });
+                self.all.get(found.checked_sub(1)?)
+            }
+            Credential::CramMd5 { challenge, digest } => {
+                let signs = |password: &[u8]| {
+                    let mac = Hmac::<Md5>::new_from_slice(password);
+                    mac.is_ok_and(|mac| mac.chain_update(challenge).verify_slice(&digest).is_ok())
+                };
+                // An HMAC for every account would stall the worker. An unknown user costs one HMAC, like a known one.
+                let named: Vec<&Account> = self.all.iter().filter(|account| account.user.equals(user)).collect();
+                if named.is_empty() {
+                    black_box(signs(b""));
+                }
+                named.into_iter().find(|account| signs(account.password.bytes()))
+            }
+        }
+    }
+}
+
+impl Rights {
+    /// Whether these rights allow everything that `other` allows.
+    fn include(&self, other: &Self) -> bool {
+        self.role >= other.role && other.prefix.starts_with(&self.prefix)
+    }
+}
+
+/// Returns the other spelling of a user name: with the realm if it has none, and without it if it has this one.
+fn alias(user: &[u8], realm: &str) -> Option<Vec<u8>> {
+    match user.iter().position(|&byte| byte == b'@') {
+        None => Some([user, b"@", realm.as_bytes()].concat()),
+        Some(at) => (&user[at + 1..] == realm.as_bytes()).then(|| user[..at].to_vec()),
+    }
+}
+
+/// Splits the password from the role and prefix that follow it, or returns `None` if there are none. A password may
+/// contain colons, so anything that is not exactly such fields is part of it.
+fn split_rights(rest_of_line: &[u8]) -> Option<(&[u8], Rights)> {
+    occurrences(rest_of_line, ROLE).find_map(|index| {
+        let fields = &rest_of_line[index + ROLE.len()..];
+        let (role, rest) = ROLES.iter().find_map(|(name, role)| Some((*role, fields.strip_prefix(*name)?)))?;
+        let prefix =
+            if rest.is_empty() { rest } else { rest.strip_prefix(PREFIX).filter(|prefix| is_prefix(prefix))? };
+        Some((&rest_of_line[..index], Rights { role, prefix: prefix.to_vec() }))
+    })
+}
+
+fn is_prefix(text: &[u8]) -> bool {
+    (1..=KEY_BYTES_MAX).contains(&text.len()) && !text.contains(&b' ')
+}
+
+/// Returns the offsets at which `needle` occurs in `text`.
+fn occurrences(text: &[u8], needle: &[u8]) -> impl Iterator<Item = usize> {
+    text.windows(needle.len()).enumerate().filter(move |(_, window)| *window == needle).map(|(index, _)| index)
+}
+
+impl Secret {
+    fn new(bytes: &[u8]) -> Self {
+        let mut padded = [0; LOGIN_BYTES_MAX];
+        padded[..bytes.len()].copy_from_slice(bytes);
+        Self { padded, len: bytes.len() }
+    }
+
+    fn bytes(&self) -> &[u8] {
+        &self.padded[..self.len]
+    }
+
+    fn equals(&self, other: &[u8]) -> bool {
+        let differing = self.padded.iter().zip(other).fold(0, |bits, (own, other)| bits | (own ^ other));
+        (black_box(differing) == 0) & (self.len == other.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_lines_of_user_and_password() {
+        let long = |bytes: usize| ["u:", &"p".repeat(bytes - 2)].concat();
+        let users = |count: usize| "u:p\n".repeat(count);
+        for (text, error) in [
+            ("u:p", None),
+            ("u:p\n", None),
+            ("u:p\r\nv:q\r\n", None),
+            ("u:p:q r\n:\n", None),
+            (&long(255), None),
+            (&users(256), None),
+            (&(long(255) + ":role=read-write:prefix=" + &"k".repeat(250)), None),
+            ("", Some("empty: expected user:password lines")),
+            ("\n", Some("empty: expected user:password lines")),
+            ("u\n", Some("line 1: expected user:password")),
+            ("u:p\n\n", None),
+            ("\r\nu:p\r\n \r\n", None),
+            ("\u{feff}", Some("empty: expected user:password lines")),
+            ("# users\nu:p\n", None),
+            ("#u:p\n", Some("empty: expected user:password lines")),
+            ("u:p\n# v:q\nw\n", Some("line 3: expected user:password")),
+            ("u:\0\n", Some("line 1: expected user:password")),
+            (&long(256), Some("line 1: longer than 255 bytes")),
+            (&(long(256) + ":role=admin"), Some("line 1: longer than 255 bytes")),
+            (&users(257), Some("257 users exceed the limit of 256")),
+        ] {
+            assert_eq!(Accounts::parse(text.as_bytes()).err().as_deref(), error, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn an_account_is_a_user_with_the_whole_password() {
+        let accounts = Accounts::parse(b"\xef\xbb\xbfuser:pass word\r\nbob:x\nempty:\n\n").expect("legal");
+        for (user, password, held) in [
+            ("user", "pass word", true),
+            ("bob", "x", true),
+            ("empty", "", true),
+            ("user", "x", false),
+            ("bob", "pass word", false),
+            ("user", "pass", false),
+            ("user", "pass word ", false),
+            ("user", "pass word\0", false),
+            ("use", "pass word", false),
+            ("", "", false),
+            ("user", &"x".repeat(16_384), false),
+        ] {
+            let found = accounts.find(user.as_bytes(), password.as_bytes());
+            assert_eq!(found, held.then_some(&Rights::default()), "{user} {password:?}");
+        }
+        assert_eq!(format!("{accounts:?}"), "3 accounts");
+    }
+
+    #[test]
+    fn a_line_may_end_in_a_role_and_a_prefix_and_all_else_is_the_password() {
+        let rights = |role, prefix: &str| Rights { role, prefix: prefix.as_bytes().to_vec() };
+        let everything = || rights(Role::Admin, "");
+        for (line, password, expected, is_doubtful) in [
+            ("u:p:role=read-only", "p", rights(Role::ReadOnly, ""), false),
+            ("u:p:role=read-write\r", "p", rights(Role::ReadWrite, ""), false),
+            ("u:p:role=admin", "p", everything(), false),
+            ("u::role=admin", "", everything(), false),
+            ("u:a:b c:role=read-only:prefix=x:", "a:b c", rights(Role::ReadOnly, "x:"), false),
+            ("u:p:role=read-write:prefix=x:role=admin", "p", rights(Role::ReadWrite, "x:role=admin"), false),
+            ("u:p:role=admin:role=read-only", "p:role=admin", rights(Role::ReadOnly, ""), true),
+            ("u:p:q", "p:q", everything(), false),
+            ("u:role=admin", "role=admin", everything(), false),
+            ("u:p:role=", "p:role=", everything(), true),
+            ("u:p:role=readonly", "p:role=readonly", everything(), true),
+            ("u:p:role=read-only ", "p:role=read-only ", everything(), true),
+            ("u:p:role=read-only:x", "p:role=read-only:x", everything(), true),
+            ("u:p:role=read-only:prefix=", "p:role=read-only:prefix=", everything(), true),
+            ("u:p:role=read-only:prefix=a b", "p:role=read-only:prefix=a b", everything(), true),
+            ("u:p:prefix=a", "p:prefix=a", everything(), true),
+        ] {
+            let accounts = Accounts::parse(line.as_bytes()).expect("legal");
+            assert_eq!(accounts.find(b"u", password.as_bytes()), Some(&expected), "{line}");
+            let warned = accounts.warnings().iter().any(|warning| warning.starts_with("line 1: taking"));
+            assert_eq!(warned, is_doubtful, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_comment_is_no_login() {
+        let accounts = Accounts::parse(b"#u:p\n  # v:p\nw#:p # q\n").expect("legal");
+        assert_eq!(format!("{accounts:?}"), "1 accounts");
+        assert!(accounts.find(b"#u", b"p").is_none() && accounts.find(b"w#", b"p # q").is_some());
+    }
+
+    #[test]
+    fn a_repeated_login_can_only_lose_rights() {
+        for (first, second, counts) in [
+            ("", ":role=read-only", 2),
+            (":role=read-only", "", 1),
+            (":role=admin:prefix=a", ":role=read-write:prefix=ab", 2),
+            (":role=admin:prefix=a", ":role=read-only", 1),
+        ] {
+            let lines = [format!("u:p{first}"), format!("u:p{second}")];
+            let both = Accounts::parse(lines.join("\n").as_bytes()).expect("legal");
+            let alone = Accounts::parse(lines[counts - 1].as_bytes()).expect("legal");
+            assert_eq!(both.find(b"u", b"p"), alone.find(b"u", b"p"), "{lines:?}");
+            let warning =
+                format!("line 2: repeats the user and password of line 1; using the rights of line {counts}.");
+            assert!(matches!(both.warnings(), [only] if only.starts_with(&warning)), "{:?}", both.warnings());
+        }
+    }
+
+    #[test]
+    fn a_user_may_have_several_passwords() {
+        let accounts = Accounts::parse(b"v:p\nu:p:role=read-only\nu:q:role=read-write\n").expect("legal");
+        let role = |password: &[u8]| accounts.find(b"u", password).map(|rights| rights.role);
+        assert_eq!((role(b"p"), role(b"q"), role(b"r")), (Some(Role::ReadOnly), Some(Role::ReadWrite), None));
+        let warning = "line 3: repeats the user of line 2 with another password; both passwords are valid";
+        assert_eq!(accounts.warnings(), [warning]);
+    }
+
+    #[test]
+    fn a_name_without_a_realm_is_in_that_of_the_host() {
+        let accounts = Accounts::parse(b"a@host:p\nb:p\nc@other:p\nd@host:p\nd:p\n").expect("legal");
+        for (user, account) in [
+            ("a", Some("a@host")),
+            ("a@host", Some("a@host")),
+            ("a@other", None),
+            ("b", Some("b")),
+            ("b@host", Some("b")),
+            ("b@other", None),
+            ("c", None),
+            ("c@other", Some("c@other")),
+            ("c@other@host", None),
+            ("d", Some("d")),
+            ("d@host", Some("d@host")),
+        ] {
+            let found = |password| accounts.authenticate(user.as_bytes(), Some("host"), Credential::Password(password));
+            assert_eq!(found(b"p").map(|(name, _)| name), account.map(str::as_bytes), "{user}");
+            assert_eq!(found(b"q"), None, "{user}");
+        }
+        assert_eq!(accounts.find(b"a", b"p"), None, "the text protocol has no realms");
+    }
+
+    #[test]
+    fn the_example_of_rfc_2195_logs_in() {
+        let accounts = Accounts::parse(b"tim:other\ntim:tanstaaftanstaaf\ntom:other\n").expect("legal");
+        let digest = 0xb913a602c7eda7a495b4e6e7334d3890_u128.to_be_bytes();
+        let logs_in = |user: &[u8], challenge| {
+            accounts.authenticate(user, None, Credential::CramMd5 { challenge, digest }).is_some()
+        };
+        let challenge = &b"<1896.697170952@postoffice.reston.mci.net>"[..];
+        assert!(logs_in(b"tim", challenge));
+        assert!(!logs_in(b"tom", challenge) && !logs_in(b"nobody", challenge) && !logs_in(b"tim", b"<another>"));
+    }
+}

@@ -1,0 +1,164 @@
+//! Parses `HOST[:PEERPORT]` for `--join` and `--advertise`. Names are not resolved here: the running node does that
+//! repeatedly.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+
+use memring_engine::cluster::membership::JoinKind;
+use memring_protocol::key::Token;
+
+use super::options::HOST_BYTES_MAX;
+
+/// A host at which to look for other nodes.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct JoinTarget {
+    /// An IP address, or a name, which stands for all its addresses.
+    pub host: String,
+    /// The peer port on that host. It defaults to this node's own.
+    pub port: Option<u16>,
+}
+
+/// The address and ports that a node advertises instead of those that it listens on.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct AdvertisedAddresses {
+    /// `--advertise`.
+    pub peer: Option<JoinTarget>,
+    /// `--advertise-client-port`.
+    pub client_port: Option<u16>,
+    /// `--advertise-admin-port`.
+    pub admin_port: Option<u16>,
+}
+
+/// The maximum number of targets. They are resolved sequentially, every few seconds.
+const TARGETS_MAX: usize = 256;
+
+impl JoinTarget {
+    /// Classifies the target by the addresses that it resolves to. A single host may have one address of each family.
+    pub fn kind(&self, addresses: &[SocketAddr]) -> JoinKind {
+        let (v4, v6): (BTreeSet<SocketAddr>, BTreeSet<SocketAddr>) =
+            addresses.iter().partition(|address| address.is_ipv4());
+        match v4.len().max(v6.len()) {
+            _ if self.host.parse::<IpAddr>().is_ok() => JoinKind::Address,
+            0 | 1 => JoinKind::Host,
+            _ => JoinKind::Service,
+        }
+    }
+
+    /// Returns a hash that is equal on nodes with equivalent targets. It includes the first search domain of
+    /// `resolv_conf`, because a short name refers to a different service in each Kubernetes namespace.
+    pub fn digest(targets: &[Self], default_port: u16, resolv_conf: &str) -> u64 {
+        let search =
+            resolv_conf.lines().filter_map(|line| line.strip_prefix("search")?.split_whitespace().next()).next_back();
+        let entries = targets.iter().map(|target| format!("{}:{}", target.host, target.port.unwrap_or(default_port)));
+        let entries: Vec<String> = entries.collect::<BTreeSet<String>>().into_iter().collect();
+        Token::of(format!("{} {}", entries.join(","), search.unwrap_or_default()).as_bytes()).0
+    }
+}
+
+impl fmt::Display for JoinTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.port {
+            Some(port) if self.host.contains(':') => write!(f, "[{}]:{port}", self.host),
+            Some(port) => write!(f, "{}:{port}", self.host),
+            None => f.write_str(&self.host),
+        }
+    }
+}
+
+pub(crate) fn targets(text: &str) -> Result<Vec<JoinTarget>, String> {
+    let targets: Vec<JoinTarget> =
+        text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(target).collect::<Result<_, _>>()?;
+    if targets.len() > TARGETS_MAX {
+        return Err(format!("{} nodes exceed the limit of {TARGETS_MAX}", targets.len()));
+    }
+    Ok(targets)
+}
+
+/// Parses `--advertise`. The host may be an IPv6 address with a zone.
+pub(crate) fn advertised(text: &str) -> Result<JoinTarget, String> {
+    let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
+    match bare.split_once('%') {
+        _ if text.contains([',', ' ', '/']) || text.len() > HOST_BYTES_MAX => {
+            Err("expected one address or host name".to_owned())
+        }
+        Some((address, _zone)) if address.parse::<Ipv6Addr>().is_ok() => {
+            Ok(JoinTarget { host: bare.to_owned(), port: None })
+        }
+        _ => target(text),
+    }
+}
+
+fn target(text: &str) -> Result<JoinTarget, String> {
+    let expected = || format!("expected HOST[:PEERPORT], not {text:?}");
+    let (host, port) = match text.strip_prefix('[') {
+        Some(bracketed) => {
+            let (host, rest) = bracketed.split_once(']').ok_or_else(expected)?;
+            (host, if rest.is_empty() { None } else { Some(rest.strip_prefix(':').ok_or_else(expected)?) })
+        }
+        None if text.parse::<Ipv6Addr>().is_ok() => (text, None),
+        None => text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port))),
+    };
+    let port = match port {
+        Some(port) => Some(port.parse::<u16>().ok().filter(|&port| port != 0).ok_or_else(expected)?),
+        None => None,
+    };
+    let is_name = !host.contains([':', '/', ' ', '[']) && !host.is_empty() && host.len() <= HOST_BYTES_MAX;
+    if !is_name && host.parse::<Ipv6Addr>().is_err() {
+        return Err(expected());
+    }
+    Ok(JoinTarget { host: host.to_owned(), port })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_digest_ignores_order_and_distinguishes_namespaces() {
+        let digest = |text, resolv_conf| JoinTarget::digest(&targets(text).expect("legal"), 7, resolv_conf);
+        let (prod, test) = ("nameserver 10.0.0.1\nsearch prod.svc svc\n", "search test.svc svc\n");
+        assert_eq!(digest("a,b:7", prod), digest("b,a", prod));
+        assert_ne!(digest("a", prod), digest("a", test));
+        assert_ne!(digest("a", prod), digest("b", prod));
+    }
+
+    #[test]
+    fn an_advertised_address_may_have_a_port() {
+        let parsed = |text| advertised(text).map(|target| (target.host, target.port)).ok();
+        for (text, host, port) in [
+            ("a", "a", None),
+            ("a:7", "a", Some(7)),
+            ("::1", "::1", None),
+            ("[::1]:7", "::1", Some(7)),
+            ("fe80::1%eth0", "fe80::1%eth0", None),
+        ] {
+            assert_eq!(parsed(text), Some((host.to_owned(), port)));
+        }
+        assert_eq!(["", "a:0", "a:b", "a,b"].map(parsed), [None, None, None, None]);
+    }
+
+    #[test]
+    fn a_target_is_a_host_and_perhaps_a_port() {
+        type Case = (&'static str, Option<&'static [(&'static str, Option<u16>)]>);
+        let cases: [Case; 12] = [
+            ("", Some(&[])),
+            ("a", Some(&[("a", None)])),
+            ("a:1,b", Some(&[("a", Some(1)), ("b", None)])),
+            ("a, b:2,", Some(&[("a", None), ("b", Some(2))])),
+            ("10.0.0.1:11212", Some(&[("10.0.0.1", Some(11_212))])),
+            ("::1", Some(&[("::1", None)])),
+            ("[::1]:7", Some(&[("::1", Some(7))])),
+            ("[::1]", Some(&[("::1", None)])),
+            ("a:0", None),
+            ("a:b", None),
+            ("[::1", None),
+            ("http://a", None),
+        ];
+        for (text, expected) in cases {
+            let got = targets(text).ok();
+            let got: Option<Vec<_>> = got.as_ref().map(|got| got.iter().map(|t| (t.host.as_str(), t.port)).collect());
+            assert_eq!(got.as_deref(), expected, "{text}");
+        }
+    }
+}

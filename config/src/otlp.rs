@@ -1,0 +1,234 @@
+//! Trace export settings: `--traces-to` and OpenTelemetry's standard variables `OTEL_EXPORTER_OTLP_*`.
+//!
+//! Platforms set these variables for all programs, so an invalid one gives a warning and never prevents the start. A
+//! message never includes a variable's value, which can hold a password.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use http::{HeaderMap, HeaderName, HeaderValue, header};
+use memring_tls::ClientFiles;
+use percent_encoding::percent_decode_str;
+
+use super::receiver::{TraceReceiver, endpoint};
+
+/// How long one request may take by default, as the specification says.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The longest timeout, which also stands for 0, the specification's "no limit".
+const TIMEOUT_MAX: Duration = Duration::from_secs(10 * 60);
+
+const HEADERS_MAX: usize = 64;
+
+/// Headers that describe the body, which only the exporter knows.
+const RESERVED_HEADERS: [HeaderName; 4] =
+    [header::CONTENT_ENCODING, header::CONTENT_LENGTH, header::CONTENT_TYPE, header::TRANSFER_ENCODING];
+
+/// The combined result of the option and the variables.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Otlp {
+    /// `None` if nothing is traced.
+    pub export: Option<TraceExport>,
+    /// Warnings about unusable variables, for the log.
+    pub warnings: Vec<String>,
+}
+
+/// Where and how spans are sent.
+#[derive(Clone, PartialEq, Debug)]
+pub struct TraceExport {
+    /// The receiver.
+    pub to: TraceReceiver,
+    /// Headers to add to each request.
+    pub headers: HeaderMap,
+    /// The CA and client certificate for HTTPS.
+    pub tls: ClientFiles,
+    /// How long one request may take.
+    pub timeout: Duration,
+    /// Whether requests are compressed.
+    pub gzip: bool,
+}
+
+type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// A variable that is set and not empty.
+struct Variable {
+    name: String,
+    value: String,
+    /// Whether it is the one for traces, and not the one for all signals.
+    is_specific: bool,
+}
+
+impl Variable {
+    /// Looks up a variable, preferring the one for traces to the one for all signals.
+    fn find(environment: Environment<'_>, suffix: &str) -> Option<Self> {
+        [("TRACES_", true), ("", false)].into_iter().find_map(|(signal, is_specific)| {
+            let name = format!("OTEL_EXPORTER_OTLP_{signal}{suffix}");
+            let value = environment(&name).filter(|value| !value.is_empty())?;
+            Some(Self { name, value, is_specific })
+        })
+    }
+
+    fn error(&self, why: &str) -> String {
+        format!("{}: {why}", self.name)
+    }
+}
+
+impl Otlp {
+    /// Reads the settings. `option` is `--traces-to`, which overrides the variables. There is no default receiver.
+    pub(crate) fn read(option: Option<&TraceReceiver>, environment: Environment<'_>) -> Self {
+        let mut warnings = Vec::new();
+        let export = export(option, environment, &mut warnings).unwrap_or_else(|why| {
+            warnings.push(format!("{why}; sending no traces"));
+            None
+        });
+        Self { export, warnings }
+    }
+}
+
+fn export(
+    option: Option<&TraceReceiver>,
+    environment: Environment<'_>,
+    warnings: &mut Vec<String>,
+) -> Result<Option<TraceExport>, String> {
+    let to = match option {
+        Some(to) => Some(to.clone()),
+        None => receiver(environment)?,
+    };
+    let Some(to) = to else { return Ok(None) };
+    let find = |suffix| Variable::find(environment, suffix);
+    let headers = find("HEADERS").map(|found| headers(&found.value).map_err(|why| found.error(&why))).transpose()?;
+    let path = |suffix| find(suffix).map(|found| PathBuf::from(found.value));
+    // A key may be in the file of its certificate.
+    let identity = path("CLIENT_CERTIFICATE").map(|cert| (cert.clone(), path("CLIENT_KEY").unwrap_or(cert)));
+    let tls = ClientFiles { ca: path("CERTIFICATE"), own: identity };
+    let timeout = find("TIMEOUT").map_or(DEFAULT_TIMEOUT, |found| match found.value.parse() {
+        Ok(0) => TIMEOUT_MAX,
+        Ok(milliseconds) => Duration::from_millis(milliseconds).min(TIMEOUT_MAX),
+        Err(_) => {
+            warnings.push(found.error("expected whole milliseconds; using 10000"));
+            DEFAULT_TIMEOUT
+        }
+    });
+    let gzip = find("COMPRESSION").is_some_and(|found| {
+        let is = |word| found.value.eq_ignore_ascii_case(word);
+        if !is("gzip") && !is("none") {
+            warnings.push(found.error("expected gzip or none; using none"));
+        }
+        is("gzip")
+    });
+    Ok(Some(TraceExport { to, headers: headers.unwrap_or_default(), tls, timeout, gzip }))
+}
+
+/// The receiver that the variables name, unless they switch traces off.
+fn receiver(environment: Environment<'_>) -> Result<Option<TraceReceiver>, String> {
+    let lowercase = |name| environment(name).unwrap_or_default().to_ascii_lowercase();
+    let exporters = lowercase("OTEL_TRACES_EXPORTER");
+    let is_selected = exporters.is_empty() || exporters.split(',').any(|exporter| exporter.trim() == "otlp");
+    let is_on = is_selected && lowercase("OTEL_SDK_DISABLED") != "true";
+    let Some(found) = Variable::find(environment, "ENDPOINT").filter(|_| is_on) else { return Ok(None) };
+    if let Some(protocol) = Variable::find(environment, "PROTOCOL")
+        && !protocol.value.eq_ignore_ascii_case("http/protobuf")
+    {
+        return Err(protocol.error("only http/protobuf is supported: set --traces-to to the receiver's HTTP port"));
+    }
+    endpoint(&found.value, found.is_specific).map(Some).map_err(|why| found.error(&why))
+}
+
+/// Parses `NAME=VALUE,NAME=VALUE` with percent-encoded values, as in W3C Baggage.
+fn headers(text: &str) -> Result<HeaderMap, String> {
+    let mut headers = HeaderMap::new();
+    for (number, pair) in (1..).zip(text.split(',').filter(|pair| !pair.trim().is_empty())) {
+        let wrong = |why: &str| format!("header {number}: {why}");
+        if number > HEADERS_MAX {
+            return Err(format!("more than {HEADERS_MAX} headers"));
+        }
+        let (name, value) = pair.split_once('=').ok_or_else(|| wrong("expected NAME=VALUE"))?;
+        let name = HeaderName::try_from(name.trim()).map_err(|_| wrong("not a valid name"))?;
+        if RESERVED_HEADERS.contains(&name) {
+            return Err(wrong(&format!("{name} cannot be set")));
+        }
+        let value: Vec<u8> = percent_decode_str(value.trim()).collect();
+        let mut value = HeaderValue::from_bytes(&value).map_err(|_| wrong("the value has a control character"))?;
+        value.set_sensitive(true);
+        headers.append(name, value);
+    }
+    Ok(headers)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Names without the prefix get `OTEL_EXPORTER_OTLP_`.
+    fn read(option: Option<&str>, variables: &[(&str, &str)]) -> Otlp {
+        let option = option.map(|text| crate::receiver::receiver(text).expect("a URL"));
+        let environment = |wanted: &str| {
+            let is_it = |name: &str| name == wanted || Some(name) == wanted.strip_prefix("OTEL_EXPORTER_OTLP_");
+            variables.iter().find(|(name, _)| is_it(name)).map(|(_, value)| (*value).to_owned())
+        };
+        Otlp::read(option.as_ref(), &environment)
+    }
+
+    #[test]
+    fn the_receiver_is_chosen_as_the_specification_says() {
+        let general = ("ENDPOINT", "http://a:1");
+        for (option, variables, expected) in [
+            (None, &[][..], None),
+            (None, &[("HEADERS", "a=b"), ("ENDPOINT", "")], None),
+            (None, &[general], Some("http://a:1/v1/traces")),
+            (None, &[("ENDPOINT", "https://a/otlp/")], Some("https://a:443/otlp/v1/traces")),
+            (None, &[("ENDPOINT", "http://a/otlp?x=1")], Some("http://a:80/otlp/v1/traces?x=1")),
+            (None, &[general, ("TRACES_ENDPOINT", "http://b:2")], Some("http://b:2/")),
+            (None, &[general, ("TRACES_ENDPOINT", "")], Some("http://a:1/v1/traces")),
+            (
+                None,
+                &[general, ("PROTOCOL", "grpc"), ("TRACES_PROTOCOL", "http/protobuf")],
+                Some("http://a:1/v1/traces"),
+            ),
+            (None, &[general, ("OTEL_SDK_DISABLED", "TRUE")], None),
+            (None, &[general, ("OTEL_TRACES_EXPORTER", "none")], None),
+            (Some("c"), &[general, ("PROTOCOL", "grpc")], Some("http://c:4318/v1/traces")),
+        ] {
+            let Otlp { export, warnings } = read(option, variables);
+            assert_eq!(export.map(|export| export.to.to_string()).as_deref(), expected, "{variables:?}");
+            assert_eq!(warnings, [""; 0]);
+        }
+    }
+
+    #[test]
+    fn headers_are_decoded_and_never_shown() {
+        let otlp = read(Some("a"), &[("HEADERS", " X-Scope-OrgID = team ,Authorization=Basic%20c2VjcmV0==,")]);
+        assert!(!format!("{otlp:?}").contains("c2VjcmV0"));
+        let headers = otlp.export.expect("an export").headers;
+        assert!(headers["x-scope-orgid"] == "team" && headers["authorization"] == "Basic c2VjcmV0==");
+    }
+
+    #[test]
+    fn a_wrong_variable_is_named_without_its_value() {
+        let many = "a=secret,".repeat(HEADERS_MAX + 1);
+        for (name, value, warning, exports) in [
+            ("HEADERS", "secret", "header 1: expected NAME=VALUE", false),
+            ("HEADERS", "a=b,c=secret%0d%0aX: y", "header 2: the value has a control character", false),
+            ("HEADERS", "a secret=b", "header 1: not a valid name", false),
+            ("HEADERS", "Content-Length=1", "header 1: content-length cannot be set", false),
+            ("HEADERS", &many, "more than 64 headers", false),
+            ("TRACES_ENDPOINT", "http://user:secret@a", "expected http://", false),
+            ("TRACES_ENDPOINT", "a:4317", "expected http://", false),
+            ("PROTOCOL", "grpc", "only http/protobuf is supported", false),
+            ("TIMEOUT", "10s", "expected whole milliseconds", true),
+            ("COMPRESSION", "zstd", "expected gzip or none", true),
+        ] {
+            let Otlp { export, warnings } = read(None, &[("ENDPOINT", "http://a:1"), (name, value)]);
+            assert_eq!((export.is_some(), warnings.len()), (exports, 1), "{name}={value}");
+            assert!(warnings[0].starts_with(&format!("OTEL_EXPORTER_OTLP_{name}: {warning}")), "{warnings:?}");
+            assert!(!warnings[0].contains("secret"), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn a_timeout_is_in_milliseconds_and_has_a_limit() {
+        for (text, expected) in [("", DEFAULT_TIMEOUT), ("250", Duration::from_millis(250)), ("0", TIMEOUT_MAX)] {
+            assert_eq!(read(Some("a"), &[("TIMEOUT", text)]).export.expect("an export").timeout, expected);
+        }
+    }
+}

@@ -1,0 +1,272 @@
+//! The admin HTTP server: health probes, metrics, cluster state, draining, and the dashboard.
+//!
+//! It runs on the control thread, so `/livez` stops answering if that thread hangs. It sends no CORS headers, because a
+//! page from another site must not read or control the cache.
+
+mod explain;
+mod fan_out;
+mod findings;
+pub(crate) mod health;
+pub(crate) mod listener;
+mod live;
+pub(crate) mod metrics;
+mod page;
+mod profile;
+#[cfg(test)]
+mod reference;
+mod ring;
+mod stop;
+mod usage;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use axum::Router;
+use axum::extract::{ConnectInfo, DefaultBodyLimit, Request, State};
+use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse, Json, Response};
+use axum::routing::{get, post};
+use memring_engine::now::Mono;
+use memring_engine::report::{ClusterView, StatusFormatter, StatusView, cluster_view, stat_lines};
+use memring_engine::state::Shared;
+use memring_server::node::context::ServerContext;
+use memring_server::node::control::ControlHandle;
+use memring_server::runtime::clock::Clock;
+use memring_server::security::Security;
+use memring_server::security::handshakes::TlsAcceptor;
+use memring_server::storage::job::RestoreProgress;
+use memring_server::telemetry::inspect::HISTORY_INTERVAL;
+use serde::{Deserialize, Serialize};
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+
+use crate::admin::listener::{AdminClient, AdminListener};
+use crate::admin::metrics::Metrics;
+use crate::node::join::JoinProblems;
+use crate::telemetry::profile::Profiler;
+
+pub(crate) use self::fan_out::fan_out_limit;
+
+/// The paths that `--open-probes` serves without TLS. `/` and `*` then act only as probes.
+const OPEN_PATHS: [&str; 6] = ["/", "*", "/livez", "/readyz", "/startupz", "/metrics"];
+
+/// The largest body of a preStop hook's report: one line, plus JSON overhead.
+const REPORT_BYTES_MAX: usize = 4096;
+
+pub(crate) struct Admin {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) join_problems: Arc<JoinProblems>,
+    pub(crate) clock: Clock,
+    /// When each event loop last completed an iteration, in microseconds of the monotonic clock.
+    pub(crate) heartbeats: Vec<Arc<AtomicU64>>,
+    pub(crate) stopping: Arc<AtomicBool>,
+    pub(crate) restore_progress: Arc<RestoreProgress>,
+    pub(crate) control: ControlHandle,
+    pub(crate) metrics: Metrics,
+    /// Limits how many requests may query the other nodes at once.
+    pub(crate) fan_outs: Semaphore,
+    /// None without `--profiling`.
+    pub(crate) profiler: Option<Profiler>,
+}
+
+impl Admin {
+    /// Whether a client may see keys and log lines, which takes the same credentials as changing state. If memcached
+    /// clients must log in and neither a token nor a CA is configured, nobody may.
+    fn may_see_keys(&self, visitor: AdminClient, headers: &HeaderMap) -> bool {
+        let context = &self.metrics.context;
+        let is_open = !context.security.has_admin_auth() && context.auth.is_none();
+        is_open || visitor.has_certificate || has_token(&context.security, headers)
+    }
+
+    /// The error message for a client that may not see keys.
+    fn key_access_error(&self) -> &'static str {
+        match self.metrics.context.security.has_admin_auth() {
+            true => "this needs the token of --admin-token-file or a client certificate",
+            false => "clients log in here (--auth-file), so this needs --admin-token-file, or --tls-cert and --tls-ca",
+        }
+    }
+
+    /// Appends one interval to the history every few seconds. Never returns.
+    async fn record_history(&self) {
+        loop {
+            tokio::time::sleep(HISTORY_INTERVAL).await;
+            self.metrics.end_interval(self.clock.now());
+        }
+    }
+}
+
+pub(crate) async fn serve(listener: TcpListener, admin: Admin, guard: Rc<TlsAcceptor>) {
+    let (security, admin) = (Arc::clone(&guard.security), Arc::new(admin));
+    let history = Arc::clone(&admin);
+    tokio::task::spawn_local(async move { history.record_history().await });
+    tokio::task::spawn_local(live::sample_members(Arc::clone(&admin)));
+    tokio::task::spawn_local(findings::sample_counters(Arc::clone(&admin)));
+    let routes = Router::new()
+        .route("/", get(index).options(readyz))
+        .merge(page::files())
+        .route("/api/node", get(live::node))
+        .route("/api/live", get(live::live))
+        .route("/api/homes", get(live::replicas))
+        .route("/api/explain", get(explain::cluster))
+        .route(explain::NODE_PATH, get(explain::node))
+        .route("/api/usage", get(usage::cluster))
+        .route(usage::NODE_PATH, get(usage::node))
+        .route("/debug/flamegraph", get(profile::flame_graph))
+        .route("/debug/pprof/profile", get(profile::pprof_profile))
+        .route("/livez", get(livez).options(livez))
+        .route("/readyz", get(readyz).options(readyz))
+        .route("/startupz", get(startupz).options(startupz))
+        .route("/metrics", get(metrics))
+        .route("/api/cluster", get(cluster))
+        .route("/api/safe-to-stop", get(stop::safe_to_stop))
+        .route("/api/report", get(findings::report))
+        .route("/api/findings", get(findings::findings))
+        .route("/api/drain", post(ring::drain).get(ring::drain_progress))
+        .route("/api/drain/cancel", post(ring::cancel_drain))
+        .route("/api/remove", post(ring::remove).get(ring::remove))
+        .route("/api/prestop", post(prestop).layer(DefaultBodyLimit::max(REPORT_BYTES_MAX)))
+        .fallback(not_found)
+        .with_state(admin)
+        .layer(middleware::from_fn_with_state(security, authorize));
+    let admin_listener = AdminListener::open(listener, guard);
+    if let Err(error) = axum::serve(admin_listener, routes.into_make_service_with_connect_info::<AdminClient>()).await {
+        tracing::error!(%error, "the admin port has stopped");
+    }
+}
+
+/// Middleware that enforces TLS, and requires a token or a client certificate for requests that change state if either
+/// is configured.
+async fn authorize(
+    State(security): State<Arc<Security>>,
+    ConnectInfo(visitor): ConnectInfo<AdminClient>,
+    request: Request,
+    next: Next,
+) -> Response {
+    if visitor.lacks_tls && !OPEN_PATHS.contains(&request.uri().path()) {
+        return tls_required();
+    }
+    let is_read = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
+    if !is_read && security.has_admin_auth() && !visitor.has_certificate && !has_token(&security, request.headers()) {
+        let challenge = [(header::WWW_AUTHENTICATE, "Bearer")];
+        return (
+            StatusCode::UNAUTHORIZED,
+            challenge,
+            "this needs the token of --admin-token-file or a client certificate\n",
+        )
+            .into_response();
+    }
+    next.run(request).await
+}
+
+fn tls_required() -> Response {
+    (StatusCode::FORBIDDEN, "without TLS, only probes and /metrics are answered\n").into_response()
+}
+
+fn has_token(security: &Security, headers: &HeaderMap) -> bool {
+    let presented = headers.get(header::AUTHORIZATION).map(|value| value.as_bytes());
+    presented.is_some_and(|presented| match presented.split_at_checked(BEARER.len()) {
+        Some((scheme, token)) => scheme.eq_ignore_ascii_case(BEARER) && security.is_token(token.trim_ascii()),
+        None => false,
+    })
+}
+
+/// The prefix of a bearer token (RFC 6750, 2.1), which is case-insensitive.
+const BEARER: &[u8] = b"bearer ";
+
+/// Serves the dashboard to browsers. Load balancers probe `/` by default, so other clients get the status of `/readyz`.
+async fn index(
+    State(admin): State<Arc<Admin>>,
+    ConnectInfo(visitor): ConnectInfo<AdminClient>,
+    headers: HeaderMap,
+) -> Response {
+    let accepted = headers.get(header::ACCEPT).and_then(|types| types.to_str().ok());
+    let is_browser = accepted.is_some_and(|types| types.contains("text/html"));
+    match (visitor.lacks_tls, is_browser) {
+        (true, true) => tls_required(),
+        (true, false) => readyz(State(admin)).await,
+        (false, true) => page::index().await,
+        (false, false) => (readyz(State(admin)).await.status(), page::index().await).into_response(),
+    }
+}
+
+/// The fallback handler. It also answers `OPTIONS *`, a common HAProxy health check that no route can match.
+async fn not_found(admin: State<Arc<Admin>>, request: Request) -> Response {
+    match request.method() == Method::OPTIONS && request.uri() == "*" {
+        true => readyz(admin).await,
+        false => StatusCode::NOT_FOUND.into_response(),
+    }
+}
+
+async fn livez(State(admin): State<Arc<Admin>>) -> Response {
+    let heartbeats = admin.heartbeats.iter().map(|heartbeat| Mono(heartbeat.load(Ordering::Relaxed)));
+    probe_response(health::live(admin.clock.mono(), heartbeats))
+}
+
+async fn readyz(State(admin): State<Arc<Admin>>) -> Response {
+    let is_stopping = admin.stopping.load(Ordering::Relaxed);
+    let ready = || health::ready(is_stopping, admin.shared.drain_view().state, admin.shared.is_ready());
+    probe_response(health::has_items(admin.restore_progress.percent()).and_then(|()| ready()))
+}
+
+async fn startupz(State(admin): State<Arc<Admin>>) -> Response {
+    let waiting = admin.join_problems.waiting(&admin.shared);
+    let has_ring = admin.shared.waiting().is_none_or(|waiting| waiting.knows_ring);
+    let started = || health::started(admin.clock.mono(), admin.shared.is_settled(), has_ring, waiting);
+    probe_response(health::has_items(admin.restore_progress.percent()).and_then(|()| started()))
+}
+
+async fn metrics(State(admin): State<Arc<Admin>>, headers: HeaderMap) -> Response {
+    admin.metrics.respond(admin.clock.now(), &headers)
+}
+
+async fn cluster(State(admin): State<Arc<Admin>>) -> Response {
+    let restoring = health::has_items(admin.restore_progress.percent()).err();
+    let waiting = restoring.or_else(|| admin.join_problems.waiting(&admin.shared));
+    Json(ClusterView { waiting, ..cluster_view(&admin.shared) }).into_response()
+}
+
+/// The JSON of `config get status`.
+#[derive(Serialize)]
+struct StatusJson {
+    #[serde(flatten)]
+    status: StatusView,
+    /// The counters of refusals and disk errors that have grown in the last minutes.
+    recent: BTreeMap<String, u64>,
+}
+
+/// Returns the function that renders `config get status`: the engine's status, plus what only the server knows.
+pub(crate) fn status_text(join_problems: Arc<JoinProblems>, context: Arc<ServerContext>) -> StatusFormatter {
+    Arc::new(move |shared, status| {
+        let cluster = ClusterView { waiting: join_problems.waiting(shared), ..status.cluster };
+        context.resources.publish_stats(shared);
+        let recent = context.recent.growth(&stat_lines(shared, context.resources.clock.now().cluster, ""));
+        serde_json::to_string(&StatusJson { status: StatusView { cluster, ..status }, recent }).ok()
+    })
+}
+
+/// A report from a pod's preStop hook. Kubernetes discards a hook's own output, so it goes to the node's log.
+#[derive(Deserialize)]
+struct HookReport {
+    line: String,
+    /// Whether the hook could not do its work.
+    failed: bool,
+}
+
+async fn prestop(Json(HookReport { line, failed }): Json<HookReport>) -> StatusCode {
+    let line: String = line.chars().filter(|letter| !letter.is_control()).collect();
+    match failed {
+        true => tracing::warn!("prestop: {line}"),
+        false => tracing::info!("prestop: {line}"),
+    }
+    StatusCode::NO_CONTENT
+}
+
+fn probe_response(verdict: Result<(), String>) -> Response {
+    match verdict {
+        Ok(()) => (StatusCode::OK, "ok\n").into_response(),
+        Err(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("{why}\n")).into_response(),
+    }
+}

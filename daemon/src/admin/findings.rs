@@ -1,0 +1,77 @@
+//! `/api/findings` runs the checks of `memring doctor` on the members whose admin ports this node can reach.
+//! `/api/report` is this node's input to them.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::response::Json;
+use memring_engine::report::{ClusterView, MemberRow, cluster_view, stat_lines};
+use memring_server::telemetry::recent::SAMPLE_PERIOD;
+
+use super::{Admin, fan_out};
+use crate::doctor::{self, DoctorFinding, NodeReport, NodeResult, ReportedMember, RingStatus, SETTINGS, STATS};
+
+pub(super) async fn report(State(admin): State<Arc<Admin>>) -> Json<NodeReport> {
+    Json(own_report(&admin, &cluster_view(&admin.shared)))
+}
+
+pub(super) async fn findings(State(admin): State<Arc<Admin>>) -> Json<Vec<DoctorFinding>> {
+    let cluster = cluster_view(&admin.shared);
+    let own = NodeResult { server: admin.shared.settings().peer.to_string(), report: Ok(own_report(&admin, &cluster)) };
+    let answers = fan_out::query_all(&admin, &cluster, |member| fetch_report(&admin, member)).await;
+    // A closed admin port is no fault, and a member that is down shows in the reports of the others.
+    let answered = answers.into_iter().filter(|(_, report)| report.is_ok());
+    let others = answered.map(|(member, report)| NodeResult { server: member.admin.clone(), report });
+    Json(doctor::findings(&std::iter::once(own).chain(others).collect::<Vec<_>>()))
+}
+
+/// Periodically samples the counters of refusals and disk errors. Never returns.
+pub(super) async fn sample_counters(admin: Arc<Admin>) {
+    loop {
+        tokio::time::sleep(SAMPLE_PERIOD).await;
+        admin.metrics.context.recent.sample(&stat_lines(&admin.shared, admin.clock.now().cluster, ""));
+    }
+}
+
+async fn fetch_report(admin: &Admin, member: &MemberRow) -> Result<NodeReport, String> {
+    let json = match fan_out::get(admin, member, "/api/report", None).await {
+        // An earlier release reports only its view of the ring.
+        Err(error) if error == fan_out::UNKNOWN_PATH => fan_out::get(admin, member, "/api/cluster", None).await?,
+        json => json?,
+    };
+    let report: NodeReport = serde_json::from_value(json).map_err(|error| error.to_string())?;
+    Ok(NodeReport { received_at_s: unix_s(admin), ..report })
+}
+
+/// Builds this node's report. Anybody may read the admin port, so it has only the statistics that the rules need.
+fn own_report(admin: &Admin, cluster: &ClusterView) -> NodeReport {
+    let (shared, context, now) = (&admin.shared, &admin.metrics.context, admin.clock.now().cluster);
+    context.resources.publish_stats(shared);
+    let stats = stat_lines(shared, now, "");
+    let member = |row: &MemberRow| ReportedMember {
+        name: row.name.clone(),
+        state: row.state.to_owned(),
+        client: row.client.clone(),
+        peer: row.peer.clone(),
+        admin: row.admin.clone(),
+    };
+    let status = RingStatus {
+        node: cluster.node.clone(),
+        ring_id: cluster.ring_id.clone(),
+        waiting: admin.join_problems.waiting(shared),
+        other_rings: cluster.other_rings.clone(),
+        members: cluster.members.iter().map(member).collect(),
+        recent: Some(context.recent.growth(&stats)),
+        estimate: cluster.estimate.clone(),
+    };
+    let [stats, settings] =
+        [(stats, &STATS[..]), (stat_lines(shared, now, "settings"), &SETTINGS[..])].map(|(lines, names)| {
+            let lines = lines.into_iter().map(|(name, value)| (name.into_owned(), value));
+            lines.filter(|(name, _)| names.contains(&name.as_str())).collect()
+        });
+    NodeReport { status, stats, settings, received_at_s: unix_s(admin), unreachable: Vec::new() }
+}
+
+fn unix_s(admin: &Admin) -> u64 {
+    admin.clock.unix_us() / 1_000_000
+}

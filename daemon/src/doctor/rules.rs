@@ -1,0 +1,416 @@
+//! Derives findings from the nodes' reports. A healthy cluster has none.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use memring_engine::cluster::membership::OtherRing;
+use memring_protocol::level::majority;
+use memring_server::telemetry::recent::WINDOW_MINUTES;
+
+use super::remedy::{Remedy, join_names};
+use super::report::{NodeReport, NodeResult, ReportedMember};
+use super::{DoctorFinding, sizing};
+
+/// A smaller clock skew is harmless.
+const CLOCK_SKEW_MAX_S: u64 = 2;
+
+/// The share of the connection limit that is reported before connections are refused.
+const CONNECTIONS_PERCENT_MAX: u64 = 90;
+
+/// Any disk is occasionally slow or fails. It is reported above one error in this many operations.
+const DISK_OPERATIONS_PER_ERROR: u64 = 100;
+
+const RING: &str = "the ring";
+const CLUSTER: &str = "the cluster";
+
+/// A node that has responded: the address that was queried, and its report.
+type Responder<'a> = (&'a str, &'a NodeReport);
+
+/// Returns all findings without duplicates. A lost quorum comes first.
+pub fn findings(results: &[NodeResult]) -> Vec<DoctorFinding> {
+    let nodes: Vec<Responder<'_>> =
+        results.iter().filter_map(|visit| Some((visit.server.as_str(), visit.report.as_ref().ok()?))).collect();
+    let mut found: Vec<DoctorFinding> = results.iter().filter_map(no_answer).collect();
+    for (_, report) in &nodes {
+        found.extend(membership(report, &nodes));
+        found.extend(report.status.other_rings.iter().map(|ring| split(&report.status.node, ring)));
+        found.extend(clock(report));
+        found.extend(refusals(report));
+        found.extend(disks(report));
+    }
+    found.extend(same_names(&nodes));
+    found.extend(rings(&nodes));
+    found.extend(releases(&nodes));
+    found.extend(options(&nodes));
+    found.extend(loopback(&nodes));
+    // All nodes have the same estimate, but may have received it at different moments.
+    let estimate = nodes.iter().find_map(|(_, report)| report.status.estimate.as_ref());
+    found.extend(estimate.into_iter().flat_map(sizing::findings).map(|(text, remedy)| finding(CLUSTER, text, remedy)));
+    found.sort_by_cached_key(|found| (!matches!(found.remedy, Remedy::RestartOrForce(_)), found.clone()));
+    found.dedup();
+    found
+}
+
+fn finding(node: &str, finding: String, remedy: Remedy) -> DoctorFinding {
+    DoctorFinding { node: node.to_owned(), finding, remedy }
+}
+
+/// Formats a count as "1 value" or "2 values".
+fn pluralize(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// The time that [`NodeReport::recent`] covers.
+fn period(report: &NodeReport) -> String {
+    match report.status.recent {
+        Some(_) => format!("in the last {WINDOW_MINUTES} minutes"),
+        None => "since its start".to_owned(),
+    }
+}
+
+fn no_answer(NodeResult { server, report }: &NodeResult) -> Option<DoctorFinding> {
+    let error = report.as_ref().err()?;
+    Some(finding(server, format!("{server} does not answer: {error}"), Remedy::StartNode))
+}
+
+/// Checks the members that are down or unreachable from one node.
+fn membership(report: &NodeReport, nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
+    let (node, members) = (&report.status.node, &report.status.members);
+    let is_running = |member: &ReportedMember| nodes.iter().any(|(_, other)| other.status.node == member.name);
+    let down: Vec<&ReportedMember> = members.iter().filter(|member| member.is_down() && !is_running(member)).collect();
+    // A joining member has no vote.
+    let voters = members.iter().filter(|member| member.state != "joining").count();
+    let mut found = Vec::new();
+    if !down.is_empty() && voters - down.len() < majority(voters) {
+        let names: Vec<String> = down.iter().map(|member| member.name.clone()).collect();
+        let text = format!(
+            "the ring has lost its quorum: {} {} down, and it needs {} of its {voters} members",
+            join_names(&names),
+            if names.len() == 1 { "is" } else { "are" },
+            majority(voters),
+        );
+        found.push(finding(RING, text, Remedy::RestartOrForce(names)));
+    } else {
+        // With a majority up, the others are declared failed if they stay down.
+        for ReportedMember { name, .. } in down.into_iter().filter(|member| member.state == "failed") {
+            found.push(finding(name, format!("{name} is down"), Remedy::RestartOrRemove(name.clone())));
+        }
+        if let Some(waiting) = &report.status.waiting {
+            found.push(finding(node, format!("{node} has no ring: {waiting}"), Remedy::CorrectJoin));
+        }
+    }
+    let is_unreachable =
+        |member: &&ReportedMember| matches!(member.state.as_str(), "failed" | "suspect") && is_running(member);
+    for ReportedMember { name, .. } in members.iter().filter(is_unreachable) {
+        found.push(finding(name, format!("{name} is running, but {node} cannot reach it"), Remedy::OpenPeerPort));
+    }
+    for (name, peer) in &report.unreachable {
+        let text = format!("the peer port of {name} ({peer}) cannot be reached from here");
+        found.push(finding(name, text, Remedy::OpenPeerPort));
+    }
+    let (nodes, copies) = (members.len() as u64, report.setting("replicas"));
+    if nodes > 0 && nodes < copies {
+        let text = format!("the ring has {} for {copies} copies", pluralize(nodes, "node"));
+        found.push(finding(RING, text, Remedy::AddNodes));
+    }
+    found
+}
+
+fn split(node: &str, ring: &OtherRing) -> DoctorFinding {
+    let OtherRing { ring_id, node: member, peer, .. } = ring;
+    let outlook = if ring.mutual { "; the rings merge by themselves after a minute" } else { "" };
+    let text = format!("the --join of {node} leads to another ring, {ring_id}, through {member} at {peer}{outlook}");
+    finding(node, text, Remedy::JoinOneRing)
+}
+
+fn clock(report: &NodeReport) -> Option<DoctorFinding> {
+    let (node, time) = (&report.status.node, report.stat("time"));
+    let offset_ms = report.stats.get("clock_offset_ms").and_then(|value| value.parse::<i64>().ok()).unwrap_or(0);
+    // `time` is cluster time. Without its offset it is the node's own wall clock, which is compared with the caller's.
+    let difference = report.received_at_s.abs_diff(time.saturating_add_signed(-(offset_ms / 1000)));
+    (time > 0 && difference > CLOCK_SKEW_MAX_S).then(|| {
+        finding(node, format!("the clock of {node} and the one here differ by {difference} s"), Remedy::SetClocks)
+    })
+}
+
+fn refusals(report: &NodeReport) -> Vec<DoctorFinding> {
+    let (node, period) = (&report.status.node, period(report));
+    let mut found = Vec::new();
+    let (open, limit) = (report.stat("curr_connections"), report.stat("max_connections"));
+    if let refused @ 1.. = report.recent("rejected_connections") {
+        let text = format!("{node} has refused {} {period}; its limit is {limit}", pluralize(refused, "connection"));
+        found.push(finding(node, text, Remedy::RaiseConnLimit));
+    } else if limit > 0 && open.saturating_mul(100) >= limit.saturating_mul(CONNECTIONS_PERCENT_MAX) {
+        found.push(finding(node, format!("{node} uses {open} of its {limit} connections"), Remedy::RaiseConnLimit));
+    }
+    if let refused @ 1.. = report.recent("store_too_large") {
+        let (values, limit) = (pluralize(refused, "value"), report.setting("item_size_max"));
+        let text = format!("{node} has refused {values} above {limit} bytes {period}");
+        found.push(finding(node, text, Remedy::RaiseItemSize));
+    }
+    if let refused @ 1.. = report.recent("store_no_memory") {
+        let text = format!("{node} had no memory for {} {period}", pluralize(refused, "value"));
+        found.push(finding(node, text, Remedy::RaiseMemory));
+    }
+    found
+}
+
+fn disks(report: &NodeReport) -> Vec<DoctorFinding> {
+    let (node, period) = (&report.status.node, period(report));
+    let mut found = Vec::new();
+    if report.stat("disks_full") > 0 {
+        found.push(finding(node, format!("the file system of a disk of {node} is full"), Remedy::FreeDiskSpace));
+    }
+    if report.stat("disks_failing") > 0 {
+        found.push(finding(node, format!("a disk of {node} cannot be written"), Remedy::ReplaceDisk));
+    }
+    let (reads, failed) = (report.recent("extstore_objects_read"), report.recent("miss_from_extstore"));
+    if failed > reads / DISK_OPERATIONS_PER_ERROR {
+        let text = format!("a disk of {node} has failed {} {period}", pluralize(failed, "read"));
+        found.push(finding(node, text, Remedy::ReplaceDisk));
+    }
+    let late = report.recent("disk_refused_writes").saturating_add(report.recent("get_aborted_extstore"));
+    if late > report.recent("extstore_objects_written").saturating_add(reads) / DISK_OPERATIONS_PER_ERROR {
+        let text = format!("a disk of {node} was too slow for {} {period}", pluralize(late, "operation"));
+        found.push(finding(node, text, Remedy::UseFasterDisk));
+    }
+    found
+}
+
+fn same_names(nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
+    let mut processes: BTreeMap<&str, BTreeMap<(u64, u64), &str>> = BTreeMap::new();
+    for (server, report) in nodes {
+        // One process can be queried at several addresses.
+        let process = (report.stat("pid"), report.setting("peer_port"));
+        processes.entry(&report.status.node).or_default().insert(process, server);
+    }
+    let shared = processes.into_iter().filter(|(_, servers)| servers.len() > 1);
+    let describe = |(name, servers): (&str, BTreeMap<_, &str>)| {
+        let servers: Vec<&str> = servers.into_values().collect();
+        finding(name, format!("several nodes are named {name}: {}", servers.join(", ")), Remedy::RenameNode)
+    };
+    shared.map(describe).collect()
+}
+
+/// Each value that nodes report, with the first node that has it.
+fn distinct<'a>(
+    nodes: &[Responder<'a>],
+    value: impl Fn(&'a NodeReport) -> Option<&'a str>,
+) -> BTreeMap<&'a str, &'a str> {
+    let values = nodes.iter().rev().filter_map(|(_, report)| Some((value(report)?, report.status.node.as_str())));
+    values.collect()
+}
+
+fn rings(nodes: &[Responder<'_>]) -> Option<DoctorFinding> {
+    let rings = distinct(nodes, |report| Some(report.status.ring_id.as_str()).filter(|id| !id.is_empty()));
+    let mut nodes: Vec<&str> = rings.into_values().collect();
+    nodes.sort_unstable();
+    (nodes.len() > 1).then(|| {
+        let text = format!("there are several rings: {} are in different ones", join_names(&nodes));
+        finding(CLUSTER, text, Remedy::JoinOneRing)
+    })
+}
+
+fn difference(what: &str, values: &BTreeMap<&str, &str>, remedy: Remedy) -> Option<DoctorFinding> {
+    let parts: Vec<String> = values.iter().map(|(value, node)| format!("{value} on {node}")).collect();
+    (parts.len() > 1).then(|| finding(CLUSTER, format!("nodes have different {what}: {}", parts.join(", ")), remedy))
+}
+
+fn releases(nodes: &[Responder<'_>]) -> Option<DoctorFinding> {
+    let releases =
+        distinct(nodes, |report| Some(report.settings.get("node_version").map_or("an earlier one", String::as_str)));
+    difference("releases", &releases, Remedy::FinishUpgrade)
+}
+
+/// Checks the options that should be the same on all nodes.
+fn options(nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
+    let options = [
+        ("item_size_max", "limits for values", "--max-item-size"),
+        ("maxbytes", "memory limits", "--memory-limit"),
+        ("read_level", "read levels", "--read"),
+        ("write_level", "write levels", "--write"),
+    ];
+    let compare = |(setting, what, option): (&str, &str, &'static str)| {
+        let values = distinct(nodes, |report| report.settings.get(setting).map(String::as_str));
+        difference(what, &values, Remedy::AlignOption(option))
+    };
+    options.into_iter().filter_map(compare).collect()
+}
+
+/// Finds members that advertise a loopback address although other hosts are involved.
+fn loopback(nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
+    let is_loopback = |address: &str| Some(address.parse::<SocketAddr>().ok()?.ip().is_loopback());
+    let mut found = Vec::new();
+    for (server, NodeReport { status, .. }) in nodes {
+        let is_local = is_loopback(server).unwrap_or(server.starts_with("localhost") || server.starts_with('/'));
+        if is_local && status.members.iter().all(|member| is_loopback(&member.peer) != Some(false)) {
+            continue;
+        }
+        for ReportedMember { name, .. } in
+            status.members.iter().filter(|member| is_loopback(&member.peer) == Some(true))
+        {
+            let text = format!("{name} advertises a loopback address to other hosts");
+            found.push(finding(name, text, Remedy::SetPeerListen));
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::RingStatus;
+
+    fn member(number: u8, state: &str) -> ReportedMember {
+        let (name, peer) = (format!("n{number}"), format!("10.0.0.{number}:11212"));
+        ReportedMember { name, state: state.to_owned(), peer, ..ReportedMember::default() }
+    }
+
+    fn healthy() -> Vec<NodeResult> {
+        let map = |pairs: &[(&str, &str)]| {
+            pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()
+        };
+        let visit = |number: u8| {
+            let recent = [("extstore_objects_written", 500), ("disk_refused_writes", 5)];
+            let report = NodeReport {
+                status: RingStatus {
+                    node: format!("n{number}"),
+                    ring_id: "1".to_owned(),
+                    waiting: None,
+                    other_rings: Vec::new(),
+                    members: [1, 2, 3].map(|number| member(number, "alive")).to_vec(),
+                    recent: Some(recent.map(|(name, count)| (name.to_owned(), count)).into()),
+                    estimate: None,
+                },
+                stats: map(&[
+                    ("pid", "1"),
+                    ("time", "1000"),
+                    ("curr_connections", "5"),
+                    ("max_connections", "1024"),
+                    // Long ago.
+                    ("store_too_large", "3"),
+                ]),
+                settings: map(&[
+                    ("peer_port", "11212"),
+                    ("node_version", "0.2.0"),
+                    ("item_size_max", "1048576"),
+                    ("maxbytes", "67108864"),
+                    ("replicas", "3"),
+                ]),
+                received_at_s: 1001,
+                unreachable: Vec::new(),
+            };
+            NodeResult { server: format!("10.0.0.{number}:11211"), report: Ok(report) }
+        };
+        [1, 2, 3].map(visit).to_vec()
+    }
+
+    fn put(map: &mut BTreeMap<String, String>, name: &str, value: &str) {
+        map.insert(name.to_owned(), value.to_owned());
+    }
+
+    fn count(report: &mut NodeReport, name: &str, count: u64) {
+        report.status.recent.get_or_insert_default().insert(name.to_owned(), count);
+    }
+
+    /// The findings after a change to the report of the second of three healthy nodes.
+    fn found_after(change: impl FnOnce(&mut NodeReport)) -> Vec<(String, String)> {
+        let mut results = healthy();
+        results[1].report.as_mut().map(change).expect("it has answered");
+        findings(&results).into_iter().map(|found| (found.node, found.finding)).collect()
+    }
+
+    type Mistake = fn(&mut NodeReport);
+
+    fn assert_found(rows: &[(&str, &str, Mistake)]) {
+        for (node, text, mistake) in rows {
+            assert_eq!(found_after(mistake), [((*node).to_owned(), (*text).to_owned())]);
+        }
+    }
+
+    #[test]
+    fn each_problem_of_a_node_is_named() {
+        assert_eq!(findings(&healthy()), []);
+        assert_found(&[
+            ("n2", "the clock of n2 and the one here differ by 6 s", |report| put(&mut report.stats, "time", "1007")),
+            ("n2", "n2 has refused 7 connections in the last 5 minutes; its limit is 1024", |report| {
+                count(report, "rejected_connections", 7);
+            }),
+            ("n2", "n2 uses 1000 of its 1024 connections", |report| put(&mut report.stats, "curr_connections", "1000")),
+            ("n2", "n2 has refused 1 value above 1048576 bytes in the last 5 minutes", |report| {
+                count(report, "store_too_large", 1);
+            }),
+            ("n2", "n2 has refused 3 values above 1048576 bytes since its start", |report| report.status.recent = None),
+            ("n2", "n2 had no memory for 4 values in the last 5 minutes", |report| count(report, "store_no_memory", 4)),
+            ("n2", "the file system of a disk of n2 is full", |report| put(&mut report.stats, "disks_full", "1")),
+            ("n2", "a disk of n2 cannot be written", |report| put(&mut report.stats, "disks_failing", "1")),
+            ("n2", "a disk of n2 has failed 3 reads in the last 5 minutes", |report| {
+                count(report, "miss_from_extstore", 3);
+            }),
+            ("n2", "a disk of n2 was too slow for 6 operations in the last 5 minutes", |report| {
+                count(report, "get_aborted_extstore", 1);
+            }),
+            ("n2", "n2 has no ring: it waits", |report| report.status.waiting = Some("it waits".to_owned())),
+        ]);
+        let mut results = healthy();
+        results[0].report = Err("connection refused".to_owned());
+        assert_eq!(findings(&results)[0].finding, "10.0.0.1:11211 does not answer: connection refused");
+    }
+
+    #[test]
+    fn each_problem_between_nodes_is_named() {
+        assert_found(&[
+            ("n3", "n3 is running, but n2 cannot reach it", |report| report.status.members[2] = member(3, "suspect")),
+            ("n4", "n4 is down", |report| report.status.members.push(member(4, "failed"))),
+            (CLUSTER, "there are several rings: n1 and n2 are in different ones", |report| {
+                report.status.ring_id = "2".to_owned();
+            }),
+            (RING, "the ring has 2 nodes for 3 copies", |report| report.status.members.truncate(2)),
+            ("n3", "the peer port of n3 (10.0.0.3:11212) cannot be reached from here", |report| {
+                report.unreachable.push(("n3".to_owned(), "10.0.0.3:11212".to_owned()));
+            }),
+            ("n1", "several nodes are named n1: 10.0.0.1:11211, 10.0.0.2:11211", |report| {
+                report.status.node = "n1".to_owned();
+                put(&mut report.stats, "pid", "2");
+            }),
+            ("n3", "n3 advertises a loopback address to other hosts", |report| {
+                report.status.members[2].peer = "127.0.0.1:11212".to_owned();
+            }),
+            (CLUSTER, "nodes have different releases: 0.2.0 on n1, an earlier one on n2", |report| {
+                report.settings.clear();
+            }),
+            (CLUSTER, "nodes have different limits for values: 1048576 on n1, 2097152 on n2", |report| {
+                put(&mut report.settings, "item_size_max", "2097152");
+            }),
+            (CLUSTER, "nodes have different memory limits: 1 on n2, 67108864 on n1", |report| {
+                put(&mut report.settings, "maxbytes", "1");
+            }),
+        ]);
+    }
+
+    #[test]
+    fn a_full_disk_does_not_hide_a_failing_one() {
+        let found = found_after(|report| {
+            put(&mut report.stats, "disks_full", "1");
+            put(&mut report.stats, "disks_failing", "1");
+        });
+        assert_eq!(found.len(), 2, "{found:?}");
+    }
+
+    #[test]
+    fn a_quorum_is_lost_when_half_of_the_voters_are_down() {
+        let remedies = |states: &[&str]| {
+            let mut results = healthy();
+            results.truncate(1);
+            let members = (1..).zip(states).map(|(number, state)| member(number, state)).collect();
+            results[0].report.as_mut().expect("it has answered").status.members = members;
+            findings(&results).into_iter().map(|found| found.remedy).collect::<Vec<_>>()
+        };
+        let force = |names: &[&str]| [Remedy::RestartOrForce(names.iter().map(|name| (*name).to_owned()).collect())];
+        assert_eq!(remedies(&["alive", "failed", "restarting"]), force(&["n2", "n3"]));
+        assert_eq!(remedies(&["alive", "failed", "joining"]), force(&["n2"]));
+        assert_eq!(remedies(&["alive", "leaving", "failed"]), [Remedy::RestartOrRemove("n3".to_owned())]);
+        assert_eq!(remedies(&["alive", "suspect", "suspect"]), force(&["n2", "n3"]));
+        assert_eq!(remedies(&["alive", "alive", "restarting"]), []);
+    }
+}

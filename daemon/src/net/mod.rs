@@ -1,0 +1,6 @@
+//! Binds a node's sockets, finds its address, and connects to the ports of others.
+
+pub(crate) mod advertise;
+pub(crate) mod http;
+pub(crate) mod probe;
+pub(crate) mod sockets;

@@ -1,0 +1,146 @@
+//! Reads the memory limit of the process's control group (Linux), and fits the node's memory limit into it.
+//!
+//! The kernel kills a process that exceeds its group's limit, and all its data is lost. So a memory limit that is too
+//! high is lowered, with a warning. Version 2 of control groups is described in the kernel's
+//! `admin-guide/cgroup-v2.rst` (`memory.max`), version 1 in `admin-guide/cgroup-v1/memory.rst`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use memring_config::Config;
+
+const MIB: u64 = 1 << 20;
+
+/// What a node takes besides items and hints: 15 MB when idle, and 4 KB for each of some thousand connections.
+const BASE_BYTES: u64 = 32 * MIB;
+
+/// The memory for values in transit to and from one disk.
+const DISK_BYTES: u64 = 64 * MIB;
+
+/// Items take an additional twentieth of their size in resident memory.
+const RESIDENT_PART: u64 = 20;
+
+/// If the limit is too small for everything, hints get at most an eighth of it.
+const HINTS_PART: u64 = 8;
+
+/// Version 1 reports "no limit" as a number near the maximum.
+const UNLIMITED_ABOVE: u64 = 1 << 60;
+
+/// Returns the configuration with its limits lowered to fit the control group, or `None` if it fits already.
+pub(crate) fn fit(config: &Config) -> Option<Config> {
+    let limit = limit_bytes()?;
+    let available = limit.saturating_sub(config.disks.len() as u64 * DISK_BYTES);
+    let (memory, hints) =
+        fitting(config.engine.store.memory_limit_bytes as u64, config.engine.hint_memory_bytes as u64, available)?;
+    tracing::warn!(
+        "--memory-limit {} MB and --hint-memory {} MB do not fit into the control group's {} MB; using {} MB and {} MB",
+        config.engine.store.memory_limit_bytes as u64 / MIB,
+        config.engine.hint_memory_bytes as u64 / MIB,
+        limit / MIB,
+        memory / MIB,
+        hints / MIB,
+    );
+    let (memory, hints) = (memory as usize, hints as usize);
+    let item_bytes_max = config.engine.store.item_bytes_max.min(memory / 2);
+    if item_bytes_max < config.engine.store.item_bytes_max {
+        tracing::warn!(
+            "--max-item-size {} is more than half of the memory limit; using {item_bytes_max}",
+            config.engine.store.item_bytes_max
+        );
+    }
+    let mut fitted = config.clone();
+    fitted.engine.hint_memory_bytes = hints;
+    (fitted.engine.store.memory_limit_bytes, fitted.engine.store.item_bytes_max) = (memory, item_bytes_max);
+    Some(fitted)
+}
+
+/// The highest memory limit that fits into the control group's now, beside the hints and disks of a running node.
+pub(crate) fn memory_limit_max(config: &Config) -> Option<usize> {
+    let others = (config.engine.hint_memory_bytes as u64).saturating_add(config.disks.len() as u64 * DISK_BYTES);
+    let (memory, _) = fitting(u64::MAX, 0, limit_bytes()?.saturating_sub(others))?;
+    usize::try_from(memory).ok()
+}
+
+/// Reads the control group's memory limit, if it has one. It can change while the process runs.
+pub(crate) fn limit_bytes() -> Option<u64> {
+    let own = fs::read_to_string("/proc/self/cgroup").ok()?;
+    least_limit(Path::new("/sys/fs/cgroup"), &own)
+}
+
+/// Returns the memory for items and for hints that fits under `limit`, or `None` if the given sizes fit.
+fn fitting(memory: u64, hints: u64, limit: u64) -> Option<(u64, u64)> {
+    if memory.saturating_add(memory / RESIDENT_PART).saturating_add(hints).saturating_add(BASE_BYTES) <= limit {
+        return None;
+    }
+    let hints = hints.min(limit / HINTS_PART);
+    let available = limit.saturating_sub(hints).saturating_sub(BASE_BYTES);
+    // Solve `memory + memory / RESIDENT_PART = available`, and round down to whole MiB.
+    let fits = available / (RESIDENT_PART + 1) * RESIDENT_PART / MIB * MIB;
+    Some((memory.min(fits.max(MIB)), hints))
+}
+
+/// Returns the lowest limit of the process's group and its ancestors. `own` is the content of /proc/self/cgroup.
+fn least_limit(root: &Path, own: &str) -> Option<u64> {
+    own.lines().filter_map(|line| limit_of(root, line)).min()
+}
+
+/// A line is `number:controllers:path`; version 2's has number 0 and no controllers.
+fn limit_of(root: &Path, line: &str) -> Option<u64> {
+    let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
+    let (root, file) = if controllers.is_empty() {
+        (root.to_owned(), "memory.max")
+    } else if controllers.split(',').any(|controller| controller == "memory") {
+        (root.join("memory"), "memory.limit_in_bytes")
+    } else {
+        return None;
+    };
+    // Within a container the path may be that of the host, of which only the end, or nothing, is mounted here.
+    let own: PathBuf = root.join(path.trim_start_matches('/'));
+    let around = own.ancestors().take_while(|group| group.starts_with(&root));
+    around.filter_map(|group| read_limit(&group.join(file))).min()
+}
+
+fn read_limit(file: &Path) -> Option<u64> {
+    let limit: u64 = fs::read_to_string(file).ok()?.trim().parse().ok()?;
+    (limit < UNLIMITED_ABOVE).then_some(limit)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn write(root: &Path, file: &str, text: &str) {
+        let file = root.join(file);
+        fs::create_dir_all(file.parent().expect("a folder")).expect("made");
+        fs::write(file, text).expect("written");
+    }
+
+    #[test]
+    fn the_least_limit_around_the_process_counts() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let root = folder.path();
+        let own = "4:cpu,memory:/pods/one\n3:pids:/\n0::/pods/one\n";
+        assert_eq!(least_limit(root, own), None, "nothing is mounted");
+        write(root, "pods/one/memory.max", "max\n");
+        assert_eq!(least_limit(root, own), None, "no limit");
+        write(root, "pods/memory.max", "1000\n");
+        assert_eq!(least_limit(root, own), Some(1000));
+        write(root, "pods/one/memory.max", "900\n");
+        assert_eq!(least_limit(root, own), Some(900));
+        write(root, "memory/pods/one/memory.limit_in_bytes", "9223372036854771712\n");
+        assert_eq!(least_limit(root, own), Some(900), "version 1's way to say that there is none");
+        write(root, "memory/memory.limit_in_bytes", "800\n");
+        assert_eq!(least_limit(root, own), Some(800), "a container sees its own group at the top");
+        write(root, "memory.max", "rubbish\n");
+        assert_eq!(least_limit(root, "0::/elsewhere\nrubbish\n"), None);
+    }
+
+    #[test]
+    fn what_does_not_fit_is_made_smaller() {
+        assert_eq!(fitting(64 * MIB, 64 * MIB, 200 * MIB), None);
+        assert_eq!(fitting(1024 * MIB, 64 * MIB, 1024 * MIB), Some((883 * MIB, 64 * MIB)));
+        assert_eq!(fitting(64 * MIB, 64 * MIB, 128 * MIB), Some((64 * MIB, 16 * MIB)), "hints make way first");
+        assert_eq!(fitting(u64::MAX, u64::MAX, 64 * MIB), Some((22 * MIB, 8 * MIB)));
+        assert_eq!(fitting(8192 * MIB, 0, 0), Some((MIB, 0)));
+    }
+}

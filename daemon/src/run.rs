@@ -1,0 +1,391 @@
+//! Runs one node from start to stop.
+//!
+//! The calling thread becomes the control thread: it accepts connections, and runs the engine's control, the admin port
+//! and the signal handlers. The other threads are the workers and, with `--data-dir`, one for the hint files.
+//!
+//! The start has four phases. The node binds its sockets and opens only the admin port; restores the items that its
+//! last run saved; starts the workers and the control loop; and then accepts clients and peers and joins the ring. At a
+//! planned stop it waits until other nodes hold its data, ends the workers, and saves its hints (notes of writes that
+//! other replicas have missed) and its items.
+
+pub(crate) mod acceptor;
+pub(crate) mod banner;
+mod identity;
+mod persistence;
+mod preflight;
+mod shutdown;
+mod workers;
+
+use std::cell::RefCell;
+use std::hash::{BuildHasher, Hasher, RandomState};
+use std::io;
+use std::path::Path;
+use std::process::ExitCode;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use memring_engine::now::Mono;
+use memring_engine::state::Shared;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use self::identity::Identity;
+pub use self::preflight::check_start;
+use memring_config::DataDir;
+use memring_config::{BoundAddresses, Config};
+use memring_server::limits::backlog::Backlog;
+use memring_server::limits::connections::{Connections, Traffic};
+use memring_server::limits::large_values::LargeValueBudget;
+use memring_server::limits::rates::RateLimits;
+use memring_server::net::listener::ClientListener;
+use memring_server::net::reactor::ThreadWaker;
+use memring_server::node::context::{Auth, ServerContext};
+use memring_server::node::control::{self, ControlEffects};
+use memring_server::node::resources::Resources;
+use memring_server::peer::link::LinkBudget;
+use memring_server::runtime::clock::Clock;
+use memring_server::runtime::process;
+use memring_server::runtime::signals::{Hangups, Signals, StopReason};
+use memring_server::runtime::threads;
+use memring_server::security::gossip::SecureGossipSocket;
+use memring_server::security::handshakes::TlsAcceptor;
+use memring_server::storage::hint_disk::HintDisk;
+use memring_server::storage::job::RestoreProgress;
+use memring_server::storage::value_disks::ValueDisks;
+use memring_server::telemetry::latency::Latencies;
+use memring_server::worker::Phase;
+
+use self::workers::{control_loop, start_workers};
+use crate::admin::metrics::Metrics;
+use crate::admin::{self, Admin};
+use crate::net::sockets;
+use crate::node::cgroup;
+use crate::node::join::{JoinProblems, Joiner};
+use crate::node::pid_file::PidFile;
+use crate::node::reload::Reloader;
+use crate::run::acceptor::{ClientAcceptor, Dispatcher, PeerAcceptor};
+use crate::telemetry::log;
+use crate::telemetry::otlp::Traces;
+use crate::telemetry::profile::Profiler;
+
+/// Clients that connect right after the start wait this long for the ring, instead of getting the error that there is
+/// none.
+const ACCEPT_WAIT: Duration = Duration::from_secs(2);
+
+/// The poll interval while the listeners wait for the ring.
+const READY_POLL: Duration = Duration::from_millis(2);
+
+/// The exit code when an option cannot be used, the same as for a wrong command line.
+const BAD_OPTION: u8 = 2;
+
+/// How often the control thread checks whether a worker has exited.
+const SUPERVISE_EVERY: Duration = Duration::from_secs(1);
+
+/// The capacity of the queue of stop requests. The first one is enough.
+const STOPS_MAX: usize = 4;
+
+/// Runs a node until it is stopped, on this thread and the configured number of workers.
+pub fn serve(config: &Config) -> ExitCode {
+    serve_and_notify(config, || {})
+}
+
+/// Like [`serve`], but calls `on_listening` as soon as clients can connect.
+pub fn serve_and_notify(config: &Config, on_listening: impl FnOnce()) -> ExitCode {
+    log::start(config);
+    let within_cgroup = cgroup::fit(config);
+    let config = within_cgroup.as_ref().unwrap_or(config);
+    let identity = match Identity::assume(config) {
+        Ok(identity) => identity,
+        Err(reason) => {
+            tracing::error!("{reason}");
+            return ExitCode::FAILURE;
+        }
+    };
+    let data_dir = match config.data_dir.as_deref().map(DataDir::open).transpose() {
+        Ok(data_dir) => data_dir,
+        Err(error) => {
+            eprintln!("memring: --data-dir {}: {error}", config.data_dir.as_deref().unwrap_or(Path::new("")).display());
+            return ExitCode::from(BAD_OPTION);
+        }
+    };
+    let outcome = threads::runtime().map_err(|error| format!("cannot start: {error}")).and_then(|runtime| {
+        // The listeners are closed last. Freeing many items takes a while, and no connect may be refused meanwhile.
+        let mut listeners = Vec::new();
+        let outcome = runtime.block_on(run(config, identity, data_dir, on_listening, &mut listeners));
+        // Do not wait for blocking DNS lookups at exit.
+        runtime.shutdown_background();
+        outcome
+    });
+    match outcome {
+        Ok(()) => {
+            tracing::info!("stopped");
+            ExitCode::SUCCESS
+        }
+        Err(reason) => {
+            tracing::error!("{reason}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+/// What all threads of the process share.
+struct Process {
+    clock: Clock,
+    shared: Arc<Shared>,
+    /// When each event loop last ran, for `/livez`.
+    heartbeats: Vec<Arc<AtomicU64>>,
+    traffic: Vec<Arc<Traffic>>,
+    connections: Arc<Connections>,
+    context: Arc<ServerContext>,
+    /// The histograms of each worker. Empty if latency is not measured.
+    latencies: Vec<Arc<Latencies>>,
+    link_budget: Arc<LinkBudget>,
+    phase: watch::Sender<Phase>,
+    /// Wake the workers to check the phase and the rate limits.
+    wakers: Rc<RefCell<Vec<Arc<ThreadWaker>>>>,
+    stopping: Arc<AtomicBool>,
+    restore_progress: Arc<RestoreProgress>,
+    join_problems: Arc<JoinProblems>,
+}
+
+type Listeners = Vec<Rc<ClientListener>>;
+
+async fn run(
+    config: &Config,
+    identity: Identity,
+    dir: Option<DataDir>,
+    on_listening: impl FnOnce(),
+    listeners: &mut Listeners,
+) -> Result<(), String> {
+    let (stops, stop_requests) = mpsc::channel(STOPS_MAX);
+    let mut signals = Signals::new(config.until_stdin_closes, stop_requests)
+        .map_err(|error| format!("cannot watch signals: {error}"))?;
+    let hangups = Hangups::new().map_err(|error| format!("cannot watch for SIGHUP: {error}"))?;
+    let (clock, security) = (identity.clock, Arc::clone(&identity.security));
+    // Phase 1: bind all sockets. Only the admin port listens, so that probes are answered during the restore.
+    let sockets = sockets::bind(config).await?;
+    let _pid_file = config.pid_file.as_deref().and_then(PidFile::write_or_warn);
+    let tls = Rc::new(TlsAcceptor::new(&security).map_err(|error| format!("cannot start a thread: {error}"))?);
+    let process = Process::new(config, identity, sockets.advertised, stops)?;
+    let (handle, calls) = control::ControlHandle::new();
+    tokio::task::spawn_local(admin::serve(sockets.admin, process.admin(config, handle), Rc::clone(&tls)));
+    tokio::task::spawn_local(log::report_suppressed());
+    process.spawn_reloader(config, hangups);
+    // Phase 2: restore. A stop signal during it ends the process.
+    if !process.restore_items(config, dir.as_ref(), &mut signals).await? {
+        return Ok(());
+    }
+    // Phase 3: start the threads. Connections queue in the listen backlog meanwhile.
+    let (clients, peers) = sockets::open(sockets.clients, sockets.peers, config.engine.compat.backlog)?;
+    banner::log_banner(config, process.shared.settings(), &clients, sockets.local_addresses);
+    let traces =
+        Traces::start(config, process.shared.settings(), &process.context.spans, &process.context.exemplars, clock);
+    let (workers, handles) = start_workers(&process, config.io, traces.as_ref())?;
+    let disk = dir.as_ref().map(HintDisk::start).transpose();
+    let (disk, hint_answers) = disk.map_err(|error| format!("cannot use the data directory: {error}"))?.unzip();
+    let (exit, must_exit) = oneshot::channel();
+    let gossip = SecureGossipSocket::new(sockets.gossip, Arc::clone(&security), clock, &config.engine.cluster);
+    let gossip = gossip.map_err(|error| format!("cannot seal gossip: {error}"))?;
+    let effects = ControlEffects::new(Rc::new(gossip), disk, Arc::clone(&process.context), exit);
+    let control = control_loop(&process, effects)?;
+    if let Some(hint_answers) = hint_answers {
+        tokio::task::spawn_local(control::receive_hint_results(Rc::clone(&control), hint_answers));
+    }
+    tokio::task::spawn_local(control::receive_values(Rc::clone(&control), Arc::clone(&process.context)));
+    // Phase 4: accept clients and peers, and look for the ring.
+    let dispatcher = Rc::new(Dispatcher::new(workers));
+    listeners.extend(clients.into_iter().map(Rc::new));
+    process.accept_clients(config, listeners, &dispatcher, &tls);
+    let joiner = Joiner::new(config, &control, &process.shared, &process.join_problems, &peers, &security)?;
+    on_listening();
+    let peer_acceptor = PeerAcceptor::new(&process.shared, dispatcher, &control, tls);
+    tokio::task::spawn_local(acceptor::accept_peers(peers, peer_acceptor));
+    control::spawn_tasks(&control, calls);
+    process.spawn_stats_publisher();
+    if !config.join.is_empty() {
+        tokio::task::spawn_local(joiner.run());
+    }
+
+    let stopped = process.until_stopped(config, &control, &mut signals, &handles, must_exit).await;
+    let all_workers_exited = process.join_workers(handles).await;
+    if let Ok(Some(until)) = stopped {
+        control::save_hints(&control, &process.shared).await;
+        // A worker that still runs could acknowledge a write that the saved copies lack.
+        let control = all_workers_exited.then_some(&control);
+        tokio::join!(process.save_items(config, dir.as_ref(), control, until, &mut signals), Traces::flush(traces));
+    }
+    stopped.map(drop)
+}
+
+impl Process {
+    fn new(
+        config: &Config,
+        identity: Identity,
+        advertised: BoundAddresses,
+        stops: mpsc::Sender<StopReason>,
+    ) -> Result<Self, String> {
+        let Identity { clock, name, security } = identity;
+        let workers = config.threads.unwrap_or_else(threads::cores).max(1);
+        let shared = Shared::new(config.settings(name, advertised, clock.wall_at_start().0, random_seed(), workers));
+        let disks = ValueDisks::start(config, &shared, clock)?;
+        let workers = usize::from(workers);
+        let join_problems = Arc::new(JoinProblems::default());
+        let heartbeat = || Arc::new(AtomicU64::new(clock.now().mono.0));
+        let connections = Arc::new(Connections::limited(config.conn_limit_per_address));
+        let traffic: Vec<_> = (0..workers).map(|_| Arc::new(Traffic::default())).collect();
+        let link_budget =
+            Arc::new(LinkBudget::new(config.engine.store.item_bytes_max, config.engine.store.memory_limit_bytes));
+        let resources = Resources {
+            clock,
+            link_budget: Arc::clone(&link_budget),
+            connections: Arc::clone(&connections),
+            traffic: traffic.clone(),
+            large: LargeValueBudget::new(
+                shared.settings().store.item_bytes_max,
+                shared.settings().store.memory_limit_bytes,
+            ),
+            backlog: Backlog::new(shared.settings().store.memory_limit_bytes),
+            partial_requests: Backlog::new(shared.settings().store.memory_limit_bytes),
+            rates: RateLimits::new(&config.limits),
+            conn_limit: connections_max(config.conn_limit),
+            security: Arc::clone(&security),
+        };
+        let timed_workers = if config.metrics { workers } else { 0 };
+        let context = Arc::new(ServerContext::new(config, Arc::clone(&shared), resources, stops, security, disks));
+        Ok(Self {
+            link_budget,
+            clock,
+            shared,
+            // The last one is the control thread's.
+            heartbeats: (0..=workers).map(|_| heartbeat()).collect(),
+            traffic,
+            connections,
+            context,
+            latencies: (0..timed_workers).map(|_| Arc::new(Latencies::new())).collect(),
+            phase: watch::Sender::new(Phase::Serving),
+            wakers: Rc::default(),
+            stopping: Arc::new(AtomicBool::new(false)),
+            restore_progress: Arc::new(RestoreProgress::new()),
+            join_problems,
+        })
+    }
+
+    /// Serves until the node stops or fails. Returns the deadline for saving the items, or `None` to stop at once.
+    async fn until_stopped(
+        &self,
+        config: &Config,
+        control: &Rc<control::ControlLoop>,
+        signals: &mut Signals,
+        handles: &[JoinHandle<io::Result<()>>],
+        must_exit: oneshot::Receiver<String>,
+    ) -> Result<Option<Mono>, String> {
+        tokio::select! {
+            stop = signals.next() => {
+                tracing::info!("{stop}");
+                let signalled = self.clock.mono();
+                let is_planned = stop.is_graceful() && self.stop_gracefully(control, config.stop_wait, signals).await;
+                Ok(is_planned.then_some(signalled.after(config.stop_wait)))
+            }
+            () = until_one_exits(handles) => Err("a worker thread has ended".to_owned()),
+            Ok(reason) = must_exit => Err(reason),
+        }
+    }
+
+    fn enter_phase(&self, phase: Phase) {
+        self.phase.send_replace(phase);
+        self.wakers.borrow().iter().for_each(|waker| waker.notify());
+    }
+
+    fn spawn_stats_publisher(&self) {
+        let context = Arc::clone(&self.context);
+        tokio::task::spawn_local(async move { context.resources.publish_stats_periodically(&context.shared).await });
+    }
+
+    fn admin(&self, config: &Config, control: control::ControlHandle) -> Admin {
+        Admin {
+            shared: Arc::clone(&self.shared),
+            join_problems: Arc::clone(&self.join_problems),
+            clock: self.clock,
+            heartbeats: self.heartbeats.clone(),
+            stopping: Arc::clone(&self.stopping),
+            restore_progress: Arc::clone(&self.restore_progress),
+            control,
+            metrics: Metrics { context: Arc::clone(&self.context), latencies: self.latencies.clone() },
+            fan_outs: admin::fan_out_limit(),
+            profiler: config.profiling.then(Profiler::new),
+        }
+    }
+
+    /// Reloads the configuration, accounts, certificates and keys at SIGHUP, and the last two also when they change.
+    fn spawn_reloader(&self, config: &Config, hangups: Hangups) {
+        let (context, wakers) = (Arc::clone(&self.context), Rc::clone(&self.wakers));
+        let mut reloader = Reloader::new(config, Arc::clone(&context));
+        tokio::task::spawn_local(hangups.for_each(move || {
+            context.auth.iter().for_each(Auth::reload);
+            reloader.reload();
+            wakers.borrow().iter().for_each(|waker| waker.notify());
+            // `reload` logs an invalid file itself.
+            let _ = context.security.reload();
+        }));
+        let security = Arc::clone(&self.context.security);
+        tokio::task::spawn_local(async move { security.watch_files().await });
+    }
+
+    /// Starts accepting on each listener once the node can answer. Earlier clients wait in the listener's backlog.
+    fn accept_clients(
+        &self,
+        config: &Config,
+        listeners: &[Rc<ClientListener>],
+        dispatcher: &Rc<Dispatcher>,
+        tls: &Rc<TlsAcceptor>,
+    ) {
+        for listener in listeners {
+            let acceptor = ClientAcceptor {
+                dispatcher: Rc::clone(dispatcher),
+                connections: Arc::clone(&self.connections),
+                clock: self.clock,
+                conn_limit: self.context.resources.conn_limit,
+                phase: self.phase.subscribe(),
+                tls: Rc::clone(tls),
+                refuses_all: config.refuses_all_clients(listener.tls()),
+            };
+            let (shared, listener) = (Arc::clone(&self.shared), Rc::clone(listener));
+            tokio::task::spawn_local(async move {
+                // A node that founds a ring is ready in a moment; one that joins may have to answer misses for a while.
+                let _ = tokio::time::timeout(ACCEPT_WAIT, until_answering(&shared)).await;
+                acceptor.accept_clients(listener).await;
+            });
+        }
+    }
+}
+
+/// Waits until there is a ring and, if this node has founded it alone, its copies are synced (complete).
+async fn until_answering(shared: &Shared) {
+    while !(shared.is_ready() && (shared.settings().joining || shared.is_synced())) {
+        tokio::time::sleep(READY_POLL).await;
+    }
+}
+
+/// Gets a seed from the operating system, through the standard library's randomly keyed hasher. It is the engine's only
+/// source of randomness.
+fn random_seed() -> u64 {
+    RandomState::new().build_hasher().finish()
+}
+
+async fn until_one_exits(handles: &[JoinHandle<io::Result<()>>]) {
+    while !handles.iter().any(JoinHandle::is_finished) {
+        tokio::time::sleep(SUPERVISE_EVERY).await;
+    }
+}
+
+/// Returns the connection limit, lowered with a warning if too few files may be open.
+fn connections_max(requested: usize) -> usize {
+    let open_files_max = process::raise_open_files_max();
+    let fit = process::connections_that_fit(requested, open_files_max);
+    if let Some(files) = open_files_max.filter(|_| fit < requested) {
+        tracing::warn!("--conn-limit {requested}: using {fit}, because only {files} files can be open (ulimit -Hn)");
+    }
+    fit
+}

@@ -1,0 +1,55 @@
+//! Logs the startup banner: the node's name, its addresses, and options that may surprise.
+
+use std::net::SocketAddr;
+
+use memring_config::{Config, unknown_variables};
+use memring_engine::state::Settings;
+use memring_server::net::listener::ClientListener;
+
+/// Logs the banner. Call it once all ports are open.
+pub(crate) fn log_banner(
+    config: &Config,
+    settings: &Settings,
+    clients: &[ClientListener],
+    [peers, admin]: [SocketAddr; 2],
+) {
+    let clients: Vec<String> = clients.iter().map(ClientListener::describe).collect();
+    tracing::info!(
+        "memring {} node {}: clients on {}, peers on {} (advertised as {}), admin on {}://{}",
+        env!("CARGO_PKG_VERSION"),
+        settings.name,
+        clients.join(", "),
+        peers,
+        settings.peer,
+        if config.security.clients().is_some() { "https" } else { "http" },
+        admin,
+    );
+    warn_of_open_ports(config, settings, peers);
+    for unknown in unknown_variables() {
+        tracing::warn!("{unknown}");
+    }
+    if config.engine.replicas == 2 && config.engine.read.is_none() && config.engine.write.is_none() {
+        tracing::info!(
+            "--replicas 2: the default level is one, because quorum would need both copies and fail when one node fails"
+        );
+    }
+    if config.engine.expect.is_some() && config.join.is_empty() {
+        tracing::warn!("--expect has no effect without --join: this node creates a ring alone");
+    }
+}
+
+/// Warns of ports that other hosts can reach without authentication.
+fn warn_of_open_ports(config: &Config, settings: &Settings, peers: SocketAddr) {
+    let security = &config.security;
+    let has_open_clients = settings.serves_other_hosts && security.clients().is_none() && config.auth_file.is_none();
+    let has_open_peers = !peers.ip().is_loopback() && security.peers().is_none();
+    let open = match (has_open_clients, has_open_peers) {
+        (true, true) => "clients and nodes of other hosts are",
+        (true, false) => "clients of other hosts are",
+        (false, true) => "nodes of other hosts are",
+        (false, false) => return,
+    };
+    tracing::warn!(
+        "{open} served without TLS or login: let only hosts that you trust reach these ports (docs/security.md)"
+    );
+}

@@ -1,0 +1,73 @@
+//! The order in which a node saves its items at a planned stop, and reads them back at its start.
+//!
+//! Items in memory go to a snapshot file, in the data directory or else beside the first `--disk` file. Values that are
+//! already in a `--disk` file stay there, and the snapshot refers to them.
+
+use std::rc::Rc;
+
+use memring_config::Config;
+use memring_config::DataDir;
+use memring_engine::now::Mono;
+use memring_server::node::control::ControlLoop;
+use memring_server::runtime::signals::Signals;
+use memring_server::storage::job::JobRunner;
+use memring_server::storage::snapshot::{SnapshotContent, SnapshotFile};
+
+use super::Process;
+
+impl Process {
+    /// Saves the items for the next start, if there is a data directory or a disk. Without `control`, a member of a
+    /// larger ring writes no snapshot.
+    pub(super) async fn save_items(
+        &self,
+        config: &Config,
+        dir: Option<&DataDir>,
+        control: Option<&Rc<ControlLoop>>,
+        until: Mono,
+        signals: &mut Signals,
+    ) {
+        let mut snapshot_content = SnapshotContent::Nothing;
+        if let Some(location) = dir.map(SnapshotFile::in_data_dir).or_else(|| self.beside_disk(config)) {
+            let mut saved = None;
+            if let Some(control) = control {
+                // Sealing freezes the control state, and returns what a ring member must save beside its items.
+                control.call(|control, now, _| saved = control.seal(now));
+            }
+            snapshot_content = location.save(&self.shared, saved, until, self.job_runner(signals)).await;
+        }
+        if let Some(disks) = &self.context.disks {
+            disks.save(until, snapshot_content, self.job_runner(signals)).await;
+        }
+    }
+
+    /// Restores the saved items, before any connection is accepted. Returns false if the node must stop instead.
+    pub(super) async fn restore_items(
+        &self,
+        config: &Config,
+        dir: Option<&DataDir>,
+        signals: &mut Signals,
+    ) -> Result<bool, String> {
+        // Disks come first: the snapshot names values on them, and a stop after it is read would lose it.
+        if let Some(disks) = &self.context.disks
+            && !disks.restore(&self.restore_progress, self.job_runner(signals)).await?
+        {
+            return Ok(false);
+        }
+        let mut location = self.beside_disk(config);
+        if let Some(dir) = dir {
+            // The data directory takes precedence, so a snapshot beside the disk is deleted.
+            location.replace(SnapshotFile::in_data_dir(dir)).inspect(SnapshotFile::discard);
+        }
+        let Some(location) = location else { return Ok(true) };
+        let restored = location.restore(&self.shared, &self.restore_progress, self.job_runner(signals)).await;
+        restored.map_err(|error| format!("cannot start a thread: {error}"))
+    }
+
+    fn beside_disk(&self, config: &Config) -> Option<SnapshotFile> {
+        SnapshotFile::beside_disk(&config.disks.first()?.path, self.context.disks.as_ref()?.last_snapshot())
+    }
+
+    fn job_runner<'a>(&'a self, signals: &'a mut Signals) -> JobRunner<'a> {
+        JobRunner { clock: self.clock, heartbeats: &self.heartbeats, signals }
+    }
+}

@@ -1,0 +1,86 @@
+//! Finds the errors that would prevent a start, without starting: `serve --check`.
+//!
+//! Operators check before a restart, while the old process still holds its ports and locks. So a port or lock in use is
+//! no error, as in `nginx -t`. The check writes no file, and neither listens nor connects.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::os::unix::fs::FileTypeExt;
+use std::path::{Path, PathBuf};
+
+use memring_config::Config;
+use memring_config::may_write;
+use memring_server::runtime::threads;
+use rustix::fs::{Access, access};
+
+use super::identity::Identity;
+use super::workers::may_use_uring;
+use crate::net::sockets;
+
+/// Fails with one line if the start would. Otherwise returns the addresses that must be free by then.
+pub fn check_start(config: &Config) -> Result<Vec<SocketAddr>, String> {
+    let identity = Identity::read(config)?;
+    if let Some(path) = &config.engine.socket {
+        check_socket(Path::new(path), config).map_err(|error| format!("--socket {path}: {error}"))?;
+    }
+    let mut files = Vec::new();
+    for disk in &config.disks {
+        let failed = |why: &dyn std::fmt::Display| format!("--disk {}: {why}", disk.path.display());
+        check_disk(&disk.path, config).map_err(|error| failed(&error))?;
+        let file = resolved(&disk.path);
+        if files.contains(&file) {
+            return Err(failed(&"this file is there twice"));
+        }
+        files.push(file);
+    }
+    may_use_uring(config.io, identity.clock)?;
+    let runtime = threads::runtime().map_err(|error| format!("cannot start: {error}"))?;
+    let in_use = runtime.block_on(sockets::try_ports(config));
+    // Do not wait for blocking DNS lookups at exit.
+    runtime.shutdown_background();
+    in_use
+}
+
+fn check_socket(path: &Path, config: &Config) -> io::Result<()> {
+    if fs::symlink_metadata(path).is_ok_and(|file| !file.file_type().is_socket()) {
+        return Err(io::Error::other("the file exists and is not a socket"));
+    }
+    check_directory(path, config)
+}
+
+fn check_disk(path: &Path, config: &Config) -> io::Result<()> {
+    let usable = match fs::metadata(path) {
+        Ok(file) if file.is_file() => access(path, Access::READ_OK | Access::WRITE_OK).map_err(io::Error::from),
+        Ok(_) => Err(io::Error::other("not a file")),
+        Err(error) if error.kind() == ErrorKind::NotFound => check_directory(path, config),
+        Err(error) => Err(error),
+    };
+    match usable {
+        // The node treats this as a disk failure, and serves from memory.
+        Err(error) if error.kind() == ErrorKind::ReadOnlyFilesystem => Ok(()),
+        usable => usable,
+    }
+}
+
+/// Checks that the file can be created in its directory.
+fn check_directory(path: &Path, config: &Config) -> io::Result<()> {
+    let directory = directory_of(path);
+    match fs::metadata(directory) {
+        Ok(found) if found.is_dir() => may_write(directory),
+        Ok(_) => Err(ErrorKind::NotADirectory.into()),
+        // The data directory is created first, and was checked with its option.
+        Err(_) if config.data_dir.as_ref().is_some_and(|data| data.starts_with(directory)) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn directory_of(path: &Path) -> &Path {
+    path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// The path without links, as far as it exists.
+fn resolved(path: &Path) -> PathBuf {
+    let in_directory = || Some(fs::canonicalize(directory_of(path)).ok()?.join(path.file_name()?));
+    fs::canonicalize(path).ok().or_else(in_directory).unwrap_or_else(|| path.to_owned())
+}

@@ -1,0 +1,94 @@
+//! Graceful shutdown: the node serves until others hold its data and know that it is leaving, finishes its clients'
+//! requests, and exits.
+//!
+//! Clients can connect until the end. Many clients avoid a node that refuses them for longer than a restart takes, but
+//! retry if a connection closes.
+
+use std::io;
+use std::rc::Rc;
+use std::sync::atomic::Ordering;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use memring_engine::control::Control;
+use memring_server::node::control::ControlLoop;
+use memring_server::runtime::signals::Signals;
+use memring_server::worker::{Phase, STOP_GRACE};
+
+use super::Process;
+
+/// The time that the stop announcement gets to be sent on the open links.
+const ANNOUNCE_DELAY: Duration = Duration::from_millis(100);
+
+/// How often a stopping node checks whether its copies are safe.
+const STOP_WAIT_POLL: Duration = Duration::from_millis(20);
+
+/// The poll interval while waiting for the clients to close, and then for the workers to exit.
+const EXIT_POLL: Duration = Duration::from_millis(5);
+
+impl Process {
+    /// Stops without losing a request or a copy that others need. A second signal cuts it short, and then the result is
+    /// false.
+    pub(super) async fn stop_gracefully(
+        &self,
+        control: &Rc<ControlLoop>,
+        stop_wait: Duration,
+        signals: &mut Signals,
+    ) -> bool {
+        let stopped = async {
+            self.until_copies_are_safe(control, stop_wait).await;
+            // Announce the stop, and keep serving clients while the other nodes take over.
+            control.call(Control::stop);
+            tokio::time::sleep(ANNOUNCE_DELAY).await;
+            self.finish_clients().await;
+        };
+        tokio::select! {
+            () = stopped => true,
+            stop = signals.next() => {
+                tracing::info!("{stop}");
+                false
+            }
+        }
+    }
+
+    /// Waits, at most `stop_wait`, until enough other nodes hold this node's data. In a rolling restart, stopping while
+    /// the previous node is still recovering would leave partitions with one copy or none.
+    async fn until_copies_are_safe(&self, control: &Rc<ControlLoop>, stop_wait: Duration) {
+        self.stopping.store(true, Ordering::Relaxed);
+        control.call(|control, now, fx| control.depart(now, stop_wait, fx));
+        while !self.shared.may_stop() {
+            tokio::time::sleep(STOP_WAIT_POLL).await;
+        }
+    }
+
+    /// Lets the requests in flight finish and their replies be sent. New connections are closed at once.
+    async fn finish_clients(&self) {
+        self.enter_phase(Phase::Finishing);
+        let finished = async {
+            while self.connections.current() > 0 {
+                tokio::time::sleep(EXIT_POLL).await;
+            }
+        };
+        let _ = tokio::time::timeout(STOP_GRACE, finished).await;
+    }
+
+    /// Makes the workers exit, and joins them. Returns false if one hangs.
+    pub(super) async fn join_workers(&self, handles: Vec<JoinHandle<io::Result<()>>>) -> bool {
+        self.enter_phase(Phase::Ended);
+        let exited = async {
+            while !handles.iter().all(JoinHandle::is_finished) {
+                tokio::time::sleep(EXIT_POLL).await;
+            }
+        };
+        if tokio::time::timeout(STOP_GRACE, exited).await.is_err() {
+            tracing::warn!("a worker does not stop; exiting without it");
+            return false;
+        }
+        for handle in handles {
+            if let Ok(Err(error)) = handle.join() {
+                tracing::error!(%error, "a worker failed");
+            }
+        }
+        true
+    }
+}

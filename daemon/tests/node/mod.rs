@@ -1,0 +1,213 @@
+//! One node in this process, on free ports, and clients that check its replies byte by byte.
+//!
+//! A node exits when it is stopped, or with the process.
+
+use std::io::{self, Read, Write};
+use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
+use std::ops::Range;
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use memring_daemon::config::{Accounts, AuthFile, Config, IoBackend};
+use memring_engine::state::Settings;
+
+/// Longer than any answer takes on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Looks in a row, a pause apart, after which something is taken not to happen.
+const LOOKS_MAX: usize = 3000;
+
+/// Free ports are looked for here; other tests with real nodes take those from 12,000 on.
+const PORTS: Range<u16> = 10_000..12_000;
+
+/// More than the tests of one process take.
+const PORTS_APART: u32 = 67;
+
+pub(crate) struct OneNode {
+    pub(crate) config: Config,
+    thread: JoinHandle<ExitCode>,
+}
+
+/// Returns the default configuration with a change to the engine's settings.
+pub(crate) fn config_with(change: impl FnOnce(&mut Settings)) -> Config {
+    let mut config = Config::default();
+    change(&mut config.engine);
+    config
+}
+
+/// How all nodes wait in this run of the tests, if `MEMRING_IO` says so.
+fn forced_io() -> Option<IoBackend> {
+    match std::env::var_os("MEMRING_IO")?.to_str()? {
+        "epoll" => Some(IoBackend::Epoll),
+        "uring" => Some(IoBackend::Uring),
+        _ => None,
+    }
+}
+
+impl OneNode {
+    pub(crate) fn start(config: Config) -> Self {
+        let node = Self::start_unready(config);
+        until(|| node.http("GET", "/readyz").starts_with("HTTP/1.1 200"));
+        node
+    }
+
+    /// Starts a node whose auth file has these lines.
+    pub(crate) fn with_users(users: &str, config: Config) -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("users").to_string_lossy().into_owned();
+        std::fs::write(&path, users).expect("written");
+        let accounts = Accounts::read(&path).expect("legal");
+        Self::start(Config { auth_file: Some(AuthFile { path, accounts }), ..config })
+    }
+
+    /// One whose admin port answers, whatever it says.
+    pub(crate) fn start_unready(config: Config) -> Self {
+        let config = Config {
+            port: free_port(),
+            peer_port: free_port(),
+            admin_port: free_port(),
+            name: config.name.clone().or_else(|| Some("n1".to_owned().try_into().expect("legal"))),
+            threads: config.threads.or(Some(2)),
+            io: forced_io().unwrap_or(config.io),
+            ..config
+        };
+        let node_config = config.clone();
+        let thread = std::thread::Builder::new().spawn(move || memring_daemon::serve(&node_config)).expect("a thread");
+        let node = Self { config, thread };
+        while TcpStream::connect(node.admin()).is_err() {
+            assert!(!node.thread.is_finished(), "the node has ended");
+            pause();
+        }
+        node
+    }
+
+    pub(crate) fn connect(&self) -> Client<TcpStream> {
+        Client::over_tcp("127.0.0.1", self.config.port)
+    }
+
+    pub(crate) fn http(&self, method: &str, path: &str) -> String {
+        self.http_with(method, path, "")
+    }
+
+    /// With more lines in its head.
+    pub(crate) fn http_with(&self, method: &str, path: &str, more: &str) -> String {
+        let stream = TcpStream::connect(self.admin()).expect("a connection");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+        Client(stream).until_closed(format!("{method} {path} HTTP/1.1\r\nHost: n1\r\nConnection: close\r\n{more}\r\n"))
+    }
+
+    pub(crate) fn until_ended(self) {
+        until(|| self.thread.is_finished());
+        drop(self.thread.join());
+    }
+
+    fn admin(&self) -> (&str, u16) {
+        (self.config.peer_host(), self.config.admin_port)
+    }
+}
+
+pub(crate) struct Client<S>(pub(crate) S);
+
+impl Client<TcpStream> {
+    pub(crate) fn over_tcp(host: &str, port: u16) -> Self {
+        let stream = TcpStream::connect((host, port)).expect("a connection");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+        stream.set_nodelay(true).expect("set");
+        Self(stream)
+    }
+}
+
+impl<S: Read + Write> Client<S> {
+    pub(crate) fn check(&mut self, request: impl AsRef<[u8]>, expected: impl AsRef<[u8]>) {
+        self.send(request.as_ref());
+        let mut answer = vec![0; expected.as_ref().len()];
+        self.0.read_exact(&mut answer).expect("an answer as long as expected");
+        let shown = |bytes: &[u8]| bytes.escape_ascii().to_string();
+        assert_eq!(shown(&answer), shown(expected.as_ref()), "to {}", shown(request.as_ref()));
+    }
+
+    pub(crate) fn send(&mut self, request: &[u8]) {
+        self.0.write_all(request).expect("sent");
+    }
+
+    /// Reads until the replies end with `end`, which must be the last bytes that the server sends.
+    pub(crate) fn read_through(&mut self, end: &str) -> Vec<u8> {
+        let (mut answer, mut piece) = (Vec::new(), [0; 65536]);
+        while !answer.ends_with(end.as_bytes()) {
+            let count = self.0.read(&mut piece).expect("more");
+            assert!(count > 0, "the server has closed");
+            answer.extend_from_slice(&piece[..count]);
+        }
+        answer
+    }
+
+    /// Sends a request and returns its reply through `END`, without reading further.
+    pub(crate) fn until_end(&mut self, request: &str) -> String {
+        self.send(request.as_bytes());
+        let mut answer = Vec::new();
+        while !answer.ends_with(b"END\r\n") {
+            let mut byte = [0];
+            self.0.read_exact(&mut byte).expect("more");
+            answer.extend(byte);
+        }
+        String::from_utf8(answer).expect("text")
+    }
+
+    /// Sends this and returns what comes until the server closes.
+    pub(crate) fn until_closed(mut self, request: impl AsRef<[u8]>) -> String {
+        self.send(request.as_ref());
+        io::read_to_string(self.0).expect("text until the end")
+    }
+
+    /// Returns the lines of a `stats` reply, without `STAT`.
+    pub(crate) fn stats(&mut self, request: &str) -> Vec<String> {
+        self.until_end(request).lines().filter_map(|line| line.strip_prefix("STAT ").map(str::to_owned)).collect()
+    }
+
+    pub(crate) fn stat(&mut self, name: &str) -> u64 {
+        let lines = self.stats("stats\r\n");
+        let number = lines.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        number.unwrap_or_else(|| panic!("no {name} in {lines:?}")).parse().expect("a number")
+    }
+
+    /// Whether nothing has come although there was time for it.
+    pub(crate) fn is_closed(&mut self) -> io::Result<bool> {
+        self.0.read(&mut [0]).map(|count| count == 0)
+    }
+}
+
+/// One that no other test of this process gets. It lies below those that the system gives to
+/// connections, or a connection of a test beside this one could take it before the node does.
+pub(crate) fn free_port() -> u16 {
+    static TAKEN: AtomicU32 = AtomicU32::new(0);
+    let is_free = |port: u16| {
+        TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() && UdpSocket::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+    };
+    for _ in PORTS {
+        // Processes side by side begin at different ones.
+        let number = TAKEN.fetch_add(1, Ordering::Relaxed).wrapping_add(std::process::id().wrapping_mul(PORTS_APART));
+        let port = PORTS.start + (number % u32::from(PORTS.end - PORTS.start)) as u16;
+        if is_free(port) {
+            return port;
+        }
+    }
+    panic!("no free ports");
+}
+
+/// Polls for a condition that has no notification.
+pub(crate) fn until(mut happened: impl FnMut() -> bool) {
+    for _ in 0..LOOKS_MAX {
+        if happened() {
+            return;
+        }
+        pause();
+    }
+    panic!("it does not happen");
+}
+
+#[expect(clippy::disallowed_methods, reason = "waits for a real process's port")]
+pub(crate) fn pause() {
+    std::thread::sleep(Duration::from_millis(20));
+}
