@@ -1,7 +1,8 @@
 //! Computes what the ring can serve with the members that are up, and which of them may stop safely.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use litemap::LiteMap;
 use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::level::{Level, majority};
 use memring_protocol::ring::{MemberStatus, NodeName, RingConfig, RingMember};
@@ -85,7 +86,7 @@ pub struct RingSnapshot<'a> {
     /// The replicas of a partition.
     pub replicas: &'a dyn Fn(Partition) -> &'a [Slot],
     /// The state of every member.
-    pub presence: &'a BTreeMap<Slot, Presence>,
+    pub presence: &'a LiteMap<Slot, Presence>,
     /// The write level.
     pub level: Level,
 }

@@ -12,9 +12,9 @@
 //! Cluster time does not jump when a wall clock is corrected, but the Unix times that clients send change their
 //! meaning. So nodes also report their wall clocks, and all interpret such times by the median of these.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::level::majority;
 use memring_protocol::ring::NodeName;
@@ -83,11 +83,11 @@ pub enum StartupDecision {
 /// Samples of the other nodes' clocks.
 #[derive(Clone, Debug, Default)]
 pub struct PeerClocks {
-    samples: BTreeMap<NodeName, ClockSample>,
+    samples: LiteMap<NodeName, ClockSample>,
     /// When the first sample of a ring's time arrived.
     ring_time_seen_at: Option<Mono>,
     /// Since when each node is visible.
-    seen_since: BTreeMap<NodeName, Mono>,
+    seen_since: LiteMap<NodeName, Mono>,
 }
 
 impl PeerClocks {
@@ -176,7 +176,7 @@ impl PeerClocks {
     /// Shifts all samples after this machine, and its monotonic clock, was suspended while the other clocks kept
     /// running.
     pub fn note_suspended(&mut self, millis: u64) {
-        for sample in self.samples.values_mut() {
+        for (_, sample) in &mut self.samples {
             sample.base_ms = sample.base_ms.saturating_add(millis);
             sample.wall_base_ms = sample.wall_base_ms.saturating_add(millis);
         }

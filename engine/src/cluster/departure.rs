@@ -4,9 +4,10 @@
 //! the only replica of a partition, waiting does not help: it leaves the ring, so that the others hold its share until
 //! it is back. Each replica reports, for one ring config, which of its copies are complete.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::limits::LISTED_PARTITIONS_MAX;
@@ -69,14 +70,14 @@ struct ReportedCopies {
 #[derive(Debug, Default)]
 pub struct OtherCopies {
     epoch: Epoch,
-    held: BTreeMap<Slot, ReportedCopies>,
+    held: LiteMap<Slot, ReportedCopies>,
 }
 
 impl OtherCopies {
     /// Sets the ring config's epoch, and forgets the reports for any other.
     pub fn set_epoch(&mut self, epoch: Epoch) {
         if self.epoch != epoch {
-            *self = Self { epoch, held: BTreeMap::new() };
+            *self = Self { epoch, held: LiteMap::new() };
         }
     }
 
@@ -105,7 +106,7 @@ impl OtherCopies {
 
     /// The partitions to query each replica about now. A replica has at most one query in flight.
     pub fn next_queries(&mut self, now: Mono, requirements: &[CopyRequirement]) -> Vec<(Slot, Vec<Partition>)> {
-        let mut open: BTreeMap<Slot, Vec<Partition>> = BTreeMap::new();
+        let mut open: LiteMap<Slot, Vec<Partition>> = LiteMap::new();
         for requirement in requirements.iter().filter(|requirement| !self.is_met(requirement)) {
             for slot in requirement.others.iter().filter(|slot| !self.holds(**slot, requirement.partition)) {
                 open.entry(*slot).or_default().push(requirement.partition);

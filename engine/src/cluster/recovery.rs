@@ -20,9 +20,10 @@
 mod partition_map;
 mod progress;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::FETCH_PARTITIONS_MAX;
 use memring_protocol::message::{FetchedPartition, Refusal};
@@ -72,13 +73,13 @@ pub struct Recovery {
     /// Partitions were added since the order was made.
     is_order_stale: bool,
     /// The earliest time of the next fetch from each replica. A reply ends the wait.
-    busy_until: BTreeMap<Slot, Mono>,
+    busy_until: LiteMap<Slot, Mono>,
     /// For each replica, the index in `order` at which its last fetch began.
-    search_from: BTreeMap<Slot, usize>,
+    search_from: LiteMap<Slot, usize>,
     /// The number of collected tokens, as of the last [`Recovery::take_recovered`] and the pages since.
     tokens: usize,
     /// The partitions of the open request to each replica.
-    claims: BTreeMap<Slot, Vec<Partition>>,
+    claims: LiteMap<Slot, Vec<Partition>>,
     /// Replicas that refused their whole last fetch. They claim no partitions, because two that are retried continually
     /// could otherwise block each other's partitions for ever.
     refusing: BTreeSet<Slot>,

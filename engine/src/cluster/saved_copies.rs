@@ -9,8 +9,7 @@
 //! in config `e` or earlier, the ring got no further than `e + 1`, which at most begins or ends one *move* (a change of
 //! members). If that move may have ended, the replicas both before and after it are considered.
 
-use std::collections::BTreeMap;
-
+use litemap::LiteMap;
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::LastStop;
@@ -64,7 +63,7 @@ pub struct SavedPlacement {
     /// Set if a move may have ended without the knowledge of the returning nodes.
     next: Option<Placement>,
     /// The slot that each member of that placement has in the running ring.
-    slots: BTreeMap<Slot, Slot>,
+    slots: LiteMap<Slot, Slot>,
 }
 
 impl SavedPlacement {
@@ -77,7 +76,7 @@ impl SavedPlacement {
     pub fn in_new_ring(
         saved: &RingConfig,
         running: &RingConfig,
-        stops: &BTreeMap<NodeName, LastStop>,
+        stops: &LiteMap<NodeName, LastStop>,
     ) -> Result<Self, SavedCopyError> {
         // Find the newest config of the old ring that any returning node has stopped in.
         let mut last = saved;
@@ -156,7 +155,7 @@ mod tests {
         RingConfig { ring_id: RingId(id), epoch: Epoch(epoch), cluster, replicas: 3, vnodes: 4, members }
     }
 
-    fn stops(configs: &[(u16, &RingConfig)]) -> BTreeMap<NodeName, LastStop> {
+    fn stops(configs: &[(u16, &RingConfig)]) -> LiteMap<NodeName, LastStop> {
         let stop = |config: &RingConfig| LastStop::Member { config: config.clone(), acknowledged_single_copies: false };
         configs.iter().map(|(number, config)| (name(*number), stop(config))).collect()
     }

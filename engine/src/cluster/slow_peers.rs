@@ -4,8 +4,9 @@
 //! et al., HotOS 2017: what counts is how its users see a peer). A peer is slow if it takes `SLOW_FACTOR` times as
 //! long, and at least `SLOW_MIN`. It must become much faster to count as normal again.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use litemap::LiteMap;
 
 /// How long latencies are collected before each evaluation.
 pub const WINDOW: Duration = Duration::from_millis(500);
@@ -34,12 +35,12 @@ struct PeerLatency {
 /// Classifies peers as slow or normal by their latencies.
 #[derive(Clone, Debug)]
 pub struct SlowPeerDetector<K> {
-    peers: BTreeMap<K, PeerLatency>,
+    peers: LiteMap<K, PeerLatency>,
 }
 
 impl<K: Ord + Copy> Default for SlowPeerDetector<K> {
     fn default() -> Self {
-        Self { peers: BTreeMap::new() }
+        Self { peers: LiteMap::new() }
     }
 }
 
@@ -61,7 +62,7 @@ impl<K: Ord + Copy> SlowPeerDetector<K> {
     pub fn evaluate(&mut self) {
         let mut sorted: Vec<u64> = self.peers.values().map(|latency| latency.smoothed_us).collect();
         sorted.sort_unstable();
-        for latency in self.peers.values_mut() {
+        for (_, latency) in &mut self.peers {
             let Some(median_us) = median_without(&sorted, latency.smoothed_us) else {
                 // There is no other peer to compare with.
                 latency.is_slow = false;

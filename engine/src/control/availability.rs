@@ -1,9 +1,9 @@
 //! Keeps the cluster's health current for reports, and logs when members go and return.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::level::Level;
 use memring_protocol::ring::{Epoch, MemberState, MemberStatus, NodeName, RingId, RingMember};
 use memring_protocol::version::Slot;
@@ -25,11 +25,11 @@ pub(super) struct AvailabilityTracker {
     due_at: Mono,
     /// The ring config and the write level for which the availability was last computed.
     config: Option<(RingId, Epoch, Level)>,
-    presence: BTreeMap<Slot, Presence>,
+    presence: LiteMap<Slot, Presence>,
     /// When this node first saw each member in the ring.
-    listed_at: BTreeMap<NodeName, Mono>,
+    listed_at: LiteMap<NodeName, Mono>,
     /// The last logged state of each other member (`Ready`, `Stopped` or `Down`), with its generation.
-    logged: BTreeMap<NodeName, (Presence, u64)>,
+    logged: LiteMap<NodeName, (Presence, u64)>,
 }
 
 impl AvailabilityTracker {
@@ -52,7 +52,7 @@ impl AvailabilityTracker {
             return;
         };
         let config = &*layout.config;
-        let known: BTreeMap<NodeName, MemberView> =
+        let known: LiteMap<NodeName, MemberView> =
             membership.members().map(|view| (view.id.name.clone(), view)).collect();
         self.listed_at.retain(|name, _| config.member_named(name).is_some());
         self.logged.retain(|name, _| config.member_named(name).is_some());
@@ -60,7 +60,7 @@ impl AvailabilityTracker {
             let is_new = now.since(*self.listed_at.entry(member.name.clone()).or_insert(now)) < DISCOVERY_TIME;
             (member.slot, presence(shared, layout, member, known.get(&member.name), is_new))
         };
-        let presence: BTreeMap<Slot, Presence> = config.members.iter().map(presence_of).collect();
+        let presence: LiteMap<Slot, Presence> = config.members.iter().map(presence_of).collect();
         if presence.values().any(|presence| *presence != Presence::Ready) {
             self.due_at = self.due_at.min(now.after(UPDATE_EVERY));
         }

@@ -16,11 +16,11 @@
 //! *cover*) send it deltas, and emptied otherwise. After a crash, values on disk are *unverified* until a source names
 //! their key and version. *Single copies* means that one replica alone may have acknowledged a write.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::entry::{Body, UnixMillis};
 use memring_protocol::key::{PARTITIONS, Partition, Token};
 use memring_protocol::message::{
@@ -74,7 +74,7 @@ pub(super) struct LocalCopies {
     /// Whether recovery has changed since the last check in `poll_synced`.
     has_progress: bool,
     /// The statuses of the sources (reachable, down or lost) at that check.
-    last_statuses: BTreeMap<Slot, SourceStatus>,
+    last_statuses: LiteMap<Slot, SourceStatus>,
     /// The last epoch (ring config number) for which this node has reported that all its copies are synced.
     reported_epoch: Epoch,
 }
@@ -90,7 +90,7 @@ impl LocalCopies {
             owned: vec![false; usize::from(PARTITIONS)],
             was_synced: vec![false; usize::from(PARTITIONS)],
             has_progress: false,
-            last_statuses: BTreeMap::new(),
+            last_statuses: LiteMap::new(),
             reported_epoch: Epoch(0),
             shared,
         }

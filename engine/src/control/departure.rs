@@ -13,9 +13,10 @@
 //! To learn whether another replica's copy is complete, it sends an empty anti-entropy (copy comparison) query: only a
 //! complete copy answers that, and every release supports it. `cluster::departure` decides which copies are needed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::{
@@ -75,7 +76,7 @@ struct OtherMembers {
 #[derive(Debug, Default)]
 pub(super) struct Departure {
     /// The partitions of the open query to each replica, with the epoch of the query.
-    queries: BTreeMap<Slot, (Epoch, Vec<Partition>)>,
+    queries: LiteMap<Slot, (Epoch, Vec<Partition>)>,
     /// When it stops in any case. `None`: it leaves the ring, and runs until it is stopped.
     give_up_at: Option<Mono>,
     copies: OtherCopies,

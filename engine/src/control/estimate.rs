@@ -6,10 +6,10 @@
 //!
 //! Earlier releases refuse these messages. Their clients' requests are not part of the estimate.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::estimate::{Estimate, EstimateMessage, ReadCounts, Sample, SampleBatch};
 use memring_protocol::key::Token;
 use memring_protocol::limits::SAMPLES_MAX;
@@ -52,7 +52,7 @@ pub(super) struct Estimator {
     /// This node's reads at its last batch, by namespace number.
     reported_reads: Vec<ReadCounts>,
     /// The members that have refused, each with the start of its process.
-    refused: BTreeMap<Slot, u64>,
+    refused: LiteMap<Slot, u64>,
     simulating: Option<Simulating>,
     /// The memory limit that the buffer and the miniatures are sized for; 0 before the first tick.
     limit_bytes: usize,
@@ -76,7 +76,7 @@ impl Estimator {
         Self {
             reported_reads: vec![ReadCounts::default(); namespaces.len()],
             namespaces,
-            refused: BTreeMap::new(),
+            refused: LiteMap::new(),
             simulating: None,
             limit_bytes: 0,
             reserved_bytes: 0,

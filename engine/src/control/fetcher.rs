@@ -9,10 +9,10 @@
 //!   version, so nothing comes back that was overwritten, deleted or flushed.
 //! - A *plain fetch*, which every release knows, has one digest per partition. If that differs, all entries are sent.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::KNOWN_ENTRIES_MAX;
 use memring_protocol::message::{DeltaRequest, FetchRange, FetchRequest, RecoveryRequest, RefetchRequest, Request};
@@ -45,9 +45,9 @@ pub(super) struct Fetcher {
     refilled_at: Mono,
     sort_at: Mono,
     /// Replicas that have refused a refetch, and until when they get plain fetches.
-    no_refetches_until: BTreeMap<Slot, Mono>,
+    no_refetches_until: LiteMap<Slot, Mono>,
     /// Replicas that have refused a delta request, and until when they get none.
-    no_deltas_until: BTreeMap<Slot, Mono>,
+    no_deltas_until: LiteMap<Slot, Mono>,
 }
 
 impl Fetcher {

@@ -3,8 +3,9 @@
 //! The most read items go first. A receiver evicts its least useful items for them, so the cluster loses what a smaller
 //! cache would not hold, and not one node's share of the cold items. A lost message costs only hits, and is not repeated.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use litemap::LiteMap;
 use memring_protocol::key::Key;
 use memring_protocol::limits::{FETCH_REPLY_BYTES, HANDED_VALUES_MAX};
 use memring_protocol::message::{HandedValue, Request};
@@ -73,7 +74,7 @@ impl ValueHandover {
         now: Now,
         shared: &Shared,
         successor: impl Fn(&HandoverItem<'_>) -> Option<Slot>,
-    ) -> BTreeMap<Slot, Vec<HandedValue>> {
+    ) -> LiteMap<Slot, Vec<HandedValue>> {
         let (mut found, mut bytes) = (Vec::new(), 0);
         for _ in 0..SEGMENTS_PER_STEP {
             let collect = |exported: &HandoverItem<'_>| {
@@ -87,7 +88,7 @@ impl ValueHandover {
             }
         }
         // Keys are hashed here, outside the shard's lock.
-        let mut by_receiver = BTreeMap::<Slot, Vec<HandedValue>>::new();
+        let mut by_receiver = LiteMap::<Slot, Vec<HandedValue>>::new();
         for (slot, key, version, value) in found {
             let key = Key::new(key.into()).expect("the store holds keys only");
             by_receiver.entry(slot).or_default().push(HandedValue { key, version, value });

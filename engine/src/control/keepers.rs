@@ -1,10 +1,10 @@
 //! The control thread's work for `--cold-replicas`: publishes to the store which of its copies are spare, and fetches
 //! the values that it wants back because their items have become hot, or because this node has become their keeper.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::entry::{Body, Entry};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::limits::READ_KEYS_MAX;
@@ -36,7 +36,7 @@ pub(super) struct Keepers {
     published: Option<(Arc<Layout>, OtherMembers)>,
     /// The processes, by their generations, that have reported complete copies and have been up ever since. A change of
     /// the ring gives them new copies to fetch, but leaves them what they keep.
-    were_complete: BTreeMap<Slot, u64>,
+    were_complete: LiteMap<Slot, u64>,
     /// Whether the search under way has left a spare copy in an ordinary queue.
     has_left_spares: bool,
     search_at: Option<Mono>,
@@ -146,7 +146,7 @@ fn request_wanted(now: Now, shared: &Shared, topology: &Topology, calls: &mut Co
     if calls.count(|kind| matches!(kind, CallKind::Wanted(_))) >= WANTED_CALLS_MAX {
         return;
     }
-    let (mut by_source, mut bytes) = (BTreeMap::<Slot, Vec<Key>>::new(), 0);
+    let (mut by_source, mut bytes) = (LiteMap::<Slot, Vec<Key>>::new(), 0);
     for (key, value_len) in wanted {
         let usable = layout.replicas(key.partition()).iter().copied().filter(|slot| shared.is_usable(topology, *slot));
         // If this node is the first replica itself, any of the others may have the value.

@@ -9,12 +9,13 @@
 //! `--refound-after`, a majority gives an absent replica up as lost and continues without it. So only a node with a
 //! majority may give a replica up, and a node that was cut off for that long must recover its copies.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::flush::FlushState;
 use memring_protocol::gossip::NodeId;
 use memring_protocol::level::majority;
@@ -66,7 +67,7 @@ struct PeerRecord {
 
 pub(super) struct PeerMonitor {
     shared: Arc<Shared>,
-    peers: BTreeMap<SocketAddr, PeerRecord>,
+    peers: LiteMap<SocketAddr, PeerRecord>,
     schedule: PingSchedule,
     slow_peers: SlowPeerDetector<SocketAddr>,
     window_ends: Mono,
@@ -79,7 +80,7 @@ pub(super) struct PeerMonitor {
     /// Rises with each change of `advertised`.
     status_version: u64,
     /// Ring members that are not up, and since when.
-    absent_since: BTreeMap<Slot, Mono>,
+    absent_since: LiteMap<Slot, Mono>,
     /// When a majority of the ring last answered, as far as this node knows.
     majority_seen_at: Mono,
     /// Whether all members must be pinged to prove a majority, because recovery waits for long-absent replicas.
@@ -90,7 +91,7 @@ impl PeerMonitor {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self {
             shared,
-            peers: BTreeMap::new(),
+            peers: LiteMap::new(),
             schedule: PingSchedule::default(),
             slow_peers: SlowPeerDetector::default(),
             window_ends: Mono(0),
@@ -98,7 +99,7 @@ impl PeerMonitor {
             woke_at: None,
             advertised: None,
             status_version: 0,
-            absent_since: BTreeMap::new(),
+            absent_since: LiteMap::new(),
             majority_seen_at: Mono(0),
             is_proving_majority: false,
         }
@@ -254,7 +255,7 @@ impl PeerMonitor {
     }
 
     /// Ends a latency window: records each peer's mean reply time, and publishes which peers are slow.
-    fn evaluate_latency(&mut self, slots: &BTreeMap<SocketAddr, Slot>) {
+    fn evaluate_latency(&mut self, slots: &LiteMap<SocketAddr, Slot>) {
         let Self { peers, slow_peers, .. } = self;
         for (peer, record) in peers.iter_mut() {
             let Some(slot) = slots.get(peer) else { continue };
@@ -273,7 +274,7 @@ impl PeerMonitor {
         }
     }
 
-    fn slots(&self) -> BTreeMap<SocketAddr, Slot> {
+    fn slots(&self) -> LiteMap<SocketAddr, Slot> {
         let topology = self.shared.topology();
         let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
         let address = |slot| Some((topology.peer(slot)?.address, slot));
@@ -439,7 +440,7 @@ impl PeerMonitor {
 
     /// The status of each member as a source for recovery. If one has been absent for long, all members are pinged from
     /// now on, because only a node with a majority may give that one up.
-    pub(super) fn source_statuses(&mut self, now: Now) -> BTreeMap<Slot, SourceStatus> {
+    pub(super) fn source_statuses(&mut self, now: Now) -> LiteMap<Slot, SourceStatus> {
         let topology = Arc::clone(&self.shared.topology());
         let members = || topology.layout().into_iter().flat_map(|layout| &layout.config.members);
         self.is_proving_majority = members().any(|member| self.is_long_absent(now, member.slot));

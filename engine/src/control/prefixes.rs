@@ -9,9 +9,9 @@
 //! - A row is *retired*, or removed, once every member has had it for the retention time. Before that, a member that
 //!   has missed the flush could bring the flushed items back.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use litemap::LiteMap;
 use memring_protocol::message::{NodeStatus, PrefixReply};
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::ring::NodeName;
@@ -28,7 +28,7 @@ const SEARCHED_ENTRIES_PER_TICK: usize = 16_384;
 #[derive(Debug, Default)]
 pub(super) struct PrefixSync {
     /// By member: when this node sent the last ping or table exchange that left the two in sync.
-    in_sync_at: BTreeMap<NodeName, Mono>,
+    in_sync_at: LiteMap<NodeName, Mono>,
     retention: PrefixRetention,
 }
 

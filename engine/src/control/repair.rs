@@ -8,10 +8,11 @@
 //! `cluster::repair` decides what to compare next; this module sends the queries and passes the replies on. Missing
 //! entries go into a queue that a worker sends. A release without anti-entropy refuses queries, and is retried later.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use litemap::LiteMap;
 use memring_protocol::key::Partition;
 use memring_protocol::limits::{BUCKETS, DIGEST_PARTITIONS_MAX};
 use memring_protocol::message::{AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, Request};
@@ -35,7 +36,7 @@ pub(super) struct AntiEntropy {
     shared: Arc<Shared>,
     scheduler: RepairScheduler,
     /// The open query to each replica.
-    queries: BTreeMap<Slot, PendingQuery>,
+    queries: LiteMap<Slot, PendingQuery>,
     /// The replicas that could be compared with at the last tick.
     comparable: BTreeSet<Slot>,
     /// Replicas that send the queries in their pair with this node, and that missed a write while they were down. They
@@ -75,7 +76,7 @@ impl AntiEntropy {
 
     /// Sets the partitions that this node compares with each other replica.
     pub(super) fn set_layout(&mut self, now: Now, layout: &Layout, me: Option<Slot>) {
-        let mut by_replica: BTreeMap<Slot, BTreeSet<Partition>> = BTreeMap::new();
+        let mut by_replica: LiteMap<Slot, BTreeSet<Partition>> = LiteMap::new();
         let mut agreements = self.shared.repair.agreements.lock();
         for partition in Partition::all() {
             // Agreements are needed with the replicas both before and after a ring change. Queries go to current ones.
@@ -183,7 +184,7 @@ impl AntiEntropy {
     /// the queries of the pair, it is asked to start.
     fn mark_hint_gaps(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
         let gaps = std::mem::take(&mut *self.shared.repair.hint_gaps.lock());
-        let mut to_notify: BTreeMap<Slot, Vec<Partition>> = BTreeMap::new();
+        let mut to_notify: LiteMap<Slot, Vec<Partition>> = LiteMap::new();
         for (slot, partition) in gaps {
             match self.scheduler.pair(slot) {
                 Some(pair) => pair.mark(partition),

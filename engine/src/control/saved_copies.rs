@@ -17,6 +17,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::message::{LastStop, Provenance, Refusal};
@@ -39,7 +40,7 @@ const WALL_BEHIND_MAX_MS: i64 = 1000;
 
 struct LastStopQuery {
     founders: Vec<NodeName>,
-    stops: BTreeMap<NodeName, LastStop>,
+    stops: LiteMap<NodeName, LastStop>,
     request_at: Mono,
     give_up_at: Mono,
 }
@@ -119,7 +120,7 @@ impl SavedCopyTracker {
         }
         self.query = Some(LastStopQuery {
             founders: config.members.iter().map(|member| member.name.clone()).collect(),
-            stops: BTreeMap::from([(me.clone(), self.last_stop.clone())]),
+            stops: LiteMap::from_iter([(me.clone(), self.last_stop.clone())]),
             request_at: now,
             give_up_at: now.after(INQUIRY_TIMEOUT),
         });

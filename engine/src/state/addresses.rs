@@ -13,12 +13,12 @@
 //! notices that the control thread's heartbeat is overdue, and marks the topology for all threads.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::frame::LinkRing;
 use memring_protocol::key::Partition;
 use memring_protocol::ring::NodeName;
@@ -40,7 +40,7 @@ pub(crate) const ALWAYS: u64 = u64::MAX;
 pub struct PeerAddresses {
     /// Rises with each change of an owner or of the ring, so that links know when to check again.
     changes: AtomicU64,
-    by_name: Mutex<BTreeMap<NodeName, SocketAddr>>,
+    by_name: Mutex<LiteMap<NodeName, SocketAddr>>,
     ring: Mutex<LinkRing>,
     /// How often this node has left a ring.
     rings_left: AtomicU64,
@@ -103,7 +103,7 @@ impl PeerAddresses {
         LinkPermit { addresses: Arc::clone(self), name, address, ring: None, rings_left, checked_at: Cell::new(None) }
     }
 
-    pub(crate) fn set(&self, addresses: BTreeMap<NodeName, SocketAddr>) {
+    pub(crate) fn set(&self, addresses: LiteMap<NodeName, SocketAddr>) {
         let mut known = self.by_name.lock();
         if *known != addresses {
             *known = addresses;
@@ -198,11 +198,11 @@ mod tests {
         let (first, second, unsaid) = (permit(Some(1)), permit(Some(2)), permit(None));
         let hold = || [&first, &second, &unsaid].map(LinkPermit::is_valid);
         assert_eq!(hold(), [true; 3], "nobody is known");
-        addresses.set(BTreeMap::from([(name("n2"), at(1)), (name("n3"), at(3))]));
+        addresses.set(LiteMap::from_iter([(name("n2"), at(1)), (name("n3"), at(3))]));
         assert_eq!(hold(), [true, false, true]);
-        addresses.set(BTreeMap::from([(name("n2"), at(2))]));
+        addresses.set(LiteMap::from_iter([(name("n2"), at(2))]));
         assert_eq!(hold(), [false, true, true]);
-        addresses.set(BTreeMap::new());
+        addresses.set(LiteMap::new());
         assert_eq!(hold(), [true; 3]);
     }
 
@@ -220,7 +220,7 @@ mod tests {
         let passes = rings.map(|ring| addresses.permit(name.clone(), Some(at)).in_ring(ring));
         let admitted = || passes.each_ref().map(LinkPermit::admission);
         assert_eq!(admitted(), [Full, Full, Refused, Refused], "a new process at an address that a ring still uses");
-        addresses.set(BTreeMap::from([(name.clone(), at)]));
+        addresses.set(LiteMap::from_iter([(name.clone(), at)]));
         addresses.set_ring(ring(Some(1), None));
         assert_eq!(admitted(), [Full, Full, Full, RingMessages]);
         assert_eq!(passes.each_ref().map(LinkPermit::is_valid), [true, true, true, false]);

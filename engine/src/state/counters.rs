@@ -6,10 +6,10 @@
 //! A row of the `own` table below is the only definition of its statistic: `stats`, `stats cluster`, `/metrics` and
 //! docs/metrics.md follow from it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use litemap::LiteMap;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::PARTITIONS;
 use parking_lot::Mutex;
@@ -387,7 +387,7 @@ pub(crate) struct CounterSets {
 #[derive(Debug, Default)]
 struct CounterRegistry {
     /// By number: one for each worker.
-    workers: BTreeMap<u16, Arc<Counters>>,
+    workers: LiteMap<u16, Arc<Counters>>,
     /// The sums at the last reset. Counting never stops, so that only a counter's own thread writes to it.
     at_reset: Counters,
 }

@@ -3,9 +3,9 @@
 //! Namespaces are numbered from 1, and 0 stands for all other keys. Without namespaces nothing is counted here, because
 //! the node's own counters cover all reads.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use litemap::LiteMap;
 use parking_lot::Mutex;
 
 use super::counters::Counter;
@@ -51,7 +51,7 @@ impl NamespaceReads {
 #[derive(Debug, Default)]
 pub(crate) struct NamespaceSets {
     namespaces: usize,
-    workers: Mutex<BTreeMap<u16, Arc<NamespaceReads>>>,
+    workers: Mutex<LiteMap<u16, Arc<NamespaceReads>>>,
 }
 
 impl NamespaceSets {

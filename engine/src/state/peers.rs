@@ -5,12 +5,12 @@
 //! pays nothing for it. A peer's circuit breaker is its `Trust`: `Trusted` (used normally), `Doubted` (a last choice)
 //! or `Silent` (not used). A *slot* is a member's number. A member is *far* if it is in another zone.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::key::Partition;
 use memring_protocol::ring::MemberState;
 use memring_protocol::version::{SLOTS_MAX, Slot};
@@ -74,7 +74,7 @@ pub(crate) struct PeerHealth {
     /// Peers whose links workers have lost since the control thread last looked: at most one entry for each peer.
     lost: SharedMap<SocketAddr, Mono>,
     /// One for each worker.
-    replies: Mutex<BTreeMap<u16, Arc<ReplyStats>>>,
+    replies: Mutex<LiteMap<u16, Arc<ReplyStats>>>,
     /// How often this node began to avoid a peer.
     pub(crate) trips: AtomicU64,
 }

@@ -1,14 +1,13 @@
 //! Tracks which members support prefix flushes.
 
-use std::collections::BTreeMap;
-
+use litemap::LiteMap;
 use memring_protocol::ring::{NodeName, RingConfig};
 use memring_protocol::version::Slot;
 use parking_lot::Mutex;
 
 /// Whether each member supports prefix flushes, by its last answer to a ping. It is kept while the member is down.
 #[derive(Debug, Default)]
-pub(crate) struct PrefixSupport(Mutex<BTreeMap<NodeName, bool>>);
+pub(crate) struct PrefixSupport(Mutex<LiteMap<NodeName, bool>>);
 
 impl PrefixSupport {
     pub(crate) fn note(&self, config: &RingConfig, name: &NodeName, is_supported: bool) {

@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use litemap::LiteMap;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::ring::RingConfig;
@@ -52,7 +53,7 @@ pub(super) struct HintLog {
     unscanned_bytes: BTreeMap<SegmentId, u64>,
     /// Segments that are scanned but not assigned to a target yet, because the ring is unknown.
     unassigned: BTreeMap<SegmentId, SegmentSummary>,
-    targets: BTreeMap<Slot, TargetLog>,
+    targets: LiteMap<Slot, TargetLog>,
     /// The files still to remove, and those being removed, with their sizes. Until they are gone they count in `bytes`.
     removals: Vec<(SegmentId, u64)>,
     removing: BTreeMap<SegmentId, u64>,

@@ -22,6 +22,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use litemap::LiteMap;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::{Slot, Version};
@@ -128,16 +129,16 @@ pub struct Hints {
     limit_bytes: usize,
     bytes: usize,
     dropped: u64,
-    by_target: BTreeMap<Slot, TargetHints>,
+    by_target: LiteMap<Slot, TargetHints>,
     /// When the oldest missed write of each target was made. It stays until the next hint after all are delivered.
-    since: BTreeMap<Slot, UnixMillis>,
+    since: LiteMap<Slot, UnixMillis>,
     log: Option<HintLog>,
 }
 
 impl Hints {
     /// Creates an empty set of hints with a limit of `limit_bytes` in memory.
     pub fn new(limit_bytes: usize) -> Self {
-        Self { limit_bytes, bytes: 0, dropped: 0, by_target: BTreeMap::new(), since: BTreeMap::new(), log: None }
+        Self { limit_bytes, bytes: 0, dropped: 0, by_target: LiteMap::new(), since: LiteMap::new(), log: None }
     }
 
     /// Like `new`, with `disk_bytes` more on a disk. Hints that an earlier run left there are loaded.

@@ -6,10 +6,11 @@
 //! process for longer than DNS caches last. A node whose own `--join` leads nowhere also accepts an *invitation*: an
 //! answer from a ring that lists it as a member.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::gossip::{Probe, RingListing, RingTag};
 use memring_protocol::ring::RingId;
 
@@ -73,13 +74,13 @@ impl ProbeAnswer {
 pub(super) struct Discovery {
     /// A hash of `--join`, by which nodes recognize that theirs is the same; `None` without `--join`.
     digest: Option<u64>,
-    addresses: BTreeMap<SocketAddr, JoinKind>,
+    addresses: LiteMap<SocketAddr, JoinKind>,
     all_resolved: bool,
     resolved_at: Mono,
     /// The addresses that lead to this node.
     own: BTreeSet<SocketAddr>,
     /// By address. Those that are not in `addresses` are invitations: rings that list this node.
-    answers: BTreeMap<SocketAddr, ProbeAnswer>,
+    answers: LiteMap<SocketAddr, ProbeAnswer>,
     /// The last ring whose `--join` has led to this node, and when.
     probed_by: Option<(RingId, Mono)>,
 }

@@ -4,11 +4,12 @@
 //! each other. Earlier releases of memring refuse tagged packets. So an address whose release is unknown gets each
 //! packet both with and without a tag, and a receiver that knows tags ignores the untagged one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::gossip::RingTag;
 use memring_protocol::ring::{RingConfig, RingId};
 
@@ -103,7 +104,7 @@ impl RingIdentity {
 
 /// For each address, whether the process there supports ring tags.
 #[derive(Debug, Default)]
-pub(super) struct TagSupport(BTreeMap<SocketAddr, bool>);
+pub(super) struct TagSupport(LiteMap<SocketAddr, bool>);
 
 impl TagSupport {
     pub(super) fn note_release(&mut self, address: SocketAddr, knows_tags: bool) {

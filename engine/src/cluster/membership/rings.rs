@@ -15,11 +15,12 @@
 //!                                              └──────── merge, or `Dissolved` from a member ───┘
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::gossip::{MergeNotice, NodeId, Packet, Probe, RingListing, RingReport, RingTag};
 use memring_protocol::level::majority;
 use memring_protocol::ring::{Epoch, RingConfig, RingId};
@@ -90,7 +91,7 @@ impl Membership {
     /// The other rings that `--join` leads to. One answer is not enough: a returning node founds a ring for a moment.
     pub fn other_rings(&self) -> Vec<OtherRing> {
         let own = self.identity.ring_tag().ring;
-        let mut rings: BTreeMap<RingId, OtherRing> = BTreeMap::new();
+        let mut rings: LiteMap<RingId, OtherRing> = LiteMap::new();
         for answer in self.discovery.all_answers() {
             let (Some(ring), Some(report)) = (answer.ring().filter(|ring| Some(*ring) != own), answer.probe.report)
             else {
@@ -104,7 +105,7 @@ impl Membership {
                 rings.insert(ring, OtherRing { ring_id, node, peer, members: report.members, seconds, mutual });
             }
         }
-        rings.into_values().collect()
+        rings.into_iter().map(|(_, ring)| ring).collect()
     }
 
     /// Whether a member of another ring has answered through `--join`, or a chosen ring's config is awaited.

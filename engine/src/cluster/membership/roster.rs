@@ -3,9 +3,9 @@
 //! A member's *generation* rises when it restarts, and its *incarnation* when it refutes a suspicion. A failure report
 //! counts only for the pair that it names. A *goodbye* announces a planned stop. `Membership` limits the list's size.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::gossip::{NodeId, PacketFlags, Rumour};
 use memring_protocol::ring::{MemberState, NodeName};
 
@@ -83,12 +83,12 @@ impl RosterEntry {
 #[derive(Debug)]
 pub(super) struct Roster {
     me: NodeName,
-    members: BTreeMap<NodeName, RosterEntry>,
+    members: LiteMap<NodeName, RosterEntry>,
 }
 
 impl Roster {
     pub(super) fn new(me: NodeName) -> Self {
-        Self { me, members: BTreeMap::new() }
+        Self { me, members: LiteMap::new() }
     }
 
     /// Updates one member from foca's list. Returns the change, if there is one.
@@ -212,7 +212,7 @@ impl Roster {
     /// Takes the members that have been down for at least `age`, and that another member still reports as suspects.
     pub(super) fn take_late_reports(&mut self, now: Mono, age: Duration) -> Vec<(NodeId, u16)> {
         let mut reported = Vec::new();
-        for known in self.members.values_mut() {
+        for (_, known) in &mut self.members {
             let is_long_down = known.liveness == Liveness::Down && now.since(known.down_since) >= age;
             if std::mem::take(&mut known.has_late_report) && is_long_down {
                 reported.push((known.id.clone(), known.incarnation));

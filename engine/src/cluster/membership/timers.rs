@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use litemap::LiteMap;
 use memring_protocol::gossip::NodeId;
 use memring_protocol::ring::NodeName;
 
@@ -57,7 +58,7 @@ type QueueKey = (Mono, u64);
 #[derive(Debug, Default)]
 pub(super) struct MembershipTimers {
     queue: BTreeMap<QueueKey, TimerKind>,
-    armed: BTreeMap<TimerKind, (QueueKey, Option<foca::Timer<NodeId>>)>,
+    armed: LiteMap<TimerKind, (QueueKey, Option<foca::Timer<NodeId>>)>,
     armed_ever: u64,
 }
 

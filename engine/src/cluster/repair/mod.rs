@@ -29,9 +29,10 @@ mod replies;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::key::Partition;
 use memring_protocol::version::Slot;
 
@@ -46,13 +47,13 @@ pub const SETTLED_AFTER: Duration = Duration::from_secs(3);
 /// The anti-entropy state of all pairs of replicas in which this node sends the queries.
 #[derive(Debug, Default)]
 pub struct RepairScheduler {
-    pairs: BTreeMap<Slot, ReplicaPair>,
+    pairs: LiteMap<Slot, ReplicaPair>,
 }
 
 impl RepairScheduler {
     /// Sets the partitions that this node shares with each replica that it queries. Existing pairs keep what they have
     /// agreed.
-    pub fn set_shared(&mut self, now: Mono, shared: BTreeMap<Slot, BTreeSet<Partition>>) {
+    pub fn set_shared(&mut self, now: Mono, shared: LiteMap<Slot, BTreeSet<Partition>>) {
         self.pairs.retain(|slot, _| shared.contains_key(slot));
         for (slot, partitions) in shared {
             self.pairs.entry(slot).or_default().set_shared(now, &partitions);
@@ -71,7 +72,7 @@ impl RepairScheduler {
 
     /// Forgets all agreements on a partition, because this node's copy was rebuilt.
     pub fn on_copy_rebuilt(&mut self, partition: Partition) {
-        self.pairs.values_mut().for_each(|pair| pair.forget_agreed(partition));
+        self.pairs.iter_mut().for_each(|(_, pair)| pair.forget_agreed(partition));
     }
 
     /// How many partitions wait for a comparison or are in one, summed over all pairs.

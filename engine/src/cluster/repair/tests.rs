@@ -1,6 +1,6 @@
 //! A pair's scenario, answer by answer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use memring_protocol::key::Partition;
@@ -258,11 +258,11 @@ fn all_partitions_are_gone_through_in_slices() {
 fn pairs_come_and_go_with_the_placement() {
     let (mut repair, peers) = (RepairScheduler::default(), [2, 3].map(|number| Slot::new(number).unwrap()));
     let shared = |partitions: &[u16]| partitions.iter().copied().map(partition).collect::<BTreeSet<_>>();
-    repair.set_shared(Mono(0), BTreeMap::from([(peers[0], shared(&[1, 2])), (peers[1], shared(&[1]))]));
+    repair.set_shared(Mono(0), litemap::LiteMap::from_iter([(peers[0], shared(&[1, 2])), (peers[1], shared(&[1]))]));
     assert_eq!(repair.peers(), peers);
     repair.pair(peers[0]).unwrap().mark_all();
     assert_eq!(repair.pending(), 2);
-    repair.set_shared(Mono(0), BTreeMap::from([(peers[0], shared(&[2, 5]))]));
+    repair.set_shared(Mono(0), litemap::LiteMap::from_iter([(peers[0], shared(&[2, 5]))]));
     assert_eq!((repair.peers(), repair.pending()), (vec![peers[0]], 1));
     assert!(repair.pair(peers[1]).is_none());
     assert_eq!(repair.pair(peers[0]).unwrap().agreed(partition(1)), None);

@@ -5,8 +5,7 @@
 //! others. That recovery, and counting votes by generation, follow Michael et al., "Recovering Shared Objects Without
 //! Stable Storage" (2017).
 
-use std::collections::BTreeMap;
-
+use litemap::LiteMap;
 use memring_protocol::ring::{NodeName, RingConfig};
 use memring_protocol::ring_message::RingBallot;
 
@@ -64,7 +63,7 @@ pub(super) enum VotingRight {
 /// The acceptor states that the other voters have sent to a restarted voter.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct VoterRecovery {
-    replies: BTreeMap<NodeName, VoterReply>,
+    replies: LiteMap<NodeName, VoterReply>,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -80,7 +79,7 @@ impl VoterRecovery {
     }
 
     /// Whether this voter has given a valid answer.
-    pub(super) fn has(&self, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
+    pub(super) fn has(&self, voter: &NodeName, generations: &LiteMap<NodeName, u64>) -> bool {
         self.replies.get(voter).is_some_and(|reply| reply.acceptor.is_some() && is_current(reply, voter, generations))
     }
 
@@ -93,7 +92,7 @@ impl VoterRecovery {
     pub(super) fn recovered_state(
         &self,
         others: &[NodeName],
-        generations: &BTreeMap<NodeName, u64>,
+        generations: &LiteMap<NodeName, u64>,
     ) -> Option<Acceptor> {
         let voters = others.len() + 1;
         let needed = voters - majority(voters) + 1;
@@ -111,7 +110,7 @@ impl VoterRecovery {
     }
 }
 
-fn is_current(reply: &VoterReply, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
+fn is_current(reply: &VoterReply, voter: &NodeName, generations: &LiteMap<NodeName, u64>) -> bool {
     generations.get(voter).is_none_or(|latest| reply.generation >= *latest)
 }
 

@@ -7,9 +7,10 @@
 //! sign of a ring; two halves would found two rings. Without `--expect`, a node founds a ring alone only if `--join`
 //! has named no other node for that time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::level::majority;
 use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId, RingMember, Share};
 use memring_protocol::ring_message::{Generations, RingMessage};
@@ -61,7 +62,7 @@ struct FoundingAttempt {
     ring: RingId,
     give_up_at: Mono,
     invited: BTreeSet<NodeName>,
-    consenters: BTreeMap<NodeName, Consenter>,
+    consenters: LiteMap<NodeName, Consenter>,
 }
 
 /// A joiner's consent: its generation, which rises with each restart, and its share (weight and zone) of the ring.
@@ -208,8 +209,7 @@ impl RingKeeper {
             }
             let invited = others.into_iter().take(usize::from(SLOTS_MAX) - 1).collect();
             let give_up_at = now.after(FOUNDING_TIME);
-            search.founding =
-                Some(FoundingAttempt { ring: new_ring, give_up_at, invited, consenters: BTreeMap::new() });
+            search.founding = Some(FoundingAttempt { ring: new_ring, give_up_at, invited, consenters: LiteMap::new() });
         }
         let Some(founding) = &search.founding else { return };
         let message = RingMessage::FoundProposal { cluster: self.own.cluster.clone(), ring: founding.ring };
@@ -279,7 +279,7 @@ impl RingKeeper {
     pub(super) fn found_with(
         &mut self,
         now: Mono,
-        (ring_id, mut founders): (Option<RingId>, BTreeMap<NodeName, Consenter>),
+        (ring_id, mut founders): (Option<RingId>, LiteMap<NodeName, Consenter>),
         out: &mut Vec<RingEffect>,
     ) {
         founders

@@ -32,11 +32,12 @@ mod tests;
 mod voter_recovery;
 mod wait_reason;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingMember, Share, WEIGHT_MAX};
 use memring_protocol::ring_message::RingMessage;
 use rand::rngs::StdRng;
@@ -137,7 +138,7 @@ pub struct RingKeeper {
     rng: StdRng,
     /// Whether it must not found a ring, nor consent to one.
     founding_held: bool,
-    visible: BTreeMap<NodeName, GossipState>,
+    visible: LiteMap<NodeName, GossipState>,
     /// The ring that this node knows. It may not be a member yet.
     ring: Option<RingState>,
     /// The search for a ring, while this node is no member.
@@ -169,7 +170,7 @@ impl RingKeeper {
             generation: config.generation,
             rng: StdRng::seed_from_u64(seed),
             founding_held: false,
-            visible: BTreeMap::new(),
+            visible: LiteMap::new(),
             ring: None,
             search: None,
             leaving: false,
@@ -206,7 +207,7 @@ impl RingKeeper {
     pub fn on_members(&mut self, now: Mono, visible: &[VisibleNode], out: &mut Vec<RingEffect>) {
         let seen = |node: &VisibleNode| GossipState { generation: node.generation, alive: node.alive };
         let others = visible.iter().filter(|node| node.name != self.own.name).take(VISIBLE_MAX);
-        let visible: BTreeMap<NodeName, GossipState> = others.map(|node| (node.name.clone(), seen(node))).collect();
+        let visible: LiteMap<NodeName, GossipState> = others.map(|node| (node.name.clone(), seen(node))).collect();
         if let Some(ring) = &mut self.ring {
             // A member that has restarted has lost its copies.
             ring.synced.retain(|name| match (self.visible.get(name), visible.get(name)) {

@@ -3,8 +3,7 @@
 //! See Lamport, "Paxos Made Simple" (2001), section 2.2. A voter forgets its votes when it restarts, which raises its
 //! *generation*. So a vote counts only while the generation that cast it is the latest known.
 
-use std::collections::BTreeMap;
-
+use litemap::LiteMap;
 use memring_protocol::ring::{NodeName, RingConfig};
 use memring_protocol::ring_message::RingBallot;
 
@@ -21,8 +20,8 @@ pub(super) struct Proposal {
     pub(super) resend_at: Mono,
     /// When to try again with a higher number.
     pub(super) give_up_at: Mono,
-    promises: BTreeMap<NodeName, Vote>,
-    accepts: BTreeMap<NodeName, Vote>,
+    promises: LiteMap<NodeName, Vote>,
+    accepts: LiteMap<NodeName, Vote>,
 }
 
 #[derive(Clone, PartialEq, Debug)]
@@ -32,14 +31,14 @@ struct Vote {
 }
 
 impl Vote {
-    fn counts(&self, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
+    fn counts(&self, voter: &NodeName, generations: &LiteMap<NodeName, u64>) -> bool {
         generations.get(voter).is_none_or(|latest| self.generation >= *latest)
     }
 }
 
 impl Proposal {
     pub(super) fn new(ballot: RingBallot, resend_at: Mono, give_up_at: Mono) -> Self {
-        let (promises, accepts) = (BTreeMap::new(), BTreeMap::new());
+        let (promises, accepts) = (LiteMap::new(), LiteMap::new());
         Self { ballot, value: None, resend_at, give_up_at, promises, accepts }
     }
 
@@ -53,11 +52,11 @@ impl Proposal {
     }
 
     /// Whether a voter's vote in this phase has arrived.
-    pub(super) fn has_voted(&self, voter: &NodeName, generations: &BTreeMap<NodeName, u64>) -> bool {
+    pub(super) fn has_voted(&self, voter: &NodeName, generations: &LiteMap<NodeName, u64>) -> bool {
         self.votes().get(voter).is_some_and(|vote| vote.counts(voter, generations))
     }
 
-    pub(super) fn has_majority(&self, voters: &[NodeName], generations: &BTreeMap<NodeName, u64>) -> bool {
+    pub(super) fn has_majority(&self, voters: &[NodeName], generations: &LiteMap<NodeName, u64>) -> bool {
         voters.iter().filter(|voter| self.has_voted(voter, generations)).count() >= majority(voters.len())
     }
 
@@ -67,7 +66,7 @@ impl Proposal {
         accepted.max_by_key(|(ballot, _)| *ballot).map(|(_, config)| config)
     }
 
-    fn votes(&self) -> &BTreeMap<NodeName, Vote> {
+    fn votes(&self) -> &LiteMap<NodeName, Vote> {
         if self.value.is_none() { &self.promises } else { &self.accepts }
     }
 }

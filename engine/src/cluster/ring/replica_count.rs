@@ -7,9 +7,9 @@
 //! change, and only for a step of one does every old majority overlap every new one. Unlike other ring changes, this
 //! one waits for every member, because the only replica that stays could be an absent one with an outdated copy.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::ring::{NodeName, RingConfig};
 
 use crate::now::Mono;
@@ -23,7 +23,7 @@ pub(super) struct ReplicaCount {
     /// This node's `--replicas`, unless that is the default.
     own: Option<u8>,
     /// The number of replicas that each member last reported, and when that report came.
-    reports: BTreeMap<NodeName, (u8, Mono)>,
+    reports: LiteMap<NodeName, (u8, Mono)>,
 }
 
 impl ReplicaCount {

@@ -13,10 +13,11 @@
 //! for the other one. A node without `--join` founds a ring at every start, and returns to its old ring if it hears of
 //! that within a minute.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::level::majority;
 use memring_protocol::ring::{Epoch, LABEL_BYTES_MAX, MemberStatus, NodeName, RingConfig, RingId};
 use memring_protocol::ring_message::{Generations, RingMessage};
@@ -47,7 +48,7 @@ pub(super) struct RingState {
     /// The slots (member numbers) that this config has removed. The next newcomer must not reuse them.
     pub(super) freed: Vec<Slot>,
     /// The latest known generation of each member that has reported one.
-    pub(super) generations: BTreeMap<NodeName, u64>,
+    pub(super) generations: LiteMap<NodeName, u64>,
     pub(super) acceptor: Acceptor,
     pub(super) voting_right: VotingRight,
     /// When to request the other voters' acceptor states again.
@@ -59,12 +60,12 @@ pub(super) struct RingState {
     pub(super) attempts: u32,
     /// The highest Paxos round that this node has seen. Its next proposal uses a higher one.
     pub(super) round: u64,
-    pub(super) joins: BTreeMap<NodeName, JoinRequest>,
+    pub(super) joins: LiteMap<NodeName, JoinRequest>,
     pub(super) removals: BTreeSet<NodeName>,
     /// Members that have reported that they have copied all the data that they hold after the current move.
     pub(super) synced: BTreeSet<NodeName>,
     /// Members that gossip does not have as alive, and since when.
-    pub(super) absent: BTreeMap<NodeName, Mono>,
+    pub(super) absent: LiteMap<NodeName, Mono>,
     /// Whether this node has withdrawn its request to leave. It is reset when the leave is aborted or completed.
     pub(super) stays: bool,
     announcement: Option<Announcement>,
@@ -83,7 +84,7 @@ impl RingState {
         Self {
             config,
             freed: Vec::new(),
-            generations: BTreeMap::new(),
+            generations: LiteMap::new(),
             acceptor: Acceptor::default(),
             voting_right: VotingRight::None,
             recover_at: None,
@@ -91,10 +92,10 @@ impl RingState {
             propose_at: None,
             attempts: 0,
             round: 0,
-            joins: BTreeMap::new(),
+            joins: LiteMap::new(),
             removals: BTreeSet::new(),
             synced: BTreeSet::new(),
-            absent: BTreeMap::new(),
+            absent: LiteMap::new(),
             stays: false,
             announcement: None,
         }

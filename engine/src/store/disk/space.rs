@@ -10,6 +10,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use litemap::LiteMap;
+
 use super::address::{DiskAddr, Extent};
 use super::footer::END_BYTES;
 use crate::store::shares::MemoryShare;
@@ -60,7 +62,7 @@ pub(crate) struct DiskSpace {
     segment_bytes: usize,
     /// By segment number, so the oldest comes first.
     pub(super) segments: BTreeMap<u64, DiskSegment>,
-    open: BTreeMap<WriteStream, OpenSegment>,
+    open: LiteMap<WriteStream, OpenSegment>,
     free: BTreeSet<u32>,
     /// The file system has no space for the slots from this one on.
     pub(crate) slots_end: u32,

@@ -3,8 +3,9 @@
 //! A node of an earlier release would keep serving the flushed items. It refuses the flush's first round, which asks
 //! every member. A member that does not answer is judged by what the others have last heard from it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use litemap::LiteMap;
 use memring_protocol::ring::RingConfig;
 use memring_protocol::version::Slot;
 
@@ -12,7 +13,7 @@ use memring_protocol::version::Slot;
 #[derive(Debug, Default)]
 pub(super) struct SupportCheck {
     /// Whether each member supports prefix flushes, as reported by the nodes that have pinged it.
-    reported: BTreeMap<Slot, bool>,
+    reported: LiteMap<Slot, bool>,
     refused: BTreeSet<Slot>,
 }
 

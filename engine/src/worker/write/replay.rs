@@ -14,9 +14,10 @@
 //!
 //! Hints go to each target at `--hint-rate`, and the next ones leave as replies arrive.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use litemap::LiteMap;
 use memring_protocol::entry::{Body, Entry};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Acknowledgement, Refusal, Replicate, Reply, Request, Resend};
@@ -97,7 +98,7 @@ impl ByteBudget {
 
 #[derive(Debug, Default)]
 pub(crate) struct Replays {
-    windows: BTreeMap<(ReplayKind, Slot), ReplayWindow>,
+    windows: LiteMap<(ReplayKind, Slot), ReplayWindow>,
     /// Bytes of repairs that may go out now.
     repair_budget: i64,
     /// Entries whose key must be confirmed through its leader.

@@ -1,7 +1,6 @@
 //! One scenario for each rule that a random run may miss: it fails when the rule is switched off.
 
-use std::collections::BTreeMap;
-
+use litemap::LiteMap;
 use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId};
 use memring_protocol::ring_message::{RingBallot, RingMessage, VoteStep};
 use memring_protocol::version::Slot;
@@ -52,7 +51,7 @@ fn a_vote_of_a_superseded_generation_does_not_count() {
     let mut proposal = Proposal::new(ballot(1), Mono(0), Mono(0));
     proposal.promise(name("n1"), 1, None);
     proposal.promise(name("n2"), 1, None);
-    let mut generations: BTreeMap<NodeName, u64> = voters.iter().map(|voter| (voter.clone(), 1)).collect();
+    let mut generations: LiteMap<NodeName, u64> = voters.iter().map(|voter| (voter.clone(), 1)).collect();
     assert!(proposal.has_majority(&voters, &generations));
     generations.insert(name("n2"), 2);
     assert!(!proposal.has_majority(&voters, &generations), "n2 has restarted: somebody else's promise is needed");
@@ -67,7 +66,7 @@ fn a_restarted_voter_queries_all_but_a_minority_of_one_less() {
         let acceptor = Acceptor { promised: ballot(round), accepted: None };
         VoterReply { generation: 1, acceptor: Some(acceptor) }
     };
-    let mut generations: BTreeMap<NodeName, u64> = others.iter().map(|voter| (voter.clone(), 1)).collect();
+    let mut generations: LiteMap<NodeName, u64> = others.iter().map(|voter| (voter.clone(), 1)).collect();
     let mut recovery = VoterRecovery::default();
     recovery.record(name("n2"), remembers(3));
     recovery.record(name("n3"), remembers(7));
