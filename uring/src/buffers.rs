@@ -35,6 +35,11 @@ impl FilledBuffer {
     pub(crate) fn len(&self) -> usize {
         self.end - self.start
     }
+
+    /// Whether the kernel has used the entire buffer, so that the socket probably holds more.
+    pub(crate) fn is_full(&self) -> bool {
+        self.end == BUFFER_BYTES
+    }
 }
 
 /// The memory of the provided buffers, and the ring through which the kernel gets them.

@@ -174,6 +174,17 @@ impl Ring {
         Some(count)
     }
 
+    /// Copies the received data if it has filled a provided buffer and `into` has space for more, and does not receive
+    /// again. The owner may then read the socket directly, and must call [`Ring::begin`] afterwards.
+    pub fn take_full_buffer(&mut self, index: usize, into: &mut [u8]) -> Option<usize> {
+        let state = &mut self.sockets[index];
+        let is_intact = state.error.is_none();
+        let mut filled = state.filled.take_if(|filled| is_intact && filled.is_full() && filled.len() < into.len())?;
+        let count = self.buffers.take(&mut filled, into);
+        self.buffers.recycle(filled);
+        Some(count)
+    }
+
     /// Moves a socket's unread data out of its provided buffer, so that other sockets can use the buffer.
     pub fn hold(&mut self, index: usize) {
         let Some(state) = self.sockets.get_mut(index) else { return };

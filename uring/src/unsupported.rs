@@ -40,6 +40,10 @@ impl Ring {
         match self.0 {}
     }
 
+    pub fn take_full_buffer(&mut self, _index: usize, _into: &mut [u8]) -> Option<usize> {
+        match self.0 {}
+    }
+
     pub fn is_readable(&self, _index: usize) -> bool {
         match self.0 {}
     }

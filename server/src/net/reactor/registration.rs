@@ -39,6 +39,20 @@ impl Registration {
         self.ring.borrow_mut().take_rest(self.index, buffer, max)
     }
 
+    /// If the ring's buffer for this socket was full, reads it and then what `read_directly` adds. Returns the length of
+    /// both.
+    pub(super) fn read_past_buffer(
+        &self,
+        buffer: &mut [u8],
+        read_directly: impl FnOnce(&mut [u8]) -> usize,
+    ) -> Option<usize> {
+        let mut ring = self.ring.borrow_mut();
+        let taken = ring.take_full_buffer(self.index, buffer)?;
+        let added = read_directly(&mut buffer[taken..]);
+        ring.begin(self.index);
+        Some(taken + added)
+    }
+
     pub(super) fn write(&self, bytes: &[u8]) -> WriteResult {
         self.ring.borrow_mut().write(self.index, bytes)
     }

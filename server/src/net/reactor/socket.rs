@@ -74,6 +74,14 @@ pub enum RawStream {
 }
 
 impl RawStream {
+    #[inline(always)]
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Self::Tcp(stream) => stream.read(buffer),
+            Self::Unix(stream) => stream.read(buffer),
+        }
+    }
+
     /// Writes as much as the socket accepts without blocking.
     #[inline(always)]
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
@@ -204,11 +212,7 @@ impl Socket {
                 if count > 0 { ReadResult::Bytes(count) } else { ReadResult::Eof }
             }));
         }
-        let read = match &mut self.stream {
-            RawStream::Tcp(stream) => stream.read(buffer),
-            RawStream::Unix(stream) => stream.read(buffer),
-        };
-        match read {
+        match self.stream.read(buffer) {
             Ok(0) => Ok(ReadResult::Eof),
             Ok(count) => {
                 if count < buffer.len() {
@@ -219,6 +223,21 @@ impl Socket {
             }
             Err(error) => self.on_read_error(error),
         }
+    }
+
+    /// Like [`Self::read`]. If the data has filled one of io_uring's small buffers, a plaintext socket reads the rest
+    /// directly, so that it does not take further iterations.
+    pub(crate) fn read_bulk(&mut self, buffer: &mut [u8]) -> io::Result<ReadResult> {
+        // After an error of the direct read, the ring's next receive reports the end of the stream.
+        let read_directly = |rest: &mut [u8]| self.stream.read(rest).unwrap_or(0);
+        if self.tls.is_none()
+            && let Some(registration) = &self.registration
+            && let Some(count) = registration.read_past_buffer(buffer, read_directly)
+        {
+            self.ready = self.ready.without(Readiness::READ);
+            return Ok(ReadResult::Bytes(count));
+        }
+        self.read(buffer)
     }
 
     /// Appends at most `max` bytes to `buffer`, which has the capacity for them.
@@ -333,10 +352,7 @@ impl Socket {
     pub(crate) fn drain(&mut self, max: usize) {
         let mut dropped = vec![0; max];
         // This bypasses io_uring. Whatever that still receives is discarded too.
-        let _ = match &mut self.stream {
-            RawStream::Tcp(stream) => stream.read(&mut dropped),
-            RawStream::Unix(stream) => stream.read(&mut dropped),
-        };
+        let _ = self.stream.read(&mut dropped);
     }
 
     /// Ends the TLS session, if there is one. Call it after the last write and before [`Self::shutdown_write`].

@@ -76,6 +76,58 @@ fn a_task_runs_when_its_socket_is_ready_and_reads_the_end_that_came_with_the_byt
     assert!(reactor.tasks.borrow_mut().take(0).is_none(), "it is over");
 }
 
+/// Reads once in each run, as a link does.
+struct BulkReader {
+    socket: Socket,
+    reads: Rc<RefCell<Vec<Vec<u8>>>>,
+}
+
+impl Task for BulkReader {
+    fn run(&mut self, _now: Now, ready: Readiness) -> Schedule {
+        self.socket.add_readiness(ready);
+        let mut buffer = vec![0; 64 * 1024];
+        match self.socket.is_readable().then(|| self.socket.read_bulk(&mut buffer).expect("read")) {
+            Some(ReadResult::Bytes(count)) => self.reads.borrow_mut().push(buffer[..count].to_vec()),
+            Some(ReadResult::Eof) => return Schedule::Done,
+            Some(ReadResult::WouldBlock) | None => {}
+        }
+        if self.socket.is_readable() { Schedule::Yield } else { Schedule::Wait(None) }
+    }
+}
+
+#[test]
+fn a_bulk_read_is_not_limited_by_the_buffers_of_io_uring() {
+    let (reactor, reads) = (reactor(), Rc::default());
+    if let Err(error) = reactor.enable_uring() {
+        eprintln!("testing with epoll, because io_uring is not available: {error}");
+    }
+    let (ours, mut peer) = UnixStream::pair().expect("two sockets");
+    ours.set_nonblocking(true).expect("a socket that does not wait");
+    let registered = reactor.register(RawStream::Unix(ours), |socket, _waker| {
+        socket.begin();
+        Box::new(BulkReader { socket, reads: Rc::clone(&reads) })
+    });
+    registered.expect("it is registered");
+    // More than one of the ring's buffers, exactly one, less, and more than the reader takes at once.
+    for length in [40_000, 16 * 1024, 100, 100_000] {
+        let sent: Vec<u8> = (0..length).map(|at| (at % 251) as u8).collect();
+        peer.write_all(&sent).expect("sent");
+        while reads.borrow().concat().len() < length {
+            run_once(&reactor);
+        }
+        let reads = reads.take();
+        assert_eq!(reads.len(), length.div_ceil(64 * 1024), "{length} bytes");
+        assert!(reads.concat() == sent, "{length} bytes");
+    }
+    peer.write_all(&[7; 20_000]).expect("sent");
+    drop(peer);
+    // The task holds the other reference until it has seen the end.
+    while Rc::strong_count(&reads) > 1 {
+        run_once(&reactor);
+    }
+    assert!(reads.take().concat() == [7; 20_000]);
+}
+
 #[test]
 fn a_task_runs_at_its_time_once() {
     let (reactor, notes) = (reactor(), Notes::default());

@@ -33,7 +33,7 @@ impl InputBuffers {
         let mut read = self.read.borrow_mut();
         // Allocates once, and never on a thread without links.
         read.resize(READ_BYTES, 0);
-        let arrived = socket.read(&mut read)?;
+        let arrived = socket.read_bulk(&mut read)?;
         if let ReadResult::Bytes(count) = arrived {
             self.append(input, &read[..count]);
         }
