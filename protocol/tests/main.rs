@@ -14,6 +14,7 @@ mod frame_fragments;
 mod frame_golden;
 mod frame_hostile;
 mod frame_properties;
+mod frame_upcoming;
 mod text_answers;
 mod text_grammar;
 mod text_properties;

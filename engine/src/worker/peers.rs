@@ -4,9 +4,12 @@
 
 use std::net::SocketAddr;
 
+use memring_protocol::frame::UpcomingWrite;
+use memring_protocol::key::KeyRef;
 use memring_protocol::message::{
     Acknowledgement, ControlReply, ControlRequest, Message, Refusal, Reply, Request, RequestId,
 };
+use smallvec::SmallVec;
 
 use super::runtime::calls::PeerCall;
 use super::runtime::purpose::Purpose;
@@ -16,6 +19,7 @@ use crate::effect::{Effect, LinkId};
 use crate::now::Now;
 use crate::replica::plausible;
 use crate::report::stats;
+use crate::store::PREFETCH_KEYS_MAX;
 use crate::trace::{self, Tracer};
 
 impl Worker {
@@ -67,6 +71,26 @@ impl Worker {
                 dispatcher.on_answer(ctx, call, reply);
             }
         });
+    }
+
+    /// Prefetches the keys of the writes that a link is about to deliver, so that their CPU cache misses overlap.
+    pub fn prefetch_writes(&self, writes: &[UpcomingWrite<'_>]) {
+        let sent = writes.iter().filter_map(|write| match write {
+            UpcomingWrite::Key(key) => Some(*key),
+            UpcomingWrite::Ordered(_) => None,
+        });
+        let mut keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = KeyRef::each_of(sent);
+        keys.extend(writes.iter().filter_map(|write| match write {
+            UpcomingWrite::Key(_) => None,
+            UpcomingWrite::Ordered(id) => self.key_of_write(*id),
+        }));
+        self.prefetch(&keys);
+    }
+
+    /// Returns the key of the write that waits for the reply to the call `id`.
+    fn key_of_write(&self, id: RequestId) -> Option<KeyRef<'_>> {
+        let Purpose::Write(attempt) = self.calls.purpose(id)? else { return None };
+        Some((&self.dispatcher.commands.writes.writes.get(attempt.write)?.key).into())
     }
 
     /// Records that part of a large request was sent to `from`, or part of a large reply was received from it.

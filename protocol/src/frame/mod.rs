@@ -67,6 +67,7 @@ mod reader;
 mod recovery;
 mod replicate;
 mod streams;
+mod upcoming;
 mod valueless;
 mod values;
 mod write;
@@ -95,6 +96,7 @@ pub use self::preamble::{
     PREFIX_FLUSHES, Preamble, PreambleError, SHORT_WRITES, cluster_hash, decode_preamble, encode_preamble, is_preamble,
 };
 pub use self::streams::{DecodedFrame, FrameDecoder};
+pub use self::upcoming::{UpcomingWrite, upcoming_writes};
 
 /// The version of the wire format that this release uses.
 pub const WIRE_VERSION: u8 = 1;

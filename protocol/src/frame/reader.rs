@@ -105,8 +105,13 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn key_ref(&mut self) -> Result<KeyRef<'a>, FrameError> {
+        Ok(KeyRef::new(self.key_bytes()?)?)
+    }
+
+    /// Reads a key without checking or hashing it.
+    pub(super) fn key_bytes(&mut self) -> Result<&'a [u8], FrameError> {
         let length = usize::from(self.u8()?);
-        Ok(KeyRef::new(self.bytes(length)?)?)
+        self.bytes(length)
     }
 
     /// Reads `count` consecutive keys. They share one allocation, so keeping one key keeps the bytes of all.

@@ -79,6 +79,15 @@ pub(super) fn take_borrowed<'a>(reader: &mut Reader<'a>) -> Result<ReplicateRef<
     Ok(ReplicateRef { epoch, fence, key, entry, resend })
 }
 
+/// Skips to the key of a request, and returns it.
+pub(super) fn peek_key<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], FrameError> {
+    let _epoch = reader.u64()?;
+    if reader.bool()? {
+        let _fence = reader.u64()?;
+    }
+    reader.key_bytes()
+}
+
 pub(super) fn put_acknowledgement(acknowledgement: Acknowledgement, writer: &mut Writer<'_>) {
     match acknowledgement {
         Acknowledgement::Held { synced } => {

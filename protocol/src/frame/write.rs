@@ -111,6 +111,21 @@ pub(super) fn take_request(id: RequestId, reader: &mut Reader<'_>) -> Result<Wri
     Ok(WriteRequest { epoch, key, mutation, copies, takeover, above, upto, timeout_ms, is_background, offered_by })
 }
 
+/// Skips to the key of a request, and returns it.
+pub(super) fn peek_key<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], FrameError> {
+    let (_epoch, _copies, options) = (reader.u64()?, reader.u8()?, reader.u8()?);
+    if options & OFFER != 0 {
+        let _offered_by = reader.u16()?;
+    }
+    let (_above, _upto, _timeout_ms) = (reader.u64()?, reader.u64()?, reader.u32()?);
+    reader.key_bytes()
+}
+
+/// Whether a reply is [`WriteReply::Ordered`].
+pub(super) fn is_ordered(reader: &mut Reader<'_>) -> bool {
+    matches!(reader.u8(), Ok(ORDERED))
+}
+
 fn put_mutation(mutation: &Mutation, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     match mutation {
         Mutation::Store(store) => {

@@ -25,6 +25,7 @@ use memring_engine::effect::Effect;
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{FastAnswer, Worker};
 use memring_protocol::binary::FastRequest;
+use memring_protocol::frame::UpcomingWrite;
 use memring_protocol::key::KeyRef;
 use memring_protocol::message::ReplicateRef;
 use memring_protocol::text::Command;
@@ -161,6 +162,11 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         if !self.lost.borrow().contains(&peer) && !crate::peer::link::send(self, peer, push) {
             self.peer_lost(peer);
         }
+    }
+
+    /// Loads the memory that these writes will need into the CPU cache.
+    pub(crate) fn prefetch_writes(&self, writes: &[UpcomingWrite<'_>]) {
+        self.machine.borrow().prefetch_writes(writes);
     }
 
     /// Makes the next iteration notify the machine that the link to a peer is closed.

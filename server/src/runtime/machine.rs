@@ -9,7 +9,7 @@ use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{Causes, Worker};
-use memring_protocol::frame::{Acknowledgements, CompareRequestRef};
+use memring_protocol::frame::{Acknowledgements, CompareRequestRef, UpcomingWrite};
 use memring_protocol::message::{ReplicateRef, Reply, Request, RequestId};
 
 /// A state machine that reacts to peers and timers by returning effects.
@@ -61,6 +61,9 @@ pub trait Machine: 'static {
 
     /// Sends the requests to peers that were held back so that they share messages.
     fn release_queries(&mut self, _now: Now, _fx: &mut Vec<Effect>) {}
+
+    /// Loads the memory that these writes will need into the CPU cache.
+    fn prefetch_writes(&self, _writes: &[UpcomingWrite<'_>]) {}
 
     /// Returns the requests that wait for the reply to the peer request `id`. The tracer uses it to link spans.
     fn causes(&self, _id: RequestId) -> Causes {
@@ -132,6 +135,10 @@ impl Machine for Worker {
 
     fn release_queries(&mut self, now: Now, fx: &mut Vec<Effect>) {
         Self::release_queries(self, now, fx);
+    }
+
+    fn prefetch_writes(&self, writes: &[UpcomingWrite<'_>]) {
+        Self::prefetch_writes(self, writes);
     }
 
     fn causes(&self, id: RequestId) -> Causes {

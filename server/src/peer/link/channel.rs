@@ -13,10 +13,13 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use memring_engine::now::{Mono, Now};
+use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_protocol::frame::{
-    BorrowedMessage, DecodedFrame, FrameError, TraceContext, decode_borrowed, decode_preamble, is_preamble,
+    BorrowedMessage, DecodedFrame, FrameError, TraceContext, UpcomingWrite, decode_borrowed, decode_preamble,
+    is_preamble, upcoming_writes,
 };
 use memring_protocol::message::{ControlReply, Message, Refusal, Reply, RequestId};
+use smallvec::SmallVec;
 
 use super::budget::LinkBudget;
 use super::inbox::{Acceptance, Inbox};
@@ -91,6 +94,8 @@ pub(super) enum LinkEvent<'a> {
     Progress(RequestId),
     /// The trace context of the request with this id, which arrives next.
     Trace(RequestId, TraceContext),
+    /// The writes of the next few messages, whose memory is worth prefetching.
+    Upcoming(&'a [UpcomingWrite<'a>]),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -198,10 +203,15 @@ impl Channel {
         if self.is_negotiating && !self.negotiate(links)? {
             return Ok(false);
         }
-        loop {
+        let mut announced_frames = 0;
+        while !self.input.is_empty() {
             if self.has_too_much_unsent() {
                 return Ok(true);
             }
+            if announced_frames == 0 {
+                announced_frames = self.announce_writes(sink)?;
+            }
+            announced_frames = announced_frames.saturating_sub(1);
             // These messages have short replies, so they are not parked behind large unsent replies.
             if let Some((read, frame_len)) = decode_borrowed(&self.input)? {
                 sink.deliver(LinkEvent::InPlace(read))?;
@@ -241,6 +251,21 @@ impl Channel {
         }
         links.input.release(&mut self.input);
         Ok(false)
+    }
+
+    /// Announces the writes of the next frames if there are several, and returns how many frames that covers.
+    fn announce_writes(&self, sink: &mut impl EventSink) -> Result<usize, LinkError> {
+        let (mut frames, mut writes) = (0, SmallVec::<[UpcomingWrite<'_>; PREFETCH_KEYS_MAX]>::new());
+        for write in upcoming_writes(&self.input).take(PREFETCH_KEYS_MAX) {
+            frames += 1;
+            if let Some(write) = write {
+                writes.push(write);
+            }
+        }
+        if writes.len() > 1 {
+            sink.deliver(LinkEvent::Upcoming(&writes))?;
+        }
+        Ok(frames)
     }
 
     /// Learns the peer's features. A peer that supports fragments first sends its preamble, an older one a reply.

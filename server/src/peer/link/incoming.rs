@@ -89,6 +89,8 @@ impl<M: Machine, S: EffectHandler> Task for IncomingLink<M, S> {
 fn restricted<'a>(pass: &LinkPermit, event: LinkEvent<'a>) -> Result<LinkEvent<'a>, LinkError> {
     match event {
         _ if pass.admission() == Admission::Refused => Err(LinkError::Replaced),
+        // The link closes at the first of these writes. Ring messages may come before it.
+        LinkEvent::Upcoming(_) => Ok(LinkEvent::Upcoming(&[])),
         LinkEvent::Message(Message::Request(_, Request::Control(ControlRequest::Ring { .. }))) => Ok(event),
         LinkEvent::Message(Message::Request(id, Request::Control(_) | Request::Fetch(_) | Request::AntiEntropy(_))) => {
             // Ring messages may follow on the same link.
@@ -131,6 +133,7 @@ fn deliver<M: Machine, S: EffectHandler>(
                 tracer.begin_peer(thread.clock.mono(), link, id, &context);
             }
         }
+        LinkEvent::Upcoming(writes) => thread.prefetch_writes(writes),
         LinkEvent::Progress(_) => {}
         LinkEvent::Message(Message::Reply(..)) | LinkEvent::InPlace(BorrowedMessage::Acknowledgements(_)) => {
             return Err(LinkError::WrongSide);

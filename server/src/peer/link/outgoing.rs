@@ -175,6 +175,10 @@ fn deliver<M: Machine, S: EffectHandler>(
             thread.call_at(now, |machine, now, fx| machine.on_peer_progress(now, peer, id, fx), |_effects| {});
             Ok(())
         }
+        LinkEvent::Upcoming(writes) => {
+            thread.prefetch_writes(writes);
+            Ok(())
+        }
         LinkEvent::Message(Message::Request(..))
         | LinkEvent::Refusable(_)
         | LinkEvent::UnknownMutation(_)

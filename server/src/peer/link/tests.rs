@@ -13,9 +13,11 @@ use memring_config::Config;
 use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::PeerAddresses;
+use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
 use memring_protocol::frame::{
-    ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, Preamble, decode, decode_preamble, encode, encode_preamble,
+    ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, Preamble, UpcomingWrite, decode, decode_preamble, encode,
+    encode_preamble,
 };
 use memring_protocol::key::Key;
 use memring_protocol::message::{
@@ -47,6 +49,8 @@ struct Notes {
     values: Vec<(RequestId, Bytes)>,
     /// When the items of requests end, in the order of these.
     ends: Vec<Expiry>,
+    /// The size of each group of prefetched writes, and how many values had been delivered before it.
+    prefetches: Vec<(usize, usize)>,
     moves: usize,
     lost: usize,
 }
@@ -100,6 +104,12 @@ impl Machine for Echo {
 
     fn on_peer_lost(&mut self, _now: Now, _peer: SocketAddr, _fx: &mut Vec<Effect>) {
         self.0.borrow_mut().lost += 1;
+    }
+
+    fn prefetch_writes(&self, writes: &[UpcomingWrite<'_>]) {
+        assert!(writes.iter().all(|write| *write == UpcomingWrite::Key(b"key")));
+        let Notes { prefetches, values, .. } = &mut *self.0.borrow_mut();
+        prefetches.push((writes.len(), values.len()));
     }
 
     fn on_timer(&mut self, _now: Now, _fx: &mut Vec<Effect>) {}
@@ -481,6 +491,28 @@ fn every_acknowledgement_of_a_frame_is_heard() {
         let (_seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), None).await;
         until(|| notes.borrow().replies.len() == 5000).await;
         assert!(notes.borrow().replies.is_sorted() && notes.borrow().lost == 0);
+    });
+}
+
+#[test]
+fn writes_that_arrive_together_are_prefetched_in_groups_before_they_are_delivered() {
+    on_one_thread(async {
+        let (listener, address) = listener().await;
+        let (requester, notes) = machine();
+        let count = PREFETCH_KEYS_MAX + 5;
+        assert!(send_request(&requester, address, &request(1000)));
+        (0..count as u64).for_each(|id| assert!(send_request(&requester, address, &large(id, 10))));
+        let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), None).await;
+        until(|| notes.borrow().replies.len() == 1 + count).await;
+        let groups = seen.borrow_mut().prefetches.split_off(0);
+        assert!(groups.len() >= 2 && groups.iter().all(|(size, _)| *size <= PREFETCH_KEYS_MAX), "{groups:?}");
+        assert!(groups.windows(2).all(|pair| pair[0].1 + pair[0].0 <= pair[1].1), "each only once: {groups:?}");
+        // The handshake's read may end inside a frame, and leave a single write before it.
+        assert!(groups.iter().map(|(size, _)| size).sum::<usize>() >= count - 1, "{groups:?}");
+
+        assert!(send_request(&requester, address, &large(2000, 10)));
+        until(|| notes.borrow().replies.len() == 2 + count).await;
+        assert_eq!(seen.borrow().prefetches, [], "a single write has no other to overlap with");
     });
 }
 

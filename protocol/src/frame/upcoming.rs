@@ -1,0 +1,42 @@
+//! Looks ahead in a link's receive buffer for the frames that will write to the store.
+//!
+//! The receiver prefetches the memory of their keys together, so that the CPU cache misses overlap. Nothing else depends
+//! on the result: a malformed frame is skipped here, and refused when it is decoded.
+
+use super::header::{FrameHeader, FrameKind, HEADER_BYTES};
+use super::reader::Reader;
+use super::{replicate, write};
+use crate::limits::FRAME_BYTES_MAX;
+use crate::message::RequestId;
+
+const WRITE: u8 = FrameKind::WriteRequest as u8;
+const WRITE_MS: u8 = FrameKind::WriteRequestMs as u8;
+const REPLICATE: u8 = FrameKind::Replicate as u8;
+const REPLICATE_MS: u8 = FrameKind::ReplicateMs as u8;
+const WRITE_REPLY: u8 = FrameKind::WriteReply as u8;
+const WRITE_REPLY_MS: u8 = FrameKind::WriteReplyMs as u8;
+
+/// A write that a received frame is about to cause.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum UpcomingWrite<'a> {
+    /// A request to write or replicate this key, whose length is not checked yet.
+    Key(&'a [u8]),
+    /// The leader has ordered the write with this id, and the receiver is to store it.
+    Ordered(RequestId),
+}
+
+/// Yields one item for each complete frame at the front of `buffer`: the write that it causes, if any.
+pub fn upcoming_writes(mut buffer: &[u8]) -> impl Iterator<Item = Option<UpcomingWrite<'_>>> {
+    std::iter::from_fn(move || {
+        let header = FrameHeader::peek(buffer, FRAME_BYTES_MAX).ok()??;
+        let (frame, rest) = buffer.split_at_checked(HEADER_BYTES + header.body_len)?;
+        buffer = rest;
+        let mut reader = Reader::new(&frame[HEADER_BYTES..]);
+        Some(match header.kind {
+            WRITE | WRITE_MS => write::peek_key(&mut reader).ok().map(UpcomingWrite::Key),
+            REPLICATE | REPLICATE_MS => replicate::peek_key(&mut reader).ok().map(UpcomingWrite::Key),
+            WRITE_REPLY | WRITE_REPLY_MS if write::is_ordered(&mut reader) => Some(UpcomingWrite::Ordered(header.id)),
+            _ => None,
+        })
+    })
+}
