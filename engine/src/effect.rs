@@ -20,7 +20,7 @@ pub struct Ticket {
     pub sequence: u64,
 }
 
-/// Identifies a link that a peer has dialled to this thread.
+/// Identifies a link on which this thread serves a peer's requests.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct LinkId(pub u64);
 

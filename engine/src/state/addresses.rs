@@ -82,7 +82,8 @@ impl PeerAddresses {
         self.rings_left.load(Ordering::Acquire)
     }
 
-    pub(crate) fn set_ring(&self, ring: LinkRing) {
+    /// Records this node's ring.
+    pub fn set_ring(&self, ring: LinkRing) {
         let before = std::mem::replace(&mut *self.ring.lock(), ring).ring;
         if before != ring.ring {
             self.rings_left.fetch_add(u64::from(before.is_some()), Ordering::Release);
@@ -103,7 +104,8 @@ impl PeerAddresses {
         LinkPermit { addresses: Arc::clone(self), name, address, ring: None, rings_left, checked_at: Cell::new(None) }
     }
 
-    pub(crate) fn set(&self, addresses: LiteMap<NodeName, SocketAddr>) {
+    /// Records the address of the process that owns each name.
+    pub fn set(&self, addresses: LiteMap<NodeName, SocketAddr>) {
         let mut known = self.by_name.lock();
         if *known != addresses {
             *known = addresses;
@@ -141,6 +143,14 @@ impl LinkPermit {
             return Admission::Refused;
         }
         self.addresses.admits_ring(&self.name, self.address, self.ring)
+    }
+
+    /// Returns the caller's address if this node knows that it is in the same ring and owns its name there. Only then
+    /// may the link carry the requests for that address. A caller that is merely believed could name any address.
+    pub fn confirmed_address(&self) -> Option<SocketAddr> {
+        let own_ring = self.addresses.own_ring().ring?;
+        let owner = self.addresses.by_name.lock().get(&self.name).copied()?;
+        (self.ring?.ring == Some(own_ring) && self.address == Some(owner)).then_some(owner)
     }
 
     /// Whether the process still has its name, and is in this node's ring.

@@ -23,7 +23,7 @@ use crate::store::PREFETCH_KEYS_MAX;
 use crate::trace::{self, Tracer};
 
 impl Worker {
-    /// Handles a request that arrived on a link that the peer dialled.
+    /// Handles a peer's request.
     pub fn on_peer_request(
         &mut self,
         now: Now,
@@ -50,7 +50,7 @@ impl Worker {
         });
     }
 
-    /// Handles a reply that arrived on the link that this thread dialled to `from`.
+    /// Handles a reply to a request that this thread has sent to `from`.
     pub fn on_peer_reply(
         &mut self,
         now: Now,
@@ -112,7 +112,7 @@ impl Worker {
         });
     }
 
-    /// Handles a batch of acknowledgements from the link that this thread dialled to `from`.
+    /// Handles a batch of acknowledgements of requests that this thread has sent to `from`.
     pub fn on_peer_acknowledgements(
         &mut self,
         now: Now,

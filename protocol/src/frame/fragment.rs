@@ -88,6 +88,11 @@ impl FragmentedMessage {
         self.id
     }
 
+    /// Whether the message is a reply.
+    pub fn is_reply(&self) -> bool {
+        self.kind.is_reply()
+    }
+
     /// The length of the body in bytes.
     pub fn body_len(&self) -> usize {
         self.body_len

@@ -1,8 +1,8 @@
 //! The fixed header of a frame, and the kinds of frames.
 //!
 //! A header has the length of the body (u32), the wire version (u8), the kind (u8), flags (u16) and the request id
-//! (u64), in this order and little-endian. In a kind, bit 0x80 is set if the frame goes to the side that dialled the
-//! link, as replies do. Bit 0x40 is set if times in the body are in milliseconds.
+//! (u64), in this order and little-endian. In a kind, bit 0x80 is set if the frame goes to the side that has sent the
+//! request, as replies do. Bit 0x40 is set if times in the body are in milliseconds.
 
 use bytes::{BufMut, BytesMut};
 
@@ -187,6 +187,12 @@ impl FrameKind {
             Reply::Control(_) => Self::ControlReply,
         }
     }
+}
+
+/// Whether the frame at the front of `buffer` is for the sender of a request: a reply, a part of one, or the credit for
+/// a request.
+pub fn is_for_requester(buffer: &[u8]) -> bool {
+    buffer.get(KIND_OFFSET).is_some_and(|kind| kind & REPLY_BIT != 0)
 }
 
 /// The header of a frame whose body may not be here yet.

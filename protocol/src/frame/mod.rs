@@ -39,6 +39,8 @@
 //!   peers refuse a request about them.
 //! - [`DIFFERENCES`]: the reply to a comparison names the keys that differ. Other peers learn only that some do.
 //! - [`SHORT_WRITES`]: the sender of a write may offer to store the entry itself. Other peers get no such offer.
+//! - [`TWO_WAY`]: the side that has accepted a link may send requests on it too, and then names its ring in its
+//!   preamble. The two directions have separate request ids. Other peers get requests only on links that they accept.
 //!
 //! Bodies with keys and values (read, write, replicate, the entries of a fetch) are encoded by hand: fixed fields, then
 //! the raw bytes. The others use `codec`. Keys and values are copied out of the receive buffer, because a slice would
@@ -90,10 +92,11 @@ pub use self::context::{TraceContext, put_context};
 pub use self::fetch::fetched_entry_len;
 pub use self::fields::ExpiryFormat;
 pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, FragmentedMessage, SendCredit, put_credit};
-pub use self::header::HEADER_BYTES;
+pub use self::header::{HEADER_BYTES, is_for_requester};
 pub use self::preamble::{
     ACKNOWLEDGEMENTS, CONTEXTS, DIFFERENCES, EVICTIONS, FRAGMENTS, LinkRing, MILLISECONDS, PREAMBLE_BYTES_MAX,
-    PREFIX_FLUSHES, Preamble, PreambleError, SHORT_WRITES, cluster_hash, decode_preamble, encode_preamble, is_preamble,
+    PREFIX_FLUSHES, Preamble, PreambleError, SHORT_WRITES, TWO_WAY, cluster_hash, decode_preamble, encode_preamble,
+    is_preamble,
 };
 pub use self::streams::{DecodedFrame, FrameDecoder};
 pub use self::upcoming::{UpcomingWrite, upcoming_writes};

@@ -61,9 +61,12 @@ pub const DIFFERENCES: u64 = 1 << 10;
 /// Feature: it decodes a coordinator's offer to store a write itself. Every node with it has [`DIFFERENCES`] too.
 pub const SHORT_WRITES: u64 = 1 << 11;
 
+/// Feature: it serves requests on the links that it has dialled. Every node with it has [`SHORT_WRITES`] too.
+pub const TWO_WAY: u64 = 1 << 12;
+
 const RING_BYTES: usize = 1 + 8 + 8;
 
-/// The ring of the node that has dialled a link.
+/// The ring of a node that sends requests on a link.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LinkRing {
     /// `None` while it has not found one.
@@ -119,7 +122,8 @@ impl Preamble {
                 | EVICTIONS
                 | PREFIX_FLUSHES
                 | DIFFERENCES
-                | SHORT_WRITES,
+                | SHORT_WRITES
+                | TWO_WAY,
             cluster: cluster_hash(cluster_name),
             sender,
             generation,

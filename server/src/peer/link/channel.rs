@@ -1,6 +1,7 @@
 //! The I/O of a connected link, on either side: reads frames, delivers complete messages, and sends what is queued.
 //!
 //! A link is a TCP connection between two nodes. The side that has dialled sends requests, and the other side replies.
+//! On a *two-way* link both sides do both.
 //! A link opens with a *preamble*, which names the node and its feature bits. A long message travels in fragments:
 //! after the first one the sender waits for *credit*, which the receiver grants once it has reserved memory. While too
 //! many large replies of this process are unsent, received requests are *parked* in a queue.
@@ -15,8 +16,8 @@ use bytes::{Buf, BytesMut};
 use memring_engine::now::{Mono, Now};
 use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_protocol::frame::{
-    BorrowedMessage, DecodedFrame, FrameError, TraceContext, UpcomingWrite, decode_borrowed, decode_preamble,
-    is_preamble, upcoming_writes,
+    BorrowedMessage, DecodedFrame, FrameError, Preamble, TWO_WAY, TraceContext, UpcomingWrite, decode_borrowed,
+    decode_preamble, is_for_requester, is_preamble, upcoming_writes,
 };
 use memring_protocol::message::{ControlReply, Message, Refusal, Reply, RequestId};
 use smallvec::SmallVec;
@@ -24,7 +25,8 @@ use smallvec::SmallVec;
 use super::budget::LinkBudget;
 use super::inbox::{Acceptance, Inbox};
 use super::outbox::Outbox;
-use super::{LINK_REPLY_BYTES_MAX, Links};
+use super::role::{ByRole, Role};
+use super::{LINK_REPLY_BYTES_MAX, LINK_UNSENT_BYTES_MAX, Links};
 use crate::net::reactor::{ReadResult, Readiness, Schedule, Socket};
 
 /// How long a long message waits for the peer's feature bits. A peer that has any sends them first.
@@ -60,7 +62,7 @@ pub(super) enum LinkError {
     WrongSide,
     #[error("another process has taken the node name, or a node has changed its ring")]
     Replaced,
-    #[error("gave up: too much unsent data")]
+    #[error("gave up: too much unsent data, or another link to the peer has closed")]
     Overflowed,
     #[error("gave up: a message has stalled")]
     Stalled,
@@ -90,19 +92,40 @@ pub(super) enum LinkEvent<'a> {
     Refusable(RequestId),
     /// A write to refuse, because only a newer release knows its mutation.
     UnknownMutation(RequestId),
-    /// More of this request was sent, or more of its reply has arrived. Only on the side that dialled.
+    /// More of this request was sent, or more of its reply has arrived.
     Progress(RequestId),
     /// The trace context of the request with this id, which arrives next.
     Trace(RequestId, TraceContext),
     /// The writes of the next few messages, whose memory is worth prefetching.
     Upcoming(&'a [UpcomingWrite<'a>]),
+    /// The peer that has accepted the link will send requests on it too.
+    Adopted(&'a Preamble),
 }
 
+impl LinkEvent<'_> {
+    /// Returns the role that handles this event, or `None` if it concerns the entire link.
+    pub(super) fn role(&self) -> Option<Role> {
+        match self {
+            Self::Message(Message::Reply(..))
+            | Self::InPlace(BorrowedMessage::Acknowledgements(_))
+            | Self::Progress(_) => Some(Role::Requester),
+            Self::Message(Message::Request(..))
+            | Self::InPlace(BorrowedMessage::Replicate(..) | BorrowedMessage::Compare(..))
+            | Self::Refusable(_)
+            | Self::UnknownMutation(_)
+            | Self::Trace(..) => Some(Role::Server),
+            Self::Upcoming(_) | Self::Adopted(_) => None,
+        }
+    }
+}
+
+/// What a side does while more than [`LINK_REPLY_BYTES_MAX`] of its replies are unsent. Only one of the two stops
+/// reading, so they cannot wait for each other.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Side {
-    /// Sends requests. Replies are read however much is unsent, because they complete the requests.
+    /// Goes on reading, and parks the requests.
     Dialled,
-    /// Sends replies. While more than [`LINK_REPLY_BYTES_MAX`] of them are unsent nothing is read.
+    /// Reads nothing.
     Serving,
 }
 
@@ -113,12 +136,17 @@ pub(super) struct Channel {
     budget: Arc<LinkBudget>,
     side: Side,
     input: BytesMut,
-    inbox: Inbox,
+    transfers: ByRole<Transfers>,
     /// Received requests that wait until earlier replies are sent.
     parked: VecDeque<Message>,
     /// The peer has not sent its preamble or a first reply yet.
     is_negotiating: bool,
     started: Mono,
+}
+
+/// The long messages of one role, in both directions.
+struct Transfers {
+    inbox: Inbox,
     /// When the peer last sent a fragment of a long message.
     last_fragment: Mono,
     /// The count of started frames of long messages, and when it last changed. `None` if no long message is waiting.
@@ -151,27 +179,36 @@ impl Channel {
             budget: Arc::clone(budget),
             side,
             input,
-            inbox: Inbox::new(budget, outbox, side == Side::Dialled),
+            transfers: ByRole::new(|role| Transfers {
+                inbox: Inbox::new(budget, outbox, role == Role::Requester),
+                last_fragment: now.mono,
+                send_progress: None,
+            }),
             parked: VecDeque::new(),
             is_negotiating: side == Side::Dialled,
             started: now.mono,
-            last_fragment: now.mono,
-            send_progress: None,
         }
     }
 
-    /// Does everything that is possible without blocking, and returns when to run again.
+    /// Does everything that is possible without blocking, and returns when to run again. `is_busy` means that many
+    /// other sockets are ready in this iteration.
     pub(super) fn poll(
         &mut self,
         now: Now,
         ready: Readiness,
+        is_busy: bool,
         links: &Links,
         sink: &mut impl EventSink,
     ) -> Result<Schedule, LinkError> {
+        if self.outbox.is_closed() {
+            return Err(LinkError::Overflowed);
+        }
         self.socket.add_readiness(ready);
         self.outbox.expect_flush();
-        for id in self.inbox.admit() {
-            self.refuse_arrival(id, sink)?;
+        for role in Role::BOTH {
+            if self.transfers[role].inbox.has_waiting() {
+                self.admit(role, sink)?;
+            }
         }
         if self.socket.is_readable()
             && !self.has_too_much_unsent()
@@ -180,13 +217,17 @@ impl Channel {
             return Err(LinkError::Closed);
         }
         let decode_was_paused = self.decode(now, links, sink)?;
+        // The other sockets will add requests. The link runs again at the end of this iteration, and sends all together.
+        if is_busy && ready != Readiness::NOTHING && self.outbox.is_two_way() && self.outbox.has_sendable() {
+            return Ok(Schedule::Yield);
+        }
         self.outbox.flush(&mut self.socket)?;
         self.report_sent(sink)?;
         self.unpark(sink)?;
-        if self.outbox.is_closed() {
+        if self.outbox.is_closed() || self.outbox.unsent_bytes() > LINK_UNSENT_BYTES_MAX {
             return Err(LinkError::Overflowed);
         }
-        self.check_timeouts(now)?;
+        let has_timeout = self.check_timeouts(now.mono)?;
         let is_paused = self.has_too_much_unsent();
         // The flush may have made space to decode buffered frames, and there may be more to read or send.
         let continues = !is_paused && (decode_was_paused || self.socket.is_readable())
@@ -194,13 +235,13 @@ impl Channel {
         Ok(if continues {
             Schedule::Yield
         } else {
-            Schedule::Wait(self.poll_interval().map(|wait| now.mono.after(wait)))
+            Schedule::Wait(self.poll_interval(has_timeout).map(|wait| now.mono.after(wait)))
         })
     }
 
     /// Delivers the complete messages in the input. Returns true if it stopped because too much is unsent.
     fn decode(&mut self, now: Now, links: &Links, sink: &mut impl EventSink) -> Result<bool, LinkError> {
-        if self.is_negotiating && !self.negotiate(links)? {
+        if self.is_negotiating && !self.negotiate(links, sink)? {
             return Ok(false);
         }
         let mut announced_frames = 0;
@@ -218,39 +259,54 @@ impl Channel {
                 self.input.advance(frame_len);
                 continue;
             }
-            match self.inbox.take(&mut self.input) {
-                Ok(Some(DecodedFrame::Message(message))) => self.deliver_or_park(message, sink)?,
-                Ok(Some(DecodedFrame::Started(id, bytes))) => {
-                    self.last_fragment = now.mono;
-                    if self.inbox.begin(id, bytes) == Acceptance::Refused {
-                        self.refuse_arrival(id, sink)?;
-                    } else {
-                        self.report_progress(id, sink)?;
-                    }
-                }
-                Ok(Some(DecodedFrame::Partial(id))) => {
-                    self.last_fragment = now.mono;
-                    self.report_progress(id, sink)?;
-                }
-                Ok(Some(DecodedFrame::Credit(id, credit))) => {
-                    if let Some(refused) = self.outbox.on_credit(id, credit)
-                        && self.side == Side::Dialled
-                    {
-                        sink.deliver(LinkEvent::Message(refused))?;
-                    }
-                }
-                Ok(Some(DecodedFrame::Context(id, context))) => sink.deliver(LinkEvent::Trace(id, context))?,
-                Ok(None) => break,
-                Err(FrameError::UnknownRequest { id, .. }) => sink.deliver(LinkEvent::Refusable(id))?,
-                Err(FrameError::UnknownMutation { id, .. }) => {
-                    self.inbox.release(id);
-                    sink.deliver(LinkEvent::UnknownMutation(id))?;
-                }
-                Err(error) => return Err(error.into()),
+            if !self.decode_owned(now, sink)? {
+                break;
             }
         }
         links.input.release(&mut self.input);
         Ok(false)
+    }
+
+    /// Handles a frame that cannot be borrowed. Returns false if it is incomplete.
+    fn decode_owned(&mut self, now: Now, sink: &mut impl EventSink) -> Result<bool, LinkError> {
+        let role = if is_for_requester(&self.input) { Role::Requester } else { Role::Server };
+        let Transfers { inbox, last_fragment, .. } = &mut self.transfers[role];
+        match inbox.take(&mut self.input) {
+            Ok(Some(DecodedFrame::Message(message))) => self.deliver_or_park(role, message, sink)?,
+            Ok(Some(DecodedFrame::Started(id, bytes))) => {
+                *last_fragment = now.mono;
+                if inbox.begin(id, bytes) == Acceptance::Refused {
+                    refuse_arrival(role, id, sink)?;
+                } else {
+                    report_progress(role, id, sink)?;
+                }
+            }
+            Ok(Some(DecodedFrame::Partial(id))) => {
+                *last_fragment = now.mono;
+                report_progress(role, id, sink)?;
+            }
+            Ok(Some(DecodedFrame::Credit(id, credit))) => {
+                if let Some(refused) = self.outbox.on_credit(role, id, credit)
+                    && role == Role::Requester
+                {
+                    sink.deliver(LinkEvent::Message(refused))?;
+                }
+            }
+            Ok(Some(DecodedFrame::Context(id, context))) => sink.deliver(LinkEvent::Trace(id, context))?,
+            Ok(None) => return Ok(false),
+            Err(FrameError::UnknownRequest { id, .. }) => sink.deliver(LinkEvent::Refusable(id))?,
+            Err(FrameError::UnknownMutation { id, .. }) => {
+                inbox.release(id);
+                sink.deliver(LinkEvent::UnknownMutation(id))?;
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(true)
+    }
+
+    #[cold]
+    fn admit(&mut self, role: Role, sink: &mut impl EventSink) -> Result<(), LinkError> {
+        self.transfers[role].inbox.admit().into_iter().try_for_each(|id| refuse_arrival(role, id, sink))
     }
 
     /// Announces the writes of the next frames if there are several, and returns how many frames that covers.
@@ -270,7 +326,7 @@ impl Channel {
 
     /// Learns the peer's features. A peer that supports fragments first sends its preamble, an older one a reply.
     /// Returns false if neither has arrived.
-    fn negotiate(&mut self, links: &Links) -> Result<bool, LinkError> {
+    fn negotiate(&mut self, links: &Links, sink: &mut impl EventSink) -> Result<bool, LinkError> {
         let features = match is_preamble(&self.input) {
             None => return Ok(false),
             // Only releases without TLS omit the preamble. Such a peer supports no optional feature.
@@ -283,6 +339,10 @@ impl Channel {
                         .security
                         .check_peer(self.socket.session(), &preamble.sender)
                         .map_err(LinkError::Unauthenticated)?;
+                    if preamble.features & TWO_WAY != 0 && preamble.ring.is_some() {
+                        self.outbox.make_two_way();
+                        sink.deliver(LinkEvent::Adopted(&preamble))?;
+                    }
                     preamble.features
                 }
             },
@@ -292,52 +352,38 @@ impl Channel {
         Ok(true)
     }
 
-    fn deliver_or_park(&mut self, message: Message, sink: &mut impl EventSink) -> Result<(), LinkError> {
+    fn deliver_or_park(&mut self, role: Role, message: Message, sink: &mut impl EventSink) -> Result<(), LinkError> {
         let (Message::Request(id, _) | Message::Reply(id, _)) = &message;
         let id = *id;
-        if self.side == Side::Serving && (!self.parked.is_empty() || self.budget.is_full_of_replies()) {
+        if role == Role::Server && self.side == Side::Dialled && !self.outbox.is_two_way() {
+            return Err(LinkError::WrongSide);
+        }
+        if role == Role::Server && (!self.parked.is_empty() || self.is_full_of_replies()) {
             if self.parked.len() < PARKED_MAX {
                 self.parked.push_back(message);
                 return Ok(());
             }
-            self.inbox.release(id);
+            self.transfers[role].inbox.release(id);
             return sink.deliver(LinkEvent::Refusable(id));
         }
-        self.inbox.release(id);
+        self.transfers[role].inbox.release(id);
         sink.deliver(LinkEvent::Message(message))
     }
 
     fn unpark(&mut self, sink: &mut impl EventSink) -> Result<(), LinkError> {
-        while !self.parked.is_empty() && !self.has_too_much_unsent() && !self.budget.is_full_of_replies() {
+        while !self.parked.is_empty() && !self.is_full_of_replies() {
             let Some(message) = self.parked.pop_front() else { break };
             let (Message::Request(id, _) | Message::Reply(id, _)) = &message;
-            self.inbox.release(*id);
+            self.transfers[Role::Server].inbox.release(*id);
             sink.deliver(LinkEvent::Message(message))?;
         }
         Ok(())
     }
 
-    /// Handles a long message that this node has no memory for. If it is a reply, the waiting request gets `Busy`
-    /// instead, which means "try again or elsewhere".
-    fn refuse_arrival(&self, id: RequestId, sink: &mut impl EventSink) -> Result<(), LinkError> {
-        match self.side {
-            // The peer gets the refused credit instead of a reply.
-            Side::Serving => Ok(()),
-            Side::Dialled => {
-                let refused = Reply::Control(ControlReply::Refused(Refusal::Busy));
-                sink.deliver(LinkEvent::Message(Message::Reply(id, refused)))
-            }
-        }
-    }
-
-    fn report_progress(&self, id: RequestId, sink: &mut impl EventSink) -> Result<(), LinkError> {
-        if self.side == Side::Dialled { sink.deliver(LinkEvent::Progress(id)) } else { Ok(()) }
-    }
-
     /// Reports the requests that have made progress, and those that will not be sent.
     fn report_sent(&self, sink: &mut impl EventSink) -> Result<(), LinkError> {
         for id in self.outbox.take_progressed() {
-            self.report_progress(id, sink)?;
+            sink.deliver(LinkEvent::Progress(id))?;
         }
         for refused in self.outbox.take_refused() {
             sink.deliver(LinkEvent::Message(refused))?;
@@ -346,41 +392,65 @@ impl Channel {
     }
 
     /// Fails if a long message has stalled in either direction. A peer that sends no feature bits in time has none.
-    fn check_timeouts(&mut self, now: Now) -> Result<(), LinkError> {
-        let (awaits_features, frames) = (self.outbox.awaits_features(), self.outbox.long_frames());
-        if frames.is_none() && !awaits_features && !self.inbox.expects_fragments() {
-            self.send_progress = None;
-            return Ok(());
+    /// Returns whether any timeout is running.
+    fn check_timeouts(&mut self, now: Mono) -> Result<bool, LinkError> {
+        let mut has_timeout = self.outbox.awaits_features();
+        if has_timeout && now.since(self.started) >= NEGOTIATION_TIMEOUT {
+            self.outbox.set_features(0);
         }
-        let now = now.mono;
+        for role in Role::BOTH {
+            has_timeout |= self.transfers[role].check_timeouts(now, self.outbox.long_frames(role))?;
+        }
+        Ok(has_timeout)
+    }
+
+    /// Whether requests must wait until earlier replies are sent, by this link or by the process.
+    fn is_full_of_replies(&self) -> bool {
+        self.outbox.unsent_reply_bytes() > LINK_REPLY_BYTES_MAX || self.budget.is_full_of_replies()
+    }
+
+    fn has_too_much_unsent(&self) -> bool {
+        self.side == Side::Serving && self.outbox.unsent_reply_bytes() > LINK_REPLY_BYTES_MAX
+    }
+
+    /// Returns the longest wait before the next run, or `None` if there is nothing to check.
+    fn poll_interval(&self, has_timeout: bool) -> Option<Duration> {
+        if self.parked.is_empty() { has_timeout.then_some(TIMEOUT_POLL) } else { Some(BUDGET_POLL) }
+    }
+}
+
+impl Transfers {
+    /// Fails if a message has stalled, and returns whether any is under way. `frames` is [`Outbox::long_frames`].
+    #[inline]
+    fn check_timeouts(&mut self, now: Mono, frames: Option<u64>) -> Result<bool, LinkError> {
         // Restart the send timeout whenever another frame of a long message has been started.
         self.send_progress = frames.map(|frames| match self.send_progress {
             Some((before, since)) if before == frames => (before, since),
             _ => (frames, now),
         });
-        if self.send_progress.is_some_and(|(_, since)| now.since(since) >= SEND_CREDIT_TIMEOUT) {
+        let expects_fragments = self.inbox.expects_fragments();
+        if self.send_progress.is_some_and(|(_, since)| now.since(since) >= SEND_CREDIT_TIMEOUT)
+            || expects_fragments && now.since(self.last_fragment) >= FRAGMENT_TIMEOUT
+        {
             return Err(LinkError::Stalled);
         }
-        if awaits_features && now.since(self.started) >= NEGOTIATION_TIMEOUT {
-            self.outbox.set_features(0);
-        }
-        if self.inbox.expects_fragments() && now.since(self.last_fragment) >= FRAGMENT_TIMEOUT {
-            return Err(LinkError::Stalled);
-        }
-        Ok(())
+        Ok(frames.is_some() || expects_fragments)
     }
+}
 
-    fn has_too_much_unsent(&self) -> bool {
-        self.side == Side::Serving && self.outbox.unsent_bytes() > LINK_REPLY_BYTES_MAX
-    }
-
-    /// Returns the longest wait before the next run, or `None` if there is nothing to check.
-    fn poll_interval(&self) -> Option<Duration> {
-        if !self.parked.is_empty() {
-            return Some(BUDGET_POLL);
+/// Handles a long message that this node has no memory for. If it is a reply, the waiting request gets `Busy` instead,
+/// which means "try again or elsewhere".
+fn refuse_arrival(role: Role, id: RequestId, sink: &mut impl EventSink) -> Result<(), LinkError> {
+    match role {
+        // The peer gets the refused credit instead of a reply.
+        Role::Server => Ok(()),
+        Role::Requester => {
+            let refused = Reply::Control(ControlReply::Refused(Refusal::Busy));
+            sink.deliver(LinkEvent::Message(Message::Reply(id, refused)))
         }
-        let outbox = &self.outbox;
-        let has_timeout = self.inbox.expects_fragments() || outbox.long_frames().is_some() || outbox.awaits_features();
-        has_timeout.then_some(TIMEOUT_POLL)
     }
+}
+
+fn report_progress(role: Role, id: RequestId, sink: &mut impl EventSink) -> Result<(), LinkError> {
+    if role == Role::Requester { sink.deliver(LinkEvent::Progress(id)) } else { Ok(()) }
 }

@@ -4,6 +4,7 @@
 //! An unknown caller costs one socket, [`PREAMBLE_BYTES_MAX`] bytes and twice [`PREAMBLE_TIMEOUT`].
 
 use std::io;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -50,6 +51,11 @@ pub(super) fn with_ring(encoded: &Bytes, ring: LinkRing) -> Bytes {
     let mut encoded = BytesMut::new();
     encode_preamble(&Preamble { ring: Some(ring), ..preamble }, &mut encoded);
     encoded.freeze()
+}
+
+/// Returns the peer address in an encoded preamble.
+pub(super) fn own_address(encoded: &[u8]) -> Option<SocketAddr> {
+    decode_preamble(&mut BytesMut::from(encoded)).ok()??.address
 }
 
 /// Encodes the response to a node of another cluster.

@@ -76,11 +76,13 @@ impl Inbox {
         Acceptance::Accepted
     }
 
+    /// Whether any message waits for the budget.
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
     /// Grants credit to the waiting messages that fit the budget by now. Returns those that must be refused after all.
     pub(super) fn admit(&mut self) -> Vec<RequestId> {
-        if self.waiting.is_empty() {
-            return Vec::new();
-        }
         let waker = self.outbox.waker();
         let mut cx = Context::from_waker(&waker);
         let mut reserved = Vec::new();

@@ -1,23 +1,27 @@
-//! Serves the links that peers have dialled: requests in, replies out.
+//! Serves the links that peers have dialled: requests in, replies out. A worker may *adopt* such a link, and then also
+//! sends its own requests to that peer on it.
 //!
 //! A link has a *pass*, which is valid while the calling process owns its node name and is in this node's ring. If the
 //! caller's ring has replaced this node's, the link carries only messages about membership. Otherwise an invalid pass
 //! closes it.
 
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::BytesMut;
 use memring_engine::effect::LinkId;
 use memring_engine::now::Now;
 use memring_engine::state::{Admission, LinkPermit};
-use memring_protocol::frame::{BorrowedMessage, FRAGMENTS};
+use memring_protocol::frame::{BorrowedMessage, FRAGMENTS, TWO_WAY};
 use memring_protocol::message::{ControlReply, ControlRequest, Message, Refusal, Reply, Request, WriteReply};
 use memring_tls::Session;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::channel::{Channel, LinkError, LinkEvent, Side};
+use super::handshake::with_ring;
 use super::outbox::Outbox;
-use super::set_socket_options;
+use super::role::Role;
+use super::{CONTROL_LINK, Links, outgoing, set_socket_options};
 use crate::net::reactor::{RawStream, Readiness, Schedule, Task};
 use crate::peer::event_loop::{EffectHandler, EventLoop};
 use crate::runtime::machine::Machine;
@@ -35,6 +39,10 @@ struct IncomingLink<M, S> {
     thread: Rc<EventLoop<M, S>>,
     link: LinkId,
     pass: LinkPermit,
+    /// The peer's address if the link is adopted.
+    adopted: Option<SocketAddr>,
+    /// How many rings this node had left when it accepted the link. An adopted link closes when that count changes.
+    rings_left: u64,
     outbox: Rc<Outbox>,
     channel: Channel,
     /// Counts against the limit of links.
@@ -45,10 +53,15 @@ struct IncomingLink<M, S> {
 pub fn serve<M: Machine, S: EffectHandler>(
     thread: &Rc<EventLoop<M, S>>,
     stream: std::net::TcpStream,
-    Caller { features, pass, session }: Caller,
+    caller: Caller,
     input: BytesMut,
     permit: OwnedSemaphorePermit,
 ) {
+    let links = &thread.links;
+    // Read before the ring is, so that a change in between closes the link.
+    let rings_left = links.addresses.rings_left();
+    let adopted = caller.adoptable_address(links).filter(|peer| links.should_adopt(*peer));
+    let Caller { features, pass, session } = caller;
     let registered = thread.reactor.register(RawStream::Tcp(stream), |socket, waker| {
         let socket = match session {
             Some(session) => socket.with_tls(session, thread.reactor.tls_buffers()),
@@ -56,31 +69,64 @@ pub fn serve<M: Machine, S: EffectHandler>(
         };
         set_socket_options(&socket);
         socket.begin();
-        let links = &thread.links;
+        let preamble = match adopted {
+            Some(_) => with_ring(&links.preamble, links.addresses.own_ring()),
+            None => links.preamble.clone(),
+        };
         // An older peer would not understand a preamble here.
-        let first = if features & FRAGMENTS != 0 { &links.preamble[..] } else { &[] };
+        let first = if features & FRAGMENTS != 0 { &preamble[..] } else { &[] };
         let outbox = Rc::new(Outbox::for_replies(first, features, &links.budget, waker));
         let channel = Channel::new(socket, &outbox, &links.budget, Side::Serving, thread.reactor.now(), input);
         let link = links.add_incoming(&outbox);
-        Box::new(IncomingLink { thread: Rc::clone(thread), link, pass, outbox, channel, _permit: permit })
+        if let Some(peer) = adopted {
+            links.adopt(peer, &outbox);
+        }
+        let thread = Rc::clone(thread);
+        Box::new(IncomingLink { thread, link, pass, adopted, rings_left, outbox, channel, _permit: permit })
     });
     if let Err(error) = registered {
         tracing::warn!(%error, "cannot use the socket of a peer connection");
     }
 }
 
+impl Caller {
+    /// Returns the caller's address if this node's requests to it may use its link.
+    fn adoptable_address(&self, links: &Links) -> Option<SocketAddr> {
+        // The links of control threads are quiet, and must carry messages between rings.
+        let is_supported = self.features & (TWO_WAY | CONTROL_LINK) == TWO_WAY;
+        // While a cluster moves to TLS, a plaintext link must not replace an authenticated one.
+        let is_downgrade = self.session.is_none() && links.security.plain_peers().is_some();
+        self.pass.confirmed_address().filter(|_| is_supported && !is_downgrade)
+    }
+}
+
 impl<M: Machine, S: EffectHandler> Task for IncomingLink<M, S> {
     fn run(&mut self, now: Now, ready: Readiness) -> Schedule {
-        let Self { thread, link, pass, outbox, channel, .. } = self;
-        let mut deliver = |event: LinkEvent<'_>| {
-            let event = if pass.is_valid() { event } else { restricted(pass, event)? };
-            deliver(thread, *link, outbox, now, event)
-        };
-        channel.poll(now, ready, &thread.links, &mut deliver).unwrap_or_else(|error| {
-            error.log(link.0, "incoming");
-            thread.links.remove_incoming(*link);
+        self.poll(now, ready).unwrap_or_else(|error| {
+            let links = &self.thread.links;
+            error.log(self.link.0, "incoming");
+            links.remove_incoming(self.link);
+            if let Some(peer) = self.adopted
+                && links.remove_outgoing(peer, &self.outbox)
+            {
+                self.thread.peer_lost(peer);
+            }
             Schedule::Done
         })
+    }
+}
+
+impl<M: Machine, S: EffectHandler> IncomingLink<M, S> {
+    fn poll(&mut self, now: Now, ready: Readiness) -> Result<Schedule, LinkError> {
+        let Self { thread, link, pass, adopted, rings_left, outbox, channel, .. } = self;
+        if adopted.is_some() && (*rings_left != thread.links.addresses.rings_left() || !pass.is_valid()) {
+            return Err(LinkError::Replaced);
+        }
+        let mut deliver = |event: LinkEvent<'_>| match *adopted {
+            Some(peer) if event.role() == Some(Role::Requester) => outgoing::deliver(thread, peer, now, event),
+            _ => deliver(thread, (*link, pass), outbox, now, event),
+        };
+        channel.poll(now, ready, thread.reactor.is_busy(), &thread.links, &mut deliver)
     }
 }
 
@@ -100,14 +146,15 @@ fn restricted<'a>(pass: &LinkPermit, event: LinkEvent<'a>) -> Result<LinkEvent<'
     }
 }
 
-fn deliver<M: Machine, S: EffectHandler>(
+/// Serves a request, as far as the pass of its link allows.
+pub(super) fn deliver<M: Machine, S: EffectHandler>(
     thread: &Rc<EventLoop<M, S>>,
-    link: LinkId,
+    (link, pass): (LinkId, &LinkPermit),
     outbox: &Outbox,
     now: Now,
     event: LinkEvent<'_>,
 ) -> Result<(), LinkError> {
-    match event {
+    match if pass.is_valid() { event } else { restricted(pass, event)? } {
         LinkEvent::InPlace(BorrowedMessage::Replicate(id, replicate)) => {
             let replicate = |machine: &mut M, now, fx: &mut _| machine.on_peer_replicate(now, link, id, &replicate, fx);
             thread.call_at(now, replicate, |_effects| {});
@@ -134,8 +181,10 @@ fn deliver<M: Machine, S: EffectHandler>(
             }
         }
         LinkEvent::Upcoming(writes) => thread.prefetch_writes(writes),
-        LinkEvent::Progress(_) => {}
-        LinkEvent::Message(Message::Reply(..)) | LinkEvent::InPlace(BorrowedMessage::Acknowledgements(_)) => {
+        LinkEvent::Progress(_)
+        | LinkEvent::Adopted(_)
+        | LinkEvent::Message(Message::Reply(..))
+        | LinkEvent::InPlace(BorrowedMessage::Acknowledgements(_)) => {
             return Err(LinkError::WrongSide);
         }
     }

@@ -124,6 +124,10 @@ impl LongQueue {
         std::mem::take(&mut self.progressed)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.bytes == 0 && self.frame.is_empty()
+    }
+
     pub(super) fn is_inside_frame(&self) -> bool {
         !self.frame.is_empty()
     }

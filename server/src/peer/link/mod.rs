@@ -1,16 +1,20 @@
 //! Links between nodes: one from each thread to each peer that it talks to, and those that peers have dialled.
 //!
 //! Each thread has its own links, so a reply arrives at the worker that sent the request. The side that dials sends
-//! requests, and the other side replies. When an outgoing link closes, its requests in flight are lost, and the state
-//! machine is notified once. A long message is sent in fragments: the receiver reserves memory after the first one, and
-//! then grants credit for the rest.
+//! requests, and the other side replies. When a link closes, its requests in flight are lost, and the state machine is
+//! notified once. A long message is sent in fragments: the receiver reserves memory after the first one, and then
+//! grants credit for the rest.
+//!
+//! A worker may *adopt* a link that it has accepted, and send its own requests to that peer on it. Such a link is
+//! *two-way*: requests and replies share TCP segments. If two workers have dialled each other at the same time, the one
+//! with the higher address adopts. Its own link is then *retired*, and stays open for the replies that it still owes.
 //!
 //! ```text
 //! outgoing   dials, sends requests         outbox      the bounded send queue
 //! incoming   serves requests               long_queue  its fragmented messages
 //! handshake  checks the preamble           inbox       incoming fragments and credit
 //! channel    the I/O of both sides         budget      the process's memory for large messages
-//! input      the thread's read buffers
+//! input      the thread's read buffers     role        the two directions of a link
 //! ```
 
 mod budget;
@@ -22,6 +26,7 @@ mod input;
 mod long_queue;
 mod outbox;
 mod outgoing;
+mod role;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -54,9 +59,13 @@ pub const CONTROL_LINK: u64 = 1 << 63;
 /// have a limit of their own ([`LinkBudget`]).
 const LINK_QUEUE_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// The amount of unsent replies in complete frames at which an incoming link is no longer read. One frame may exceed
-/// it. Long replies have a limit of their own ([`LinkBudget`]).
+/// The amount of unsent replies in complete frames at which a link serves no more requests. One frame may exceed it.
+/// Long replies have a limit of their own ([`LinkBudget`]).
 const LINK_REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// The amount of unsent complete frames at which any link is closed. Only a peer that sends requests on a two-way link
+/// and reads nothing gets that far, by acknowledgements and refusals.
+const LINK_UNSENT_BYTES_MAX: usize = LINK_QUEUE_BYTES_MAX + 2 * LINK_REPLY_BYTES_MAX;
 
 /// How long a dial may take: a node of the same cluster answers within milliseconds.
 const DIAL_TIMEOUT: Duration = Duration::from_millis(500);
@@ -99,7 +108,9 @@ pub struct Links {
     security: Arc<Security>,
     input: InputBuffers,
     budget: Arc<LinkBudget>,
+    /// The link that carries the requests to each peer, whether dialled or adopted.
     outgoing: RefCell<BTreeMap<SocketAddr, Rc<Outbox>>>,
+    retired: RefCell<BTreeMap<SocketAddr, Rc<Outbox>>>,
     backoffs: RefCell<BTreeMap<SocketAddr, Backoff>>,
     incoming: RefCell<BTreeMap<LinkId, Rc<Outbox>>>,
     next_link: Cell<u64>,
@@ -128,6 +139,7 @@ impl Links {
             queues_reported: Cell::new(None),
             budget,
             outgoing: RefCell::default(),
+            retired: RefCell::default(),
             backoffs: RefCell::default(),
             incoming: RefCell::default(),
             next_link: Cell::new(1),
@@ -174,8 +186,30 @@ impl Links {
         self.incoming.borrow_mut().remove(&link);
     }
 
-    fn remove_outgoing(&self, peer: SocketAddr) {
-        self.outgoing.borrow_mut().remove(&peer);
+    /// Whether to adopt a link that this peer has dialled. Of two nodes that have dialled each other, only one does.
+    fn should_adopt(&self, peer: SocketAddr) -> bool {
+        self.outgoing.borrow().get(&peer).is_none_or(|current| {
+            !current.is_two_way() && handshake::own_address(&self.preamble).is_some_and(|own| peer < own)
+        })
+    }
+
+    fn adopt(&self, peer: SocketAddr, outbox: &Rc<Outbox>) {
+        outbox.make_two_way();
+        if let Some(dialled) = self.outgoing.borrow_mut().insert(peer, Rc::clone(outbox)) {
+            self.retired.borrow_mut().insert(peer, dialled);
+        }
+    }
+
+    /// Removes a link that has carried requests, and returns whether the peer's loss must be reported. The machine then
+    /// gives up all its requests to that peer, so a retired link and its successor close together.
+    fn remove_outgoing(&self, peer: SocketAddr, closed: &Rc<Outbox>) -> bool {
+        let maps = [&self.outgoing, &self.retired];
+        let is_in_use = maps.iter().any(|map| map.borrow().get(&peer).is_some_and(|link| Rc::ptr_eq(link, closed)));
+        if is_in_use {
+            let links = maps.iter().filter_map(|map| map.borrow_mut().remove(&peer));
+            links.filter(|link| !Rc::ptr_eq(link, closed)).for_each(|other| other.close());
+        }
+        is_in_use
     }
 
     fn is_backing_off(&self, peer: SocketAddr, now: Mono) -> bool {

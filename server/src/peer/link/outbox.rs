@@ -21,6 +21,7 @@ use memring_protocol::message::{Acknowledgement, Message, ReplicateRef, Reply, R
 
 use super::budget::LinkBudget;
 use super::long_queue::LongQueue;
+use super::role::{ByRole, Role};
 use crate::net::reactor::{LocalWaker, Socket};
 
 /// An empty outbox with more capacity than this frees it.
@@ -41,6 +42,11 @@ enum PeerFeatures {
 impl PeerFeatures {
     fn has_fragments(self) -> bool {
         matches!(self, Self::Known(features) if features & FRAGMENTS != 0)
+    }
+
+    fn has_ack_batches(self) -> bool {
+        const NEEDED: u64 = FRAGMENTS | ACKNOWLEDGEMENTS;
+        matches!(self, Self::Known(features) if features & NEEDED == NEEDED)
     }
 
     fn has_evictions(self) -> bool {
@@ -93,9 +99,14 @@ impl PeerFeatures {
 /// The send queue of one link. Effects fill it, and the link's task drains it.
 pub(crate) struct Outbox {
     unsent: RefCell<BytesMut>,
-    /// The acknowledgements that the next flush sends in one frame. `None` for a peer that does not support batches.
-    acknowledgements: Option<RefCell<AckBatch>>,
-    long: RefCell<LongQueue>,
+    /// The acknowledgements that the next flush sends in one frame.
+    acknowledgements: RefCell<AckBatch>,
+    /// An upper bound for the bytes of replies in `unsent`, without acknowledgements.
+    reply_bytes: Cell<usize>,
+    long: RefCell<ByRole<LongQueue>>,
+    /// The role whose long messages have priority for the next frame. The roles take turns.
+    next_long: Cell<Role>,
+    is_two_way: Cell<bool>,
     /// Messages that are held, in order, until the peer's features are known: a few milliseconds' worth.
     held: RefCell<Vec<Message>>,
     held_bytes: Cell<usize>,
@@ -109,20 +120,26 @@ pub(crate) struct Outbox {
 impl Outbox {
     /// Creates the outbox of a link that is being dialled. `preamble` is sent before any request.
     pub(super) fn for_requests(preamble: &[u8], budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
-        Self::new(preamble, PeerFeatures::Unknown, false, LongQueue::of_requests(budget), waker)
+        Self::new(preamble, PeerFeatures::Unknown, budget, waker)
     }
 
     /// Creates the outbox of a link that a peer with these features has dialled.
     pub(super) fn for_replies(preamble: &[u8], features: u64, budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
-        let batches_acks = features & (FRAGMENTS | ACKNOWLEDGEMENTS) == FRAGMENTS | ACKNOWLEDGEMENTS;
-        Self::new(preamble, PeerFeatures::Known(features), batches_acks, LongQueue::of_replies(budget), waker)
+        Self::new(preamble, PeerFeatures::Known(features), budget, waker)
     }
 
-    fn new(preamble: &[u8], peer: PeerFeatures, batches_acks: bool, long: LongQueue, waker: Rc<LocalWaker>) -> Self {
+    fn new(preamble: &[u8], peer: PeerFeatures, budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
+        let long = ByRole::new(|role| match role {
+            Role::Requester => LongQueue::of_requests(budget),
+            Role::Server => LongQueue::of_replies(budget),
+        });
         Self {
             unsent: RefCell::new(BytesMut::from(preamble)),
-            acknowledgements: batches_acks.then(RefCell::default),
+            acknowledgements: RefCell::default(),
+            reply_bytes: Cell::new(0),
             long: RefCell::new(long),
+            next_long: Cell::new(Role::Requester),
+            is_two_way: Cell::new(false),
             held: RefCell::default(),
             held_bytes: Cell::new(0),
             peer: Cell::new(peer),
@@ -146,6 +163,9 @@ impl Outbox {
         } else {
             frame::encode_unfragmented(message, peer.expiry_format(), unsent).map(|()| None)
         };
+        if matches!(message, Message::Reply(..)) {
+            self.reply_bytes.set(self.reply_bytes.get() + unsent.len() - start);
+        }
         self.finish_push(unsent, start, encoded, || message.clone());
     }
 
@@ -190,7 +210,10 @@ impl Outbox {
             Err(FrameError::Fraction(bytes)) => return self.hold(message(), bytes),
             // A complete frame is in `unsent` already.
             Ok(None) => {}
-            Ok(Some(long)) => self.long.borrow_mut().push(long),
+            Ok(Some(long)) => {
+                let role = if long.is_reply() { Role::Server } else { Role::Requester };
+                self.long.borrow_mut()[role].push(long);
+            }
             Err(error) => {
                 // The requester will time out.
                 tracing::warn!(%error, "cannot send a message to a peer");
@@ -207,12 +230,11 @@ impl Outbox {
 
     /// Queues an acknowledgement. Those of one loop iteration share a frame if the peer supports that.
     pub(super) fn acknowledge(&self, id: RequestId, ack: Acknowledgement) {
-        match &self.acknowledgements {
-            Some(batch) => {
-                batch.borrow_mut().push(id, ack, &mut self.unsent.borrow_mut());
-                self.wake_to_send();
-            }
-            None => self.push(&Message::Reply(id, Reply::Replicate(ack))),
+        if self.peer.get().has_ack_batches() {
+            self.acknowledgements.borrow_mut().push(id, ack, &mut self.unsent.borrow_mut());
+            self.wake_to_send();
+        } else {
+            self.push(&Message::Reply(id, Reply::Replicate(ack)));
         }
     }
 
@@ -227,7 +249,7 @@ impl Outbox {
         let peer = PeerFeatures::Known(features);
         self.peer.set(peer);
         if !peer.has_fragments() {
-            self.long.borrow_mut().disable_fragments();
+            self.long.borrow_mut()[Role::Requester].disable_fragments();
         }
         self.held_bytes.set(0);
         // A separate statement ends the borrow before the messages are queued.
@@ -237,34 +259,50 @@ impl Outbox {
 
     /// Whether any message is held until the peer's features are known.
     pub(super) fn awaits_features(&self) -> bool {
-        self.peer.get() == PeerFeatures::Unknown && (self.long.borrow().bytes() > 0 || self.held_bytes.get() > 0)
+        self.peer.get() == PeerFeatures::Unknown
+            && (self.long.borrow()[Role::Requester].bytes() > 0 || self.held_bytes.get() > 0)
     }
 
     /// Handles the peer's credit for a long message. Returns a substitute reply if the peer refuses the message.
-    pub(super) fn on_credit(&self, id: RequestId, credit: SendCredit) -> Option<Message> {
-        self.long.borrow_mut().on_credit(id, credit)
+    pub(super) fn on_credit(&self, role: Role, id: RequestId, credit: SendCredit) -> Option<Message> {
+        self.long.borrow_mut()[role].on_credit(id, credit)
     }
 
     /// Takes the substitute replies to requests that were not sent, because too much was queued or the peer cannot
     /// receive them.
     pub(super) fn take_refused(&self) -> Vec<Message> {
-        self.long.borrow_mut().take_refused()
+        self.long.borrow_mut()[Role::Requester].take_refused()
     }
 
     /// Takes the ids of the long messages that have made progress since the last call.
     pub(super) fn take_progressed(&self) -> Vec<RequestId> {
-        self.long.borrow_mut().take_progressed()
+        self.long.borrow_mut()[Role::Requester].take_progressed()
     }
 
     /// Returns how many frames of long messages have been started, or `None` if none is waiting.
-    pub(super) fn long_frames(&self) -> Option<u64> {
-        let long = self.long.borrow();
+    pub(super) fn long_frames(&self, role: Role) -> Option<u64> {
+        let long = &self.long.borrow()[role];
         (long.bytes() > 0).then(|| long.frames())
     }
 
     /// Returns the size of the complete frames and batched acknowledgements.
     pub(super) fn unsent_bytes(&self) -> usize {
-        self.unsent.borrow().len() + self.acknowledgements.as_ref().map_or(0, |batch| batch.borrow().bytes())
+        self.unsent.borrow().len() + self.acknowledgements.borrow().bytes()
+    }
+
+    /// Returns the part of [`Self::unsent_bytes`] that limits which requests are served. On a two-way link it leaves out
+    /// this thread's own requests, so that a burst of them does not hold up those of the peer.
+    pub(super) fn unsent_reply_bytes(&self) -> usize {
+        if self.is_two_way() { self.reply_bytes.get() } else { self.unsent_bytes() }
+    }
+
+    /// Records that the link carries requests in both directions.
+    pub(super) fn make_two_way(&self) {
+        self.is_two_way.set(true);
+    }
+
+    pub(super) fn is_two_way(&self) -> bool {
+        self.is_two_way.get()
     }
 
     /// Returns [`Self::unsent_bytes`] plus the size of the held messages.
@@ -274,11 +312,12 @@ impl Outbox {
 
     /// Returns the size of everything queued, including long messages.
     pub(super) fn queued_bytes(&self) -> usize {
-        self.short_bytes() + self.long.borrow().bytes()
+        self.short_bytes() + self.long.borrow().iter().map(LongQueue::bytes).sum::<usize>()
     }
 
     pub(super) fn has_sendable(&self) -> bool {
-        self.unsent_bytes() > 0 || self.long.borrow().has_sendable(self.peer.get().has_fragments())
+        let is_sendable = |long: &LongQueue| !long.is_empty() && long.has_sendable(self.peer.get().has_fragments());
+        self.unsent_bytes() > 0 || self.long.borrow().iter().any(is_sendable)
     }
 
     /// Closes the link, and discards whatever is queued.
@@ -314,14 +353,13 @@ impl Outbox {
     pub(super) fn flush(&self, socket: &mut Socket) -> io::Result<()> {
         self.will_flush.set(false);
         let mut unsent = self.unsent.borrow_mut();
-        if let Some(batch) = &self.acknowledgements {
-            batch.borrow_mut().flush(&mut unsent);
-        }
+        self.acknowledgements.borrow_mut().flush(&mut unsent);
         let mut long = self.long.borrow_mut();
         let mut remaining = FLUSH_BYTES_MAX;
         loop {
             // Frames must not interleave, so a started frame is finished first.
-            let sent = if long.is_inside_frame() {
+            let sent = if let Some(role) = Role::BOTH.into_iter().find(|role| long[*role].is_inside_frame()) {
+                let long = &mut long[role];
                 let sent = long.with_frame(|slices| socket.write_vectored(slices))?;
                 remaining = remaining.saturating_sub(sent.unwrap_or(0));
                 long.advance(sent.unwrap_or(0));
@@ -329,8 +367,9 @@ impl Outbox {
             } else if !unsent.is_empty() {
                 let sent = socket.write(&unsent)?;
                 unsent.advance(sent.unwrap_or(0));
+                self.reply_bytes.set(self.reply_bytes.get().min(unsent.len()));
                 sent
-            } else if remaining > 0 && long.begin_frame(self.peer.get().has_fragments()) {
+            } else if remaining > 0 && self.begin_long_frame(&mut long) {
                 continue;
             } else {
                 break;
@@ -343,6 +382,15 @@ impl Outbox {
             *unsent = BytesMut::new();
         }
         Ok(())
+    }
+
+    /// Starts the next frame of a long message. Returns false if nothing may be sent.
+    fn begin_long_frame(&self, long: &mut ByRole<LongQueue>) -> bool {
+        let first = self.next_long.get();
+        let begun = [first, first.other()]
+            .into_iter()
+            .find(|role| !long[*role].is_empty() && long[*role].begin_frame(self.peer.get().has_fragments()));
+        begun.inspect(|role| self.next_long.set(role.other())).is_some()
     }
 }
 

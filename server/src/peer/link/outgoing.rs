@@ -1,4 +1,5 @@
-//! The links that this thread dials: requests out, replies in.
+//! The links that this thread dials: requests out, replies in. If the peer *adopts* such a link, this thread also
+//! serves requests on it, under the same checks as on a link that it has accepted.
 //!
 //! However a link closes, the state machine is notified once that the peer is lost.
 
@@ -7,7 +8,9 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use bytes::BytesMut;
+use memring_engine::effect::LinkId;
 use memring_engine::now::{Mono, Now};
+use memring_engine::state::LinkPermit;
 use memring_protocol::frame::BorrowedMessage;
 use memring_protocol::message::Message;
 use mio::net::TcpStream;
@@ -15,7 +18,8 @@ use mio::net::TcpStream;
 use super::channel::{Channel, LinkError, LinkEvent, Side};
 use super::handshake::with_ring;
 use super::outbox::Outbox;
-use super::{DIAL_TIMEOUT, HANDSHAKE_TIMEOUT, LINK_QUEUE_BYTES_MAX, set_socket_options};
+use super::role::Role;
+use super::{DIAL_TIMEOUT, HANDSHAKE_TIMEOUT, LINK_QUEUE_BYTES_MAX, incoming, set_socket_options};
 use crate::net::reactor::{RawStream, Readiness, Schedule, Socket, Task};
 use crate::peer::event_loop::{EffectHandler, EventLoop};
 use crate::runtime::machine::Machine;
@@ -66,6 +70,8 @@ struct OutgoingLink<M, S> {
     state: DialState,
     /// How many rings this node had left when it dialled. The link closes when that count changes.
     rings_left: u64,
+    /// Set once the peer has adopted the link.
+    served: Option<(LinkId, LinkPermit)>,
 }
 
 enum DialState {
@@ -93,7 +99,7 @@ fn dial<M: Machine, S: EffectHandler>(thread: &Rc<EventLoop<M, S>>, peer: Socket
             None => socket,
         };
         let state = DialState::Dialling { socket: Some(socket), until: thread.clock.mono().after(DIAL_TIMEOUT) };
-        Box::new(OutgoingLink { thread: Rc::clone(thread), peer, outbox, state, rings_left })
+        Box::new(OutgoingLink { thread: Rc::clone(thread), peer, outbox, state, rings_left, served: None })
     })?;
     dialled.ok_or_else(|| io::ErrorKind::Other.into())
 }
@@ -112,8 +118,12 @@ impl<M: Machine, S: EffectHandler> Task for OutgoingLink<M, S> {
                 DialState::Up { since, .. } => links.link_closed(self.peer, since, now.mono),
             }
             error.log(self.peer, "outgoing");
-            links.remove_outgoing(self.peer);
-            self.thread.peer_lost(self.peer);
+            if let Some((link, _)) = self.served {
+                links.remove_incoming(link);
+            }
+            if links.remove_outgoing(self.peer, &self.outbox) {
+                self.thread.peer_lost(self.peer);
+            }
             Schedule::Done
         })
     }
@@ -121,7 +131,7 @@ impl<M: Machine, S: EffectHandler> Task for OutgoingLink<M, S> {
 
 impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
     fn poll(&mut self, now: Now, ready: Readiness) -> Result<Schedule, LinkError> {
-        let Self { thread, peer, outbox, state, rings_left } = self;
+        let Self { thread, peer, outbox, state, rings_left, served } = self;
         if *rings_left != thread.links.addresses.rings_left() {
             return Err(LinkError::Replaced);
         }
@@ -150,12 +160,23 @@ impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
             *state = DialState::Up { since: now.mono, channel: Box::new(channel) };
         }
         let DialState::Up { channel, .. } = state else { return Ok(Schedule::Yield) };
-        let mut deliver = |event: LinkEvent<'_>| deliver(thread, *peer, now, event);
-        channel.poll(now, ready, &thread.links, &mut deliver)
+        let mut deliver = |event: LinkEvent<'_>| match (&*served, event) {
+            (_, LinkEvent::Adopted(preamble)) => {
+                let pass = thread.links.addresses.permit(preamble.sender.clone(), preamble.address);
+                *served = Some((thread.links.add_incoming(outbox), pass.in_ring(preamble.ring)));
+                Ok(())
+            }
+            (Some((link, pass)), event) if event.role() == Some(Role::Server) => {
+                incoming::deliver(thread, (*link, pass), outbox, now, event)
+            }
+            (_, event) => deliver(thread, *peer, now, event),
+        };
+        channel.poll(now, ready, thread.reactor.is_busy(), &thread.links, &mut deliver)
     }
 }
 
-fn deliver<M: Machine, S: EffectHandler>(
+/// Passes a reply from `peer`, or news of a request to it, to the machine.
+pub(super) fn deliver<M: Machine, S: EffectHandler>(
     thread: &Rc<EventLoop<M, S>>,
     peer: SocketAddr,
     now: Now,
@@ -183,6 +204,7 @@ fn deliver<M: Machine, S: EffectHandler>(
         | LinkEvent::Refusable(_)
         | LinkEvent::UnknownMutation(_)
         | LinkEvent::Trace(..)
+        | LinkEvent::Adopted(_)
         | LinkEvent::InPlace(BorrowedMessage::Replicate(..) | BorrowedMessage::Compare(..)) => {
             Err(LinkError::WrongSide)
         }

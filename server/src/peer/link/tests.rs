@@ -1,5 +1,7 @@
 //! Links over real sockets, between machines that only echo and note.
 
+mod two_way;
+
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -77,6 +79,12 @@ impl Machine for Echo {
                 }
                 Reply::Read(vec![ReadResult::Found(entry, AccessInfo::default())])
             }
+            Request::Explain(_) => {
+                let value = Bytes::from_static(&[0; REPORT_BYTES]);
+                let item = Item { value, flags: 0, cas: 0, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
+                let entry = Entry { version: Version::default(), body: Body::Item(item) };
+                Reply::Read(vec![ReadResult::Found(entry, AccessInfo::default())])
+            }
             _ => Reply::Control(ControlReply::Done),
         };
         fx.push(Effect::Answer(link, Message::Reply(id, reply)));
@@ -122,6 +130,9 @@ impl Machine for Echo {
 /// The largest item of these machines.
 const ITEM_MAX: usize = 32 * 1024 * 1024;
 
+/// The size of the value with which these machines answer a short request for a report on a key.
+const REPORT_BYTES: usize = 4000;
+
 struct Nobody;
 
 impl EffectHandler for Nobody {
@@ -144,10 +155,14 @@ fn machine() -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
 }
 
 fn machine_with(budget: &Arc<LinkBudget>, features: Option<u64>) -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
+    machine_of(Links::new(preamble_of(features).freeze(), open(), Arc::clone(budget), 1))
+}
+
+fn machine_of(links: Links) -> (Rc<EventLoop<Echo, Nobody>>, Rc<RefCell<Notes>>) {
     let notes = Rc::<RefCell<Notes>>::default();
     let wiring = LoopParts {
         clock: Clock::start(),
-        links: Links::new(preamble_of(features).freeze(), open(), Arc::clone(budget), 1),
+        links,
         poller: Poller::new().expect("a poller"),
         tracer: None,
         heartbeat: Arc::new(AtomicU64::new(0)),
