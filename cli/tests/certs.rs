@@ -224,6 +224,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_running_cluster_gets_new_files_step_by_step() {
     let top = tempfile::tempdir().expect("a folder");
     let dir = top.path().to_str().expect("text");

@@ -81,6 +81,7 @@ fn a_drain_on_the_admin_port_shows_a_token() {
 }
 
 #[tokio::test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 async fn certificates_and_gossip_keys_change_and_no_operation_fails() {
     let cluster = Cluster::start(&[]);
     let tls = Tls::with_ca(cluster.path("ca.crt")).expect("a CA");

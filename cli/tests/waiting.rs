@@ -58,6 +58,7 @@ fn a_node_whose_join_addresses_are_all_itself_says_so() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn clients_of_a_node_without_a_ring_get_misses_and_refusals_at_once() {
     let mut node = Node::start(&["--name", "n1", "--expect", "2", "--join", &nobody()]);
     until_logged(&node, "nothing listens");

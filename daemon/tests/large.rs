@@ -162,6 +162,7 @@ fn a_reader_ends_with_the_bytes_that_it_began_with() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn clients_that_stand_still_are_closed() {
     let node = node(16 * MIB, 30 * MIB);
     let mut client = node.connect();

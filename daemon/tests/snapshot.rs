@@ -184,6 +184,7 @@ fn a_snapshot_of_version_1_opens_whole() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_joins_has_its_items_back_only_where_it_is_alone() {
     let dir = tempfile::tempdir().expect("a folder");
     let join = |port| vec![JoinTarget { host: "127.0.0.1".to_owned(), port: Some(port) }];

@@ -306,6 +306,7 @@ fn the_chosen_node_stays_chosen_wherever_it_moves() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn every_size_can_be_drawn() {
     let mut scenario = Scenario::new();
     for step in 0..7 {

@@ -117,6 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=slow-tests"]
     fn a_picture_is_a_png_with_the_colours_of_its_runs() {
         let picture = chart::draw(&[chart::tests::run("a"), chart::tests::run("b")]);
         let png = write(&picture).expect("written");
