@@ -263,11 +263,11 @@ impl Process {
             traffic,
             connections,
             context,
-            latencies: (0..timed_workers).map(|_| Arc::new(Latencies::new())).collect(),
+            latencies: (0..timed_workers).map(|_| Arc::new(Latencies::default())).collect(),
             phase: watch::Sender::new(Phase::Serving),
             wakers: Rc::default(),
             stopping: Arc::new(AtomicBool::new(false)),
-            restore_progress: Arc::new(RestoreProgress::new()),
+            restore_progress: Arc::new(RestoreProgress::default()),
             join_problems,
         })
     }

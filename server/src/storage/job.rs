@@ -23,13 +23,15 @@ const LOG_EVERY: u32 = 10;
 #[derive(Debug)]
 pub struct RestoreProgress(AtomicU8);
 
+impl Default for RestoreProgress {
+    fn default() -> Self {
+        Self(AtomicU8::new(Self::NONE))
+    }
+}
+
 impl RestoreProgress {
     /// No restore is in progress.
     const NONE: u8 = u8::MAX;
-
-    pub fn new() -> Self {
-        Self(AtomicU8::new(Self::NONE))
-    }
 
     /// Returns the percentage, or `None` if no restore is in progress.
     pub fn percent(&self) -> Option<u8> {

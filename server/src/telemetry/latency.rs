@@ -202,11 +202,13 @@ impl Histogram {
     }
 }
 
-impl Latencies {
-    pub fn new() -> Self {
+impl Default for Latencies {
+    fn default() -> Self {
         Self { histograms: (0..SERIES_COUNT).map(|_| Histogram::default()).collect() }
     }
+}
 
+impl Latencies {
     #[inline(always)]
     fn add(&self, series: Series, us: u64, count: u64) {
         let histogram = &self.histograms[usize::from(series.0)];
@@ -346,7 +348,7 @@ mod tests {
             let name = format!("{} {} {}", sum.command, sum.level, sum.outcome);
             (name, sum.counts.to_vec(), sum.sum_us)
         };
-        Latencies::sums(&[Arc::clone(latencies), Arc::new(Latencies::new())]).into_iter().map(summarize).collect()
+        Latencies::sums(&[Arc::clone(latencies), Arc::new(Latencies::default())]).into_iter().map(summarize).collect()
     }
 
     fn counts(of: &[(usize, u64)]) -> Vec<u64> {
@@ -369,7 +371,7 @@ mod tests {
 
     #[test]
     fn commands_of_one_time_slice_share_its_end() {
-        let latencies = Arc::new(Latencies::new());
+        let latencies = Arc::new(Latencies::default());
         let watch = LatencyRecorder::new(Some(Arc::clone(&latencies)));
         watch.begin_slice(Mono(1000));
         for status in [AnswerStatus::Hit, AnswerStatus::Miss, AnswerStatus::Hit] {
@@ -388,7 +390,7 @@ mod tests {
 
     #[test]
     fn what_waits_for_others_has_its_own_time() {
-        let latencies = Arc::new(Latencies::new());
+        let latencies = Arc::new(Latencies::default());
         let watch = LatencyRecorder::new(Some(Arc::clone(&latencies)));
         let label = CommandLabel::of(&command(), None);
         watch.answered(label, CommandOutcome::Unmet, Mono(1000), Mono(1050));
