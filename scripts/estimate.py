@@ -20,6 +20,8 @@ from local_cluster import Client, cluster
 
 ERROR_POINTS_MAX = 3.0
 KEYS_PER_STEP = 50
+# The keys of a block hit or miss together. With 3 reads of each, chance alone moves a hit rate by 2 points.
+READS_PER_BLOCK = 12
 VALUE = bytes(2 << 20)
 
 # Keys with the sizes of their values, which a client reads together.
@@ -79,7 +81,8 @@ def blocks_of_sizes(path: str, megabytes: int) -> list[Step]:
     ]
     choose = random.Random(1)
     choose.shuffle(blocks)
-    return blocks[::-1] + choose.choices(blocks, [(rank + 1) ** -0.7 for rank in range(len(blocks))], k=3 * len(blocks))
+    weights = [(rank + 1) ** -0.7 for rank in range(len(blocks))]
+    return blocks[::-1] + choose.choices(blocks, weights, k=READS_PER_BLOCK * len(blocks))
 
 
 def compare(arguments: argparse.Namespace, name: str, steps: list[Step], nodes: int) -> bool:
