@@ -55,6 +55,7 @@ pub(super) fn may_use_uring(io: IoBackend, clock: Clock) -> Result<bool, String>
 /// What an operator can do when io_uring cannot be set up.
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
+        // Some kernels, such as 6.14, count the rings as locked memory.
         io::ErrorKind::OutOfMemory => "raise the limit of locked memory (ulimit -l), or use --io epoll",
         io::ErrorKind::PermissionDenied => {
             "allow it in the seccomp profile and in kernel.io_uring_disabled, or use --io epoll"
