@@ -1,8 +1,8 @@
 //! Counts and limits the unsent reply bytes of all connections, so that clients that do not read cannot fill the
 //! memory. A second instance counts the bytes of partly received requests.
 //!
-//! Above the limit, a connection may have at most [`OVERLOAD_BYTES_MAX`] and one reply unsent, and a client that reads
-//! nothing is closed after [`OVERLOAD_TIMEOUT`]. Values that are sent from the store count too, although they are not
+//! Above the limit, a connection may have at most `OVERLOAD_BYTES_MAX` and one reply unsent, and a client that reads
+//! nothing is closed after `OVERLOAD_TIMEOUT`. Values that are sent from the store count too, although they are not
 //! copied.
 
 use std::sync::Arc;

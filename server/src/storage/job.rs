@@ -73,7 +73,7 @@ impl FileJob {
     }
 }
 
-/// Runs a [`FileJob`] and waits for it, handling signals and heartbeats meanwhile.
+/// Runs a `FileJob` and waits for it, handling signals and heartbeats meanwhile.
 pub struct JobRunner<'a> {
     pub clock: Clock,
     /// The heartbeats of the event loops that are not running. The waiting thread updates them instead.

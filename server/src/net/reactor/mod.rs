@@ -1,6 +1,6 @@
 //! The reactor of one thread: a single wait serves all its sockets, wake-ups and deadlines.
 //!
-//! A [`Task`] owns a socket. It runs when the socket is ready, when it is woken, or at its deadline. It does what is
+//! A `Task` owns a socket. It runs when the socket is ready, when it is woken, or at its deadline. It does what is
 //! possible without blocking, and returns when it wants to run again. Tasks must tolerate spurious runs, so a late
 //! wake-up for a reused index, or a deadline that has moved, does no harm.
 //!

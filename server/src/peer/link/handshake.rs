@@ -1,7 +1,7 @@
 //! Reads the preamble of an incoming link: its first message, which says whether the peer belongs to this cluster and
 //! which thread the link is for.
 //!
-//! An unknown caller costs one socket, [`PREAMBLE_BYTES_MAX`] bytes and twice [`PREAMBLE_TIMEOUT`].
+//! An unknown caller costs one socket, [`PREAMBLE_BYTES_MAX`] bytes and twice `PREAMBLE_TIMEOUT`.
 
 use std::io;
 use std::net::SocketAddr;
