@@ -198,6 +198,7 @@ pub struct KeyRef<'a> {
 
 impl<'a> KeyRef<'a> {
     /// As [`Key::new`], without a copy.
+    #[inline]
     pub fn new(bytes: &'a [u8]) -> Result<Self, KeyLengthError> {
         if bytes.is_empty() || bytes.len() > KEY_BYTES_MAX {
             return Err(KeyLengthError(bytes.len()));

@@ -19,6 +19,7 @@ pub enum Level {
 
 impl Level {
     /// How many of `replicas` replicas must answer. A larger count is not capped, and so cannot be met.
+    #[inline]
     pub fn needed(self, replicas: usize) -> usize {
         match self {
             Self::One => 1,

@@ -352,6 +352,7 @@ counters! {
 }
 
 impl Counters {
+    #[inline]
     pub(crate) fn class_of(&self, item_size: usize) -> &ClassCounters {
         self.class(class_of(item_size))
     }

@@ -186,6 +186,7 @@ impl PeerReplyStats {
     }
 }
 
+#[inline]
 fn add(counter: &AtomicU64, count: u64) {
     counter.store(counter.load(Ordering::Relaxed).wrapping_add(count), Ordering::Relaxed);
 }

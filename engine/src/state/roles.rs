@@ -89,6 +89,7 @@ impl PartitionRoles {
         }
     }
 
+    #[inline]
     pub(crate) fn is_synced(&self, partition: Partition) -> bool {
         self.synced[partition.index()].load(Ordering::Acquire)
     }

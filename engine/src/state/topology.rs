@@ -154,6 +154,7 @@ impl Topology {
 
     /// Returns a number that changes whenever a partition may have got a new, empty replica: with the epoch (its upper
     /// bits), and when a name passes to another process (its lower 16 bits).
+    #[inline]
     pub(crate) fn version(&self) -> u64 {
         self.epoch().0 << u16::BITS | u64::from(self.address_changes)
     }

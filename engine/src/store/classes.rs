@@ -86,6 +86,7 @@ impl Classes {
         Self([ClassStats::default(); CLASSES as usize])
     }
 
+    #[inline]
     pub(super) fn of_size(&mut self, item_size: usize) -> &mut ClassStats {
         &mut self.0[class_of(item_size) as usize - 1]
     }

@@ -31,6 +31,7 @@ pub(super) struct RecordLayout {
 
 impl RecordLayout {
     /// Returns the layout of an entry. Its value is stored outside the log if `is_large`.
+    #[inline]
     pub(super) fn of(key: &KeyRef<'_>, entry: &EntryRef<'_>, term: TermRef, is_large: bool) -> Self {
         let mut tag = if matches!(term, TermRef::Inline(_)) { HAS_BALLOT } else { 0 };
         let mut value_len = 0;
@@ -84,6 +85,7 @@ impl RecordLayout {
 
     /// Encodes the head into the first [`RecordLayout::head_len`] bytes. `entry` must be the one that the layout was
     /// computed for.
+    #[inline]
     pub(super) fn write_head(&self, into: &mut [u8], key: &KeyRef<'_>, entry: &EntryRef<'_>, fields: &HeadFields<'_>) {
         let into = &mut into[..self.head_len];
         let (fixed, mut rest) = into.split_first_chunk_mut::<FIXED_BYTES>().expect("a head has the fixed fields");

@@ -45,6 +45,7 @@ impl Placement {
     }
 
     /// The replicas of a partition in clockwise order: its preference list.
+    #[inline]
     pub fn replicas_of(&self, partition: Partition) -> &[Slot] {
         let start = partition.index() * self.replica_count;
         &self.slots[start..start + self.replica_count]

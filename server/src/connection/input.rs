@@ -49,6 +49,7 @@ struct LargeBlock {
 
 impl Input {
     /// Reads once. `needed` is the total size that would complete the command at the front.
+    #[inline]
     pub(super) fn read(
         &mut self,
         socket: &mut Socket,

@@ -13,6 +13,7 @@ pub(super) struct ReadBuffer {
 }
 
 impl ReadBuffer {
+    #[inline]
     pub(super) fn bytes(&self) -> &[u8] {
         &self.memory[self.start..self.end]
     }
@@ -22,6 +23,7 @@ impl ReadBuffer {
     }
 
     /// Returns the free space, grown to at least `bytes`.
+    #[inline]
     pub(super) fn spare_mut(&mut self, bytes: usize) -> &mut [u8] {
         if self.memory.len() - self.end < bytes {
             self.reserve(bytes);

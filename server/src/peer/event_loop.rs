@@ -176,6 +176,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
     }
 
     /// Runs one iteration, waiting for work if there is none.
+    #[inline]
     pub(crate) fn run_once(self: &Rc<Self>) -> io::Result<()> {
         self.run_until(if self.has_lost() { Mono(0) } else { self.next_timer.get() })
     }
