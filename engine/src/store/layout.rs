@@ -91,14 +91,14 @@ impl RecordLayout {
         let (fixed, mut rest) = into.split_first_chunk_mut::<FIXED_BYTES>().expect("a head has the fixed fields");
         let AccessHistory { fetched, frequency, accessed_s } = fields.history;
         let tag = self.tag | if fetched { FETCHED } else { 0 } | u16::from(frequency) << FREQUENCY_SHIFT;
-        fixed[..KEY_LEN_AT].copy_from_slice(&tag.to_le_bytes());
+        write_field(fixed, 0, tag.to_le_bytes());
         fixed[KEY_LEN_AT] = key.len() as u8;
-        fixed[VALUE_LEN_AT..ACCESS_AT].copy_from_slice(&(self.value_len as u16).to_le_bytes());
-        fixed[ACCESS_AT..TOKEN_AT].copy_from_slice(&accessed_s.to_le_bytes());
-        fixed[TOKEN_AT..TERM_AT].copy_from_slice(&key.digest().token().0.to_le_bytes());
+        write_field(fixed, VALUE_LEN_AT, (self.value_len as u16).to_le_bytes());
+        write_field(fixed, ACCESS_AT, accessed_s.to_le_bytes());
+        write_field(fixed, TOKEN_AT, key.digest().token().0.to_le_bytes());
         let number = if let TermRef::Number(number) = fields.term { number } else { 0 };
-        fixed[TERM_AT..STAMP_AT].copy_from_slice(&number.to_le_bytes());
-        fixed[STAMP_AT..].copy_from_slice(&entry.version.stamp.0.to_le_bytes());
+        write_field(fixed, TERM_AT, number.to_le_bytes());
+        write_field(fixed, STAMP_AT, entry.version.stamp.0.to_le_bytes());
         if self.tag & OPTIONAL_BITS != 0 {
             rest = self.write_optional(rest, entry, fields);
         }
@@ -158,4 +158,10 @@ pub(super) struct HeadFields<'a> {
     /// Set only if the layout has a disk address.
     pub(super) disk: Option<&'a Extent>,
     pub(super) history: AccessHistory,
+}
+
+/// Assigns an array, because `copy_from_slice` calls `memcpy` in a build without link-time optimisation.
+#[inline(always)]
+fn write_field<const N: usize>(fixed: &mut [u8; FIXED_BYTES], at: usize, field: [u8; N]) {
+    *fixed[at..].first_chunk_mut().expect("the field is within the fixed bytes") = field;
 }
