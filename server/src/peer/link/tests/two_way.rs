@@ -19,7 +19,7 @@ struct Node {
 }
 
 /// Returns two nodes of one ring, the one with the lower address first. That one has these changes to its features.
-async fn pair_with(features: impl Fn(u64) -> u64) -> [Node; 2] {
+async fn pair_with(config: &Config, features: impl Fn(u64) -> u64) -> [Node; 2] {
     let mut listeners = [listener().await, listener().await];
     listeners.sort_by_key(|(_, address)| *address);
     let name_of = |address: SocketAddr| NodeName::new(&format!("n{}", address.port())).expect("legal");
@@ -33,13 +33,14 @@ async fn pair_with(features: impl Fn(u64) -> u64) -> [Node; 2] {
         let features = if address == lower { features(all.features) } else { all.features };
         encode_preamble(&Preamble { features, address: Some(address), ..all }, &mut bytes);
         let budget = Arc::new(LinkBudget::new(ITEM_MAX, 8 * ITEM_MAX));
-        let (thread, notes) = machine_of(Links::new(bytes.freeze(), open(), budget, 1).with_addresses(&addresses));
+        let security = Arc::new(Security::new(config, &name_of(address), Clock::start()).expect("there are no files"));
+        let (thread, notes) = machine_of(Links::new(bytes.freeze(), security, budget, 1).with_addresses(&addresses));
         Node { thread, notes, listener, address, addresses }
     })
 }
 
 async fn pair() -> [Node; 2] {
-    pair_with(|all| all).await
+    pair_with(&Config::default(), |all| all).await
 }
 
 impl Node {
@@ -182,11 +183,22 @@ fn two_sides_that_have_dialled_each_other_settle_on_one_link_and_lose_both_toget
 fn the_links_of_earlier_releases_and_of_control_threads_are_not_adopted() {
     for (removed, added) in [(TWO_WAY, 0), (0, CONTROL_LINK)] {
         on_one_thread(async {
-            let [dialler, acceptor] = pair_with(|all| all & !removed | added).await;
+            let [dialler, acceptor] = pair_with(&Config::default(), |all| all & !removed | added).await;
             dialler.connect(&acceptor).await;
             assert!(!acceptor.has_link_to(&dialler));
         });
     }
+}
+
+#[test]
+fn a_plaintext_link_is_not_adopted_while_the_cluster_moves_to_tls() {
+    on_one_thread(async {
+        let mut config = Config::default();
+        config.security.allow_plain_peers = true;
+        let [dialler, acceptor] = pair_with(&config, |all| all).await;
+        dialler.connect(&acceptor).await;
+        assert!(!acceptor.has_link_to(&dialler));
+    });
 }
 
 #[test]
