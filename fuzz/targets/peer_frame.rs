@@ -5,7 +5,7 @@ use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
 use memring_protocol::frame::{
     AckBatch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, FrameError, HEADER_BYTES, PREAMBLE_BYTES_MAX,
-    WIRE_VERSION, decode, decode_borrowed, decode_preamble, encode_preamble, encode_unfragmented,
+    WIRE_VERSION, decode, decode_borrowed, decode_preamble, encode_preamble, encode_unfragmented, upcoming_writes,
 };
 use memring_protocol::message::{Message, Request};
 
@@ -40,11 +40,21 @@ fn check_fragments(bytes: &[u8]) {
             }
             Ok(Some(DecodedFrame::Started(id, _))) => streams.deny(id),
             Ok(Some(_)) => {}
-            Ok(None) => return,
+            Ok(None) => return check_direct(&mut streams, buffer),
             Err(error) if error.is_fatal() => return,
             Err(_) => {}
         }
         assert!(buffer.len() < before && streams.held_bytes() <= bytes.len());
+    }
+}
+
+/// Completes the frame that the input ends in with zeros, if it can be read directly.
+fn check_direct(decoder: &mut FrameDecoder, mut rest: BytesMut) {
+    if decoder.begin_direct(&mut rest) {
+        let (buffer, missing) = decoder.direct_buffer().expect("it has begun");
+        assert!(rest.is_empty() && (1..=buffer.capacity() - buffer.len()).contains(&missing));
+        buffer.resize(buffer.len() + missing, 0);
+        assert_ne!(decoder.finish_direct(), Ok(None));
     }
 }
 
@@ -53,8 +63,9 @@ fn expiry_format(frame: &[u8]) -> ExpiryFormat {
     if frame[5] & 0x40 == 0 { ExpiryFormat::Seconds } else { ExpiryFormat::Milliseconds }
 }
 
-/// Takes frame after frame, as a link does.
+/// Takes frame after frame, as a link does, after it has looked ahead for writes.
 fn check_stream(bytes: &[u8]) {
+    assert!(upcoming_writes(bytes).count() <= bytes.len() / HEADER_BYTES);
     let mut buffer = BytesMut::from(bytes);
     loop {
         let before = buffer.clone();

@@ -63,10 +63,11 @@ pub const UNFRAGMENTED_BYTES_MAX: usize = 256 * 1024;
 /// The largest fragment frame, including its header. This bounds how long a small message waits behind a large one.
 pub const FRAGMENT_FRAME_BYTES_MAX: usize = 256 * 1024;
 
-/// The payload of a message's first fragment, which is sent before the receiver has reserved memory.
+/// The largest payload of a message's first fragment, which is sent before the receiver has reserved memory. Releases
+/// up to commit b9dcb62 send this much.
 pub const FIRST_FRAGMENT_BYTES_MAX: usize = 64 * 1024;
 
-/// Fragmented messages in progress on one link in one direction. Their first fragments total 2 MiB.
+/// Fragmented messages in progress on one link in one direction. Their first fragments total at most 2 MiB.
 pub const STREAMS_MAX: usize = 32;
 
 /// Bytes of acknowledgements in one frame: a few thousand, which are all handled before the link's next frame.

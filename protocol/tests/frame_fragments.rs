@@ -130,6 +130,86 @@ fn a_large_value_is_copied_neither_into_fragments_nor_out_of_what_they_make() {
 }
 
 #[test]
+fn the_long_first_fragment_of_an_earlier_release_is_accepted() {
+    let message = replicate(7, UNFRAGMENTED_BYTES_MAX + 1);
+    let mut body = BytesMut::new();
+    encode(&message, &mut body).expect("within the limits");
+    let body = &body[HEADER_BYTES..];
+    let mut decoder = FrameDecoder::default();
+    let mut decode = |at: usize, payload: &[u8]| {
+        let mut frame = fragment(OF_REQUEST, 7, REPLICATE, body.len(), at, payload.len());
+        frame[FRAGMENT_FIELDS_BYTES..].copy_from_slice(payload);
+        let decoded = decoder.decode(&mut frame);
+        decoder.grant(RequestId(7));
+        decoded
+    };
+    let (first, rest) = body.split_at(FIRST_FRAGMENT_BYTES_MAX);
+    assert_eq!(decode(0, first), Ok(Some(DecodedFrame::Started(RequestId(7), body.len()))));
+    assert_eq!(decode(first.len(), rest), Ok(Some(DecodedFrame::Message(message))));
+}
+
+#[test]
+fn a_value_that_is_read_directly_stays_where_the_socket_has_put_it() {
+    for len in [100_000, UNFRAGMENTED_BYTES_MAX, 3 * UNFRAGMENTED_BYTES_MAX] {
+        let value: Bytes = (0..len).map(|at| (at % 251) as u8).collect();
+        let found = ReadResult::Found(entry(&value), AccessInfo::default());
+        let (mut sent, mut decoder) =
+            (long(&Message::Reply(RequestId(3), Reply::Read(vec![found]))), FrameDecoder::default());
+        let mut frames = Vec::new();
+        if sent.fits_one_frame() {
+            frames.push(sent.into_frame().expect("it fits").concat());
+        } else {
+            while sent.unsent_bytes() > 0 {
+                frames.push(sent.next_fragment().concat());
+            }
+        }
+        let (mut last, mut filled) = (None, None);
+        for frame in &frames {
+            let (head, rest) = frame.split_at(frame.len().min(4096));
+            let mut input = BytesMut::from(head);
+            last = decoder.decode(&mut input).expect("as sent");
+            if last.is_some() {
+                decoder.grant(RequestId(3));
+                continue;
+            }
+            assert!(decoder.begin_direct(&mut input) && input.is_empty());
+            assert_eq!(decoder.expects_fragments(), frames.len() > 1, "only a credit has a timeout");
+            for part in rest.chunks(50_000) {
+                assert_eq!(decoder.finish_direct(), Ok(None));
+                let (buffer, missing) = decoder.direct_buffer().expect("it has begun");
+                assert!(part.len() <= missing && missing <= buffer.capacity() - buffer.len());
+                buffer.extend_from_slice(part);
+                filled = Some(buffer.as_ptr_range());
+            }
+            last = decoder.finish_direct().expect("as sent");
+        }
+        let Some(DecodedFrame::Message(Message::Reply(_, Reply::Read(results)))) = last else { panic!("{last:?}") };
+        let [ReadResult::Found(Entry { body: Body::Item(item), .. }, _)] = &results[..] else { panic!("one item") };
+        assert!(item.value == value && filled.expect("a long frame").contains(&item.value.as_ptr()));
+        assert_eq!(decoder.held_bytes(), 0);
+    }
+}
+
+#[test]
+fn an_invalid_fragment_is_not_read_directly() {
+    const LEN: usize = 100_000;
+    for (name, has_credit, frame) in [
+        ("no credit", false, fragment(OF_REQUEST, 7, REPLICATE, LEN, 100, LEN - 100)),
+        ("a gap", true, fragment(OF_REQUEST, 7, REPLICATE, LEN, 101, LEN - 101)),
+        ("past the end", true, fragment(OF_REQUEST, 7, REPLICATE, LEN, 100, LEN - 99)),
+        ("no beginning", true, fragment(OF_REQUEST, 8, REPLICATE, LEN, 100, LEN - 100)),
+    ] {
+        let mut decoder = FrameDecoder::default();
+        decoder.decode(&mut fragment(OF_REQUEST, 7, REPLICATE, LEN, 0, 100)).expect("a first fragment");
+        assert!(!has_credit || decoder.grant(RequestId(7)));
+        let mut input = BytesMut::from(&frame[..4096]);
+        assert!(decoder.decode(&mut input) == Ok(None) && !decoder.begin_direct(&mut input), "{name}");
+        input.extend_from_slice(&frame[4096..]);
+        assert!(decoder.decode(&mut input).expect_err(name).is_fatal());
+    }
+}
+
+#[test]
 fn a_peer_that_does_not_know_fragments_gets_one_frame_or_nothing() {
     for (size, fits) in [(2 * UNFRAGMENTED_BYTES_MAX, true), (FRAME_BYTES_MAX - 1024, true), (FRAME_BYTES_MAX, false)] {
         let message = replicate(9, size);

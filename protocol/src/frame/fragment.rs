@@ -32,8 +32,10 @@ pub const FRAGMENT_FIELDS_BYTES: usize = HEADER_BYTES + FIELDS_BYTES;
 
 const FIELDS_BYTES: usize = 1 + 4 + 4;
 
-// The first fragment must fit a fragment frame.
-const _: () = assert!(FRAGMENT_FIELDS_BYTES + FIRST_FRAGMENT_BYTES_MAX <= FRAGMENT_FRAME_BYTES_MAX);
+/// The payload of the first fragments that this release sends. It is short because the receiver has to copy it.
+const FIRST_FRAGMENT_BYTES: usize = 1024;
+
+const _: () = assert!(FIRST_FRAGMENT_BYTES <= FIRST_FRAGMENT_BYTES_MAX);
 
 const GRANTED: u8 = 1;
 const DENIED: u8 = 2;
@@ -108,10 +110,9 @@ impl FragmentedMessage {
         self.body_len - self.sent
     }
 
-    /// Returns the next fragment. The first one is limited to [`FIRST_FRAGMENT_BYTES_MAX`].
+    /// Returns the next fragment.
     pub fn next_fragment(&mut self) -> Fragment {
-        let max =
-            if self.sent == 0 { FIRST_FRAGMENT_BYTES_MAX } else { FRAGMENT_FRAME_BYTES_MAX - FRAGMENT_FIELDS_BYTES };
+        let max = if self.sent == 0 { FIRST_FRAGMENT_BYTES } else { FRAGMENT_FRAME_BYTES_MAX - FRAGMENT_FIELDS_BYTES };
         let length = self.unsent_bytes().min(max);
         let mut head = BytesMut::with_capacity(FRAGMENT_FIELDS_BYTES);
         let kind = if self.kind.is_reply() { REPLY_FRAGMENT_KIND } else { REQUEST_FRAGMENT_KIND };

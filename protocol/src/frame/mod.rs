@@ -45,8 +45,8 @@
 //! Bodies with keys and values (read, write, replicate, the entries of a fetch) are encoded by hand: fixed fields, then
 //! the raw bytes. The others use `codec`. Keys and values are copied out of the receive buffer, because a slice would
 //! pin the entire buffer for as long as one small item is stored. There are two exceptions. Replicate and compare
-//! requests are borrowed (see `borrowed`). A value that makes up most of a fragmented message is a slice of it, because
-//! such a message has its own allocation.
+//! requests are borrowed (see `borrowed`). A value that makes up most of a fragmented message or of a long read reply is a
+//! slice of it, because such a message has its own allocation.
 
 mod acknowledgements;
 mod anti_entropy;

@@ -4,12 +4,15 @@
 //! are touched only as bytes arrive, so a peer that announces much and sends little costs only what it sent, and at
 //! most `limits::FIRST_FRAGMENT_BYTES_MAX` before the credit. The message is decoded after its last byte has arrived.
 //! The caller decides when to grant a credit.
+//!
+//! The rest of a long frame can be read *directly*: from the socket into the allocation of its message, so that a large
+//! value is not copied. See [`FrameDecoder::begin_direct`].
 
 use std::collections::BTreeMap;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::buffers::ValueBuffers;
+use super::buffers::{REUSED_BYTES_MIN, ValueBuffers};
 use super::context::{CONTEXT_BYTES_MAX, TraceContext, take_context};
 use super::fragment::{ReceivedFragment, SendCredit, take_credit, take_fragment};
 use super::header::{
@@ -17,7 +20,9 @@ use super::header::{
     REPLY_FRAGMENT_KIND, REQUEST_CREDIT_KIND, REQUEST_FRAGMENT_KIND,
 };
 use super::{FrameError, Reader, decode_into, take_body};
-use crate::limits::{FIRST_FRAGMENT_BYTES_MAX, FRAGMENT_FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX};
+use crate::limits::{
+    FIRST_FRAGMENT_BYTES_MAX, FRAGMENT_FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX, UNFRAGMENTED_BYTES_MAX,
+};
 use crate::message::{Message, RequestId};
 
 /// The result of decoding one frame.
@@ -41,6 +46,16 @@ pub enum DecodedFrame {
 pub struct FrameDecoder {
     buffers: &'static ValueBuffers,
     open: BTreeMap<RequestId, PartialMessage>,
+    direct: Option<DirectFrame>,
+}
+
+/// A frame whose rest is being read into its message. That message is not among the open ones meanwhile.
+#[derive(Debug)]
+struct DirectFrame {
+    id: RequestId,
+    message: PartialMessage,
+    /// The length of the message's body at the end of this frame.
+    end: usize,
 }
 
 #[derive(Debug)]
@@ -49,6 +64,25 @@ struct PartialMessage {
     body_len: usize,
     has_credit: bool,
     body: Vec<u8>,
+}
+
+impl PartialMessage {
+    /// Checks that `fragment`, with a payload of `len` bytes, is the next one of this message.
+    fn check_next(&self, fragment: &ReceivedFragment<'_>, len: usize) -> Result<(), FrameError> {
+        if (fragment.kind, fragment.body_len) != (self.kind, self.body_len) {
+            return Err(FrameError::Fragment("is of another message than those before it"));
+        }
+        if fragment.offset != self.body.len() {
+            return Err(FrameError::Fragment("has the wrong offset"));
+        }
+        if !self.has_credit {
+            return Err(FrameError::Fragment("came without a send credit"));
+        }
+        if len > self.body_len - self.body.len() {
+            return Err(FrameError::Fragment("goes past its message's end"));
+        }
+        Ok(())
+    }
 }
 
 impl Default for FrameDecoder {
@@ -60,7 +94,7 @@ impl Default for FrameDecoder {
 impl FrameDecoder {
     /// Creates a decoder that puts large values and fragmented messages into these buffers.
     pub fn with_buffers(buffers: &'static ValueBuffers) -> Self {
-        Self { buffers, open: BTreeMap::new() }
+        Self { buffers, open: BTreeMap::new(), direct: None }
     }
 
     /// Decodes and consumes one frame from the front of `buffer`, or returns `None` if it is incomplete. Errors are as
@@ -87,6 +121,35 @@ impl FrameDecoder {
         decoded.map(Some)
     }
 
+    /// Consumes `buffer` if it is the beginning of a long fragment or read reply, for which [`Self::decode`] has just
+    /// returned `None`. The link's next bytes then belong in [`Self::direct_buffer`]. Other frames, malformed ones too,
+    /// are left for `decode`.
+    pub fn begin_direct(&mut self, buffer: &mut BytesMut) -> bool {
+        let Ok(Some(header)) = FrameHeader::peek(buffer, UNFRAGMENTED_BYTES_MAX) else { return false };
+        let received = &buffer[HEADER_BYTES..];
+        if header.body_len < REUSED_BYTES_MIN || header.body_len <= received.len() {
+            return false;
+        }
+        let missing = header.body_len - received.len();
+        let Some(message) = self.message_with(&header, received, missing) else { return false };
+        self.direct = Some(DirectFrame { id: header.id, end: message.body.len() + missing, message });
+        buffer.advance(buffer.len());
+        true
+    }
+
+    /// Returns the buffer of the frame that is read directly, and the most bytes to append. It has capacity for them.
+    pub fn direct_buffer(&mut self) -> Option<(&mut Vec<u8>, usize)> {
+        let DirectFrame { message, end, .. } = self.direct.as_mut()?;
+        let missing = *end - message.body.len();
+        Some((&mut message.body, missing))
+    }
+
+    /// Decodes the frame that is read directly, or returns `None` if it is incomplete. Errors are as in [`Self::decode`].
+    pub fn finish_direct(&mut self) -> Result<Option<DecodedFrame>, FrameError> {
+        let complete = self.direct.take_if(|direct| direct.message.body.len() == direct.end);
+        complete.map(|direct| self.end_frame(direct.id, direct.message)).transpose()
+    }
+
     /// Allocates memory for a message whose first fragment has arrived. Returns false, and drops the message, if the
     /// allocation fails.
     pub fn grant(&mut self, id: RequestId) -> bool {
@@ -109,37 +172,53 @@ impl FrameDecoder {
 
     /// Whether a message with a granted credit is still incomplete.
     pub fn expects_fragments(&self) -> bool {
-        self.open.values().any(|partial| partial.has_credit)
+        self.incomplete().any(|partial| partial.has_credit)
     }
 
     /// The number of bytes received for incomplete messages.
     pub fn held_bytes(&self) -> usize {
-        self.open.values().map(|partial| partial.body.len()).sum()
+        self.incomplete().map(|partial| partial.body.len()).sum()
+    }
+
+    fn incomplete(&self) -> impl Iterator<Item = &PartialMessage> {
+        self.open.values().chain(self.direct.as_ref().map(|direct| &direct.message))
+    }
+
+    /// Returns the message of an incomplete frame with the `received` part of its body added, if the `missing` bytes
+    /// may be read directly.
+    fn message_with(&mut self, header: &FrameHeader, received: &[u8], missing: usize) -> Option<PartialMessage> {
+        if matches!(header.kind, REQUEST_FRAGMENT_KIND | REPLY_FRAGMENT_KIND) {
+            let fragment = take_fragment(header, received).ok()?;
+            self.open.get(&header.id)?.check_next(&fragment, fragment.bytes.len() + missing).ok()?;
+            let mut message = self.open.remove(&header.id)?;
+            message.body.extend_from_slice(fragment.bytes);
+            return Some(message);
+        }
+        // The values of other short messages are stored, which copies them anyway.
+        let kind =
+            header.known_kind().ok().filter(|kind| matches!(kind, FrameKind::ReadReply | FrameKind::ReadReplyMs))?;
+        let mut body = (self.buffers.take)(header.body_len)?;
+        body.extend_from_slice(received);
+        Some(PartialMessage { kind, body_len: header.body_len, has_credit: false, body })
     }
 
     fn add_fragment(&mut self, id: RequestId, fragment: &ReceivedFragment<'_>) -> Result<DecodedFrame, FrameError> {
         if fragment.body_len > MESSAGE_BYTES_MAX {
             return Err(FrameError::TooLong(fragment.body_len));
         }
-        let Some(partial) = self.open.get_mut(&id) else { return self.begin(id, fragment) };
-        if (fragment.kind, fragment.body_len) != (partial.kind, partial.body_len) {
-            return Err(FrameError::Fragment("is of another message than those before it"));
-        }
-        if fragment.offset != partial.body.len() {
-            return Err(FrameError::Fragment("has the wrong offset"));
-        }
-        if !partial.has_credit {
-            return Err(FrameError::Fragment("came without a send credit"));
-        }
-        if fragment.bytes.len() > partial.body_len - partial.body.len() {
-            return Err(FrameError::Fragment("goes past its message's end"));
-        }
-        partial.body.extend_from_slice(fragment.bytes);
-        if partial.body.len() < partial.body_len {
+        let Some(mut message) = self.open.remove(&id) else { return self.begin(id, fragment) };
+        message.check_next(fragment, fragment.bytes.len())?;
+        message.body.extend_from_slice(fragment.bytes);
+        self.end_frame(id, message)
+    }
+
+    /// Decodes a message if its last frame has ended, and keeps it open otherwise.
+    fn end_frame(&mut self, id: RequestId, message: PartialMessage) -> Result<DecodedFrame, FrameError> {
+        if message.body.len() < message.body_len {
+            self.open.insert(id, message);
             return Ok(DecodedFrame::Partial(id));
         }
-        let complete = self.open.remove(&id).map(|partial| partial.body).unwrap_or_default();
-        decode_message(fragment.kind, id, &(self.buffers.share)(complete), self.buffers).map(DecodedFrame::Message)
+        decode_message(message.kind, id, &(self.buffers.share)(message.body), self.buffers).map(DecodedFrame::Message)
     }
 
     fn begin(&mut self, id: RequestId, fragment: &ReceivedFragment<'_>) -> Result<DecodedFrame, FrameError> {

@@ -24,6 +24,7 @@ use smallvec::SmallVec;
 
 use super::budget::LinkBudget;
 use super::inbox::{Acceptance, Inbox};
+use super::input::SHORT_READ_BYTES;
 use super::outbox::Outbox;
 use super::role::{ByRole, Role};
 use super::{LINK_REPLY_BYTES_MAX, LINK_UNSENT_BYTES_MAX, Links};
@@ -47,6 +48,9 @@ const BUDGET_POLL: Duration = Duration::from_millis(5);
 
 /// The most requests of one link that are parked until the process's large replies are sent. More are refused.
 const PARKED_MAX: usize = 4096;
+
+/// How many reads after a long frame are short. Requests, credits and first fragments arrive between long frames.
+const SHORT_READS: u8 = 8;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum LinkError {
@@ -129,6 +133,17 @@ pub(super) enum Side {
     Serving,
 }
 
+/// How a link reads next.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum ReadMode {
+    /// As much as possible, into the link's input.
+    Bulk,
+    /// The rest of a long frame, into its message in the inbox of this role. The input is empty meanwhile.
+    Direct(Role),
+    /// A little, for this many more reads, because another long frame is likely.
+    Short(u8),
+}
+
 /// A connected link.
 pub(super) struct Channel {
     socket: Socket,
@@ -136,6 +151,7 @@ pub(super) struct Channel {
     budget: Arc<LinkBudget>,
     side: Side,
     input: BytesMut,
+    read_mode: ReadMode,
     transfers: ByRole<Transfers>,
     /// Received requests that wait until earlier replies are sent.
     parked: VecDeque<Message>,
@@ -179,6 +195,7 @@ impl Channel {
             budget: Arc::clone(budget),
             side,
             input,
+            read_mode: ReadMode::Bulk,
             transfers: ByRole::new(|role| Transfers {
                 inbox: Inbox::new(budget, outbox, role == Role::Requester),
                 last_fragment: now.mono,
@@ -210,10 +227,7 @@ impl Channel {
                 self.admit(role, sink)?;
             }
         }
-        if self.socket.is_readable()
-            && !self.has_too_much_unsent()
-            && links.input.read(&mut self.socket, &mut self.input)? == ReadResult::Eof
-        {
+        if self.socket.is_readable() && !self.has_too_much_unsent() && self.read(links)? == ReadResult::Eof {
             return Err(LinkError::Closed);
         }
         let decode_was_paused = self.decode(now, links, sink)?;
@@ -239,10 +253,30 @@ impl Channel {
         })
     }
 
+    fn read(&mut self, links: &Links) -> io::Result<ReadResult> {
+        match self.read_mode {
+            ReadMode::Bulk => links.input.read(&mut self.socket, &mut self.input),
+            ReadMode::Direct(role) => self.transfers[role].inbox.read_direct(&mut self.socket),
+            ReadMode::Short(left) => {
+                let read = links.input.read_short(&mut self.socket, &mut self.input)?;
+                // After a full read, either a long frame begins or many short ones are waiting.
+                let is_last = left == 1 || read == ReadResult::Bytes(SHORT_READ_BYTES);
+                self.read_mode = if is_last { ReadMode::Bulk } else { ReadMode::Short(left - 1) };
+                Ok(read)
+            }
+        }
+    }
+
     /// Delivers the complete messages in the input. Returns true if it stopped because too much is unsent.
     fn decode(&mut self, now: Now, links: &Links, sink: &mut impl EventSink) -> Result<bool, LinkError> {
         if self.is_negotiating && !self.negotiate(links, sink)? {
             return Ok(false);
+        }
+        if let ReadMode::Direct(role) = self.read_mode
+            && let Some(frame) = self.transfers[role].inbox.finish_direct().transpose()
+        {
+            self.read_mode = ReadMode::Short(SHORT_READS);
+            self.on_frame(now, role, frame, sink)?;
         }
         let mut announced_frames = 0;
         while !self.input.is_empty() {
@@ -270,10 +304,28 @@ impl Channel {
     /// Handles a frame that cannot be borrowed. Returns false if it is incomplete.
     fn decode_owned(&mut self, now: Now, sink: &mut impl EventSink) -> Result<bool, LinkError> {
         let role = if is_for_requester(&self.input) { Role::Requester } else { Role::Server };
+        let inbox = &mut self.transfers[role].inbox;
+        let Some(frame) = inbox.take(&mut self.input).transpose() else {
+            if inbox.begin_direct(&mut self.input) {
+                self.read_mode = ReadMode::Direct(role);
+            }
+            return Ok(false);
+        };
+        self.on_frame(now, role, frame, sink).map(|()| true)
+    }
+
+    #[inline(always)]
+    fn on_frame(
+        &mut self,
+        now: Now,
+        role: Role,
+        frame: Result<DecodedFrame, FrameError>,
+        sink: &mut impl EventSink,
+    ) -> Result<(), LinkError> {
         let Transfers { inbox, last_fragment, .. } = &mut self.transfers[role];
-        match inbox.take(&mut self.input) {
-            Ok(Some(DecodedFrame::Message(message))) => self.deliver_or_park(role, message, sink)?,
-            Ok(Some(DecodedFrame::Started(id, bytes))) => {
+        match frame {
+            Ok(DecodedFrame::Message(message)) => self.deliver_or_park(role, message, sink)?,
+            Ok(DecodedFrame::Started(id, bytes)) => {
                 *last_fragment = now.mono;
                 if inbox.begin(id, bytes) == Acceptance::Refused {
                     refuse_arrival(role, id, sink)?;
@@ -281,19 +333,18 @@ impl Channel {
                     report_progress(role, id, sink)?;
                 }
             }
-            Ok(Some(DecodedFrame::Partial(id))) => {
+            Ok(DecodedFrame::Partial(id)) => {
                 *last_fragment = now.mono;
                 report_progress(role, id, sink)?;
             }
-            Ok(Some(DecodedFrame::Credit(id, credit))) => {
+            Ok(DecodedFrame::Credit(id, credit)) => {
                 if let Some(refused) = self.outbox.on_credit(role, id, credit)
                     && role == Role::Requester
                 {
                     sink.deliver(LinkEvent::Message(refused))?;
                 }
             }
-            Ok(Some(DecodedFrame::Context(id, context))) => sink.deliver(LinkEvent::Trace(id, context))?,
-            Ok(None) => return Ok(false),
+            Ok(DecodedFrame::Context(id, context)) => sink.deliver(LinkEvent::Trace(id, context))?,
             Err(FrameError::UnknownRequest { id, .. }) => sink.deliver(LinkEvent::Refusable(id))?,
             Err(FrameError::UnknownMutation { id, .. }) => {
                 inbox.release(id);
@@ -301,7 +352,7 @@ impl Channel {
             }
             Err(error) => return Err(error.into()),
         }
-        Ok(true)
+        Ok(())
     }
 
     #[cold]

@@ -4,6 +4,7 @@
 //! which is granted once that length is reserved in the memory budget that all links share.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::budget::LinkBudget;
 use super::outbox::Outbox;
+use crate::net::reactor::{ReadResult, Socket};
 
 /// A pending reservation of the link budget.
 type PermitFuture = Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>>>>;
@@ -56,6 +58,21 @@ impl Inbox {
 
     pub(super) fn take(&mut self, input: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameError> {
         self.decoder.decode(input)
+    }
+
+    /// See [`FrameDecoder::begin_direct`].
+    pub(super) fn begin_direct(&mut self, input: &mut BytesMut) -> bool {
+        self.decoder.begin_direct(input)
+    }
+
+    /// Reads more of the frame that [`Self::begin_direct`] has accepted.
+    pub(super) fn read_direct(&mut self, socket: &mut Socket) -> io::Result<ReadResult> {
+        let (buffer, missing) = self.decoder.direct_buffer().expect("a frame is being read directly");
+        socket.read_append(buffer, missing)
+    }
+
+    pub(super) fn finish_direct(&mut self) -> Result<Option<DecodedFrame>, FrameError> {
+        self.decoder.finish_direct()
     }
 
     /// Handles the first fragment of a message of `bytes` bytes. The peer gets credit for the rest when the budget

@@ -17,6 +17,9 @@ const READ_BYTES: usize = 64 * 1024;
 /// The size of a borrowed buffer. It holds a fragment or a frame of that size, and what is read together with its end.
 const LARGE_BYTES: usize = FRAGMENT_FRAME_BYTES_MAX + 2 * READ_BYTES;
 
+/// The most bytes of a read that is likely to begin a long frame. Only these are copied if the rest is read directly.
+pub(super) const SHORT_READ_BYTES: usize = 4 * 1024;
+
 /// The most large buffers that a thread keeps.
 const SPARE_MAX: usize = 4;
 
@@ -24,6 +27,7 @@ const SPARE_MAX: usize = 4;
 pub(super) struct InputBuffers {
     /// One link reads at a time, into this.
     read: RefCell<Vec<u8>>,
+    short_read: RefCell<Vec<u8>>,
     spare: RefCell<Vec<BytesMut>>,
 }
 
@@ -37,6 +41,16 @@ impl InputBuffers {
         if let ReadResult::Bytes(count) = arrived {
             self.append(input, &read[..count]);
         }
+        Ok(arrived)
+    }
+
+    /// Like [`Self::read`], for at most [`SHORT_READ_BYTES`]. It keeps io_uring from receiving more.
+    pub(super) fn read_short(&self, socket: &mut Socket, input: &mut BytesMut) -> io::Result<ReadResult> {
+        let mut read = self.short_read.borrow_mut();
+        read.clear();
+        read.reserve(SHORT_READ_BYTES);
+        let arrived = socket.read_append(&mut read, SHORT_READ_BYTES)?;
+        self.append(input, &read);
         Ok(arrived)
     }
 

@@ -342,7 +342,7 @@ fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
         // The budget fits one of the large messages at a time.
         let budget = Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX));
         let (requester, notes) = machine_with(&Arc::new(LinkBudget::new(ITEM_MAX, 64 * ITEM_MAX)), None);
-        let sizes = [ITEM_MAX, 300_000, 9_000_000, ITEM_MAX / 2, 300_000];
+        let sizes = [ITEM_MAX, 300_000, 9_000_000, ITEM_MAX / 2, 300_000, 40_000, 200_000];
         for (id, size) in sizes.iter().enumerate() {
             assert!(send_request(&requester, address, &large(id as u64, *size)));
         }
