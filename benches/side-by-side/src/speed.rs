@@ -30,7 +30,9 @@ use crate::servers::{Contestant, ServerSettings};
 use compared::{MeasuredRow, Row, measured};
 pub(crate) use rounds::Plan;
 use targets::Target;
-use workloads::{GET_1K, GET_CHUNK, GET_PIPELINE, Items, MIXED_1K, MULTIGET_1K, SET_1K, SINGLE, Workload};
+use workloads::{
+    GET_1K, GET_CHUNK, GET_PIPELINE, Items, MIXED_1K, MULTIGET_1K, OVERFLOW, SET_1K, SET_EVICTING, SINGLE, Workload,
+};
 
 const SERVER_CORE: &str = "0";
 
@@ -41,6 +43,9 @@ const BOTH_CORES: &str = "0,1";
 
 /// Enough memory for all items of all sizes, three times.
 const CAP_MIB: u64 = 1024;
+
+/// The memory of the servers whose cache is full: a quarter of [`OVERFLOW`].
+const FULL_CAP_MIB: u64 = 256;
 
 /// One thread a server, all servers on one core.
 const SETTINGS: ServerSettings =
@@ -74,6 +79,7 @@ pub(crate) fn run(contestants: &[Contestant], request: &Request) -> Result<()> {
     if !request.syscalls_alone {
         parts.extend(one_server(contestants, request)?);
         parts.extend(cluster(contestants, request)?);
+        parts.extend(full_cache(contestants, request)?);
         parts.extend(workers(contestants, request)?);
     }
     parts.extend(syscalls(contestants, request)?);
@@ -189,6 +195,29 @@ fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Secti
         seen.extend(measured(&request.plan, &targets, &rows)?);
     }
     Ok(part("All nodes of a cluster", &names, &seen))
+}
+
+/// Measures servers that have filled their memory before the load's items were set. The evicting row comes last, because
+/// it may evict what the others read.
+fn full_cache(contestants: &[Contestant], request: &Request) -> Result<Option<Section>> {
+    let row = |(workload, bar): (Workload, f64)| Row { name: format!("full: {}", workload.name), workload, bar };
+    let rows = request.wanted([(GET_1K, 1.05), (MIXED_1K, 1.25), (SET_EVICTING, 1.75)].map(row).to_vec());
+    if rows.is_empty() {
+        return Ok(None);
+    }
+    let settings = ServerSettings { cap_mib: FULL_CAP_MIB, ..SETTINGS };
+    let targets = [
+        Target::cluster(&contestants[0], &settings, 3, "")?.named(CLUSTER),
+        Target::alone(&contestants[1], &settings)?,
+        Target::cluster(&contestants[0], &settings, 3, "--io epoll")?.named(BY_EPOLL),
+        Target::alone(&contestants[0], &settings)?.named("one memring"),
+    ];
+    for target in &targets {
+        target.overfill(OVERFLOW)?;
+        target.fill(GET_1K.items)?;
+    }
+    let names: Vec<String> = targets.iter().map(|target| target.name.clone()).collect();
+    Ok(part("A full cache", &names, &measured(&request.plan, &targets, &rows)?))
 }
 
 /// Two workers beside one, with neither servers nor generator bound to a core.
