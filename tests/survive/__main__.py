@@ -82,6 +82,7 @@ def play(settings, run, event, setup, word):
         servers.make(word, os.environ["MEMRING_BIN"], settings.memory) as server,
         load.Load(settings, setup, server.members()) as clients,
     ):
+        server.overfill(settings.value_bytes)
         fill_seconds = clients.fill()
         thin = load.Thin(settings, clients.service, server.members())
         thin.fill()

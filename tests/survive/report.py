@@ -28,7 +28,7 @@ PREFACE = """\
 This page compares memring with memcached while nodes fail, restart, join and leave. `make survive` generated it at commit
 {commit}, {where}. The servers and the load share the machine.
 
-Three nodes with `-m {memory}` hold {keys:,} keys of {value_bytes} bytes. grafana/gomemcache sends {rate:,} operations a second,
+Three nodes with `-m {memory}` are filled until they evict, and then get {keys:,} keys of {value_bytes} bytes. grafana/gomemcache sends {rate:,} operations a second,
 {set_share:.0%} of them sets, and reads {batch_keys} keys at once every {batch_ms} ms. Its timeout is {timeout_ms} ms. It does not
 write a missed key again, so only the regular sets bring lost keys back. A killed node starts again after {down:.0f} s, a hang lasts
 {pause:.0f} s or {outage:.0f} s, each node of a rolling restart is down for {restart:.0f} s, and added nodes stay for {hold:.0f} s.

@@ -21,11 +21,19 @@ START_SECONDS_MAX = 90
 STOP_SECONDS_MAX = 90
 DRAIN_SECONDS_MAX = 60
 POLL_SECONDS = 0.05
+# Sets that `overfill` sends before it reads their replies.
+OVERFILL_BATCH = 100
 
 
 def make(word, binary, memory):
     """The server that a word of SERVERS stands for."""
     return Memcached(memory) if word == "memcached" else Memring(binary, int(word), memory)
+
+
+def has_evicted(link, replies):
+    link.sendall(b"stats\r\n")
+    lines = list(iter(replies.readline, b"END\r\n"))
+    return b"STAT evictions 0\r\n" not in lines
 
 
 class Nodes:
@@ -53,6 +61,17 @@ class Nodes:
     def members(self):
         """The nodes as the load generator is told of them."""
         return [{"name": node.name, "address": node.address, "ready": self.ready_address(node)} for node in self.nodes]
+
+    def overfill(self, value_bytes):
+        """Sets items that nobody reads until every node evicts."""
+        value, stored, number = b"x" * value_bytes, b"STORED\r\n" * OVERFILL_BATCH, 0
+        for node in self.nodes:
+            with socket.create_connection((HOST, node.port), timeout=START_SECONDS_MAX) as link, link.makefile("rb") as replies:
+                while not has_evicted(link, replies):
+                    keys = range(number, number := number + OVERFILL_BATCH)
+                    link.sendall(b"".join(b"set old:%d 0 0 %d\r\n%s\r\n" % (key, value_bytes, value) for key in keys))
+                    if replies.read(len(stored)) != stored:
+                        raise ClusterError(f"{node.name} has refused a set")
 
     def pause(self, node):
         node.process.send_signal(signal.SIGSTOP)
