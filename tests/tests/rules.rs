@@ -509,6 +509,7 @@ fn writes_of_one_millisecond_have_an_order_that_all_copies_know() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_whose_clock_is_behind_orders_above_what_it_has_seen() {
     for_keys(&ClusterOptions::default(), |cluster, key, [_, _, viewer]| {
         for prefix in ["", "fast:"] {
@@ -751,6 +752,7 @@ fn no_read_is_stale_where_two_replicas_hear_late_that_a_move_has_ended() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn no_write_counts_a_replica_that_has_heard_of_a_move_where_its_leader_has_not() {
     let mut reported = 0;
     for (seed, (key, displaced, [first, behind])) in displaced(0).into_iter().enumerate() {

@@ -12,7 +12,7 @@ use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
 use memring_tests::sim::{neighbours, splits};
 
 /// The seeds of `make test`. CI runs 20, and `make test-all` 100.
-const SEEDS: u64 = 6;
+const SEEDS: u64 = 4;
 
 /// So many seeds meet everything that can go wrong.
 const MEETS_ALL: u64 = 100;
@@ -58,6 +58,7 @@ fn seeds_that_have_found_something_hold() {
 
 /// A deposed leader woke, and gave an overwritten value a stamp above that of its evicted successor.
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_late_stamp_of_an_old_term_is_not_taken_for_newer_than_what_was_evicted() {
     assert_eq!(one_name_twice(66).violations, []);
 }
@@ -81,7 +82,7 @@ fn one_name_has_one_process_and_no_acknowledged_write_is_lost_over_it() {
 
 #[test]
 fn no_item_of_a_flushed_prefix_returns_and_no_later_write_is_lost() {
-    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS / 3);
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS / 2);
     let met = run_seeds("sim prefixes", count, flush_prefixes_through_faults);
     assert_coverage("sim prefixes", &met, &prefix_flushes::COVERAGE, count >= MEETS_ALL);
 }

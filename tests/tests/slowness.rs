@@ -133,6 +133,7 @@ fn a_node_that_stops_for_half_a_minute_makes_no_operation_on_the_others_slower_t
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_dies_costs_no_client_an_error_on_what_may_be_repeated() {
     let slowest = for_seeds(50, |seed| {
         let nodes = if seed % 2 == 0 { 3 } else { 5 };

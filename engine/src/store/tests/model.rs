@@ -338,6 +338,7 @@ fn step_update(
 
 proptest! {
     #[test]
+    #[ignore = "slow: make test-all PARTS=slow-tests"]
     fn a_roomy_store_answers_as_a_plain_map_does(megabytes in prop_oneof![1..2usize, 40..41usize], calls in vec(call(), 1..120)) {
         let store = Store::new(StoreConfig { item_bytes_max: ITEM_BYTES_MAX, ..config_of(megabytes << 20) });
         let (mut model, mut now) = (Model::default(), at(0));
