@@ -123,16 +123,19 @@ pub struct Counter(AtomicU64);
 
 impl Counter {
     /// Adds one.
+    #[inline]
     pub fn increment(&self) {
         self.add(1);
     }
 
     /// Adds `count`.
+    #[inline]
     pub fn add(&self, count: u64) {
         self.0.store(self.value() + count, Ordering::Relaxed);
     }
 
     /// The count.
+    #[inline]
     pub fn value(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }

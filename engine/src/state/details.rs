@@ -30,6 +30,7 @@ pub(crate) struct DetailStats {
 }
 
 impl DetailStats {
+    #[inline]
     pub(crate) fn is_on(&self) -> bool {
         self.on.load(Ordering::Relaxed)
     }

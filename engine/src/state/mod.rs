@@ -279,6 +279,7 @@ impl Shared {
     }
 
     /// Which kinds of events are wanted.
+    #[inline]
     pub fn watched(&self) -> WatchKinds {
         WatchKinds::from_bits(self.telemetry.watched.load(Ordering::Relaxed))
     }

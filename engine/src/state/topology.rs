@@ -53,11 +53,13 @@ impl Layout {
     }
 
     /// Returns the replicas that reads query and that writes must reach.
+    #[inline]
     pub fn replicas(&self, partition: Partition) -> &[Slot] {
         self.current.replicas_of(partition)
     }
 
     /// The replicas after the move under way, if it changes them.
+    #[inline]
     pub fn next_replicas(&self, partition: Partition) -> Option<&[Slot]> {
         let next = self.next.as_ref()?.replicas_of(partition);
         (next != self.replicas(partition)).then_some(next)

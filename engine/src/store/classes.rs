@@ -19,6 +19,7 @@ pub fn item_size(key_len: usize, value_len: usize) -> usize {
 }
 
 /// Returns the class of an item size: 1 for up to 64 bytes, and one more for each doubling, up to [`CLASSES`].
+#[inline]
 pub fn class_of(item_size: usize) -> u32 {
     // The exponent of the next power of two that is at least `item_size`, and at least `FIRST_CLASS_BYTES`.
     let bits = (item_size.saturating_sub(1) | (FIRST_CLASS_BYTES - 1)).ilog2() + 1;

@@ -8,7 +8,7 @@ use super::disk::Extent;
 use super::record::{
     ACCESS_AT, AccessHistory, DISK_ONLY, EXPIRY_BYTES, FETCHED, FIXED_BYTES, FREQUENCY_SHIFT, HAS_BALLOT, HAS_CAS,
     HAS_DISK, HAS_EXPIRY, HAS_FLAGS, HAS_LARGE, HAS_LONG, HAS_MARKS, KEY_LEN_AT, OPTIONAL_BITS, STAMP_AT, TERM_AT,
-    TOKEN_AT, TOMBSTONE, TermRef, VALUE_LEN_AT, WITNESS, optional_len,
+    TOKEN_AT, TOMBSTONE, TermRef, VALUE_LEN_AT, WITNESS, optional_len, write_field,
 };
 
 /// Where a record's value is stored in memory.
@@ -158,10 +158,4 @@ pub(super) struct HeadFields<'a> {
     /// Set only if the layout has a disk address.
     pub(super) disk: Option<&'a Extent>,
     pub(super) history: AccessHistory,
-}
-
-/// Assigns an array, because `copy_from_slice` calls `memcpy` in a build without link-time optimisation.
-#[inline(always)]
-fn write_field<const N: usize>(fixed: &mut [u8; FIXED_BYTES], at: usize, field: [u8; N]) {
-    *fixed[at..].first_chunk_mut().expect("the field is within the fixed bytes") = field;
 }

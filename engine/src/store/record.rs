@@ -375,6 +375,12 @@ impl<'a> Record<'a> {
     }
 }
 
+/// Assigns an array, because `copy_from_slice` calls `memcpy` in a build without link-time optimisation.
+#[inline(always)]
+pub(super) fn write_field<const N: usize>(record: &mut [u8], at: usize, field: [u8; N]) {
+    *record[at..].first_chunk_mut().expect("the field is within the fixed bytes") = field;
+}
+
 /// Records a client's read in the record at the start of `bytes`, and optionally raises its frequency. Returns whether
 /// the frequency changed.
 #[inline]
@@ -382,8 +388,8 @@ pub(super) fn record_fetch(bytes: &mut [u8], now: UnixMillis, raises_frequency: 
     let tag = Record::new(bytes).tag();
     let new_tag =
         if tag & FREQUENCY_BITS == FREQUENCY_BITS || !raises_frequency { tag } else { tag + (1 << FREQUENCY_SHIFT) };
-    bytes[..2].copy_from_slice(&(new_tag | FETCHED).to_le_bytes());
-    bytes[ACCESS_AT..TOKEN_AT].copy_from_slice(&second_of(now).to_le_bytes());
+    write_field(bytes, 0, (new_tag | FETCHED).to_le_bytes());
+    write_field(bytes, ACCESS_AT, second_of(now).to_le_bytes());
     new_tag != tag
 }
 

@@ -26,6 +26,7 @@ impl<'a> Keys<'a> {
     }
 
     /// Each key, duplicates repeated.
+    #[inline]
     pub fn iter(&self) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         std::iter::once(self.first).chain(tokens(self.line))
     }

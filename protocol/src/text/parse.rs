@@ -85,6 +85,7 @@ pub enum ParseStep<'a> {
 /// Costs one pass over the line, however long the data block. When a line arrives in pieces each call scans it again:
 /// at most 2 KiB for most commands, but up to [`TextLimits::get_line_bytes_max`] for a get, where a [`LineScanner`]
 /// avoids it.
+#[inline]
 pub fn parse<'a>(buffer: &'a [u8], limits: &TextLimits) -> ParseStep<'a> {
     LineScanner::default().parse(buffer, limits)
 }

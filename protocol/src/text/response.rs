@@ -151,6 +151,7 @@ pub fn put_value_line(key: &[u8], flags: u32, value_len: usize, cas: Option<u64>
 }
 
 /// The end of a get's answer.
+#[inline]
 pub fn put_end(out: &mut BytesMut) {
     put_line(names::END, out);
 }
@@ -188,6 +189,7 @@ fn encode_stats(stats: &[(Cow<'static, str>, String)], out: &mut BytesMut) {
     put_line(names::END, out);
 }
 
+#[inline]
 fn put_line(line: &[u8], out: &mut BytesMut) {
     out.put_slice(line);
     out.put_slice(names::CRLF);

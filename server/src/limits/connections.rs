@@ -172,10 +172,12 @@ pub struct Traffic {
 }
 
 impl Traffic {
+    #[inline]
     pub(crate) fn count_read(&self, bytes: usize) {
         self.read.add(bytes as u64);
     }
 
+    #[inline]
     pub(crate) fn count_written(&self, bytes: usize) {
         self.written.add(bytes as u64);
     }

@@ -110,6 +110,7 @@ impl ConnectionEntry {
         self.state.store(state as u8, Ordering::Relaxed);
     }
 
+    #[inline]
     pub(crate) fn record_command(&self, now: Mono) {
         self.last_command.store(now.0, Ordering::Relaxed);
     }

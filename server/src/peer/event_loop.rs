@@ -202,10 +202,12 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         }
     }
 
+    #[inline]
     fn has_lost(&self) -> bool {
         !self.lost.borrow().is_empty()
     }
 
+    #[inline]
     fn run_until(self: &Rc<Self>, until: Mono) -> io::Result<()> {
         self.reactor.run_once(until, || self.release_queries(self.reactor.now()))?;
         let now = self.reactor.now();

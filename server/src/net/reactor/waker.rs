@@ -19,10 +19,12 @@ pub(crate) struct RunQueue {
 }
 
 impl RunQueue {
+    #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.queue.borrow().is_empty()
     }
 
+    #[inline]
     pub(super) fn len(&self) -> usize {
         self.queue.borrow().len()
     }
@@ -103,6 +105,7 @@ impl ThreadWaker {
     }
 
     /// Returns and clears the flag that [`Self::notify`] sets.
+    #[inline]
     pub(crate) fn take_notified(&self) -> bool {
         // The load is cheaper than the swap, and the flag is nearly always clear.
         self.is_notified.load(Ordering::Relaxed) && self.is_notified.swap(false, Ordering::Acquire)
