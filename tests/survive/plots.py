@@ -28,7 +28,8 @@ def draw(path, cells):
         below.set_xlabel("seconds from the event's beginning")
     axes[0][0].set_ylabel("hits of gets answered, %")
     axes[1][0].set_ylabel("p99 of single operations, ms")
-    figure.legend(*axes[0][0].get_legend_handles_labels(), loc="upper center", ncols=len(COLORS))
+    by_server = {line.get_label(): line for plot in axes[0] for line in plot.get_legend_handles_labels()[0]}
+    figure.legend(handles=list(by_server.values()), loc="upper center", ncols=len(COLORS))
     figure.tight_layout(rect=ROOM)
     figure.savefig(path, dpi=DOTS_PER_INCH)
 

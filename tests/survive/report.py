@@ -209,7 +209,7 @@ def git(*arguments):
 
 def preface(settings):
     """The first lines: the method, and the meaning of the columns."""
-    changes = " with changes" if git("status", "--porcelain", "--untracked-files=no") else ""
+    changes = " with changes" if git("status", "--porcelain", "--untracked-files=no", ":!docs") else ""
     where = f"on {os.cpu_count()} cores, {platform.machine()}, Linux {platform.release()}"
     facts = settings | {"where": where, "commit": git("rev-parse", "--short", "HEAD") + changes}
     paragraphs = PREFACE.format(**facts).split("\n\n") + [text for text in [os.environ.get("REMARK", "")] if text]
