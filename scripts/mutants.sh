@@ -152,7 +152,7 @@ mutant leader_trusts_its_witness_record cold_replicas/writes_that_need engine/sr
 mutant evicted_witness_leaves_no_mark cold_replicas/an_outdated_value engine/src/store/witnesses.rs \
   'self.discard(addr);' \
   'self.remove(addr);'
-mutant witness_takes_any_value cold_replicas/an_outdated_value engine/src/store/witnesses.rs \
+mutant witness_takes_any_value cold_replicas/a_stopping_keeper engine/src/store/witnesses.rs \
   '.filter(|addr| self.version(*addr) == version) else' \
   ' else'
 mutant popularity_not_reported evictions/what_is_read engine/src/control/popularity.rs \

@@ -169,6 +169,26 @@ fn an_outdated_value_is_not_used_when_the_newest_has_only_witness_records_left()
 }
 
 #[test]
+fn a_stopping_keeper_does_not_hand_an_outdated_value_to_the_witnesses_of_a_newer_one() {
+    let mut cluster = ring(ClusterOptions { hint_memory_bytes: 0, ..options() });
+    let keeper = set_cold(&mut cluster, "key", "old", &[0])[0];
+    // It is handed over too, and shows that the handover has happened.
+    let mut names = (0..).map(name);
+    let current = names.find(|key| cluster.replicas_of(0, key)[0] == keeper).expect("it keeps a third of the keys");
+    set_cold(&mut cluster, &current, "current", &[0]);
+    let others = cluster.isolate(keeper);
+    cluster.run_for(seconds(3));
+    cluster.set(others[0], "key", "new");
+    others.iter().for_each(|node| cluster.drop_value(*node, "key"));
+    cluster.network.heal();
+    cluster.run_for(seconds(1));
+    cluster.terminate(keeper, seconds(60));
+    cluster.await_exit(&[keeper], seconds(10));
+    assert!(!holders(&cluster, &current).is_empty());
+    assert_eq!(holders(&cluster, "key"), [0; 0]);
+}
+
+#[test]
 fn a_replica_that_restarts_empty_proves_cold_items_again() {
     let mut cluster = filled(options());
     let kept_by_others = (0..ITEMS).filter(|number| holders(&cluster, &name(*number)) != [2]).count();
