@@ -13,6 +13,7 @@ import tempfile
 import time
 
 from cluster import HOST, Cluster, ClusterError, Node, free_base_port, yardstick_binary
+from watch import stats
 
 NODES = 3
 # Nodes there are at most, while scaled out.
@@ -22,18 +23,12 @@ STOP_SECONDS_MAX = 90
 DRAIN_SECONDS_MAX = 60
 POLL_SECONDS = 0.05
 # Sets that `overfill` sends before it reads their replies.
-OVERFILL_BATCH = 100
+OVERFILL_BATCH = 1000
 
 
 def make(word, binary, memory):
     """The server that a word of SERVERS stands for."""
     return Memcached(memory) if word == "memcached" else Memring(binary, int(word), memory)
-
-
-def has_evicted(link, replies):
-    link.sendall(b"stats\r\n")
-    lines = list(iter(replies.readline, b"END\r\n"))
-    return b"STAT evictions 0\r\n" not in lines
 
 
 class Nodes:
@@ -67,8 +62,9 @@ class Nodes:
         value, stored, number = b"x" * value_bytes, b"STORED\r\n" * OVERFILL_BATCH, 0
         for node in self.nodes:
             with socket.create_connection((HOST, node.port), timeout=START_SECONDS_MAX) as link, link.makefile("rb") as replies:
-                while not has_evicted(link, replies):
-                    keys = range(number, number := number + OVERFILL_BATCH)
+                while not int(stats(node).get("evictions", 0)):
+                    keys = range(number, number + OVERFILL_BATCH)
+                    number += OVERFILL_BATCH
                     link.sendall(b"".join(b"set old:%d 0 0 %d\r\n%s\r\n" % (key, value_bytes, value) for key in keys))
                     if replies.read(len(stored)) != stored:
                         raise ClusterError(f"{node.name} has refused a set")
