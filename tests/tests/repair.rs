@@ -54,6 +54,38 @@ fn copies_that_differ_become_equal_within_ten_seconds_though_nobody_reads() {
 }
 
 #[test]
+fn the_last_writes_of_a_crashed_leader_reach_all_other_replicas() {
+    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+    let keys = (0..60).map(|key| format!("key-{key}")).filter(|key| cluster.replicas_of(0, key)[0] == 0);
+    let keys: Vec<String> = keys.collect();
+    keys.iter().for_each(|key| cluster.set(0, key, "old"));
+    cluster.run_for(seconds(10));
+    cluster.network.cut(0, 2);
+    keys.iter().for_each(|key| cluster.set(0, key, "new"));
+    cluster.crash(0);
+    let differing = |cluster: &Cluster| keys.iter().filter(|key| cluster.held(1, key) != cluster.held(2, key)).count();
+    assert!(differing(&cluster) > 10);
+    cluster.run_for(seconds(10));
+    assert_eq!(differing(&cluster), 0);
+}
+
+#[test]
+fn partitions_are_compared_when_a_replica_has_left() {
+    let mut cluster = Cluster::started(ClusterOptions::ring_of(4), 1);
+    cluster.run_for(seconds(10));
+    assert_eq!(cluster.sum(&ALL, "repairs_pending"), 0);
+    let epoch = cluster.epoch(0);
+    // Comparisons wait until the last write has settled, and are pending meanwhile.
+    (0..4).for_each(|node| cluster.set(node, &format!("key-{node}"), "value"));
+    cluster.drain(3);
+    assert!(cluster.run_until(seconds(30), |cluster| cluster.epoch(0) == epoch + 2));
+    cluster.run_for(seconds(1));
+    assert!(cluster.sum(&ALL, "repairs_pending") > 10_000, "three quarters of the partitions have lost a replica");
+    cluster.run_for(seconds(9));
+    assert_eq!(cluster.sum(&ALL, "repairs_pending"), 0);
+}
+
+#[test]
 fn what_hints_bring_is_not_sent_by_repair_too() {
     for_seeds(30, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);

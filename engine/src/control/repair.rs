@@ -23,7 +23,7 @@ use crate::cluster::repair::{RepairQuery, RepairScheduler, ReplicaPair};
 use crate::effect::Effect;
 use crate::now::Now;
 use crate::replica::anti_entropy::{SentList, can_queue_repairs, lists, queue_repairs};
-use crate::state::{Layout, Shared};
+use crate::state::{Layout, Shared, Topology};
 
 #[derive(Debug)]
 enum PendingQuery {
@@ -39,6 +39,10 @@ pub(super) struct AntiEntropy {
     queries: LiteMap<Slot, PendingQuery>,
     /// The replicas that could be compared with at the last tick.
     comparable: BTreeSet<Slot>,
+    /// The members that were up at the last tick.
+    members_up: Vec<Slot>,
+    /// The partitions whose replicas change in the current move.
+    moving: Vec<Partition>,
     /// Replicas that send the queries in their pair with this node, and that missed a write while they were down. They
     /// must compare everything when they are back.
     to_notify_on_return: BTreeSet<Slot>,
@@ -46,8 +50,8 @@ pub(super) struct AntiEntropy {
 
 impl AntiEntropy {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        let (scheduler, queries, comparable, to_notify_on_return) = Default::default();
-        Self { shared, scheduler, queries, comparable, to_notify_on_return }
+        let (scheduler, queries, comparable, members_up, moving, to_notify_on_return) = Default::default();
+        Self { shared, scheduler, queries, comparable, members_up, moving, to_notify_on_return }
     }
 
     /// Forgets all agreements on a partition, because this node's copy was rebuilt.
@@ -59,6 +63,7 @@ impl AntiEntropy {
     pub(super) fn on_tick(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
         self.mark_hint_gaps(now, calls, effects);
         let topology = Arc::clone(&self.shared.topology());
+        self.mark_partitions_of_failed(&topology);
         let usable: BTreeSet<Slot> =
             self.scheduler.peers().into_iter().filter(|slot| self.shared.is_usable(&topology, *slot)).collect();
         for slot in &usable {
@@ -92,6 +97,11 @@ impl AntiEntropy {
         drop(agreements);
         self.queries.retain(|slot, _| by_replica.contains_key(slot));
         self.scheduler.set_shared(now.mono, by_replica);
+        // A former replica may have left a failed write on only some of the others, and no longer compares its copy.
+        let moving = Partition::all().filter(|partition| layout.next_replicas(*partition).is_some()).collect();
+        for partition in std::mem::replace(&mut self.moving, moving) {
+            self.mark(partition, layout.replicas(partition).iter().copied());
+        }
     }
 
     fn send_query(&mut self, now: Now, slot: Slot, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
@@ -177,6 +187,27 @@ impl AntiEntropy {
         self.queries.remove(&from);
         if let Some(pair) = self.scheduler.pair(from) {
             pair.on_lost(now.mono);
+        }
+    }
+
+    /// Has the partitions of members that just failed compared among the other replicas. Such a member's last writes may
+    /// have reached only some of them, and its hints are out of reach.
+    fn mark_partitions_of_failed(&mut self, topology: &Topology) {
+        let Some(layout) = topology.layout() else { return };
+        let up = layout.config.members.iter().map(|member| member.slot).filter(|slot| topology.is_up(*slot)).collect();
+        for failed in std::mem::replace(&mut self.members_up, up).into_iter().filter(|slot| !topology.is_up(*slot)) {
+            for partition in Partition::all().filter(|partition| layout.replicas(*partition).contains(&failed)) {
+                self.mark(partition, layout.replicas(partition).iter().copied().filter(|slot| topology.is_up(*slot)));
+            }
+        }
+    }
+
+    /// Marks a partition for comparison with those of `replicas` that this node queries.
+    fn mark(&mut self, partition: Partition, replicas: impl Iterator<Item = Slot>) {
+        for replica in replicas {
+            if let Some(pair) = self.scheduler.pair(replica) {
+                pair.mark(partition);
+            }
         }
     }
 
