@@ -435,8 +435,8 @@ mutant silent_peers_waited_for slowness/a_silent_peer engine/src/worker/runtime/
   'open.call.peer == peer && !open.is_large &&' \
   'open.call.peer == peer && open.is_large &&'
 mutant batch_ignores_differences comparing/only_the_gets engine/src/worker/read/get_batch.rs \
-  '!indexes.contains(&index),' \
-  '!indexes.contains(&index) || true,'
+  '!indexes.contains(&index)' \
+  '!indexes.contains(&index) || true'
 mutant replica_confirms_any_version sim engine/src/replica/compare.rs \
   'is_access) == *version;' \
   'is_access).is_some() == version.is_some();'
@@ -455,5 +455,57 @@ mutant short_write_ignores_lookup short_writes/a_late_version_does_not_count_aft
 mutant short_write_ignores_recovery short_writes/a_late_version_does_not_count_after_the_leader_has_recovered engine/src/replica/delta.rs \
   'shared.roles.note_consultation(partition);' \
   ''
+
+# Reads that the invalidation log confirms.
+mutant removal_not_logged sim engine/src/store/index.rs \
+  'self.invalidations.record(digest);' \
+  ''
+mutant log_not_searched invalidations/a_changed engine/src/worker/read/confirmed.rs \
+  'digests.binary_search(&digest).is_err()' \
+  'true'
+mutant log_not_applied invalidations/an_eviction engine/src/worker/read/confirmed.rs \
+  '.skip(applied)' \
+  '.skip(applied + 1)'
+mutant gap_keeps_confirmations invalidations/a_gap engine/src/worker/read/confirmed.rs \
+  'self.last_salt.wrapping_add(SALT_STEP)' \
+  'SALT_STEP'
+mutant missing_log_confirms invalidations/an_earlier engine/src/worker/read/confirmed.rs \
+  'invalidated.as_ref().is_some_and(' \
+  'invalidated.as_ref().is_none_or('
+mutant overtaken_reply_remembered invalidations/an_overtaken engine/src/worker/read/confirmed.rs \
+  'return None;' \
+  'return Some(cursor.salt);'
+mutant log_ignores_new_flush invalidations/a_flush engine/src/worker/read/confirmed.rs \
+  'log.flushed <= self.cursor.flushed && ' \
+  ''
+mutant log_ignores_known_flush invalidations/a_flush engine/src/worker/read/confirmed.rs \
+  'version.stamp > cursor.flushed' \
+  'true'
+mutant log_ignores_expiry invalidations/an_expiry engine/src/worker/read/confirmed.rs \
+  ' && log.now < self.expiry.0' \
+  ''
+mutant paused_replica_sends_log invalidations/a_paused engine/src/replica/compare.rs \
+  'topology.was_paused() || ' \
+  ''
+mutant log_sent_to_any_epoch invalidations/a_paused engine/src/replica/compare.rs \
+  ' || epoch != topology.epoch()' \
+  ''
+mutant log_outlives_process invalidations/a_restart engine/src/replica/compare.rs \
+  'shared.process_id ^ ' \
+  ''
+mutant log_outlives_epoch invalidations/a_restart engine/src/replica/compare.rs \
+  ' ^ epoch.0.rotate_left(32)' \
+  ''
+mutant log_outlives_copy invalidations/a_restart engine/src/replica/compare.rs \
+  ' ^ shared.roles.lost_copies()' \
+  ''
+
+# Comparisons after a replica is gone.
+mutant failure_starts_no_repair repair/the_last_writes engine/src/control/repair.rs \
+  'self.mark_partitions_of_failed(&topology);' \
+  ''
+mutant move_starts_no_repair repair/partitions_are_compared engine/src/control/repair.rs \
+  'layout.next_replicas(*partition).is_some()' \
+  'false'
 
 run_mutants

@@ -14,6 +14,7 @@ mod faults;
 mod flush;
 mod hint_disk;
 mod idle;
+mod invalidations;
 mod levels;
 mod node_lists;
 mod own_writes;

@@ -166,7 +166,7 @@ impl Ring {
         loop {
             let (node, frames) = (&mut self.machines[peer].node, &mut self.there[peer]);
             if let Ok(Some((BorrowedMessage::Compare(id, compare), frame_len))) = decode_borrowed(frames) {
-                let header = (compare.epoch, compare.is_access);
+                let header = (compare.epoch, compare.is_access, compare.since);
                 node.on_peer_compare(self.now, link, id, header, compare.versions(), &mut self.answers);
                 frames.advance(frame_len);
             } else if let Some(Message::Request(id, request)) = decode(frames) {

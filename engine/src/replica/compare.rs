@@ -2,7 +2,7 @@
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::KeyRef;
-use memring_protocol::message::{KeyVersion, Reply};
+use memring_protocol::message::{Invalidations, KeyVersion, LogPosition, Reply};
 use memring_protocol::ring::Epoch;
 use smallvec::SmallVec;
 
@@ -15,14 +15,20 @@ pub(crate) fn compare_versions<'k>(
     shared: &Shared,
     topology: &Topology,
     now: UnixMillis,
-    (epoch, is_access): (Epoch, bool),
+    (epoch, is_access, since): (Epoch, bool, Option<LogPosition>),
     mut versions: impl Iterator<Item = KeyVersion<'k>>,
 ) -> Reply {
+    // Read the log first, so that an entry that is confirmed below can only be invalidated after the reported end.
+    let log = since.and_then(|since| read_log(shared, topology, now, epoch, since));
     let (mut differences, mut index) = (Vec::new(), 0);
     loop {
         let batch: SmallVec<[KeyVersion<'_>; PREFETCH_KEYS_MAX]> = versions.by_ref().take(PREFETCH_KEYS_MAX).collect();
         if batch.is_empty() {
-            return if differences.is_empty() { Reply::Compare(true) } else { Reply::Differences(differences) };
+            return match log {
+                Some(log) => Reply::Invalidations(differences, Box::new(log)),
+                None if differences.is_empty() => Reply::Compare(true),
+                None => Reply::Differences(differences),
+            };
         }
         let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = batch.iter().map(|(key, _)| *key).collect();
         shared.store.prefetch(&keys);
@@ -36,4 +42,23 @@ pub(crate) fn compare_versions<'k>(
             index += 1;
         }
     }
+}
+
+/// Returns what was invalidated since a position, or `None` if earlier confirmations do not count at the moment.
+fn read_log(
+    shared: &Shared,
+    topology: &Topology,
+    now: UnixMillis,
+    epoch: Epoch,
+    since: LogPosition,
+) -> Option<Invalidations> {
+    if topology.was_paused() || epoch != topology.epoch() {
+        return None;
+    }
+    // A confirmation also says that this process has a synced copy in this ring config. The id changes with any of that.
+    let log_id = shared.process_id ^ epoch.0.rotate_left(32) ^ shared.roles.lost_copies();
+    // A prefix flush ends only after its entries were removed, so read the stamp before the log.
+    let flushed = shared.store.highest_flushed(now);
+    let (offset, digests) = shared.store.invalidations().read((since.log_id == log_id).then_some(since.offset));
+    Some(Invalidations { end: LogPosition { log_id, offset }, digests, flushed, now })
 }

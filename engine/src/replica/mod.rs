@@ -62,8 +62,8 @@ pub(crate) fn admit(topology: &Topology, epoch: Epoch, partition: Partition) -> 
 pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Request) -> Option<Reply> {
     match request {
         Request::Compare(compare) => {
-            let CompareRequest { epoch, is_access, versions } = &compare;
-            Some(compare_versions(shared, topology, now, (*epoch, *is_access), versions.iter()))
+            let CompareRequest { epoch, is_access, since, versions } = &compare;
+            Some(compare_versions(shared, topology, now, (*epoch, *is_access, *since), versions.iter()))
         }
         Request::Read(read) => Some(Reply::Read(answer_read(shared, topology, now, &read))),
         Request::Replicate(replicate) => {

@@ -162,6 +162,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         | Reply::Control(ControlReply::LastStop(_))
         | Reply::Compare(_)
         | Reply::Differences(_)
+        | Reply::Invalidations(..)
         | Reply::Explain(_)
         | Reply::Write(_) => true,
     }

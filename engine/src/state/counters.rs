@@ -226,6 +226,8 @@ counters! {
         ("hedged_reads", "memring_hedged_reads_total") counted in hedged_reads;
         /// Slow reads that queried no further replica because the limit was reached.
         ("hedges_refused", "memring_hedges_refused_total") counted in hedges_refused;
+        /// Keys of reads that a replica confirmed by its invalidation log, without a lookup.
+        ("reads_confirmed_by_log", "memring_reads_confirmed_by_log_total") counted in reads_confirmed_by_log;
         /// Peers that the node avoids after silence or a lost connection.
         ("peers_avoided", _) = PerNode(|node| node.shared.peers.counts().0 as u64);
         /// Peers that answer much later than the others.

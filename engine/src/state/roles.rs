@@ -19,7 +19,7 @@ pub(crate) struct Term {
     pub(crate) digests_match: bool,
 }
 
-/// One atomic per partition in each field, so that all threads read them without a lock.
+/// One atomic per partition in each list, so that all threads read them without a lock.
 #[derive(Debug)]
 pub(crate) struct PartitionRoles {
     synced: Box<[AtomicBool]>,
@@ -34,6 +34,7 @@ pub(crate) struct PartitionRoles {
     changes_ended: Box<[AtomicU32]>,
     /// How often a peer has consulted the copy to learn its newest versions. It wraps around.
     consultations: Box<[AtomicU32]>,
+    lost_copies: AtomicU64,
 }
 
 /// The replica that takes a partition's writes, as far as this node knows, and when it last answered one.
@@ -86,6 +87,7 @@ impl PartitionRoles {
             changes_begun: counters(),
             changes_ended: counters(),
             consultations: counters(),
+            lost_copies: AtomicU64::new(0),
         }
     }
 
@@ -95,7 +97,14 @@ impl PartitionRoles {
     }
 
     pub(crate) fn set_synced(&self, partition: Partition, synced: bool) {
-        self.synced[partition.index()].store(synced, Ordering::Release);
+        if self.synced[partition.index()].swap(synced, Ordering::AcqRel) && !synced {
+            self.lost_copies.fetch_add(1, Ordering::Release);
+        }
+    }
+
+    /// How often a copy has ceased to be synced. A thread that sees the new count also sees the copy's new state.
+    pub(crate) fn lost_copies(&self) -> u64 {
+        self.lost_copies.load(Ordering::Acquire)
     }
 
     /// Marks the copy as synced under a new id, by which other replicas notice that it was rebuilt.

@@ -8,12 +8,15 @@
 //! One denser table for all, ordered by partition, took 6.7 bytes per item instead of 9. But a get cost twice the
 //! instructions, and in a large cluster, where a node holds few partitions, most of that table would be empty.
 
+use std::sync::Arc;
+
 use hashbrown::HashTable;
 use memring_protocol::key::{KeyRef, PARTITIONS, Partition, Token};
 use memring_protocol::version::{Ballot, Version};
 
 use super::accounting::allocation;
 use super::hash::{entry_digest, table_hash};
+use super::invalidations::InvalidationLog;
 use super::segments::Segments;
 
 /// The least store memory per table, until every partition has its own table (from 1 GiB on). That is some hundred
@@ -45,11 +48,12 @@ pub(super) struct Index {
     /// log2 of the tables per partition.
     split_bits: u32,
     seed: u64,
+    invalidations: Arc<InvalidationLog>,
 }
 
 impl Index {
     /// The index of one of `shards` (a power of two) shards of a store of `memory_bytes`.
-    pub(super) fn new(shards: usize, memory_bytes: usize, seed: u64) -> Self {
+    pub(super) fn new(shards: usize, memory_bytes: usize, seed: u64, invalidations: Arc<InvalidationLog>) -> Self {
         let partitions = usize::from(PARTITIONS) / shards;
         // `grouped` is the number of tables if no partition is split, and `split` the number of tables per partition.
         let grouped = (memory_bytes / BYTES_PER_TABLE_MIN / shards).next_power_of_two().clamp(1, partitions);
@@ -62,6 +66,7 @@ impl Index {
             group_bits: (partitions / grouped).trailing_zeros(),
             split_bits: split.trailing_zeros(),
             seed,
+            invalidations,
         }
     }
 
@@ -162,14 +167,17 @@ impl Index {
         *entry.expect("every live record is in the index") = to;
     }
 
-    /// Updates the partition's digest for an entry that changes its version.
-    pub(super) fn replace_in_digest(&mut self, token: Token, from: Version, to: Version) {
-        let local = self.local(token.partition());
-        self.partitions[local].digest ^= entry_digest(token.0, from) ^ entry_digest(token.0, to);
+    /// Takes an entry out of its partition's digest, and logs that the store no longer holds it.
+    #[inline]
+    pub(super) fn on_entry_removed(&mut self, token: Token, version: Version) {
+        let (local, digest) = (self.local(token.partition()), entry_digest(token.0, version));
+        self.partitions[local].digest ^= digest;
+        self.invalidations.record(digest);
     }
 
-    /// XORs an entry into its partition's digest. Called once when the entry is stored, and once when it is removed.
-    pub(super) fn toggle_in_digest(&mut self, token: Token, version: Version) {
+    /// Adds an entry to its partition's digest.
+    #[inline]
+    pub(super) fn on_entry_stored(&mut self, token: Token, version: Version) {
         let local = self.local(token.partition());
         self.partitions[local].digest ^= entry_digest(token.0, version);
     }

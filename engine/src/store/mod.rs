@@ -4,7 +4,7 @@
 //! returns. The memory layout of records is private to this module.
 //!
 //! ```text
-//! Store ── flush register
+//! Store ── flush register, invalidation log
 //!   ├─ shared pool   the part of the memory limit that is in no shard's budget
 //!   ├─ shares        each namespace's use of memory, and its minimum and maximum
 //!   ├─ disks         values that were evicted from memory
@@ -47,6 +47,7 @@ mod hash;
 mod hot;
 mod index;
 mod inspect;
+mod invalidations;
 mod large;
 mod layout;
 mod light;
@@ -102,6 +103,7 @@ use self::flush::FlushRegister;
 pub use self::handover::{AccessState, Handover, HandoverItem};
 pub(crate) use self::hash::entry_digest;
 pub use self::inspect::HotKey;
+use self::invalidations::InvalidationLog;
 use self::metadata::EvictionWatch;
 pub use self::metadata::{Evictions, ItemMetadata, MissReason};
 pub use self::namespaces::NamespaceStats;
@@ -151,6 +153,7 @@ impl std::ops::Deref for PaddedShard {
 pub struct Store {
     shards: Box<[PaddedShard]>,
     flush: FlushRegister,
+    invalidations: Arc<InvalidationLog>,
     shared_pool: Arc<SharedPool>,
     /// The memory shares of the namespaces, if there are any.
     shares: Option<Arc<NamespaceShares>>,
@@ -176,8 +179,9 @@ impl Store {
         let count = 1 << (limit_bytes / share_min).clamp(1, useful.min(SHARDS_MAX)).ilog2();
         let shared_pool = Arc::new(SharedPool::new(limit_bytes));
         let shares = (!prefixes.is_empty()).then(|| Arc::new(NamespaceShares::new(prefixes)));
+        let invalidations = Arc::new(InvalidationLog::new());
         let shard = || {
-            let mut shard = Shard::new(&config, &shared_pool, count);
+            let mut shard = Shard::new(&config, &shared_pool, &invalidations, count);
             if let Some(shares) = &shares {
                 shard.set_namespaces(ShardNamespaces::new(shares));
             }
@@ -187,6 +191,7 @@ impl Store {
             shards: std::iter::repeat_with(shard).take(count).collect(),
             shares,
             flush: FlushRegister::new(),
+            invalidations,
             shared_pool,
             repaying: Mutex::new(()),
             sweeps: SweepState::new(),
@@ -488,6 +493,15 @@ impl Store {
     /// The stamp up to which all keys are flushed.
     pub(crate) fn flushed_upto(&self, now: UnixMillis) -> Stamp {
         self.flush.floors(now).everywhere
+    }
+
+    /// The stamp above which no key is flushed.
+    pub(crate) fn highest_flushed(&self, now: UnixMillis) -> Stamp {
+        self.flush.floors(now).highest
+    }
+
+    pub(crate) fn invalidations(&self) -> &InvalidationLog {
+        &self.invalidations
     }
 
     /// The flushed prefixes.

@@ -22,6 +22,7 @@ use super::counters::ShardCounters;
 use super::ghost::GhostQueue;
 use super::hot::HotKeys;
 use super::index::Index;
+use super::invalidations::InvalidationLog;
 use super::log::{Log, Tail};
 use super::metadata::Evictions;
 use super::namespaces::ShardNamespaces;
@@ -92,10 +93,16 @@ pub(super) struct Shard {
 
 impl Shard {
     /// Creates one of `shards` equal shards of a store, with a small initial budget from the pool.
-    pub(super) fn new(config: &StoreConfig, shared_pool: &Arc<SharedPool>, shards: usize) -> Self {
+    pub(super) fn new(
+        config: &StoreConfig,
+        shared_pool: &Arc<SharedPool>,
+        invalidations: &Arc<InvalidationLog>,
+        shards: usize,
+    ) -> Self {
         let memory_bytes = shared_pool.limit_bytes();
         let share = memory_bytes / shards;
-        let (index, hot) = (Index::new(shards, memory_bytes, config.hash_seed), HotKeys::new());
+        let (index, hot) =
+            (Index::new(shards, memory_bytes, config.hash_seed, Arc::clone(invalidations)), HotKeys::new());
         let removals = Removals::new(share);
         let fixed_bytes = size_of::<Mutex<Self>>() + index.fixed_bytes() + hot.bytes() + removals.bytes();
         let mut shard = Self {

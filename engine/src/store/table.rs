@@ -406,9 +406,9 @@ impl RecordTable {
         if let ValueStorage::Large(number) = storage {
             self.logs[queue].large += self.larges.weight(number);
         }
-        self.index.toggle_in_digest(draft.key.digest().token(), draft.entry.version);
+        self.index.on_entry_stored(draft.key.digest().token(), draft.entry.version);
         if let Some(current) = current {
-            self.index.toggle_in_digest(draft.key.digest().token(), self.version(current));
+            self.index.on_entry_removed(draft.key.digest().token(), self.version(current));
             self.index.replace(&self.segments, current, addr);
             self.free_record(current);
         } else {
@@ -423,7 +423,9 @@ impl RecordTable {
         debug_assert!(self.record(addr).is_log_only() && from.ballot == draft.entry.version.ballot);
         let write_head = |into: &mut [u8]| draft.write_head(into, ValueStorage::Log);
         self.logs[queue].overwrite(&mut self.segments, addr, draft.layout.head_len, write_head, value);
-        self.index.replace_in_digest(draft.key.digest().token(), from, draft.entry.version);
+        let token = draft.key.digest().token();
+        self.index.on_entry_stored(token, draft.entry.version);
+        self.index.on_entry_removed(token, from);
     }
 
     /// Moves a record to the head of a queue and returns its new address. Segments must be free as for an append.
@@ -479,7 +481,7 @@ impl RecordTable {
 
     #[inline]
     pub(super) fn remove(&mut self, addr: u32) {
-        self.index.toggle_in_digest(self.record(addr).token(), self.version(addr));
+        self.index.on_entry_removed(self.record(addr).token(), self.version(addr));
         self.index.remove(&self.segments, addr);
         self.free_record(addr);
     }

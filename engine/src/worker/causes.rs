@@ -34,7 +34,7 @@ impl Worker {
                 return read_ids.iter().filter_map(|read_id| self.cause_of_gather(read_id.gather)).collect();
             }
             Some(Purpose::GetBatch(op)) => return commands.reads.batch_tickets(*op).map(Cause::Client).collect(),
-            Some(Purpose::Compare(op)) => commands.reads.compared_for(*op).map(Cause::Client),
+            Some(Purpose::Compare(op, _)) => commands.reads.compared_for(*op).map(Cause::Client),
             Some(Purpose::Write(attempt)) => self.cause_of_write(*attempt),
             Some(Purpose::Replicate(op) | Purpose::Touch(op) | Purpose::Lookup(op, _)) => {
                 match commands.writes.leader.origin(*op) {

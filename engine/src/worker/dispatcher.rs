@@ -168,7 +168,7 @@ impl Dispatcher {
         match (call.purpose, reply) {
             (Purpose::Read(read_ids), Some(reply)) => reads.on_reply(ctx, &read_ids, from, reply),
             (Purpose::Read(read_ids), None) => read_ids.into_iter().for_each(|id| reads.on_lost(ctx, id, from)),
-            (Purpose::Compare(op), reply) => reads.on_compared(ctx, op, reply),
+            (Purpose::Compare(op, index), reply) => reads.on_compared(ctx, op, index, reply),
             (Purpose::GetBatch(op), reply) => reads.on_batch_reply(ctx, op, reply),
             (Purpose::Lookup(op, ballot), reply) => writes.leader.on_lookup_reply(ctx, op, ballot, from, reply),
             (Purpose::Write(attempt), Some(Reply::Write(reply))) => writes.on_reply(ctx, attempt, from, reply),
@@ -202,7 +202,7 @@ impl Dispatcher {
             Purpose::Write(attempt) => self.on_write_progress(ctx, attempt, slot),
             Purpose::Replicate(op) | Purpose::Lookup(op, _) => self.on_leader_progress(ctx, op),
             // These messages and their answers are short.
-            Purpose::Compare(_) | Purpose::GetBatch(_) | Purpose::Fetch(_) | Purpose::Touch(_) => {}
+            Purpose::Compare(..) | Purpose::GetBatch(_) | Purpose::Fetch(_) | Purpose::Touch(_) => {}
             Purpose::Prepare(..) | Purpose::FlushSync(_) | Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => {}
             Purpose::Sum(_) | Purpose::List(_) | Purpose::Explain(_) | Purpose::Replay(..) => {}
         }

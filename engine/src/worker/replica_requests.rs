@@ -4,8 +4,8 @@
 use memring_protocol::entry::{AccessInfo, Entry};
 use memring_protocol::key::Key;
 use memring_protocol::message::{
-    Acknowledgement, ControlReply, KeyVersion, Message, ReadRequest, ReadResult, Refusal, ReplicateRef, Reply, Request,
-    RequestId,
+    Acknowledgement, ControlReply, KeyVersion, LogPosition, Message, ReadRequest, ReadResult, Refusal, ReplicateRef,
+    Reply, Request, RequestId,
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::text::WatchKinds;
@@ -108,18 +108,19 @@ impl Worker {
     }
 
     /// Answers whether this node holds exactly these `versions` of the keys. `epoch` numbers the peer's ring
-    /// config, and `is_access` says whether the comparison counts as a read of the items.
+    /// config, `is_access` says whether the comparison counts as a read of the items, and `since` requests the
+    /// invalidation log.
     pub fn on_peer_compare<'k>(
         &mut self,
         now: Now,
         link: LinkId,
         id: RequestId,
-        (epoch, is_access): (Epoch, bool),
+        (epoch, is_access, since): (Epoch, bool, Option<LogPosition>),
         versions: impl Iterator<Item = KeyVersion<'k>>,
         effects: &mut Vec<Effect>,
     ) {
         let view = self.topology.get_or_insert_with(|| self.shared.follow_topology());
-        let reply = compare_versions(&self.shared, view.load(), now.cluster, (epoch, is_access), versions);
+        let reply = compare_versions(&self.shared, view.load(), now.cluster, (epoch, is_access, since), versions);
         effects.push(Effect::Answer(link, Message::Reply(id, reply)));
         if trace::is_on() {
             self.tracer().effects(&effects[effects.len() - 1..]);

@@ -75,6 +75,7 @@ pub(super) enum FrameKind {
     CompareReply = 0x89,
     AntiEntropyReply = 0x8a,
     DifferencesReply = 0x8b,
+    InvalidationsReply = 0x8c,
     PrefixReply = 0x96,
     ExplainReply = 0x99,
     ReadReplyMs = 0xc1,
@@ -84,7 +85,7 @@ pub(super) enum FrameKind {
 }
 
 impl FrameKind {
-    const ALL: [Self; 33] = [
+    const ALL: [Self; 34] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -118,6 +119,7 @@ impl FrameKind {
         Self::PrefixReply,
         Self::CancelVoteRequest,
         Self::DifferencesReply,
+        Self::InvalidationsReply,
     ];
 
     pub(super) fn from_number(number: u8) -> Option<Self> {
@@ -178,6 +180,7 @@ impl FrameKind {
             Reply::Read(_) => Self::ReadReply,
             Reply::Compare(_) => Self::CompareReply,
             Reply::Differences(_) => Self::DifferencesReply,
+            Reply::Invalidations(..) => Self::InvalidationsReply,
             Reply::Write(_) => Self::WriteReply,
             Reply::Replicate(_) => Self::Acknowledgement,
             Reply::Fetch(_) => Self::FetchReply,

@@ -41,6 +41,7 @@
 //! - [`SHORT_WRITES`]: the sender of a write may offer to store the entry itself. Other peers get no such offer.
 //! - [`TWO_WAY`]: the side that has accepted a link may send requests on it too, and then names its ring in its
 //!   preamble. The two directions have separate request ids. Other peers get requests only on links that they accept.
+//! - [`INVALIDATIONS`]: a comparison may request the receiver's invalidation log. Other peers get no log position.
 //!
 //! Bodies with keys and values (read, write, replicate, the entries of a fetch) are encoded by hand: fixed fields, then
 //! the raw bytes. The others use `codec`. Keys and values are copied out of the receive buffer, because a slice would
@@ -94,9 +95,9 @@ pub use self::fields::ExpiryFormat;
 pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, FragmentedMessage, SendCredit, put_credit};
 pub use self::header::{HEADER_BYTES, is_for_requester};
 pub use self::preamble::{
-    ACKNOWLEDGEMENTS, CONTEXTS, DIFFERENCES, EVICTIONS, FRAGMENTS, LinkRing, MILLISECONDS, PREAMBLE_BYTES_MAX,
-    PREFIX_FLUSHES, Preamble, PreambleError, SHORT_WRITES, TWO_WAY, cluster_hash, decode_preamble, encode_preamble,
-    is_preamble,
+    ACKNOWLEDGEMENTS, CONTEXTS, DIFFERENCES, EVICTIONS, FRAGMENTS, INVALIDATIONS, LinkRing, MILLISECONDS,
+    PREAMBLE_BYTES_MAX, PREFIX_FLUSHES, Preamble, PreambleError, SHORT_WRITES, TWO_WAY, cluster_hash, decode_preamble,
+    encode_preamble, is_preamble,
 };
 pub use self::streams::{DecodedFrame, FrameDecoder};
 pub use self::upcoming::{UpcomingWrite, upcoming_writes};
@@ -320,6 +321,7 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
         Message::Reply(_, reply) => match reply {
             Reply::Read(results) => read::put_reply(results, writer),
             Reply::Differences(indexes) => compare::put_differences(indexes, writer),
+            Reply::Invalidations(differences, log) => compare::put_invalidations(differences, log, writer),
             Reply::Compare(same) => {
                 writer.bool(*same);
                 Ok(())
@@ -363,6 +365,7 @@ fn take_body(kind: FrameKind, id: RequestId, reader: &mut Reader<'_>) -> Result<
         FrameKind::AntiEntropyRequest => request(Request::AntiEntropy(anti_entropy::take_request(reader)?)),
         FrameKind::ReadReply | FrameKind::ReadReplyMs => reply(Reply::Read(read::take_reply(reader)?)),
         FrameKind::CompareReply => reply(Reply::Compare(reader.bool()?)),
+        FrameKind::InvalidationsReply => reply(compare::take_invalidations(reader)?),
         FrameKind::DifferencesReply => reply(Reply::Differences(compare::take_differences(reader)?)),
         FrameKind::WriteReply | FrameKind::WriteReplyMs => reply(Reply::Write(write::take_reply(reader)?)),
         FrameKind::Acknowledgement => reply(Reply::Replicate(replicate::take_acknowledgement(reader)?)),

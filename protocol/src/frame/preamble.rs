@@ -64,6 +64,9 @@ pub const SHORT_WRITES: u64 = 1 << 11;
 /// Feature: it serves requests on the links that it has dialled. Every node with it has [`SHORT_WRITES`] too.
 pub const TWO_WAY: u64 = 1 << 12;
 
+/// Feature: it decodes the log position of a comparison. Every node with it has [`SHORT_WRITES`] too.
+pub const INVALIDATIONS: u64 = 1 << 13;
+
 const RING_BYTES: usize = 1 + 8 + 8;
 
 /// The ring of a node that sends requests on a link.
@@ -123,7 +126,8 @@ impl Preamble {
                 | PREFIX_FLUSHES
                 | DIFFERENCES
                 | SHORT_WRITES
-                | TWO_WAY,
+                | TWO_WAY
+                | INVALIDATIONS,
             cluster: cluster_hash(cluster_name),
             sender,
             generation,

@@ -108,7 +108,15 @@ impl Machine for Worker {
         compare: &CompareRequestRef<'_>,
         fx: &mut Vec<Effect>,
     ) {
-        Self::on_peer_compare(self, now, link, id, (compare.epoch, compare.is_access), compare.versions(), fx);
+        Self::on_peer_compare(
+            self,
+            now,
+            link,
+            id,
+            (compare.epoch, compare.is_access, compare.since),
+            compare.versions(),
+            fx,
+        );
     }
 
     fn on_peer_acknowledgements(

@@ -983,7 +983,7 @@ impl Cluster {
             });
         }
         if let Ok(Some((BorrowedMessage::Compare(id, compare), _))) = frame::decode_borrowed(&bytes) {
-            let header = (compare.epoch, compare.is_access);
+            let header = (compare.epoch, compare.is_access, compare.since.filter(|_| !self.is_old_release[to]));
             return self.on_thread(receiver, |machine, now, effects| match machine {
                 ThreadMachine::Control(_) => panic!("a control thread reads nothing"),
                 ThreadMachine::Worker(node) => node.on_peer_compare(now, link, id, header, compare.versions(), effects),

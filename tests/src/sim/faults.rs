@@ -62,7 +62,8 @@ pub enum ClusterFault {
 }
 
 /// The cases that a long run of seeds must cover, each at least once: these faults, network faults, and full hint logs.
-pub const COVERAGE: [&str; 22] = [
+pub const COVERAGE: [&str; 23] = [
+    "reads confirmed by log",
     "crash",
     "crash, clock behind",
     "crash, clock ahead",

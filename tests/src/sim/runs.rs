@@ -329,12 +329,12 @@ fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &
     SimReport { violations, done, failed, searched, unchecked, coverage }
 }
 
-/// Adds network faults, dropped hints and evictions to the coverage. Nodes count the last two only since their last
-/// start.
+/// Adds network faults and some counters of the nodes to the coverage. Nodes count only since their last start.
 fn total_coverage(cluster: &mut Cluster, state: &FinalState) -> Coverage {
     let dropped = state.members.iter().filter_map(|node| cluster.stat(*node, "hints_dropped")).sum();
     let evictions = state.members.iter().filter_map(|node| cluster.stat(*node, "evictions")).sum();
-    let counted = [("hints dropped", dropped), ("evictions", evictions)];
+    let by_log = state.members.iter().filter_map(|node| cluster.stat(*node, "reads_confirmed_by_log")).sum();
+    let counted = [("hints dropped", dropped), ("evictions", evictions), ("reads confirmed by log", by_log)];
     state.coverage.clone().into_iter().chain(cluster.network.coverage.clone()).chain(counted).collect()
 }
 

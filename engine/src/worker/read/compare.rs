@@ -9,12 +9,13 @@
 use bytes::{Bytes, BytesMut};
 use memring_protocol::key::{Key, KeyRef, Token};
 use memring_protocol::limits::{COMPARED_KEYS_MAX, COPIED_VALUE_BYTES_MAX};
-use memring_protocol::message::{CompareRequest, KeyVersion, KeyVersions, Reply, Request};
+use memring_protocol::message::{KeyVersion, KeyVersions, Reply};
 use memring_protocol::text::{Keys, Response};
 use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;
 
 use super::confirmation::{Confirmation, is_observed};
+use super::confirmed::{Comparison, EarliestExpiry};
 use super::gather::KeyRead;
 use super::hedging::HEDGE_AFTER_MAX;
 use super::{Reads, ReplyShape};
@@ -40,6 +41,7 @@ pub(crate) struct ComparedGet {
     /// All keys, one after the other.
     keys: Bytes,
     rows: Vec<ComparedKey>,
+    requests: Vec<Comparison>,
     /// The number of compare requests without a reply so far.
     waiting: usize,
 }
@@ -82,19 +84,30 @@ impl<M> Reads<M> {
             queried: Slots::new(),
             keys_bytes: &keys_bytes,
             at: 0,
+            expiry: EarliestExpiry::NEVER,
         };
         let succeeded = reader.read_all(keys);
-        let LocalReader { blocks, rows, batches, .. } = reader;
+        let LocalReader { blocks, rows, batches, expiry, .. } = reader;
         if !succeeded {
             self.spare.put_back(blocks);
             return false;
         }
         let waiting = batches.len();
-        let id = self.comparisons.insert(ComparedGet { ticket, with_cas, blocks, keys: keys_bytes, rows, waiting });
+        let get = ComparedGet {
+            ticket,
+            with_cas,
+            blocks,
+            keys: keys_bytes,
+            rows,
+            requests: Vec::with_capacity(waiting),
+            waiting,
+        };
+        let id = self.comparisons.insert(get);
         self.comparisons.set_timer(ctx.mono().after(HEDGE_AFTER_MAX), id, ctx);
-        for (slot, versions) in batches {
-            let compare = CompareRequest { epoch: ctx.topology.epoch(), is_access: true, versions };
-            if !ctx.call(slot, Purpose::Compare(id), Request::Compare(compare)) {
+        for (index, (slot, versions)) in (0..).zip(batches) {
+            let (comparison, request) = self.confirmed.request(ctx, slot, versions, expiry);
+            self.comparisons.get_mut(id).expect("the get is open until it falls back").requests.push(comparison);
+            if !ctx.call(slot, Purpose::Compare(id, index), request) {
                 self.fall_back(ctx, id);
                 break;
             }
@@ -102,10 +115,11 @@ impl<M> Reads<M> {
         true
     }
 
-    /// Handles a replica's confirmation. `reply` is `None` if it was lost.
-    pub(crate) fn on_compared(&mut self, ctx: &mut Context<'_>, id: OpId, reply: Option<Reply>) {
+    /// Handles the reply to the get's request number `index`. `reply` is `None` if it was lost.
+    pub(crate) fn on_compared(&mut self, ctx: &mut Context<'_>, id: OpId, index: u32, reply: Option<Reply>) {
         let Some(get) = self.comparisons.get_mut(id) else { return };
-        if !matches!(reply, Some(Reply::Compare(true))) {
+        let unconfirmed = reply.and_then(|reply| self.confirmed.on_reply(ctx, &get.requests[index as usize], reply));
+        if unconfirmed.is_none_or(|indexes| !indexes.is_empty()) {
             return self.fall_back(ctx, id);
         }
         get.waiting -= 1;
@@ -164,6 +178,7 @@ struct LocalReader<'a, 't> {
     keys_bytes: &'a Bytes,
     /// The offset of the next key in `keys_bytes`.
     at: usize,
+    expiry: EarliestExpiry,
 }
 
 impl LocalReader<'_, '_> {
@@ -202,12 +217,13 @@ impl LocalReader<'_, '_> {
 
     /// Returns the local version and the value's length; `None` if the value is too large to copy, or on disk.
     fn append_value(&mut self, key: KeyRef<'_>) -> Option<(Option<Version>, Option<u32>)> {
-        let Self { blocks, with_cas, .. } = self;
+        let Self { blocks, with_cas, expiry, .. } = self;
         let (version, look) = self.shared.store.lookup_with_version(self.ctx.cluster_time(), key, true, |item| {
             let value_len = item.value_len();
             if value_len > COPIED_VALUE_BYTES_MAX {
                 return None;
             }
+            expiry.include(item.expiry());
             put_block(item, value_len, key, *with_cas, blocks);
             Some(value_len as u32)
         });

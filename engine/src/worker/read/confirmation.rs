@@ -62,7 +62,9 @@ impl<'a> Confirmation<'a> {
         let (shared, topology) = (ctx.shared, ctx.topology);
         while chosen.len() < self.others {
             let is_free = |slot: &Slot| *slot != self.me && !chosen.contains(slot) && shared.is_usable(topology, *slot);
-            let cost = |slot: &Slot| (shared.is_slow(topology, *slot), topology.is_far(*slot));
+            // Always preferring the next member spreads the load, and lets one replica's confirmations be reused.
+            let distance = |slot: &Slot| slot.number().wrapping_sub(self.me.number());
+            let cost = |slot: &Slot| (shared.is_slow(topology, *slot), topology.is_far(*slot), distance(slot));
             chosen.push(self.replicas.iter().copied().filter(is_free).min_by_key(cost)?);
         }
         Some(())

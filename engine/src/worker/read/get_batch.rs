@@ -11,12 +11,12 @@ use bytes::{Bytes, BytesMut};
 use memring_protocol::entry::Item;
 use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::limits::COMPARED_KEYS_MAX;
-use memring_protocol::message::{CompareRequest, KeyVersions, Reply, Request};
+use memring_protocol::message::{KeyVersions, Reply};
 use memring_protocol::text::{Keys, Response};
-use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
 use super::confirmation::{Confirmation, is_observed};
+use super::confirmed::{Comparison, EarliestExpiry};
 use super::gather::{KeyRead, KeyReadState, KeyReads};
 use super::hedging::HEDGE_AFTER_MAX;
 use super::{Reads, ReplyShape};
@@ -61,7 +61,7 @@ struct PreparedGet {
 /// The gets that wait for one replica's confirmation, in the order of the keys in the request.
 #[derive(Debug)]
 pub(crate) struct GetBatch {
-    replica: Slot,
+    comparison: Comparison,
     sent_at: Mono,
     keys: Bytes,
     values: Bytes,
@@ -74,6 +74,7 @@ struct BatchBuilder<'k> {
     values: BytesMut,
     /// The number of gets that are not prepared yet.
     remaining: usize,
+    expiry: EarliestExpiry,
     replicas: Slots,
     /// The request and the gets of each of `replicas`.
     requests: SmallVec<[(KeyVersions, Vec<PreparedGet>); 2]>,
@@ -147,20 +148,20 @@ impl<M> Reads<M> {
     }
 
     fn send_batches(&mut self, ctx: &mut Context<'_>, builder: BatchBuilder<'_>) {
-        let BatchBuilder { keys, values, replicas, requests, .. } = builder;
+        let BatchBuilder { keys, values, expiry, replicas, requests, .. } = builder;
         let (values, sent_at) = (self.spare.freeze(values), ctx.mono());
         for (replica, (versions, gets)) in replicas.into_iter().zip(requests) {
             self.hedging.on_begun(gets.len());
+            let (comparison, request) = self.confirmed.request(ctx, replica, versions, expiry);
             let id = self.get_batches.insert(GetBatch {
-                replica,
+                comparison,
                 sent_at,
                 keys: keys.clone(),
                 values: values.clone(),
                 gets,
             });
             self.get_batches.set_timer(sent_at.after(self.hedging.after()), id, ctx);
-            let compare = CompareRequest { epoch: ctx.topology.epoch(), is_access: true, versions };
-            if !ctx.call(replica, Purpose::GetBatch(id), Request::Compare(compare)) {
+            if !ctx.call(replica, Purpose::GetBatch(id), request) {
                 self.on_batch_reply(ctx, id, None);
             }
         }
@@ -170,17 +171,12 @@ impl<M> Reads<M> {
     pub(crate) fn on_batch_reply(&mut self, ctx: &mut Context<'_>, id: OpId, reply: Option<Reply>) {
         let Some(mut batch) = self.get_batches.close(id, ctx) else { return };
         self.hedging.on_ended(ctx.mono().since(batch.sent_at));
-        let has_answered = matches!(reply, Some(Reply::Compare(_) | Reply::Differences(_)));
+        let unconfirmed = reply.and_then(|reply| self.confirmed.on_reply(ctx, &batch.comparison, reply));
         for (index, prepared) in (0..).zip(std::mem::take(&mut batch.gets)) {
-            let is_confirmed = match &reply {
-                Some(Reply::Compare(is_same)) => *is_same,
-                Some(Reply::Differences(indexes)) => !indexes.contains(&index),
-                _ => false,
-            };
-            if is_confirmed {
+            if unconfirmed.as_ref().is_some_and(|indexes| !indexes.contains(&index)) {
                 batch.respond(ctx, prepared);
             } else {
-                self.start_alone(ctx, &prepared.get, batch.read_of(&prepared, !has_answered));
+                self.start_alone(ctx, &prepared.get, batch.read_of(&prepared, unconfirmed.is_none()));
             }
         }
     }
@@ -218,7 +214,14 @@ impl<M> Reads<M> {
 
 impl<'k> BatchBuilder<'k> {
     fn new(keys: &'k Bytes, values: BytesMut, remaining: usize) -> Self {
-        Self { keys, values, remaining, replicas: Slots::new(), requests: SmallVec::new() }
+        Self {
+            keys,
+            values,
+            remaining,
+            expiry: EarliestExpiry::NEVER,
+            replicas: Slots::new(),
+            requests: SmallVec::new(),
+        }
     }
 
     /// Reads the local copy, and adds the get to a replica's request. Returns `None` if it must run by itself.
@@ -230,6 +233,9 @@ impl<'k> BatchBuilder<'k> {
             (version, ItemLookup::Absent) => (version, None),
             (_, ItemLookup::Declined) => return None,
         };
+        if let Some((item, _)) = &hit {
+            self.expiry.include(item.expiry);
+        }
         let replica = confirmation.choose(ctx, (key, version), &self.replicas)?[0];
         let position = self.replicas.iter().position(|slot| *slot == replica).unwrap_or_else(|| {
             self.replicas.push(replica);
@@ -271,6 +277,6 @@ impl GetBatch {
     fn read_of(&self, prepared: &PreparedGet, is_late: bool) -> KeyRead {
         let key = KeyRef::of_token(&self.keys[prepared.get.key.clone()], prepared.token);
         let read = KeyRead::of(key.expect("the key was valid when the get started").to_key_in(&self.keys));
-        if is_late { KeyRead { state: KeyReadState::Avoiding(self.replica), ..read } } else { read }
+        if is_late { KeyRead { state: KeyReadState::Avoiding(self.comparison.replica), ..read } } else { read }
     }
 }

@@ -8,6 +8,8 @@
 mod batches;
 mod compare;
 mod confirmation;
+mod confirmed;
+mod digest_set;
 mod gather;
 mod get_batch;
 mod hedging;
@@ -26,6 +28,7 @@ use memring_protocol::version::Slot;
 
 use self::batches::QueryBatches;
 use self::compare::ComparedGet;
+use self::confirmed::ConfirmedVersions;
 use self::gather::{Gather, KeyReadState, KeyReader, NextStep};
 pub(crate) use self::gather::{KeyRead, KeyReads, ReadHit};
 use self::get_batch::{GetBatch, HeldGets};
@@ -77,6 +80,7 @@ pub(crate) struct Reads<M> {
     comparisons: Ops<ComparedGet>,
     held_gets: HeldGets,
     get_batches: Ops<GetBatch>,
+    confirmed: ConfirmedVersions,
     hedging: Hedging,
     queries: QueryBatches,
     spare: ReplyBuffers,
@@ -91,6 +95,7 @@ impl<M> Reads<M> {
             comparisons: Ops::new(Timer::Compare),
             held_gets: HeldGets::default(),
             get_batches: Ops::new(Timer::GetBatch),
+            confirmed: ConfirmedVersions::default(),
             hedging: Hedging::new(),
             queries: QueryBatches::new(),
             spare: ReplyBuffers::default(),

@@ -12,8 +12,8 @@ use crate::state::{Counter, Counters};
 pub(crate) enum Purpose {
     /// A batch of reads, in the order of the keys in the message.
     Read(KeyReadIds),
-    /// A check that a replica holds the same versions as this node, for a multi-get.
-    Compare(OpId),
+    /// A check that a replica holds the same versions as this node: the multi-get, and its request's number.
+    Compare(OpId, u32),
     /// The same check for a batch of gets of one key each.
     GetBatch(OpId),
     /// A leader's search for a key's newest version, in the term with this ballot.
@@ -80,7 +80,7 @@ impl Purpose {
     /// Whether the peer can answer without waiting for other nodes. Only then does a late reply show that it is slow.
     pub(super) fn is_prompt(&self) -> bool {
         match self {
-            Self::Read(_) | Self::Compare(_) | Self::GetBatch(_) => true,
+            Self::Read(_) | Self::Compare(..) | Self::GetBatch(_) => true,
             Self::Lookup(..) | Self::Fetch(_) | Self::FlushSync(_) => true,
             Self::Replicate(_) | Self::Touch(_) | Self::Prepare(..) | Self::Replay(..) => true,
             Self::Write(_) | Self::FlushProbe(_) | Self::FlushCommit(_) => false,
@@ -99,7 +99,7 @@ impl Purpose {
 pub(crate) fn hops_of<'a>(counters: &'a Counters, purpose: &Purpose) -> &'a Counter {
     match purpose {
         Purpose::Read(_) | Purpose::Fetch(_) => &counters.hops_read,
-        Purpose::Compare(_) | Purpose::GetBatch(_) => &counters.hops_compare,
+        Purpose::Compare(..) | Purpose::GetBatch(_) => &counters.hops_compare,
         Purpose::Lookup(..) => &counters.hops_look,
         Purpose::Write(_) => &counters.hops_forward,
         Purpose::Replicate(_) | Purpose::Touch(_) => &counters.hops_replicate,

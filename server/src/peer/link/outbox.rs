@@ -15,9 +15,12 @@ use std::task::Waker;
 use bytes::{Buf, BytesMut};
 use memring_protocol::frame::{
     self, ACKNOWLEDGEMENTS, AckBatch, CONTEXTS, DIFFERENCES, EVICTIONS, ExpiryFormat, FRAGMENTS, FragmentedMessage,
-    FrameError, MILLISECONDS, PREFIX_FLUSHES, SHORT_WRITES, SendCredit, TraceContext, put_context, put_credit,
+    FrameError, INVALIDATIONS, MILLISECONDS, PREFIX_FLUSHES, SHORT_WRITES, SendCredit, TraceContext, put_context,
+    put_credit,
 };
-use memring_protocol::message::{Acknowledgement, Message, ReplicateRef, Reply, Request, RequestId, WriteRequest};
+use memring_protocol::message::{
+    Acknowledgement, CompareRequest, Message, ReplicateRef, Reply, Request, RequestId, WriteRequest,
+};
 
 use super::budget::LinkBudget;
 use super::long_queue::LongQueue;
@@ -65,11 +68,21 @@ impl PeerFeatures {
         matches!(self, Self::Known(features) if features & SHORT_WRITES != 0)
     }
 
+    fn has_invalidations(self) -> bool {
+        matches!(self, Self::Known(features) if features & INVALIDATIONS != 0)
+    }
+
     /// Returns a copy of the message without the fields that an older peer cannot decode, or `None` if it has none.
     #[cold]
     fn downgrade(self, message: &Message) -> Option<Message> {
         match message {
-            Message::Request(id, Request::Write(write)) if write.offered_by.is_some() => {
+            Message::Request(id, Request::Compare(compare)) if compare.since.is_some() => {
+                return Some(Message::Request(
+                    *id,
+                    Request::Compare(CompareRequest { since: None, ..compare.clone() }),
+                ));
+            }
+            Message::Request(id, Request::Write(write)) if write.offered_by.is_some() && !self.has_short_writes() => {
                 return Some(Message::Request(*id, Request::Write(WriteRequest { offered_by: None, ..write.clone() })));
             }
             Message::Reply(id, Reply::Differences(_)) if !self.has_differences() => {
@@ -151,7 +164,7 @@ impl Outbox {
 
     /// Queues a message. Everything that is queued in one loop iteration is sent together.
     pub(crate) fn push(&self, message: &Message) {
-        if !self.peer.get().has_short_writes()
+        if !self.peer.get().has_invalidations()
             && let Some(downgraded) = self.peer.get().downgrade(message)
         {
             return self.push(&downgraded);
@@ -399,7 +412,22 @@ pub(super) type Slices<'a> = smallvec::SmallVec<[IoSlice<'a>; 8]>;
 
 #[cfg(test)]
 mod tests {
+    use memring_protocol::message::{KeyVersions, LogPosition};
+    use memring_protocol::ring::Epoch;
+
     use super::*;
+
+    #[test]
+    fn an_older_peer_gets_no_log_position() {
+        let request = |since| {
+            let versions = KeyVersions::with_key_buffer("".into(), 0);
+            let compare = CompareRequest { epoch: Epoch(1), is_access: true, since, versions };
+            Message::Request(RequestId(7), Request::Compare(compare))
+        };
+        for peer in [PeerFeatures::Unknown, PeerFeatures::Known(INVALIDATIONS - 1)] {
+            assert_eq!(peer.downgrade(&request(Some(LogPosition::default()))), Some(request(None)));
+        }
+    }
 
     #[test]
     fn an_older_peer_learns_only_that_a_comparison_differs() {

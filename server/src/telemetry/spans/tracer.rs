@@ -282,7 +282,7 @@ fn name_of(request: &Request) -> &'static str {
 fn name_of_reply(reply: &Reply) -> &'static str {
     match reply {
         Reply::Read(_) => "read",
-        Reply::Compare(_) | Reply::Differences(_) => "compare",
+        Reply::Compare(_) | Reply::Differences(_) | Reply::Invalidations(..) => "compare",
         Reply::Write(_) => "write",
         Reply::Replicate(_) => REPLICATE,
         Reply::Fetch(_) => "fetch",
