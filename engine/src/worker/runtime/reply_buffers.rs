@@ -4,17 +4,20 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 
-const KEPT_MAX: usize = 8;
+/// Each multi-get that waits for a replica holds a buffer, and a new buffer costs page faults.
+const KEPT_MAX: usize = 32;
 
-/// The largest reply whose buffer is kept. A buffer has at most twice the size of its reply, so a thread keeps at most
-/// 4 MiB.
+/// The most memory in a thread's kept buffers.
+const POOL_BYTES_MAX: usize = 4 << 20;
+
+/// The largest reply whose buffer is kept.
 const KEPT_BYTES_MAX: usize = 256 * 1024;
 
 /// A pool of buffers whose bytes may still be in use.
 #[derive(Debug, Default)]
 pub(crate) struct ReplyBuffers {
-    /// The oldest first.
-    kept: VecDeque<BytesMut>,
+    /// The oldest first, each with the size of its allocation.
+    kept: VecDeque<(BytesMut, usize)>,
     /// The expected size of the next reply: that of the last one, rounded up to what its buffer may have.
     guess: usize,
 }
@@ -22,12 +25,13 @@ pub(crate) struct ReplyBuffers {
 impl ReplyBuffers {
     /// An empty buffer, about as large as the last one became.
     pub(crate) fn take(&mut self) -> BytesMut {
-        if let Some(mut buffer) = self.kept.pop_front() {
-            if buffer.try_reclaim(self.guess) {
+        if let Some((mut buffer, size)) = self.kept.pop_front() {
+            if size >= self.guess && buffer.try_reclaim(size) {
                 return buffer;
             }
-            if self.kept.len() < KEPT_MAX - 1 {
-                self.kept.push_back(buffer);
+            // Leave space for the new buffer.
+            if size >= self.guess && self.has_space(2, size + self.guess) {
+                self.kept.push_back((buffer, size));
             }
         }
         BytesMut::with_capacity(self.guess)
@@ -36,9 +40,9 @@ impl ReplyBuffers {
     /// Splits off the buffer's contents as the reply, and keeps the buffer for reuse.
     pub(crate) fn freeze(&mut self, mut buffer: BytesMut) -> bytes::Bytes {
         self.guess = buffer.len().next_power_of_two().min(buffer.capacity()).min(KEPT_BYTES_MAX);
-        let bytes = buffer.split().freeze();
-        if bytes.len() <= KEPT_BYTES_MAX && self.kept.len() < KEPT_MAX {
-            self.kept.push_back(buffer);
+        let (size, bytes) = (buffer.capacity(), buffer.split().freeze());
+        if bytes.len() <= KEPT_BYTES_MAX && self.has_space(1, size) {
+            self.kept.push_back((buffer, size));
         }
         bytes
     }
@@ -46,9 +50,15 @@ impl ReplyBuffers {
     /// Takes back a buffer whose bytes nobody needs.
     pub(crate) fn put_back(&mut self, mut buffer: BytesMut) {
         buffer.clear();
-        if buffer.capacity() <= KEPT_BYTES_MAX && self.kept.len() < KEPT_MAX {
-            self.kept.push_front(buffer);
+        let size = buffer.capacity();
+        if size <= KEPT_BYTES_MAX && self.has_space(1, size) {
+            self.kept.push_front((buffer, size));
         }
+    }
+
+    fn has_space(&self, buffers: usize, bytes: usize) -> bool {
+        self.kept.len() + buffers <= KEPT_MAX
+            && self.kept.iter().map(|(_, size)| size).sum::<usize>() + bytes <= POOL_BYTES_MAX
     }
 }
 
@@ -81,7 +91,8 @@ mod tests {
                 spare.freeze(buffer)
             })
             .collect();
-        assert!(spare.kept.len() <= KEPT_MAX && spare.kept.iter().all(|buffer| buffer.capacity() <= KEPT_BYTES_MAX));
+        assert!(spare.kept.len() <= KEPT_MAX && spare.kept.iter().all(|(_, size)| *size <= KEPT_BYTES_MAX));
+        assert!(spare.kept.iter().map(|(_, size)| size).sum::<usize>() <= POOL_BYTES_MAX);
         assert_eq!(held.len(), 100);
     }
 }
