@@ -535,14 +535,22 @@ impl Store {
     /// No result depends on it. Values are still copied key by key, in request order: grouping them by shard would need
     /// a second copy.
     pub fn prefetch(&self, keys: &[KeyRef<'_>]) {
-        let keys = &keys[..keys.len().min(PREFETCH_KEYS_MAX)];
-        let tokens = &mut [(0, Token(0)); PREFETCH_KEYS_MAX][..keys.len()];
+        self.prefetch_up_to::<PREFETCH_KEYS_MAX>(keys);
+    }
+
+    /// Like [`Store::prefetch`], for the first `N` keys.
+    pub(crate) fn prefetch_up_to<const N: usize>(&self, keys: &[KeyRef<'_>]) {
+        let keys = &keys[..keys.len().min(N)];
+        let tokens = &mut [(0, Token(0)); N][..keys.len()];
         for (token, key) in tokens.iter_mut().zip(keys) {
             *token = (self.shard_of(key.partition()), key.digest().token());
         }
         tokens.sort_unstable_by_key(|(shard, _)| *shard);
         for group in tokens.chunk_by(|(one, _), (other, _)| one == other) {
-            black_box(self.shards[group[0].0].lock().table.prefetch(group));
+            let shard = self.shards[group[0].0].lock();
+            for part in group.chunks(PREFETCH_KEYS_MAX) {
+                black_box(shard.table.prefetch(part));
+            }
         }
     }
 }

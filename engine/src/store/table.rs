@@ -36,7 +36,7 @@ use super::terms::TermTable;
 use crate::buffer_pool;
 use crate::queue_balance::QueueBalance;
 
-/// The most keys that are prefetched together. More would evict each other from the first-level cache.
+/// The usual number of keys that are prefetched together, which fit into the first-level cache.
 pub const PREFETCH_KEYS_MAX: usize = 32;
 
 /// The offsets in a record that are loaded. They cover its head, a key and the start of the value.

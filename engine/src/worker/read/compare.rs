@@ -18,11 +18,12 @@ use super::confirmation::{Confirmation, is_observed};
 use super::confirmed::{Comparison, EarliestExpiry};
 use super::gather::KeyRead;
 use super::hedging::HEDGE_AFTER_MAX;
+use super::key_group::KeyGroup;
 use super::{Reads, ReplyShape};
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::state::Shared;
-use crate::store::{ItemLookup, PREFETCH_KEYS_MAX};
+use crate::store::ItemLookup;
 use crate::worker::runtime::block::put_block;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
@@ -41,7 +42,7 @@ pub(crate) struct ComparedGet {
     /// All keys, one after the other.
     keys: Bytes,
     rows: Vec<ComparedKey>,
-    requests: Vec<Comparison>,
+    requests: SmallVec<[Comparison; 1]>,
     /// The number of compare requests without a reply so far.
     waiting: usize,
 }
@@ -93,15 +94,7 @@ impl<M> Reads<M> {
             return false;
         }
         let waiting = batches.len();
-        let get = ComparedGet {
-            ticket,
-            with_cas,
-            blocks,
-            keys: keys_bytes,
-            rows,
-            requests: Vec::with_capacity(waiting),
-            waiting,
-        };
+        let get = ComparedGet { ticket, with_cas, blocks, keys: keys_bytes, rows, requests: SmallVec::new(), waiting };
         let id = self.comparisons.insert(get);
         self.comparisons.set_timer(ctx.mono().after(HEDGE_AFTER_MAX), id, ctx);
         for (index, (slot, versions)) in (0..).zip(batches) {
@@ -184,25 +177,21 @@ struct LocalReader<'a, 't> {
 impl LocalReader<'_, '_> {
     /// False if any key cannot be answered this way.
     fn read_all(&mut self, keys: &Keys<'_>) -> bool {
-        let mut rest = keys.iter();
-        loop {
-            let batch: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> =
-                KeyRef::each_of(rest.by_ref().take(PREFETCH_KEYS_MAX));
-            if batch.is_empty() {
-                return true;
-            }
+        let (mut rest, mut group) = (keys.iter(), KeyGroup::default());
+        while group.refill(self.ctx, &mut rest) {
             // In a large cluster most gets have a key with other replicas. Find that out before any work.
-            let confirmations = batch.iter().map(|key| Confirmation::of(self.ctx, *key));
-            let Some(confirmations) = confirmations.collect::<Option<SmallVec<[_; PREFETCH_KEYS_MAX]>>>() else {
+            if !group.is_local() {
                 return false;
-            };
-            self.shared.store.prefetch(&batch);
-            if !batch.iter().zip(&confirmations).all(|(key, confirmation)| self.read(*key, confirmation))
-                || self.blocks.len() > BLOCKS_BYTES_MAX
-            {
-                return false;
+            }
+            for (key, confirmation) in group.prefetched(self.ctx) {
+                if !confirmation.is_some_and(|confirmation| self.read(key, confirmation))
+                    || self.blocks.len() > BLOCKS_BYTES_MAX
+                {
+                    return false;
+                }
             }
         }
+        true
     }
 
     /// Appends one key to the reply and to the compare requests. Returns false if the get cannot be compared.

@@ -25,7 +25,7 @@ pub(super) fn is_observed(ctx: &Context<'_>) -> bool {
 impl<'a> Confirmation<'a> {
     /// Returns `None` if this node's copy does not count or is enough by itself, or if the key is moving to other
     /// replicas.
-    #[inline]
+    #[inline(always)]
     pub(super) fn of(ctx: &Context<'a>, key: KeyRef<'_>) -> Option<Self> {
         let (topology, partition) = (ctx.topology, key.partition());
         let (layout, me) = (topology.layout()?, topology.me()?);

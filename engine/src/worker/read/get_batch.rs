@@ -19,11 +19,12 @@ use super::confirmation::{Confirmation, is_observed};
 use super::confirmed::{Comparison, EarliestExpiry};
 use super::gather::{KeyRead, KeyReadState, KeyReads};
 use super::hedging::HEDGE_AFTER_MAX;
+use super::key_group::KeyGroup;
 use super::{Reads, ReplyShape};
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
-use crate::store::{ItemLookup, ItemView, PREFETCH_KEYS_MAX};
+use crate::store::{ItemLookup, ItemView};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
@@ -129,16 +130,15 @@ impl<M> Reads<M> {
 
     fn start_batches(&mut self, ctx: &mut Context<'_>, gets: &[HeldGet], keys: &Bytes) {
         let mut builder = BatchBuilder::new(keys, self.spare.take(), gets.len());
-        for chunk in gets.chunks(PREFETCH_KEYS_MAX) {
-            let hashed: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> =
-                KeyRef::each_of(chunk.iter().map(|get| &keys[get.key.clone()]));
-            ctx.shared.store.prefetch(&hashed);
-            for (get, key) in chunk.iter().zip(&hashed) {
+        let (mut rest, mut group) = (gets.iter().map(|get| &keys[get.key.clone()]), KeyGroup::default());
+        let mut gets = gets.iter();
+        while group.refill(ctx, &mut rest) {
+            for ((key, confirmation), get) in group.prefetched(ctx).zip(&mut gets) {
                 if builder.values.len() >= BUFFER_BYTES_MAX {
                     let next = BatchBuilder::new(keys, self.spare.take(), builder.remaining);
                     self.send_batches(ctx, std::mem::replace(&mut builder, next));
                 }
-                if builder.prepare(ctx, get, *key).is_none() {
+                if builder.prepare(ctx, get, key, confirmation).is_none() {
                     self.start_alone(ctx, get, KeyRead::of(key.to_key_in(keys)));
                 }
                 builder.remaining -= 1;
@@ -225,8 +225,14 @@ impl<'k> BatchBuilder<'k> {
     }
 
     /// Reads the local copy, and adds the get to a replica's request. Returns `None` if it must run by itself.
-    fn prepare(&mut self, ctx: &Context<'_>, get: &HeldGet, key: KeyRef<'_>) -> Option<()> {
-        let confirmation = Confirmation::of(ctx, key).filter(|confirmation| confirmation.others == 1)?;
+    fn prepare(
+        &mut self,
+        ctx: &Context<'_>,
+        get: &HeldGet,
+        key: KeyRef<'_>,
+        confirmation: Option<&Confirmation<'_>>,
+    ) -> Option<()> {
+        let confirmation = confirmation.filter(|confirmation| confirmation.others == 1)?;
         let copy = |item: &ItemView<'_>| copy_item(item, &mut self.values);
         let (version, hit) = match ctx.shared.store.lookup_with_version(ctx.cluster_time(), key, true, copy) {
             (version, ItemLookup::Found(hit)) => (version, Some(hit)),

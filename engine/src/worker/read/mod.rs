@@ -13,6 +13,7 @@ mod digest_set;
 mod gather;
 mod get_batch;
 mod hedging;
+mod key_group;
 mod values;
 mod waits;
 

@@ -1,0 +1,48 @@
+//! Hashes, places and prefetches many keys of quorum reads together, so that their cache misses overlap.
+
+use memring_protocol::key::KeyRef;
+use smallvec::SmallVec;
+
+use super::confirmation::Confirmation;
+use crate::store::PREFETCH_KEYS_MAX;
+use crate::worker::runtime::context::Context;
+
+/// Only the misses within one shard overlap. This many keys give each of a thread's eight shards about sixteen.
+const GROUP_KEYS_MAX: usize = 128;
+
+#[derive(Default)]
+pub(super) struct KeyGroup<'k, 'c> {
+    keys: SmallVec<[KeyRef<'k>; GROUP_KEYS_MAX]>,
+    confirmations: SmallVec<[Option<Confirmation<'c>>; GROUP_KEYS_MAX]>,
+}
+
+impl<'k, 'c> KeyGroup<'k, 'c> {
+    /// Replaces the group by the next keys, and returns whether there were any. It ends early after a key that this node
+    /// cannot answer from its own copy, because a multi-get then has no use for the rest.
+    pub(super) fn refill(&mut self, ctx: &Context<'c>, rest: &mut impl Iterator<Item = &'k [u8]>) -> bool {
+        self.keys.clear();
+        self.confirmations.clear();
+        loop {
+            let hashed: SmallVec<[KeyRef<'k>; PREFETCH_KEYS_MAX]> = KeyRef::each_of(rest.take(PREFETCH_KEYS_MAX));
+            self.keys.extend_from_slice(&hashed);
+            self.confirmations.extend(hashed.iter().map(|key| Confirmation::of(ctx, *key)));
+            if hashed.len() < PREFETCH_KEYS_MAX || self.keys.len() == GROUP_KEYS_MAX || !self.is_local() {
+                return !self.keys.is_empty();
+            }
+        }
+    }
+
+    /// Whether all keys can be answered from this node's copies.
+    pub(super) fn is_local(&self) -> bool {
+        self.confirmations.iter().all(Option::is_some)
+    }
+
+    /// Prefetches the keys, and returns each with what its read needs.
+    pub(super) fn prefetched(
+        &self,
+        ctx: &Context<'_>,
+    ) -> impl Iterator<Item = (KeyRef<'k>, Option<&Confirmation<'c>>)> + use<'_, 'k, 'c> {
+        ctx.shared.store.prefetch_up_to::<GROUP_KEYS_MAX>(&self.keys);
+        self.keys.iter().copied().zip(self.confirmations.iter().map(Option::as_ref))
+    }
+}
