@@ -166,8 +166,7 @@ impl Ring {
         loop {
             let (node, frames) = (&mut self.machines[peer].node, &mut self.there[peer]);
             if let Ok(Some((BorrowedMessage::Compare(id, compare), frame_len))) = decode_borrowed(frames) {
-                let header = (compare.epoch, compare.is_access, compare.since);
-                node.on_peer_compare(self.now, link, id, header, compare.versions(), &mut self.answers);
+                node.on_peer_compare(self.now, link, id, &compare, &mut self.answers);
                 frames.advance(frame_len);
             } else if let Some(Message::Request(id, request)) = decode(frames) {
                 node.on_peer_request(self.now, link, id, request, &mut self.answers);

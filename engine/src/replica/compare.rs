@@ -15,7 +15,9 @@ pub(crate) fn compare_versions<'k>(
     shared: &Shared,
     topology: &Topology,
     now: UnixMillis,
-    (epoch, is_access, since): (Epoch, bool, Option<LogPosition>),
+    epoch: Epoch,
+    is_access: bool,
+    since: Option<LogPosition>,
     mut versions: impl Iterator<Item = KeyVersion<'k>>,
 ) -> Reply {
     // Read the log first, so that an entry that is confirmed below can only be invalidated after the reported end.

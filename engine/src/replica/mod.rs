@@ -63,7 +63,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
     match request {
         Request::Compare(compare) => {
             let CompareRequest { epoch, is_access, since, versions } = &compare;
-            Some(compare_versions(shared, topology, now, (*epoch, *is_access, *since), versions.iter()))
+            Some(compare_versions(shared, topology, now, *epoch, *is_access, *since, versions.iter()))
         }
         Request::Read(read) => Some(Reply::Read(answer_read(shared, topology, now, &read))),
         Request::Replicate(replicate) => {

@@ -2,12 +2,11 @@
 //! of versions. `Refusal::Busy` is also the answer to a request that is unsupported or has implausible timestamps.
 
 use memring_protocol::entry::{AccessInfo, Entry};
+use memring_protocol::frame::CompareRequestRef;
 use memring_protocol::key::Key;
 use memring_protocol::message::{
-    Acknowledgement, ControlReply, KeyVersion, LogPosition, Message, ReadRequest, ReadResult, Refusal, ReplicateRef,
-    Reply, Request, RequestId,
+    Acknowledgement, ControlReply, Message, ReadRequest, ReadResult, Refusal, ReplicateRef, Reply, Request, RequestId,
 };
-use memring_protocol::ring::Epoch;
 use memring_protocol::text::WatchKinds;
 
 use super::Worker;
@@ -107,20 +106,19 @@ impl Worker {
         }
     }
 
-    /// Answers whether this node holds exactly these `versions` of the keys. `epoch` numbers the peer's ring
-    /// config, `is_access` says whether the comparison counts as a read of the items, and `since` requests the
-    /// invalidation log.
-    pub fn on_peer_compare<'k>(
+    /// Answers whether this node holds exactly the versions that a peer has named.
+    pub fn on_peer_compare(
         &mut self,
         now: Now,
         link: LinkId,
         id: RequestId,
-        (epoch, is_access, since): (Epoch, bool, Option<LogPosition>),
-        versions: impl Iterator<Item = KeyVersion<'k>>,
+        compare: &CompareRequestRef<'_>,
         effects: &mut Vec<Effect>,
     ) {
         let view = self.topology.get_or_insert_with(|| self.shared.follow_topology());
-        let reply = compare_versions(&self.shared, view.load(), now.cluster, (epoch, is_access, since), versions);
+        let CompareRequestRef { epoch, is_access, since, .. } = *compare;
+        let reply =
+            compare_versions(&self.shared, view.load(), now.cluster, epoch, is_access, since, compare.versions());
         effects.push(Effect::Answer(link, Message::Reply(id, reply)));
         if trace::is_on() {
             self.tracer().effects(&effects[effects.len() - 1..]);

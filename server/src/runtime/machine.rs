@@ -108,15 +108,7 @@ impl Machine for Worker {
         compare: &CompareRequestRef<'_>,
         fx: &mut Vec<Effect>,
     ) {
-        Self::on_peer_compare(
-            self,
-            now,
-            link,
-            id,
-            (compare.epoch, compare.is_access, compare.since),
-            compare.versions(),
-            fx,
-        );
+        Self::on_peer_compare(self, now, link, id, compare, fx);
     }
 
     fn on_peer_acknowledgements(

@@ -982,11 +982,11 @@ impl Cluster {
                 ThreadMachine::Worker(node) => node.on_peer_replicate(now, link, id, &replicate, effects),
             });
         }
-        if let Ok(Some((BorrowedMessage::Compare(id, compare), _))) = frame::decode_borrowed(&bytes) {
-            let header = (compare.epoch, compare.is_access, compare.since.filter(|_| !self.is_old_release[to]));
+        if let Ok(Some((BorrowedMessage::Compare(id, mut compare), _))) = frame::decode_borrowed(&bytes) {
+            compare.since = compare.since.filter(|_| !self.is_old_release[to]);
             return self.on_thread(receiver, |machine, now, effects| match machine {
                 ThreadMachine::Control(_) => panic!("a control thread reads nothing"),
-                ThreadMachine::Worker(node) => node.on_peer_compare(now, link, id, header, compare.versions(), effects),
+                ThreadMachine::Worker(node) => node.on_peer_compare(now, link, id, &compare, effects),
             });
         }
         let Ok(Some(Message::Request(id, request))) = frame::decode(&mut bytes) else {
