@@ -491,7 +491,7 @@ mutant log_sent_to_any_epoch invalidations/a_paused engine/src/replica/compare.r
   ' || epoch != topology.epoch()' \
   ''
 mutant log_outlives_process invalidations/a_restart engine/src/replica/compare.rs \
-  'shared.process_id ^ ' \
+  'shared.process_nonce ^ ' \
   ''
 mutant log_outlives_epoch invalidations/a_restart engine/src/replica/compare.rs \
   ' ^ epoch.0.rotate_left(32)' \

@@ -58,7 +58,7 @@ fn read_log(
         return None;
     }
     // A confirmation also says that this process has a synced copy in this ring config. The id changes with any of that.
-    let log_id = shared.process_id ^ epoch.0.rotate_left(32) ^ shared.roles.lost_copies();
+    let log_id = shared.process_nonce ^ epoch.0.rotate_left(32) ^ shared.roles.lost_copies();
     // A prefix flush ends only after its entries were removed, so read the stamp before the log.
     let flushed = shared.store.highest_flushed(now);
     let (offset, digests) = shared.store.invalidations().read((since.log_id == log_id).then_some(since.offset));

@@ -44,8 +44,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU16, AtomicU64, O
 use arc_swap::{ArcSwap, ArcSwapOption, Cache, Guard};
 use dashmap::DashMap;
 use memring_protocol::flush::FlushState;
-use memring_protocol::key::Partition;
-use memring_protocol::key::Token;
+use memring_protocol::key::{Partition, Token};
 use memring_protocol::ring::Epoch;
 use memring_protocol::text::WatchKinds;
 use memring_protocol::version::{Slot, Stamp};
@@ -106,7 +105,7 @@ pub(crate) struct PingReport {
 pub struct Shared {
     settings: Settings,
     /// A random number that peers may learn, unlike the seed from which it is derived.
-    pub(crate) process_id: u64,
+    pub(crate) process_nonce: u64,
     pub(crate) levels: LiveLevels,
     pub(crate) keepers: KeeperCounts,
     pub(crate) store: Store,
@@ -182,7 +181,7 @@ impl Shared {
         let config = StoreConfig { threads: settings.workers, hash_seed: settings.seed, ..settings.store };
         let prefixes: Vec<_> = settings.namespaces.iter().map(|namespace| namespace.prefix.clone()).collect();
         let shared = Self {
-            process_id: Token::of(&settings.seed.to_le_bytes()).0,
+            process_nonce: Token::of(&settings.seed.to_le_bytes()).0,
             store: Store::with_namespaces(config, &prefixes),
             shares: Mutex::default(),
             keepers: KeeperCounts::new(&settings),
