@@ -92,7 +92,15 @@ mod tests {
             })
             .collect();
         assert!(spare.kept.len() <= KEPT_MAX && spare.kept.iter().all(|(_, size)| *size <= KEPT_BYTES_MAX));
-        assert!(spare.kept.iter().map(|(_, size)| size).sum::<usize>() <= POOL_BYTES_MAX);
         assert_eq!(held.len(), 100);
+    }
+
+    #[test]
+    fn kept_buffers_stay_within_the_byte_limit() {
+        let mut pool = ReplyBuffers::default();
+        for _ in 0..KEPT_MAX {
+            pool.freeze(BytesMut::zeroed(KEPT_BYTES_MAX));
+        }
+        assert_eq!(pool.kept.iter().map(|(_, size)| size).sum::<usize>(), POOL_BYTES_MAX);
     }
 }
