@@ -12,6 +12,7 @@ use memring_protocol::message::{
 };
 use memring_protocol::text::{Command, CommandKeys, Response};
 use tracing::Level;
+use tracing::level_filters::LevelFilter;
 
 use crate::effect::{Effect, LinkId, Ticket};
 use crate::state::Settings;
@@ -19,8 +20,14 @@ use crate::state::Settings;
 /// The most keys that one line names. It gives the number of the others.
 const KEYS_MAX: usize = 4;
 
-#[inline]
+/// Every request calls this, so the level is checked inline. The whole of `enabled!` is too large for that.
+#[inline(always)]
 pub(crate) fn is_on() -> bool {
+    LevelFilter::current() == LevelFilter::TRACE && is_enabled_by_subscriber()
+}
+
+#[cold]
+fn is_enabled_by_subscriber() -> bool {
     tracing::enabled!(Level::TRACE)
 }
 

@@ -57,6 +57,7 @@ impl PopularityReports {
     }
 }
 
+#[inline(always)]
 pub(super) fn popularity_of(table: &RecordTable, addr: u32) -> Popularity {
     Popularity { frequency: table.record(addr).frequency(), is_promoted: table.queue(addr).is_main() }
 }

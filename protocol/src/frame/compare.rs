@@ -165,6 +165,7 @@ fn take_position(reader: &mut Reader<'_>) -> Result<LogPosition, FrameError> {
     Ok(LogPosition { log_id: reader.u64()?, offset: reader.u64()? })
 }
 
+#[inline(always)]
 fn take_row<'a>(reader: &mut Reader<'a>) -> Result<KeyVersion<'a>, FrameError> {
     let length = usize::from(reader.u8()?);
     let bytes = reader.bytes(length)?;
