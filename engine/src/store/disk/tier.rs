@@ -210,7 +210,7 @@ impl TierState {
 
 pub(crate) struct Disks {
     pub(crate) tiers: Vec<Arc<DiskTier>>,
-    pub(crate) unverified: Mutex<UnverifiedValues>,
+    pub(in crate::store) unverified: Mutex<UnverifiedValues>,
 }
 
 impl Disks {
