@@ -57,7 +57,7 @@ exposure() {
 }
 
 # The unit names a binary that is not there, which alone is worth a word from it.
-verifies() { sed "s|/usr/bin/memring|$MEMRING_BIN|" "$1" >"$work/memring.service" && systemd-analyze verify "$work/memring.service"; }
+verifies() { sed "s|/usr/bin/memring|$MEMRING_BIN|" "$1" >"$work/memring.service" && systemd-analyze verify --man=no "$work/memring.service"; }
 
 # system_calls NAME…: these, with the members of groups (@…) in their place.
 system_calls() {
