@@ -219,15 +219,19 @@ class Release:
         self.check(after.hit_rate() >= self.calm - loss_max, f"{name}: {after.hit_rate():.1f} % of the items are left")
         self.check(outage or self.ring_id == ring_id, f"{name}: the ring is a new one")
         self.check(restarts or all(uids.get(pod, uid) == uid for pod, uid in self.uids().items()), f"{name}: a pod restarted")
-        self.check_no_crash(name)
+        self.check_no_crash(name, forced)
         if not forced:
             self.check_hooks(name)
         self.last_counts = during
         self.client.write_all()
 
-    def check_no_crash(self, name):
-        crashed = [pod for pod, one in self.pods().items() if one["status"]["containerStatuses"][0]["restartCount"]]
-        self.check(not crashed, f"{name}: the container of {crashed} has crashed")
+    def check_no_crash(self, name, forced=False):
+        """After a `forced` deletion, the new pod may start while the old process still runs. It then has to exit."""
+        for pod, one in self.pods().items():
+            if one["status"]["containerStatuses"][0]["restartCount"]:
+                log = self.run(f"kubectl logs {pod} --previous --tail 100")
+                self.check(forced and f"{pod} already runs at" in log, f"{name}: the container of {pod} has crashed")
+                self.figures.append(f"{pod} restarted because its name was still in use")
 
     def check_hooks(self, name):
         failed = {event["involvedObject"]["name"] for event in self.objects("events", "fieldSelector=reason%3DFailedPreStopHook")}
