@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
 all=(test lint slow-tests simulator hostile-input schedules licences instructions quick-build tls-cost io-cost abuse import shares chart
-  e2e client epoll old-kernel page top container packages large-values short-faults faults idle pods fuzz upgrade mutants)
+  e2e client epoll old-kernel page top container packages large-values pods idle mutants short-faults faults upgrade fuzz)
 
 if [ "${1:-}" = list ]; then
   printf '%s\n' "${all[@]}"
@@ -49,7 +49,7 @@ run_part() {
     licences) step "licences" scripts/licences.sh ;;
     chart) step "helm chart" scripts/chart.sh ;;
     fuzz) step "fuzzing" scripts/fuzz.sh 20 ;;
-    mutants) step_seconds_max=7200 step "mutants" scripts/mutants.sh ;;
+    mutants) step_seconds_max=7200 beside "mutants" chrt --idle 0 scripts/mutants.sh ;;
     *) need_binary && run_part_with_binary "$1" ;;
   esac
 }
