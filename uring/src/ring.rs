@@ -105,9 +105,13 @@ impl Ring {
         self.sockets[index] = SocketState { generation, fd: socket.as_fd().as_raw_fd(), ..SocketState::default() };
     }
 
-    /// Starts receiving on a connected socket.
+    /// Starts receiving on a connected socket. Does nothing while a receive is in flight or unread, because the result
+    /// of a second one would replace that of the first.
     pub fn begin(&mut self, index: usize) {
-        self.receive(index);
+        let state = &self.sockets[index];
+        if state.receive == ReceiveState::Idle && !state.has_result() {
+            self.receive(index);
+        }
     }
 
     /// Deregisters a socket that is about to be closed, and cancels its requests, including an unsent write. The kernel

@@ -98,6 +98,23 @@ fn what_arrives_is_read_in_parts_and_then_the_end() {
 }
 
 #[test]
+fn repeated_calls_of_begin_lose_no_data() {
+    let Some(mut scenario) = scenario() else { return };
+    let (_ours, mut client) = scenario.socket(0);
+    let (sent, mut received) = (counting(0, 100_000), Vec::new());
+    scenario.ring.begin(0);
+    client.write_all(&sent).expect("sent");
+    while received.len() < sent.len() {
+        assert_eq!(scenario.next(), RingEvent::Readable(0));
+        scenario.ring.begin(0);
+        scenario.ring.wait(Duration::ZERO).expect("submitted");
+        assert_eq!(scenario.ring.next_event(), None, "a second receive would replace the unread data");
+        received.extend(scenario.read(0, sent.len()).expect("data"));
+    }
+    assert_eq!(received, sent);
+}
+
+#[test]
 fn more_sockets_than_buffers_are_all_heard() {
     let Some(mut scenario) = scenario() else { return };
     let mut sockets: Vec<_> = (0..300).map(|index| scenario.socket(index)).collect();
