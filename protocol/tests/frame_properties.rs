@@ -78,10 +78,13 @@ proptest! {
     #[test]
     fn a_body_with_a_byte_more_or_less_is_refused(message in messages::message(), extra in any::<u8>()) {
         let bytes = encoded(&message);
-        let mut longer = bytes.clone();
-        longer.put_u8(extra);
-        set_length(&mut longer);
-        prop_assert!(decode(&mut longer).is_err());
+        // A zero can look like an empty optional list.
+        for extra in [0, extra] {
+            let mut longer = bytes.clone();
+            longer.put_u8(extra);
+            set_length(&mut longer);
+            prop_assert!(decode(&mut longer).is_err());
+        }
         let mut shorter = bytes;
         if shorter.len() > HEADER_BYTES {
             shorter.truncate(shorter.len() - 1);

@@ -82,6 +82,7 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<FetchReply, FrameErr
     }
     let (prefixes, delta): (Option<_>, _) =
         if reader.rest().is_empty() { (None, None) } else { codec::decode(reader.rest())? };
-    let witnesses = if reader.rest().is_empty() { Vec::new() } else { codec::decode(reader.rest())? };
+    // An empty list is never sent, so a single byte is left for the caller to refuse as trailing.
+    let witnesses = if reader.rest().len() <= 1 { Vec::new() } else { codec::decode(reader.rest())? };
     Ok(FetchReply { partitions, entries, flush, popular, witnesses, prefixes: prefixes.map(Arc::new), delta })
 }
