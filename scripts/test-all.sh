@@ -42,7 +42,7 @@ run_part() {
       simulate "replaced nodes and other numbers of copies" SIM_SEEDS=50 --test cluster -- reconfiguration:: --include-ignored
       simulate "simulated rings of thirty" SIM_EVENTS=12 --test cluster -- events::no_event_in_thirty --include-ignored
       simulate "simulated rings of a hundred" SIM_EVENTS=2 --test cluster -- hundred --ignored
-      simulate "long simulations" RUST_TEST_THREADS=1 --tests -- million for_long --ignored
+      simulate "long simulations" RUST_TEST_THREADS=1 --tests -- repair::a_million for_long --ignored
       ;;
     hostile-input) simulate "a million hostile inputs" MEMRING_CASES=1000000 --test protocol -- frame_hostile:: text_properties:: ;;
     schedules) beside "the store's schedules" chrt --idle 0 scripts/shuttle.sh ;;
@@ -60,7 +60,7 @@ run_part_with_binary() {
     slow-tests)
       step "20 simulated clusters" env SIM_SEEDS=20 cargo test --locked --test cluster -- sim:: --skip seeds_that --show-output
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
-        --skip faults:: --skip client:: --skip hundred --skip million --skip for_long --skip older_release --skip mixed_ring
+        --skip faults:: --skip client:: --skip hundred --skip repair::a_million --skip for_long --skip older_release --skip mixed_ring
       ;;
     large-values)
       step "nodes full of large values" env LARGE_MB="1024 2048" cargo test --locked --test cli -- large_values:: --ignored --show-output
