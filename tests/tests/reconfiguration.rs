@@ -53,6 +53,13 @@ fn all_nodes_are_replaced_under_new_names_under_faults() {
     assert_coverage("sim replace", &run_seeds("sim replace", count, replace_all), &ORDERS, count >= 3);
 }
 
+/// This seed has two replicas, of which one keeps cold values, and stops three nodes at once.
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_removal_does_not_wait_for_the_cold_values_of_a_stopped_node() {
+    assert_eq!(replace_all(8).violations, []);
+}
+
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn the_number_of_replicas_changes_under_faults() {

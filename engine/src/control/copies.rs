@@ -28,7 +28,7 @@ use memring_protocol::message::{
     RequestId,
 };
 use memring_protocol::popularity::Popularity;
-use memring_protocol::ring::{Epoch, NodeName};
+use memring_protocol::ring::{Epoch, MemberState, NodeName};
 use memring_protocol::version::{EvictionMark, Slot, Stamp, Version};
 use memring_protocol::witness::WitnessedValue;
 
@@ -148,12 +148,17 @@ impl LocalCopies {
         let replicas = layout.replicas(partition);
         // If a member leaves without a successor, its copy may be one of the majority that holds a write. So the
         // remaining replicas fetch from each other first. Their copies count in quorums meanwhile.
-        // So does a replica that becomes a keeper of cold items, because it needs their values.
-        let me = self.shared.topology().me();
+        // So does a replica that becomes a keeper of cold items, because it needs their values, unless all others have
+        // stopped: they have handed their values over, and waiting for them would only delay the move.
+        let topology = self.shared.topology();
+        let me = topology.me();
+        let has_stopped = |slot: Slot| topology.peer(slot).is_some_and(|peer| peer.state == MemberState::Restarting);
+        let has_source = || replicas.iter().any(|slot| Some(*slot) != me && !has_stopped(*slot));
         let rank = |replicas: &[Slot]| replicas.iter().position(|slot| Some(*slot) == me);
         let must_compare = layout.next_replicas(partition).is_some_and(|next| {
-            next.len() < replicas.len()
-                || rank(replicas).zip(rank(next)).is_some_and(|(from, to)| self.shared.keepers.is_gained(from, to))
+            let becomes_keeper =
+                rank(replicas).zip(rank(next)).is_some_and(|(from, to)| self.shared.keepers.is_gained(from, to));
+            next.len() < replicas.len() || (becomes_keeper && has_source())
         });
         let is_complete = roles.is_synced(partition);
         if must_compare || !is_complete {
