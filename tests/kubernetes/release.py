@@ -230,8 +230,10 @@ class Release:
         for pod, one in self.pods().items():
             if one["status"]["containerStatuses"][0]["restartCount"]:
                 log = self.run(f"kubectl logs {pod} --previous --tail 100")
-                self.check(forced and f"{pod} already runs at" in log, f"{name}: the container of {pod} has crashed")
-                self.figures.append(f"{pod} restarted because its name was still in use")
+                name_in_use = f"{pod} already runs at" in log
+                self.check(forced and name_in_use, f"{name}: the container of {pod} has crashed")
+                if name_in_use:
+                    self.figures.append(f"{pod} restarted because its name was still in use")
 
     def check_hooks(self, name):
         failed = {event["involvedObject"]["name"] for event in self.objects("events", "fieldSelector=reason%3DFailedPreStopHook")}
