@@ -124,6 +124,29 @@ fn two_of_three_saved_copies_are_enough_at_quorum_but_not_with_sloppy_writes() {
 }
 
 #[test]
+fn a_node_that_outlasts_a_long_stop_of_the_majority_confirms_their_saved_copies() {
+    let mut cluster = filled(ClusterOptions { adjust: |settings| settings.sloppy = true, ..options(3) });
+    stop(&mut cluster, &[0, 1]);
+    set(&mut cluster, 2, "k0", "new");
+    cluster.run_for(seconds(60));
+    start(&mut cluster, &[0, 1]);
+    assert_eq!(ALL.map(|node| cluster.count(node, "curr_items")), [KEYS as u64; 3]);
+    assert_eq!((get(&mut cluster, 0, "k0").as_deref(), hits(&mut cluster, 0)), (Some("new"), KEYS));
+}
+
+#[test]
+fn a_node_that_was_cut_off_brings_no_deleted_item_back_to_saved_copies() {
+    let mut cluster = filled(ClusterOptions { adjust: |settings| settings.sloppy = true, ..options(3) });
+    cluster.isolate(2);
+    cluster.run_for(seconds(60));
+    assert_eq!(cluster.call(0, "delete k0"), Some(Response::Deleted));
+    stop(&mut cluster, &[0, 1]);
+    cluster.network.heal();
+    start(&mut cluster, &[0, 1]);
+    assert_eq!((ALL.map(|node| get(&mut cluster, node, "k0")), hits(&mut cluster, 0)), ([None, None, None], KEYS - 1));
+}
+
+#[test]
 fn a_sloppy_write_in_an_old_term_is_not_undone_by_an_earlier_write_in_a_newer_one() {
     let mut cluster = filled(ClusterOptions { adjust: |settings| settings.sloppy = true, ..options(3) });
     let replicas = cluster.replicas_of(0, "k0");
@@ -140,6 +163,23 @@ fn a_sloppy_write_in_an_old_term_is_not_undone_by_an_earlier_write_in_a_newer_on
 
 #[test]
 fn a_saved_copy_is_dropped_if_the_other_replica_has_lost_its_tombstones() {
+    let (mut cluster, saves, _) = lose_tombstone_during_stop();
+    start(&mut cluster, &[saves]);
+    assert_eq!(ALL.map(|node| get(&mut cluster, node, "k0")), [None, None, None]);
+}
+
+#[test]
+fn an_isolated_replica_that_has_lost_its_tombstones_confirms_no_saved_copy() {
+    let (mut cluster, saves, crashes) = lose_tombstone_during_stop();
+    let third = ALL.into_iter().find(|node| ![saves, crashes].contains(node)).unwrap();
+    stop(&mut cluster, &[third]);
+    cluster.run_for(seconds(60));
+    start(&mut cluster, &[saves, third]);
+    assert_eq!(ALL.map(|node| get(&mut cluster, node, "k0")), [None, None, None]);
+}
+
+/// One replica of `k0` stops. The other deletes the key, crashes and recovers. Returns the two in that order.
+fn lose_tombstone_during_stop() -> (Cluster, usize, usize) {
     let mut cluster = filled(options(2));
     let [saves, crashes] = cluster.replicas_of(0, "k0")[..] else { panic!("two replicas") };
     stop(&mut cluster, &[saves]);
@@ -147,8 +187,7 @@ fn a_saved_copy_is_dropped_if_the_other_replica_has_lost_its_tombstones() {
     cluster.crash(crashes);
     cluster.start(crashes);
     assert!(cluster.run_until(seconds(60), |cluster| cluster.shared(crashes).unwrap().is_synced()));
-    start(&mut cluster, &[saves]);
-    assert_eq!(ALL.map(|node| get(&mut cluster, node, "k0")), [None, None, None]);
+    (cluster, saves, crashes)
 }
 
 #[test]

@@ -125,6 +125,7 @@ impl LocalCopies {
         }
         self.owned.fill(false);
         self.was_synced.fill(false);
+        self.saved.forget_isolated();
         self.last_statuses.clear();
         (self.recovery, self.reported_epoch) = (Recovery::default(), Epoch(0));
     }
@@ -183,8 +184,25 @@ impl LocalCopies {
         }
     }
 
-    /// Recovers all copies again, because this node may have missed writes. They do not count meanwhile.
-    pub(super) fn recover_all(&mut self) {
+    /// Recovers all copies again, because the others may have continued without this node. The copies still hold every
+    /// write that it has acknowledged, so the saved copies of returning replicas can be compared with them.
+    pub(super) fn recover_after_isolation(&mut self, now: Now, majority_seen_at: Mono) {
+        let Some(ring) = self.shared.topology().layout().map(|layout| layout.config.ring_id) else { return };
+        let counted_until = self.counted_until(now, majority_seen_at);
+        for partition in Partition::all().filter(|partition| self.shared.roles.is_synced(*partition)) {
+            self.saved.on_isolated(partition, ring, counted_until);
+        }
+        self.recover_all();
+    }
+
+    /// Recovers all copies again, because they lack the writes that another process has acknowledged in this name.
+    pub(super) fn recover_after_name_conflict(&mut self) {
+        self.saved.forget_isolated();
+        self.recover_all();
+    }
+
+    /// Starts to recover all copies. They do not count meanwhile.
+    fn recover_all(&mut self) {
         let Some(layout) = self.shared.topology().layout().cloned() else { return };
         for partition in Partition::all() {
             if self.owned[partition.index()] {
@@ -566,10 +584,7 @@ impl LocalCopies {
         let topology = Arc::clone(&self.shared.topology());
         let layout = topology.layout().filter(|layout| topology.me().is_some() && layout.config.members.len() > 1)?;
         let partitions: Vec<_> = Partition::all().filter(|owned| self.shared.roles.is_synced(*owned)).collect();
-        let margin = CLOCK_MARGIN.min(self.shared.settings().refound_after / 4);
-        // The others may give a cut-off node up, so its copies surely counted only until it last saw a majority.
-        let cut_off_ms = now.mono.since(majority_seen_at).as_millis() as u64;
-        let counted_until = UnixMillis((now.cluster.0 + margin.as_millis() as u64).saturating_sub(cut_off_ms));
+        let counted_until = self.counted_until(now, majority_seen_at);
         let complete_since = partitions.iter().map(|saved| self.saved.complete_since(*saved)).max().unwrap_or_default();
         Some(SavedCopies {
             name: self.shared.settings().name.clone(),
@@ -583,5 +598,12 @@ impl LocalCopies {
             prefixes: (**self.shared.store.prefixes().table()).clone(),
             partitions,
         })
+    }
+
+    /// The others may give a cut-off node up, so its copies surely counted only until it last saw a majority.
+    fn counted_until(&self, now: Now, majority_seen_at: Mono) -> UnixMillis {
+        let margin = CLOCK_MARGIN.min(self.shared.settings().refound_after / 4);
+        let cut_off_ms = now.mono.since(majority_seen_at).as_millis() as u64;
+        UnixMillis((now.cluster.0 + margin.as_millis() as u64).saturating_sub(cut_off_ms))
     }
 }

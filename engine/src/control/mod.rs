@@ -423,9 +423,10 @@ impl Control {
 
     /// Advances the recovery of this node's copies, and notifies the keeper when all are complete.
     fn recover(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let majority_seen_at = self.peers.majority_seen_at();
         if self.peers.ends_long_isolation(now) {
             tracing::warn!("this node was cut off from the ring for too long: comparing all copies");
-            self.copies.recover_all();
+            self.copies.recover_after_isolation(now, majority_seen_at);
         }
         for name in self.copies.poll_last_stops(now) {
             if let Some(peer) = self.address_of(&name) {

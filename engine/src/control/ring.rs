@@ -185,7 +185,7 @@ impl Control {
     fn recover_after_name_conflict(&mut self, other: &NodeId) {
         let (name, there) = (&other.name, other.peer);
         tracing::warn!("other nodes have used another process named {name}, at {there}: comparing all copies");
-        self.copies.recover_all();
+        self.copies.recover_after_name_conflict();
     }
 
     /// Makes this process exit, because another has its name. Until then it answers no client from its own copies.

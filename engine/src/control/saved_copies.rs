@@ -11,6 +11,9 @@
 //! A copy's *provenance* says since when it was complete, and until when the others cannot have given it up as lost. If
 //! another copy was rebuilt after that, it may lack the tombstones of items that the saved copy would bring back.
 //!
+//! A node that was long without a majority must recover its own copies too. These *isolated* copies are as good as if
+//! it had saved them when it lost the majority, so they have a provenance and can complete a saved copy.
+//!
 //! While a replica has a candidate, it answers ordinary fetches with "busy" (retry) instead of "recovering". So no
 //! other replica starts the partition empty, and no item returns after a client has seen a miss.
 
@@ -60,6 +63,7 @@ pub(super) struct SavedCopyTracker {
     first_config: Option<(RingId, Epoch)>,
     provenance: Option<Provenance>,
     candidates: BTreeMap<Partition, SavedCopyQuorum>,
+    isolated: BTreeMap<Partition, Provenance>,
     /// Whether a member is known to have acknowledged writes that only one replica held.
     single_copies: bool,
     /// By partition: since when the copy has been complete without a break.
@@ -82,6 +86,7 @@ impl SavedCopyTracker {
             first_config: None,
             provenance: saved.as_ref().map(|saved| saved.provenance),
             candidates: BTreeMap::new(),
+            isolated: BTreeMap::new(),
             single_copies: saved.as_ref().is_some_and(|saved| saved.single_copies),
             complete_since: vec![UnixMillis(0); usize::from(PARTITIONS)],
             undecided: saved.map(Box::new),
@@ -196,13 +201,26 @@ impl SavedCopyTracker {
         !self.candidates.is_empty()
     }
 
-    /// Records that the saved copy of a partition was cleared. Returns whether it was a candidate.
+    /// Records that a copy that was complete stops counting, because this node was long without a majority.
+    pub(super) fn on_isolated(&mut self, partition: Partition, ring: RingId, counted_until: UnixMillis) {
+        let complete_since = self.complete_since(partition);
+        self.isolated.insert(partition, Provenance { ring, complete_since, counted_until });
+    }
+
+    /// Records that the isolated copies can no longer complete a saved copy.
+    pub(super) fn forget_isolated(&mut self) {
+        self.isolated.clear();
+    }
+
+    /// Records that the copy of a partition was cleared. Returns whether it was a candidate.
     pub(super) fn forget(&mut self, partition: Partition) -> bool {
+        self.isolated.remove(&partition);
         self.candidates.remove(&partition).is_some()
     }
 
     /// Records that a copy that did not count is complete from now on. Returns whether it is a saved one.
     pub(super) fn on_complete(&mut self, now: UnixMillis, partition: Partition) -> bool {
+        self.isolated.remove(&partition);
         let kept = self.candidates.remove(&partition).and(self.provenance);
         self.complete_since[partition.index()] = kept.map_or(now, |provenance| provenance.complete_since);
         kept.is_some()
@@ -223,21 +241,14 @@ impl SavedCopyTracker {
             let is_rebuilt = requester.is_some_and(|theirs| self.complete_since(partition) > theirs.counted_until);
             return if is_rebuilt { Err(Denial::Rebuilt) } else { Ok(()) };
         }
+        if let (Some(own), Some(requester)) = (self.isolated.get(&partition), requester) {
+            return check_periods_overlap(*own, requester);
+        }
         if !self.may_keep(partition) {
             return Err(Denial::Refused(Refusal::Recovering));
         }
-        // Two saved copies may complete each other only if each was already complete while the other still counted.
         match (self.provenance, requester) {
-            (Some(own), Some(requester)) if !self.is_querying() => {
-                if own.ring != requester.ring || own.complete_since > requester.counted_until {
-                    Err(Denial::Rebuilt)
-                } else if requester.complete_since > own.counted_until {
-                    // This copy is the outdated one, as this node will learn from its own request.
-                    Err(Denial::Refused(Refusal::Recovering))
-                } else {
-                    Ok(())
-                }
-            }
+            (Some(own), Some(requester)) if !self.is_querying() => check_periods_overlap(own, requester),
             _ => Err(Denial::Refused(Refusal::Busy)),
         }
     }
@@ -248,5 +259,17 @@ impl SavedCopyTracker {
 
     pub(super) fn note_single_copies(&mut self, single_copies: bool) {
         self.single_copies |= single_copies;
+    }
+}
+
+/// A copy that does not count may complete a saved one only if each was already complete while the other still counted.
+fn check_periods_overlap(own: Provenance, requester: Provenance) -> Result<(), Denial> {
+    if own.ring != requester.ring || own.complete_since > requester.counted_until {
+        Err(Denial::Rebuilt)
+    } else if requester.complete_since > own.counted_until {
+        // This copy is the outdated one, as this node will learn from its own request.
+        Err(Denial::Refused(Refusal::Recovering))
+    } else {
+        Ok(())
     }
 }
