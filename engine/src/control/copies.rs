@@ -28,7 +28,7 @@ use memring_protocol::message::{
     RequestId,
 };
 use memring_protocol::popularity::Popularity;
-use memring_protocol::ring::{Epoch, MemberState, NodeName};
+use memring_protocol::ring::{Epoch, NodeName};
 use memring_protocol::version::{EvictionMark, Slot, Stamp, Version};
 use memring_protocol::witness::WitnessedValue;
 
@@ -153,8 +153,7 @@ impl LocalCopies {
         // stopped: they have handed their values over, and waiting for them would only delay the move.
         let topology = self.shared.topology();
         let me = topology.me();
-        let has_stopped = |slot: Slot| topology.peer(slot).is_some_and(|peer| peer.state == MemberState::Restarting);
-        let has_source = || replicas.iter().any(|slot| Some(*slot) != me && !has_stopped(*slot));
+        let has_source = || replicas.iter().any(|slot| Some(*slot) != me && !topology.has_stopped(*slot));
         let rank = |replicas: &[Slot]| replicas.iter().position(|slot| Some(*slot) == me);
         let must_compare = layout.next_replicas(partition).is_some_and(|next| {
             let becomes_keeper =

@@ -22,7 +22,7 @@ use memring_protocol::level::majority;
 use memring_protocol::message::{
     AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, Refusal, Request, VersionList,
 };
-use memring_protocol::ring::{Epoch, MemberState, MemberStatus, RingMember};
+use memring_protocol::ring::{Epoch, MemberStatus, RingMember};
 use memring_protocol::version::{Slot, Stamp};
 
 use super::calls::{CallKind, ControlCalls};
@@ -273,7 +273,7 @@ impl Departure {
         let other_members = layout.config.members.iter().filter(|member| member.slot != me);
         for RingMember { name, slot, standing: status, .. } in other_members {
             if shared.is_down(topology, *slot) {
-                let has_stopped = topology.peer(*slot).is_some_and(|peer| peer.state == MemberState::Restarting);
+                let has_stopped = topology.has_stopped(*slot);
                 has_failed |= !has_stopped;
                 departing += usize::from(has_stopped && self.seen_up.contains(slot));
                 continue;

@@ -182,6 +182,11 @@ impl Topology {
             || self.peer(slot).is_some_and(|peer| matches!(peer.state, MemberState::Alive | MemberState::Suspect))
     }
 
+    /// Whether a member has announced a planned stop, and has not returned yet.
+    pub(crate) fn has_stopped(&self, slot: Slot) -> bool {
+        self.peer(slot).is_some_and(|peer| peer.state == MemberState::Restarting)
+    }
+
     /// Whether the ring has any member that may answer.
     pub fn has_member_up(&self) -> bool {
         self.layout.as_ref().is_some_and(|layout| layout.config.members.iter().any(|member| self.is_up(member.slot)))
