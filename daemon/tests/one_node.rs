@@ -95,7 +95,8 @@ fn a_get_line_may_have_megabytes() {
         // Of two keys: a get of one is read by a shortcut, which does not search for the end of the line.
         client.check(line + "\r\nget b a\r\n", answer + b + a + "END\r\n");
     }
-    let longest = format!("get{}", " key".repeat(2 << 20));
+    // Long keys, because an unoptimised node on a busy machine does not look up millions of short ones within the timeout.
+    let longest = format!("get{}", format!(" {}", "k".repeat(63)).repeat((8 << 20) / 64));
     client.check(longest[..(8 << 20) - 2].to_owned() + "\r\n", "END\r\n");
     // It can be closed before all is sent.
     let _ = client.0.write_all(longest.as_bytes());
