@@ -423,8 +423,7 @@ impl Control {
 
     /// Advances the recovery of this node's copies, and notifies the keeper when all are complete.
     fn recover(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let majority_seen_at = self.peers.majority_seen_at();
-        if self.peers.ends_long_isolation(now) {
+        if let Some(majority_seen_at) = self.peers.poll_long_isolation(now) {
             tracing::warn!("this node was cut off from the ring for too long: comparing all copies");
             self.copies.recover_after_isolation(now, majority_seen_at);
         }

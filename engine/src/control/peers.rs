@@ -426,16 +426,18 @@ impl PeerMonitor {
         self.majority_seen_at = now.mono;
     }
 
-    /// Returns true when this node regains a majority after it was cut off for as long as the others wait for a missing
+    /// Returns when this node last saw a majority, if it regains one now after as long as the others wait for a missing
     /// replica. They may have continued without it, so it must recover all its copies.
-    pub(super) fn ends_long_isolation(&mut self, now: Now) -> bool {
+    pub(super) fn poll_long_isolation(&mut self, now: Now) -> Option<Mono> {
         if !self.is_majority(|peer| self.is_responsive(peer)) {
-            return false;
+            return None;
         }
         // The time counts from the last contact, because a frozen process notices its absence only when it runs again.
         // A node that is cut off needs a round to notice, so add that. Gaps below `FLUSH_SYNC_TTL` never count.
-        let alone = now.mono.since(std::mem::replace(&mut self.majority_seen_at, now.mono));
-        alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after
+        let seen_at = std::mem::replace(&mut self.majority_seen_at, now.mono);
+        let alone = now.mono.since(seen_at);
+        let is_long = alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after;
+        is_long.then_some(seen_at)
     }
 
     /// The status of each member as a source for recovery. If one has been absent for long, all members are pinged from
