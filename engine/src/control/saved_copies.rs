@@ -12,7 +12,7 @@
 //! another copy was rebuilt after that, it may lack the tombstones of items that the saved copy would bring back.
 //!
 //! A node that was long without a majority must recover its own copies too. These *isolated* copies are as good as if
-//! it had saved them when it lost the majority, so they have a provenance and can complete a saved copy.
+//! it had saved them when it lost the majority, so they have a provenance and can confirm a saved copy.
 //!
 //! While a replica has a candidate, it answers ordinary fetches with "busy" (retry) instead of "recovering". So no
 //! other replica starts the partition empty, and no item returns after a client has seen a miss.
@@ -63,6 +63,7 @@ pub(super) struct SavedCopyTracker {
     first_config: Option<(RingId, Epoch)>,
     provenance: Option<Provenance>,
     candidates: BTreeMap<Partition, SavedCopyQuorum>,
+    /// The copies that were synced before a long isolation, until each is synced again or emptied.
     isolated: BTreeMap<Partition, Provenance>,
     /// Whether a member is known to have acknowledged writes that only one replica held.
     single_copies: bool,
@@ -207,7 +208,7 @@ impl SavedCopyTracker {
         self.isolated.insert(partition, Provenance { ring, complete_since, counted_until });
     }
 
-    /// Records that the isolated copies can no longer complete a saved copy.
+    /// Records that the isolated copies can no longer confirm a saved copy.
     pub(super) fn forget_isolated(&mut self) {
         self.isolated.clear();
     }
@@ -262,7 +263,7 @@ impl SavedCopyTracker {
     }
 }
 
-/// A copy that does not count may complete a saved one only if each was already complete while the other still counted.
+/// A copy that does not count may confirm a saved one only if each was already complete while the other still counted.
 fn check_periods_overlap(own: Provenance, requester: Provenance) -> Result<(), Denial> {
     if own.ring != requester.ring || own.complete_since > requester.counted_until {
         Err(Denial::Rebuilt)
