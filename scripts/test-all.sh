@@ -100,7 +100,7 @@ run_part_with_binary() {
     packages) step "installed, and as a package" scripts/packages.sh ;;
     short-faults) step "short fault run" env WRITES=30000 SECONDS_A_FAULT=3 scripts/faults.sh kills minority ;;
     faults) step "faults" scripts/faults.sh ;;
-    idle) step "idle nodes" scripts/idle.sh ;;
+    idle) alone "idle nodes" scripts/idle.sh ;;
     pods) step "pods" scripts/kubernetes.sh ;;
     upgrade) step_seconds_max=3600 step "earlier releases in one ring" scripts/upgrade.sh ;;
   esac
