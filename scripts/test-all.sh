@@ -36,7 +36,11 @@ simulate() { beside "$1" env "$2" cargo "${idly[@]}" test --locked "${@:3}" --sh
 run_part() {
   case $1 in
     test) step "make test" scripts/test.sh ;;
-    lint) step "make lint" scripts/lint.sh ;;
+    lint)
+      # In the foreground, because two installs must not run at once.
+      step "linters" scripts/install-tools.sh linters
+      beside "make lint" chrt --idle 0 scripts/lint.sh
+      ;;
     simulator)
       simulate "100 simulated clusters" SIM_SEEDS=100 --test cluster -- sim:: removals:: --include-ignored
       simulate "replaced nodes and other numbers of copies" SIM_SEEDS=50 --test cluster -- reconfiguration:: --include-ignored
@@ -58,7 +62,7 @@ run_part_with_binary() {
   case $1 in
     # More seeds, and every ignored test that no other part runs.
     slow-tests)
-      step "20 simulated clusters" env SIM_SEEDS=20 cargo test --locked --test cluster -- sim:: --skip seeds_that --show-output
+      simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim:: --skip seeds_that
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
         --skip faults:: --skip client:: --skip hundred --skip repair::a_million --skip for_long --skip older_release --skip mixed_ring
       ;;
