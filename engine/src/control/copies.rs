@@ -606,3 +606,29 @@ impl LocalCopies {
         UnixMillis((now.cluster.0 + margin.as_millis() as u64).saturating_sub(cut_off_ms))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::replica::delta::Denial;
+    use crate::state::Settings;
+    use crate::tests::found;
+
+    #[test]
+    fn isolated_copies_confirm_nothing_after_a_name_conflict_or_a_merge() {
+        for invalidate in [LocalCopies::recover_after_name_conflict, LocalCopies::clear] {
+            let settings = Settings::single_node(NodeName::new("n1").expect("a legal name"));
+            let (shared, mut control, now) = found(settings, UnixMillis(1_800_000_000_000));
+            let ring = shared.topology().layout().expect("it has a ring").config.ring_id;
+            let saved = Some(Provenance { ring, complete_since: now.cluster, counted_until: now.cluster });
+            let partition = Partition::all().next().expect("there are partitions");
+            let confirm = |copies: &LocalCopies| {
+                copies.saved.check_can_serve(partition, shared.roles.is_synced(partition), saved)
+            };
+            control.copies.recover_after_isolation(now, now.mono);
+            assert_eq!(confirm(&control.copies), Ok(()));
+            invalidate(&mut control.copies);
+            assert_eq!(confirm(&control.copies), Err(Denial::Refused(Refusal::Recovering)));
+        }
+    }
+}
