@@ -48,11 +48,17 @@ impl Cluster {
     }
 
     fn start_all(&mut self) {
-        self.nodes = std::thread::scope(|scope| {
+        self.start_from(0);
+    }
+
+    /// Starts this node and all later ones at once.
+    fn start_from(&mut self, first: usize) {
+        let started: Vec<Node> = std::thread::scope(|scope| {
             let cluster = &*self;
-            let starting = [0, 1, 2].map(|node| scope.spawn(move || cluster.spawn(node)));
-            starting.map(|node| node.join().expect("it starts")).into()
+            let starting: Vec<_> = (first..3).map(|node| scope.spawn(move || cluster.spawn(node))).collect();
+            starting.into_iter().map(|node| node.join().expect("it starts")).collect()
         });
+        self.nodes.splice(first.., started);
         self.nodes.iter().for_each(until_synced);
     }
 
@@ -161,6 +167,28 @@ fn a_full_cache_survives_the_restart_of_one_member_and_of_all() {
     let (log, traffic) = cluster.start_last();
     println!("one member after a crash: {traffic} bytes of traffic, {:.0} % of its data; {log}", percent(traffic));
     assert!((90.0..120.0).contains(&percent(traffic)));
+}
+
+#[test]
+#[ignore = "slow: fills three nodes and waits for --refound-after"]
+#[expect(clippy::disallowed_methods, reason = "the nodes must be away for a real time")]
+fn a_full_sloppy_cache_survives_a_long_stop_of_the_majority() {
+    let options = ["-m", "16", "--data-dir", "{}", "--sloppy", "--refound-after", "10s", "--stop-wait", "1s"];
+    let mut cluster = Cluster::start(&options);
+    let keys = 0..3000;
+    cluster.set(keys.clone(), 8000);
+    assert!(stat(&cluster.nodes[0], "evictions") > 0, "the cache is full");
+    let before = cluster.hits(keys.clone());
+
+    cluster.stop(1..3, "TERM");
+    std::thread::sleep(Duration::from_secs(12));
+    cluster.start_from(1);
+    let after = cluster.hits(keys);
+    assert!(before > 1000 && after * 100 >= before * 99, "{after} of {before} items kept");
+    for node in &cluster.nodes[1..] {
+        let fetched = stat(node, "recovery_bytes");
+        assert!(fetched < 1 << 20, "it fetched {fetched} bytes instead of keeping its saved items");
+    }
 }
 
 #[test]
