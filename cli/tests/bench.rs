@@ -114,6 +114,7 @@ fn texts(path: &Path) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_load_is_drawn_and_each_second_has_a_row() {
     let (node, folder) = (Node::alone(), tempfile::tempdir().expect("a folder"));
     let [svg, png, csv] = ["run.svg", "run.PNG", "run.csv"].map(|name| folder.path().join(name));
@@ -196,6 +197,7 @@ fn what_cannot_be_written_is_said_before_the_load() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_server_that_dies_is_counted_and_not_timed() {
     let mut node = Node::alone();
     let mut load = Process::start(bench(&node, "--rate 500 --duration 3s --timeout 500ms").stdout(Stdio::piped()));

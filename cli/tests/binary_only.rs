@@ -28,6 +28,7 @@ fn check_item_commands(run: impl Fn(&[&str]) -> (Option<i32>, String, String)) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn all_commands_work_with_a_node_that_requires_sasl() {
     let folder = tempfile::tempdir().expect("a folder");
     std::fs::write(folder.path().join("users"), "ops:se:cret:role=admin\napp:x:role=read-only\n").expect("written");

@@ -9,6 +9,7 @@ use crate::operator::{cluster, finds, run, sees, stores, three};
 use crate::real::{Node, Process, capture, memring};
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_drain_is_reported_in_lines_and_again_when_it_is_over() {
     let [first, second] = Node::pair(["n1", "n2"]);
     let set = capture(&mut memring(&["set", "k", "v", "--server", &second.address]));
@@ -37,6 +38,7 @@ fn a_drain_is_reported_in_lines_and_again_when_it_is_over() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_drain_that_costs_the_quorum_needs_force_and_can_be_cancelled() {
     let [first, second, third] = three(&[]);
     stores(&first, "k", "v");

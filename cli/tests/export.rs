@@ -16,6 +16,7 @@ fn exchange(node: &Node, requests: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_file_brings_all_items_to_another_cluster() {
     let (pair, other, folder) =
         (Node::pair(["a", "b"]), Node::start(&["--replicas", "1", "-I", "2m"]), empty_folder("exported"));
@@ -153,6 +154,7 @@ fn numbers_after(before: &str, bytes: &[u8]) -> BTreeSet<u32> {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn keys_and_export_agree_with_get_when_nodes_have_evicted_different_keys() {
     // At quorum, whether a single copy is found can depend on which replica is the fastest.
     let options = ["--replicas", "3", "--read", "all", "-t", "1"];

@@ -26,6 +26,7 @@ fn found(node: &Node) -> usize {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_flush_empties_a_node_at_once_or_over_a_time() {
     let node = Node::alone();
     fill(&node);

@@ -198,6 +198,7 @@ fn a_prefix_a_refusal_and_a_second_run_are_counted() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_ring_is_copied_each_item_once() {
     let (pair, node, folder) = (Node::pair(["a", "b"]), Node::alone(), empty_folder("ring"));
     Client::of(&pair[0].address).store((0..500).map(|number| (format!("item-{number} 1 F3 T600"), &b"x"[..])));
@@ -210,6 +211,7 @@ fn a_ring_is_copied_each_item_once() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_source_may_want_a_login_and_tls_of_its_own() {
     let folder = empty_folder("secure");
     let path = |name: &str| folder.join(name).to_string_lossy().into_owned();
@@ -432,6 +434,7 @@ fn temporary_refusals_of_the_source_are_retried() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_target_that_is_too_small_gets_a_warning() {
     let (source, small) = (Node::alone(), Node::start(&["--replicas", "1", "-t", "1", "-m", "4"]));
     let (value, folder) = ([b'v'; 8000], empty_folder("too-small"));

@@ -75,6 +75,7 @@ fn text_requests() -> String {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_client_of_a_port_with_a_prefix_sees_its_own_keys_as_it_names_them() {
     let nodes = cluster();
     let (whole, prefixed) = (&nodes[0].0.address, &nodes[1].1);
@@ -255,6 +256,7 @@ fn users_and_limits_know_whole_keys_and_tls_works_as_at_other_ports() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_delayed_flush_of_a_prefix_outlasts_the_restart_of_a_lone_node() {
     let (folder, prefixed) = (tempfile::tempdir().expect("a folder"), format!("127.0.0.1:{}", unused_port()));
     let (listen, folder) = (format!("127.0.0.1,{prefixed}/{PREFIX}"), folder.path().to_str().expect("text"));

@@ -55,6 +55,7 @@ fn twin(join: &Node) -> Command {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "a supervisor waits between two starts")]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_supervisor_that_starts_a_second_process_again_and_again_changes_nothing_for_clients() {
     let nodes = cluster();
     let stops = AtomicBool::new(false);
@@ -79,6 +80,7 @@ fn a_supervisor_that_starts_a_second_process_again_and_again_changes_nothing_for
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn who_was_replaced_in_its_sleep_ends_when_it_wakes() {
     let [first, mut second, third] = cluster();
     signal("STOP", second.process.0.id());

@@ -64,6 +64,7 @@ fn a_node_advertises_the_address_on_the_route_to_its_peers() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_on_every_address_is_reached_by_both_families_and_by_an_address_without_brackets() {
     if !are_there_namespaces() {
         return;
@@ -91,6 +92,7 @@ fn a_node_on_every_address_is_reached_by_both_families_and_by_an_address_without
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn nodes_of_both_families_meet() {
     if !are_there_namespaces() {
         return;

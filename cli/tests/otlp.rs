@@ -207,6 +207,7 @@ fn rejected_spans_count_as_dropped_with_the_reason_in_the_log() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_busy_receiver_is_retried_no_sooner_than_it_wants() {
     let responses: &[Response] = &[("429 Too Many\r\nretry-after: 2", b""), OK, ("503 Busy\r\nretry-after: 300", b"")];
     let receiver = Receiver::start(None, responses);
@@ -221,6 +222,7 @@ fn a_busy_receiver_is_retried_no_sooner_than_it_wants() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_receiver_that_never_answers_is_given_up() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = silent.local_addr().expect("an address").to_string();

@@ -169,6 +169,7 @@ fn a_pod_that_restarts_waits_for_the_pods_that_a_scale_in_removes() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_api_server_that_is_busy_is_retried() {
     let authority = Authority::new();
     let answers = ["HTTP/1.0 429 Too Many Requests\r\n\r\n{}", "HTTP/1.0 503 Service Unavailable\r\n\r\n{}"];

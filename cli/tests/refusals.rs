@@ -181,6 +181,7 @@ fn the_certificate_of_one_node_does_not_serve_another() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_was_killed_is_not_taken_for_another() {
     let mut cluster = TlsCluster::start();
     let [join, port] = [0, 1].map(|node| cluster.nodes[node].peers);

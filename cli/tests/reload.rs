@@ -126,6 +126,7 @@ fn a_memory_limit_that_would_do_harm_is_refused() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn levels_decide_the_next_request() {
     let mut node = Configured::start("", &["--replicas", "2", "--name", "n1"]);
     let second = Node::start(&["--replicas", "2", "--name", "n2", "--join", &node.node.peers]);

@@ -22,6 +22,7 @@ fn only_a_member_that_is_down_is_removed() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_removed_node_that_returns_starts_empty() {
     let [first, second, third] = three(&[]);
     assert_eq!(run(&first, &["set", "old", "v", "--level", "all"]).0, Some(0));

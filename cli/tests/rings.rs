@@ -37,6 +37,7 @@ fn port_of(address: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_at_an_address_of_another_cluster_with_the_same_names_disturbs_neither() {
     let cluster = || {
         let first = Node::start(&["-t", "1", "--name", "n1", "--replicas", "2"]);

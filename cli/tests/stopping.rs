@@ -74,6 +74,7 @@ fn count(node: &Node, requests: &str, begin: &str) -> usize {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn values_on_disks_outlast_a_planned_stop_and_no_crash_of_a_node_that_is_alone() {
     let folder = tempfile::tempdir().expect("a folder");
     let [one, two, data] = ["one:64m", "two:128m", "data"].map(|name| folder.path().join(name).display().to_string());

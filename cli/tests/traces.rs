@@ -192,6 +192,7 @@ fn traced(receiver: &Receiver, copies: usize, request: impl Fn(&str)) -> (String
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_request_at_quorum_arrives_whole_from_all_nodes() {
     let (receiver, url) = Receiver::start();
     let options = ["--traces-to", &url, "--traces-ratio", "0"];

@@ -46,6 +46,7 @@ fn what_is_wrong_with_a_join_address_is_logged() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_whose_join_addresses_are_all_itself_says_so() {
     let port = unused_port().to_string();
     let node = Node::start_at(&port, &["--expect", "2", "--join", &format!("127.0.0.1:{port}")]);

@@ -132,6 +132,7 @@ fn values_beyond_the_budget_wait_in_order() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn who_sends_a_large_value_too_slowly_does_not_hold_up_others() {
     let node = node(MIB, 7 * MIB);
     let (mut slow, mut client) = (node.connect(), node.connect());
@@ -147,6 +148,7 @@ fn who_sends_a_large_value_too_slowly_does_not_hold_up_others() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_reader_ends_with_the_bytes_that_it_began_with() {
     let node = node(16 * MIB, 30 * MIB);
     let (mut client, mut slow) = (node.connect(), slow_client(&node));

@@ -52,6 +52,7 @@ fn every_module_that_the_page_imports_is_served() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn the_history_has_the_memory_and_the_start_of_the_node() {
     let node = OneNode::start(Config::default());
     node.connect().check("set a 0 0 1\r\nx\r\n", "STORED\r\n");
@@ -66,6 +67,7 @@ fn the_history_has_the_memory_and_the_start_of_the_node() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_key_that_is_read_much_is_seen() {
     let node = OneNode::start(Config::default());
     let (mut client, value) = (node.connect(), "VALUE <b>ä 0 1\r\nx\r\nEND\r\n".repeat(1000));

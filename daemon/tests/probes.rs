@@ -48,6 +48,7 @@ fn open_probes_answer_default_checks_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_finds_no_ring_is_live_and_not_ready() {
     let nobody = JoinTarget { host: "127.0.0.1".to_owned(), port: Some(free_port()) };
     let node = OneNode::start_unready(Config { join: vec![nobody], ..config_with(|engine| engine.expect = Some(1)) });

@@ -15,6 +15,7 @@ const GETS: usize = 2000;
 const UNSENT_MAX: u64 = (64 << 20) + (SLOW_CLIENTS as u64 + 1) * (80 << 10);
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn clients_that_do_not_read_are_bounded_together_and_closed() {
     let node = OneNode::start(config_with(|engine| engine.store.memory_limit_bytes = 64 << 20));
     let mut client = node.connect();

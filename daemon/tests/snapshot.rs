@@ -121,6 +121,7 @@ fn back(dir: &Path, bytes: &[u8], config: Config) -> usize {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn what_is_torn_or_changed_is_left_out_and_nothing_else() {
     let dir = tempfile::tempdir().expect("a folder");
     let node = start(dir.path(), Config::default());

@@ -462,6 +462,7 @@ fn a_watcher_that_has_ended_its_side_still_watches() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_slow_watcher_learns_how_much_it_missed() {
     const KEYS: usize = 100;
     let node = OneNode::start(Config::default());

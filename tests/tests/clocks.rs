@@ -49,6 +49,7 @@ fn is_held(cluster: &mut Cluster, node: usize, key: &str) -> bool {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_whose_clock_is_an_hour_off_goes_by_the_others_time() {
     for seed in 0..share_of(30, 5) {
         let mut cluster = with_one_off(seed, hour_either_way(seed));
@@ -163,6 +164,7 @@ fn beside_nodes_that_know_whole_seconds_an_item_ends_no_sooner_and_a_second_late
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn dates_follow_wall_clocks_that_are_corrected_one_after_the_other_and_nothing_else_does() {
     for seed in 0..share_of(15, 5) {
         let mut cluster = Cluster::new(ClusterOptions::default(), seed);
@@ -258,6 +260,7 @@ fn an_expiry_comes_on_every_copy_at_its_moment_whatever_the_clocks_show() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_delayed_flush_comes_at_its_moment_though_a_node_starts_with_a_clock_an_hour_ahead() {
     for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);

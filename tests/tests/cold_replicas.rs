@@ -146,6 +146,7 @@ fn an_item_whose_keeper_is_away_is_a_miss_until_it_returns_unless_it_was_deleted
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_outdated_value_is_not_used_when_the_newest_has_only_witness_records_left() {
     for (outdated, evicts_witnesses) in [(0, false), (1, false), (2, false), (1, true), (2, true)] {
         let mut cluster = ring(ClusterOptions { hint_memory_bytes: 0, ..options() });
@@ -254,6 +255,7 @@ fn a_replica_that_leads_as_a_spare_drops_its_copies_once_the_keeper_has_them() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn disks_hold_each_cold_item_once_and_keep_it_over_a_crash() {
     let items = 3 * ITEMS;
     let mut cluster = ring(ClusterOptions { value_segments: Some(2048), ..options() });

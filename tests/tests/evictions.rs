@@ -234,6 +234,7 @@ fn what_a_write_did_not_find_does_not_return_with_copies_that_were_being_restore
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_leader_does_not_use_the_single_copy_of_a_replica_that_missed_a_write() {
     for command in ["append key 0 0 1\r\n!", "gat 100 key"] {
         let (mut cluster, [leader, _, outdated]) = ring_with_an_outdated_copy(1);
@@ -252,6 +253,7 @@ fn a_quorum_read_removes_a_copy_that_can_never_be_proven() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_new_leader_does_not_use_an_outdated_copy() {
     for_seeds(40, |seed| {
         let (mut cluster, [leader, second, outdated]) = ring_with_an_outdated_copy(seed);

@@ -176,6 +176,7 @@ fn a_flush_spreads_from_node_to_node_without_any_client() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_flush_reaches_a_node_that_joins_later() {
     for seed in 0..share_of(10, 5) {
         let options = ClusterOptions { nodes: 4, ..ClusterOptions::default() };
@@ -199,6 +200,7 @@ fn a_flush_reaches_a_node_that_joins_later() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn hints_from_before_a_flush_bring_nothing_back() {
     for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
@@ -256,6 +258,7 @@ fn a_delayed_flush_happens_on_nodes_that_were_away_when_it_was_requested_or_when
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_delayed_flush_that_was_replaced_while_a_node_was_away_never_happens() {
     for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
@@ -278,6 +281,7 @@ fn a_delayed_flush_that_was_replaced_while_a_node_was_away_never_happens() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_flush_that_misses_a_majority_of_some_replicas_says_so_and_reaches_them_later() {
     for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::started(ClusterOptions::ring_of(5), seed);

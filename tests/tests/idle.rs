@@ -33,6 +33,7 @@ fn what_an_idle_node_says_does_not_grow_with_their_number() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn the_first_write_after_a_pause_queries_the_replicas_and_goes_on() {
     for_seeds(40, |seed| {
         let nodes = 3 + seed as usize % 4;
@@ -52,6 +53,7 @@ fn the_first_write_after_a_pause_queries_the_replicas_and_goes_on() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_idle_node_that_falls_silent_is_avoided_as_soon_as_it_is_queried() {
     for_seeds(40, |seed| {
         let mut cluster = Cluster::started(options(5), seed);

@@ -103,6 +103,7 @@ fn a_repeated_get_of_many_keys_sends_one_key() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_changed_entry_is_not_confirmed() {
     for change in ["set key 0 1000 3\r\nnew", "append key 0 0 10\r\n0123456789", "touch key 5", "delete key"] {
         let mut reader = Reader::warm();
@@ -180,6 +181,7 @@ fn a_paused_replica_and_one_of_another_epoch_send_no_log() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_restart_a_recovery_and_a_ring_change_revoke_all_confirmations() {
     let restart = |cluster: &mut Cluster, replica| {
         cluster.crash(replica);

@@ -311,6 +311,7 @@ fn a_write_in_doubt_may_have_happened() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn what_every_copy_has_taken_is_read_from_any_one_of_them() {
     for seed in 0..5 {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);

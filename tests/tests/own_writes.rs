@@ -155,6 +155,7 @@ fn a_client_reads_what_it_wrote_while_a_replica_is_slow_or_stands_still() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_client_reads_what_it_wrote_while_a_replica_dies_and_returns() {
     for_seeds(24, |seed| {
         let mut cluster = two_copies(seed);

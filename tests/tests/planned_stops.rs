@@ -51,6 +51,7 @@ fn start(cluster: &mut Cluster, nodes: &[usize]) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_member_keeps_its_items_and_fetches_only_what_has_changed_whatever_its_clock_and_address() {
     let mut cluster = filled(options(3));
     assert_eq!(cluster.call(0, "set minutes 0 600 1\r\nx"), Some(Response::Stored));
@@ -73,6 +74,7 @@ fn a_member_keeps_its_items_and_fetches_only_what_has_changed_whatever_its_clock
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_whole_cluster_returns_warm_with_any_number_of_copies() {
     for replicas in [1, 2, 3] {
         let mut cluster = filled(ClusterOptions { value_segments: Some(512), ..options(replicas) });
@@ -112,6 +114,7 @@ fn a_first_node_without_join_waits_for_the_others_and_keeps_its_items() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn two_of_three_saved_copies_are_enough_at_quorum_but_not_with_sloppy_writes() {
     for (sloppy, expected) in [(false, KEYS), (true, 0)] {
         let sloppy_options = ClusterOptions { adjust: |settings| settings.sloppy = true, ..options(3) };

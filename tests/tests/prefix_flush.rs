@@ -215,6 +215,7 @@ fn a_prefix_flush_needs_a_majority() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_full_table_refuses_new_prefixes_until_a_wider_flush_makes_space() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 7);
     write_keys(&mut cluster, 0, "kept:");

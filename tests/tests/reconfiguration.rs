@@ -129,6 +129,7 @@ fn a_node_of_a_large_ring_stops_within_a_second() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_missed_a_failure_has_that_member_removed_before_it_stops() {
     let mut cluster = Cluster::started(options(5, 3), 10);
     cluster.network.split(&[1], &[0, 2, 3, 4]);
@@ -156,6 +157,7 @@ fn a_restart_under_the_same_name_changes_no_ring_config() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_stop_has_a_failed_member_removed_unless_removals_are_switched_off() {
     for (adjust, left) in
         [(removes_late as fn(&mut Settings), "n2 n3 n4"), (|settings| settings.remove_after = None, "n1 n2 n3 n4")]
@@ -233,6 +235,7 @@ fn the_default_level_changes_when_the_copies_are_complete() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn no_replica_is_dropped_while_a_member_is_away() {
     let mut cluster = restarted_with(3, 2, Some(2), 3);
     assert!(cluster.run_until(seconds(15), |cluster| next_replicas(cluster) == Some(2)));

@@ -86,6 +86,7 @@ fn partitions_are_compared_when_a_replica_has_left() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn what_hints_bring_is_not_sent_by_repair_too() {
     for_seeds(30, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);

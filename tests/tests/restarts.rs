@@ -150,6 +150,7 @@ fn a_rolling_restart_keeps_every_item_where_there_are_three_copies() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_drained_node_loses_nothing_forwards_clients_and_joins_anew() {
     for replicas in [1, 2, 3] {
         for_seeds(6, |seed| {
@@ -220,6 +221,7 @@ fn a_stop_waits_no_longer_than_its_timeout() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn nodes_that_all_stop_do_not_wait_for_each_other() {
     for_seeds(6, |seed| {
         let mut cluster = with_one_behind(seed);

@@ -214,6 +214,7 @@ fn a_recovering_replica_does_not_answer_reads() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_recovering_replica_acknowledges_nothing() {
     for_keys(&ClusterOptions::without_hints(), |cluster, key, replicas| {
         forget_a_term(cluster, key, replicas);
@@ -225,6 +226,7 @@ fn a_recovering_replica_acknowledges_nothing() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_recovering_replica_promises_nothing() {
     for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
         leave_to_the_third(cluster, key, [first, second, third]);
@@ -267,6 +269,7 @@ fn a_recovering_replica_orders_nothing() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn recovery_brings_back_what_was_promised() {
     for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
         assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
@@ -310,6 +313,7 @@ fn a_value_that_was_read_is_a_majoritys_before_the_answer() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_minority_never_changes_the_ring() {
     for seed in 0..often(4) as u64 {
         let mut cluster = Cluster::started(ClusterOptions::ring_of(5), seed);
@@ -394,6 +398,7 @@ fn an_item_ends_on_every_copy_at_one_time_however_late_the_copy_came() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn what_has_expired_holds_back_what_it_replaced() {
     for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
         cluster.set(first, key, "a");
@@ -605,6 +610,7 @@ fn a_member_that_is_away_stays_a_member() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_member_that_is_gone_for_good_is_replaced() {
     let adjust = |settings: &mut Settings| settings.remove_after = Some(seconds(2 * 60));
     for seed in 0..often(3) as u64 {

@@ -81,6 +81,7 @@ fn a_founder_that_starts_anew_returns_to_its_ring() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_killed_node_is_known_to_all_within_four_seconds() {
     let times = for_seeds(50, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
@@ -146,6 +147,7 @@ fn two_of_three_restart_together_and_the_third_keeps_the_data() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn all_restart_and_serve_again_from_nothing() {
     for_seeds(20, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
@@ -185,6 +187,7 @@ fn one_dead_and_one_restarting_wait_for_the_dead_and_then_do_without() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_returns_empty_holds_everything_when_it_is_synced() {
     for_seeds(20, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
@@ -220,6 +223,7 @@ fn hints_over_their_limit_are_dropped_and_counted_and_no_write_fails() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn nodes_join_and_leave_one_at_a_time_and_nothing_is_lost() {
     for_seeds(10, |seed| {
         let options = ClusterOptions { nodes: 5, ..ClusterOptions::default() };
@@ -264,6 +268,7 @@ fn a_node_that_returns_cut_off_and_sleeps_founds_no_ring_of_its_own() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_comes_back_with_another_weight_has_its_share_and_nothing_is_lost() {
     for_seeds(10, |seed| {
         let options = ClusterOptions { nodes: 4, ..ClusterOptions::default() };
@@ -328,6 +333,7 @@ fn levels_by_key_prefix_decide_what_a_lone_node_can_still_do() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_set_that_was_passed_over_and_arrives_late_does_not_come_back() {
     for_seeds(24, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
@@ -378,6 +384,7 @@ fn hints_alone_bring_a_replica_what_it_missed() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_hint_whose_value_has_gone_hides_no_copy() {
     for_seeds(10, |seed| {
         let options = ClusterOptions::ring_of(5);
@@ -403,6 +410,7 @@ fn a_hint_whose_value_has_gone_hides_no_copy() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn what_a_leaver_held_outlives_a_crash_after_it_left() {
     for_seeds(10, |seed| {
         let options = ClusterOptions::without_hints();
@@ -528,6 +536,7 @@ fn commands_that_come_together_query_each_peer_once_and_are_answered_as_if_they_
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn the_first_read_of_an_item_says_so_though_a_replica_has_missed_it() {
     for_seeds(20, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);

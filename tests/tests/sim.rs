@@ -11,8 +11,11 @@ use memring_tests::sim::runs::{run_contention, run_faults, run_faults_with, run_
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
 use memring_tests::sim::{neighbours, splits};
 
-/// The seeds of `make test`. CI runs 20, and `make test-all` 100.
-const SEEDS: u64 = 4;
+/// The seeds of `make test`: one with free memory and one with full. CI runs 20, and `make test-all` 100.
+const SEEDS: u64 = 2;
+
+/// The seeds that CI runs of the slow tests.
+const SLOW_SEEDS: u64 = 4;
 
 /// So many seeds meet everything that can go wrong.
 const MEETS_ALL: u64 = 100;
@@ -82,7 +85,7 @@ fn one_name_has_one_process_and_no_acknowledged_write_is_lost_over_it() {
 
 #[test]
 fn no_item_of_a_flushed_prefix_returns_and_no_later_write_is_lost() {
-    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS / 2);
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = run_seeds("sim prefixes", count, flush_prefixes_through_faults);
     assert_coverage("sim prefixes", &met, &prefix_flushes::COVERAGE, count >= MEETS_ALL);
 }
@@ -90,7 +93,7 @@ fn no_item_of_a_flushed_prefix_returns_and_no_later_write_is_lost() {
 #[test]
 #[ignore = "slow: make sim"]
 fn clusters_that_exchange_addresses_never_merge_nor_serve_each_others_items_nor_lose_a_node() {
-    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
+    let count = env_number("SIM_SEEDS").unwrap_or(SLOW_SEEDS);
     let met = run_seeds("sim neighbours", count, neighbours::exchange_addresses);
     assert_coverage("sim neighbours", &met, &neighbours::COVERAGE, count >= MEETS_ALL);
 }
@@ -98,7 +101,7 @@ fn clusters_that_exchange_addresses_never_merge_nor_serve_each_others_items_nor_
 #[test]
 #[ignore = "slow: make sim"]
 fn split_rings_merge_after_a_minute_and_serve_nothing_that_was_overwritten_in_either() {
-    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
+    let count = env_number("SIM_SEEDS").unwrap_or(SLOW_SEEDS);
     let met = run_seeds("sim splits", count, splits::split_and_merge);
     assert_coverage("sim splits", &met, &splits::COVERAGE, count >= MEETS_ALL);
 }

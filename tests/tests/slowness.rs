@@ -155,6 +155,7 @@ fn a_node_that_dies_costs_no_client_an_error_on_what_may_be_repeated() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_silent_peer_is_avoided_within_half_a_second_and_what_waited_for_it_goes_elsewhere() {
     let slowest = for_seeds(50, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::ring_of(3), seed);
@@ -210,6 +211,7 @@ fn a_key_whose_only_replica_is_silent_is_missed_at_once() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_ten_times_slower_than_the_others_is_queried_last_and_counts_as_alive() {
     let results = for_seeds(20, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::ring_of(5), seed);
@@ -242,6 +244,7 @@ fn a_node_ten_times_slower_than_the_others_is_queried_last_and_counts_as_alive()
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn hedged_reads_cut_the_tail_and_stay_below_a_twentieth() {
     for_seeds(10, |seed| {
         let mut cluster = Cluster::started(ClusterOptions { workers: 1, ..ClusterOptions::ring_of(5) }, seed);

@@ -52,6 +52,7 @@ fn reported_ring(cluster: &mut Cluster, node: usize) -> RingDescription {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_client_that_gets_the_ring_finds_the_replicas_that_do_not_forward() {
     let mut cluster = Cluster::started(ClusterOptions { nodes: 5, ..ClusterOptions::default() }, 13);
     cluster.run_for(seconds(5));

@@ -30,6 +30,7 @@ fn put_away(cluster: &mut Cluster) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_returns_fetches_only_what_has_changed() {
     for (replicas, is_planned) in [(1, true), (2, true), (2, false), (3, false)] {
         let mut cluster = ring(replicas, 1);
@@ -58,6 +59,7 @@ fn a_node_that_returns_fetches_only_what_has_changed() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_partition_in_which_the_list_of_a_refetch_ends_is_kept_whole() {
     let mut cluster = ring(3, 1);
     let keys = (0..).map(|key| format!("{key}")).filter(|key| Token::of(key.as_bytes()).partition().index() < 8);

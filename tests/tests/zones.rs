@@ -24,6 +24,7 @@ fn cluster(seed: u64) -> Cluster {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn each_zone_has_one_copy_and_a_read_of_one_comes_from_the_readers() {
     for seed in 0..3 {
         let mut cluster = cluster(seed);

@@ -421,6 +421,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=slow-tests"]
     fn packets_of_unknown_senders_take_bounded_memory() {
         let mut node = process(0, "a", &[1]);
         for sequence in 0..20_000_u32 {

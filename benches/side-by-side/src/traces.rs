@@ -174,6 +174,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: make test-all PARTS=slow-tests"]
     fn one_seed_gives_one_trace_and_every_trace_has_its_own() {
         let traces = || GENERATORS.into_iter().map(|generate| generate(SCALE)).collect::<Vec<_>>();
         let (once, again) = (traces(), traces());

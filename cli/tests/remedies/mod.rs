@@ -52,6 +52,7 @@ remedies! {
     Remedy::RestartOrForce(_) => {
         #[ignore = "slow: make test-all PARTS=slow-tests"]
         members::a_lost_majority_is_started_again,
+        #[ignore = "slow: make test-all PARTS=slow-tests"]
         members::new_nodes_replace_a_lost_majority_after_a_forced_removal
     }
     Remedy::AddNodes => { members::a_ring_with_too_few_nodes_gets_more }
@@ -72,9 +73,15 @@ remedies! {
         #[ignore = "slow: make test-all PARTS=slow-tests"]
         sizes::cold_items_keep_one_copy
     }
-    Remedy::AlignOption(_) => { options::options_that_differ_are_made_equal }
+    Remedy::AlignOption(_) => {
+        #[ignore = "slow: make test-all PARTS=slow-tests"]
+        options::options_that_differ_are_made_equal
+    }
     Remedy::SetClocks => { machines::a_wrong_clock_is_set }
     Remedy::FreeDiskSpace => { machines::a_full_file_system_gets_space }
     Remedy::ReplaceDisk => { machines::a_failing_disk_is_replaced }
-    Remedy::UseFasterDisk => { machines::a_slow_disk_is_replaced }
+    Remedy::UseFasterDisk => {
+        #[ignore = "slow: make test-all PARTS=slow-tests"]
+        machines::a_slow_disk_is_replaced
+    }
 }

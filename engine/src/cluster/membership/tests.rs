@@ -240,6 +240,7 @@ fn a_crash_is_known_in_clusters_of_other_sizes_and_with_loss() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_was_isolated_during_a_crash_learns_of_the_failure() {
     for (seed, count) in (0..SEEDS_OF_LONG).flat_map(|seed| [(seed, 4), (seed, 6)]) {
         let (isolated, victim) = (count - 1, count - 2);
