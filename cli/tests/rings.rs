@@ -1,5 +1,5 @@
 //! Real nodes that must find their own ring and no other: reused addresses, a `--join` that names only the node, split rings
-//! and published ports. The merge takes a minute, so the simulator tests it (`tests/src/sim/splits.rs`).
+//! and published ports. The merge takes a minute, so the simulator tests it (`sim::splits`).
 
 use std::net::{TcpListener, TcpStream, UdpSocket};
 

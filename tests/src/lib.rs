@@ -1,5 +1,5 @@
 //! Support for tests of whole clusters: the simulator, clusters of real processes, and the history checkers for both.
 
-pub mod check;
 pub mod real;
-pub mod sim;
+
+pub use memring_simulator::{check, sim};

@@ -21,33 +21,35 @@ struct ActiveKey {
 
 /// A fixed number of slots, each with one key in use.
 #[derive(Debug)]
-pub(crate) struct KeyPool {
+pub struct KeyPool {
     slots: Vec<ActiveKey>,
     /// How many recent cas tokens of a key are kept for conditional stores.
     tokens_per_key: usize,
     /// How many keys have been used. They are numbered from 0.
-    pub(crate) created: usize,
+    pub created: usize,
 }
 
 impl KeyPool {
-    pub(crate) fn new(keys: usize, tokens_per_key: usize) -> Self {
+    /// A pool of `keys` slots that remembers this many cas tokens of each key.
+    pub fn new(keys: usize, tokens_per_key: usize) -> Self {
         let slots = (0..keys).map(|number| ActiveKey { number, ..ActiveKey::default() }).collect();
         Self { slots, tokens_per_key, created: keys }
     }
 
-    pub(crate) fn random_slot(&self, random: &mut StdRng) -> usize {
+    /// Chooses the slot for the next operation.
+    pub fn random_slot(&self, random: &mut StdRng) -> usize {
         random.random_range(0..self.slots.len())
     }
 
     /// Counts an operation on the key in a slot. Returns the key's number, and one of its recent cas tokens.
-    pub(crate) fn begin(&mut self, slot: usize, random: &mut StdRng) -> (usize, Option<u64>) {
+    pub fn begin(&mut self, slot: usize, random: &mut StdRng) -> (usize, Option<u64>) {
         let key = &mut self.slots[slot];
         key.operations += 1;
         (key.number, key.tokens.get(random.random_range(0..self.tokens_per_key)).or(key.tokens.last()).copied())
     }
 
     /// Records the end of an operation on the key with this number, and replaces the key if it is used up.
-    pub(crate) fn end(&mut self, number: usize, is_in_doubt: bool, token: Option<u64>) {
+    pub fn end(&mut self, number: usize, is_in_doubt: bool, token: Option<u64>) {
         let Some(key) = self.slots.iter_mut().find(|key| key.number == number) else { return };
         key.in_doubt += usize::from(is_in_doubt);
         if let Some(token) = token.filter(|token| !key.tokens.contains(token)) {

@@ -24,7 +24,7 @@ pub mod duplicate_names;
 pub mod events;
 pub mod faults;
 mod in_flight;
-pub(crate) mod key_pool;
+pub mod key_pool;
 pub mod leases;
 pub mod measurements;
 pub mod meta;

@@ -108,7 +108,7 @@ impl KeyWorkload {
 }
 
 /// Chooses a client's next request. A write stores `number`, and a `cas` needs a known `token`.
-pub(crate) fn random_action(random: &mut StdRng, number: u64, token: Option<u64>) -> KeyAction {
+pub fn random_action(random: &mut StdRng, number: u64, token: Option<u64>) -> KeyAction {
     match (random.random_range(0..100), token) {
         (0..30, _) => KeyAction::Read,
         (30..44, Some(token)) => KeyAction::Cas { to: number, token },
@@ -129,7 +129,8 @@ fn ttl(number: u64) -> &'static str {
     if expires(number) { TTL } else { "0" }
 }
 
-pub(crate) fn classic(key: &str, action: KeyAction) -> String {
+/// The request for an action, as a classic text command.
+pub fn classic(key: &str, action: KeyAction) -> String {
     let store = |verb: &str, number: u64, value: String, token: &str| {
         format!("{verb} {key} {} {} {}{token}\r\n{value}", flags_of(number), ttl(number), value.len())
     };
@@ -149,7 +150,8 @@ pub(crate) fn classic(key: &str, action: KeyAction) -> String {
     }
 }
 
-pub(crate) fn meta(key: &str, action: KeyAction) -> String {
+/// The request for an action, as a meta command.
+pub fn meta(key: &str, action: KeyAction) -> String {
     let store = |mode: &str, number: u64, value: String, token: &str| {
         let (flags, ttl) = (flags_of(number), ttl(number));
         format!("ms {key} {} c F{flags} T{ttl} M{mode}{token}\r\n{value}", value.len())
@@ -188,7 +190,8 @@ fn outcome_of(action: KeyAction, response: &Response) -> KeyOutcome {
     }
 }
 
-pub(crate) fn meta_outcome(action: KeyAction, answer: &MetaReply) -> KeyOutcome {
+/// What the reply to a meta command says about its action.
+pub fn meta_outcome(action: KeyAction, answer: &MetaReply) -> KeyOutcome {
     match (action, answer.code.as_str(), &answer.value) {
         (KeyAction::Increment(_) | KeyAction::Decrement(_), "VA", Some(value)) => {
             let number = std::str::from_utf8(value).ok().and_then(|text| text.trim_end().parse().ok());
