@@ -89,8 +89,8 @@ run_part_with_binary() {
     client)
       step "memcached" scripts/install-tools.sh memcached
       step "client library on real nodes" scripts/client.sh
-      # `make test` leaves some of these out while memcached is not installed.
-      step "imports from memcached" cargo test --locked --test cli -- import:: --show-output
+      # Earlier parts leave some of these out while memcached is not installed.
+      step "imports from memcached" cargo test --locked --test cli -- import:: --include-ignored --show-output
       ;;
     # Where io_uring is allowed, all other parts use it. Most containers forbid it.
     epoll)
