@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
 all=(test lint slow-tests simulator hostile-input schedules licences instructions quick-build tls-cost io-cost abuse import shares chart
-  e2e client epoll old-kernel page top container packages large-values pods idle mutants short-faults faults upgrade fuzz)
+  e2e client epoll mutants old-kernel page top container packages large-values pods idle short-faults faults upgrade fuzz)
 
 if [ "${1:-}" = list ]; then
   printf '%s\n' "${all[@]}"
@@ -19,6 +19,7 @@ for part; do
   fi
 done
 if [ $# = 0 ]; then set -- "${all[@]}"; fi
+selected=" $* "
 
 . scripts/steps.sh
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
@@ -62,7 +63,8 @@ run_part_with_binary() {
   case $1 in
     # More seeds, and every ignored test that no other part runs.
     slow-tests)
-      simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim:: --skip seeds_that
+      # The seeds of `simulator` include these.
+      [[ $selected == *" simulator "* ]] || simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim:: --skip seeds_that
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
         --skip faults:: --skip client:: --skip hundred --skip repair::a_million --skip for_long --skip older_release --skip mixed_ring
       ;;
