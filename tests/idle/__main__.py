@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 FEW, MANY, HUNDRED = 4, 30, 100
@@ -113,11 +114,18 @@ def told(right, line):
 
 
 def growth(memring):
+    with Idle(memring, FEW, 12000) as small:
+        small_agreed = small.agree()
+        small_packets, _, _ = small.measure()
+        # The cost of a wakeup varies with the machine's load, so both clusters are timed in the same seconds.
+        with Idle(memring, MANY, 13000) as large, ThreadPoolExecutor(2) as pool:
+            large_agreed = large.agree()
+            (_, *small_costs), (both_packets, *large_costs) = pool.map(Idle.measure, (small, large))
+    # The loopback device counts the packets of both.
+    large_packets = both_packets - small_packets * FEW / MANY
+    rows = (FEW, small_agreed, small_packets, *small_costs), (MANY, large_agreed, large_packets, *large_costs)
     costs = []
-    for count, base in ((FEW, 12000), (MANY, 13000)):
-        with Idle(memring, count, base) as idle:
-            agreed = idle.agree()
-            packets, cpu, switches = idle.measure()
+    for count, agreed, packets, cpu, switches in rows:
         costs.append((packets, cpu / count))
         print(f"    {count} idle nodes, agreed after {agreed:.1f} s: each receives {packets:.1f} packets a second, takes "
               f"{1000 * cpu / count:.2f} ms of CPU time a second and is woken {switches:.0f} times", flush=True)
