@@ -2,6 +2,7 @@
 //!
 //! `RESTART_MEMORY_MB` and `RESTART_VALUE_BYTES` change the size of the measurement.
 
+use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::ops::Range;
@@ -119,6 +120,11 @@ fn stat(node: &Node, name: &str) -> u64 {
     value.expect("it has this statistic").parse().expect("a number")
 }
 
+fn stored_keys(node: &Node) -> BTreeSet<String> {
+    let dump = send_and_quit(node, "lru_crawler metadump all\r\n");
+    dump.split_whitespace().filter_map(|field| field.strip_prefix("key=")).map(str::to_owned).collect()
+}
+
 /// What a node has sent and received on its open TCP connections, as the kernel counts it.
 fn tcp_bytes(node: &Node) -> u64 {
     let (_, sockets, _) = capture(Command::new("ss").arg("-tinpHO"));
@@ -178,7 +184,8 @@ fn a_full_sloppy_cache_survives_a_long_stop_of_the_majority() {
     let keys = 0..3000;
     cluster.set(keys.clone(), 8000);
     assert!(stat(&cluster.nodes[0], "evictions") > 0, "the cache is full");
-    let before = cluster.hits(keys.clone());
+    // Each node evicts on its own, and with `--sloppy` a saved item is kept only if no replica has evicted it.
+    let before = cluster.nodes.iter().map(stored_keys).reduce(|all, own| &all & &own).expect("there are nodes").len();
 
     cluster.stop(1..3, "TERM");
     std::thread::sleep(Duration::from_secs(12));
