@@ -5,6 +5,8 @@ passed=0 failures=() began=$SECONDS
 
 # A step that hangs is ended, and its log shown, long before whoever runs this gives up on all.
 step_seconds_max=${STEP_SECONDS_MAX:-1500}
+# A background step gets only spare processor time, so it can last as long as a full run.
+beside_seconds_max=$((10 * step_seconds_max))
 running= besides=()
 trap 'signal_besides CONT; for one in $running "${besides[@]%% *}"; do kill "$one" 2>/dev/null; done; exit 130' INT TERM
 
@@ -29,7 +31,7 @@ beside() {
   (
     status=0 start=$SECONDS
     trap 'kill "$own" 2>/dev/null' TERM
-    timeout --kill-after=30 $((3 * step_seconds_max)) "$@" >"$log" 2>&1 &
+    timeout --kill-after=30 "$beside_seconds_max" "$@" >"$log" 2>&1 &
     own=$!
     echo "$own" >"$log.group"
     wait "$own" || status=$?

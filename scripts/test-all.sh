@@ -54,7 +54,7 @@ run_part() {
     licences) step "licences" scripts/licences.sh ;;
     chart) step "helm chart" scripts/chart.sh ;;
     fuzz) step "fuzzing" scripts/fuzz.sh 20 ;;
-    mutants) step_seconds_max=7200 beside "mutants" chrt --idle 0 scripts/mutants.sh ;;
+    mutants) beside "mutants" chrt --idle 0 scripts/mutants.sh ;;
     *) need_binary && run_part_with_binary "$1" ;;
   esac
 }
