@@ -10,6 +10,8 @@ override C_SYM_OBJS :=
 override C_SYMS :=
 override C_OBJS :=
 override C_PIC_OBJS := src/all.pic.o
+# jemalloc unrolls loops at every level, which takes a tenth of the time to compile it.
+override EXTRA_CFLAGS := -fno-unroll-loops
 
 # A pattern, because jemalloc names its sources by absolute paths if the target folder is behind a symbolic link.
 %/all.c:
