@@ -9,6 +9,7 @@ const RELEASES: &[(&str, &str)] = &[
     // Not tagged, but run by users: what they speak and store is promised too.
     ("0.2.0-dev", "c1ad7e1dc5cb755631326497ce115d3e08fbd5ea"),
     ("0.2.0-dev", "b9dcb6297ed747857f09e4c0b99802f5457b9a2e"),
+    ("0.2.0-dev", "8cb21fcbd7c018b989438c06bcc430a3217a738d"),
 ];
 
 /// What git prints; `None` where there is no git or no history, as in an unpacked archive.
