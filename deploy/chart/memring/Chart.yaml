@@ -4,7 +4,7 @@ name: memring
 description: A distributed cache that any memcached client can use
 type: application
 version: 0.1.0
-appVersion: 0.2.0-dev
+appVersion: 0.3.0-dev
 kubeVersion: ">=1.28.0-0"
 keywords:
   - cache
