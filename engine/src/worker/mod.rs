@@ -7,6 +7,8 @@
 //! server or the simulator executes its effects.
 //!
 //! ```text
+//! request/  chooses between the two paths below for a client's request
+//!    │
 //! command/  turns commands into reads and writes, and results into responses     fast_path/  needs no other node
 //!    │
 //! read/     queries replicas and compares their answers
@@ -26,6 +28,7 @@ mod level_of;
 mod peers;
 mod read;
 mod replica_requests;
+mod request;
 mod runtime;
 mod write;
 
@@ -42,6 +45,9 @@ pub use self::command::RejectReason;
 use self::dispatcher::Dispatcher;
 pub use self::fast_path::{AnswerStatus, FastAnswer};
 use self::fast_path::{FastPath, is_available};
+pub use self::request::{
+    GetLimit, LongGet, LongGetBatch, OUTPUT_BYTES_MAX, RequestSource, WorkerRequest, needs_large_block,
+};
 use self::runtime::calls::Calls;
 use self::runtime::context::Context;
 use self::runtime::loads::DiskLoads;
@@ -129,6 +135,27 @@ impl Worker {
         Tracer::new(self.shared.settings(), Some(self.number))
     }
 
+    /// Starts a request that the fast path has not answered. Returns false, and starts nothing, if it declines a long
+    /// get.
+    #[inline]
+    pub fn start_request(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        request: &WorkerRequest<'_>,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        match *request {
+            WorkerRequest::Command(command) => self.on_request(now, ticket, command, effects),
+            WorkerRequest::LongGet(command) => return self.on_long_get(now, ticket, command, effects),
+            WorkerRequest::Large { command, frame } => self.on_large_request(now, ticket, command, frame, effects),
+            WorkerRequest::Rejected { why, key, removes } => {
+                self.on_rejected_value(now, ticket, why, key, removes, effects)
+            }
+        }
+        true
+    }
+
     /// Starts a client's command. Produces exactly one [`Effect::Respond`] for the ticket, now or later, and none for
     /// `quit`.
     pub fn on_request(&mut self, now: Now, ticket: Ticket, command: &Command<'_>, effects: &mut Vec<Effect>) {
@@ -144,7 +171,7 @@ impl Worker {
     /// # Panics
     ///
     /// When the value does not lie in `frame`.
-    pub fn on_large_request(
+    fn on_large_request(
         &mut self,
         now: Now,
         ticket: Ticket,
@@ -162,7 +189,7 @@ impl Worker {
 
     /// Answers a storage command whose value the server has discarded for `reason`. If `removes` is set, the key's old
     /// value is deleted.
-    pub fn on_rejected_value(
+    pub(crate) fn on_rejected_value(
         &mut self,
         now: Now,
         ticket: Ticket,
@@ -202,7 +229,7 @@ impl Worker {
     ///
     /// Returns true if the local values are small, and the get will be answered as by [`Worker::on_request`]. Returns
     /// false if nothing was started.
-    pub fn on_long_get(&mut self, now: Now, ticket: Ticket, command: &Command<'_>, effects: &mut Vec<Effect>) -> bool {
+    fn on_long_get(&mut self, now: Now, ticket: Ticket, command: &Command<'_>, effects: &mut Vec<Effect>) -> bool {
         let Command::Get { keys, with_cas } = command else { return false };
         let mut started = false;
         if keys.count() <= READ_KEYS_MAX {

@@ -4,15 +4,13 @@
 //! `(consumed, swallow)`: its bytes in the input, and the bytes of a refused value to discard after them.
 
 use memring_engine::now::Now;
-use memring_engine::worker::RejectReason;
+use memring_engine::worker::{RejectReason, WorkerRequest, needs_large_block};
 use memring_protocol::binary::{BinaryResponder, BinaryStep, MetaFlagBuffer, Opcode, parse};
 use memring_protocol::text::{Command, ParseStep, Response};
 
 use super::demand::RequiredAccess;
 use super::input::Input;
-use super::large_block::needs_large_block;
 use super::pending::ReplyPart;
-use super::submit::WorkerRequest;
 use super::{Connection, Mode, Stall};
 use crate::telemetry::watch::CloseReason;
 

@@ -11,14 +11,14 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use memring_engine::effect::Effect;
 use memring_engine::now::Now;
-use memring_protocol::limits::READ_KEYS_MAX;
+use memring_engine::worker::GetLimit;
 use memring_protocol::text::TextLimits;
 
 use super::buffer_pool::BufferPool;
 use super::input::SPARE_INPUT_BYTES_MAX;
 use super::prefetch::PrefetchBatch;
 use super::read_buffer::ReadBuffer;
-use super::replies::{OUTPUT_BYTES_MAX, Replies, SPARE_OUTPUT_BYTES_MAX};
+use super::replies::{Replies, SPARE_OUTPUT_BYTES_MAX};
 use crate::limits::connections::Traffic;
 use crate::net::reactor::LocalWaker;
 use crate::node::context::ServerContext;
@@ -67,8 +67,7 @@ impl Mailbox {
 pub(crate) struct Clients {
     mailboxes: RefCell<BTreeMap<u64, Rc<Mailbox>>>,
     pub(super) limits: TextLimits,
-    /// The most keys in one request to the worker, so that their items fit the output limit.
-    pub(super) get_keys_max: usize,
+    pub(super) get_limit: GetLimit,
     /// The keys that clients have requested in this loop iteration.
     pub(super) prefetch: PrefetchBatch,
     pub(super) input_pool: BufferPool<ReadBuffer>,
@@ -94,7 +93,7 @@ impl Clients {
         Self {
             mailboxes: RefCell::default(),
             limits: TextLimits { item_bytes_max, get_line_bytes_max: GET_LINE_BYTES_MAX },
-            get_keys_max: (OUTPUT_BYTES_MAX / item_bytes_max.max(1)).clamp(1, READ_KEYS_MAX),
+            get_limit: GetLimit::new(item_bytes_max),
             prefetch: PrefetchBatch::default(),
             input_pool: BufferPool::new(SPARE_INPUT_BYTES_MAX),
             output_pool: Rc::new(BufferPool::new(SPARE_OUTPUT_BYTES_MAX)),

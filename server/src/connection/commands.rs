@@ -7,15 +7,12 @@
 
 use memring_engine::now::Now;
 use memring_engine::store::PREFETCH_KEYS_MAX;
-use memring_engine::worker::RejectReason;
+use memring_engine::worker::{LongGet, RejectReason, WorkerRequest, needs_large_block};
 use memring_protocol::text::{Command, ErrorReply, ParseStep, parse};
 use smallvec::SmallVec;
 
 use super::input::Input;
-use super::large_block::needs_large_block;
-use super::long_get::LongGet;
 use super::pending::ReplyPart;
-use super::submit::WorkerRequest;
 use super::{Connection, Mode, Stall};
 use crate::telemetry::watch::CloseReason;
 
@@ -141,7 +138,7 @@ impl Connection {
             }
             // Two words, the command's name and the exptime, precede the keys.
             ParseStep::Command { consumed, command: Command::GetAndTouch { ref keys, .. } } if self.is_long(keys) => {
-                let batch_keys = self.thread.handler.get_keys_max;
+                let batch_keys = self.thread.handler.get_limit.keys_max();
                 self.long_get = Some(Box::new(LongGet::new(&input.split(consumed), 2, batch_keys)));
                 return self.finish_command(now, false);
             }

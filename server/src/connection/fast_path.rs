@@ -8,13 +8,13 @@ use std::slice;
 
 use bytes::{Buf, BytesMut};
 use memring_engine::now::Now;
+use memring_engine::worker::OUTPUT_BYTES_MAX;
 use memring_protocol::binary::parse_fast;
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::{Command, ParseStep, parse, peek_key};
 
 use super::input::Input;
 use super::prefetch::PrefetchIndex;
-use super::replies::OUTPUT_BYTES_MAX;
 use super::{Connection, Mode, Stall};
 use crate::net::reactor::Schedule;
 

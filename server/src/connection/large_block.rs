@@ -14,22 +14,15 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use memring_engine::now::{Mono, Now};
-use memring_engine::worker::RejectReason;
+use memring_engine::worker::{RejectReason, WorkerRequest};
 use memring_protocol::binary::{MetaFlagBuffer, awaited_value};
 use memring_protocol::text::{ParseStep, awaited_block, parse};
 
 use super::clients::Mailbox;
 use super::input::Input;
 use super::pending::ReplyPart;
-use super::submit::WorkerRequest;
 use super::{Connection, Stall};
-use crate::limits::large_values::{LARGE_VALUE_BYTES, LargeValueBudget, ReceivePermit};
-
-/// Whether a command of `needed` bytes, of which `received` have arrived, waits for a large data block (a value). Only
-/// a get line can be as long, but the parser requests just one more byte of an unfinished line.
-pub(super) fn needs_large_block(needed: usize, received: usize) -> bool {
-    needed > LARGE_VALUE_BYTES && needed > received + 1
-}
+use crate::limits::large_values::{LargeValueBudget, ReceivePermit};
 
 /// How long a large value waits for the budget before it is refused. It is longer than a stalled client can hold a
 /// permit.

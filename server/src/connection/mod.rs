@@ -43,7 +43,7 @@ use std::io;
 use std::rc::Rc;
 
 use memring_engine::now::Now;
-use memring_engine::worker::Worker;
+use memring_engine::worker::{LongGet, Worker};
 use memring_protocol::binary::{BINARY_REQUEST, TEXT_GREETING};
 use memring_protocol::text::{LineScanner, WatchKinds};
 use memring_tls::{Session, TLS_HANDSHAKE, TlsError};
@@ -58,7 +58,7 @@ use self::guard::AccessGuard;
 use self::input::Input;
 use self::large_block::BlockWait;
 use self::login::Login;
-use self::long_get::{LongGet, LongLine};
+use self::long_get::LongLine;
 use self::output::Output;
 use self::prefetch::PrefetchIndex;
 use self::timeouts::Timeouts;

@@ -15,6 +15,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use memring_engine::now::Mono;
+use memring_engine::worker::OUTPUT_BYTES_MAX;
 use memring_protocol::binary::BinaryResponder as Request;
 use memring_protocol::text::{ErrorReply, Response, miss_line};
 use smallvec::SmallVec;
@@ -28,10 +29,6 @@ use crate::limits::large_values::{
     LARGE_VALUE_BYTES, LargeValueBudget, PINNED_VALUE_BYTES_MIN, ReceivePermit, SendPermit,
 };
 use crate::net::listener::KeyPrefix;
-
-/// The most reply bytes that are produced together: enough for two hundred of the largest items at the default `-I`.
-/// Large values count although they are not copied. A single reply may exceed it.
-pub(crate) const OUTPUT_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// The capacity of a worker's pool of output buffers. It fits a full output, so a busy thread does not allocate.
 pub(super) const SPARE_OUTPUT_BYTES_MAX: usize = 2 * OUTPUT_BYTES_MAX;

@@ -5,11 +5,11 @@ use std::borrow::Cow;
 use std::io;
 
 use memring_engine::now::Now;
+use memring_engine::worker::WorkerRequest;
 use memring_protocol::text::{Command, Crawler, ErrorReply, Response, ShutdownMode, SlabClasses, WatchKinds};
 
 use super::dump::{DUMP_AHEAD_BYTES, Dump, DumpFormat};
 use super::pending::ReplyPart;
-use super::submit::WorkerRequest;
 use super::watch::WatchStream;
 use super::{Connection, Mode, Stall};
 use crate::limits::registry::ConnectionState;

@@ -1,7 +1,7 @@
 //! Submits a connection's requests to the engine's worker, and queues the replies that it gives immediately.
 //!
 //! There are two paths. `answer_locally` lets the worker write the reply straight from this node's store, which works
-//! only if no other node is needed. Otherwise `start_with` starts an operation whose response may come later. A
+//! only if no other node is needed. Otherwise `start_operation` starts an operation whose response may come later. A
 //! `Ticket`, the connection's id and the request's sequence number, matches that response to its request. A `ReplyPart`
 //! says whether the request is a whole command or one batch of a long get, and whether its reply is sent.
 //!
@@ -11,99 +11,75 @@
 use std::cell::Cell;
 use std::slice;
 
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Now;
-use memring_engine::worker::{AnswerStatus, FastAnswer, RejectReason, Worker};
+use memring_engine::worker::{AnswerStatus, FastAnswer, RequestSource, Worker, WorkerRequest};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::key::{KeyRef, Token};
-use memring_protocol::text::{Command, MetaKey};
+use memring_protocol::text::Command;
 
 use super::demand::RequiredAccess;
 use super::pending::{PendingReply, ReplyPart};
-use super::pipeline::Footprint;
 use super::{Connection, Stall, footprint};
 use crate::telemetry::latency::{CommandLabel, CommandOutcome};
 use crate::telemetry::usage::UsageSample;
 
-/// A request that a connection passes to the engine's worker.
-pub(super) enum WorkerRequest<'a> {
-    Command(&'a Command<'a>),
-    /// A command whose value is a slice of `frame`, so that the worker can keep it without copying.
-    Large {
-        command: &'a Command<'a>,
-        frame: &'a Bytes,
-    },
-    /// A storage command whose value is not stored.
-    Rejected {
-        why: RejectReason,
-        key: &'a MetaKey<'a>,
-        /// Whether the key's old value is deleted.
-        removes: bool,
-    },
+/// A connection that is submitting a request, for which the engine chooses the path.
+pub(super) struct Submission<'a> {
+    connection: &'a Connection,
+    now: Now,
+    part: ReplyPart,
+}
+
+impl RequestSource for Submission<'_> {
+    type Stall = Stall;
+
+    fn is_binary(&self) -> bool {
+        self.connection.is_binary()
+    }
+
+    fn try_fast_path(&mut self, command: &Command<'_>) -> bool {
+        let replies = &self.connection.mailbox.replies;
+        let allowance = replies.borrow().output_limit();
+        let commands = slice::from_ref(command);
+        let answer = |out: &mut _| self.connection.answer_locally(self.now, commands, None, allowance, out);
+        replies.borrow_mut().write_direct_one(self.part, answer)
+    }
+
+    fn start_operation(&mut self, request: &WorkerRequest<'_>) -> Result<bool, Stall> {
+        if matches!(request, WorkerRequest::Command(Command::Stats { .. })) {
+            let context = self.connection.context();
+            context.resources.publish_stats(&context.shared);
+        }
+
+        self.connection.start_operation(self.now, self.part, request)
+    }
 }
 
 impl Connection {
     /// Passes a request to the worker, or stalls if an earlier request must be answered first.
     pub(super) fn start(&self, now: Now, part: ReplyPart, request: &WorkerRequest<'_>) -> Result<(), Stall> {
-        if let WorkerRequest::Command(command) = request
-            && !self.is_binary()
-            && self.try_answer_locally(now, part, command)
-        {
-            return Ok(());
-        }
+        let is_accepted = request.submit(&mut self.submission(now, part))?;
+        debug_assert!(is_accepted, "only a long get can be declined");
+        Ok(())
+    }
+
+    pub(super) fn submission(&self, now: Now, part: ReplyPart) -> Submission<'_> {
+        Submission { connection: self, now, part }
+    }
+
+    /// Starts a request as an operation of the worker, and returns whether the worker accepted it. Stalls if an earlier
+    /// request must be answered first.
+    fn start_operation(&self, now: Now, part: ReplyPart, request: &WorkerRequest<'_>) -> Result<bool, Stall> {
+        let command = request.command();
         let footprint = || match request {
-            WorkerRequest::Command(command) | WorkerRequest::Large { command, .. } => footprint::of(command),
+            WorkerRequest::Command(command)
+            | WorkerRequest::LongGet(command)
+            | WorkerRequest::Large { command, .. } => footprint::of(command),
             WorkerRequest::Rejected { key, .. } => footprint::of_meta(key, true),
         };
-        if matches!(request, WorkerRequest::Command(Command::Stats { .. })) {
-            let context = &self.thread.handler.context;
-            context.resources.publish_stats(&context.shared);
-        }
-        let submit = |ticket, worker: &mut Worker, now, fx: &mut Vec<Effect>| {
-            match request {
-                WorkerRequest::Command(command) => worker.on_request(now, ticket, command, fx),
-                WorkerRequest::Large { command, frame } => worker.on_large_request(now, ticket, command, frame, fx),
-                WorkerRequest::Rejected { why, key, removes } => {
-                    worker.on_rejected_value(now, ticket, *why, key, *removes, fx)
-                }
-            }
-            true
-        };
-        let command = match request {
-            WorkerRequest::Command(command) | WorkerRequest::Large { command, .. } => Some(*command),
-            WorkerRequest::Rejected { .. } => None,
-        };
-        self.start_with(now, (part, command), footprint, submit).map(|_begun| ())
-    }
 
-    /// Tries to start a get with many keys, and returns whether the worker accepted it.
-    pub(super) fn start_long(&self, now: Now, part: ReplyPart, command: &Command<'_>) -> Result<bool, Stall> {
-        if self.try_answer_locally(now, part, command) {
-            return Ok(true);
-        }
-        let submit =
-            |ticket, worker: &mut Worker, now, fx: &mut Vec<Effect>| worker.on_long_get(now, ticket, command, fx);
-        self.start_with(now, (part, Some(command)), || footprint::of(command), submit)
-    }
-
-    /// Answers a command from the local store if no other node is needed. Returns whether it did.
-    fn try_answer_locally(&self, now: Now, part: ReplyPart, command: &Command<'_>) -> bool {
-        let command = slice::from_ref(command);
-        let allowance = self.mailbox.replies.borrow().output_limit();
-        let answer = |out: &mut _| self.answer_locally(now, command, None, allowance, out);
-        self.mailbox.replies.borrow_mut().write_direct_one(part, answer)
-    }
-
-    /// Passes a request to the worker through `submit`, and returns whether the worker accepted it. Stalls if an
-    /// earlier request must be answered first. The latency is recorded if a command is given.
-    fn start_with(
-        &self,
-        now: Now,
-        (part, command): (ReplyPart, Option<&Command<'_>>),
-        footprint: impl Fn() -> Footprint,
-        submit: impl FnOnce(Ticket, &mut Worker, Now, &mut Vec<Effect>) -> bool,
-    ) -> Result<bool, Stall> {
         let replies = self.mailbox.replies.borrow();
         let ticket = Ticket { connection: self.id, sequence: replies.next_sequence() };
         // The footprint (the keys that the request touches) decides whether it may overlap earlier requests. With none
@@ -121,7 +97,7 @@ impl Connection {
             |worker, now, fx| {
                 label.set(timed_command.and_then(|command| self.latency_label(command, worker)));
                 let is_observed = self.observe_start(now, ticket, command, worker);
-                started.set(submit(ticket, worker, now, fx));
+                started.set(worker.start_request(now, ticket, request, fx));
                 if is_observed && !started.get() {
                     self.stop_observing(ticket);
                 }

@@ -1,0 +1,100 @@
+//! Chooses the entry point of a worker for a client's request. The server and the simulator share this choice, so that
+//! simulated faults meet the code that serves real clients.
+//!
+//! ```text
+//! request                               first                   if that declines
+//! text command                          Worker::answer_batch    Worker::on_request
+//! get above the GetLimit                Worker::answer_batch    Worker::on_long_get, then shorter gets (LongGet)
+//! binary request that parse_fast takes  Worker::answer_binary   Worker::on_request
+//! other binary request                  Worker::on_request
+//! value that needs a large block        Worker::on_large_request
+//! value that the node has discarded     Worker::on_rejected_value
+//! ```
+//!
+//! A connection may also offer its next commands to the fast path before it submits them. Must not know how it reads
+//! requests or orders replies.
+
+mod long_get;
+
+use bytes::Bytes;
+use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
+use memring_protocol::text::{Command, MetaKey};
+
+pub use self::long_get::{GetLimit, LongGet, LongGetBatch};
+use super::command::RejectReason;
+
+/// The most reply bytes that are produced together: enough for two hundred of the largest items at the default `-I`.
+/// Large values count although they are not copied. A single reply may exceed it.
+pub const OUTPUT_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// A request that a connection passes to a worker.
+pub enum WorkerRequest<'a> {
+    /// An ordinary command.
+    Command(&'a Command<'a>),
+    /// A get with more keys than the [`GetLimit`]. The worker accepts it only if the values are small.
+    LongGet(&'a Command<'a>),
+    /// A command with a large value, which the worker keeps without copying.
+    Large {
+        /// The command, whose value is a slice of `frame`.
+        command: &'a Command<'a>,
+        /// The allocation into which the command was received.
+        frame: &'a Bytes,
+    },
+    /// A storage command whose value is not stored.
+    Rejected {
+        /// Why the value was discarded.
+        why: RejectReason,
+        /// The command's key.
+        key: &'a MetaKey<'a>,
+        /// Whether the key's old value is deleted.
+        removes: bool,
+    },
+}
+
+/// A client's connection, real or simulated, while it submits a request.
+pub trait RequestSource {
+    /// Why the connection cannot start a request now.
+    type Stall;
+
+    /// Whether the client uses the binary protocol.
+    fn is_binary(&self) -> bool;
+
+    /// Offers a command to [`Worker::answer_batch`](super::Worker::answer_batch), unless an earlier reply is pending.
+    /// Returns whether it was answered.
+    fn try_fast_path(&mut self, command: &Command<'_>) -> bool;
+
+    /// Passes a request to [`Worker::start_request`](super::Worker::start_request), and returns its result.
+    fn start_operation(&mut self, request: &WorkerRequest<'_>) -> Result<bool, Self::Stall>;
+}
+
+impl<'a> WorkerRequest<'a> {
+    /// Answers the request on the fast path, or else starts it. Returns false if the worker declines a long get.
+    #[inline(always)]
+    pub fn submit<S: RequestSource>(&self, source: &mut S) -> Result<bool, S::Stall> {
+        // This fast path writes replies of the text protocol, and would copy a large value.
+        if let Self::Command(command) | Self::LongGet(command) = self
+            && !source.is_binary()
+            && source.try_fast_path(command)
+        {
+            return Ok(true);
+        }
+
+        source.start_operation(self)
+    }
+
+    /// Returns the command, unless its value was discarded.
+    #[inline]
+    pub fn command(&self) -> Option<&'a Command<'a>> {
+        match self {
+            Self::Command(command) | Self::LongGet(command) | Self::Large { command, .. } => Some(command),
+            Self::Rejected { .. } => None,
+        }
+    }
+}
+
+/// Whether a command of `needed` bytes, of which `received` have arrived, waits for a large data block (a value). Only
+/// a get line can be as long, but the parser requests just one more byte of an unfinished line.
+#[inline]
+pub fn needs_large_block(needed: usize, received: usize) -> bool {
+    needed > COPIED_VALUE_BYTES_MAX && needed > received + 1
+}
