@@ -5,6 +5,7 @@ use std::fmt;
 use super::context::UnmetReply;
 use super::registers::{COUNTERS, ClientLog, REGISTERS, key_name};
 use crate::check::evictable::Memory;
+use crate::check::histories::check_decided;
 use crate::check::key_order::{KeyOp, check_keys};
 use crate::check::registers::{
     RegisterAction, RegisterOp, RegisterOutcome, Violation, check_counter, check_monotonic, check_registers,
@@ -47,8 +48,8 @@ pub struct HistoryReport {
     pub contended_ops: usize,
     /// Contended keys whose history is not linearizable.
     pub non_linearizable: usize,
-    /// Contended keys with too many operations in doubt to be checked.
-    pub unchecked: usize,
+    /// Contended keys on which the search for an order gave up.
+    pub undecided: usize,
     /// Descriptions of the violations.
     pub details: Vec<String>,
 }
@@ -82,16 +83,19 @@ impl HistoryReport {
                 report.verify_counter(key_ops, stable_us);
             }
         }
-        let (disorder, unchecked) = check_keys(contended, keys, memory);
-        (report.non_linearizable, report.unchecked) = (disorder.len(), unchecked);
+        let (disorder, undecided) = check_keys(contended, keys, memory);
+        (report.non_linearizable, report.undecided) = (disorder.len(), undecided);
         report.details.extend(disorder.into_iter().map(|violation| violation.0));
+        report.details.extend(check_decided(undecided, keys).err().map(|violation| violation.0));
         report
     }
 
-    /// Returns the number of violations. Misses that unmet reads may explain are not included.
+    /// Returns the number of violations. Too many undecided keys are one. Misses that unmet reads may explain are not
+    /// included.
     pub fn violations(&self) -> usize {
         let of_registers = self.lost + self.stale + self.resurrected + self.backward + self.torn;
-        of_registers + self.unexpected + self.miscounted + self.non_linearizable
+        let is_inconclusive = check_decided(self.undecided, self.contended).is_err();
+        of_registers + self.unexpected + self.miscounted + self.non_linearizable + usize::from(is_inconclusive)
     }
 
     /// Formats the first violations, one per line.
@@ -189,7 +193,7 @@ impl fmt::Display for HistoryReport {
         write!(
             f,
             "{} writes acknowledged, {} in doubt, {} reads: {} lost, {} stale, {} resurrected, {} torn, {} back in time, \
-             {} odd, {} miscounted; {} operations on {} contested keys: {} without an order, {} not judged",
+             {} odd, {} miscounted; {} operations on {} contested keys: {} without an order, {} undecided",
             self.writes,
             self.in_doubt,
             self.reads,
@@ -203,7 +207,7 @@ impl fmt::Display for HistoryReport {
             self.contended_ops,
             self.contended,
             self.non_linearizable,
-            self.unchecked,
+            self.undecided,
         )
     }
 }
@@ -235,6 +239,13 @@ mod tests {
         assert_eq!((gone.resurrected, gone.stale, gone.lost, gone.violations()), (0, 0, 1, 1));
         let perhaps = judged(RegisterOutcome::Saw(None), UnmetReply::Miss);
         assert_eq!((perhaps.lost, perhaps.misses), (0, 1));
+    }
+
+    #[test]
+    fn too_many_undecided_keys_fail_a_run() {
+        let violations =
+            |undecided| HistoryReport { contended: 100, undecided, ..HistoryReport::default() }.violations();
+        assert_eq!([0, 2, 3, 100].map(violations), [0, 0, 1, 1]);
     }
 
     #[test]

@@ -8,8 +8,9 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use super::evictable::{Memory, OnEvictableKey, check_order_with};
-use super::order::{Linearizable, OrderVerdict};
+use super::evictable::{Memory, OnEvictableKey};
+use super::histories::{by_key, check_orders};
+use super::order::Linearizable;
 use super::registers::Violation;
 
 /// A request on a key that all clients change.
@@ -235,31 +236,14 @@ impl OnEvictableKey for KeyOp {
 
 /// Checks that each key's history is linearizable and that no cas token identifies two values.
 ///
-/// Also returns how many keys could not be checked because too many of their operations are in doubt.
+/// Also returns on how many keys the search gave up.
 pub fn check_keys(history: &[KeyOp], keys: usize, memory: Memory) -> (Vec<Violation>, usize) {
-    let mut by_key = vec![Vec::new(); keys];
-    for operation in history {
-        by_key[operation.key].push(operation.clone());
-    }
-    let (mut violations, mut unknown) = (Vec::new(), 0);
-    for (key, operations) in by_key.iter().enumerate() {
+    let histories = by_key(history, keys);
+    let (mut violations, undecided) = check_orders("key", &histories, memory);
+    for (key, operations) in histories.iter().enumerate() {
         violations.extend(check_tokens(key, operations));
-        match check_order_with(memory, operations) {
-            OrderVerdict::Valid => {}
-            OrderVerdict::Unknown => unknown += 1,
-            OrderVerdict::Invalid(stuck) => {
-                let preceding: Vec<String> = operations
-                    .iter()
-                    .filter(|other| other.start_us <= stuck.end_us)
-                    .map(|other| format!("\n    {other:?}"))
-                    .collect();
-                let text =
-                    format!("key {key}: no order of operations explains {stuck:?}; so far: {}", preceding.concat());
-                violations.push(Violation(text));
-            }
-        }
     }
-    (violations, unknown)
+    (violations, undecided)
 }
 
 /// Checks that no cas token identifies two values. This works even if the search for an order gives up.

@@ -14,8 +14,9 @@
 
 use std::ops::Range;
 
-use super::evictable::{Memory, OnEvictableKey, check_order_with};
-use super::order::{Linearizable, OrderVerdict};
+use super::evictable::{Memory, OnEvictableKey};
+use super::histories::{by_key, check_orders};
+use super::order::Linearizable;
 use super::registers::Violation;
 
 /// The command that reads a key.
@@ -247,30 +248,9 @@ impl OnEvictableKey for LeaseOp {
 
 /// Checks that each key's history is linearizable.
 ///
-/// Also returns how many keys could not be checked because too many of their operations are in doubt.
+/// Also returns on how many keys the search gave up.
 pub fn check_leases(history: &[LeaseOp], keys: usize, memory: Memory) -> (Vec<Violation>, usize) {
-    let mut by_key = vec![Vec::new(); keys];
-    for operation in history {
-        by_key[operation.key].push(operation.clone());
-    }
-    let (mut violations, mut unknown) = (Vec::new(), 0);
-    for (key, operations) in by_key.iter().enumerate() {
-        match check_order_with(memory, operations) {
-            OrderVerdict::Valid => {}
-            OrderVerdict::Unknown => unknown += 1,
-            OrderVerdict::Invalid(stuck) => {
-                let preceding: Vec<String> = operations
-                    .iter()
-                    .filter(|other| other.start_us <= stuck.end_us)
-                    .map(|other| format!("\n    {other:?}"))
-                    .collect();
-                let text =
-                    format!("lease {key}: no order of operations explains {stuck:?}; so far: {}", preceding.concat());
-                violations.push(Violation(text));
-            }
-        }
-    }
-    (violations, unknown)
+    check_orders("lease", &by_key(history, keys), memory)
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 //! lease_order  linearizability of leases
 //! order        the linearizability search that these two use
 //! evictable    the same search for keys that may be evicted
+//! histories    runs that search on each key, and limits the undecided ones
 //! flushes      keys whose prefixes are flushed
 //! ```
 //!
@@ -13,6 +14,7 @@
 
 pub mod evictable;
 pub mod flushes;
+pub mod histories;
 pub mod key_order;
 pub mod lease_order;
 pub mod order;

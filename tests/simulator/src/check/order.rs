@@ -1,15 +1,24 @@
 //! A linearizability checker for the operations of one key.
 //!
-//! The search is the just-in-time linearization of Lowe, "Testing for Linearizability" (2017). It visits the starts and
-//! ends of operations in time order and tracks the set of states that the key may be in. When an operation ends, it
-//! keeps the states that some order of the open operations reaches with this one applied. If none is left, the history
-//! is not linearizable. An operation in doubt may take effect at any time after it began, or never.
+//! The search builds an order from the front, as in Wing and Gong, "Testing and Verifying Concurrent Objects" (1993): an
+//! operation may come next if it began before all remaining ones ended. Like Lowe, "Testing for Linearizability" (2017),
+//! it skips prefixes that lead to a state that it has seen. An operation in doubt may take effect at any time after it
+//! began, or never.
+//!
+//! One valid order is enough, so the search tries the most plausible prefixes first. It takes turns among the prefixes
+//! of each length, because a depth-first search would spend all its steps behind one wrong choice. A history is invalid
+//! only if no prefix is left.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Range;
 
-/// The search gives up if it must track more states than this at a time.
-const STATES_MAX: usize = 3_000;
+/// The search gives up after it has extended this many prefixes.
+const STEPS_MAX: usize = 20_000;
+
+/// What makes a prefix less plausible: an operation in doubt that took effect, and one that overtook an earlier reply.
+const IN_DOUBT_COST: u32 = 4;
+const OVERTAKING_COST: u32 = 1;
 
 /// A recorded operation with its reply, and its effect on a sequential model of the key.
 pub trait Linearizable: Clone {
@@ -45,244 +54,312 @@ pub enum OrderVerdict<T> {
     Valid,
     /// No order is consistent with the reply of this operation.
     Invalid(T),
-    /// The search gave up, because there were too many states or open operations.
+    /// The search gave up, because there were too many possible orders.
     Unknown,
 }
 
-/// The search gives up if more operations than this are open at a time, including those that never end.
-const BITS: usize = 256;
-
-/// A set of open operations. Each has a bit while it is open.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Debug)]
-struct OpSet([u64; BITS / 64]);
-
-impl OpSet {
-    fn contains(&self, bit: usize) -> bool {
-        self.0[bit / 64] >> (bit % 64) & 1 == 1
-    }
-
-    fn with(mut self, bit: usize) -> Self {
-        self.0[bit / 64] |= 1 << (bit % 64);
-        self
-    }
-
-    fn without(mut self, bit: usize) -> Self {
-        self.0[bit / 64] &= !(1 << (bit % 64));
-        self
-    }
-
-    fn zip(self, other: Self, with: impl Fn(u64, u64) -> u64) -> Self {
-        Self(std::array::from_fn(|word| with(self.0[word], other.0[word])))
-    }
-
-    fn is_subset(self, other: Self) -> bool {
-        self.zip(other, |mine, others| mine & !others) == Self::default()
-    }
-}
-
-/// The index of a model state, and the open operations that have taken effect.
-type SearchState = (u32, OpSet);
-
 /// Checks whether the operations of one key are linearizable.
 ///
-/// One retry per operation accounts for nearly all histories. More are tried only if that fails, because each lengthens
-/// the search.
+/// Few histories need a retry, and nearly none needs several for one operation. They are added only if the search finds
+/// no order without them, because each lengthens it.
 pub fn check_order<T: Linearizable>(history: &[T]) -> OrderVerdict<T> {
-    match search_order(history, 1) {
-        OrderVerdict::Invalid(_) => search_order(history, usize::MAX),
-        verdict => verdict,
+    for retries_max in [0, 1] {
+        if let OrderVerdict::Valid = OrderSearch::new(history, retries_max).run() {
+            return OrderVerdict::Valid;
+        }
+    }
+    OrderSearch::new(history, usize::MAX).run()
+}
+
+/// A set of operations, by their indexes.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct OpSet(Box<[u64]>);
+
+impl OpSet {
+    fn with_capacity(operations: usize) -> Self {
+        Self(vec![0; operations.div_ceil(64)].into())
+    }
+
+    fn contains(&self, index: usize) -> bool {
+        self.0[index / 64] >> (index % 64) & 1 == 1
+    }
+
+    fn insert(&mut self, index: usize) {
+        self.0[index / 64] |= 1 << (index % 64);
+    }
+
+    fn len(&self) -> usize {
+        self.0.iter().map(|word| word.count_ones() as usize).sum()
     }
 }
 
-fn search_order<T: Linearizable>(history: &[T], retries_max: usize) -> OrderVerdict<T> {
-    const BEGINS: u8 = 0;
-    const ENDS: u8 = 1;
-    const RETRY_ENDS: u8 = 2;
-    // A retry ends with the operation that it belongs to.
-    let (retries, retry_ends_us): (Vec<T>, Vec<u64>) = history
-        .iter()
-        .filter_map(|one| Some(((one.retry()?, one.span_us().end), one.retries_max().min(retries_max))))
-        .flat_map(|(retry, count)| std::iter::repeat_n(retry, count))
-        .unzip();
-    let operations: Vec<&T> = history.iter().chain(&retries).collect();
-    let mut events = Vec::new();
-    for (index, operation) in operations.iter().enumerate() {
-        events.push((operation.span_us().start, BEGINS, index));
-        let (end_us, event) = match index.checked_sub(history.len()) {
-            None => (operation.span_us().end, ENDS),
-            Some(retry) => (retry_ends_us[retry], RETRY_ENDS),
+/// The beginning of an order.
+#[derive(Clone)]
+struct Prefix {
+    /// The number of the model's state after it.
+    state: usize,
+    /// The answered operations in it.
+    answered: OpSet,
+    /// The operations in doubt that it has used up.
+    in_doubt: Vec<usize>,
+    /// The answered operation that ends first among those that it lacks.
+    due: usize,
+}
+
+/// A prefix that is waiting to be explored: a known one, and one more operation.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Extension {
+    cost: u32,
+    prefix: usize,
+    operation: usize,
+}
+
+struct OrderSearch<T: Linearizable> {
+    model: CachedModel<T>,
+    /// The number of answered operations. They come first in the model, in the order of their ends.
+    answered: usize,
+    /// For each answered operation, those that may take effect when it is due.
+    overlapping: Vec<Vec<usize>>,
+    prefixes: Vec<Prefix>,
+    /// The indexes of the prefixes, by their state and answered operations.
+    seen: BTreeMap<(usize, OpSet), Vec<usize>>,
+    /// The extensions by their number of answered operations, the cheapest first.
+    waiting: Vec<BinaryHeap<Reverse<Extension>>>,
+    /// The last operation that was due in any prefix.
+    furthest: usize,
+}
+
+impl<T: Linearizable> OrderSearch<T> {
+    fn new(history: &[T], retries_max: usize) -> Self {
+        let mut operations = history.to_vec();
+        operations
+            .sort_by_key(|operation| (operation.is_in_doubt(), operation.span_us().end, operation.span_us().start));
+        let answered = operations.partition_point(|operation| !operation.is_in_doubt());
+
+        for operation in history {
+            let retries = operation.retries_max().min(retries_max);
+            operations.extend(std::iter::repeat_n(operation.retry(), retries).flatten());
+        }
+
+        let open_at = |time_us: u64| {
+            let is_open = |span: Range<u64>| span.start <= time_us && time_us <= span.end;
+            (0..operations.len()).filter(|index| is_open(operations[*index].span_us())).collect()
         };
-        if end_us != u64::MAX {
-            events.push((end_us, event, index));
+        Self {
+            overlapping: operations[..answered].iter().map(|due| open_at(due.span_us().end)).collect(),
+            model: CachedModel::new(operations),
+            answered,
+            prefixes: Vec::new(),
+            seen: BTreeMap::new(),
+            waiting: (0..=answered).map(|_| BinaryHeap::new()).collect(),
+            furthest: 0,
         }
     }
-    events.sort_unstable();
-    let mut search = OrderSearch::new(operations);
-    let mut states: BTreeSet<SearchState> = [(0, OpSet::default())].into();
-    for (_, event, index) in events {
-        if event == BEGINS {
-            if !search.begin(index) {
+
+    fn run(mut self) -> OrderVerdict<T> {
+        let empty = Prefix { state: 0, answered: OpSet::with_capacity(self.answered), in_doubt: Vec::new(), due: 0 };
+        self.explore(empty, 0);
+
+        while self.furthest < self.answered {
+            if self.waiting.iter().all(BinaryHeap::is_empty) {
+                return OrderVerdict::Invalid(self.model.operations.swap_remove(self.furthest));
+            }
+            if self.prefixes.len() > STEPS_MAX {
                 return OrderVerdict::Unknown;
             }
-            continue;
-        }
-        let bit = search.end(index);
-        if event == ENDS {
-            let Some(linearized) = search.linearize(states, (index, bit)) else { return OrderVerdict::Unknown };
-            states = linearized;
-            if states.is_empty() {
-                return OrderVerdict::Invalid(search.operations[index].clone());
+
+            for length in 0..self.waiting.len() {
+                if let Some(Reverse(extension)) = self.waiting[length].pop() {
+                    let prefix = self.extended(&extension);
+                    self.explore(prefix, extension.cost);
+                }
             }
+        }
+        OrderVerdict::Valid
+    }
+
+    fn extended(&mut self, extension: &Extension) -> Prefix {
+        let mut prefix = self.prefixes[extension.prefix].clone();
+        prefix.state = self.model.effect(prefix.state, extension.operation).expect("only possible extensions wait");
+        if extension.operation < self.answered {
+            prefix.answered.insert(extension.operation);
         } else {
-            states = states.into_iter().map(|(state, done)| (state, done.without(bit))).collect();
+            prefix.in_doubt.push(extension.operation);
+        }
+        prefix
+    }
+
+    /// Queues all extensions of a prefix, unless it is complete or an earlier prefix is as good.
+    fn explore(&mut self, mut prefix: Prefix, cost: u32) {
+        self.append_no_ops(&mut prefix);
+        self.furthest = self.furthest.max(prefix.due);
+        let Some(overlapping) = self.overlapping.get(prefix.due) else { return };
+
+        // Retries that have ended no longer matter. Of two otherwise equal prefixes, the one that has used up fewer
+        // operations in doubt can continue in every way that the other can.
+        prefix.in_doubt.retain(|index| overlapping.contains(index));
+        let similar = self.seen.entry((prefix.state, prefix.answered.clone())).or_default();
+        let is_as_good = |other: &Prefix| other.in_doubt.iter().all(|index| prefix.in_doubt.contains(index));
+        if similar.iter().any(|other| is_as_good(&self.prefixes[*other])) {
+            return;
+        }
+        similar.push(self.prefixes.len());
+
+        let length = prefix.answered.len();
+        for &operation in overlapping {
+            let Some(after) = self.model.effect(prefix.state, operation) else { continue };
+            let extension = |extra| Reverse(Extension { cost: cost + extra, prefix: self.prefixes.len(), operation });
+
+            if operation >= self.answered {
+                if after != prefix.state && !prefix.in_doubt.contains(&operation) {
+                    self.waiting[length].push(extension(IN_DOUBT_COST));
+                }
+            } else if !prefix.answered.contains(operation) {
+                self.waiting[length + 1].push(extension(if operation == prefix.due { 0 } else { OVERTAKING_COST }));
+            }
+        }
+        self.prefixes.push(prefix);
+    }
+
+    /// Appends every operation that may come next and changes nothing, so that the search need not try other positions
+    /// for it. Updates which operation is due.
+    fn append_no_ops(&mut self, prefix: &mut Prefix) {
+        while let Some(overlapping) = self.overlapping.get(prefix.due) {
+            for &index in overlapping.iter().take_while(|index| **index < self.answered) {
+                if self.model.is_no_op(prefix.state, index) {
+                    prefix.answered.insert(index);
+                }
+            }
+
+            if !prefix.answered.contains(prefix.due) {
+                return;
+            }
+            prefix.due += 1;
         }
     }
-    OrderVerdict::Valid
 }
 
-/// The operations of a history, and the model states reached so far with their cached transitions.
-struct OrderSearch<'a, T: Linearizable> {
-    operations: Vec<&'a T>,
-    /// The bit of each open operation, by its index.
-    open: BTreeMap<usize, usize>,
-    /// The open operations that are in doubt.
-    in_doubt: OpSet,
-    free: BTreeSet<usize>,
+/// The sequential model with numbered states. It computes the effect of each operation on each state once.
+struct CachedModel<T: Linearizable> {
+    operations: Vec<T>,
+    /// The first is the initial state.
     states: Vec<T::State>,
-    numbers: BTreeMap<T::State, u32>,
+    numbers: BTreeMap<T::State, usize>,
+    /// By state and operation. A row stays empty until it is needed.
     effects: Vec<Vec<Transition>>,
 }
 
-/// The cached effect of an operation on a state.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Transition {
-    /// The effect has not been needed yet.
     NotComputed,
-    /// The operation cannot take effect in that state.
-    None,
-    /// The operation leads to the state with this index.
+    Impossible,
     To(u32),
 }
 
-impl<'a, T: Linearizable> OrderSearch<'a, T> {
-    fn new(operations: Vec<&'a T>) -> Self {
-        let mut search = Self {
-            operations,
-            open: BTreeMap::new(),
-            in_doubt: OpSet::default(),
-            free: (0..BITS).collect(),
-            states: Vec::new(),
-            numbers: BTreeMap::new(),
-            effects: Vec::new(),
-        };
-        search.intern(T::State::default());
-        search
+impl<T: Linearizable> CachedModel<T> {
+    fn new(operations: Vec<T>) -> Self {
+        let mut model = Self { operations, states: Vec::new(), numbers: BTreeMap::new(), effects: Vec::new() };
+        model.number_of(T::State::default());
+        model
     }
 
-    /// Opens an operation. Returns false if no bit is free.
-    fn begin(&mut self, index: usize) -> bool {
-        let Some(bit) = self.free.pop_first() else { return false };
-        self.open.insert(index, bit);
-        self.in_doubt = match self.operations[index].is_in_doubt() {
-            true => self.in_doubt.with(bit),
-            false => self.in_doubt.without(bit),
-        };
-        true
-    }
-
-    /// Closes an operation and returns its bit, which stays in use until [`Self::linearize`] has processed the end.
-    fn end(&mut self, index: usize) -> usize {
-        let bit = self.open.remove(&index).expect("an operation begins before it ends");
-        self.free.insert(bit);
-        bit
-    }
-
-    fn intern(&mut self, state: T::State) -> u32 {
-        if let Some(number) = self.numbers.get(&state) {
-            return *number;
+    /// Returns the state after an operation, or `None` if its reply is impossible in `state`.
+    fn effect(&mut self, state: usize, index: usize) -> Option<usize> {
+        if self.effects[state].is_empty() {
+            self.effects[state] = vec![Transition::NotComputed; self.operations.len()];
         }
-        let number = self.states.len() as u32;
-        self.states.push(state.clone());
-        self.numbers.insert(state, number);
-        self.effects.push(vec![Transition::NotComputed; self.operations.len()]);
-        number
-    }
-
-    fn effect(&mut self, state: u32, index: usize) -> Option<u32> {
-        if self.effects[state as usize][index] == Transition::NotComputed {
-            let after = self.operations[index].effect(&self.states[state as usize]);
-            let effect = after.map_or(Transition::None, |after| Transition::To(self.intern(after)));
-            self.effects[state as usize][index] = effect;
+        if self.effects[state][index] == Transition::NotComputed {
+            let after = self.operations[index].effect(&self.states[state]);
+            self.effects[state][index] =
+                after.map_or(Transition::Impossible, |after| Transition::To(self.number_of(after) as u32));
         }
-        match self.effects[state as usize][index] {
-            Transition::To(after) => Some(after),
-            Transition::NotComputed | Transition::None => None,
+
+        match self.effects[state][index] {
+            Transition::To(after) => Some(after as usize),
+            Transition::NotComputed | Transition::Impossible => None,
         }
     }
 
-    /// Applies at once every open operation that changes nothing and fits this state, so that the search need not try
-    /// other positions for it.
-    fn apply_no_ops(&mut self, open: &[(usize, usize)], (state, mut done): SearchState) -> SearchState {
-        for (index, bit) in open {
-            if self.operations[*index].changed_nothing() && self.effect(state, *index) == Some(state) {
-                done = done.with(*bit);
-            }
-        }
-        (state, done)
+    fn is_no_op(&mut self, state: usize, index: usize) -> bool {
+        self.operations[index].changed_nothing() && self.effect(state, index) == Some(state)
     }
 
-    /// Returns the states in which the ending operation has taken effect: an empty set if there is no valid order, and
-    /// `None` if there are too many.
-    fn linearize(&mut self, states: BTreeSet<SearchState>, ending: (usize, usize)) -> Option<BTreeSet<SearchState>> {
-        let open: Vec<(usize, usize)> = self.open.iter().map(|(index, bit)| (*index, *bit)).chain([ending]).collect();
-        let mut ended = MinimalStates { in_doubt: self.in_doubt, known: BTreeMap::new() };
-        let mut seen: BTreeSet<SearchState> = states.into_iter().map(|state| self.apply_no_ops(&open, state)).collect();
-        let mut unexplored: Vec<SearchState> = seen.iter().copied().collect();
-        while let Some((state, done)) = unexplored.pop() {
-            if done.contains(ending.1) {
-                ended.insert(state, done.without(ending.1));
-                continue;
-            }
-            for (index, bit) in open.iter().filter(|(_, bit)| !done.contains(*bit)) {
-                let Some(after) = self.effect(state, *index) else { continue };
-                if self.in_doubt.contains(*bit) && after == state {
-                    continue;
-                }
-                let reached = self.apply_no_ops(&open, (after, done.with(*bit)));
-                if seen.insert(reached) {
-                    unexplored.push(reached);
-                }
-            }
-            if seen.len() > STATES_MAX {
-                return None;
-            }
-        }
-        Some(ended.states())
+    fn number_of(&mut self, state: T::State) -> usize {
+        *self.numbers.entry(state).or_insert_with_key(|state| {
+            self.states.push(state.clone());
+            self.effects.push(Vec::new());
+            self.states.len() - 1
+        })
     }
 }
 
-/// A set of search states. It drops a state that has used more operations in doubt than an otherwise equal one.
-struct MinimalStates {
-    in_doubt: OpSet,
-    /// By model state and certain operations applied: the minimal sets of operations in doubt that were applied too.
-    known: BTreeMap<SearchState, Vec<OpSet>>,
-}
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
 
-impl MinimalStates {
-    fn insert(&mut self, state: u32, done: OpSet) {
-        let used = done.zip(self.in_doubt, |done, in_doubt| done & in_doubt);
-        let certain = done.zip(self.in_doubt, |done, in_doubt| done & !in_doubt);
-        let known = self.known.entry((state, certain)).or_default();
-        if !known.iter().any(|fewer| fewer.is_subset(used)) {
-            known.retain(|more| !used.is_subset(*more));
-            known.push(used);
+    use super::*;
+
+    /// A compare-and-swap of a small number. It is a read if both numbers are equal.
+    #[derive(Clone, PartialEq, Debug)]
+    struct Swap {
+        from: u8,
+        to: u8,
+        span_us: Range<u64>,
+    }
+
+    impl Linearizable for Swap {
+        type State = u8;
+
+        fn span_us(&self) -> Range<u64> {
+            self.span_us.clone()
+        }
+
+        fn is_in_doubt(&self) -> bool {
+            self.span_us.end == u64::MAX
+        }
+
+        fn changed_nothing(&self) -> bool {
+            self.from == self.to
+        }
+
+        fn retry(&self) -> Option<Self> {
+            None
+        }
+
+        fn effect(&self, state: &u8) -> Option<u8> {
+            (*state == self.from).then_some(self.to)
         }
     }
 
-    fn states(self) -> BTreeSet<SearchState> {
-        let with = |((state, certain), all): (SearchState, Vec<OpSet>)| {
-            all.into_iter().map(move |used| (state, certain.zip(used, |one, other| one | other)))
+    fn has_order(state: u8, left: &[Swap]) -> bool {
+        let can_begin_with = |index: usize| {
+            let mut rest = left.to_vec();
+            let first = rest.remove(index);
+            let is_in_time = rest.iter().all(|other| first.span_us.start <= other.span_us.end);
+            is_in_time && first.from == state && has_order(first.to, &rest)
         };
-        self.known.into_iter().flat_map(with).collect()
+        left.iter().all(Swap::is_in_doubt) || (0..left.len()).any(can_begin_with)
+    }
+
+    #[test]
+    fn the_verdict_is_that_of_trying_every_order() {
+        let mut random = StdRng::seed_from_u64(1);
+        let mut random_swap = |_| {
+            let start = random.random_range(0..10);
+            let end = if random.random_bool(0.4) { u64::MAX } else { start + random.random_range(0..8) };
+            Swap { from: random.random_range(0..3), to: random.random_range(0..3), span_us: start..end }
+        };
+
+        let mut valid = 0;
+        for _ in 0..5_000 {
+            let history: Vec<Swap> = (0..9).map(&mut random_swap).collect();
+            let verdict = check_order(&history);
+
+            assert_ne!(verdict, OrderVerdict::Unknown);
+            assert_eq!(verdict == OrderVerdict::Valid, has_order(0, &history), "{history:?}");
+            valid += usize::from(verdict == OrderVerdict::Valid);
+        }
+        assert!((500..4_500).contains(&valid), "{valid} histories are valid");
     }
 }

@@ -55,7 +55,7 @@ pub fn run_on_bad_disks(seed: u64) -> SimReport {
     for (kind, name) in COVERAGE[FAULTS.len()..].iter().zip(["extstore_compact_rescues", "disk_restored_bytes"]) {
         coverage.insert(kind, state.members.iter().filter_map(|node| cluster.stat(*node, name)).sum());
     }
-    SimReport { violations, done, failed, searched: 0, unchecked: 0, coverage }
+    SimReport { violations, done, failed, searched: 0, undecided: 0, coverage }
 }
 
 fn run_moving_to_disk(

@@ -79,7 +79,7 @@ pub fn flush_prefixes_through_faults(seed: u64) -> SimReport {
         done,
         failed: clients.history.len() - done,
         searched,
-        unchecked: 0,
+        undecided: 0,
         coverage: state.coverage,
     }
 }

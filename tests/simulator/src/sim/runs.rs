@@ -59,8 +59,8 @@ pub struct SimReport {
     pub failed: usize,
     /// Keys whose histories were searched for a valid order.
     pub searched: usize,
-    /// Those of them with too many operations in doubt to be checked.
-    pub unchecked: usize,
+    /// Those of them on which the search gave up.
+    pub undecided: usize,
     /// How often each kind of fault occurred.
     pub coverage: Coverage,
 }
@@ -221,7 +221,7 @@ pub fn run_contention(seed: u64) -> SimReport {
     MemoryPressure::end(&mut cluster);
     contention.finish(&mut cluster);
     contention.read_everything(&mut cluster);
-    let (non_linearizable, unchecked) = check_keys(&contention.history, contention.keys(), cluster.memory());
+    let (non_linearizable, undecided) = check_keys(&contention.history, contention.keys(), cluster.memory());
     violations.extend(non_linearizable);
     violations.extend(check_bounds(&mut cluster, &all));
     violations.extend(check_hits(&mut cluster, &all).0);
@@ -233,7 +233,7 @@ pub fn run_contention(seed: u64) -> SimReport {
         done,
         failed,
         searched: contention.keys(),
-        unchecked,
+        undecided,
         coverage: cluster.network.coverage.clone(),
     }
 }
@@ -279,7 +279,7 @@ pub(super) fn verify(seed: u64, cluster: &mut Cluster, state: &FinalState, clien
         workload.history.iter().filter(|operation| !may_miss || operation.outcome != RegisterOutcome::Saw(None));
     let mut violations = check_registers(&checked.cloned().collect::<Vec<_>>(), workload.registers());
     violations.extend(check_monotonic(&workload.history, workload.read_by_quorum()));
-    let (non_linearizable, unchecked) = check_keys(&contention.history, contention.keys(), cluster.memory());
+    let (non_linearizable, undecided) = check_keys(&contention.history, contention.keys(), cluster.memory());
     violations.extend(non_linearizable);
     violations.extend(check_bounds(cluster, &state.members));
     let within = if cluster.options().value_segments.is_some() { CONVERGES_ON_DISKS_WITHIN } else { CONVERGES_WITHIN };
@@ -304,7 +304,7 @@ pub(super) fn verify(seed: u64, cluster: &mut Cluster, state: &FinalState, clien
     let done = workload.history.len() + contention.history.len() - failed;
     let (searched, mut coverage) = (contention.keys(), total_coverage(cluster, state));
     coverage.insert("stable reads that had to hit", reads);
-    SimReport { violations, done, failed, searched, unchecked, coverage }
+    SimReport { violations, done, failed, searched, undecided, coverage }
 }
 
 fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &mut LeaseWorkload) -> SimReport {
@@ -316,7 +316,7 @@ fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &
     cluster.run_for(TRIAL_MAX);
     let before = leases.history.len();
     leases.read_everything(cluster);
-    let (mut violations, unchecked) = check_leases(&leases.history, leases.keys(), cluster.memory());
+    let (mut violations, undecided) = check_leases(&leases.history, leases.keys(), cluster.memory());
     violations.extend(check_bounds(cluster, &state.members));
     violations.extend(check_hits(cluster, &state.members).0);
     let in_doubt = |operation: &&LeaseOp| operation.outcome == LeaseOutcome::InDoubt;
@@ -326,7 +326,7 @@ fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &
     print_violations(seed, &violations, state);
     let failed = leases.history.iter().filter(in_doubt).count();
     let (done, searched, coverage) = (leases.history.len() - failed, leases.keys(), total_coverage(cluster, state));
-    SimReport { violations, done, failed, searched, unchecked, coverage }
+    SimReport { violations, done, failed, searched, undecided, coverage }
 }
 
 /// Adds network faults and some counters of the nodes to the coverage. Nodes count only since their last start.

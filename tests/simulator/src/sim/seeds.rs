@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::network::Coverage;
 use super::runs::SimReport;
 use super::trace;
+use crate::check::histories::check_decided;
 
 /// Parses an environment variable as a number.
 #[expect(clippy::disallowed_methods, reason = "a test's own knobs")]
@@ -36,7 +37,7 @@ pub fn run_seeds(name: &str, count: u64, scenario: fn(u64) -> SimReport) -> Cove
             }
             match std::panic::catch_unwind(|| trace::traced(|| scenario(seed))) {
                 Ok(report) if report.violations.is_empty() => {
-                    let more = [report.done, report.failed, report.searched, report.unchecked];
+                    let more = [report.done, report.failed, report.searched, report.undecided];
                     sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
                     add(&mut coverage, report.coverage);
                 }
@@ -58,11 +59,17 @@ pub fn run_seeds(name: &str, count: u64, scenario: fn(u64) -> SimReport) -> Cove
     });
     let seed = broken.into_inner();
     assert!(seed == u64::MAX, "{name}: seed {seed} failed; SIM_SEED={seed} and this test's name replay it");
-    let [done, failed, searched, unchecked] = sums;
+    let [done, failed, searched, undecided] = sums;
     println!(
         "{name}: {count} seeds: {done} operations answered, {failed} in doubt or unread, 0 violations, \
-         {unchecked} of {searched} keys not judged"
+         {undecided} of {searched} keys undecided"
     );
+
+    // One seed has too few keys for a share.
+    if env_number("SIM_SEED").is_none() {
+        assert!(done > 0, "{name}: no operation was answered");
+        check_decided(undecided, searched).unwrap_or_else(|violation| panic!("{name}: {}", violation.0));
+    }
     coverage
 }
 
@@ -76,4 +83,19 @@ pub fn assert_coverage(name: &str, coverage: &Coverage, all: &[&str], enough: bo
     println!("{name} met: {}", counts.join("; "));
     let missing: Vec<&&str> = all.iter().filter(|kind| coverage.get(**kind).is_none_or(|count| *count == 0)).collect();
     assert!(!enough || env_number("SIM_SEED").is_some() || missing.is_empty(), "no seed has covered {missing:?}");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_run_fails_if_it_answers_nothing_or_decides_too_little() {
+        let passes =
+            |scenario: fn(u64) -> SimReport| std::panic::catch_unwind(|| run_seeds("canary", 1, scenario)).is_ok();
+
+        assert!(passes(|_| SimReport { done: 1, searched: 100, undecided: 2, ..SimReport::default() }));
+        assert!(!passes(|_| SimReport { done: 1, searched: 100, undecided: 3, ..SimReport::default() }));
+        assert!(!passes(|_| SimReport::default()));
+    }
 }

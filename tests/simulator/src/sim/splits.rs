@@ -95,7 +95,7 @@ pub fn split_and_merge(seed: u64) -> SimReport {
         done,
         failed: run.writes.len() - done,
         searched: KEYS,
-        unchecked: 0,
+        undecided: 0,
         coverage: run.coverage,
     }
 }
