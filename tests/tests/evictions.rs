@@ -164,6 +164,32 @@ fn a_quorum_read_finds_the_last_copy_on_the_leader_through_every_node() {
 }
 
 #[test]
+fn a_late_stamp_of_an_old_term_is_not_taken_for_newer_than_what_was_evicted() {
+    let mut cluster = Cluster::started(ClusterOptions::without_hints(), 1);
+    let [deposed, leader, third] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
+    set(&mut cluster, deposed, "key", "old");
+
+    cluster.freeze(deposed);
+    cluster.isolate(deposed);
+    cluster.run_for(millis(5));
+    set(&mut cluster, leader, "key", "new");
+    let (new, _) = cluster.held(leader, "key").expect("it was stored");
+
+    // The former leader knows nothing of that, and gives the overwritten value a later stamp.
+    cluster.resume(deposed);
+    cluster.call(deposed, "touch key 1000");
+    let (old, _) = cluster.held(deposed, "key").expect("it was kept");
+    assert!(old.stamp > new.stamp && old.ballot < new.ballot, "{old:?}, {new:?}");
+
+    cluster.evict(leader, "key");
+    cluster.evict(third, "key");
+    cluster.network.heal();
+    cluster.await_healthy(&ALL, seconds(60));
+    cluster.run_for(seconds(2));
+    assert_eq!(ALL.map(|node| get(&mut cluster, node, "key", "quorum")), [None, None, None]);
+}
+
+#[test]
 fn a_read_of_an_export_restores_no_evicted_copy() {
     let mut cluster = ring(1);
     for position in ALL {

@@ -70,6 +70,48 @@ fn the_last_writes_of_a_crashed_leader_reach_all_other_replicas() {
 }
 
 #[test]
+fn a_paused_replica_gets_the_writes_whose_hints_were_dropped() {
+    for paused in ALL {
+        let mut cluster = Cluster::started(ClusterOptions::without_hints(), 1);
+        cluster.run_for(seconds(10));
+
+        cluster.pause(paused);
+        cluster.run_for(seconds(2));
+        for key in 0..30 {
+            cluster.set((paused + 1) % 3, &format!("key-{key}"), "value");
+        }
+        cluster.run_for(seconds(1));
+        cluster.resume(paused);
+
+        cluster.run_for(millis(20));
+        assert!(cluster.differing(&ALL) > 20, "node {paused} has missed the writes");
+        cluster.await_equal(&ALL, seconds(10));
+    }
+}
+
+#[test]
+fn a_version_that_another_node_than_its_author_confirmed_reaches_all_replicas() {
+    let mut cluster =
+        Cluster::started(ClusterOptions { replicas: 5, hint_memory_bytes: 0, ..ClusterOptions::ring_of(5) }, 1);
+    let replicas = cluster.replicas_of(0, "key");
+    let (minority, majority) = replicas.split_at(2);
+    let author = minority[0];
+    cluster.set(author, "key", "value");
+    cluster.run_for(seconds(10));
+    let (written, _) = cluster.held(author, "key").expect("it was stored");
+
+    // A failed add makes a new leader confirm the value in its own term. The author has nothing new to send.
+    cluster.network.split(minority, majority);
+    cluster.run_for(seconds(1));
+    assert_eq!(cluster.call(majority[0], "add key 0 0 1\r\nx"), Some(Response::NotStored));
+    let (confirmed, _) = cluster.held(majority[0], "key").expect("it was kept");
+    assert!(confirmed.stamp == written.stamp && confirmed.ballot.holder() != written.ballot.holder());
+
+    cluster.network.heal();
+    cluster.await_equal(&replicas, seconds(10));
+}
+
+#[test]
 fn partitions_are_compared_when_a_replica_has_left() {
     let mut cluster = Cluster::started(ClusterOptions::ring_of(4), 1);
     cluster.run_for(seconds(10));

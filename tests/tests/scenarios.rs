@@ -460,6 +460,21 @@ fn a_leaver_that_dies_on_its_way_out_holds_nobody_up() {
     });
 }
 
+#[test]
+fn a_touch_that_took_effect_is_not_reported_as_a_miss_by_its_retry() {
+    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+    let [leader, client, third] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
+    cluster.set(leader, "key", "value");
+    cluster.run_for(millis(20));
+
+    // The first attempt expires the item, and its reply is lost.
+    cluster.network.cut(leader, client);
+    let reply = cluster.call(client, "touch key -1");
+
+    assert_eq!(cluster.get(third, "key"), None, "the touch took effect");
+    assert!(matches!(reply, Some(Response::ServerError(_) | Response::Unmet(_))), "{reply:?}");
+}
+
 fn store(value: &'static [u8]) -> Command<'static> {
     Command::Store { verb: StoreVerb::Set, key: b"key", flags: 0, exptime: 0, value, quiet: false }
 }
