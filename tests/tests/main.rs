@@ -7,6 +7,7 @@ mod clocks;
 mod cold_replicas;
 mod comparing;
 mod detection;
+mod entry_points;
 mod estimate;
 mod events;
 mod evictions;

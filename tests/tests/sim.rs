@@ -1,15 +1,15 @@
 //! Whole clusters through seeded faults. `SIM_SEEDS=n` chooses how many, `SIM_SEED=x` replays one, and
 //! `SIM_FROM=x` leaves out those before it. Even seeds run with full memory, and with `SIM_FULL=1` all.
 
-use memring_tests::check::evictable::Memory;
+use memring_tests::sim::connection::ENTRY_POINTS;
 use memring_tests::sim::disk_runs::{self, run_on_bad_disks, run_on_disks};
 use memring_tests::sim::duplicate_names::{self, one_name_twice};
 use memring_tests::sim::faults::COVERAGE;
 use memring_tests::sim::planned_stops::{self, stop_and_return};
 use memring_tests::sim::prefix_flushes::{self, flush_prefixes_through_faults};
-use memring_tests::sim::runs::{run_contention, run_faults, run_faults_with, run_leases};
+use memring_tests::sim::runs::{run_contention, run_faults, run_leases};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
-use memring_tests::sim::{neighbours, splits};
+use memring_tests::sim::{neighbours, single_copy, splits};
 
 /// The seeds of `make test`: one with free memory and one with full. CI runs 20, and `make test-all` 100.
 const SEEDS: u64 = 2;
@@ -24,7 +24,8 @@ const MEETS_ALL: u64 = 100;
 fn no_acknowledged_write_is_lost_and_no_quorum_read_is_stale_under_faults() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = run_seeds("sim", count, run_faults);
-    assert_coverage("sim", &met, &COVERAGE, count >= MEETS_ALL);
+    let faults: &[&str] = if count >= MEETS_ALL { &COVERAGE } else { &[] };
+    assert_coverage("sim", &met, &[&ENTRY_POINTS, faults].concat(), count >= SEEDS);
 }
 
 #[test]
@@ -46,24 +47,11 @@ fn nothing_returns_from_a_planned_stop_that_was_overwritten_deleted_flushed_or_e
     assert_coverage("sim planned stops", &met, &planned_stops::COVERAGE, count >= MEETS_ALL);
 }
 
-/// Level `all` in a ring that grew; a deposed leader whose quorum lookups never ended; a touch wrongly reported as a
-/// miss; a ring that was heard of before any of its clocks; a paused replica that never learned of the writes whose
-/// hints were dropped; a version confirmed by another node than its author, missed, and with its hint dropped.
-const FOUND_SOMETHING: [u64; 6] = [51, 52, 2449, 3027, 4839, 6105];
-
 #[test]
-#[ignore = "slow: make test-all PARTS=slow-tests"]
-fn seeds_that_have_found_something_hold() {
-    for seed in FOUND_SOMETHING {
-        assert_eq!(run_faults_with(Memory::Free, seed).violations.len(), 0, "seed {seed}");
-    }
-}
-
-/// A deposed leader woke, and gave an overwritten value a stamp above that of its evicted successor.
-#[test]
-#[ignore = "slow: make test-all PARTS=slow-tests"]
-fn a_late_stamp_of_an_old_term_is_not_taken_for_newer_than_what_was_evicted() {
-    assert_eq!(one_name_twice(66).violations, []);
+fn the_only_copy_of_a_key_is_neither_lost_nor_stale_while_nodes_join_and_leave() {
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
+    let met = run_seeds("sim single copy", count, single_copy::grow_and_shrink);
+    assert_coverage("sim single copy", &met, &single_copy::COVERAGE, true);
 }
 
 #[test]

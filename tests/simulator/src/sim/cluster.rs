@@ -5,30 +5,31 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use memring_engine::cluster::hints::HintDiskResult;
 use memring_engine::cluster::membership::JoinList;
 use memring_engine::control::Control;
-use memring_engine::effect::{Effect, LinkId, Ticket};
+use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{ClusterTime, LocalClock, Mono, Now};
 use memring_engine::report::{ClusterView, DumpCursor, cluster_view, dump};
 use memring_engine::state::{Admission, Namespace, Settings, Shared, UnmetPolicy};
 use memring_engine::store::{DiskRead, LoadOutcome, StoreConfig};
 use memring_engine::worker::Worker;
-use memring_protocol::entry::{Expiry, Item, ItemMarks, UnixMillis};
+use memring_protocol::entry::{Expiry, ItemMarks, UnixMillis};
 use memring_protocol::frame::{self, AckBatch, BorrowedMessage, ExpiryFormat, LinkRing};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
 use memring_protocol::message::{ControlReply, ControlRequest, Message, Refusal, Reply, Request};
 use memring_protocol::ring::NodeName;
-use memring_protocol::text::{Command, ParseStep, ReplyLine, ReplyStep, Response, TextLimits, parse, parse_reply};
+use memring_protocol::text::{Command, Response};
 use memring_protocol::version::{Slot, Version};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use super::connection::{Connections, Iteration, Protocol};
 use super::data_dir::DataDir;
 use super::disk::SimHintDisk;
-use super::network::{Delivery, SimNetwork};
+use super::network::{Coverage, Delivery, SimNetwork};
 use super::pressure::{self, MemoryPressure};
 use super::trace;
 use super::value_disk::{SimValueDisk, SimValueFile};
@@ -41,8 +42,6 @@ const MILLION: i64 = 1_000_000;
 
 /// The thread index that stands for a node's control thread.
 const CONTROL: usize = usize::MAX;
-
-const LIMITS: TextLimits = TextLimits { item_bytes_max: 10_240, get_line_bytes_max: 8 << 20 };
 
 /// The page size for listing a node's items.
 const PAGE_ITEMS: usize = 1000;
@@ -76,6 +75,8 @@ pub struct ClusterOptions {
     pub names_after: Duration,
     /// `-m`, in bytes.
     pub memory_limit_bytes: usize,
+    /// `-I`, in bytes.
+    pub item_bytes_max: usize,
     /// `--hint-memory`, in bytes.
     pub hint_memory_bytes: usize,
     /// `--hint-disk` in bytes, for nodes that have a disk. With 0, none has one.
@@ -97,6 +98,7 @@ impl Default for ClusterOptions {
             expect: Some(3),
             names_after: Duration::ZERO,
             memory_limit_bytes: 4 << 20,
+            item_bytes_max: 10 * 1024,
             hint_memory_bytes: 1 << 20,
             hint_disk_bytes: 0,
             value_segments: None,
@@ -182,7 +184,7 @@ enum SimEvent {
 pub struct ClientReply {
     /// The node that answered.
     pub node: usize,
-    /// The operation number passed to [`Cluster::request`].
+    /// The operation number passed to [`Cluster::request_line`].
     pub operation: u64,
     /// The reply.
     pub response: Response,
@@ -200,11 +202,12 @@ pub struct Cluster {
     /// The network, into which tests inject faults.
     pub network: SimNetwork,
     random: StdRng,
+    connections: Connections,
     answers: Vec<ClientReply>,
-    /// Whether every other get of one key is batched with a second one, whose reply is dropped.
+    /// Whether every other get of one key is pipelined with a second one, whose reply is dropped.
     pub batches_gets: bool,
     /// The last such get as a line. It becomes the second one of the next batch.
-    last_get: Vec<u8>,
+    last_get: String,
     calls: u64,
     read_messages: u64,
     comparisons: u64,
@@ -270,9 +273,10 @@ impl Cluster {
             link_owners: BTreeMap::new(),
             network: SimNetwork::new(seed ^ 0x006e_6574),
             random: StdRng::seed_from_u64(seed),
+            connections: Connections::default(),
             answers: Vec::new(),
             batches_gets: false,
-            last_get: b"get unknown\r\n".to_vec(),
+            last_get: "get unknown".to_owned(),
             calls: 0,
             read_messages: 0,
             comparisons: 0,
@@ -407,7 +411,7 @@ impl Cluster {
                 })
                 .into(),
             unmet: UnmetPolicy::Error,
-            store: StoreConfig::new(self.memory_bytes[node], 10 * 1024),
+            store: StoreConfig::new(self.memory_bytes[node], self.options.item_bytes_max),
             joining: true,
             expect: self.options.expect,
             hint_memory_bytes: self.options.hint_memory_bytes,
@@ -573,9 +577,14 @@ impl Cluster {
     /// Sends one command to a node and runs the cluster until the reply arrives. Returns `None` if that takes over five
     /// seconds.
     pub fn call(&mut self, node: usize, line: &str) -> Option<Response> {
+        self.call_in(Protocol::Text, node, line)
+    }
+
+    /// Like [`Cluster::call`], in either protocol.
+    pub fn call_in(&mut self, protocol: Protocol, node: usize, line: &str) -> Option<Response> {
         self.calls += 1;
         let operation = CALL_IDS_FROM + self.calls;
-        if !self.request_line(node, operation, line) {
+        if !self.request_in(protocol, node, operation, line) {
             return None;
         }
         let until = self.now_us + 5_000_000;
@@ -714,56 +723,69 @@ impl Cluster {
         })
     }
 
-    /// Sends a client's command to a node. Its reply, if any, is returned by [`Cluster::take_answers`].
+    /// Sends a client's command, as text without the last CR LF, to a node. Its reply, if any, is returned by
+    /// [`Cluster::take_answers`]. Returns false if the node cannot be reached.
+    pub fn request_line(&mut self, node: usize, operation: u64, line: &str) -> bool {
+        self.request_in(Protocol::Text, node, operation, line)
+    }
+
+    /// Like [`Cluster::request_line`], in either protocol.
+    pub fn request_in(&mut self, protocol: Protocol, node: usize, operation: u64, line: &str) -> bool {
+        if let Some(pressure) = &mut self.pressure {
+            pressure.on_request(line);
+        }
+        if protocol == Protocol::Binary {
+            return self.serve(node, |iteration| iteration.receive_binary(operation, line));
+        }
+
+        let is_single_get = line.starts_with("get") && line.split(' ').count() == 2;
+        if !self.batches_gets || !is_single_get || operation.is_multiple_of(2) {
+            return self.serve(node, |iteration| iteration.receive_text(operation, line));
+        }
+
+        let second = std::mem::replace(&mut self.last_get, line.to_owned());
+        let mut gets = [(operation, line), (pressure::UNANSWERED, &second)];
+        gets.rotate_left(usize::from(operation % 4 == 1));
+        self.serve(node, |iteration| iteration.receive_pipeline(&gets))
+    }
+
+    /// Like [`Cluster::request_line`], for a command that the server makes itself and that has no line.
     pub fn request(&mut self, node: usize, operation: u64, command: &Command<'_>) -> bool {
-        if !self.is_up(node) || self.unreachable.contains(&node) {
-            return false;
-        }
-        let worker = self.random.random_range(0..self.options.workers);
-        let now = self.node_now(node);
-        let ticket = Ticket { connection: operation, sequence: 0 };
-        let mut effects = Vec::new();
-        let Some(running) = &mut self.hosts[node].running else { return false };
-        let machine = &mut running.workers[worker];
-        match command {
-            Command::Get { keys, .. } if self.batches_gets && keys.count() == 1 && operation % 2 == 1 => {
-                let line = [b"get ", keys.iter().next().unwrap_or_default(), b"\r\n"].concat();
-                let line = std::mem::replace(&mut self.last_get, line);
-                let ParseStep::Command { command: second, .. } = parse(&line, &LIMITS) else { panic!("not a get") };
-                let mut gets = [(ticket, command), (Ticket { connection: pressure::UNANSWERED, ..ticket }, &second)];
-                gets.rotate_left(usize::from(operation % 4 == 1));
-                machine.hold_queries();
-                gets.into_iter().for_each(|(ticket, get)| machine.on_request(now, ticket, get, &mut effects));
-                machine.release_queries(now, &mut effects);
-            }
-            _ => machine.on_request(now, ticket, command, &mut effects),
-        }
-        self.perform(node, worker, effects);
-        true
+        self.serve(node, |iteration| iteration.receive_command(operation, command))
     }
 
     /// Passes several clients' commands to one worker in one loop iteration, so that their requests to peers are
     /// batched. Operations are numbered from `first` on.
     pub fn request_together(&mut self, node: usize, first: u64, lines: &[String]) -> bool {
-        if !self.is_up(node) {
+        self.serve(node, |iteration| {
+            for (operation, line) in (first..).zip(lines) {
+                iteration.receive_text(operation, line);
+            }
+        })
+    }
+
+    /// Runs one loop iteration of a random worker, in which clients' requests arrive.
+    fn serve(&mut self, node: usize, receive: impl FnOnce(&mut Iteration<'_>)) -> bool {
+        if !self.is_up(node) || self.unreachable.contains(&node) {
             return false;
         }
-        let worker = self.random.random_range(0..self.options.workers);
+
+        let thread = self.random.random_range(0..self.options.workers);
         let now = self.node_now(node);
-        let mut effects = Vec::new();
-        let Some(running) = &mut self.hosts[node].running else { return false };
-        let machine = &mut running.workers[worker];
-        machine.hold_queries();
-        for (operation, line) in (first..).zip(lines) {
-            let line = format!("{line}\r\n");
-            let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else {
-                panic!("not a command: {line:?}")
-            };
-            machine.on_request(now, Ticket { connection: operation, sequence: 0 }, &command, &mut effects);
-        }
-        machine.release_queries(now, &mut effects);
-        self.perform(node, worker, effects);
+        let running = self.hosts[node].running.as_mut().expect("the node is up");
+        let item_bytes_max = running.shared.settings().store.item_bytes_max;
+
+        let mut iteration = self.connections.begin_iteration(&mut running.workers[thread], now, item_bytes_max);
+        receive(&mut iteration);
+        let effects = iteration.end();
+
+        self.perform(node, thread, effects);
         true
+    }
+
+    /// How many requests each entry point of the workers has accepted so far.
+    pub fn entry_points(&self) -> &Coverage {
+        self.connections.coverage()
     }
 
     /// How many read messages nodes have sent to each other so far.
@@ -800,18 +822,6 @@ impl Cluster {
     pub fn arrivals(&self) -> impl Iterator<Item = (&Key, Version, usize, u32)> {
         let counted = self.arrivals.iter().flatten();
         counted.map(|((key, version, node), count)| (key, *version, *node, *count))
-    }
-
-    /// Like [`Cluster::request`], with the command as text without the last CR LF.
-    pub fn request_line(&mut self, node: usize, operation: u64, line: &str) -> bool {
-        if let Some(pressure) = &mut self.pressure {
-            pressure.on_request(line);
-        }
-        let line = format!("{line}\r\n");
-        let ParseStep::Command { command, .. } = parse(line.as_bytes(), &LIMITS) else {
-            panic!("not a command: {line:?}")
-        };
-        self.request(node, operation, &command)
     }
 
     /// Takes the replies to clients since the last call.
@@ -1065,7 +1075,7 @@ impl Cluster {
 
     /// Reads a node's clocks. Cluster time is its wall clock at the start plus monotonic time, until `Effect::Time`
     /// corrects it.
-    fn node_now(&self, node: usize) -> Now {
+    pub fn node_now(&self, node: usize) -> Now {
         let Some(running) = &self.hosts[node].running else {
             return Now { mono: Mono(0), cluster: self.true_time() };
         };
@@ -1078,10 +1088,10 @@ impl Cluster {
         let from = ThreadAddr { node, generation, thread };
         for effect in effects {
             match effect {
-                Effect::Respond(ticket, _) if ticket.connection == pressure::UNANSWERED => {}
                 Effect::Respond(ticket, response) => {
-                    let response = as_received(response);
-                    self.answers.push(ClientReply { node, operation: ticket.connection, response });
+                    if let Some((operation, response)) = self.connections.on_response(ticket, response) {
+                        self.answers.push(ClientReply { node, operation, response });
+                    }
                 }
                 Effect::Send(peer, mut message) => {
                     if let Message::Request(_, Request::Write(write)) = &mut message {
@@ -1229,39 +1239,6 @@ impl Cluster {
         self.sequence += 1;
         self.queue.insert((self.now_us + delay_us, self.sequence), event);
     }
-}
-
-/// Converts a response to what a client receives: cas tokens only for `gets`, and encoded blocks parsed into values.
-fn as_received(response: Response) -> Response {
-    match response {
-        Response::Blocks(blocks) => values_of(blocks),
-        Response::Values { with_cas: false, mut values } => {
-            values.iter_mut().for_each(|(_, item)| item.cas = 0);
-            Response::Values { with_cas: false, values }
-        }
-        response => response,
-    }
-}
-
-fn values_of(mut blocks: Bytes) -> Response {
-    let (mut values, mut with_cas) = (Vec::new(), false);
-    while !blocks.is_empty() {
-        let ReplyStep::Reply { consumed, reply: ReplyLine::Value { key, flags, cas, value } } = parse_reply(&blocks)
-        else {
-            panic!("not the blocks of a get: {blocks:?}")
-        };
-        let item = Item {
-            value: Bytes::copy_from_slice(value),
-            flags,
-            cas: cas.unwrap_or(0),
-            expiry: Expiry::NEVER,
-            marks: ItemMarks::NONE,
-        };
-        with_cas = cas.is_some();
-        values.push((Bytes::copy_from_slice(key), item));
-        blocks.advance(consumed);
-    }
-    Response::Values { with_cas, values }
 }
 
 fn disk(options: &ClusterOptions, seed: u64, node: u64) -> Option<SimHintDisk> {

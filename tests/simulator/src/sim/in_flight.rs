@@ -6,6 +6,7 @@ use std::ops::Range;
 use memring_protocol::text::Response;
 
 use super::cluster::Cluster;
+use super::connection::Protocol;
 
 /// How long a client waits before it counts its operation as in doubt: longer than any node retries.
 const TIMEOUT_US: u64 = 6_000_000;
@@ -34,9 +35,21 @@ impl<T> InFlight<T> {
 
     /// Sends the request of an operation. Returns false if the node cannot be reached.
     pub(super) fn send(&mut self, cluster: &mut Cluster, node: usize, line: &str, operation: T) -> bool {
+        self.send_in(Protocol::Text, cluster, node, line, operation)
+    }
+
+    /// Like [`Self::send`], in either protocol.
+    pub(super) fn send_in(
+        &mut self,
+        protocol: Protocol,
+        cluster: &mut Cluster,
+        node: usize,
+        line: &str,
+        operation: T,
+    ) -> bool {
         self.attempts += 1;
         let number = self.numbers.start + self.attempts;
-        let is_sent = cluster.request_line(node, number, line);
+        let is_sent = cluster.request_in(protocol, node, number, line);
         if is_sent {
             self.open.insert(number, (node, cluster.now_us(), operation));
         }

@@ -5,17 +5,19 @@
 //! clock.
 //!
 //! ```text
-//! core       cluster (nodes, event queue, virtual time), network, disk (hints), value_disk, data_dir (snapshots)
+//! core       cluster (nodes, event queue, virtual time), network, disk (hints), value_disk, data_dir (snapshots),
+//!            connection (passes requests to workers), wire (encodes requests, decodes replies)
 //! clients    workload (registers, counters), contention, leases, meta (parses replies), pressure (keeps memory full),
 //!            in_flight (open operations), key_pool (contended keys)
 //! steps      steps (commands, waits and questions that scenarios share)
 //! faults     faults (overlapping faults, chosen by seed), runs (the main scenarios and their final checks)
 //! scenarios  events, duplicate_names, neighbours, splits, removals, reconfiguration, planned_stops, prefix_flushes,
-//!            disk_runs
+//!            disk_runs, single_copy
 //! runners    seeds (checks many seeds), measurements (collects a result from each), trace (logs one seed)
 //! ```
 
 pub mod cluster;
+pub mod connection;
 pub mod contention;
 pub mod data_dir;
 pub mod disk;
@@ -37,10 +39,12 @@ pub mod reconfiguration;
 pub mod removals;
 pub mod runs;
 pub mod seeds;
+pub mod single_copy;
 pub mod splits;
 pub mod steps;
 mod trace;
 pub mod value_disk;
+mod wire;
 pub mod workload;
 
 pub use self::cluster::{Cluster, ClusterOptions};

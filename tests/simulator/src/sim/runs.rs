@@ -39,6 +39,9 @@ const FEW_HINTS_BYTES: usize = 600;
 /// A disk size that the overflow of such a memory fills.
 const SMALL_DISK_BYTES: u64 = 2_000;
 
+/// An `-I` that allows large values, and makes a get of more than 16 keys a long get.
+pub(super) const LARGE_ITEM_BYTES_MAX: usize = 128 * 1024;
+
 /// The largest clock drift, in parts per million.
 const DRIFT_PPM_MAX: i64 = 500;
 
@@ -99,7 +102,7 @@ pub(super) fn random_cluster(
     // A separate generator, so that a seed runs the same scenario with a disk as without.
     let mut disks = StdRng::seed_from_u64(seed ^ 0x6469_736b);
     let hint_disk_bytes = if disks.random_bool(0.3) { SMALL_DISK_BYTES } else { 1 << 20 };
-    let options = ClusterOptions {
+    let mut options = ClusterOptions {
         nodes,
         replicas,
         expect: Some(members),
@@ -108,6 +111,10 @@ pub(super) fn random_cluster(
         value_segments,
         ..ClusterOptions::default()
     };
+    // A segment of a simulated disk is smaller than a large value.
+    if !seed.is_multiple_of(3) && value_segments.is_none() {
+        options.item_bytes_max = LARGE_ITEM_BYTES_MAX;
+    }
     let mut cluster = Cluster::new(options, seed);
     cluster.batches_gets = true;
     MemoryPressure::prepare(&mut cluster, memory, seed);
@@ -128,11 +135,7 @@ pub(super) fn random_cluster(
 
 /// Runs a cluster through a handful of faults chosen by `seed`, under client load.
 pub fn run_faults(seed: u64) -> SimReport {
-    run_faults_with(memory_of(seed), seed)
-}
-
-/// Like [`run_faults`], with free or with full memory.
-pub fn run_faults_with(memory: Memory, seed: u64) -> SimReport {
+    let memory = memory_of(seed);
     let mut random = StdRng::seed_from_u64(seed ^ 0x0066_6175_6c74);
     let (mut cluster, mut faults) = random_cluster(&mut random, seed, memory, None);
     let mut clients = MixedClients::new(seed, memory);
@@ -151,7 +154,7 @@ pub(super) struct MixedClients {
 impl MixedClients {
     pub(super) fn new(seed: u64, memory: Memory) -> Self {
         // A counter that is evicted counts no further. Contended keys are incremented too.
-        let (registers, counters) = if memory == Memory::Free { (5, 2) } else { (7, 0) };
+        let (registers, counters) = if memory == Memory::Free { (6, 2) } else { (8, 0) };
         Self {
             random: StdRng::seed_from_u64(seed ^ 0x0061_736b),
             workload: RegisterWorkload::new(registers, counters, seed ^ 0x776f_726b),
@@ -329,13 +332,17 @@ fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &
     SimReport { violations, done, failed, searched, undecided, coverage }
 }
 
-/// Adds network faults and some counters of the nodes to the coverage. Nodes count only since their last start.
+/// Adds network faults, entry points and some counters to the coverage. Nodes count only since their last start.
 fn total_coverage(cluster: &mut Cluster, state: &FinalState) -> Coverage {
     let dropped = state.members.iter().filter_map(|node| cluster.stat(*node, "hints_dropped")).sum();
     let evictions = state.members.iter().filter_map(|node| cluster.stat(*node, "evictions")).sum();
     let by_log = state.members.iter().filter_map(|node| cluster.stat(*node, "reads_confirmed_by_log")).sum();
     let counted = [("hints dropped", dropped), ("evictions", evictions), ("reads confirmed by log", by_log)];
-    state.coverage.clone().into_iter().chain(cluster.network.coverage.clone()).chain(counted).collect()
+    [&state.coverage, &cluster.network.coverage, cluster.entry_points()]
+        .into_iter()
+        .flat_map(Coverage::clone)
+        .chain(counted)
+        .collect()
 }
 
 /// Checks that all replicas hold the same within this time.

@@ -7,6 +7,7 @@ use std::fmt;
 use std::io::{self, Write};
 
 use memring_protocol::key::Token;
+use memring_protocol::text::{Command, CommandKeys};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::FormatTime;
@@ -79,6 +80,21 @@ impl Write for TraceFilter {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+/// Calls the fast path without logging. A worker that logs avoids it, so a seed would run differently with `SIM_TRACE`.
+pub(super) fn untraced<R>(fast_path: impl FnOnce() -> R) -> R {
+    tracing::dispatcher::with_default(&tracing::Dispatch::none(), fast_path)
+}
+
+/// Logs a command that the fast path has answered.
+pub(super) fn log_fast_answer(command: &Command<'_>) {
+    let log =
+        |key: &[u8]| tracing::trace!("the fast path answers {} #{:016x}", command.name().as_str(), Token::of(key).0);
+    match command.keys() {
+        CommandKeys::Several(keys) => keys.iter().for_each(log),
+        keys => keys.map_first(log).unwrap_or_default(),
     }
 }
 

@@ -1,15 +1,21 @@
 //! Simulated clients of registers and counters, and their history.
 //!
 //! Each register has one writer, which writes increasing numbers and sometimes deletes. Any client reads it through any
-//! node. All clients increment each counter.
+//! node. All clients increment each counter. The requests take every form that has an entry point of its own: text, meta
+//! and binary, gets of many keys, and large values if the nodes accept them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use memring_protocol::text::Response;
+use bytes::Bytes;
+use memring_protocol::entry::Item;
+use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
+use memring_protocol::text::{ErrorReply, Response};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
+use super::connection::Protocol;
 use super::in_flight::{ENDED_WITHIN_US, InFlight};
 use super::meta::MetaReply;
 use crate::check::registers::{RegisterAction, RegisterOp, RegisterOutcome};
@@ -17,12 +23,25 @@ use crate::check::registers::{RegisterAction, RegisterOp, RegisterOutcome};
 /// Operation numbers stay below this, and so below those of other clients.
 const NUMBERED_BELOW: u64 = 1 << 40;
 
+/// How many registers are written to all replicas and read from one. With two, a get of several keys can be local.
+const READ_AT_ONE: usize = 2;
+
+/// A value of this size arrives in a block of its own, and the fast path declines to copy it.
+const LARGE_VALUE_BYTES: usize = COPIED_VALUE_BYTES_MAX + 100;
+
+/// A request whose reply is awaited.
+enum OpenRequest {
+    Single(RegisterOp),
+    /// The same read of several keys, with how often the get names each.
+    MultiGet(RegisterOp, BTreeMap<usize, usize>),
+}
+
 /// Clients of registers and counters, and their history.
 pub struct RegisterWorkload {
     random: StdRng,
     registers: usize,
     counters: usize,
-    open: InFlight<RegisterOp>,
+    open: InFlight<OpenRequest>,
     /// For each register, whether its writer is waiting for a reply.
     writing: Vec<bool>,
     written: Vec<u64>,
@@ -49,10 +68,10 @@ impl RegisterWorkload {
         self.registers
     }
 
-    /// Returns how many registers, from the first on, are read at quorum. The last is written to all replicas and read
-    /// from one.
+    /// Returns how many registers, from the first on, are read at quorum. The others are written to all replicas and
+    /// read from one.
     pub fn read_by_quorum(&self) -> usize {
-        self.registers - 1
+        self.registers - READ_AT_ONE
     }
 
     /// Runs the cluster until all open operations have finished.
@@ -79,6 +98,10 @@ impl RegisterWorkload {
     /// Starts one random operation.
     pub fn issue(&mut self, cluster: &mut Cluster) {
         let node = self.random.random_range(0..cluster.size());
+        if self.random.random_bool(0.08) {
+            return self.start_multi_get(cluster, node);
+        }
+
         let key = self.random.random_range(0..self.registers + self.counters);
         let action = if self.random.random_bool(0.45) {
             RegisterAction::Read
@@ -94,16 +117,57 @@ impl RegisterWorkload {
         self.start(cluster, key, action, node);
     }
 
-    /// Starts an operation as a classic or a meta command, chosen at random.
     fn start(&mut self, cluster: &mut Cluster, key: usize, action: RegisterAction, node: usize) {
-        let name = key_name(key, self.registers);
-        let line = if self.random.random_bool(0.5) { meta(&name, action) } else { classic(&name, action) };
-        let start_us = cluster.now_us();
-        let outcome =
-            if action == RegisterAction::Read { RegisterOutcome::ReadFailed } else { RegisterOutcome::InDoubt };
-        let operation = RegisterOp { key, action, node, start_us, end_us: u64::MAX, outcome };
-        let is_sent = self.open.send(cluster, node, &line, operation);
+        let (protocol, line) = self.random_request(key, action, cluster.options().item_bytes_max);
+        let request = OpenRequest::Single(unanswered(cluster, key, action, node));
+
+        let is_sent = self.open.send_in(protocol, cluster, node, &line, request);
         self.set_writing(key, action, is_sent);
+    }
+
+    /// Chooses one of the requests that perform an action.
+    fn random_request(&mut self, key: usize, action: RegisterAction, item_bytes_max: usize) -> (Protocol, String) {
+        let name = key_name(key, self.registers);
+
+        // A set that is too large deletes the key, but its error leaves that in doubt. Only one register gets these,
+        // because a delete in doubt excuses misses.
+        if key == 0 && matches!(action, RegisterAction::Delete(_)) && self.random.random_bool(0.2) {
+            return (Protocol::Text, format!("set {name} 0 0 {}", item_bytes_max + 1));
+        }
+
+        let is_large = name.len() + LARGE_VALUE_BYTES <= item_bytes_max && self.random.random_bool(0.03);
+        let value = match action {
+            RegisterAction::Write(number) if is_large => large_value(number),
+            RegisterAction::Write(number) => number.to_string(),
+            _ => String::new(),
+        };
+        match self.random.random_range(0..5) {
+            0 => (Protocol::Binary, classic(&name, action, &value)),
+            1 | 2 => (Protocol::Text, classic(&name, action, &value)),
+            _ => (Protocol::Text, meta(&name, action, &value)),
+        }
+    }
+
+    /// Starts a get of two neighbouring registers, which mostly have the same level. A long one repeats them.
+    fn start_multi_get(&mut self, cluster: &mut Cluster, node: usize) {
+        let first = self.random.random_range(0..self.registers - 1);
+        let keys = if self.random.random_bool(0.5) { [first, first + 1] } else { [first + 1, first] };
+        let count = match self.random.random_range(0..200) {
+            0 => self.random.random_range(205..300),
+            1..30 => self.random.random_range(17..24),
+            _ => self.random.random_range(2..5),
+        };
+
+        let mut line = String::from(if self.random.random_bool(0.5) { "get" } else { "gets" });
+        let mut requested = BTreeMap::new();
+        for key in keys.into_iter().cycle().take(count) {
+            line.push(' ');
+            line.push_str(&key_name(key, self.registers));
+            *requested.entry(key).or_default() += 1;
+        }
+
+        let read = unanswered(cluster, first, RegisterAction::Read, node);
+        self.open.send(cluster, node, &line, OpenRequest::MultiGet(read, requested));
     }
 
     fn set_writing(&mut self, key: usize, action: RegisterAction, is_writing: bool) {
@@ -114,14 +178,33 @@ impl RegisterWorkload {
 
     /// Records the replies that have arrived, and the operations that have timed out.
     pub fn collect(&mut self, cluster: &mut Cluster) {
-        for (mut operation, response) in self.open.take_ended(cluster) {
-            operation.outcome = response.map_or(operation.outcome, |response| outcome_of(operation.action, &response));
-            if !matches!(operation.outcome, RegisterOutcome::InDoubt | RegisterOutcome::ReadFailed) {
-                operation.end_us = cluster.now_us();
+        let now_us = cluster.now_us();
+        for ended in self.open.take_ended(cluster) {
+            match ended {
+                (OpenRequest::Single(operation), Some(response)) => {
+                    let outcome = outcome_of(operation.action, &response);
+                    self.record(now_us, RegisterOp { outcome, ..operation });
+                }
+                (OpenRequest::MultiGet(read, requested), Some(Response::Values { values, .. })) => {
+                    for (key, times) in requested {
+                        for seen in numbers_seen(&values, &key_name(key, self.registers), times) {
+                            self.record(now_us, RegisterOp { key, outcome: RegisterOutcome::Saw(seen), ..read });
+                        }
+                    }
+                }
+                (OpenRequest::Single(operation) | OpenRequest::MultiGet(operation, _), _) => {
+                    self.record(now_us, operation)
+                }
             }
-            self.set_writing(operation.key, operation.action, false);
-            self.history.push(operation);
         }
+    }
+
+    fn record(&mut self, now_us: u64, mut operation: RegisterOp) {
+        if !matches!(operation.outcome, RegisterOutcome::InDoubt | RegisterOutcome::ReadFailed) {
+            operation.end_us = now_us;
+        }
+        self.set_writing(operation.key, operation.action, false);
+        self.history.push(operation);
     }
 
     /// Creates the counters. The cluster must be healthy.
@@ -136,7 +219,7 @@ impl RegisterWorkload {
 
 /// The name of a key by number.
 pub fn key_name(key: usize, registers: usize) -> String {
-    if key + 1 == registers {
+    if (registers - READ_AT_ONE..registers).contains(&key) {
         format!("all:register-{key}")
     } else if key < registers {
         format!("register-{key}")
@@ -145,19 +228,19 @@ pub fn key_name(key: usize, registers: usize) -> String {
     }
 }
 
-fn classic(name: &str, action: RegisterAction) -> String {
+fn classic(name: &str, action: RegisterAction, value: &str) -> String {
     match action {
         RegisterAction::Read => format!("gets {name}"),
-        RegisterAction::Write(number) => format!("set {name} 0 0 {}\r\n{number}", number.to_string().len()),
+        RegisterAction::Write(_) => format!("set {name} 0 0 {}\r\n{value}", value.len()),
         RegisterAction::Delete(_) => format!("delete {name}"),
         RegisterAction::Increment => format!("incr {name} 1"),
     }
 }
 
-fn meta(name: &str, action: RegisterAction) -> String {
+fn meta(name: &str, action: RegisterAction, value: &str) -> String {
     match action {
         RegisterAction::Read => format!("mg {name} v c"),
-        RegisterAction::Write(number) => format!("ms {name} {}\r\n{number}", number.to_string().len()),
+        RegisterAction::Write(_) => format!("ms {name} {}\r\n{value}", value.len()),
         RegisterAction::Delete(_) => format!("md {name}"),
         RegisterAction::Increment => format!("ma {name} v"),
     }
@@ -176,6 +259,7 @@ fn outcome_of(action: RegisterAction, response: &Response) -> RegisterOutcome {
         | (RegisterAction::Delete(_), Response::Deleted | Response::NotFound)
         | (RegisterAction::Increment, Response::Number(_)) => RegisterOutcome::Acknowledged,
         (RegisterAction::Increment, Response::NotFound) => panic!("a counter was lost"),
+        (RegisterAction::Write(_), Response::Failed(ErrorReply::ObjectTooLarge)) => panic!("a legal value was refused"),
         _ => RegisterOutcome::InDoubt,
     }
 }
@@ -188,7 +272,33 @@ fn meta_outcome(action: RegisterAction, answer: &MetaReply) -> RegisterOutcome {
     }
 }
 
+/// Returns an operation that starts now, as the history records it if no reply comes.
+fn unanswered(cluster: &Cluster, key: usize, action: RegisterAction, node: usize) -> RegisterOp {
+    let outcome = if action == RegisterAction::Read { RegisterOutcome::ReadFailed } else { RegisterOutcome::InDoubt };
+    RegisterOp { key, action, node, start_us: cluster.now_us(), end_us: u64::MAX, outcome }
+}
+
+/// Returns the distinct results for a key that a get has named this many times. `None` is a miss.
+fn numbers_seen(values: &[(Bytes, Item)], name: &str, times: usize) -> BTreeSet<Option<u64>> {
+    let hits = values.iter().filter(|(key, _)| key == name);
+    let mut seen: Vec<Option<u64>> = hits.map(|(_, item)| Some(number_of(&item.value))).collect();
+    assert!(seen.len() <= times, "{name} was requested {times} times, and returned {} times", seen.len());
+
+    seen.resize(times, None);
+    seen.into_iter().collect()
+}
+
+/// Repeats a number, so that a part of the value, or a mixture of two, is no valid value.
+fn large_value(number: u64) -> String {
+    let word = format!("{number} ");
+    word.repeat(LARGE_VALUE_BYTES / word.len())
+}
+
 fn number_of(value: &[u8]) -> u64 {
     let text = std::str::from_utf8(value).expect("clients write decimal numbers");
-    text.trim_end().parse().expect("clients write decimal numbers")
+    let (digits, rest) = text.split_once(' ').unwrap_or((text, ""));
+    let number = digits.parse().expect("clients write decimal numbers");
+
+    assert!(rest.is_empty() || text == large_value(number), "the large value {number} is torn");
+    number
 }
