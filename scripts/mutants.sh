@@ -31,25 +31,43 @@ mutant() {
   done
 }
 
-# One build has all mutants, and the variable MUTANT turns one on.
+# run_test MUTANT TEST [SEED]: prints the test's output. One build has all mutants, and the variable MUTANT turns one on.
+run_test() {
+  MUTANT=$1 SIM_SEED=${3:-} SIM_SEEDS=$seeds "${command[@]}" "$2" -- --include-ignored --nocapture 2>&1
+}
+
+# passes_unmutated TEST LOG: whether the test that failed in LOG passes without a mutant. Of a search through seeds, only the seed
+# that failed runs again.
+passes_unmutated() {
+  local test=$1 seed
+  seed=$(sed -nE 's/.* failed; SIM_SEED=([0-9]+) .*/\1/p' "$2" | head -n 1)
+  [ -z "${passed[$test $seed]:-}" ] || return 0
+  run_test '' "$test" "$seed" >"$2.unmutated" && passed[$test $seed]=yes
+}
+
 run_mutants() {
   local command=(cargo test --quiet --locked --manifest-path "$tree/Cargo.toml" --package memring-tests --test cluster)
-  local survivors=0 index name log start
+  local caught=0 survivors=0 broken=0 index name test log start
+  local -A passed
   printf %s "$replacements" | scripts/mutate.py "$tree" || return
   "${command[@]}" --no-run >"$work/build.log" 2>&1 || { echo "the mutants do not compile: $work/build.log" && return 1; }
   for index in "${!names[@]}"; do
-    name=${names[index]} start=$SECONDS
+    name=${names[index]} test=${tests[index]} start=$SECONDS
     log=$work/$name.log
-    if MUTANT=$name SIM_SEEDS=$seeds "${command[@]}" "${tests[index]}" -- --include-ignored --nocapture >"$log" 2>&1; then
-      printf '%-34s SURVIVED  %s, %d seeds' "$name" "${tests[index]}" "$seeds"
+    if run_test "$name" "$test" >"$log"; then
+      printf '%-34s SURVIVED  %s, %d seeds' "$name" "$test" "$seeds"
       survivors=$((survivors + 1))
-    else
+    elif passes_unmutated "$test" "$log"; then
       printf '%-34s caught    %s' "$name" "$(complaint "$log")"
+      caught=$((caught + 1))
+    else
+      printf '%-34s BROKEN    %s also fails without the mutant: %s' "$name" "$test" "$(complaint "$log.unmutated")"
+      broken=$((broken + 1))
     fi
     echo " ($((SECONDS - start)) s)"
   done
-  echo "mutants: $((${#names[@]} - survivors)) caught, $survivors survived"
-  [ "$survivors" = 0 ] && [ "${#names[@]}" -gt 0 ]
+  echo "mutants: $caught caught, $survivors survived, $broken with a test that fails anyway"
+  [ "$caught" = "${#names[@]}" ] && [ "$caught" -gt 0 ]
 }
 
 # The checker's line with its seed; or the first panic's message, which a scenario's assertion is.
@@ -513,5 +531,71 @@ mutant failure_starts_no_repair repair/the_last_writes engine/src/control/repair
 mutant move_starts_no_repair repair/partitions_are_compared engine/src/control/repair.rs \
   'layout.next_replicas(*partition).is_some()' \
   'false'
+
+# The fast path and the other entry points.
+mutant local_miss_is_final entry_points/a_local_miss engine/src/worker/fast_path/mod.rs \
+  'ItemLookup::Absent if is_only_copy(self.topology, key.partition()) => {' \
+  'ItemLookup::Absent => {'
+mutant local_binary_miss_is_final entry_points/a_local_miss engine/src/worker/fast_path/binary.rs \
+  'ItemLookup::Absent if is_only_copy(self.topology, key.partition()) => {' \
+  'ItemLookup::Absent => {'
+mutant local_meta_miss_is_final entry_points/a_local_miss engine/src/worker/fast_path/meta.rs \
+  'ItemLookup::Absent if !is_only_copy(self.topology, key.partition()) => None,' \
+  'ItemLookup::Absent if false => None,'
+mutant fast_get_reads_any_copy sim engine/src/worker/fast_path/mod.rs \
+  'if !self.shared.can_read_locally(self.topology, key, get.level) {' \
+  'if false {'
+mutant fast_binary_get_reads_any_copy sim engine/src/worker/fast_path/binary.rs \
+  'if !self.shared.can_read_locally(self.topology, key, Some(level)) {' \
+  'if false {'
+mutant fast_meta_get_reads_any_copy sim engine/src/worker/fast_path/meta.rs \
+  'if !self.shared.can_read_locally(self.topology, key, Some(level)) {' \
+  'if false {'
+mutant multi_get_has_level_of_first_key sim engine/src/worker/fast_path/mod.rs \
+  'let has_one_level = sole.is_some() || self.tally.namespace_reads.is_empty();' \
+  'let has_one_level = true;'
+mutant fast_set_on_copy_that_slept entry_points/a_node_that_was_removed engine/src/worker/fast_path/mod.rs \
+  '&& self.shared.counts_in_quorum(topology, partition);' \
+  '&& true;'
+mutant fast_set_ignores_new_ring entry_points/a_worker_that_is_preempted engine/src/worker/fast_path/mod.rs \
+  'if !self.shared.is_current(topology) {' \
+  'if false {'
+mutant fast_set_ignores_move sim/the_only_copy engine/src/worker/fast_path/mod.rs \
+  'layout.replicas(partition) == [me] && layout.next_replicas(partition).is_none()' \
+  'layout.replicas(partition) == [me]'
+mutant multi_get_ignores_differences sim engine/src/worker/read/compare.rs \
+  'if unconfirmed.is_none_or(|indexes| !indexes.is_empty()) {' \
+  'if unconfirmed.is_none() {'
+mutant multi_get_trusts_a_refusal sim engine/src/worker/read/compare.rs \
+  'if unconfirmed.is_none_or(|indexes| !indexes.is_empty()) {' \
+  'if unconfirmed.is_some_and(|indexes| !indexes.is_empty()) {'
+mutant long_get_omits_cas_tokens entry_points/all_forms_of_a_get_agree_at_quorum engine/src/worker/mod.rs \
+  'start_comparing(ctx, ticket, keys, *with_cas);' \
+  'start_comparing(ctx, ticket, keys, false);'
+mutant declined_batch_is_dropped entry_points/all_forms_of_a_get_agree_at_level_one engine/src/worker/request/long_get.rs \
+  'return Ok(false);' \
+  'let _ = ();'
+mutant large_value_is_cut sim engine/src/worker/runtime/context.rs \
+  'Some(frame) => frame.slice_ref(value),' \
+  'Some(frame) => frame.slice_ref(&value[..value.len() - 1]),'
+
+# A checker that gives up must not pass.
+mutant search_gives_up sim/contested_keys tests/simulator/src/check/order.rs \
+  'if self.prefixes.len() > STEPS_MAX {' \
+  'if true {'
+
+# Faults that single seeds have found.
+mutant paused_replica_not_notified repair/a_paused_replica engine/src/control/repair.rs \
+  'self.to_notify_on_return.insert(slot);' \
+  'let _ = slot;'
+mutant confirming_leader_is_no_author repair/a_version_that_another engine/src/replica/anti_entropy.rs \
+  'let authors = [Some(version.stamp.slot()), version.ballot.holder()];' \
+  'let authors = [Some(version.stamp.slot())];'
+mutant retried_touch_reports_a_miss a_touch_that_took_effect engine/src/worker/write/operation.rs \
+  'Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_),' \
+  'Mutation::GetAndTouch(_) | Mutation::MetaGet(_),'
+mutant eviction_mark_ignores_ballots evictions/a_late_stamp protocol/src/version.rs \
+  '(self.stamp >= version.stamp || self.ballot > version.ballot)' \
+  'self.stamp >= version.stamp'
 
 run_mutants
