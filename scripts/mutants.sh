@@ -131,8 +131,8 @@ mutant write_in_flight_unnoticed evictions/a_write_in_flight engine/src/worker/w
   'ctx.shared.roles.end_change(partition);' \
   ''
 mutant delete_skips_joining_replica evictions/a_delete_that_finds_nothing engine/src/worker/write/apply.rs \
-  'NotFound && may_be_copied()' \
-  'NotFound && may_be_copied() && false'
+  'may_be_copied || may_be_written' \
+  'may_be_written'
 mutant single_copy_is_proof evictions/a_leader_does_not engine/src/cluster/lookup.rs \
   '!mark.covers(newest)' \
   '!mark.covers(newest) || true'
@@ -585,6 +585,12 @@ mutant search_gives_up sim/contested_keys tests/simulator/src/check/order.rs \
   'if true {'
 
 # Faults that single seeds have found.
+mutant moving_copy_not_fenced single_copy/a_set engine/src/worker/write/replication.rs \
+  'let fence = (!answered).then_some(entry.version.ballot);' \
+  'let fence = None;'
+mutant delete_ignores_ended_move single_copy/a_delete engine/src/worker/write/apply.rs \
+  'may_be_copied || may_be_written' \
+  'may_be_copied'
 mutant paused_replica_not_notified repair/a_paused_replica engine/src/control/repair.rs \
   'self.to_notify_on_return.insert(slot);' \
   'let _ = slot;'

@@ -31,6 +31,7 @@ mod rules;
 mod scenarios;
 mod short_writes;
 mod sim;
+mod single_copy;
 mod slowness;
 mod statistics;
 mod tidy;

@@ -244,10 +244,8 @@ pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Mut
             result => result,
         };
         ctx.tally.count_ordered(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
-        // A delete that finds nothing still needs a tombstone if a new replica may have copied the key before it was
-        // evicted here.
-        let may_be_copied = || held.eviction_mark() != EvictionMark::NONE && is_moving(ctx, request);
-        let change = if outcome == MutationOutcome::NotFound && may_be_copied() { KeyChange::Delete } else { change };
+        let needs_tombstone = outcome == MutationOutcome::NotFound && may_be_on_new_replica(ctx, request, held);
+        let change = if needs_tombstone { KeyChange::Delete } else { change };
         let version = held.version().unwrap_or_default();
         let ballot = held.promised().max(version.ballot);
         let next = || Version { ballot, stamp: shared.clock.stamp(now, me, version.stamp) };
@@ -294,8 +292,16 @@ fn has_other_replicas(ctx: &Context<'_>, request: &WriteRequest) -> bool {
     ctx.topology.layout().is_some_and(|layout| layout.all_replicas(request.key.partition()).len() > 1)
 }
 
-fn is_moving(ctx: &Context<'_>, request: &WriteRequest) -> bool {
-    ctx.topology.layout().is_some_and(|layout| layout.next_replicas(request.key.partition()).is_some())
+/// Whether a key that this node lacks may be on a replica to which its partition is moving.
+fn may_be_on_new_replica(ctx: &Context<'_>, request: &WriteRequest, held: &CurrentEntry<'_>) -> bool {
+    let partition = request.key.partition();
+    let Some(layout) = ctx.topology.layout() else { return false };
+    let Some(next) = layout.next_replicas(partition) else { return false };
+
+    let may_be_copied = held.eviction_mark() != EvictionMark::NONE;
+    // The move may have ended there. If no replica stays, none of the present ones gets the writes since then.
+    let may_be_written = !layout.replicas(partition).iter().any(|replica| next.contains(replica));
+    may_be_copied || may_be_written
 }
 
 fn value_bytes_max(ctx: &Context<'_>, request: &WriteRequest) -> usize {

@@ -128,7 +128,11 @@ impl Leader {
         answered: bool,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
-        let replication = Replication::new(quorum, None, outcome, Some(entry));
+
+        // The client waits only while a partition moves away from its only replica. If the new one has begun a term by
+        // now, it may hold the old value under a higher ballot, and would acknowledge this entry without storing it.
+        let fence = (!answered).then_some(entry.version.ballot);
+        let replication = Replication::new(quorum, fence, outcome, Some(entry));
         self.send_replication(ctx, id, Replication { answered, ..replication });
     }
 
