@@ -1,0 +1,98 @@
+"""Commands and admin routes with a killed node, without a quorum, and before there is a ring."""
+
+from pathlib import Path
+
+from e2e.cluster import HOST, free_base_port
+
+from . import masks, program, stats
+from .healthy import KEY_SIZE_AND_AGE, overview
+from .observer import Observer
+
+HEALTH_METRICS = ("memring_members{", "memring_ready ", "memring_majority_lost ", "memring_partitions_without_quorum ")
+
+
+def observe(facts):
+    # However slow the run is, the remaining copies must not start to count as complete.
+    with program.cluster("--refound-after 10m") as nodes:
+        Observer(facts, "healthy", nodes).output("set greeting hello --level all")
+
+        kill(nodes[2], nodes[:2])
+        one_node_down(Observer(facts, "n3 killed", nodes))
+
+        kill(nodes[1], nodes[:1])
+        quorum_lost(Observer(facts, "quorum lost", nodes))
+
+    no_ring(facts)
+
+
+def kill(node, survivors):
+    def has_noticed(survivor):
+        states = {member["name"]: member["state"] for member in program.api(survivor, "/api/cluster")["members"]}
+        return states[node.name] == "failed" and "suspect" not in states.values()
+
+    node.kill()
+    program.wait_until(f"{node.name} has the state failed", lambda: all(map(has_noticed, survivors)))
+
+
+def one_node_down(observer):
+    overview(observer)
+    health_metrics(observer)
+    observer.report("ring")
+    observer.output("keys", mask=KEY_SIZE_AND_AGE)
+
+    for arguments in ("get greeting", "get greeting --level all", "set greeting again", "export items"):
+        observer.output(arguments)
+
+    servers = f"--server {observer.nodes[2].address},{observer.nodes[0].address}"
+    observer.output(f"get greeting {servers}")
+    observer.report(f"ping {servers}")
+    observer.json(f"ping {servers}")
+
+
+def quorum_lost(observer):
+    overview(observer)
+    health_metrics(observer)
+
+    for arguments in ("get greeting", "get greeting --level one", "set other value", "flush --prefix other", "drain"):
+        observer.output(arguments)
+
+    # The failed write has waited for its quorum, so this is where a slow request is certain.
+    node = observer.nodes[0]
+    observer.facts.add("quorum lost: stats slow", stats.describe(stats.query(node, "slow"), numbered=True))
+    observer.facts.add("quorum lost: GET /api/node", masks.types(program.api(node, "/api/node")["slow"], ".slow"))
+
+    observer.route("POST /api/drain")
+    observer.route("POST /api/remove?name=n2,n3")
+    observer.report("remove n2 n3")
+    observer.json("remove n2 n3 --force")
+
+
+def health_metrics(observer):
+    lines = program.request(observer.nodes[0], "GET /metrics")[2].splitlines()
+    values = dict(line.split() for line in lines if line.startswith(HEALTH_METRICS))
+    observer.facts.add(f"{observer.state}: metrics", values)
+
+
+def no_ring(facts):
+    Path("token").write_text("a-token-for-the-admin-port\n")
+    port = free_base_port(1)
+    ports = f"--port {port} --peer-port {port + 1} --admin-port {port + 2}"
+    arguments = f"serve --name n1 --threads 1 -c 500 {ports} --join {HOST}:{port + 1} --expect 3 --admin-token-file token"
+
+    with program.single_node(port, arguments) as node:
+        program.wait_until("the admin port answers", lambda: node.admin("/livez")[0] == 200)
+        observer = Observer(facts, "no ring, no token", [node])
+
+        for command in ("status", "doctor", "ring", "ping"):
+            observer.exit_code(command)
+
+        for path in ("/", "/livez", "/readyz", "/startupz", "/api/homes?key=a", "/api/explain?key=a", "/api/usage"):
+            observer.route(f"GET {path}")
+
+        observer.route("GET /api/cluster", varying=("levels", "replicas"))
+        for path in ("/api/drain", "/api/drain/cancel", "/api/remove?name=n2"):
+            observer.route(f"POST {path}")
+
+        facts.add("serve", {"exit code if its ports are in use": program.run(arguments).returncode})
+        node.process.terminate()
+        facts.add("serve", {"exit code after SIGTERM": node.process.wait(program.WAIT_SECONDS_MAX)})
