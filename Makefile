@@ -6,7 +6,7 @@ PREFIX ?= /usr/local
 DESTDIR ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help run install deb image check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade shuttle fuzz bench bench-rooms bench-memory bench-hits bench-disk e2e chart survive kubernetes page dskit clean
+.PHONY: help run install deb image check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade interface semver shuttle fuzz bench bench-rooms bench-memory bench-hits bench-disk e2e chart survive kubernetes page dskit clean
 
 ##@ Every day
 
@@ -97,6 +97,12 @@ dskit: ## the cache client of Grafana's products while a node is killed, with me
 	scripts/dskit.sh
 
 ##@ Other checks
+
+interface: ## options, output, JSON, metrics, stats and chart defaults against those recorded from releases (installs Helm 3)
+	scripts/interface.sh
+
+semver: ## the API of the published crates against the last release (installs cargo-semver-checks)
+	scripts/semver.sh
 
 chart: ## the Helm chart, without a cluster: lint, schemas of ten Kubernetes versions, unit tests (installs Helm 3 and 4)
 	scripts/chart.sh
