@@ -274,8 +274,8 @@ mutant loser_waits_for_itself leases engine/src/worker/write/operation.rs \
   'if fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>' \
   'if false && fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>'
 mutant deposed_lease_not_in_doubt leases engine/src/worker/write/replication.rs \
-  'Some(slot) if !*changed =>' \
-  'Some(slot) if !*changed || matches!(outcome, MutationOutcome::Item(_)) =>'
+  '*changed, new_leader, quorum)' \
+  '*changed && !matches!(outcome, MutationOutcome::Item(_)), new_leader, quorum)'
 mutant invalidation_tried_again leases engine/src/cluster/mutation.rs \
   'Mutation::Remove(remove) => *remove == RemoveMutation::default(),' \
   'Mutation::Remove(_) => true,'
@@ -585,9 +585,9 @@ mutant search_gives_up sim/contested_keys tests/simulator/src/check/order.rs \
   'if true {'
 
 # Faults that single seeds have found.
-mutant moving_copy_not_fenced single_copy/a_set engine/src/worker/write/replication.rs \
-  'let fence = (!answered).then_some(entry.version.ballot);' \
-  'let fence = None;'
+mutant former_replica_resends single_copy/ engine/src/worker/write/replication.rs \
+  'if successor.is_some() && !replication.answered {' \
+  'if false {'
 mutant delete_ignores_ended_move single_copy/a_delete engine/src/worker/write/apply.rs \
   'may_be_copied || may_be_written' \
   'may_be_copied'

@@ -1,7 +1,7 @@
 //! The end of a move with `--replicas 1`: the new replica serves a key, while the former one still accepts its writes.
 
 use memring_protocol::text::Response;
-use memring_tests::sim::steps::{millis, seconds};
+use memring_tests::sim::steps::{is_error, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const FORMER: usize = 0;
@@ -13,7 +13,10 @@ fn end_of_move() -> (Cluster, [String; 2]) {
     let mut cluster = Cluster::new(ClusterOptions { replicas: 1, expect: Some(1), ..ClusterOptions::default() }, 1);
     cluster.start(FORMER);
     cluster.await_healthy(&[FORMER], seconds(60));
-    (0..20).for_each(|number| cluster.set(FORMER, &format!("stored-{number}"), "old"));
+    for number in 0..20 {
+        // Unlike a set, this begins a term.
+        assert_eq!(cluster.call(FORMER, &format!("add stored-{number} 0 0 3\r\nold")), Some(Response::Stored));
+    }
 
     let final_epoch = cluster.epoch(FORMER) + 2;
     cluster.network.slow_link(NEW, FORMER, 50_000);
@@ -47,11 +50,31 @@ fn a_set_through_the_former_replica_is_not_lost_behind_a_new_term() {
 fn a_delete_through_the_former_replica_removes_what_the_new_one_has_stored() {
     let (mut cluster, [_, key]) = end_of_move();
     cluster.set(NEW, &key, "value");
-    cluster.run_for(millis(30));
 
     assert_eq!(cluster.replicas_of(FORMER, &key), [FORMER]);
-    let reply = cluster.call(FORMER, &format!("delete {key}"));
-    assert!(matches!(reply, Some(Response::Deleted | Response::NotFound)), "{reply:?}");
+    assert_eq!(cluster.call(FORMER, &format!("delete {key}")), Some(Response::Deleted));
 
     assert_eq!(cluster.get(NEW, &key), None);
+}
+
+#[test]
+fn a_get_through_the_former_replica_sees_what_the_new_one_has_stored() {
+    let (mut cluster, [key, _]) = end_of_move();
+    cluster.set(NEW, &key, "new");
+
+    assert_eq!(cluster.replicas_of(FORMER, &key), [FORMER]);
+    assert_eq!(cluster.get(FORMER, &key).as_deref(), Some("new"));
+}
+
+#[test]
+fn an_append_through_the_former_replica_does_not_bring_back_an_overwritten_value() {
+    let (mut cluster, [key, _]) = end_of_move();
+    cluster.set(NEW, &key, "new");
+
+    assert_eq!(cluster.replicas_of(FORMER, &key), [FORMER]);
+    let reply = cluster.call(FORMER, &format!("append {key} 0 0 1\r\n!")).expect("an answer");
+    cluster.run_for(seconds(20));
+
+    let expected = if is_error(&reply) { "new" } else { "new!" };
+    assert_eq!(cluster.get(NEW, &key).as_deref(), Some(expected), "after {reply:?}");
 }

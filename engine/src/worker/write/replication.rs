@@ -12,6 +12,7 @@
 use std::time::Duration;
 
 use memring_protocol::entry::Entry;
+use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::{
     Acknowledgement, Mutation, MutationOutcome, Refusal, Replicate, Request, Resend, TouchRequest, WriteReply,
@@ -128,11 +129,7 @@ impl Leader {
         answered: bool,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
-
-        // The client waits only while a partition moves away from its only replica. If the new one has begun a term by
-        // now, it may hold the old value under a higher ballot, and would acknowledge this entry without storing it.
-        let fence = (!answered).then_some(entry.version.ballot);
-        let replication = Replication::new(quorum, fence, outcome, Some(entry));
+        let replication = Replication::new(quorum, None, outcome, Some(entry));
         self.send_replication(ctx, id, Replication { answered, ..replication });
     }
 
@@ -316,12 +313,7 @@ impl Leader {
                 _ => {
                     let holder = ctx.shared.store.promised(partition).holder();
                     let new_leader = holder.filter(|slot| Some(*slot) != ctx.topology.me());
-                    // If another node leads now, a write that changed nothing or is repeatable can be retried there.
-                    match new_leader {
-                        Some(slot) if !*changed => WriteReply::Redirect(slot),
-                        Some(slot) if is_idempotent(&write.request.mutation) => WriteReply::Deposed(slot),
-                        _ => in_doubt(quorum),
-                    }
+                    failure_reply(&write.request.mutation, *changed, new_leader, quorum)
                 }
             });
         }
@@ -337,11 +329,17 @@ impl Leader {
     /// answered at its deadline.
     pub(crate) fn on_replication_timer(&mut self, ctx: &mut Context<'_>, id: OpId, overdue: bool) {
         let Some(write) = self.writes.get_mut(id) else { return };
-        let (origin, deadline) = (write.origin, write.deadline);
+        let deadline = write.deadline;
         let hint_at = write.progress_at.map(|at| at.after(HINT_AFTER)).filter(|at| *at > ctx.mono());
         let WritePhase::Replicate(replication) = &mut write.phase else { return };
         let may_resend = if replication.answered { replication.resends < RESENDS_MAX } else { !overdue };
         if replication.outdated && may_resend {
+            // A single replica stores sets and deletes without a term, so it would not refuse an outdated result.
+            let successor = only_replica_elsewhere(ctx.topology, write.request.key.partition());
+            if successor.is_some() && !replication.answered {
+                return self.abandon_replication(ctx, id, successor);
+            }
+
             let Some(quorum) = quorum_of(ctx.topology, &write.request) else { return };
             let resends = replication.resends.saturating_add(1);
             let replication = Replication { quorum, resends, stored_by: None, ..replication.clone() };
@@ -361,15 +359,27 @@ impl Leader {
         if replication.answered {
             self.writes.discard(id, ctx);
         } else if overdue {
-            if replication.version().is_some() {
-                ctx.shared.roles.end_change(write.request.key.partition());
-            }
-            let reply = in_doubt(&replication.quorum);
-            self.writes.discard(id, ctx);
-            self.answer(ctx, origin, reply);
+            self.abandon_replication(ctx, id, None);
         } else {
             self.writes.set_timer(deadline, id, ctx);
         }
+    }
+
+    /// Ends a write that has not reached its quorum, and answers its coordinator.
+    #[cold]
+    fn abandon_replication(&mut self, ctx: &mut Context<'_>, id: OpId, new_leader: Option<Slot>) {
+        let Some(write) = self.writes.get(id) else { return };
+        let WritePhase::Replicate(replication) = &write.phase else { return };
+        debug_assert!(!replication.answered, "a coordinator gets one answer");
+
+        if replication.version().is_some() {
+            ctx.shared.roles.end_change(write.request.key.partition());
+        }
+
+        let origin = write.origin;
+        let reply = failure_reply(&write.request.mutation, replication.changed, new_leader, &replication.quorum);
+        self.writes.discard(id, ctx);
+        self.answer(ctx, origin, reply);
     }
 }
 
@@ -388,6 +398,22 @@ fn accepted_offer(ctx: &Context<'_>, request: &WriteRequest) -> Option<Slot> {
     let is_stable = layout.next_replicas(partition).is_none() && topology.agrees(request.epoch, partition);
     let are_replicas = replicas.contains(&me) && replicas.contains(&coordinator);
     (is_enough && is_stable && are_replicas && !ctx.shared.has_spares()).then_some(coordinator)
+}
+
+/// Returns a partition's replica if it has only one, and that is another node.
+fn only_replica_elsewhere(topology: &Topology, partition: Partition) -> Option<Slot> {
+    let [replica] = *topology.layout()?.replicas(partition) else { return None };
+    (Some(replica) != topology.me()).then_some(replica)
+}
+
+/// Returns the reply to a write that cannot reach its quorum. If another node leads now, a write that changed nothing
+/// or is repeatable can be retried there.
+fn failure_reply(mutation: &Mutation, changed: bool, new_leader: Option<Slot>, quorum: &Quorum) -> WriteReply {
+    match new_leader {
+        Some(slot) if !changed => WriteReply::Redirect(slot),
+        Some(slot) if is_idempotent(mutation) => WriteReply::Deposed(slot),
+        _ => in_doubt(quorum),
+    }
 }
 
 fn in_doubt(quorum: &Quorum) -> WriteReply {
