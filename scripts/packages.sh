@@ -101,6 +101,8 @@ if command -v systemd-analyze >/dev/null; then
   check "the unit is hardened" exposure "$work/installed/usr/lib/systemd/system/memring.service"
   grep '^packages: ' "$work/log" || true
   check "the unit allows the node's system calls" allows_all_calls "$work/installed/usr/lib/systemd/system/memring.service"
+else
+  echo "SKIPPED: the check of the unit needs a machine with systemd"
 fi
 
 check "make install: manual and completions" ls "$work/installed/usr/share/man/man1/memring-serve.1" \

@@ -1,7 +1,7 @@
 # For test.sh, lint.sh and test-all.sh: `step` runs a gate, a line for each with its time, `beside` one that only computes beside those
 # that follow, and `summary` counts them.
 logs=$(mktemp -d)
-passed=0 failures=() began=$SECONDS
+passed=0 skipped=0 failures=() began=$SECONDS
 
 # A step that hangs is ended, and its log shown, long before whoever runs this gives up on all.
 step_seconds_max=${STEP_SECONDS_MAX:-1500}
@@ -73,12 +73,20 @@ tell() {
     [ "$status" != 124 ] || echo "it had not ended after so long"
     tail -n 200 "$log"
   fi
+  skips "$log" | sed 's/^/    /'
+  skipped=$((skipped + $(skips "$log" | wc -l)))
 }
+
+# skips LOG: the tests that lacked a prerequisite, as tests/launcher/src/prerequisite.rs reports them.
+skips() { grep -ao 'SKIPPED: .*' "$1" | sort -u; }
 
 # What a log says in numbers: the sum of cargo's test counts, or of our own scripts'.
 figures() {
-  awk '/^test result:/ { tests += $4 } /^[0-9]+ passed, [0-9]+ failed/ { passed += $1; failed += $3 }
-       END { if (tests) printf "%d tests passed", tests; else if (passed + failed) printf "%d passed, %d failed", passed, failed }' "$1"
+  # cargo counts a skipped test as passed.
+  awk -v skipped="$(skips "$1" | wc -l)" '
+       /^test result:/ { tests += $4 } /^[0-9]+ passed, [0-9]+ failed/ { passed += $1; failed += $3 }
+       END { if (tests) printf "%d tests passed", tests - skipped; else if (passed + failed) printf "%d passed, %d failed", passed, failed
+             if (skipped) printf ", %d skipped", skipped }' "$1"
 }
 
 # summary NAME: ends the script.
@@ -97,6 +105,7 @@ summary() {
     { grep -m 8 -A 1 --no-group-separator -E '^test .* FAILED$|panicked at|ERROR: ' "$log"; tail -n 12 "$log"; } | sed 's/^/    /'
   done
   echo "$1: $((SECONDS - began)) s"
+  [ "$skipped" = 0 ] || echo "tests skipped for a missing prerequisite: $skipped"
   echo "$passed passed, ${#failures[@]} failed"
   if [ "${#failures[@]}" -gt 0 ]; then
     echo "full logs: $logs"

@@ -31,12 +31,18 @@ need_binary() {
   export MEMRING_BIN=$target/dist/memring
 }
 
+# Some of cargo's tests are skipped without memcached, iproute2 and util-linux.
+install_prerequisites() { step "prerequisites of the tests" scripts/install-tools.sh memcached container; }
+
 # simulate NAME VARIABLE=VALUE ARGUMENT…: tests that ask no clock, on whatever processor time the other parts leave.
 simulate() { beside "$1" env "$2" cargo "${idly[@]}" test --locked "${@:3}" --show-output; }
 
 run_part() {
   case $1 in
-    test) step "make test" scripts/test.sh ;;
+    test)
+      install_prerequisites
+      step "make test" scripts/test.sh
+      ;;
     lint)
       # In the foreground, because two installs must not run at once.
       step "linters" scripts/install-tools.sh linters
@@ -63,6 +69,7 @@ run_part_with_binary() {
   case $1 in
     # More seeds, and every ignored test that no other part runs.
     slow-tests)
+      install_prerequisites
       # The seeds of `simulator` include these.
       [[ $selected == *" simulator "* ]] || simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim:: --skip seeds_that
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
@@ -91,8 +98,6 @@ run_part_with_binary() {
     client)
       step "memcached" scripts/install-tools.sh memcached
       step "client library on real nodes" scripts/client.sh
-      # Earlier parts leave some of these out while memcached is not installed.
-      step "imports from memcached" cargo test --locked --test cli -- import:: --include-ignored --show-output
       ;;
     # Where io_uring is allowed, all other parts use it. Most containers forbid it.
     epoll)

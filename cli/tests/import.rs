@@ -1,6 +1,6 @@
 //! `memring import` from a real memcached, and from another ring.
 //!
-//! `MEMCACHED_BIN` names memcached's program; without one, its tests say that they were left out.
+//! `MEMCACHED_BIN` names memcached's program; without one, its tests are skipped.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use memring_client::{Access, Answer, BinaryPipeline, Connection, Item, Limits};
+use memring_launcher::prerequisite;
 use serde_json::Value;
 
 use crate::real::{self, Node, Process, capture, empty_folder, eventually, memring, runtime, unused_port};
@@ -21,14 +22,8 @@ pub(crate) fn memcached() -> Option<(Process, String)> {
 }
 
 /// The same with these options besides.
-#[expect(clippy::disallowed_methods, reason = "a test's own knob")]
 pub(crate) fn memcached_with(more: &[&str]) -> Option<(Process, String)> {
-    let program = std::env::var("MEMCACHED_BIN")
-        .unwrap_or_else(|_| concat!(env!("CARGO_MANIFEST_DIR"), "/../.tools/bin/memcached").to_owned());
-    if !Path::new(&program).exists() {
-        println!("import: memcached left out: there is no {program}");
-        return None;
-    }
+    let program = prerequisite::memcached()?;
     let port = unused_port().to_string();
     let mut command = Command::new(program);
     // As root, memcached requires `-u`.

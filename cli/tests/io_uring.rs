@@ -3,6 +3,8 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
+use memring_launcher::prerequisite::{Provider, require};
+
 use crate::real::Process;
 
 /// What a node logs once it has started.
@@ -24,8 +26,8 @@ fn start_log(io: &str, files: u32) -> String {
 #[test]
 fn a_worker_without_a_ring_ends_the_start_with_io_uring_and_is_logged_with_io_auto() {
     let log = start_log("uring", 200);
-    if !log.contains(STARTED) {
-        // This system forbids io_uring.
+    let started = log.contains(STARTED).then_some(()).ok_or("a node does not start with it");
+    if require(Provider::Machine, "io_uring", started).is_none() {
         return assert!(log.contains("--io uring: cannot use io_uring") && log.contains("--io epoll"), "{log}");
     }
     // Each ring is a file, so some limit leaves none for the last worker.

@@ -9,6 +9,8 @@ use std::path::Path;
 use std::process::{Command, Output, Stdio};
 use std::time::Duration;
 
+use memring_launcher::prerequisite::{Provider, has_program, machine_allows, require};
+
 use crate::certificates::{Authority, for_days};
 use crate::real::{Node, Process, capture, eventually, memring, scratch_path, signal, text, with_few_files};
 
@@ -169,14 +171,16 @@ const USER: u32 = 11_211;
 
 /// Whether this process can change to [`USER`] by setpriv(1).
 fn can_change_user() -> bool {
-    let changed = Command::new("setpriv").args(["--reuid", &USER.to_string(), "true"]).output();
-    rustix::process::geteuid().is_root() && changed.is_ok_and(|output| output.status.success())
+    let root = rustix::process::geteuid().is_root().then_some(()).ok_or("another user runs the tests");
+    require(Provider::Setup, "root", root).is_some()
+        && has_program("setpriv")
+        && machine_allows("a change of user", Command::new("setpriv").args(["--reuid", &USER.to_string(), "true"]))
 }
 
 #[test]
 fn root_changes_to_the_user_between_reading_keys_and_creating_files() {
     if !can_change_user() {
-        return eprintln!("skipped: needs root and setpriv");
+        return;
     }
     let keys = Authority::new();
     keys.sign("node", &["localhost"], for_days(1));
@@ -215,7 +219,7 @@ fn root_changes_to_the_user_between_reading_keys_and_creating_files() {
 #[test]
 fn root_never_serves_instead_of_the_user() {
     if !can_change_user() {
-        return eprintln!("skipped: needs root and setpriv");
+        return;
     }
     let (code, _, error) = capture(&mut memcached(&["-u", "no such user", "-l", "127.0.0.1:0"]));
     assert!(code == Some(2) && error.contains("-u no such user: no such user"), "{error}");

@@ -4,6 +4,8 @@
 
 use std::process::Command;
 
+use memring_launcher::prerequisite::{has_program, machine_allows};
+
 use crate::real::{self, Node, capture, copy_environment, memring, scratch_path, serve_command};
 
 /// Two networks, of which the second has the way to the world.
@@ -23,12 +25,8 @@ pub(crate) fn within(network: &str, command: &Command) -> Command {
 
 /// Not everywhere may everyone make networks.
 pub(crate) fn are_there_namespaces() -> bool {
-    let tried = within("link d0 10.9.0.1/24", &Command::new("true")).output();
-    let may = tried.is_ok_and(|tried| tried.status.success());
-    if !may {
-        eprintln!("not tested: no network namespace can be made here (unshare, ip)");
-    }
-    may
+    ["unshare", "nsenter", "ip"].into_iter().all(has_program)
+        && machine_allows("network namespaces", &mut within("link d0 10.9.0.1/24", &Command::new("true")))
 }
 
 /// A command of the binary in a node's network.

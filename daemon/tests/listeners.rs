@@ -10,6 +10,7 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::process::Command;
 
 use memring_daemon::config::{Accounts, AuthFile, Config, ListenAddress, ListenTls};
+use memring_launcher::prerequisite::{Provider, require};
 
 use crate::node::{Client, OneNode, config_with, free_port, pause, until};
 
@@ -24,13 +25,8 @@ fn path(name: &str) -> (tempfile::TempDir, String) {
     (folder, path)
 }
 
-/// Whether this machine has `::1`; says so if not.
-fn has_ipv6(test: &str) -> bool {
-    let has = TcpListener::bind(("::1", 0)).is_ok();
-    if !has {
-        eprintln!("{test}: skipped, this machine has no ::1");
-    }
-    has
+fn has_ipv6() -> bool {
+    require(Provider::Machine, "the address ::1", TcpListener::bind(("::1", 0))).is_some()
 }
 
 #[test]
@@ -70,7 +66,7 @@ fn a_node_listens_on_several_addresses() {
         listen_address("127.0.0.1", Some(second)),
         listen_address("localhost", Some(third)),
     ];
-    let has_ipv6 = has_ipv6("a_node_listens_on_several_addresses");
+    let has_ipv6 = has_ipv6();
     if has_ipv6 {
         listen.push(listen_address("::1", None));
     }
@@ -86,7 +82,7 @@ fn a_node_listens_on_several_addresses() {
 
 #[test]
 fn every_address_of_both_kinds_can_be_listened_on() {
-    if !has_ipv6("every_address_of_both_kinds_can_be_listened_on") {
+    if !has_ipv6() {
         return;
     }
     let listen = vec![listen_address("::", None), listen_address("0.0.0.0", None)];

@@ -291,7 +291,7 @@ def run(cluster, report):
     processes = PROCESSES if wanted >= 1000 else 1
     with Yardstick() as yardstick, cluster.alike(nodes=1) as one:
         if yardstick.flavour == "old":
-            report.figure(f"not run: memcached {yardstick.version} is too old; 1.6.45 is what answers are compared with")
+            report.skip("the comparison of answers", f"memcached 1.6.45: {yardstick.version} is too old")
             return
         targets = [
             Target(f"memcached {yardstick.version}", [node.port for node in yardstick.nodes]),

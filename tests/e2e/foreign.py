@@ -105,7 +105,7 @@ def execute(command, environment=None, **more):
 def side_by_side(cluster, report):
     runs = [Run(program, "calls", cluster.nodes) for program in programs()]
     if "spymemcached" not in (one.label for one in runs):
-        report.figure("spymemcached is left out: it takes Java and Maven, and then scripts/install-tools.sh clients")
+        report.skip("spymemcached", "Java and Maven, and then scripts/install-tools.sh clients")
     for one in runs:
         one.thread.join()
         if one.figures:

@@ -1,5 +1,6 @@
 """Checks and figures: one line each, counted, and an exit code at the end."""
 
+import os
 import threading
 import time
 
@@ -36,6 +37,13 @@ class Report:
             print("\n".join(lines), flush=True)
             self._failures += lines
             return False
+
+    def skip(self, name: str, needs: str) -> None:
+        """Reports a check that lacks something which can be installed. In CI that is a failure."""
+        if os.environ.get("CI", "") in ("", "0", "false"):
+            print(f"SKIPPED: {self.part}, {name} needs {needs}", flush=True)
+        else:
+            self.check(name, [f"CI must provide {needs}"])
 
     def repeat_failures(self):
         """Says once more, at the end, what failed: of a long log people keep the end."""

@@ -4,6 +4,7 @@
 
 use std::path::{Path, PathBuf};
 
+use memring_launcher::prerequisite;
 use memring_tests::real::{loading, routing};
 
 use crate::faults::{knob, memring};
@@ -52,10 +53,6 @@ fn every_call_does_what_it_says_on_a_cluster() {
 #[test]
 #[ignore = "real processes: scripts/client.sh"]
 fn every_call_does_what_it_says_on_memcached_servers() {
-    let binary = knob("MEMCACHED_BIN", concat!(env!("CARGO_MANIFEST_DIR"), "/../.tools/bin/memcached"));
-    if !Path::new(&binary).exists() {
-        println!("client: memcached left out: there is no {binary}");
-        return;
-    }
+    let Some(binary) = prerequisite::memcached() else { return };
     run_scenario("memcached", &binary, routing::memcached);
 }

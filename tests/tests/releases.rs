@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::process::Command;
 
+use memring_launcher::prerequisite::{Provider, require};
+
 /// Version and commit of each, oldest first.
 const RELEASES: &[(&str, &str)] = &[
     ("0.1.0", "d0da5bee08ec56ab343767f3c7038eae16f9e01b"),
@@ -21,7 +23,8 @@ fn git(arguments: &[&str]) -> Option<String> {
 
 #[test]
 fn each_release_is_a_commit_of_that_version() {
-    if git(&["rev-parse", "--is-shallow-repository"]).is_none_or(|answer| answer.trim() != "false") {
+    let complete = git(&["rev-parse", "--is-shallow-repository"]).filter(|answer| answer.trim() == "false");
+    if require(Provider::Setup, "git's history", complete.ok_or("this is not a full clone")).is_none() {
         return;
     }
     for (version, commit) in RELEASES {

@@ -4,6 +4,7 @@
 //! not know what a process is started for.
 
 pub mod clock;
+pub mod prerequisite;
 
 use std::io::{Error, Read, Result, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 
+use memring_launcher::prerequisite::{Provider, require};
 use memring_splitmix::SplitMix64;
 
 use super::*;
@@ -19,14 +20,13 @@ struct Scenario {
 }
 
 fn scenario() -> Option<Scenario> {
+    // The kernel is asked directly, so that a fault in `Ring::new` does not pass for an old kernel.
+    let probe: io::Result<IoUring> = IoUring::builder().setup_single_issuer().setup_defer_taskrun().build(1);
+    require(Provider::Machine, "io_uring of Linux 6.1", probe)?;
+
     let (watched, other) = UnixStream::pair().expect("two sockets");
-    match Ring::new(&watched) {
-        Ok(ring) => Some(Scenario { ring, other, _watched: watched }),
-        Err(error) => {
-            eprintln!("io_uring is not to be had here: {error}");
-            None
-        }
-    }
+    let ring = require(Provider::Setup, "a ring with its buffers", Ring::new(&watched))?;
+    Some(Scenario { ring, other, _watched: watched })
 }
 
 impl Scenario {

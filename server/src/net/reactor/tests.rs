@@ -6,6 +6,8 @@ use std::os::unix::net::UnixStream;
 use std::rc::Rc;
 use std::time::Duration;
 
+use memring_launcher::prerequisite::{Provider, require};
+
 use super::*;
 
 type Notes = Rc<RefCell<Vec<String>>>;
@@ -98,9 +100,8 @@ impl Task for BulkReader {
 #[test]
 fn a_bulk_read_is_not_limited_by_the_buffers_of_io_uring() {
     let (reactor, reads) = (reactor(), Rc::default());
-    if let Err(error) = reactor.enable_uring() {
-        eprintln!("testing with epoll, because io_uring is not available: {error}");
-    }
+    // The rest must also hold with epoll.
+    require(Provider::Machine, "io_uring", reactor.enable_uring());
     let (ours, mut peer) = UnixStream::pair().expect("two sockets");
     ours.set_nonblocking(true).expect("a socket that does not wait");
     let registered = reactor.register(RawStream::Unix(ours), |socket, _waker| {
