@@ -42,6 +42,7 @@ mod older_release;
 mod openssl;
 mod operator_log;
 mod otlp;
+mod ownership;
 mod pipelines;
 mod prestop;
 mod profile;

@@ -167,10 +167,10 @@ fn a_low_limit_of_open_files_is_raised() {
 }
 
 /// A user and a group that need not exist.
-const USER: u32 = 11_211;
+pub(crate) const USER: u32 = 11_211;
 
 /// Whether this process can change to [`USER`] by setpriv(1).
-fn can_change_user() -> bool {
+pub(crate) fn can_change_user() -> bool {
     let root = rustix::process::geteuid().is_root().then_some(()).ok_or("another user runs the tests");
     require(Provider::Setup, "root", root).is_some()
         && has_program("setpriv")

@@ -2,12 +2,10 @@
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
-
-/// The name of the lock file. The file stays when the process exits, and the lock is released.
-const LOCK: &str = "lock";
 
 /// A data directory that this process holds exclusively until the value is dropped.
 #[derive(Debug)]
@@ -19,13 +17,16 @@ pub struct DataDir {
 }
 
 impl DataDir {
+    /// The name of the lock file. The file stays when the process exits, and the lock is released.
+    pub const LOCK: &str = "lock";
+
     /// Checks that the directory can be used or created. It changes nothing, because the node may later run as another
     /// user.
     pub(crate) fn check(path: &Path) -> io::Result<()> {
         if path.as_os_str().is_empty() {
             return Err(io::Error::other("expected a directory"));
         }
-        let lock = path.join(LOCK);
+        let lock = path.join(Self::LOCK);
         if lock.exists() {
             access(&lock, Access::WRITE_OK)?;
         }
@@ -42,10 +43,18 @@ impl DataDir {
         Err(io::ErrorKind::NotFound.into())
     }
 
+    /// Whether a node has used the directory, and root owns it or its lock.
+    pub(crate) fn was_used_by_root(path: &Path) -> bool {
+        let is_of_root = |path: &Path| path.symlink_metadata().is_ok_and(|found| found.uid() == 0);
+        let lock = path.join(Self::LOCK);
+        lock.exists() && (is_of_root(&lock) || is_of_root(path))
+    }
+
     /// Creates the directory if necessary, and locks it. Fails if another process holds the lock.
     pub fn open(path: &Path) -> io::Result<Self> {
-        let is_new = !path.join(LOCK).exists();
+        let is_new = !path.join(Self::LOCK).exists();
         std::fs::create_dir_all(path)?;
+        may_write(path)?;
         let lock = lock_file(path)?;
         match lock.try_lock() {
             Ok(()) => Ok(Self { path: path.to_owned(), is_new, _lock: lock }),
@@ -78,7 +87,7 @@ pub fn may_write(directory: &Path) -> io::Result<()> {
 }
 
 fn lock_file(path: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).truncate(false).write(true).open(path.join(LOCK))
+    OpenOptions::new().create(true).truncate(false).write(true).open(path.join(DataDir::LOCK))
 }
 
 #[cfg(test)]

@@ -382,7 +382,12 @@ fn socket_path(text: &str) -> Result<String, String> {
 /// Validates the data directory now, so that problems show early. It is created when the node starts.
 fn data_dir(text: &str, user: Option<&SystemUser>) -> Result<PathBuf, String> {
     let check = || DataDir::check(Path::new(text)).map_err(|error| error.to_string());
-    user.map_or_else(check, |user| user.impersonate(check))?;
+    match user {
+        // The start first gives root's files to the user, and fails if that is not enough.
+        Some(_) if DataDir::was_used_by_root(Path::new(text)) => {}
+        Some(user) => user.impersonate(check)?,
+        None => check()?,
+    }
     Ok(PathBuf::from(text))
 }
 

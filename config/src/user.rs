@@ -1,5 +1,9 @@
 //! The user of memcached's `-u`, to whom a process that starts as root switches.
 
+use std::fs::{File, Metadata};
+use std::io;
+use std::os::unix::fs::{MetadataExt, fchown};
+
 use nix::errno::Errno;
 use nix::unistd::{self, Gid, Uid};
 
@@ -70,7 +74,18 @@ impl SystemUser {
         result
     }
 
-    fn is_root(&self) -> bool {
+    /// Makes this user and its group the owners of an open file or directory.
+    pub fn take_ownership(&self, file: &File) -> io::Result<()> {
+        fchown(file, Some(self.uid.as_raw()), Some(self.gid.as_raw()))
+    }
+
+    /// Whether a file belongs to this user.
+    pub fn owns(&self, file: &Metadata) -> bool {
+        file.uid() == self.uid.as_raw()
+    }
+
+    /// Whether this user is root, so that nothing changes.
+    pub fn is_root(&self) -> bool {
         self.uid.is_root()
     }
 }

@@ -11,6 +11,7 @@
 pub(crate) mod acceptor;
 pub(crate) mod banner;
 mod identity;
+mod ownership;
 mod persistence;
 mod preflight;
 mod shutdown;

@@ -287,7 +287,7 @@ fn bind_path(path: &str, mode: u32) -> Result<ClientSocket, String> {
 }
 
 /// Connects, without waiting for a listener whose backlog is full.
-fn try_connect(path: &str) -> io::Result<()> {
+pub(crate) fn try_connect(path: &str) -> io::Result<()> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
     socket.connect(&SockAddr::unix(path)?)

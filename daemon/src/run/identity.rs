@@ -10,6 +10,8 @@ use memring_server::runtime::clock::Clock;
 use memring_server::runtime::process;
 use memring_server::security::Security;
 
+use super::ownership;
+
 /// What a node has before it opens anything.
 pub(super) struct Identity {
     pub(super) clock: Clock,
@@ -23,6 +25,7 @@ impl Identity {
         let identity = Self::read(config)?;
         if let Some(user) = &config.user {
             process::allow_connections(config.conn_limit);
+            ownership::transfer(config, user);
             user.drop_privileges()?;
         }
         Ok(identity)

@@ -25,7 +25,8 @@ pub(super) const BYTES: usize = 512;
 
 const _: () = assert!(BYTES <= HEADER_BYTES);
 
-const MAGIC: &[u8; 14] = b"memring values";
+/// The first bytes of a file of values.
+pub const MAGIC: &[u8; 14] = b"memring values";
 const VERSION: u16 = 1;
 const OWNER_AT: usize = 16;
 const SEGMENT_BYTES_AT: usize = 20;

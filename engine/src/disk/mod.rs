@@ -10,5 +10,6 @@ mod restart;
 mod writer;
 
 pub use self::file::{DiskFile, read};
+pub use self::header::MAGIC as FILE_MAGIC;
 pub use self::restart::DiskScan;
 pub use self::writer::DiskWriter;

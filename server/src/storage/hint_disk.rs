@@ -16,7 +16,8 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 
 use crate::runtime::threads;
 
-const DIRECTORY: &str = "hints";
+/// The subdirectory of the data directory that holds the segments.
+pub const DIRECTORY: &str = "hints";
 
 pub struct HintDisk {
     calls: mpsc::Sender<HintDiskCall>,

@@ -30,6 +30,7 @@ use memring_protocol::version::{Slot, Version};
 pub use self::disk::{DiskContext, HintDiskCall, HintDiskResult};
 pub use self::log::UNWRITTEN_BYTES_MAX;
 use self::log::{HintBatch, HintLog};
+pub use self::segment::MAGIC as SEGMENT_MAGIC;
 pub use self::segment::{
     HEADER_BYTES_MAX, ParsedRecord, PartitionSet, RECORD_BYTES_MAX, SEGMENT_BYTES_MAX, SegmentError, SegmentHeader,
     SegmentId, SegmentSummary, parse_record, scan, write_record,

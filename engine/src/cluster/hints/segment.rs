@@ -15,7 +15,8 @@ use memring_protocol::key::{KEY_BYTES_MAX, Key, PARTITIONS, Partition};
 use memring_protocol::ring::{NODE_NAME_BYTES_MAX, NodeName, RingId};
 use memring_protocol::version::{Ballot, Stamp, Version};
 
-const MAGIC: [u8; 8] = *b"mrhints\0";
+/// The first bytes of a segment.
+pub const MAGIC: [u8; 8] = *b"mrhints\0";
 
 /// The only format so far.
 const FORMAT: u16 = 1;

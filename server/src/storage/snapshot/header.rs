@@ -11,7 +11,8 @@ use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::frame::cluster_hash;
 use memring_protocol::version::Stamp;
 
-const MAGIC: [u8; 16] = *b"memring snapshot";
+/// The first bytes of a snapshot.
+pub const MAGIC: [u8; 16] = *b"memring snapshot";
 
 /// The version that a ring's only member writes. It has not changed, so that earlier releases can read its items.
 const VERSION_ALONE: u16 = 2;

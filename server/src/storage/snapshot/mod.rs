@@ -39,11 +39,19 @@ use memring_engine::now::Mono;
 use memring_engine::state::Shared;
 use memring_engine::state::saved::SavedCopies;
 
+pub use self::header::MAGIC;
 use self::read::{OpenedSnapshot, SnapshotReader};
 use crate::runtime::threads;
 use crate::storage::job::{FileJob, JobRunner, RestoreProgress};
 
-const NAME: &str = "items.snapshot";
+/// The name of the snapshot in a data directory.
+pub const NAME: &str = "items.snapshot";
+
+/// Follows the name of a `--disk` file in the name of the snapshot beside it.
+pub const DISK_SUFFIX: &str = ".snapshot";
+
+/// Follows the name of a snapshot while it is being deleted.
+pub const DISCARDED_SUFFIX: &str = ".tmp";
 
 /// The most threads that restore a snapshot. More would wait for the disk, or for each other.
 const READERS_MAX: u16 = 8;
@@ -83,7 +91,7 @@ impl SnapshotFile {
     /// Returns the snapshot of a node without a data directory, or `None` if the disk is not a regular file.
     pub fn beside_disk(disk: &Path, id: u64) -> Option<Self> {
         disk.is_file()
-            .then(|| Self { path: with_suffix(disk, ".snapshot"), location: SnapshotLocation::BesideDisk { id } })
+            .then(|| Self { path: with_suffix(disk, DISK_SUFFIX), location: SnapshotLocation::BesideDisk { id } })
     }
 
     /// Saves the node's items, until the deadline or the next stop signal at most. `saved` is set for a member of a
@@ -151,7 +159,7 @@ impl SnapshotFile {
     /// Renames the snapshot at once, and deletes it in the background, because that is slow for a large file.
     pub fn discard(&self) {
         // Early releases wrote unfinished snapshots under this name, so such a file is deleted as well.
-        let (path, discarded) = (&self.path, with_suffix(&self.path, ".tmp"));
+        let (path, discarded) = (&self.path, with_suffix(&self.path, DISCARDED_SUFFIX));
         if std::fs::rename(path, &discarded).is_ok() {
             // A power failure must not bring it back.
             let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -168,7 +176,8 @@ impl SnapshotFile {
     }
 }
 
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+/// Appends a suffix to the last name of a path.
+pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()
