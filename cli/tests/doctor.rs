@@ -5,7 +5,8 @@ use std::net::TcpStream;
 
 use serde_json::Value;
 
-use crate::real::{Node, capture, eventually, memring, nobody};
+use crate::operator::{run, sees, three};
+use crate::real::{Node, capture, eventually, memring, nobody, signal};
 
 /// What it finds there: node and finding.
 fn found(servers: &[&str]) -> Vec<(String, String)> {
@@ -40,6 +41,22 @@ fn a_healthy_cluster_has_no_findings() {
     drop(second);
     finds(&[&first.address], "the ring", "the ring has lost its quorum: n2 is down");
     finds(&[&first.address, &gone], &gone, &format!("{gone} does not answer: "));
+}
+
+#[test]
+fn a_member_that_stays_stopped_is_a_finding() {
+    let [first, _second, mut third] = three(&[]);
+    signal("TERM", third.process.0.id());
+    assert!(third.process.0.wait().expect("it ends").success());
+    sees(&first, "n1 alive, n2 alive, n3 restarting");
+
+    let text = "n3 was stopped and has not returned";
+    finds(&[&first.address], "n3", text);
+    assert!(first.get("/api/findings").contains(text));
+
+    // The remedy names this command.
+    let (code, _, error) = run(&first, &["remove", "n3"]);
+    assert_eq!(code, Some(0), "{error}");
 }
 
 #[test]

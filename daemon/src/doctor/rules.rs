@@ -91,9 +91,14 @@ fn membership(report: &NodeReport, nodes: &[Responder<'_>]) -> Vec<DoctorFinding
         );
         found.push(finding(RING, text, Remedy::RestartOrForce(names)));
     } else {
-        // With a majority up, the others are declared failed if they stay down.
-        for ReportedMember { name, .. } in down.into_iter().filter(|member| member.state == "failed") {
-            found.push(finding(name, format!("{name} is down"), Remedy::RestartOrRemove(name.clone())));
+        for ReportedMember { name, state, .. } in down {
+            let text = match state.as_str() {
+                "failed" => format!("{name} is down"),
+                "restarting" => format!("{name} was stopped and has not returned"),
+                // With a majority up, a suspect is cleared or declared failed within seconds.
+                _ => continue,
+            };
+            found.push(finding(name, text, Remedy::RestartOrRemove(name.clone())));
         }
         if let Some(waiting) = &report.status.waiting {
             found.push(finding(node, format!("{node} has no ring: {waiting}"), Remedy::CorrectJoin));
@@ -411,6 +416,7 @@ mod tests {
         assert_eq!(remedies(&["alive", "failed", "joining"]), force(&["n2"]));
         assert_eq!(remedies(&["alive", "leaving", "failed"]), [Remedy::RestartOrRemove("n3".to_owned())]);
         assert_eq!(remedies(&["alive", "suspect", "suspect"]), force(&["n2", "n3"]));
-        assert_eq!(remedies(&["alive", "alive", "restarting"]), []);
+        assert_eq!(remedies(&["alive", "alive", "restarting"]), [Remedy::RestartOrRemove("n3".to_owned())]);
+        assert_eq!(remedies(&["alive", "alive", "suspect"]), []);
     }
 }
