@@ -1,7 +1,6 @@
 //! The credentials and TLS settings for connecting to servers.
 
 use crate::login::Login;
-#[cfg(feature = "tls")]
 use crate::tls::Tls;
 
 /// An optional login and optional TLS. [`Access::default`] has neither.
@@ -18,7 +17,6 @@ use crate::tls::Tls;
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Access {
     pub(crate) login: Option<Login>,
-    #[cfg(feature = "tls")]
     pub(crate) tls: Option<Tls>,
     pub(crate) negotiates: bool,
 }
@@ -32,7 +30,6 @@ impl Access {
 
     /// Enables TLS to every server, except over Unix sockets, which stay on this host.
     #[must_use]
-    #[cfg(feature = "tls")]
     pub fn tls(self, tls: Tls) -> Self {
         Self { tls: Some(tls), ..self }
     }

@@ -179,7 +179,6 @@ impl Connection {
         let (received, limits) = (&mut self.received, self.limits);
         let answers = match &mut self.stream {
             Stream::Tcp(stream) => exchange(stream.split(), pipeline, received, limits).await,
-            #[cfg(feature = "tls")]
             Stream::Tls(stream) => exchange(tokio::io::split(stream), pipeline, received, limits).await,
             #[cfg(unix)]
             Stream::Unix(stream) => exchange(stream.split(), pipeline, received, limits).await,

@@ -179,7 +179,6 @@ impl Error {
     pub(crate) fn of_server(self, server: &str) -> Self {
         match self {
             Self::Broken(error) => {
-                #[cfg(feature = "tls")]
                 if let Some(error) = memring_tls::TlsError::of(&error).filter(|error| error.is_refusal()) {
                     return Self::Tls { at: server.to_owned(), why: error.to_string() };
                 }

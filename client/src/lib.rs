@@ -9,7 +9,7 @@
 //! that it can be tested without I/O. Tokio tasks do the rest. This crate must not know what a server does with a key,
 //! nor the bytes of the protocol, which belong to `memring_protocol::text`.
 //!
-//! The default features are `tls` (the type `Tls`) and `json` (typed values).
+//! The default feature `json` adds typed values.
 //!
 //! ```text
 //! Client ── client/    commands, retries, the retry budget, the view of the cluster
@@ -56,12 +56,11 @@ mod negotiate;
 mod pipeline;
 mod routing;
 mod stream;
-#[cfg(feature = "tls")]
 mod tls;
 mod topology;
 
 /// The examples of the README compile too.
-#[cfg(all(doctest, feature = "json", feature = "tls"))]
+#[cfg(all(doctest, feature = "json"))]
 #[doc = include_str!("../README.md")]
 struct Readme;
 
@@ -84,7 +83,6 @@ pub use exptime::exptime;
 pub use item::{Item, needs_binary_protocol};
 pub use login::Login;
 pub use pipeline::Pipeline;
-#[cfg(feature = "tls")]
 pub use tls::Tls;
 pub use topology::{Hash, Ring, Server, Topology};
 

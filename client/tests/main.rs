@@ -7,5 +7,5 @@ mod stand_in;
 
 mod cache;
 mod canned_server;
-#[cfg(feature = "tls")]
+mod features;
 mod tls;

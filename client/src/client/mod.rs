@@ -138,7 +138,6 @@ impl Client {
     }
 
     async fn start(seeds: Vec<String>, options: Options, access: Access) -> Result<Self, Error> {
-        #[cfg(feature = "tls")]
         let access = Access { tls: access.tls.map(|tls| tls.for_cluster(&seeds)).transpose()?, ..access };
         let link_config = options.link(access);
         let refresh_signal = Arc::new(Notify::new());

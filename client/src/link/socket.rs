@@ -3,7 +3,6 @@
 use std::io;
 
 use bytes::BytesMut;
-#[cfg(feature = "tls")]
 use memring_tls::{PLAIN_BYTES_MAX, Session};
 use tokio::io::Interest;
 use tokio::net::TcpStream;
@@ -16,14 +15,12 @@ use crate::stream::Stream;
 #[derive(Debug)]
 pub(super) enum Socket {
     Tcp(TcpStream),
-    #[cfg(feature = "tls")]
     Tls(Box<TlsSocket>),
     #[cfg(unix)]
     Unix(UnixStream),
 }
 
 #[derive(Debug)]
-#[cfg(feature = "tls")]
 pub(super) struct TlsSocket {
     stream: TcpStream,
     session: Session,
@@ -35,7 +32,6 @@ impl Socket {
         let interest = |has_more| if has_more { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
         match self {
             Self::Tcp(stream) => stream.ready(interest(has_more)).await.map(drop),
-            #[cfg(feature = "tls")]
             Self::Tls(tls) => {
                 let has_more = has_more || !tls.session.outgoing().is_empty();
                 tls.stream.ready(interest(has_more)).await.map(drop)
@@ -49,7 +45,6 @@ impl Socket {
     pub(super) fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Tcp(stream) => stream.try_write(bytes),
-            #[cfg(feature = "tls")]
             Self::Tls(tls) => tls.write(bytes),
             #[cfg(unix)]
             Self::Unix(stream) => stream.try_write(bytes),
@@ -59,7 +54,6 @@ impl Socket {
     /// Sends the TLS records that an earlier write has buffered.
     pub(super) fn try_flush(&mut self) -> io::Result<()> {
         match self {
-            #[cfg(feature = "tls")]
             Self::Tls(tls) => tls.flush(),
             _ => Ok(()),
         }
@@ -69,7 +63,6 @@ impl Socket {
     pub(super) fn try_read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         match self {
             Self::Tcp(stream) => stream.try_read_buf(buffer),
-            #[cfg(feature = "tls")]
             Self::Tls(tls) => tls.read(buffer),
             #[cfg(unix)]
             Self::Unix(stream) => stream.try_read_buf(buffer),
@@ -81,7 +74,6 @@ impl From<Stream> for Socket {
     fn from(stream: Stream) -> Self {
         match stream {
             Stream::Tcp(stream) => Self::Tcp(stream),
-            #[cfg(feature = "tls")]
             Stream::Tls(stream) => {
                 let (stream, session) = stream.into_parts();
                 Self::Tls(Box::new(TlsSocket { stream, session }))
@@ -92,7 +84,6 @@ impl From<Stream> for Socket {
     }
 }
 
-#[cfg(feature = "tls")]
 impl TlsSocket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.session.write_to(bytes, |ciphertext| self.stream.try_write(ciphertext))
