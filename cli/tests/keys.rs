@@ -61,6 +61,17 @@ fn a_pattern_selects_keys_and_only_a_terminal_gets_the_header() {
 }
 
 #[test]
+fn a_pipe_gets_the_header_on_request() {
+    let node = Node::alone();
+    store(&node, "ms greeting 1\r\nx\r\n");
+
+    let (code, listed, _) = capture(&mut memring(&["keys", "--header", "--server", &node.address]));
+    assert_eq!(code, Some(0));
+    assert_eq!(listed.lines().next(), Some("      SIZE     TIME LEFT       LAST ACCESS  KEY"));
+    assert!(listed.ends_with("  greeting\n"), "{listed}");
+}
+
+#[test]
 fn a_node_that_is_gone_is_made_up_for_by_its_copies_or_reported() {
     let [first, mut second] = Node::pair(["a", "b"]);
     store(&first, &(0..100).map(|number| format!("ms {number} 1\r\nx\r\n")).collect::<String>());

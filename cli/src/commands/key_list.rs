@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io::{BufWriter, IsTerminal, Write};
 use std::process::ExitCode;
 
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use memring_client::{Listed, needs_binary_protocol};
 use serde_json::{Map, Value};
 
@@ -40,10 +40,17 @@ pub(crate) fn command() -> Command {
         .arg(json::argument(
             "Print one JSON object per key: size in bytes, time to live in seconds, and last access as a Unix time",
         ))
+        .arg(
+            Arg::new("header")
+                .long("header")
+                .action(ArgAction::SetTrue)
+                .conflicts_with("json")
+                .help("Start with the line SIZE, TIME LEFT, LAST ACCESS, KEY, also in a pipe or a file"),
+        )
         .after_help(
             "The command queries all nodes and lists each key once, in no particular order. Unprintable bytes are escaped. The size\n\
              includes the key and what the node stores with it. The exit code is 1 if keys may be missing because nodes do not\n\
-             answer. The header is printed only to a terminal.\n\n\
+             answer. Without --header, only a terminal gets a header.\n\n\
              Keys that only a minority of the replicas hold are read like a get. They come last, because such a read can copy an\n\
              item to a full node.\n\n\
              Examples:\n  memring keys\n  memring keys session: | wc -l\n  memring keys 'user:*:name'\n  \
@@ -63,8 +70,7 @@ async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let ahead_s = cache.time(0).await? as i64 - now_s();
     let mut listing = cache.list().await;
     let mut out = BufWriter::with_capacity(WRITE_BYTES, std::io::stdout());
-    let has_header = !as_json && std::io::stdout().is_terminal();
-    let mut written = if has_header { writeln!(out, "{}", row("SIZE", "TTL", "LAST ACCESS", "KEY")) } else { Ok(()) };
+    let mut written = header(matches).map_or(Ok(()), |header| writeln!(out, "{header}"));
     let mut is_empty = true;
     let mut clients: Vec<BatchClient<'_>> =
         (0..cache.origin_count()).map(|origin| BatchClient::new(&cache, origin)).collect();
@@ -95,6 +101,16 @@ async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         outcome::print_error("no key matches; the only wildcard is *, and text without it is a prefix");
     }
     Ok(if listing.is_complete() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+}
+
+fn header(matches: &ArgMatches) -> Option<String> {
+    if matches.get_flag("header") {
+        // Scripts for earlier releases expect these words.
+        return Some(row("SIZE", "TIME LEFT", "LAST ACCESS", "KEY"));
+    }
+
+    let is_for_people = !json::is_enabled(matches) && std::io::stdout().is_terminal();
+    is_for_people.then(|| row("SIZE", "TTL", "LAST ACCESS", "KEY"))
 }
 
 /// A pattern with `*` must match the whole key; any other is a prefix. `?` and `[` are common in keys, so they are plain text.
