@@ -134,6 +134,18 @@ fn a_check_names_the_lines_of_a_repeated_user() {
 }
 
 #[test]
+fn the_file_of_another_host_passes_a_check_of_the_options_only() {
+    let file = config_file("other-host", "listen = \"fe80::1%missing\"\ndisk = \"/missing/values:64m\"\n");
+    let check = |more: &[&str]| capture(memring(&["serve", "--check", "--config", &file]).args(more));
+
+    let (code, text, error) = check(&["--options-only"]);
+    assert!(code == Some(0) && text.contains("/missing/values"), "{error}");
+    assert_eq!(check(&[]).0, Some(2));
+    assert_eq!(check(&["--options-only", "--replicas", "many"]).0, Some(2));
+    std::fs::remove_file(file).expect("removed");
+}
+
+#[test]
 fn a_check_writes_nothing() {
     let folder = scratch_path("unwritten");
     std::fs::create_dir_all(&folder).expect("a folder");

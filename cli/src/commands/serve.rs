@@ -27,7 +27,7 @@ A TIME is a number of seconds, or has a unit: 500ms, 90s, 5m, 12h, 1d.
 --check validates all options, and tries the files and addresses that they name. It writes nothing and listens on no
 port. You can save its output as a configuration file. If the start would fail, the command prints one line and exits
 with code 2. Ports and files that a running node holds are no error, so you can check before a restart.
-The first lines of the output name such TCP ports (in_use in JSON).
+The first lines of the output name such TCP ports (in_use in JSON). For the file of another host, add --options-only.
 
 Examples:
   memring serve                                           run a single node on 127.0.0.1
@@ -42,6 +42,13 @@ pub(crate) fn command() -> Command {
                 .long("check")
                 .action(ArgAction::SetTrue)
                 .help("Validate the options, show their values and sources, and exit"),
+        )
+        .arg(
+            Arg::new("options-only")
+                .long("options-only")
+                .action(ArgAction::SetTrue)
+                .requires("check")
+                .help("With --check: do not try addresses, disks, the node's identity or io_uring on this host"),
         )
         .arg(json::argument("With --check: print one JSON object").requires("check"))
 }
@@ -67,7 +74,11 @@ pub(crate) fn run_node(config: &Config, on_listening: impl FnOnce()) -> ExitCode
 fn check(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let usage = |error: config::ConfigError| Failure::Usage(error.to_string());
     let config = config::from_arguments(matches).map_err(usage)?;
-    let in_use = memring_daemon::check_start(&config).map_err(Failure::Usage)?;
+    let in_use = if matches.get_flag("options-only") {
+        Vec::new()
+    } else {
+        memring_daemon::check_start(&config).map_err(Failure::Usage)?
+    };
     let effective = config::effective(matches).map_err(usage)?;
     for unknown in config::unknown_variables() {
         outcome::print_error(&unknown);

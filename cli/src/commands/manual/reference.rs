@@ -46,7 +46,7 @@ fn node_options(serve: &Command) -> String {
     for heading in headings {
         let options = visible(serve).filter(|option| option.get_help_heading() == heading);
         let rows = options.map(|option| match option.get_id().as_str() {
-            "check" | "json" => row(option, ""),
+            "check" | "options-only" | "json" => row(option, ""),
             name => row(option, &format!("MEMRING_{}", name.to_uppercase().replace('-', "_"))),
         });
         let options = table(["option", "variable", "default", "meaning"], rows);
