@@ -38,15 +38,15 @@ Examples:
 Any memcached client works:
   printf 'set greeting 0 0 5\\r\\nhello\\r\\nget greeting\\r\\nquit\\r\\n' | nc 127.0.0.1 11211";
 
-/// Runs the command that the arguments of this process name.
-pub fn main() -> ExitCode {
+/// Runs the command that the arguments of this process name. A node reports that it was built from `commit`.
+pub fn main(commit: Option<&'static str>) -> ExitCode {
     let mut arguments = std::env::args_os();
     let program = arguments.next().unwrap_or_default();
     if Path::new(&program).file_name().is_some_and(|name| name == commands::memcached::NAME) {
-        return commands::memcached::run(commands::memcached::NAME, arguments.collect());
+        return commands::memcached::run(commands::memcached::NAME, arguments.collect(), commit);
     }
     if std::env::args_os().nth(1).is_some_and(|word| word == commands::memcached::NAME) {
-        return commands::memcached::run("memring memcached", arguments.skip(1).collect());
+        return commands::memcached::run("memring memcached", arguments.skip(1).collect(), commit);
     }
     let matches = match command().try_get_matches() {
         Ok(matches) => matches,
@@ -55,7 +55,7 @@ pub fn main() -> ExitCode {
         Err(shown) => shown.exit(),
     };
     match matches.subcommand() {
-        Some(("serve", matches)) => commands::serve::run(matches),
+        Some(("serve", matches)) => commands::serve::run(matches, commit),
         Some(("cluster", matches)) => commands::cluster::run(matches),
         Some(("status", matches)) => commands::status::run(matches),
         Some(("doctor", matches)) => commands::doctor::run(matches),

@@ -16,6 +16,7 @@ mod bench;
 mod binary_only;
 mod busiest;
 mod certs;
+mod commit;
 mod completions;
 mod disks;
 mod doctor;

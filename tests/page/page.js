@@ -217,6 +217,8 @@ async function kill(page, cluster, node) {
 async function checkDeadNode(browser, page, [first, restarted, dead]) {
   await checkHealth(page, first, 'degraded');
   await shows('a finding names the dead node', page, '#findings li', dead.name);
+  const { version, commit } = await page.evaluate(async () => (await (await fetch('api/live')).json()).nodes[0]);
+  await shows('the header names the build', page, '#source', commit ? `v${version} (${commit})` : `v${version}`);
   const strokes = await page.locator('#ring path').evaluateAll((arcs) => arcs.map((arc) => getComputedStyle(arc).stroke.match(/\d+/g).map(Number)));
   check('only the dead node is red in the ring', strokes.map(([red, green, blue]) => red > green + 80 && red > blue + 80).join() === 'false,false,true', strokes.join(' '));
   await explain(page, MARKUP);

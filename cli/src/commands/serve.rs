@@ -53,12 +53,13 @@ pub(crate) fn command() -> Command {
         .arg(json::argument("With --check: print one JSON object").requires("check"))
 }
 
-pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
+pub(crate) fn run(matches: &ArgMatches, commit: Option<&'static str>) -> ExitCode {
     if matches.get_flag("check") {
         return outcome::exit_code(check(matches));
     }
     match config::from_arguments(matches) {
-        Ok(config) => {
+        Ok(mut config) => {
+            config.engine.commit = commit;
             crate::remote::pod_start::prepare(config).map_or(ExitCode::SUCCESS, |config| run_node(&config, || {}))
         }
         Err(error) => outcome::exit_code(Err(Failure::Usage(error.to_string()))),

@@ -45,6 +45,8 @@ struct NodeView {
     name: String,
     /// Its release of memring.
     version: &'static str,
+    /// The commit from which it was built, if the build knew it.
+    commit: Option<&'static str>,
     /// The cluster time, in Unix milliseconds.
     at_ms: u64,
     /// Seconds since it started.
@@ -219,6 +221,7 @@ fn node_view(admin: &Admin, query: NodeQuery) -> NodeView {
     NodeView {
         name: shared.settings().name.to_string(),
         version: env!("CARGO_PKG_VERSION"),
+        commit: shared.settings().commit,
         at_ms: now.cluster.0,
         uptime_s: stats.process.uptime_s,
         is_ready: stats.is_ready,

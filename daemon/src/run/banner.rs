@@ -24,6 +24,9 @@ pub(crate) fn log_banner(
         if config.security.clients().is_some() { "https" } else { "http" },
         admin,
     );
+    if let Some(commit) = settings.commit {
+        tracing::info!("built from commit {commit}");
+    }
     warn_of_open_ports(config, settings, peers);
     for unknown in unknown_variables() {
         tracing::warn!("{unknown}");

@@ -90,6 +90,8 @@ pub struct Settings {
     pub cold_replicas: Option<u8>,
     /// Whether it saves its items at a planned stop, and so is expected back.
     pub keeps_items: bool,
+    /// The commit from which the program was built, if the build knew it.
+    pub commit: Option<&'static str>,
     /// Vnodes of weight 100, when it founds a ring.
     pub vnodes: u16,
     /// The read level; `None` by default: quorum, or one where N is 2.
@@ -202,6 +204,7 @@ impl Default for Settings {
             is_replicas_given: false,
             cold_replicas: None,
             keeps_items: false,
+            commit: None,
             vnodes: 256,
             read: None,
             write: None,

@@ -60,8 +60,8 @@ pub(crate) fn command() -> Command {
 }
 
 /// Runs a node. Error messages are prefixed with `program`.
-pub(crate) fn run(program: &str, arguments: Vec<OsString>) -> ExitCode {
-    match start(program, arguments) {
+pub(crate) fn run(program: &str, arguments: Vec<OsString>, commit: Option<&'static str>) -> ExitCode {
+    match start(program, arguments, commit) {
         Ok(code) => code,
         Err(UsageError { line, code }) => {
             eprintln!("{program}: {}", crate::output::outcome::one_line(&line));
@@ -70,7 +70,7 @@ pub(crate) fn run(program: &str, arguments: Vec<OsString>) -> ExitCode {
     }
 }
 
-fn start(program: &str, arguments: Vec<OsString>) -> Result<ExitCode, UsageError> {
+fn start(program: &str, arguments: Vec<OsString>, commit: Option<&'static str>) -> Result<ExitCode, UsageError> {
     let translation = match translate(&utf8_arguments(arguments)?)? {
         Invocation::Help => return Ok(print_and_succeed(&help::help())),
         Invocation::License => return Ok(print_and_succeed(help::LICENSE)),
@@ -87,7 +87,8 @@ fn start(program: &str, arguments: Vec<OsString>) -> Result<ExitCode, UsageError
     let name = user.unwrap_or_default();
     let user = SystemUser::lookup(&name).map_err(|why| UsageError::value(format!("-u {name}: {why}")))?;
     let config = config::from_memcached(&options, all_addresses(), pid_file, user, compat);
-    let config = config.map_err(|error| UsageError::value(error.to_string()))?;
+    let mut config = config.map_err(|error| UsageError::value(error.to_string()))?;
+    config.engine.commit = commit;
     if daemon && background::is_daemon_child() {
         background::keep_name();
         let keeps_stderr = config.verbosity > 0;

@@ -61,6 +61,9 @@ const DURATION: &str = "memring_request_duration_seconds";
 const ALWAYS: &[Metric] = &[
     Metric("memring_build_info", "Always 1. The label is the release.",
         By("version", &[(env!("CARGO_PKG_VERSION"), |_| 1)])),
+    Metric("memring_build_commit_info", "Always 1. The label is the commit of the build, or unknown.", Any(&["commit"], |s| {
+        vec![(vec![s.context.shared.settings().commit.unwrap_or("unknown").to_owned()], Integer(1))]
+    })),
     Metric("memring_node_info", "Always 1. The labels identify the node.", Any(&["name", "zone", "cluster_name"], |s| {
         let settings = s.context.shared.settings();
         vec![(vec![settings.name.to_string(), settings.zone.clone(), settings.cluster.clone()], Integer(1))]

@@ -22,10 +22,11 @@ export function drawHealth(level, summary, detail) {
 
 export function drawCluster(live, history) {
   const { cluster, node, replicas, levels, waiting, health: { level, summary } } = live.cluster;
+  const { version, commit } = live.nodes[0];
   const connections = sum(live.nodes.map((view) => view.connections));
   const facts = [plural(replicas, 'replica'), `read level ${levels.read}`, `write level ${levels.write}`, plural(connections, 'connection')];
   update(byId('cluster'), cluster === 'memring' ? '' : cluster);
-  update(byId('source'), 'Seen from ', element('bdi', '', node), ` · v${live.nodes[0].version}`);
+  update(byId('source'), 'Seen from ', element('bdi', '', node), ` · v${version}${commit ? ` (${commit})` : ''}`);
   drawHealth(level, summary, waiting && !summary.includes(waiting) ? waiting : facts.join(' · '));
   byId('profile').hidden = !live.links_profile;
   drawRing(live.cluster.members);

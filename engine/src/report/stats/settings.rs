@@ -134,6 +134,7 @@ fn last_memcached_lines(lines: &mut ReportLines) {
 fn memring_lines(shared: &Shared, lines: &mut ReportLines) {
     let (settings, topology) = (shared.settings(), shared.topology());
     put(lines, "node_version", env!("CARGO_PKG_VERSION"));
+    put(lines, "node_commit", settings.commit.unwrap_or("unknown"));
     put(lines, "node_name", &settings.name);
     put(lines, "peer_port", settings.peer.port());
     put(lines, "admin_port", settings.admin_port);
