@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use memring_launcher::clock::Deadline;
 
+use crate::bars::judge_points;
 use crate::clock::Stopwatch;
 use crate::items::{KEY_BYTES, Sizes};
 use crate::policies::{Belady, Lru, Policy, S3Fifo};
 use crate::protocols::ServerProtocol;
 use crate::recorded::Recording;
-use crate::report::{Table, percent, points};
+use crate::report::{Table, percent};
 use crate::selection::Selection;
 use crate::servers::{Contestant, ServerSettings};
 use crate::traces::{GENERATORS, Scale, Trace};
@@ -158,6 +159,7 @@ fn compare(contestants: &[Contestant], cap_mib: u64, traces: impl Iterator<Item 
     header.extend(["LRU", "Belady", "S3-FIFO"].map(|policy| format!("{policy} offline")));
     header.extend(["above memcached", "above S3-FIFO"].map(str::to_owned));
     let (mut table, mut recipes) = (Table::new(header), Vec::new());
+    let mut failures = 0;
     for made in traces {
         let (trace, above) = made?;
         let seed = if trace.seed == 0 { String::new() } else { format!("; seed {}", trace.seed) };
@@ -170,6 +172,8 @@ fn compare(contestants: &[Contestant], cap_mib: u64, traces: impl Iterator<Item 
             }
             columns.push(rates);
         }
+        // The bars need the first two columns.
+        failures += columns.iter().take(2).filter(|rates| rates.is_err()).count();
         let Trace { keys, sizes, requests, .. } = &trace;
         columns.push(replay(requests, &mut Offline::new(Lru::new(*keys, capacity_bytes), *sizes)));
         columns.push(replay(requests, &mut Offline::new(Belady::new(*keys, capacity_bytes, requests), *sizes)));
@@ -183,7 +187,7 @@ fn compare(contestants: &[Contestant], cap_mib: u64, traces: impl Iterator<Item 
     );
     println!("{table}");
     recipes.iter().for_each(|recipe| println!("{recipe}"));
-    Ok(())
+    if failures > 0 { Err(Error::other(format!("failed replays: {failures}"))) } else { Ok(()) }
 }
 
 fn row(trace: &Trace, columns: &[Result<Rates>], above: f64) -> Vec<String> {
@@ -195,8 +199,13 @@ fn row(trace: &Trace, columns: &[Result<Rates>], above: f64) -> Vec<String> {
         });
     }
     let second = |at: usize| columns[at].as_ref().ok().map(|rates| rates.second_half);
-    cells.push(points(second(0), second(1), above));
-    cells.push(points(second(0), second(columns.len() - 1), -BELOW_S3_FIFO_MAX));
+    cells.push(judge_points(&format!("hits: {}, above memcached", trace.name), second(0), second(1), above));
+    cells.push(judge_points(
+        &format!("hits: {}, above S3-FIFO", trace.name),
+        second(0),
+        second(columns.len() - 1),
+        -BELOW_S3_FIFO_MAX,
+    ));
     cells
 }
 

@@ -9,12 +9,13 @@
 //! recorded                                   report     tables
 //! items, random   keys, sizes, seeds         clock      a stopwatch
 //! clusters        `hits` of several nodes    ring       nodes that form a cluster
-//! selection       the rows of `hits` to run
+//! selection       the rows of `hits` to run  bars       misses, and the exit code
 //! ```
 //!
 //! Tables go to standard output, progress to standard error. Must not depend on memring's protocol or logic: it sees of
 //! each server what a client and the kernel see.
 
+mod bars;
 mod clock;
 mod clusters;
 mod hits;
@@ -90,7 +91,7 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     };
     let watch = Stopwatch::start();
-    match run(&args) {
+    match run(&args).and_then(|()| bars::outcome()) {
         Ok(()) => {
             eprintln!("side-by-side: {:.0} s", watch.seconds());
             ExitCode::SUCCESS

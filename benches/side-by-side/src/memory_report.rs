@@ -1,10 +1,11 @@
 //! `memory`: runs every load on every server and prints what was seen beside the bars.
 
 use std::fmt::Write as _;
-use std::io::Result;
+use std::io::{Error, Result};
 
+use crate::bars::judge;
 use crate::memory::{Aged, Flipped, Load, MemorySample, Plan, age, flip};
-use crate::report::{Table, verdict};
+use crate::report::Table;
 use crate::servers::Contestant;
 
 /// An aged store must keep so much of what a static fill must.
@@ -50,6 +51,11 @@ pub(crate) fn run(contestants: &[Contestant], plan: Plan) -> Result<()> {
     }
     let tables = Tables { contestants, plan, loads: &loads, columns: &columns };
     tables.print();
+
+    let ours = &columns[0];
+    if ours.aged.iter().any(Result::is_err) || matches!(ours.flipped, Some(Err(_))) {
+        return Err(Error::other("a load has failed on memring"));
+    }
     Ok(())
 }
 
@@ -98,6 +104,7 @@ impl Tables<'_> {
                 let bar = load.share_bar * aged;
                 let shares = self.of_load(at, |seen| sight(seen).share(&self.plan));
                 table.row(with_bar(
+                    "share",
                     format!("{}: {name}", load.name),
                     &shares,
                     3,
@@ -107,7 +114,7 @@ impl Tables<'_> {
         }
         for (name, sight) in FLIP_PHASES {
             let shares = self.of_flip(|seen| sight(seen).share(&self.plan));
-            table.row(with_bar(name.to_owned(), &shares, 3, None));
+            table.row(with_bar("share", name.to_owned(), &shares, 3, None));
         }
         table
     }
@@ -138,12 +145,12 @@ impl Tables<'_> {
         for (at, load) in self.loads.iter().enumerate() {
             let bar = load.overhead_bar.map(|bar| (bar, (|bytes, bar| bytes <= bar) as fn(f64, f64) -> bool));
             let growths = self.of_load(at, |seen| seen.partly.overhead_of_growth(seen.idle_bytes));
-            table.row(with_bar(format!("{}: 0.6 full", load.name), &growths, 0, bar));
+            table.row(with_bar("overhead", format!("{}: 0.6 full", load.name), &growths, 0, bar));
             for (name, sight, _) in PHASES {
                 let overheads = self.of_load(at, |seen| sight(seen).overhead_of_cap(&self.plan));
                 // Aged stores are held against their share; what expired is not an item's overhead.
                 let bar = bar.filter(|_| name == PHASES[0].0);
-                table.row(with_bar(format!("{}: {name}", load.name), &overheads, 0, bar));
+                table.row(with_bar("overhead", format!("{}: {name}", load.name), &overheads, 0, bar));
             }
         }
         table
@@ -217,13 +224,16 @@ fn refusal(name: &str, which: &str, refused: u64) -> String {
 /// Whether a value reaches a bar.
 type Bar = (f64, fn(f64, f64) -> bool);
 
-fn with_bar(name: String, values: &[Option<f64>], digits: usize, bar: Option<Bar>) -> Vec<String> {
+fn with_bar(measure: &str, name: String, values: &[Option<f64>], digits: usize, bar: Option<Bar>) -> Vec<String> {
+    let bar_name = format!("memory {measure}: {name}");
     let mut row = vec![name];
     row.extend(values.iter().map(|value| value.map_or("-".to_owned(), |value| format!("{value:.digits$}"))));
     let (limit, outcome) = match (bar, values.first().copied().flatten()) {
         (None, _) => ("-".to_owned(), "-"),
         (Some((limit, _)), None) => (format!("{limit:.digits$}"), "-"),
-        (Some((limit, is_reached)), Some(value)) => (format!("{limit:.digits$}"), verdict(is_reached(value, limit))),
+        (Some((limit, is_reached)), Some(value)) => {
+            (format!("{limit:.digits$}"), judge(&bar_name, is_reached(value, limit)))
+        }
     };
     row.extend([limit, outcome.to_owned()]);
     row
@@ -244,9 +254,9 @@ mod tests {
     #[test]
     fn a_row_holds_memrings_result_against_the_bar() {
         let at_least = Some((0.75, (|share, bar| share >= bar) as fn(f64, f64) -> bool));
-        let row = with_bar("100 B".to_owned(), &[Some(0.7512), Some(0.68), None], 3, at_least);
+        let row = with_bar("share", "100 B".to_owned(), &[Some(0.7512), Some(0.68), None], 3, at_least);
         assert_eq!(row, ["100 B", "0.751", "0.680", "-", "0.750", "ok"]);
-        assert_eq!(with_bar("100 B".to_owned(), &[Some(0.7)], 2, at_least)[2..], ["0.75", "MISSED"]);
-        assert_eq!(with_bar("flip".to_owned(), &[Some(0.7)], 2, None)[2..], ["-", "-"]);
+        assert_eq!(with_bar("share", "100 B".to_owned(), &[Some(0.7)], 2, at_least)[2..], ["0.75", "MISSED"]);
+        assert_eq!(with_bar("share", "flip".to_owned(), &[Some(0.7)], 2, None)[2..], ["-", "-"]);
     }
 }

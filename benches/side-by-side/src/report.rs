@@ -43,33 +43,14 @@ pub(crate) fn percent(share: f64) -> String {
     format!("{:.1}", 100.0 * share)
 }
 
-/// By how many points a share is above another, and the bar for that; a dash without either of the two.
-pub(crate) fn points(share: Option<f64>, other: Option<f64>, bar: f64) -> String {
-    let (Some(share), Some(other)) = (share, other) else { return "-".to_owned() };
-    let points = 100.0 * (share - other);
-    format!("{points:+.2} (bar {bar:+.1}) {}", verdict(points >= bar))
-}
-
-/// Whether a bar is reached, in a word that is easy to look for.
-pub(crate) fn verdict(is_reached: bool) -> &'static str {
-    if is_reached { "ok" } else { "MISSED" }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Table, points};
+    use super::Table;
 
     #[test]
     fn columns_are_as_wide_as_their_widest_cell() {
         let mut table = Table::new(vec!["a".to_owned(), "size".to_owned()]);
         table.row(vec!["long".to_owned(), "1".to_owned()]);
         assert_eq!(table.to_string(), "| a    | size |\n|------|------|\n| long | 1    |\n");
-    }
-
-    #[test]
-    fn points_show_whether_the_bar_is_reached() {
-        assert_eq!(points(Some(0.704), Some(0.673), 3.0), "+3.10 (bar +3.0) ok");
-        assert_eq!(points(Some(0.69), Some(0.717), -1.5), "-2.70 (bar -1.5) MISSED");
-        assert_eq!(points(None, Some(0.7), 3.0), "-");
     }
 }

@@ -23,7 +23,7 @@ mod targets;
 mod workloads;
 
 use std::collections::BTreeSet;
-use std::io::Result;
+use std::io::{Error, Result};
 use std::path::Path;
 
 use crate::servers::{Contestant, ServerSettings};
@@ -87,6 +87,9 @@ pub(crate) fn run(contestants: &[Contestant], request: &Request) -> Result<()> {
         parts.extend(titled("Idle connections", idle::table(contestants, &request.only)?));
         let counted = instructions::table(contestants, &request.counter, &request.only)?;
         parts.extend(titled("Instructions", counted));
+    }
+    if parts.is_empty() {
+        return Err(Error::other("--only names no row"));
     }
     let names: Vec<String> = contestants.iter().map(|contestant| contestant.name.clone()).collect();
     let text = |table: fn(&Section) -> Option<&String>| {

@@ -9,9 +9,10 @@ use memring_launcher::signal;
 use super::clients::{ClusterClient, Routing};
 use super::workloads::Workload;
 use super::{ClusterSize, Comparison, Plan, Setup, TOTAL_MIB};
+use crate::bars::{judge, judge_points};
 use crate::clock::Stopwatch;
 use crate::recorded::Recording;
-use crate::report::{Table, percent, points, verdict};
+use crate::report::{Table, percent};
 use crate::servers::Server;
 
 /// Points that memring with one cold copy may be below memcached on a trace, while all nodes run.
@@ -130,7 +131,8 @@ fn table(rows: &[Row]) -> Table {
         let mut cells = vec![row.trace.clone(), row.nodes.to_string()];
         cells.extend([row.memcached, row.all_copies, row.cold].map(|rates| or_dash(rates.map(both))));
         let calm = |rates: Option<Rates>| rates.map(|rates| rates.calm);
-        cells.push(points(calm(row.cold), calm(row.memcached), -BELOW_MEMCACHED_MAX));
+        let name = format!("hits: {}, {} nodes", row.trace, row.nodes);
+        cells.push(judge_points(&name, calm(row.cold), calm(row.memcached), -BELOW_MEMCACHED_MAX));
         let gain = row.cold.zip(row.memcached).map(|(cold, memcached)| cold.after_kill - memcached.after_kill);
         cells.push(or_dash(gain.map(|gain| format!("{:+.2}", 100.0 * gain))));
         table.row(cells);
@@ -143,7 +145,8 @@ fn average(rows: &[Row], nodes: usize) -> Option<String> {
     let gains = rows.iter().filter(|row| row.nodes == nodes).map(|row| Some(row.cold?.calm - row.memcached?.calm));
     let gains: Vec<f64> = gains.collect::<Option<_>>()?;
     let mean = 100.0 * gains.iter().sum::<f64>() / gains.len() as f64;
-    Some(format!("{nodes} nodes, calm, on average: {mean:+.2} (bar: above 0) {}", verdict(mean > 0.0)))
+    let verdict = judge(&format!("hits: average, {nodes} nodes"), mean > 0.0);
+    Some(format!("{nodes} nodes, calm, on average: {mean:+.2} (bar: above 0) {verdict}"))
 }
 
 #[cfg(test)]

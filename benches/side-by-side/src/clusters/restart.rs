@@ -10,9 +10,10 @@ use memring_launcher::signal;
 use super::clients::{ClusterClient, Counts, Routing};
 use super::workloads::{Request, Workload};
 use super::{ClusterSize, Comparison, Setup, TOTAL_MIB};
+use crate::bars::judge_points;
 use crate::clock::Stopwatch;
 use crate::hits::STEP_KEYS;
-use crate::report::{Table, percent, points};
+use crate::report::{Table, percent};
 use crate::ring::Ring;
 use crate::traces::zipf;
 
@@ -52,6 +53,7 @@ pub(crate) fn run(comparison: &Comparison) -> Result<()> {
             if setup == Setup::AllCopies {
                 calm_with_all_copies = Some(outcome.calm);
             }
+            let name = if has_data_dir { "hits: rolling restart with --data-dir" } else { "hits: rolling restart" };
             let cells = vec![
                 setup.title().to_owned(),
                 if has_data_dir { "yes" } else { "no" }.to_owned(),
@@ -59,7 +61,7 @@ pub(crate) fn run(comparison: &Comparison) -> Result<()> {
                 format!("{} / {}", percent(outcome.rolling), percent(outcome.lowest_rolling)),
                 outcome.failed_reads.to_string(),
                 format!("{:.0}", outcome.seconds),
-                points((setup == Setup::Cold).then_some(outcome.lowest_rolling), calm_with_all_copies, 0.0),
+                judge_points(name, (setup == Setup::Cold).then_some(outcome.lowest_rolling), calm_with_all_copies, 0.0),
             ];
             eprintln!("side-by-side: rolling restart: {}", cells.join(", "));
             table.row(cells);

@@ -2,7 +2,8 @@
 
 use std::io::Result;
 
-use crate::report::{Table, verdict};
+use crate::bars::judge;
+use crate::report::Table;
 use crate::speed::Request;
 use crate::speed::rounds::{Plan, Sample, Samples, interleaved, median, ratio};
 use crate::speed::targets::Target;
@@ -92,7 +93,7 @@ impl MeasuredRow {
         // As it is shown.
         let is_reached = (100.0 * cpu).round() <= (100.0 * self.bar).round();
         cells.extend([cpu_ratio(ours, yardstick), format!("{kops:.2}")]);
-        cells.extend([format!("{:.2}", self.bar), verdict(is_reached).to_owned()]);
+        cells.extend([format!("{:.2}", self.bar), judge(&self.name, is_reached).to_owned()]);
         cells
     }
 }

@@ -4,8 +4,9 @@ use std::io::{Error, Read, Result, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use crate::bars::judge;
 use crate::memory::settled_bytes;
-use crate::report::{Table, verdict};
+use crate::report::Table;
 use crate::servers::{Contestant, ServerSettings};
 use crate::speed::targets::Target;
 
@@ -34,14 +35,16 @@ pub(crate) fn table(contestants: &[Contestant], only: &str) -> Result<Option<Str
     let mut header = vec!["load".to_owned()];
     header.extend(contestants.iter().take(2).map(|contestant| contestant.name.clone()));
     header.extend(["bar", "bar reached"].map(str::to_owned));
-    let (mut cells, mut first) = (vec![name], None);
+    let (mut cells, mut first) = (vec![name.clone()], None);
     for contestant in contestants.iter().take(2) {
         let each = bytes_each(contestant).map_err(|error| Error::other(format!("{}: {error}", contestant.name)))?;
         first.get_or_insert(each);
         cells.push(format!("{each:.0}"));
     }
-    cells
-        .extend([format!("{BYTES_EACH_MAX:.0}"), verdict(first.is_some_and(|each| each <= BYTES_EACH_MAX)).to_owned()]);
+    cells.extend([
+        format!("{BYTES_EACH_MAX:.0}"),
+        judge(&name, first.is_some_and(|each| each <= BYTES_EACH_MAX)).to_owned(),
+    ]);
     eprintln!("side-by-side: {}", cells.join("  "));
     let mut table = Table::new(header);
     table.row(cells);

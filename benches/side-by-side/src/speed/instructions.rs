@@ -5,7 +5,8 @@
 use std::io::{Error, Result};
 use std::process::{Command, Stdio};
 
-use crate::report::{Table, verdict};
+use crate::bars::judge;
+use crate::report::Table;
 use crate::servers::{Contestant, ServerKind};
 
 /// Requests of the shorter run; the other has twice as many, and the difference is what they cost.
@@ -28,9 +29,9 @@ pub(crate) fn table(contestants: &[Contestant], counter: &str, only: &str) -> Re
     for (name, verb, bar) in rows {
         let counts = contestants.iter().take(2).map(|contestant| each(contestant, counter, verb));
         let counts: Vec<u64> = counts.collect::<Result<_>>()?;
-        let mut cells = vec![name];
+        let mut cells = vec![name.clone()];
         cells.extend(counts.iter().map(u64::to_string));
-        cells.extend([bar.to_string(), verdict(counts[0] <= bar).to_owned()]);
+        cells.extend([bar.to_string(), judge(&name, counts[0] <= bar).to_owned()]);
         eprintln!("side-by-side: {}", cells.join("  "));
         table.row(cells);
     }

@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Error, Read, Result};
 use std::process::{Command, Stdio};
 
-use crate::report::{Table, verdict};
+use crate::bars::judge;
+use crate::report::Table;
 use crate::speed::generator::{Generator, Keys};
 use crate::speed::rounds::Plan;
 use crate::speed::targets::Target;
@@ -40,7 +41,7 @@ pub(crate) fn table(plan: &Plan, targets: &[Target], rows: &[(Workload, f64)]) -
             is_reached &= at > 0 || each <= *bar;
             cells.push(format!("{each:.3} ({})", most_frequent(&calls, operations)));
         }
-        cells.extend([format!("{bar:.2}"), verdict(is_reached).to_owned()]);
+        cells.extend([format!("{bar:.2}"), judge(&name(workload), is_reached).to_owned()]);
         eprintln!("side-by-side: {}", cells.join("  "));
         table.row(cells);
     }
