@@ -71,7 +71,8 @@ def unlike_workspace(chart):
     """The release that the chart installs is this workspace's."""
     meta = yaml.safe_load((chart.path / "Chart.yaml").read_text())
     workspace = tomllib.loads((chart.root / "Cargo.toml").read_text())["workspace"]["package"]["version"]
-    return [] if meta["appVersion"] == workspace else [f"{meta['appVersion']}, but the workspace is {workspace}"]
+    wrong = [name for name in ("version", "appVersion") if meta[name] != workspace]
+    return [f"{name} is {meta[name]}, but the workspace is {workspace}" for name in wrong]
 
 
 def unlike_readme(chart):

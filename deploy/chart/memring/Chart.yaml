@@ -1,9 +1,9 @@
-# appVersion must be the workspace version in Cargo.toml. `make chart` checks it.
+# version and appVersion must be the workspace version in Cargo.toml. `make chart` checks it.
 apiVersion: v2
 name: memring
 description: A distributed cache that any memcached client can use
 type: application
-version: 0.1.0
+version: 0.3.0-dev
 appVersion: 0.3.0-dev
 kubeVersion: ">=1.28.0-0"
 keywords:
