@@ -61,8 +61,8 @@ operate() {
   case $1 in
     # These tests are written for the releases after 0.1.0.
     d0da5be) ;;
-    # It reports the version of this tree, so doctor has no upgrade to advise.
-    b9dcb62) OLDER_BIN=$older cargo test --locked --quiet --test cli -- --ignored older_release:: mixed_ring:: ;;
+    # The last release without cold replicas.
+    b9dcb62) OLDER_BIN=$older cargo test --locked --quiet --test cli -- --ignored older_release mixed_ring:: ;;
     *) OLDER_BIN=$older cargo test --locked --quiet --test cli -- --ignored older_release ;;
   esac
 }

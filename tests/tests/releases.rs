@@ -34,3 +34,9 @@ fn each_release_is_a_commit_of_that_version() {
         assert!(git(&["merge-base", "--is-ancestor", commit, "HEAD"]).is_some(), "{commit} is not in this tree's past");
     }
 }
+
+#[test]
+fn this_tree_has_a_version_of_its_own() {
+    let same = RELEASES.iter().find(|(version, _)| *version == env!("CARGO_PKG_VERSION"));
+    assert_eq!(same, None, "raise the version, or an upgrade can keep the image of this release");
+}
