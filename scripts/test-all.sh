@@ -5,8 +5,8 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
-all=(test lint slow-tests simulator hostile-input schedules licences instructions quick-build tls-cost io-cost abuse import shares chart
-  e2e client epoll mutants old-kernel page top container packages large-values pods idle short-faults faults upgrade fuzz)
+all=(test lint slow-tests simulator hostile-input schedules licences semver instructions quick-build tls-cost io-cost abuse import shares
+  chart interface e2e client epoll mutants old-kernel page top container packages large-values pods idle short-faults faults upgrade fuzz)
 
 if [ "${1:-}" = list ]; then
   printf '%s\n' "${all[@]}"
@@ -58,6 +58,10 @@ run_part() {
     hostile-input) simulate "a million hostile inputs" MEMRING_CASES=1000000 --test protocol -- frame_hostile:: text_properties:: ;;
     schedules) beside "the store's schedules" chrt --idle 0 scripts/shuttle.sh ;;
     licences) step "licences" scripts/licences.sh ;;
+    semver)
+      step "cargo-semver-checks" scripts/install-tools.sh semver
+      beside "API of the published crates" chrt --idle 0 scripts/semver.sh
+      ;;
     chart) step "helm chart" scripts/chart.sh ;;
     fuzz) step "fuzzing" scripts/fuzz.sh 20 ;;
     mutants) beside "mutants" chrt --idle 0 scripts/mutants.sh ;;
@@ -71,7 +75,7 @@ run_part_with_binary() {
     slow-tests)
       install_prerequisites
       # The seeds of `simulator` include these.
-      [[ $selected == *" simulator "* ]] || simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim:: --skip seeds_that
+      [[ $selected == *" simulator "* ]] || simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim::
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
         --skip faults:: --skip client:: --skip hundred --skip repair::a_million --skip for_long --skip older_release --skip mixed_ring
       ;;
@@ -79,6 +83,7 @@ run_part_with_binary() {
       step "nodes full of large values" env LARGE_MB="1024 2048" cargo test --locked --test cli -- large_values:: --ignored --show-output
       ;;
     instructions) step "instruction counts" scripts/instructions.sh ;;
+    interface) step "interface of the releases" scripts/interface.sh ;;
     quick-build) step "the binary of make run" scripts/quick-build.sh ;;
     tls-cost)
       step "memcached with TLS" scripts/install-tools.sh memcached memcached-tls
