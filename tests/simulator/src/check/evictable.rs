@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn a_value_may_be_missed_but_never_returns_after_a_newer_write_or_a_write_that_did_not_find_it() {
         let set = |number| (KeyAction::Set(number), KeyOutcome::Done(None));
-        let saw = ObservedItem { value: "1".to_owned(), flags: flags_of(1), token: 1, expires: false };
+        let saw = ObservedItem { value: "1".to_owned(), flags: flags_of(1), token: 1, expires: Some(false) };
         let (hit, miss) = ((KeyAction::Read, KeyOutcome::Saw(saw)), (KeyAction::Read, KeyOutcome::Missing));
         let missed_once = [set(1), miss.clone(), hit.clone()];
         assert!(is_explained(Memory::Full, &missed_once) && !is_explained(Memory::Free, &missed_once));

@@ -56,8 +56,8 @@ pub struct ObservedItem {
     pub flags: u32,
     /// The cas token.
     pub token: u64,
-    /// Whether the item has a TTL.
-    pub expires: bool,
+    /// Whether the item has a TTL, if the reply shows it.
+    pub expires: Option<bool>,
 }
 
 /// The result of a request on a key that all clients change.
@@ -223,7 +223,7 @@ impl KeyOp {
     /// Whether a read may return `saw` for this item. A read that touches may report the old or the new TTL.
     fn matches_read(&self, item: &ModelItem, saw: &ObservedItem) -> bool {
         (&item.value, item.flags) == (&saw.value, saw.flags)
-            && (item.expires == saw.expires || self.action == KeyAction::ReadAndTouch)
+            && (saw.expires.is_none_or(|expires| expires == item.expires) || self.action == KeyAction::ReadAndTouch)
             && item.token.is_none_or(|token| token == saw.token)
     }
 }
@@ -291,7 +291,7 @@ mod tests {
     }
 
     fn saw(value: &str, number: u64, token: u64, at: u64) -> Line {
-        let (flags, expires) = (flags_of(number), expires(number));
+        let (flags, expires) = (flags_of(number), Some(expires(number)));
         not(KeyAction::Read, at, KeyOutcome::Saw(ObservedItem { value: value.to_owned(), flags, token, expires }))
     }
 

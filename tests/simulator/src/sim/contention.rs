@@ -178,7 +178,8 @@ fn outcome_of(action: KeyAction, response: &Response) -> KeyOutcome {
         (_, Response::Failed(ErrorReply::NonNumeric)) => KeyOutcome::NotNumeric,
         (_, Response::Values { values, .. }) => values.first().map_or(KeyOutcome::Missing, |(_, item)| {
             let value = String::from_utf8_lossy(&item.value).into_owned();
-            let expires = item.expiry.unix_seconds().is_some();
+            // The fast path encodes its reply at once, and a classic reply has no TTL.
+            let expires = item.expiry.unix_seconds().is_some().then_some(true);
             KeyOutcome::Saw(ObservedItem { value, flags: item.flags, token: item.cas, expires })
         }),
         (_, Response::Stored | Response::Touched | Response::Deleted) => KeyOutcome::Done(None),
@@ -201,7 +202,7 @@ pub fn meta_outcome(action: KeyAction, answer: &MetaReply) -> KeyOutcome {
             match (answer.token, answer.flags, answer.ttl_s) {
                 (Some(token), Some(flags), Some(ttl_s)) => {
                     let value = String::from_utf8_lossy(value).into_owned();
-                    KeyOutcome::Saw(ObservedItem { value, flags, token, expires: ttl_s >= 0 })
+                    KeyOutcome::Saw(ObservedItem { value, flags, token, expires: Some(ttl_s >= 0) })
                 }
                 _ => KeyOutcome::Unexpected,
             }
