@@ -600,6 +600,12 @@ mutant confirming_leader_is_no_author repair/a_version_that_another engine/src/r
 mutant retried_touch_reports_a_miss a_touch_that_took_effect engine/src/worker/write/operation.rs \
   'Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_),' \
   'Mutation::GetAndTouch(_) | Mutation::MetaGet(_),'
+mutant stopped_keeper_waited_for reconfiguration/a_removal_does_not engine/src/control/copies.rs \
+  '(becomes_keeper && has_source())' \
+  'becomes_keeper'
+mutant redirect_counter_saturates reconfiguration/a_write_that_is_redirected engine/src/worker/write/mod.rs \
+  'write.redirects.wrapping_add(1)' \
+  'write.redirects.saturating_add(1)'
 mutant eviction_mark_ignores_ballots evictions/a_late_stamp protocol/src/version.rs \
   '(self.stamp >= version.stamp || self.ballot > version.ballot)' \
   'self.stamp >= version.stamp'

@@ -1,9 +1,13 @@
 //! Nodes that are replaced under new names, stops while other nodes are away, and changes of the number of replicas.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use memring_engine::effect::{Effect, Ticket};
 use memring_engine::state::Settings;
-use memring_protocol::text::Response;
+use memring_engine::worker::Worker;
+use memring_protocol::message::{Message, Reply, Request, WriteReply};
+use memring_protocol::text::{Command, Response};
 use memring_tests::sim::reconfiguration::{CHANGES, ORDERS, change_replicas, replace_all};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
 use memring_tests::sim::steps::seconds;
@@ -53,11 +57,20 @@ fn all_nodes_are_replaced_under_new_names_under_faults() {
     assert_coverage("sim replace", &run_seeds("sim replace", count, replace_all), &ORDERS, count >= 3);
 }
 
-/// This seed has two replicas, of which one keeps cold values, and stops three nodes at once.
 #[test]
-#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_removal_does_not_wait_for_the_cold_values_of_a_stopped_node() {
-    assert_eq!(replace_all(8).violations, []);
+    let adjust = |settings: &mut Settings| {
+        settings.cold_replicas = Some(1);
+        settings.remove_after = Some(seconds(5));
+    };
+    let mut cluster = Cluster::started(ClusterOptions { adjust, ..options(3, 2) }, 1);
+    set_all(&mut cluster, 0, 'a');
+
+    stop(&mut cluster, 0, seconds(40));
+
+    // Waiting for it would take the 30 s of `--refound-after`.
+    assert!(cluster.run_until(seconds(20), |cluster| members(cluster, 1) == "n2 n3"), "n1 is still a member");
+    assert_eq!(count(&mut cluster, 1, 'a'), KEYS);
 }
 
 #[test]
@@ -68,9 +81,32 @@ fn the_number_of_replicas_changes_under_faults() {
 }
 
 #[test]
-#[ignore = "slow: make test-all PARTS=slow-tests"]
-fn a_write_that_is_redirected_until_its_deadline_does_not_block_its_worker() {
-    assert!(change_replicas(60).violations.is_empty());
+fn a_write_that_is_redirected_again_and_again_does_not_block_its_worker() {
+    let cluster = Cluster::started(options(3, 3), 1);
+    let [leader, coordinator, _] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
+    let leader_slot = cluster.shared(leader).expect("it runs").topology().me().expect("a member");
+
+    // This worker is outside of the simulator, so that the test can answer each attempt with a redirect.
+    let mut worker = Worker::new(Arc::clone(cluster.shared(coordinator).expect("it runs")), 0);
+    let mut now = cluster.node_now(coordinator);
+    let mut effects = Vec::new();
+    let delete = Command::Delete { key: b"key", quiet: false };
+    worker.on_request(now, Ticket { connection: 1, sequence: 0 }, &delete, &mut effects);
+
+    // More redirects than a byte can count.
+    let mut redirects = 0;
+    while redirects < 300 {
+        let at_last_pause = redirects;
+        while let Some(effect) = effects.pop() {
+            let Effect::Send(peer, Message::Request(id, Request::Write(_))) = effect else { panic!("{effect:?}") };
+            worker.on_peer_reply(now, peer, id, Reply::Write(WriteReply::Redirect(leader_slot)), &mut effects);
+            redirects += 1;
+            assert!(redirects - at_last_pause <= 4, "no pause since redirect {at_last_pause}");
+        }
+
+        now.mono = now.mono.after(Duration::from_millis(1));
+        worker.on_timer(now, &mut effects);
+    }
 }
 
 #[test]
