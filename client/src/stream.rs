@@ -1,6 +1,7 @@
 //! A connection's stream: TCP, with or without TLS, or a Unix socket of this host.
 
 use std::io;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -23,6 +24,10 @@ pub(crate) enum Stream {
     #[cfg(unix)]
     Unix(UnixStream),
 }
+
+// Released programs may pass a `Connection` to `catch_unwind`. The trait objects of rustls would forbid that.
+impl UnwindSafe for Stream {}
+impl RefUnwindSafe for Stream {}
 
 impl Stream {
     /// Connects to a server, as [`with_port`] parses it, or to a Unix socket by its path. The time `limit` applies

@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::fs;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -37,6 +38,10 @@ pub struct Tls {
     hosts: Vec<String>,
     loaded: Arc<Mutex<LoadedConfig>>,
 }
+
+// Released programs may pass an `Access` to `catch_unwind`. A panic cannot leave a configuration half loaded.
+impl UnwindSafe for Tls {}
+impl RefUnwindSafe for Tls {}
 
 /// A loaded configuration, and the state of its files at that time.
 struct LoadedConfig {
