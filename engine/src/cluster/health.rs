@@ -14,6 +14,9 @@ use crate::now::Mono;
 /// peer is avoided within half a second of its last reply.
 pub const SILENCE_MAX: Duration = Duration::from_millis(350);
 
+/// How long a request may stay unanswered while the peer answers others. One of its threads or links may be stuck.
+const PARTIAL_SILENCE_MAX: Duration = Duration::from_secs(1);
+
 /// How often to ping a peer in use. It is also the shortest interval for any other peer.
 pub const PING_EVERY: Duration = Duration::from_millis(100);
 
@@ -56,6 +59,8 @@ pub struct PeerHealth {
     /// When the oldest ping in flight was sent.
     waiting_since: Option<Mono>,
     last_ping: Option<Mono>,
+    /// When the peer last answered a worker.
+    progress_at: Option<Mono>,
     open: Option<OpenBreaker>,
     closed_at: Option<Mono>,
     /// How often in a row the breaker has opened again within [`RELAPSE_WINDOW`] after it closed.
@@ -106,6 +111,11 @@ impl PeerHealth {
         }
     }
 
+    /// Records that the peer has answered a worker at this time.
+    pub fn on_progress(&mut self, at: Mono) {
+        self.progress_at = Some(at);
+    }
+
     /// Records that a connection to the peer was refused, reset or closed.
     pub fn on_lost(&mut self, now: Mono) {
         self.trip(now, false);
@@ -119,7 +129,9 @@ impl PeerHealth {
         // A request from before the breaker opened is no new evidence.
         let is_recent = |since: &Mono| self.open.is_none_or(|open| *since > open.since);
         let mut waits = [self.waiting_since, unanswered_since].into_iter().flatten().filter(is_recent);
-        if waits.any(|since| now.since(since.max(awake_since)) >= SILENCE_MAX) {
+        let makes_progress = self.progress_at.is_some_and(|at| now.since(at) < SILENCE_MAX);
+        let limit = if makes_progress { PARTIAL_SILENCE_MAX } else { SILENCE_MAX };
+        if waits.any(|since| now.since(since.max(awake_since)) >= limit) {
             self.trip(now, true);
             // Pings in flight count from now on.
             self.waiting_since = None;
@@ -215,6 +227,16 @@ mod tests {
         assert_eq!(health.evaluate(at(360), Some(at(10)), at(0)), Trust::Silent, "requests wait, whatever pings say");
         assert_eq!(heal(&mut health, 400, 1, 5_000), Some(601), "that request is held against it once");
         assert_eq!(health.evaluate(at(700), Some(at(10)), at(0)), Trust::Silent, "unless nothing gave it up");
+    }
+
+    #[test]
+    fn a_peer_that_answers_other_requests_gets_more_time() {
+        let mut health = PeerHealth::default();
+        health.on_ping(at(1));
+        health.on_progress(at(900));
+
+        assert_eq!(health.evaluate(at(1_000), Some(at(2)), at(0)), Trust::Trusted);
+        assert_eq!(health.evaluate(at(1_001), None, at(0)), Trust::Silent);
     }
 
     #[test]

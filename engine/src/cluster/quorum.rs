@@ -145,6 +145,11 @@ impl Quorum {
         self.sets().all(|set| set.held.trailing_ones() as usize == set.replicas.len())
     }
 
+    /// Whether every replica has voted, or was lost.
+    pub fn has_all_votes(&self) -> bool {
+        self.sets().all(|set| (set.held | set.no).trailing_ones() as usize == set.replicas.len())
+    }
+
     fn sets(&self) -> impl Iterator<Item = &ReplicaSet> {
         std::iter::once(&self.current).chain(self.next.as_deref())
     }

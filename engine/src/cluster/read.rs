@@ -279,6 +279,12 @@ impl ReadOp {
         self.holders == 0 && matches!(self.newest, NewestValue::Witnessed(_))
     }
 
+    /// The replicas that were queried and have not answered.
+    pub fn awaited(&self) -> impl Iterator<Item = Slot> {
+        let positions = (0..self.queried).filter(|position| self.waiting >> position & 1 == 1);
+        positions.map(|position| self.candidates[position])
+    }
+
     /// Stops waiting for an item that may not exist: if any replica has answered, the next step is the answer.
     pub fn stop_waiting(&mut self) {
         self.needed = self.needed.min(self.answers.max(1));

@@ -245,8 +245,16 @@ impl PeerMonitor {
         self.apply_lost_links();
         let (slots, awake_since) = (self.slots(), self.awake_since);
         for peer in self.peers.keys().copied().collect::<Vec<_>>() {
-            let unanswered_since = slots.get(&peer).and_then(|slot| self.shared.peers.waiting_since(*slot));
-            self.update(peer, |record| record.health.evaluate(now.mono, unanswered_since, awake_since));
+            let slot = slots.get(&peer).copied();
+            let unanswered_since = slot.and_then(|slot| self.shared.peers.waiting_since(now.mono, slot));
+            let answered_at = slot.and_then(|slot| self.shared.peers.answered_at(slot));
+
+            self.update(peer, |record| {
+                if let Some(at) = answered_at {
+                    record.health.on_progress(at);
+                }
+                record.health.evaluate(now.mono, unanswered_since, awake_since)
+            });
         }
         if now.mono >= self.window_ends {
             self.window_ends = now.mono.after(WINDOW);

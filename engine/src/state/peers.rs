@@ -25,6 +25,9 @@ use crate::now::Mono;
 /// A request without an answer counts as lost after this time. No operation waits longer.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// A worker that checks its waiting calls this much too late is stalled: it is overloaded, or gets no processor.
+const STALLED_AFTER: Duration = Duration::from_millis(150);
+
 /// The peers that are not trusted. Every request checks this map, and it is nearly always empty.
 #[derive(Debug, Default)]
 struct TrustMap {
@@ -131,9 +134,17 @@ impl PeerHealth {
         Arc::clone(self.replies.lock().entry(worker).or_insert_with(|| Arc::new(ReplyStats::new())))
     }
 
-    /// Returns the start of the longest time for which any worker has waited for a reply from a member.
-    pub(crate) fn waiting_since(&self, slot: Slot) -> Option<Mono> {
-        self.replies.lock().values().filter_map(|replies| replies.of(slot).waiting_since()).min()
+    /// Returns the start of the longest time for which any worker has waited for a reply from a member. A stalled
+    /// worker does not count, because the reply may be in its socket.
+    pub(crate) fn waiting_since(&self, now: Mono, slot: Slot) -> Option<Mono> {
+        let replies = self.replies.lock();
+        let running = replies.values().filter(|replies| !replies.is_stalled(now));
+        running.filter_map(|replies| replies.waiting_since(slot)).min()
+    }
+
+    /// Returns when a member last answered any worker.
+    pub(crate) fn answered_at(&self, slot: Slot) -> Option<Mono> {
+        self.replies.lock().values().map(|replies| Mono(replies.of(slot).answered_at.load(Ordering::Relaxed))).max()
     }
 
     /// Returns when any worker last sent a member a request that an operation waits for.
@@ -155,6 +166,9 @@ impl PeerHealth {
 #[derive(Debug)]
 pub(crate) struct ReplyStats {
     each: Box<[PeerReplyStats]>,
+    /// When the worker last checked its waiting calls, and when its last stall ended.
+    checked_at: AtomicU64,
+    resumed_at: AtomicU64,
 }
 
 /// No request is outstanding. Links keep their order: if the latest request was answered, an earlier one without a
@@ -168,6 +182,7 @@ struct PeerReplyStats {
     /// When the oldest open request since the last reply was sent, or [`NOT_WAITING`].
     silent_since: AtomicU64,
     last_sent: AtomicU64,
+    answered_at: AtomicU64,
     /// When the member was last sent a request that it cannot answer alone.
     relied_on: AtomicU64,
     count: AtomicU64,
@@ -193,7 +208,25 @@ fn add(counter: &AtomicU64, count: u64) {
 
 impl ReplyStats {
     fn new() -> Self {
-        Self { each: (0..SLOTS_MAX).map(|_| PeerReplyStats::default()).collect() }
+        let each = (0..SLOTS_MAX).map(|_| PeerReplyStats::default()).collect();
+        Self { each, checked_at: AtomicU64::new(0), resumed_at: AtomicU64::new(0) }
+    }
+
+    fn is_stalled(&self, now: Mono) -> bool {
+        now.since(Mono(self.checked_at.load(Ordering::Acquire))) >= STALLED_AFTER
+    }
+
+    fn waiting_since(&self, slot: Slot) -> Option<Mono> {
+        let resumed_at = Mono(self.resumed_at.load(Ordering::Relaxed));
+        self.of(slot).waiting_since().map(|since| since.max(resumed_at))
+    }
+
+    /// Records a check of the waiting calls that was due at `due`. After a stall, silence counts anew.
+    pub(crate) fn on_checked(&self, due: Mono, now: Mono) {
+        if now.since(due) >= STALLED_AFTER {
+            self.resumed_at.store(now.0, Ordering::Relaxed);
+        }
+        self.checked_at.store(now.0, Ordering::Release);
     }
 
     fn of(&self, slot: Slot) -> &PeerReplyStats {
@@ -222,12 +255,20 @@ impl ReplyStats {
     pub(crate) fn on_answered(&self, slot: Slot, sent_at: Mono, now: Mono, measures_latency: bool) {
         self.on_abandoned(slot);
         let stats = self.of(slot);
+        stats.answered_at.store(now.0, Ordering::Relaxed);
         let is_last = sent_at.0 >= stats.last_sent.load(Ordering::Relaxed);
         stats.silent_since.store(if is_last { NOT_WAITING } else { now.0 }, Ordering::Relaxed);
         if measures_latency {
             add(&stats.count, 1);
             add(&stats.took_us, now.since(sent_at).as_micros() as u64);
         }
+    }
+
+    /// Records the reply to a request that needed other nodes too.
+    #[inline]
+    pub(crate) fn on_relayed_answer(&self, slot: Slot, now: Mono) {
+        self.of(slot).answered_at.store(now.0, Ordering::Relaxed);
+        self.on_progress(slot, now);
     }
 
     /// Records that part of a large message was transferred to or from the member.
@@ -333,31 +374,46 @@ mod tests {
     }
 
     #[test]
+    fn the_stall_of_a_worker_does_not_count_against_its_peers() {
+        let peers = PeerHealth::default();
+        let slot = Slot::new(3).expect("a slot");
+        let worker = peers.replies_of(0);
+
+        worker.on_sent(slot, Mono(1));
+        worker.on_checked(Mono(100_000), Mono(101_000));
+        assert_eq!(peers.waiting_since(Mono(150_000), slot), Some(Mono(1)));
+        assert_eq!(peers.waiting_since(Mono(400_000), slot), None);
+
+        worker.on_checked(Mono(151_000), Mono(500_000));
+        assert_eq!(peers.waiting_since(Mono(510_000), slot), Some(Mono(500_000)));
+    }
+
+    #[test]
     fn silence_lasts_from_the_last_word_while_something_is_unanswered() {
         let (peers, slot) = (PeerHealth::default(), Slot::new(3).expect("a slot"));
         let (one, other) = (peers.replies_of(0), peers.replies_of(1));
-        assert_eq!((peers.waiting_since(slot), peers.used_at(slot)), (None, None));
+        assert_eq!((peers.waiting_since(Mono(1_000), slot), peers.used_at(slot)), (None, None));
         one.on_relied_on(slot, Mono(50));
-        assert_eq!((peers.waiting_since(slot), peers.used_at(slot)), (None, Some(Mono(50))));
+        assert_eq!((peers.waiting_since(Mono(1_000), slot), peers.used_at(slot)), (None, Some(Mono(50))));
         one.on_sent(slot, Mono(100));
         one.on_sent(slot, Mono(200));
         other.on_sent(slot, Mono(150));
-        assert_eq!(peers.waiting_since(slot), Some(Mono(100)));
+        assert_eq!(peers.waiting_since(Mono(1_000), slot), Some(Mono(100)));
         one.on_answered(slot, Mono(200), Mono(300), true);
-        assert_eq!(peers.waiting_since(slot), Some(Mono(150)), "the other worker's");
+        assert_eq!(peers.waiting_since(Mono(1_000), slot), Some(Mono(150)), "the other worker's");
         other.on_progress(slot, Mono(400));
         assert_eq!(
-            peers.waiting_since(slot),
+            peers.waiting_since(Mono(1_000), slot),
             Some(Mono(400)),
             "what was sent before an answered one was lost on its way"
         );
         one.on_abandoned(slot);
-        assert_eq!(peers.waiting_since(slot), Some(Mono(400)));
+        assert_eq!(peers.waiting_since(Mono(1_000), slot), Some(Mono(400)));
         other.on_answered(slot, Mono(150), Mono(650), false);
-        assert_eq!((peers.waiting_since(slot), peers.latency_sums(slot)), (None, (1, 100)));
+        assert_eq!((peers.waiting_since(Mono(1_000), slot), peers.latency_sums(slot)), (None, (1, 100)));
         one.on_sent(slot, Mono(900));
         one.on_sent(slot, Mono(950));
         one.on_answered(slot, Mono(900), Mono(970), true);
-        assert_eq!((peers.waiting_since(slot), peers.used_at(slot)), (Some(Mono(970)), Some(Mono(950))));
+        assert_eq!((peers.waiting_since(Mono(1_000), slot), peers.used_at(slot)), (Some(Mono(970)), Some(Mono(950))));
     }
 }

@@ -177,6 +177,13 @@ pub struct Settings {
 }
 
 impl Settings {
+    /// Returns the largest window of client requests in flight for one worker. With their copies on the way to other
+    /// replicas, the requests take about three times as much memory.
+    pub(crate) fn in_flight_bytes_max(&self) -> usize {
+        const NODE_BYTES: usize = 16 << 20;
+        (NODE_BYTES / usize::from(self.workers.max(1))).clamp(NODE_BYTES / 8, NODE_BYTES / 2)
+    }
+
     /// Returns the consistency options, which a running node can replace.
     pub fn levels(&self) -> Levels {
         let Self { read, write, unmet, sloppy, .. } = *self;

@@ -143,10 +143,10 @@ impl Dispatcher {
         commands.on_timer_fired(timer);
         match timer {
             Timer::Gather(id) => commands.reads.on_timer(ctx, id),
-            Timer::Compare(id) => commands.reads.fall_back(ctx, id),
+            Timer::Compare(id) => commands.reads.on_compare_timer(ctx, id),
             Timer::GetBatch(id) => commands.reads.on_batch_timer(ctx, id),
             Timer::Write(id) => commands.writes.on_timer(ctx, id),
-            Timer::Fetch(id) => commands.writes.end_fetch(ctx, id),
+            Timer::Fetch(id) => commands.writes.on_fetch_timer(ctx, id),
             Timer::LeaderWrite(id) => commands.writes.leader.on_timer(ctx, id),
             Timer::Flush(id) => commands.end_flush_round(ctx, id),
             Timer::Sum(id) => commands.finish_sum(ctx, id),

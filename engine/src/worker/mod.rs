@@ -7,7 +7,7 @@
 //! server or the simulator executes its effects.
 //!
 //! ```text
-//! request/  chooses between the two paths below for a client's request
+//! request/  limits the requests in flight, and chooses between the two paths below for each
 //!    │
 //! command/  turns commands into reads and writes, and results into responses     fast_path/  needs no other node
 //!    │
@@ -87,7 +87,7 @@ impl Worker {
             counters: shared.telemetry.counters.of_worker(number),
             namespace_reads: shared.telemetry.namespace_reads.of_worker(number),
             topology: None,
-            calls: Calls::new(number, shared.peers.replies_of(number)),
+            calls: Calls::new(number, shared.peers.replies_of(number), shared.settings().in_flight_bytes_max()),
             shared,
             number,
             timers,
@@ -218,6 +218,11 @@ impl Worker {
     /// Returns when [`Worker::on_timer`] must be called next. The timer may have been cancelled since.
     pub fn next_deadline(&self) -> Option<Mono> {
         self.timers.next_deadline().into_iter().chain(self.calls.next_deadline()).min()
+    }
+
+    /// Whether requests to a peer wait in a queue: in this node, in the network or in the peer.
+    pub fn has_congested_peer(&mut self, now: Mono) -> bool {
+        self.calls.peers.any_is_congested(now)
     }
 
     /// Returns the number of operations in flight. Tests use it to wait until the worker is idle.

@@ -66,7 +66,7 @@ impl Worker {
             self.tracer().reply(from, id, &reply);
         }
         self.run_step(now, effects, |dispatcher, ctx| {
-            if let Some(call) = ctx.calls.answered(ctx.mono(), from, id) {
+            if let Some(call) = ctx.calls.answered(ctx.mono(), from, id, Some(&reply)) {
                 let reply = plausible::is_plausible_reply(now.cluster, &reply).then_some(reply);
                 dispatcher.on_answer(ctx, call, reply);
             }
@@ -125,7 +125,7 @@ impl Worker {
                 if trace::is_on() {
                     Tracer::new(ctx.shared.settings(), Some(ctx.worker)).acknowledgement(from, id, ack);
                 }
-                let Some(call) = ctx.calls.answered(ctx.mono(), from, id) else { continue };
+                let Some(call) = ctx.calls.answered(ctx.mono(), from, id, None) else { continue };
                 match (call, plausible::is_plausible_acknowledgement(now.cluster, ack)) {
                     (PeerCall { purpose: Purpose::Replicate(op), slot, .. }, true) => {
                         dispatcher.commands.writes.leader.on_acknowledgement(ctx, op, slot, ack);

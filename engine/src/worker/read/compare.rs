@@ -17,11 +17,12 @@ use smallvec::SmallVec;
 use super::confirmation::{Confirmation, is_observed};
 use super::confirmed::{Comparison, EarliestExpiry};
 use super::gather::KeyRead;
-use super::hedging::HEDGE_AFTER_MAX;
+use super::hedging::{BUSY_WAIT_MAX, HEDGE_AFTER_MAX};
 use super::key_group::KeyGroup;
 use super::{Reads, ReplyShape};
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
+use crate::now::Mono;
 use crate::state::Shared;
 use crate::store::ItemLookup;
 use crate::worker::runtime::block::put_block;
@@ -45,6 +46,7 @@ pub(crate) struct ComparedGet {
     requests: SmallVec<[Comparison; 1]>,
     /// The number of compare requests without a reply so far.
     waiting: usize,
+    sent_at: Mono,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -94,7 +96,16 @@ impl<M> Reads<M> {
             return false;
         }
         let waiting = batches.len();
-        let get = ComparedGet { ticket, with_cas, blocks, keys: keys_bytes, rows, requests: SmallVec::new(), waiting };
+        let get = ComparedGet {
+            ticket,
+            with_cas,
+            blocks,
+            keys: keys_bytes,
+            rows,
+            requests: SmallVec::new(),
+            waiting,
+            sent_at: ctx.mono(),
+        };
         let id = self.comparisons.insert(get);
         self.comparisons.set_timer(ctx.mono().after(HEDGE_AFTER_MAX), id, ctx);
         for (index, (slot, versions)) in (0..).zip(batches) {
@@ -140,8 +151,20 @@ impl<M> Reads<M> {
         ctx.effects.push(Effect::Respond(get.ticket, response));
     }
 
+    /// Falls back because a reply is late, unless a replica is only busy.
+    pub(crate) fn on_compare_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(get) = self.comparisons.get(id) else { return };
+        let now = ctx.mono();
+
+        let is_busy = get.requests.iter().any(|request| ctx.calls.peers.is_busy(now, request.replica));
+        if is_busy && now.since(get.sent_at) < BUSY_WAIT_MAX {
+            return self.comparisons.set_timer(now.after(HEDGE_AFTER_MAX), id, ctx);
+        }
+        self.fall_back(ctx, id);
+    }
+
     /// Discards the prepared reply, and reads each key from its replicas instead.
-    pub(crate) fn fall_back(&mut self, ctx: &mut Context<'_>, id: OpId) {
+    fn fall_back(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(ComparedGet { ticket, with_cas, blocks, keys, rows, .. }) = self.comparisons.close(id, ctx) else {
             return;
         };

@@ -18,7 +18,7 @@ use smallvec::SmallVec;
 use super::confirmation::{Confirmation, is_observed};
 use super::confirmed::{Comparison, EarliestExpiry};
 use super::gather::{KeyRead, KeyReadState, KeyReads};
-use super::hedging::HEDGE_AFTER_MAX;
+use super::hedging::{BUSY_WAIT_MAX, HEDGE_AFTER_MAX};
 use super::key_group::KeyGroup;
 use super::{Reads, ReplyShape};
 use crate::cluster::quorum::Slots;
@@ -182,10 +182,14 @@ impl<M> Reads<M> {
     }
 
     /// Hedges a slow batch: as many gets as the budget allows start again with another replica. The others wait longer
-    /// once.
+    /// once, or while the replica is busy.
     pub(crate) fn on_batch_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(batch) = self.get_batches.get_mut(id) else { return };
-        if ctx.mono().since(batch.sent_at) >= 2 * HEDGE_AFTER_MAX {
+        let waited = ctx.mono().since(batch.sent_at);
+        if waited >= 2 * HEDGE_AFTER_MAX {
+            if waited < BUSY_WAIT_MAX && ctx.calls.peers.is_busy(ctx.mono(), batch.comparison.replica) {
+                return self.get_batches.set_timer(ctx.mono().after(HEDGE_AFTER_MAX), id, ctx);
+            }
             return self.on_batch_reply(ctx, id, None);
         }
         let has_third_replica = ctx.topology.layout().is_some_and(|layout| layout.replica_count() > 2);

@@ -1,9 +1,11 @@
 //! Decides when a slow read queries one more replica than it needs (Dean and Barroso, "The Tail at Scale", 2013).
 //!
-//! A read is hedged when it has taken longer than 19 of 20 reads. A token bucket keeps hedged reads below one in
-//! [`READS_PER_HEDGE`], so a cluster that is slow as a whole gets little extra load.
+//! A read is hedged when it has taken longer than 19 of 20 reads. A budget keeps hedged reads below one in
+//! twenty, so a cluster that is slow as a whole gets little extra load.
 
 use std::time::Duration;
+
+use crate::worker::runtime::retry_budget::RetryBudget;
 
 /// The shortest wait before a hedge: one loop iteration of a busy thread takes as long.
 pub(super) const HEDGE_AFTER_MIN: Duration = Duration::from_millis(2);
@@ -11,8 +13,9 @@ pub(super) const HEDGE_AFTER_MIN: Duration = Duration::from_millis(2);
 /// The longest wait before a hedge, and the wait until enough reads are measured.
 pub(super) const HEDGE_AFTER_MAX: Duration = Duration::from_millis(100);
 
-/// This many reads earn one hedge: 5 %.
-const READS_PER_HEDGE: u32 = 20;
+/// How long a comparison waits for a busy replica before its keys are read one by one, which costs twice as much. With
+/// the timeout of those reads, a get is answered within two seconds.
+pub(super) const BUSY_WAIT_MAX: Duration = Duration::from_millis(400);
 
 /// The most hedges that a quiet time saves up: enough for one large get.
 const SAVED_HEDGES_MAX: u32 = 100;
@@ -31,15 +34,14 @@ const FRACTION_BITS: u32 = 8;
 pub(crate) struct Hedging {
     /// The estimate, in 256ths of a microsecond (stochastic approximation of a quantile: Robbins and Monro, 1951).
     after: u64,
-    /// Earned hedges, in [`READS_PER_HEDGE`]ths.
-    earned: u32,
+    budget: RetryBudget,
 }
 
 impl Hedging {
     pub(super) fn new() -> Self {
         Self {
             after: (HEDGE_AFTER_MAX.as_micros() as u64) << FRACTION_BITS,
-            earned: SAVED_HEDGES_MAX * READS_PER_HEDGE,
+            budget: RetryBudget::new(SAVED_HEDGES_MAX),
         }
     }
 
@@ -52,8 +54,7 @@ impl Hedging {
     /// Earns hedging budget for this many keys that are read from other nodes.
     #[inline]
     pub(super) fn on_begun(&mut self, keys: usize) {
-        let earned = u32::try_from(keys).unwrap_or(u32::MAX).saturating_add(self.earned);
-        self.earned = earned.min(SAVED_HEDGES_MAX * READS_PER_HEDGE);
+        self.budget.earn(keys);
     }
 
     #[inline]
@@ -66,9 +67,7 @@ impl Hedging {
     }
 
     pub(super) fn spend(&mut self) -> bool {
-        let left = self.earned.checked_sub(READS_PER_HEDGE);
-        self.earned = left.unwrap_or(self.earned);
-        left.is_some()
+        self.budget.spend()
     }
 }
 

@@ -27,9 +27,18 @@ impl<M> Reads<M> {
         }
         let (noticed, mut wake_at) = (gather.noticed, gather.deadline);
         let mut reader = KeyReader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
+        let has_time = now.after(2 * HEDGE_AFTER_MAX) < gather.deadline;
+        let is_busy = |slot| ctx.calls.peers.is_busy(now, slot);
         let mut decided = Vec::new();
         for (index, read) in gather.reads.iter_mut().enumerate() {
-            match read.state {
+            match &read.state {
+                // To stop waiting for a replica that is only busy would report a stored item as a miss.
+                KeyReadState::Querying(op)
+                    if read.hedge_at <= now && has_time && op.has_missed() && op.awaited().any(is_busy) =>
+                {
+                    read.hedge_at = now.after(HEDGE_AFTER_MAX);
+                    wake_at = wake_at.min(read.hedge_at);
+                }
                 KeyReadState::Querying(_) if read.hedge_at <= now => {
                     let read_id = KeyReadId { gather: id, index: index as u32 };
                     match reader.hedge(read_id, read, hedging, counters) {

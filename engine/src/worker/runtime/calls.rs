@@ -9,11 +9,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_protocol::message::{Message, Request, RequestId};
+use memring_protocol::message::{Message, Reply, Request, RequestId, WriteReply};
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
 use super::context::Context;
+use super::peer_load::PeerLoads;
 use super::purpose::{Purpose, hops_of};
 use super::slab::{Slab, SlabKey};
 use crate::effect::Effect;
@@ -53,6 +54,8 @@ pub(crate) struct PeerCall {
 struct OpenCall {
     call: PeerCall,
     sent_at: Mono,
+    /// What the call adds to the lag of its peer. It is 0 unless it replicates a write.
+    write_bytes: u32,
     has_progressed: bool,
     is_large: bool,
 }
@@ -67,17 +70,18 @@ pub(crate) struct Calls {
     checked_at: Mono,
     /// Reply statistics for the control thread, which derives each peer's health from them.
     replies: Arc<ReplyStats>,
+    pub(crate) peers: PeerLoads,
 }
 
 impl Calls {
-    pub(crate) fn new(thread: u16, replies: Arc<ReplyStats>) -> Self {
+    pub(crate) fn new(thread: u16, replies: Arc<ReplyStats>, in_flight_bytes_max: usize) -> Self {
         let thread = u64::from(thread) << THREAD_SHIFT;
         let (open, deadlines) = (Slab::new(GENERATIONS), VecDeque::new());
-        Self { thread, open, deadlines, checked_at: Mono(0), replies }
+        Self { thread, open, deadlines, checked_at: Mono(0), replies, peers: PeerLoads::new(in_flight_bytes_max) }
     }
 
     /// Opens a call and returns its id. Gives the call back if too many are open.
-    pub(crate) fn open(&mut self, now: Mono, call: PeerCall) -> Result<RequestId, PeerCall> {
+    pub(crate) fn open(&mut self, now: Mono, call: PeerCall, write_bytes: u32) -> Result<RequestId, PeerCall> {
         if self.open.len() >= CALLS_MAX {
             return Err(call);
         }
@@ -86,7 +90,9 @@ impl Calls {
         } else if call.purpose.is_rerouted() {
             self.replies.on_relied_on(call.slot, now);
         }
-        let key = self.open.insert(OpenCall { call, sent_at: now, has_progressed: false, is_large: false });
+        self.peers.on_opened(call.slot, write_bytes);
+        let key =
+            self.open.insert(OpenCall { call, sent_at: now, write_bytes, has_progressed: false, is_large: false });
         let id = RequestId(self.thread | u64::from(key.generation) << GENERATION_SHIFT | u64::from(key.index));
         let deadlines = self.deadlines.len();
         if deadlines == self.deadlines.capacity() && deadlines > DEADLINES_SWEPT_ABOVE + 2 * self.open.len() {
@@ -96,13 +102,31 @@ impl Calls {
         Ok(id)
     }
 
-    /// Removes the call that this reply answers, if the reply comes from the peer that was called.
-    pub(crate) fn answered(&mut self, now: Mono, from: SocketAddr, id: RequestId) -> Option<PeerCall> {
+    /// Removes the call that this reply answers, if the reply comes from the peer that was called. `reply` is
+    /// `None` for an acknowledgement.
+    pub(crate) fn answered(
+        &mut self,
+        now: Mono,
+        from: SocketAddr,
+        id: RequestId,
+        reply: Option<&Reply>,
+    ) -> Option<PeerCall> {
         self.find_mut(id).filter(|open| open.call.peer == from)?;
         let open = self.open.remove(slab_key(id))?;
+        let slot = open.call.slot;
+
+        self.peers.on_closed(slot, open.write_bytes);
         if open.call.purpose.is_prompt() {
-            self.replies.on_answered(open.call.slot, open.sent_at, now, !open.is_large);
+            self.replies.on_answered(slot, open.sent_at, now, !open.is_large);
+            self.peers.on_answered(now, slot, open.sent_at);
+        } else {
+            self.replies.on_relayed_answer(slot, now);
+            // A write that has failed may have waited for a dead replica, which says nothing about its leader's load.
+            if matches!(reply, Some(Reply::Write(WriteReply::Done(_) | WriteReply::Ordered(_)))) {
+                self.peers.on_answered(now, slot, open.sent_at);
+            }
         }
+
         self.drop_answered();
         Some(open.call)
     }
@@ -150,14 +174,18 @@ impl Calls {
 
     fn abandon(&mut self, calls: Vec<OpenCall>) -> Vec<PeerCall> {
         self.drop_answered();
-        for open in calls.iter().filter(|open| open.call.purpose.is_prompt()) {
-            self.replies.on_abandoned(open.call.slot);
+        for open in &calls {
+            self.peers.on_closed(open.call.slot, open.write_bytes);
+            if open.call.purpose.is_prompt() {
+                self.replies.on_abandoned(open.call.slot);
+            }
         }
         calls.into_iter().map(|open| open.call).collect()
     }
 
     /// The peers of the calls that have waited for [`CHECK_AFTER`], each once.
     pub(crate) fn overdue(&mut self, now: Mono) -> SmallVec<[(Slot, SocketAddr); 4]> {
+        self.replies.on_checked(self.next_deadline().unwrap_or(now), now);
         self.checked_at = now;
         let mut peers = SmallVec::new();
         for (deadline, id) in &self.deadlines {
@@ -200,16 +228,22 @@ impl Context<'_> {
 
     /// Like [`Context::call`], but returns the purpose as the error if nothing was sent.
     pub(crate) fn try_call(&mut self, slot: Slot, purpose: Purpose, request: Request) -> Result<(), Purpose> {
-        let (peer, id) = self.open_call(slot, purpose)?;
+        let (peer, id) = self.open_call(slot, purpose, 0)?;
         self.effects.push(Effect::Send(peer, Message::Request(id, request)));
         Ok(())
     }
 
     /// Opens a call whose request the caller sends itself. Returns the peer's address and the request id.
-    pub(crate) fn open_call(&mut self, slot: Slot, purpose: Purpose) -> Result<(SocketAddr, RequestId), Purpose> {
+    pub(crate) fn open_call(
+        &mut self,
+        slot: Slot,
+        purpose: Purpose,
+        write_bytes: u32,
+    ) -> Result<(SocketAddr, RequestId), Purpose> {
         let Some(peer) = self.topology.peer(slot).map(|peer| peer.address) else { return Err(purpose) };
         let hops = hops_of(self.counters, &purpose);
-        let id = self.calls.open(self.mono(), PeerCall { slot, peer, purpose }).map_err(|call| call.purpose)?;
+        let id =
+            self.calls.open(self.mono(), PeerCall { slot, peer, purpose }, write_bytes).map_err(|call| call.purpose)?;
         hops.increment();
         Ok((peer, id))
     }
@@ -226,7 +260,7 @@ mod tests {
     use crate::state::peers::PeerHealth;
 
     fn calls_of(thread: u16) -> Calls {
-        Calls::new(thread, PeerHealth::default().replies_of(thread))
+        Calls::new(thread, PeerHealth::default().replies_of(thread), 0)
     }
 
     #[test]
@@ -235,7 +269,7 @@ mod tests {
         let other = SocketAddr::from(([127, 0, 0, 1], 2));
         let mut calls = calls_of(0);
         let call = |op| PeerCall { slot, peer, purpose: Purpose::Replicate(op) };
-        let (still, moving) = (calls.open(Mono(0), call(1)).unwrap(), calls.open(Mono(0), call(2)).unwrap());
+        let (still, moving) = (calls.open(Mono(0), call(1), 0).unwrap(), calls.open(Mono(0), call(2), 0).unwrap());
         assert!(
             calls.on_progress(Mono(0), peer, moving).is_some() && calls.on_progress(Mono(0), other, still).is_none()
         );
@@ -256,16 +290,24 @@ mod tests {
         let (slot, peer) = (Slot::new(1).unwrap(), SocketAddr::from(([127, 0, 0, 1], 1)));
         let mut calls = calls_of(7);
         let call = |op| PeerCall { slot, peer, purpose: Purpose::Replicate(op) };
-        let first = calls.open(Mono(0), call(1)).unwrap();
+        let first = calls.open(Mono(0), call(1), 0).unwrap();
         assert_eq!(first.0 >> THREAD_SHIFT, 7);
-        assert!(calls.answered(Mono(0), SocketAddr::from(([127, 0, 0, 1], 2)), first).is_none(), "another peer's");
-        assert!(calls.answered(Mono(0), peer, RequestId(first.0 ^ (1 << THREAD_SHIFT))).is_none(), "another thread's");
-        assert!(calls.answered(Mono(0), peer, first).is_some());
-        let second = calls.open(Mono(0), call(2)).unwrap();
+        assert!(
+            calls.answered(Mono(0), SocketAddr::from(([127, 0, 0, 1], 2)), first, None).is_none(),
+            "another peer's"
+        );
+        assert!(
+            calls.answered(Mono(0), peer, RequestId(first.0 ^ (1 << THREAD_SHIFT)), None).is_none(),
+            "another thread's"
+        );
+        assert!(calls.answered(Mono(0), peer, first, None).is_some());
+        let second = calls.open(Mono(0), call(2), 0).unwrap();
         assert_ne!(first, second);
-        assert!(calls.answered(Mono(0), peer, first).is_none() && calls.on_progress(Mono(0), peer, first).is_none());
+        assert!(
+            calls.answered(Mono(0), peer, first, None).is_none() && calls.on_progress(Mono(0), peer, first).is_none()
+        );
         assert_eq!(calls.take_lost(peer).len(), 1);
-        assert!(calls.answered(Mono(0), peer, second).is_none() && calls.next_deadline().is_none());
+        assert!(calls.answered(Mono(0), peer, second, None).is_none() && calls.next_deadline().is_none());
     }
 
     #[test]
@@ -273,10 +315,10 @@ mod tests {
         let (slot, peer) = (Slot::new(1).unwrap(), SocketAddr::from(([127, 0, 0, 1], 1)));
         let mut calls = calls_of(0);
         let call = || PeerCall { slot, peer, purpose: Purpose::Replicate(1) };
-        calls.open(Mono(0), call()).unwrap();
+        calls.open(Mono(0), call(), 0).unwrap();
         for at in 1..20_000 {
-            let id = calls.open(Mono(at), call()).unwrap();
-            assert!(calls.answered(Mono(0), peer, id).is_some());
+            let id = calls.open(Mono(at), call(), 0).unwrap();
+            assert!(calls.answered(Mono(0), peer, id, None).is_some());
             assert!(calls.deadlines.len() <= 4 * DEADLINES_SWEPT_ABOVE);
         }
         assert_eq!(calls.next_deadline(), Some(Mono(0).after(CHECK_AFTER)));
@@ -285,20 +327,21 @@ mod tests {
     #[test]
     fn calls_that_wait_are_looked_at_and_those_to_a_silent_peer_given_up_but_for_what_counts_answers() {
         let peers = PeerHealth::default();
-        let mut calls = Calls::new(0, peers.replies_of(0));
+        let mut calls = Calls::new(0, peers.replies_of(0), 0);
         let of = |number: u16| (Slot::new(number).unwrap(), SocketAddr::from(([127, 0, 0, 1], number)));
         let call = |number, purpose| PeerCall { slot: of(number).0, peer: of(number).1, purpose };
         for number in [1, 2] {
-            calls.open(Mono(1_000), call(number, Purpose::Replicate(7))).unwrap();
-            calls.open(Mono(2_000), call(number, Purpose::FlushProbe(8))).unwrap();
+            calls.open(Mono(1_000), call(number, Purpose::Replicate(7)), 0).unwrap();
+            calls.open(Mono(2_000), call(number, Purpose::FlushProbe(8)), 0).unwrap();
             calls
                 .open(
                     Mono(3_000),
                     call(number, Purpose::Write(super::super::purpose::WriteAttempt { write: 9, number: 0 })),
+                    0,
                 )
                 .unwrap();
         }
-        let large = calls.open(Mono(4_000), call(1, Purpose::Replicate(10))).unwrap();
+        let large = calls.open(Mono(4_000), call(1, Purpose::Replicate(10)), 0).unwrap();
         assert!(calls.on_progress(Mono(5_000), of(1).1, large).is_some());
         let wake_at = calls.next_deadline().unwrap();
         assert_eq!(wake_at, Mono(1_000).after(CHECK_AFTER));
@@ -308,8 +351,11 @@ mod tests {
         assert_eq!(calls.overdue(wake_at.after(CHECK_INTERVAL))[..], [of(1), of(2)], "each once");
         let given_up: Vec<Purpose> = calls.take_reroutable(of(1).1).into_iter().map(|call| call.purpose).collect();
         assert!(matches!(given_up[..], [Purpose::Replicate(7), Purpose::Write(_)]), "{given_up:?}");
-        assert_eq!([1, 2].map(|number| peers.waiting_since(of(number).0)), [Some(Mono(5_000)), Some(Mono(1_000))]);
-        assert_eq!((calls.take_lost(of(1).1).len(), peers.waiting_since(of(1).0)), (2, None));
-        assert_eq!((calls.expired(Mono(9_000_000)).len(), peers.waiting_since(of(2).0)), (3, None));
+        assert_eq!(
+            [1, 2].map(|number| peers.waiting_since(wake_at, of(number).0)),
+            [Some(Mono(5_000)), Some(Mono(1_000))]
+        );
+        assert_eq!((calls.take_lost(of(1).1).len(), peers.waiting_since(wake_at, of(1).0)), (2, None));
+        assert_eq!((calls.expired(Mono(9_000_000)).len(), peers.waiting_since(wake_at, of(2).0)), (3, None));
     }
 }

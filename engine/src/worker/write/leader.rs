@@ -382,7 +382,13 @@ impl Leader {
             WritePhase::AwaitFlushState => self.on_flush_sync_timer(ctx, partition, id),
             WritePhase::AwaitTerm => self.advance(ctx, id),
             WritePhase::AwaitDisk => {}
-            WritePhase::Lookup(_) => self.check_lookup(ctx, id, true),
+            WritePhase::Lookup(lookup) => {
+                // A write drops a key whose version is not proven, so a replica that is only busy gets more time.
+                let now = ctx.mono();
+                let has_time = now.after(2 * LOOKUP_GRACE) < write.deadline;
+                let is_busy = lookup.look.unanswered().any(|slot| ctx.calls.peers.is_busy(now, slot));
+                self.check_lookup(ctx, id, !(has_time && is_busy));
+            }
             WritePhase::Replicate(_) => self.on_replication_timer(ctx, id, overdue),
         }
     }

@@ -37,6 +37,7 @@ use self::takeover::round_at;
 use super::runtime::context::Context;
 use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::{Purpose, WriteAttempt};
+use super::runtime::retry_budget::RetryBudget;
 use super::runtime::timers::Timer;
 use crate::cluster::mutation::is_idempotent;
 use crate::cluster::quorum::Slots;
@@ -47,6 +48,12 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// How long to wait when no replica is usable, or when the replicas have different ring configs.
 const RETRY_AFTER: Duration = Duration::from_millis(15);
+
+/// The longer wait once the retry budget is used up.
+const THROTTLED_RETRY_AFTER: Duration = Duration::from_millis(150);
+
+/// The most retries that a quiet time saves up: enough for the writes in flight when the ring changes.
+const SAVED_RETRIES_MAX: u32 = 4096;
 
 /// After this many redirects in a row the write waits a little.
 const REDIRECTS_AT_ONCE: u8 = 4;
@@ -63,6 +70,7 @@ pub(crate) struct Writes<P> {
     pub(super) writes: Ops<WriteOp<P>>,
     pub(super) fetches: Ops<Box<OwnCopyFetch<P>>>,
     pub(crate) leader: Leader,
+    retries: RetryBudget,
     /// Finished writes, which the dispatcher passes to their parent `P`: the client or operation that waits.
     pub(crate) ended: VecDeque<(WriteOp<P>, WriteResult)>,
 }
@@ -70,7 +78,13 @@ pub(crate) struct Writes<P> {
 impl<P> Writes<P> {
     pub(crate) fn new() -> Self {
         let (writes, fetches) = (Ops::new(Timer::Write), Ops::new(Timer::Fetch));
-        Self { writes, fetches, leader: Leader::new(), ended: VecDeque::new() }
+        Self {
+            writes,
+            fetches,
+            leader: Leader::new(),
+            retries: RetryBudget::new(SAVED_RETRIES_MAX),
+            ended: VecDeque::new(),
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -137,6 +151,7 @@ impl<P> Writes<P> {
         if replicas == 0 || copies > replicas {
             return self.end(write, WriteResult::Unmet(0, copies));
         }
+        self.retries.earn(1);
         let id = self.writes.insert(write);
         self.attempt(ctx, id);
     }
@@ -155,7 +170,7 @@ impl<P> Writes<P> {
         let Some((slot, takeover)) = target else {
             write.tried.clear();
             write.sent_to = None;
-            return self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
+            return self.retry_later(ctx, id);
         };
         write.sent_to = Some(slot);
         write.attempt = write.attempt.wrapping_add(1);
@@ -221,7 +236,7 @@ impl<P> Writes<P> {
                 match refusal {
                     Refusal::Epoch(_) => {
                         write.sent_to = None;
-                        return self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
+                        return self.retry_later(ctx, id);
                     }
                     Refusal::Fenced(ballot) => return self.on_later_term(ctx, id, from, ballot),
                     _ => {}
@@ -234,7 +249,7 @@ impl<P> Writes<P> {
                 write.doubts += 1;
                 write.in_doubt = true;
                 write.sent_to = None;
-                self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
+                self.retry_later(ctx, id);
             }
             WriteReply::InDoubt { acknowledged, needed } => {
                 let Some(write) = self.writes.close(id, ctx) else { return };
@@ -286,10 +301,20 @@ impl<P> Writes<P> {
         // A counter that saturates would never reach another multiple, and the write would never wait again.
         write.redirects = write.redirects.wrapping_add(1);
         if write.redirects.is_multiple_of(REDIRECTS_AT_ONCE) {
-            self.writes.set_timer(ctx.mono().after(RETRY_AFTER), id, ctx);
+            self.retry_later(ctx, id);
         } else {
             self.attempt(ctx, id);
         }
+    }
+
+    fn retry_later(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let wait = if self.retries.spend() {
+            RETRY_AFTER
+        } else {
+            ctx.counters.retries_delayed.increment();
+            THROTTLED_RETRY_AFTER
+        };
+        self.writes.set_timer(ctx.mono().after(wait), id, ctx);
     }
 
     /// Handles an attempt that will get no reply. `sent` means that the replica may have received the write.

@@ -24,7 +24,7 @@ use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 
-/// The longest time that a client waits for this node's own copy.
+/// How long a client waits for this node's own copy, unless the other replica is busy.
 const FETCH_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// A successful write whose entry the coordinator is fetching for its own copy.
@@ -32,6 +32,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_millis(100);
 pub(crate) struct OwnCopyFetch<P> {
     write: WriteOp<P>,
     outcome: MutationOutcome,
+    from: Slot,
 }
 
 impl<P> Writes<P> {
@@ -47,7 +48,7 @@ impl<P> Writes<P> {
             return self.end(write, WriteResult::Done(outcome));
         }
         let (epoch, keys) = (ctx.topology.epoch(), vec![write.key.clone()]);
-        let id = self.fetches.insert(Box::new(OwnCopyFetch { write, outcome }));
+        let id = self.fetches.insert(Box::new(OwnCopyFetch { write, outcome, from }));
         let request = Request::Read(ReadRequest { epoch, mode: ReadMode::Value, is_access: false, keys });
         if ctx.call(from, Purpose::Fetch(id), request) {
             self.fetches.set_timer(ctx.mono().after(FETCH_TIMEOUT), id, ctx);
@@ -71,9 +72,19 @@ impl<P> Writes<P> {
         self.end_fetch(ctx, id);
     }
 
-    pub(crate) fn end_fetch(&mut self, ctx: &mut Context<'_>, id: OpId) {
+    pub(crate) fn on_fetch_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(fetch) = self.fetches.get(id) else { return };
+        let now = ctx.mono();
+
+        if now < fetch.write.deadline && ctx.calls.peers.is_busy(now, fetch.from) {
+            return self.fetches.set_timer(now.after(FETCH_TIMEOUT), id, ctx);
+        }
+        self.end_fetch(ctx, id);
+    }
+
+    fn end_fetch(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(fetch) = self.fetches.close(id, ctx) else { return };
-        let OwnCopyFetch { write, outcome } = *fetch;
+        let OwnCopyFetch { write, outcome, .. } = *fetch;
         self.end(write, WriteResult::Done(outcome));
     }
 

@@ -27,6 +27,7 @@ use crate::effect::{Effect, Receivers};
 use crate::state::Topology;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
+use crate::worker::runtime::peer_load::write_bytes;
 use crate::worker::runtime::purpose::Purpose;
 
 /// A replica that has not acknowledged a write after this time gets a hint, whatever the client's answer was. A large
@@ -192,16 +193,17 @@ impl Leader {
         if is_touch {
             return self.send_touch(ctx, id, &replicas);
         }
+        let bytes = write_bytes(replicate.entry.as_ref().map_or(0, Entry::value_len));
         let (mut receivers, mut avoided) = (Receivers::new(), Slots::new());
         for &slot in replicas.iter().filter(|slot| Some(**slot) != me && Some(**slot) != stored_by) {
-            if ctx.shared.is_usable(ctx.topology, slot) {
-                self.replicate_to(ctx, id, slot, &mut receivers);
+            if ctx.shared.is_usable(ctx.topology, slot) && !ctx.calls.peers.is_lagging(slot) {
+                self.replicate_to(ctx, id, slot, bytes, &mut receivers);
             } else {
                 avoided.push(slot);
             }
         }
         if !avoided.is_empty() {
-            self.replicate_to_avoided(ctx, id, avoided, &mut receivers);
+            self.replicate_to_avoided(ctx, id, avoided, bytes, &mut receivers);
         }
         if !receivers.is_empty() {
             ctx.effects.push(Effect::Replicate(receivers, replicate));
@@ -209,9 +211,16 @@ impl Leader {
         self.check_quorum(ctx, id);
     }
 
-    /// Handles replicas that are `avoided` because they are down or have failed recently. One that may still answer
+    /// Handles replicas that are `avoided` because they are down, have failed recently or lag. One that may still answer
     /// gets the write if the quorum cannot do without it. All others get a hint at once.
-    fn replicate_to_avoided(&mut self, ctx: &mut Context<'_>, id: OpId, avoided: Slots, receivers: &mut Receivers) {
+    fn replicate_to_avoided(
+        &mut self,
+        ctx: &mut Context<'_>,
+        id: OpId,
+        avoided: Slots,
+        bytes: u32,
+        receivers: &mut Receivers,
+    ) {
         let (may_answer, lost): (Slots, Slots) =
             avoided.into_iter().partition(|slot| ctx.shared.can_answer(ctx.topology, *slot));
         for slot in lost {
@@ -221,13 +230,13 @@ impl Leader {
             if self.is_dispensable(id, slot) {
                 self.on_replicate_lost(ctx, id, slot);
             } else {
-                self.replicate_to(ctx, id, slot, receivers);
+                self.replicate_to(ctx, id, slot, bytes, receivers);
             }
         }
     }
 
-    fn replicate_to(&mut self, ctx: &mut Context<'_>, id: OpId, slot: Slot, receivers: &mut Receivers) {
-        match ctx.open_call(slot, Purpose::Replicate(id)) {
+    fn replicate_to(&mut self, ctx: &mut Context<'_>, id: OpId, slot: Slot, bytes: u32, receivers: &mut Receivers) {
+        match ctx.open_call(slot, Purpose::Replicate(id), bytes) {
             Ok(receiver) => receivers.push(receiver),
             Err(_) => self.on_replicate_lost(ctx, id, slot),
         }
@@ -291,14 +300,15 @@ impl Leader {
         self.check_quorum(ctx, id);
     }
 
-    /// Answers the coordinator once the quorum is reached or impossible. Drops the write when all replicas hold it.
+    /// Answers the coordinator once the quorum is reached or impossible. Drops the write when all replicas hold it or
+    /// have a hint.
     fn check_quorum(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let partition = write.request.key.partition();
         let WritePhase::Replicate(replication) = &mut write.phase else { return };
         let version = replication.version();
-        let Replication { quorum, outcome, changed, answered, stored_by, .. } = replication;
-        let (all_acked, origin) = (quorum.is_held_by_all(), write.origin);
+        let Replication { quorum, outcome, changed, answered, stored_by, fenced, outdated, .. } = replication;
+        let origin = write.origin;
         let mut reply = None;
         if !*answered && let verdict @ (QuorumState::Reached | QuorumState::Impossible) = quorum.state() {
             *answered = true;
@@ -317,7 +327,8 @@ impl Leader {
                 }
             });
         }
-        if all_acked {
+        let needs_timer = !*answered || *fenced || *outdated;
+        if quorum.has_all_votes() && (!needs_timer || quorum.is_held_by_all()) {
             self.writes.discard(id, ctx);
         }
         if let Some(reply) = reply {
