@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::message::{FetchRange, Message, Request, RequestId};
 use memring_protocol::ring::NodeName;
-use memring_protocol::version::{Slot, Version};
+use memring_protocol::version::{Ballot, Slot, Version};
 
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
@@ -49,6 +49,8 @@ pub(super) enum CallKind {
     Wanted(Vec<Key>),
     /// Values that a stopping node hands over.
     Handover(Slot),
+    /// The ballots with which a slow leader passes partitions to their successor.
+    LeaderTransfer(Vec<(Partition, Ballot)>),
     /// Samples or an estimate of the hit rate.
     Estimate(Slot),
     /// A request whose reply is ignored.

@@ -10,7 +10,7 @@
 //! gossip, --join ── Membership ──┐                ┌── LocalCopies   recovery, saved copies
 //! ring messages ─── RingKeeper ──┼── topology ────┼── AntiEntropy   repair
 //! pings ─┬───────── PeerMonitor ─┘                └── Departure     stop and drain
-//!        └── TimeSync, PrefixSync, Keepers
+//!        └── TimeSync, PrefixSync, Keepers, LeaderTransfer
 //! ```
 
 mod availability;
@@ -23,6 +23,7 @@ mod estimate;
 mod fetcher;
 mod handover;
 mod keepers;
+mod leader_transfer;
 mod operator;
 mod peers;
 mod popularity;
@@ -53,6 +54,7 @@ use self::copies::LocalCopies;
 use self::departure::Departure;
 use self::estimate::Estimator;
 use self::keepers::Keepers;
+use self::leader_transfer::{LeaderTransfer, is_offer};
 pub use self::operator::{RemovalError, RemovalPlan};
 use self::peers::PeerMonitor;
 use self::prefixes::PrefixSync;
@@ -96,6 +98,7 @@ pub struct Control {
     copies: LocalCopies,
     repair: AntiEntropy,
     keepers: Keepers,
+    leader_transfer: LeaderTransfer,
     prefix_sync: PrefixSync,
     departure: Departure,
     availability: AvailabilityTracker,
@@ -140,6 +143,7 @@ impl Control {
             copies: LocalCopies::new(Arc::clone(&shared), saved),
             repair: AntiEntropy::new(Arc::clone(&shared)),
             keepers: Keepers::default(),
+            leader_transfer: LeaderTransfer::new(Arc::clone(&shared)),
             prefix_sync: PrefixSync::default(),
             departure: Departure::default(),
             availability: AvailabilityTracker::default(),
@@ -216,6 +220,10 @@ impl Control {
             }
             Request::Control(ControlRequest::Stats) => {
                 Reply::Control(ControlReply::Stats(stats::counts(&self.shared, now.cluster)))
+            }
+            Request::Control(ControlRequest::Prepare { proposals, .. }) if is_offer(&proposals) => {
+                self.leader_transfer.on_offer(now, &proposals);
+                Reply::Control(ControlReply::Done)
             }
             Request::Estimate(message) => self.estimator.on_message(now, *message),
             Request::Fetch(fetch) => {
@@ -302,6 +310,9 @@ impl Control {
                 self.departure.on_values_reply(slot, reply == Some(Reply::Control(ControlReply::Done)));
                 self.advance_departure(now, effects);
             }
+            (CallKind::LeaderTransfer(proposals), reply) => {
+                self.leader_transfer.on_reply(now, &proposals, reply, &mut self.calls, effects);
+            }
             (CallKind::Estimate(slot), Some(Reply::Control(ControlReply::Refused(_)))) => {
                 self.estimator.on_refused(slot)
             }
@@ -336,6 +347,7 @@ impl Control {
                 | CallKind::LastStop(_)
                 | CallKind::Wanted(_)
                 | CallKind::Handover(_)
+                | CallKind::LeaderTransfer(_)
                 | CallKind::Estimate(_)
                 | CallKind::Notification => {}
             }
@@ -393,6 +405,7 @@ impl Control {
         let is_pinging = self.peers.ping(now, &self.time, clock_sources, &mut self.calls, effects);
         self.peers.evaluate_health(now, since >= PAUSE_MIN);
         self.peers.publish_flush_sync();
+        self.leader_transfer.on_tick(now, &mut self.calls, effects);
         // Recovery must know of which keys it needs the values.
         self.keepers.on_tick(now, &self.shared, &self.membership, &mut self.calls, effects);
         self.recover(now, effects);

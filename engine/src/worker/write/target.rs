@@ -1,6 +1,6 @@
 //! Chooses the replica that a coordinator sends a write to.
 //!
-//! That is the partition's *leader*, the replica that orders its writes. It stays leader until it fails, even if a
+//! That is the partition's *leader*, the replica that orders its writes. It stays leader until it fails or is slow, even if a
 //! preferred replica returns, because a change leaves the outcome of writes in flight unknown. A replica knows the
 //! leader as the holder of the highest ballot (term number) that it has promised; other nodes learn it from redirects.
 //!
@@ -27,9 +27,19 @@ impl<P> Writes<P> {
             ctx.shared.roles.writer(partition).map(|writer| writer.slot)
         };
         let holder = holder.filter(|slot| replicas.contains(slot));
+
+        // A slow leader transfers its partitions, which only their replicas learn. One of them redirects the write.
+        let is_slow = |slot: Slot| ctx.shared.is_slow(ctx.topology, slot);
+        if !is_replica
+            && holder.is_some_and(|slot| is_slow(slot) && usable(slot))
+            && let Some(slot) = replicas.iter().copied().find(|slot| usable(*slot) && !is_slow(*slot))
+        {
+            return Some((slot, false));
+        }
+
         // Only writes at level one avoid a slow replica. Others would force a change of leader, and since nodes
         // disagree about which peers are slow, two replicas would take over at once.
-        let is_avoided = |slot: &Slot| is_unordered(write) && ctx.shared.is_slow(ctx.topology, *slot);
+        let is_avoided = |slot: &Slot| is_unordered(write) && is_slow(*slot);
         if let Some(slot) = holder.filter(|slot| usable(*slot) && !is_avoided(slot)) {
             return Some((slot, false));
         }
