@@ -39,6 +39,7 @@ use memring_config::{BoundAddresses, Config};
 use memring_server::limits::backlog::Backlog;
 use memring_server::limits::connections::{Connections, Traffic};
 use memring_server::limits::large_values::LargeValueBudget;
+use memring_server::limits::overload::OverloadSeconds;
 use memring_server::limits::rates::RateLimits;
 use memring_server::net::listener::ClientListener;
 use memring_server::net::reactor::ThreadWaker;
@@ -249,6 +250,7 @@ impl Process {
             ),
             backlog: Backlog::new(shared.settings().store.memory_limit_bytes),
             partial_requests: Backlog::new(shared.settings().store.memory_limit_bytes),
+            overload: OverloadSeconds::default(),
             rates: RateLimits::new(&config.limits),
             conn_limit: connections_max(config.conn_limit),
             security: Arc::clone(&security),
@@ -302,6 +304,7 @@ impl Process {
     fn spawn_stats_publisher(&self) {
         let context = Arc::clone(&self.context);
         tokio::task::spawn_local(async move { context.resources.publish_stats_periodically(&context.shared).await });
+        tokio::task::spawn_local(crate::node::overload::watch(Arc::clone(&self.context)));
     }
 
     fn admin(&self, config: &Config, control: control::ControlHandle) -> Admin {

@@ -9,6 +9,7 @@ use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use memring_engine::now::Mono;
 use memring_engine::report::StatusFormatter;
 use memring_engine::state::Shared;
 use memring_engine::worker::Worker;
@@ -23,12 +24,12 @@ use crate::peer::event_loop::{EventLoop, LoopParts};
 use crate::peer::link;
 use crate::telemetry::latency::{Latencies, LatencyRecorder};
 
-/// The most sockets that are queued for one worker. A worker that is so far behind gets no more.
+/// The most sockets that are queued for one worker. Further ones wait in the listen backlog.
 pub const HANDOFFS_MAX: usize = 1024;
 
 /// The most sockets that a worker accepts in one iteration, so that a storm of new connections does not starve the old
 /// ones.
-const HANDOFF_BATCH_MAX: usize = 16;
+const HANDOFF_BATCH_MAX: usize = 64;
 
 /// How long clients' requests in flight may take to finish when the node stops.
 pub const STOP_GRACE: Duration = Duration::from_secs(1);
@@ -84,6 +85,7 @@ impl WorkerThread {
     }
 
     fn serve(&mut self, thread: &Rc<WorkerLoop>) -> io::Result<()> {
+        let mut admission_due = Mono(u64::MAX);
         loop {
             if thread.reactor.remote().take_notified() {
                 self.accept_handoffs(thread);
@@ -96,7 +98,10 @@ impl WorkerThread {
                     Phase::Ended => return Ok(()),
                 }
             }
-            thread.run_once()?;
+
+            // Peers and replies come first, and then the clients that had to wait.
+            thread.run_once(admission_due)?;
+            admission_due = thread.handler.admission.end_iteration(thread);
         }
     }
 
@@ -119,7 +124,7 @@ impl WorkerThread {
 
 fn accept_handoff(thread: &Rc<WorkerLoop>, handoff: Handoff) {
     match handoff {
-        Handoff::Client(stream, session, admission) => connection::serve(thread, stream, session, admission),
+        Handoff::Client(stream, session, permit) => connection::serve(thread, stream, session, permit),
         Handoff::Peer(stream, caller, input, permit) => link::serve(thread, stream, caller, input, permit),
     }
 }

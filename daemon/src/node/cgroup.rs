@@ -1,4 +1,4 @@
-//! Reads the memory limit of the process's control group (Linux), and fits the node's memory limit into it.
+//! Reads the limits of the process's control group (Linux), and fits the node's memory limit into them.
 //!
 //! The kernel kills a process that exceeds its group's limit, and all its data is lost. So a memory limit that is too
 //! high is lowered, with a warning. Version 2 of control groups is described in the kernel's
@@ -67,6 +67,12 @@ pub(crate) fn limit_bytes() -> Option<u64> {
     least_limit(Path::new("/sys/fs/cgroup"), &own)
 }
 
+/// Reads how often a CPU limit has throttled the process's group or one of its ancestors.
+pub(crate) fn throttled_periods() -> u64 {
+    let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    sum_throttled(Path::new("/sys/fs/cgroup"), &own)
+}
+
 /// Returns the memory for items and for hints that fits under `limit`, or `None` if the given sizes fit.
 fn fitting(memory: u64, hints: u64, limit: u64) -> Option<(u64, u64)> {
     if memory.saturating_add(memory / RESIDENT_PART).saturating_add(hints).saturating_add(BASE_BYTES) <= limit {
@@ -81,23 +87,36 @@ fn fitting(memory: u64, hints: u64, limit: u64) -> Option<(u64, u64)> {
 
 /// Returns the lowest limit of the process's group and its ancestors. `own` is the content of /proc/self/cgroup.
 fn least_limit(root: &Path, own: &str) -> Option<u64> {
-    own.lines().filter_map(|line| limit_of(root, line)).min()
+    let limit_of = |group: &PathBuf| ["memory.max", "memory.limit_in_bytes"].map(|file| read_limit(&group.join(file)));
+    groups(root, own, "memory").iter().flat_map(limit_of).flatten().min()
 }
 
-/// A line is `number:controllers:path`; version 2's has number 0 and no controllers.
-fn limit_of(root: &Path, line: &str) -> Option<u64> {
-    let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-    let (root, file) = if controllers.is_empty() {
-        (root.to_owned(), "memory.max")
-    } else if controllers.split(',').any(|controller| controller == "memory") {
-        (root.join("memory"), "memory.limit_in_bytes")
-    } else {
-        return None;
+/// Both versions count in `nr_throttled` of `cpu.stat` (the kernel's `scheduler/sched-bwc.rst`).
+fn sum_throttled(root: &Path, own: &str) -> u64 {
+    let count_of = |group: &PathBuf| {
+        let stat = fs::read_to_string(group.join("cpu.stat")).ok()?;
+        stat.lines().find_map(|line| line.strip_prefix("nr_throttled ")?.parse::<u64>().ok())
     };
-    // Within a container the path may be that of the host, of which only the end, or nothing, is mounted here.
-    let own: PathBuf = root.join(path.trim_start_matches('/'));
-    let around = own.ancestors().take_while(|group| group.starts_with(&root));
-    around.filter_map(|group| read_limit(&group.join(file))).min()
+    groups(root, own, "cpu").iter().filter_map(count_of).sum()
+}
+
+/// Returns the folders of the process's group and its ancestors for one controller.
+fn groups(root: &Path, own: &str, controller: &str) -> Vec<PathBuf> {
+    let mut groups = Vec::new();
+
+    // A line is `number:controllers:path`; version 2's has number 0 and no controllers.
+    for (controllers, path) in own.lines().filter_map(|line| line.split_once(':')?.1.split_once(':')) {
+        let root = match controllers {
+            "" => root.to_owned(),
+            _ if controllers.split(',').any(|name| name == controller) => root.join(controller),
+            _ => continue,
+        };
+
+        // Within a container the path may be that of the host, of which only the end, or nothing, is mounted here.
+        let group = root.join(path.trim_start_matches('/'));
+        groups.extend(group.ancestors().take_while(|group| group.starts_with(&root)).map(Path::to_owned));
+    }
+    groups
 }
 
 fn read_limit(file: &Path) -> Option<u64> {

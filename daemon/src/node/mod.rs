@@ -1,6 +1,7 @@
-//! A node's surroundings: its cgroup, its PID file, the hosts that it joins, and the files that it reloads.
+//! A node's surroundings: its cgroup, its load, its PID file, the hosts that it joins, and the files that it reloads.
 
 pub(crate) mod cgroup;
 pub(crate) mod join;
+pub(crate) mod overload;
 pub(crate) mod pid_file;
 pub(crate) mod reload;

@@ -47,15 +47,15 @@ impl Dispatcher {
         Self { workers, next: Cell::new(0) }
     }
 
-    /// Passes a socket to the next worker, or closes it if that worker's queue is full.
-    fn dispatch(&self, handoff: Handoff) {
+    /// Passes a socket to the next worker, and waits while that worker's queue is full.
+    async fn dispatch(&self, handoff: Handoff) {
         let index = self.next.get();
         self.next.set((index + 1) % self.workers.len());
         let WorkerHandle { handoffs, remote } = &self.workers[index];
-        if handoffs.try_send(handoff).is_err() {
-            tracing::warn!(worker = index, "the worker is overloaded; closing a new connection");
+        // This fails only if the worker has ended.
+        if handoffs.send(handoff).await.is_ok() {
+            remote.notify();
         }
-        remote.notify();
     }
 }
 
@@ -87,13 +87,13 @@ impl ClientAcceptor {
                 continue;
             }
             let now = clock.now().mono;
-            let Some(mut admission) = connections.admit(conn_limit as u64, client.from, client.to, now) else {
+            let Some(mut permit) = connections.admit(conn_limit as u64, client.from, client.to, now) else {
                 // A new socket accepts this line at once. One that does not is closed without it.
                 let _ = client.stream.write(TOO_MANY);
                 continue;
             };
-            admission.prefix = listener.prefix().cloned();
-            admission.protocol = listener.protocol();
+            permit.prefix = listener.prefix().cloned();
+            permit.protocol = listener.protocol();
             let session = tls.security.client_session(listener.tls());
             match (session, client.stream) {
                 (Some(session), RawStream::Tcp(stream)) => {
@@ -102,20 +102,22 @@ impl ClientAcceptor {
                         let address = stream.peer_addr().ok().map(|from| from.ip());
                         match tls.handshake(stream, session).await {
                             Ok((stream, session)) => {
-                                dispatcher.dispatch(Handoff::Client(RawStream::Tcp(stream), Some(session), admission));
+                                dispatcher
+                                    .dispatch(Handoff::Client(RawStream::Tcp(stream), Some(session), permit))
+                                    .await;
                             }
                             Err(error) if tls.security.warn_of_certificate(address, &error) => {}
                             Err(error) if has_hung_up(&error) => {
-                                tracing::debug!("closed {}: {error}", admission.entry().from());
+                                tracing::debug!("closed {}: {error}", permit.entry().from());
                             }
                             Err(error) => {
-                                let from = admission.entry().from();
+                                let from = permit.entry().from();
                                 tracing::info!("closed {from}: {error}");
                             }
                         }
                     });
                 }
-                (_, stream) => dispatcher.dispatch(Handoff::Client(stream, None, admission)),
+                (_, stream) => dispatcher.dispatch(Handoff::Client(stream, None, permit)).await,
             }
         }
     }
@@ -208,7 +210,7 @@ async fn accept_link(stream: TcpStream, permit: OwnedSemaphorePermit, acceptor: 
     let caller = Caller { features, pass: acceptor.addresses.permit(sender, address).in_ring(ring), session };
     match stream.into_std() {
         Ok(stream) if features & CONTROL_LINK != 0 => link::serve(&acceptor.control, stream, caller, input, permit),
-        Ok(stream) => acceptor.dispatcher.dispatch(Handoff::Peer(stream, caller, input, permit)),
+        Ok(stream) => acceptor.dispatcher.dispatch(Handoff::Peer(stream, caller, input, permit)).await,
         Err(error) => tracing::warn!(%error, "cannot use the socket of a peer connection"),
     }
 }

@@ -243,6 +243,12 @@ counters! {
         ("leader_transfers", "memring_leader_transfers_total") counted in leader_transfers;
         /// Retries of writes that waited longer, because the retry budget was used up.
         ("retries_delayed", "memring_retries_delayed_total") counted in retries_delayed;
+        /// Seconds of overload in which the CPU limit throttled the node.
+        ("overload_cpu_limit_seconds", _) = SinceReset(|process| process.overload_cpu_limit_s);
+        /// Seconds of overload in which the node had too few threads.
+        ("overload_threads_seconds", _) = SinceReset(|process| process.overload_threads_s);
+        /// Seconds of overload in which the cluster had too few nodes.
+        ("overload_nodes_seconds", _) = SinceReset(|process| process.overload_nodes_s);
         /// Partitions declared complete although too few complete copies were left.
         ("partitions_refounded", "memring_partitions_refounded_total") counted in partitions_refounded;
         /// Hints in memory.

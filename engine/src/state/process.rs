@@ -64,6 +64,12 @@ pub struct ProcessStats {
     pub large_reads_missed: u64,
     /// Links to peers that were closed because too many bytes waited for them.
     pub links_given_up: u64,
+    /// Seconds of overload in which the control group's CPU limit has throttled the process.
+    pub overload_cpu_limit_s: u64,
+    /// Seconds of overload in which all workers were busy, and there were cores for more.
+    pub overload_threads_s: u64,
+    /// The other seconds of overload.
+    pub overload_nodes_s: u64,
     /// TLS handshakes that failed.
     pub tls_handshake_errors: u64,
     /// Clients closed for an error of TLS after their handshakes.

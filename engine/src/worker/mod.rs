@@ -46,7 +46,8 @@ use self::dispatcher::Dispatcher;
 pub use self::fast_path::{AnswerStatus, FastAnswer};
 use self::fast_path::{FastPath, is_available};
 pub use self::request::{
-    GetLimit, LongGet, LongGetBatch, OUTPUT_BYTES_MAX, RequestSource, WorkerRequest, needs_large_block,
+    GetLimit, LongGet, LongGetBatch, OUTPUT_BYTES_MAX, RequestSource, RequestWindow, WindowShare, WorkerRequest,
+    needs_large_block, value_bytes,
 };
 use self::runtime::calls::Calls;
 use self::runtime::context::Context;

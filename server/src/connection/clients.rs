@@ -9,11 +9,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use memring_engine::effect::Effect;
+use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Now;
-use memring_engine::worker::GetLimit;
+use memring_engine::worker::{GetLimit, RequestWindow, WindowShare, value_bytes};
 use memring_protocol::text::TextLimits;
 
+use super::admission::Admission;
 use super::buffer_pool::BufferPool;
 use super::input::SPARE_INPUT_BYTES_MAX;
 use super::prefetch::PrefetchBatch;
@@ -66,6 +67,10 @@ impl Mailbox {
 
 pub(crate) struct Clients {
     mailboxes: RefCell<BTreeMap<u64, Rc<Mailbox>>>,
+    /// The requests in flight of closed connections, by connection and sequence number. They keep their share of the
+    /// window, or clients that reconnect would have no limit.
+    orphans: RefCell<BTreeMap<(u64, u64), WindowShare>>,
+    pub(crate) admission: Admission,
     pub(super) limits: TextLimits,
     pub(super) get_limit: GetLimit,
     /// The keys that clients have requested in this loop iteration.
@@ -92,6 +97,8 @@ impl Clients {
     ) -> Self {
         Self {
             mailboxes: RefCell::default(),
+            orphans: RefCell::default(),
+            admission: Admission::new(RequestWindow::new(context.shared.settings()), Arc::clone(&traffic)),
             limits: TextLimits { item_bytes_max, get_line_bytes_max: GET_LINE_BYTES_MAX },
             get_limit: GetLimit::new(item_bytes_max),
             prefetch: PrefetchBatch::default(),
@@ -141,8 +148,19 @@ impl Clients {
 
     pub(super) fn deregister(&self, id: u64) {
         if let Some(mailbox) = self.mailboxes.borrow_mut().remove(&id) {
-            self.traffic.count_finished(mailbox.replies.borrow().in_flight());
+            let replies = mailbox.replies.borrow();
+            self.traffic.count_finished(replies.in_flight());
             self.slow_candidates.forget(id);
+
+            let shares = replies.unanswered().map(|(sequence, pending)| ((id, sequence), pending.share));
+            self.orphans.borrow_mut().extend(shares);
+        }
+    }
+
+    #[cold]
+    fn finish_orphan(&self, ticket: Ticket, value_bytes: usize) {
+        if let Some(share) = self.orphans.borrow_mut().remove(&(ticket.connection, ticket.sequence)) {
+            self.admission.window.borrow_mut().finish(share, value_bytes);
         }
     }
 }
@@ -152,10 +170,14 @@ impl EffectHandler for Clients {
         match effect {
             Effect::Respond(ticket, response) => {
                 let mailboxes = self.mailboxes.borrow();
-                let Some(mailbox) = mailboxes.get(&ticket.connection) else { return };
+                let value_bytes = value_bytes(&response);
+                let Some(mailbox) = mailboxes.get(&ticket.connection) else {
+                    return self.finish_orphan(ticket, value_bytes);
+                };
                 let outcome = CommandOutcome::of(&response);
                 let pending = mailbox.replies.borrow_mut().answer(ticket.sequence, response);
                 if let Some(pending) = pending {
+                    self.admission.window.borrow_mut().finish(pending.share, value_bytes);
                     self.traffic.count_finished(1);
                     self.latency.answered(pending.label, outcome, pending.started, now.mono);
                     if let Some(label) = pending.label {

@@ -59,7 +59,7 @@ impl Connection {
     /// Answers the pipelined commands at the front from the local store, as far as that is possible. Their keys are
     /// then prefetched together.
     fn answer_pipelined(&mut self, now: Now, input: &mut Input) {
-        if input.bytes().len() < self.bytes_needed || !self.thread.has_fast_path() {
+        if input.bytes().len() < self.bytes_needed || !self.thread.has_fast_path() || self.turn.is_reset() {
             return;
         }
         if let Some((end, is_meta_noop)) = self.answer_batch(now, input.bytes()) {

@@ -162,6 +162,14 @@ impl Input {
         bytes
     }
 
+    /// Keeps only the buffered bytes, and no free space. Thousands of connections may wait for admission.
+    pub(super) fn shrink_buffer(&mut self, pool: &BufferPool<ReadBuffer>) {
+        if self.received.len() <= READ_BYTES && self.received.capacity() > self.received.len() + PARTIAL_BYTES_MAX {
+            let shrunk = self.received.shrunk();
+            pool.put(std::mem::replace(&mut self.received, shrunk));
+        }
+    }
+
     /// Returns the read buffer to the pool before a wait, unless it holds too many bytes to copy.
     #[inline(always)]
     pub(super) fn release_buffer(&mut self, pool: &BufferPool<ReadBuffer>) {

@@ -97,7 +97,7 @@ impl Connection {
             }
             LoginStep::Refused { consumed, error } => Ok((consumed, Response::Failed(error))),
             LoginStep::Attempt { .. }
-                if self.login.must_delay(now.mono, self.admission.entry(), &self.thread.handler.context) =>
+                if self.login.must_delay(now.mono, self.permit.entry(), &self.thread.handler.context) =>
             {
                 Err(Stall::Login)
             }
@@ -154,14 +154,14 @@ impl Connection {
         let now = self.thread.reactor.now().mono;
         let limits =
             self.context().resources.rates.limits_for(now, self.login.user.as_deref(), self.entry().from().address());
-        self.guard = AccessGuard::new(rights, limits, self.admission.prefix.clone());
+        self.guard = AccessGuard::new(rights, limits, self.permit.prefix.clone());
         self.filter_replies();
     }
 
     /// Counts the bytes of replies if those are limited, and removes the port's prefix from their keys.
     fn filter_replies(&self) {
         let counts_bytes = self.guard.as_ref().is_some_and(|guard| guard.counts_bytes());
-        self.mailbox.replies.borrow_mut().set_filter(counts_bytes, self.admission.prefix.clone());
+        self.mailbox.replies.borrow_mut().set_filter(counts_bytes, self.permit.prefix.clone());
     }
 
     /// Handles a SASL request, or any request of a client that has not logged in.
@@ -177,7 +177,7 @@ impl Connection {
         };
         let step = parse_sasl(bytes);
         if self.login.checks_password(&step)
-            && self.login.must_delay(now.mono, self.admission.entry(), &self.thread.handler.context)
+            && self.login.must_delay(now.mono, self.permit.entry(), &self.thread.handler.context)
         {
             return Some(Stall::Login);
         }

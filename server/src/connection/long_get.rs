@@ -100,6 +100,10 @@ impl Connection {
         command: &Command<'_>,
         keys: usize,
     ) -> Result<Option<usize>, Stall> {
+        if self.turn.is_reset() {
+            return Ok(None);
+        }
+
         let mut submission = self.submission(now, ReplyPart::Whole);
         self.thread.handler.get_limit.start_or_batch_size(&mut submission, command, keys)
     }

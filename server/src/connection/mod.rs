@@ -3,7 +3,8 @@
 //! Each run by the reactor is one *time slice*: the connection reads once, starts every complete command that may
 //! start, and writes once. A command's *footprint* is the keys that it reads or writes; it waits for earlier commands
 //! that conflict with it. Memory is bounded: the parser limits the input, [`SLICE_OUTPUT_BYTES`] the unsent replies,
-//! and `pipeline` the commands in flight. At a limit the connection stops reading. This layer must not know what
+//! and `pipeline` the commands in flight. `admission` limits those of all connections. At a limit the connection stops
+//! reading. This layer must not know what
 //! commands do. The command *at the front* is the oldest one in the input. A *data block* is the value that follows a
 //! storage command's line. A *long get* has so many keys that it runs in batches.
 //!
@@ -12,6 +13,7 @@
 //! socket <─ replies: encode in order <─ pipeline <─────── responses
 //! ```
 
+mod admission;
 mod binary;
 mod buffer_pool;
 mod clients;
@@ -37,6 +39,7 @@ mod server_commands;
 mod submit;
 mod timeouts;
 mod tls_records;
+mod turn;
 mod watch;
 
 use std::io;
@@ -62,6 +65,7 @@ use self::long_get::LongLine;
 use self::output::Output;
 use self::prefetch::PrefetchIndex;
 use self::timeouts::Timeouts;
+use self::turn::Turn;
 use self::watch::WatchStream;
 use crate::limits::connections::ConnectionPermit;
 use crate::limits::registry::{ConnectionEntry, ConnectionState};
@@ -89,7 +93,7 @@ struct Connection {
     socket: Socket,
     id: u64,
     /// Counts against the connection limits, and holds the entry in the registry.
-    admission: ConnectionPermit,
+    permit: ConnectionPermit,
     /// The queued replies, and the worker's notices that the node stops or that the rate limits have changed.
     mailbox: Rc<Mailbox>,
     scanner: LineScanner,
@@ -101,6 +105,7 @@ struct Connection {
     closing: Closing,
     login: Login,
     timeouts: Timeouts,
+    turn: Turn,
     output: Output,
     mode: Mode,
     /// The client has sent the command at the front without waiting for the previous reply.
@@ -143,6 +148,8 @@ enum Stall {
     Output,
     /// Other clients' large values must be received first.
     BlockBudget,
+    /// The worker has too many requests in flight.
+    Turn,
     /// The time slice is used up.
     Yield,
     /// Too many logins from the client's address have failed.
@@ -150,13 +157,13 @@ enum Stall {
 }
 
 /// Registers a client's socket with the worker's reactor, which serves it until either side closes it.
-pub(crate) fn serve(thread: &Rc<WorkerLoop>, stream: RawStream, session: Option<Session>, admission: ConnectionPermit) {
+pub(crate) fn serve(thread: &Rc<WorkerLoop>, stream: RawStream, session: Option<Session>, permit: ConnectionPermit) {
     let registered = thread.reactor.register(stream, |socket, waker| {
         let socket = match session {
             Some(session) => socket.with_tls(session, thread.reactor.tls_buffers()),
             None => socket,
         };
-        let mut connection = Connection::new(Rc::clone(thread), socket, waker, admission);
+        let mut connection = Connection::new(Rc::clone(thread), socket, waker, permit);
         if connection.login.is_complete() {
             connection.set_rights(Rights::default());
         }
@@ -180,10 +187,10 @@ impl Task for Client {
 }
 
 impl Connection {
-    fn new(thread: Rc<WorkerLoop>, socket: Socket, waker: Rc<LocalWaker>, admission: ConnectionPermit) -> Self {
+    fn new(thread: Rc<WorkerLoop>, socket: Socket, waker: Rc<LocalWaker>, permit: ConnectionPermit) -> Self {
         socket.begin();
-        let (clients, id) = (&thread.handler, admission.entry().number());
-        clients.context.watchers.publish_opened(id, admission.entry().from());
+        let (clients, id) = (&thread.handler, permit.entry().number());
+        clients.context.watchers.publish_opened(id, permit.entry().from());
         Self {
             socket,
             id,
@@ -196,6 +203,7 @@ impl Connection {
             login: Login::new(&clients.context),
             timeouts: Timeouts::new(thread.reactor.now().mono),
             output: Output::new(&clients.context.resources.backlog),
+            turn: Turn::default(),
             mode: Mode::Opening,
             pipelined: false,
             guard: None,
@@ -203,13 +211,13 @@ impl Connection {
             is_idle: false,
             prefetch: None,
             watch: None,
-            admission,
+            permit,
             thread,
         }
     }
 
     fn entry(&self) -> &ConnectionEntry {
-        self.admission.entry()
+        self.permit.entry()
     }
 
     fn context(&self) -> &ServerContext {
@@ -224,6 +232,10 @@ impl Connection {
 
     /// Runs one time slice: reads, runs commands, handles notices, and writes. Returns when to run again.
     fn poll(&mut self, now: Now, input: &mut Input) -> io::Result<Schedule> {
+        if self.prefetch.is_none() && !self.has_turn(now, input)? {
+            return self.poll_waiting(now, input);
+        }
+
         // A `prefetch` means that the last run has read a command and deferred it, so this run does not read again.
         let was_idle = std::mem::replace(&mut self.is_idle, false);
         let prefetch = self.prefetch.take();
@@ -259,9 +271,15 @@ impl Connection {
                 }
             }
         }
-        let (replies, traffic) = (&self.mailbox.replies, &self.thread.handler.traffic);
-        let unsent = self.output.flush(now.mono, &mut self.socket, &mut replies.borrow_mut(), traffic)?;
+        let unsent = self.flush(now)?;
         self.next_wakeup(now, stall, unsent, input)
+    }
+
+    /// Sends replies, and returns how many bytes are still unsent.
+    #[inline(always)]
+    fn flush(&mut self, now: Now) -> io::Result<usize> {
+        let mut replies = self.mailbox.replies.borrow_mut();
+        self.output.flush(now.mono, &mut self.socket, &mut replies, &self.thread.handler.traffic)
     }
 
     fn read(&mut self, input: &mut Input) -> io::Result<()> {
@@ -303,6 +321,9 @@ impl Connection {
         if self.closing.has_begun() && unsent == 0 && self.long_get.is_none() && self.mailbox.replies.borrow().is_idle()
         {
             return self.closing.finish(now.mono, &mut self.socket, &self.thread.handler.context);
+        }
+        if stall == Stall::Turn {
+            self.wait_for_turn(now, input);
         }
         // Run again at once if the socket takes more, the time slice ran out, or the write has freed space for replies.
         let continues = unsent > 0 && self.socket.is_writable()
@@ -395,7 +416,7 @@ impl Connection {
     /// for a reply that it understands, so it is closed and the remedy is logged.
     fn detect_protocol(&mut self, input: &mut Input) -> Option<Stall> {
         let Some(first) = input.bytes().first().copied() else { return Some(Stall::Input) };
-        let listener_protocol = self.admission.protocol;
+        let listener_protocol = self.permit.protocol;
         let allowed = self.allowed_protocol();
         let from = self.entry().from();
         let refuse = |protocol| match listener_protocol {
@@ -438,7 +459,7 @@ impl Connection {
     }
 
     fn allowed_protocol(&self) -> &'static str {
-        self.admission.protocol.unwrap_or(self.context().shared.settings().compat.protocol)
+        self.permit.protocol.unwrap_or(self.context().shared.settings().compat.protocol)
     }
 
     /// Returns the state that `stats conns` shows while the connection waits.
@@ -446,7 +467,7 @@ impl Connection {
         match stall {
             _ if unsent > 0 => ConnectionState::Write,
             Stall::Output | Stall::Yield => ConnectionState::Write,
-            Stall::InFlight => ConnectionState::InFlight,
+            Stall::InFlight | Stall::Turn => ConnectionState::InFlight,
             Stall::BlockBudget => ConnectionState::DataBlock,
             Stall::Login => ConnectionState::Read,
             Stall::Input if input.swallows() => ConnectionState::Swallow,

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use memring_engine::now::Mono;
+use memring_engine::worker::WindowShare;
 use memring_protocol::binary::BinaryResponder as Request;
 use memring_protocol::text::Command;
 
@@ -42,6 +43,7 @@ pub(super) struct PendingReply {
     pub(super) label: Option<CommandLabel>,
     /// The time of the loop iteration in which it started.
     pub(super) started: Mono,
+    pub(super) share: WindowShare,
 }
 
 /// The headers of a connection's binary requests. Each reply echoes parts of its request's header.

@@ -103,6 +103,16 @@ impl<T: Copy, R> Pipeline<T, R> {
         self.in_flight
     }
 
+    pub(crate) fn keys_in_flight(&self) -> usize {
+        self.keys_in_flight
+    }
+
+    /// Returns the sequence numbers and tags of the requests in flight.
+    pub(crate) fn unanswered(&self) -> impl Iterator<Item = (u64, T)> {
+        let numbered = (self.next_reply()..).zip(&self.slots);
+        numbered.filter(|(_, slot)| slot.footprint.is_some()).map(|(sequence, slot)| (sequence, slot.tag))
+    }
+
     /// Bytes of replies that wait for earlier ones.
     pub(crate) fn waiting_bytes(&self) -> usize {
         self.waiting_bytes

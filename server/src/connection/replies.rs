@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use memring_engine::now::Mono;
-use memring_engine::worker::OUTPUT_BYTES_MAX;
+use memring_engine::worker::{OUTPUT_BYTES_MAX, WindowShare};
 use memring_protocol::binary::BinaryResponder as Request;
 use memring_protocol::text::{ErrorReply, Response, miss_line};
 use smallvec::SmallVec;
@@ -132,6 +132,15 @@ impl Replies {
         self.pipeline.in_flight()
     }
 
+    pub(super) fn keys_in_flight(&self) -> usize {
+        self.pipeline.keys_in_flight()
+    }
+
+    /// Returns the requests in flight with their sequence numbers.
+    pub(super) fn unanswered(&self) -> impl Iterator<Item = (u64, PendingReply)> {
+        self.pipeline.unanswered()
+    }
+
     /// Whether the client must read before more requests are started.
     pub(super) fn is_full(&self) -> bool {
         self.unsent() + self.pipeline.waiting_bytes() >= self.output_limit
@@ -209,7 +218,8 @@ impl Replies {
     pub(super) fn push_ready(&mut self, response: Response) {
         self.binary.iter_mut().for_each(|requests| requests.start_next());
         let bytes = response_bytes(&response);
-        let pending = PendingReply { part: ReplyPart::Whole, label: None, started: Mono(0) };
+        let pending =
+            PendingReply { part: ReplyPart::Whole, label: None, started: Mono(0), share: WindowShare::default() };
         self.pipeline.push_answered(pending, response, bytes);
         self.encode_ready();
     }
@@ -490,7 +500,7 @@ mod tests {
     }
 
     fn pending(part: ReplyPart) -> PendingReply {
-        PendingReply { part, label: None, started: Mono(0) }
+        PendingReply { part, label: None, started: Mono(0), share: WindowShare::default() }
     }
 
     fn replies(permit: usize) -> Replies {

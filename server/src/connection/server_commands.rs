@@ -6,7 +6,7 @@ use std::io;
 
 use memring_engine::now::Now;
 use memring_engine::worker::WorkerRequest;
-use memring_protocol::text::{Command, Crawler, ErrorReply, Response, ShutdownMode, SlabClasses, WatchKinds};
+use memring_protocol::text::{Access, Command, Crawler, ErrorReply, Response, ShutdownMode, SlabClasses, WatchKinds};
 
 use super::dump::{DUMP_AHEAD_BYTES, Dump, DumpFormat};
 use super::pending::ReplyPart;
@@ -52,6 +52,7 @@ impl Connection {
             | Command::FlushPrefix { .. }
             | Command::FlushOver { .. }
             | Command::MemoryLimit { .. } => self.start_logged(now, command),
+            command if self.turn.is_reset() && command.access() == Access::Read => Ok(()),
             command => self.start(now, ReplyPart::of(command), &WorkerRequest::Command(command)),
         }
     }

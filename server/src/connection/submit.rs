@@ -17,11 +17,11 @@ use memring_engine::now::Now;
 use memring_engine::worker::{AnswerStatus, FastAnswer, RequestSource, Worker, WorkerRequest};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::key::{KeyRef, Token};
-use memring_protocol::text::Command;
+use memring_protocol::text::{Command, CommandKeys};
 
 use super::demand::RequiredAccess;
 use super::pending::{PendingReply, ReplyPart};
-use super::{Connection, Stall, footprint};
+use super::{Connection, SLICE_OUTPUT_BYTES, Stall, footprint};
 use crate::telemetry::latency::{CommandLabel, CommandOutcome};
 use crate::telemetry::usage::UsageSample;
 
@@ -53,6 +53,12 @@ impl RequestSource for Submission<'_> {
             context.resources.publish_stats(&context.shared);
         }
 
+        if self.connection.mailbox.replies.borrow().output_limit() < SLICE_OUTPUT_BYTES
+            && !self.connection.fits_output(request)?
+        {
+            return Ok(false);
+        }
+
         self.connection.start_operation(self.now, self.part, request)
     }
 }
@@ -69,8 +75,23 @@ impl Connection {
         Submission { connection: self, now, part }
     }
 
+    /// Counts the replies that are still to come against the output limit, while the clients' unread replies fill their
+    /// memory. Stalls if those in flight reach it, and returns false for a long get that must run in smaller batches.
+    #[cold]
+    fn fits_output(&self, request: &WorkerRequest<'_>) -> Result<bool, Stall> {
+        let window = self.thread.handler.admission.window.borrow();
+        let replies = self.mailbox.replies.borrow();
+        let fits = |keys| window.expected_bytes(keys) < replies.output_limit();
+
+        match request {
+            _ if !fits(replies.keys_in_flight()) => Err(Stall::InFlight),
+            WorkerRequest::LongGet(Command::Get { keys, .. }) => Ok(fits(keys.count())),
+            _ => Ok(true),
+        }
+    }
+
     /// Starts a request as an operation of the worker, and returns whether the worker accepted it. Stalls if an earlier
-    /// request must be answered first.
+    /// request must be answered first, or too many are in flight.
     fn start_operation(&self, now: Now, part: ReplyPart, request: &WorkerRequest<'_>) -> Result<bool, Stall> {
         let command = request.command();
         let footprint = || match request {
@@ -89,7 +110,13 @@ impl Connection {
             return Err(Stall::InFlight);
         }
         drop(replies);
+
         let clients = &self.thread.handler;
+        let window = &clients.admission.window;
+        if !window.borrow().may_continue() && command.is_none_or(|it| !matches!(it.keys(), CommandKeys::None)) {
+            return Err(Stall::Turn);
+        }
+
         let timed_command = command.filter(|_| clients.latency.is_on());
         let (started, label) = (Cell::new(false), Cell::new(None));
         self.thread.call_at(
@@ -116,7 +143,8 @@ impl Connection {
                     }
                 } else {
                     clients.traffic.count_started();
-                    let pending = PendingReply { part, label: label.get(), started: now.mono };
+                    let share = command.map(|command| window.borrow_mut().start(command)).unwrap_or_default();
+                    let pending = PendingReply { part, label: label.get(), started: now.mono, share };
                     replies.start(pending, early_footprint.unwrap_or_else(footprint));
                     clients
                         .slow_candidates

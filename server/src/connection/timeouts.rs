@@ -75,6 +75,19 @@ impl Timeouts {
         self.next.map(|(at, _)| at)
     }
 
+    pub(super) fn disarm(&mut self) {
+        self.next = None;
+    }
+
+    /// Keeps the time for which the node did not read from counting against the client.
+    pub(super) fn exclude(&mut self, waited: Duration) {
+        self.disarm();
+        self.last_heard = self.last_heard.after(waited);
+        if let Some(partial) = &mut self.partial {
+            partial.began = partial.began.after(waited);
+        }
+    }
+
     /// Returns the armed timeout if its deadline has passed.
     pub(super) fn expired(&self, now: Mono) -> Option<Timeout> {
         self.next.filter(|(at, _)| *at <= now).map(|(_, timeout)| timeout)
@@ -135,7 +148,7 @@ impl Connection {
             .partial
             .get_or_insert_with(|| Box::new(PartialRequest { began: now.mono, held: BacklogShare::new(backlog) }));
         // Restart the timeout if the earlier request has completed since, or if the server causes the wait.
-        if partial.began < last_command || stall != Stall::Input {
+        if partial.began < last_command || !matches!(stall, Stall::Input | Stall::Turn) {
             partial.began = now.mono;
         }
         partial.held.set(bytes);

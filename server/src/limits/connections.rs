@@ -13,6 +13,7 @@ use memring_engine::now::Mono;
 use memring_engine::state::Counter;
 use parking_lot::Mutex;
 
+use crate::limits::overload::AdmissionStats;
 use crate::limits::registry::{ConnectionEntry, Registry};
 use crate::net::listener::{Endpoint, KeyPrefix};
 use crate::runtime::counter::SharedCounter;
@@ -169,6 +170,7 @@ pub struct Traffic {
     written: Counter,
     started: Counter,
     finished: Counter,
+    pub(crate) admission: AdmissionStats,
 }
 
 impl Traffic {

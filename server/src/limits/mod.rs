@@ -5,6 +5,7 @@ pub(crate) mod bounded_map;
 pub mod connections;
 pub mod large_values;
 pub(crate) mod logins;
+pub mod overload;
 pub mod rates;
 pub(crate) mod registry;
 pub(crate) mod token_bucket;

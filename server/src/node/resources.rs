@@ -9,6 +9,7 @@ use memring_protocol::entry::WallOffset;
 use crate::limits::backlog::Backlog;
 use crate::limits::connections::{Connections, Traffic};
 use crate::limits::large_values::LargeValueBudget;
+use crate::limits::overload::{AdmissionStats, OverloadSeconds};
 use crate::limits::rates::RateLimits;
 use crate::peer::link::LinkBudget;
 use crate::runtime::clock::Clock;
@@ -28,6 +29,7 @@ pub struct Resources {
     /// The bytes of partly received requests.
     pub partial_requests: Arc<Backlog>,
     pub link_budget: Arc<LinkBudget>,
+    pub overload: OverloadSeconds,
     pub rates: RateLimits,
     pub conn_limit: usize,
     pub security: Arc<Security>,
@@ -45,6 +47,11 @@ impl Resources {
             self.publish_stats(shared);
             tokio::time::sleep(PUBLISH_INTERVAL).await;
         }
+    }
+
+    /// Sums one of the admission statistics over all workers.
+    pub fn sum_admission(&self, value: impl Fn(&AdmissionStats) -> u64) -> u64 {
+        self.traffic.iter().map(|traffic| value(&traffic.admission)).sum()
     }
 
     fn gather(&self, ahead: WallOffset) -> ProcessStats {
@@ -87,6 +94,9 @@ impl Resources {
             large_bytes_out: self.large.sent_bytes() as u64,
             large_reads_missed: self.large.missed.value(),
             links_given_up: self.link_budget.links_given_up.value(),
+            overload_cpu_limit_s: self.overload.cpu_limit.value(),
+            overload_threads_s: self.overload.threads.value(),
+            overload_nodes_s: self.overload.nodes.value(),
             tls_handshake_errors: self.security.failed_handshakes.value(),
             tls_protocol_errors: self.security.protocol_errors.value(),
             certificate_age_s: self.security.seconds_since_read(),

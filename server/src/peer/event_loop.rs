@@ -32,7 +32,7 @@ use memring_protocol::text::Command;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
-use crate::net::reactor::{Poller, Reactor};
+use crate::net::reactor::{LocalWaker, Poller, Reactor};
 use crate::peer::link::{Links, Outbox};
 use crate::runtime::clock::Clock;
 use crate::runtime::machine::Machine;
@@ -175,10 +175,10 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         self.reactor.run_queue().notify_driver();
     }
 
-    /// Runs one iteration, waiting for work if there is none.
+    /// Runs one iteration, waiting for work at most until `until` if there is none.
     #[inline]
-    pub(crate) fn run_once(self: &Rc<Self>) -> io::Result<()> {
-        self.run_until(if self.has_lost() { Mono(0) } else { self.next_timer.get() })
+    pub(crate) fn run_once(self: &Rc<Self>, until: Mono) -> io::Result<()> {
+        self.run_until(if self.has_lost() { Mono(0) } else { self.next_timer.get().min(until) })
     }
 
     pub(crate) async fn run_in_tokio(self: Rc<Self>) -> io::Result<Infallible> {
@@ -282,6 +282,17 @@ impl<S: EffectHandler> EventLoop<Worker, S> {
         if !self.reactor.is_busy() {
             self.release_queries(now);
         }
+    }
+
+    /// Runs these connections now, and sends their requests to peers together.
+    pub(crate) fn run_batch(self: &Rc<Self>, connections: impl Iterator<Item = Rc<LocalWaker>>) {
+        self.reactor.read_clock();
+        self.reactor.run_batch(connections);
+        self.release_queries(self.reactor.now());
+    }
+
+    pub(crate) fn has_congested_peer(&self, now: Mono) -> bool {
+        self.machine.borrow_mut().has_congested_peer(now)
     }
 
     /// Whether the worker can currently answer any command from its own store, without other nodes.

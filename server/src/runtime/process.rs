@@ -5,16 +5,16 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct CpuTime {
-    pub(crate) user_us: u64,
-    pub(crate) system_us: u64,
+pub struct CpuTime {
+    pub user_us: u64,
+    pub system_us: u64,
 }
 
 /// Clock ticks of /proc/self/stat in a second: 100 on every Linux that Rust runs on (USER_HZ).
 const TICKS_PER_S: u64 = 100;
 
 /// Processor time of all threads.
-pub(crate) fn cpu_time() -> CpuTime {
+pub fn cpu_time() -> CpuTime {
     std::fs::read_to_string("/proc/self/stat").ok().and_then(|stat| parse_cpu_time(&stat)).unwrap_or_default()
 }
 

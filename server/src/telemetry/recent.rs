@@ -1,4 +1,4 @@
-//! Tracks how much the counters of refusals and disk errors have grown in the last minutes, so that a finding
+//! Tracks how much the counters of overload, refusals and disk errors have grown in the last minutes, so that a finding
 //! disappears once its cause has.
 
 use std::borrow::Cow;
@@ -16,7 +16,10 @@ pub const SAMPLE_PERIOD: Duration = Duration::from_secs(30);
 const SAMPLES_MAX: usize = WINDOW_MINUTES * 60 / SAMPLE_PERIOD.as_secs() as usize;
 
 /// The tracked counters, by their names in `stats`.
-const COUNTERS: [&str; 8] = [
+const COUNTERS: [&str; 11] = [
+    "overload_cpu_limit_seconds",
+    "overload_threads_seconds",
+    "overload_nodes_seconds",
     "rejected_connections",
     "store_too_large",
     "store_no_memory",

@@ -83,6 +83,19 @@ const ALWAYS: &[Metric] = &[
     ])),
     Metric("memring_requests_in_flight", "Client requests that wait for other nodes.",
         One(|s| s.context.resources.traffic.iter().map(|traffic| traffic.in_flight()).sum())),
+    Metric("memring_admission_waiting_connections", "Client connections that wait until the node can take more requests.",
+        One(|s| s.context.resources.sum_admission(|it| it.waiting()))),
+    Metric("memring_admission_waits_total", "Waits of client connections before their requests were admitted.",
+        One(|s| s.context.resources.sum_admission(|it| it.waits.value()))),
+    Metric("memring_admission_wait_seconds_total", "Time that client connections have waited for admission.", Any(&[], |s| {
+        vec![(Vec::new(), Float(s.context.resources.sum_admission(|it| it.waited_us.value()) as f64 / 1e6))]
+    })),
+    Metric("memring_overload_seconds_total", "Seconds in which waits for admission averaged 50 ms or more, by what was short.",
+        By("shortage", &[
+            ("cpu_limit", |s| s.node.process.overload_cpu_limit_s),
+            ("threads", |s| s.node.process.overload_threads_s),
+            ("nodes", |s| s.node.process.overload_nodes_s),
+        ])),
     Metric("memring_connections_opened_total", "Client connections that have sent something, by protocol.",
         By("protocol", &[
             ("ascii", |s| s.context.resources.connections.spoke_text.value()),

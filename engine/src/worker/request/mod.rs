@@ -15,12 +15,14 @@
 //! requests or orders replies.
 
 mod long_get;
+mod window;
 
 use bytes::Bytes;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::text::{Command, MetaKey};
 
 pub use self::long_get::{GetLimit, LongGet, LongGetBatch};
+pub use self::window::{RequestWindow, WindowShare, value_bytes};
 use super::command::RejectReason;
 
 /// The most reply bytes that are produced together: enough for two hundred of the largest items at the default `-I`.

@@ -31,6 +31,7 @@ use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 
 use self::registration::Registration;
+pub(crate) use self::socket::RemoteState;
 pub use self::socket::{RawStream, ReadResult, Readiness, Socket};
 use self::tasks::Tasks;
 use self::tls::TlsBuffers;
@@ -206,6 +207,17 @@ impl Reactor {
             }
         }
         Ok(())
+    }
+
+    /// Runs these tasks between two iterations. Meanwhile the reactor [is busy](Reactor::is_busy).
+    pub(crate) fn run_batch(&self, tasks: impl Iterator<Item = Rc<LocalWaker>>) {
+        self.is_busy.set(true);
+        for task in tasks {
+            self.run(task.index(), Readiness::NOTHING);
+        }
+
+        self.is_busy.set(false);
+        self.run_deferred();
     }
 
     fn poll_epoll(&self, wait: Duration) -> io::Result<()> {

@@ -14,6 +14,7 @@ use std::rc::Rc;
 use memring_tls::Session;
 use memring_uring::WriteResult;
 use mio::event::Event;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use socket2::SockRef;
 
 use super::registration::Registration;
@@ -64,6 +65,23 @@ pub enum ReadResult {
     /// The peer has closed its sending side.
     Eof,
 }
+
+/// What the other end has done with its side of a connection.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum RemoteState {
+    #[default]
+    Open,
+    /// It sends no more. TCP does not say whether it still receives.
+    HalfClosed,
+    /// It receives no more.
+    Reset,
+}
+
+/// Other systems report a half-close only after the last byte is read.
+#[cfg(target_os = "linux")]
+const HALF_CLOSED: PollFlags = PollFlags::RDHUP;
+#[cfg(not(target_os = "linux"))]
+const HALF_CLOSED: PollFlags = PollFlags::empty();
 
 /// A non-blocking TCP or Unix stream. These are not mio's types, through which a large value's memory is zeroed before
 /// each read, and filled in small pieces.
@@ -194,6 +212,20 @@ impl Socket {
     /// Whether the peer is known to accept no more data. TCP learns that only from the response to a write.
     pub(crate) fn is_disconnected(&self) -> bool {
         self.ready.has(Readiness::WRITE_CLOSED) || self.registration.as_ref().is_some_and(Registration::is_broken)
+    }
+
+    /// Asks the kernel about the other end, without reading. io_uring reports nothing while received data is unread.
+    pub(crate) fn remote_state(&self) -> RemoteState {
+        let mut polled = [PollFd::new(&self.stream, HALF_CLOSED)];
+        if poll(&mut polled, Some(&Timespec::default())).is_err() {
+            return RemoteState::Open;
+        }
+
+        match polled[0].revents() {
+            events if events.intersects(PollFlags::ERR | PollFlags::HUP) => RemoteState::Reset,
+            events if events.intersects(HALF_CLOSED) => RemoteState::HalfClosed,
+            _ => RemoteState::Open,
+        }
     }
 
     /// Reads once into a buffer that is not empty.

@@ -24,7 +24,7 @@ use smallvec::SmallVec;
 
 use super::budget::LinkBudget;
 use super::inbox::{Acceptance, Inbox};
-use super::input::SHORT_READ_BYTES;
+use super::input::{READ_BYTES, SHORT_READ_BYTES};
 use super::outbox::Outbox;
 use super::role::{ByRole, Role};
 use super::{LINK_REPLY_BYTES_MAX, LINK_UNSENT_BYTES_MAX, Links};
@@ -227,8 +227,15 @@ impl Channel {
                 self.admit(role, sink)?;
             }
         }
-        if self.socket.is_readable() && !self.has_too_much_unsent() && self.read(links)? == ReadResult::Eof {
-            return Err(LinkError::Closed);
+        if self.socket.is_readable() && !self.has_too_much_unsent() {
+            match self.read(links)? {
+                ReadResult::Eof => return Err(LinkError::Closed),
+                // With io_uring, only a full read shows that more is waiting.
+                ReadResult::Bytes(count) if count >= READ_BYTES || self.socket.is_readable() => {
+                    links.has_backlog.set(true)
+                }
+                ReadResult::Bytes(_) | ReadResult::WouldBlock => {}
+            }
         }
         let decode_was_paused = self.decode(now, links, sink)?;
         // The other sockets will add requests. The link runs again at the end of this iteration, and sends all together.

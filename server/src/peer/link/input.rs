@@ -12,7 +12,7 @@ use memring_protocol::limits::FRAGMENT_FRAME_BYTES_MAX;
 use crate::net::reactor::{ReadResult, Socket};
 
 /// The most bytes of one read, and of the buffer that an idle link keeps.
-const READ_BYTES: usize = 64 * 1024;
+pub(super) const READ_BYTES: usize = 64 * 1024;
 
 /// The size of a borrowed buffer. It holds a fragment or a frame of that size, and what is read together with its end.
 const LARGE_BYTES: usize = FRAGMENT_FRAME_BYTES_MAX + 2 * READ_BYTES;

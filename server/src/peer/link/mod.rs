@@ -114,6 +114,7 @@ pub struct Links {
     backoffs: RefCell<BTreeMap<SocketAddr, Backoff>>,
     incoming: RefCell<BTreeMap<LinkId, Rc<Outbox>>>,
     next_link: Cell<u64>,
+    has_backlog: Cell<bool>,
     queues: Arc<PeerQueues>,
     queues_reported: Cell<Option<Mono>>,
     rng: Rng,
@@ -143,6 +144,7 @@ impl Links {
             backoffs: RefCell::default(),
             incoming: RefCell::default(),
             next_link: Cell::new(1),
+            has_backlog: Cell::new(false),
             rng: Rng::new(seed),
         }
     }
@@ -164,6 +166,12 @@ impl Links {
         if let Some(outbox) = self.incoming.borrow().get(&link) {
             outbox.acknowledge(id, ack);
         }
+    }
+
+    /// Whether a link has left input unread since the last call.
+    #[inline]
+    pub(crate) fn take_has_backlog(&self) -> bool {
+        self.has_backlog.take()
     }
 
     /// Publishes the unsent bytes for each peer, at most once in [`QUEUE_REPORT_INTERVAL`].
