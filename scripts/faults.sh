@@ -8,6 +8,7 @@
 #   copies      the same while the ring goes from two copies to three and back
 #   disks       two copies, most values on disk: SIGTERM and kill -9 of one node, and what it fetches afterwards
 #   tls         node by node to TLS, other certificates and keys, and back, with clients at work
+#   overload    900 connections with 100 sets each, beside the other clients; then kill -9 and a restart
 #   minority    one node cut off: every command on both sides, and how soon the copies are equal afterwards
 #   partitions  a one-way cut, a bridge, 10 % loss
 #   relay       delay, jitter, reordered and doubled datagrams, silence towards one node

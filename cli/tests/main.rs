@@ -43,6 +43,7 @@ mod older_release;
 mod openssl;
 mod operator_log;
 mod otlp;
+mod overload;
 mod ownership;
 mod pipelines;
 mod prestop;

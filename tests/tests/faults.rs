@@ -50,6 +50,12 @@ fn real_nodes_that_are_killed_and_stopped_lose_nothing_and_serve_nothing_stale()
 
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
+fn overloaded_real_nodes_keep_serving_through_a_kill() {
+    run_scenario("overload");
+}
+
+#[test]
+#[ignore = "real processes: scripts/faults.sh"]
 fn a_rolling_restart_of_real_nodes_with_one_copy_keeps_the_cache() {
     run("restarts", &[]);
 }

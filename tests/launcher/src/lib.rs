@@ -1,9 +1,10 @@
-//! Starts, signals, observes and kills the real processes of tests and benchmarks.
+//! Starts, signals, loads, observes and kills the real processes of tests and benchmarks.
 //!
 //! It is a crate without dependencies, so that the CLI's tests and the benchmarks need not build the simulator. Must
 //! not know what a process is started for.
 
 pub mod clock;
+pub mod flood;
 pub mod prerequisite;
 
 use std::io::{Error, Read, Result, Write};

@@ -6,7 +6,7 @@
 //!
 //! With `--older` the first N of the three nodes (one by default) run another release; the scenario `upgrade` replaces
 //! one by the other. Scenarios: `calm`, `weak`, `own`, `kills`, `restarts`, `replace`, `copies`, `disks`, `tls`,
-//! `minority`, `partitions`, `relay`, `upgrade`; all but `calm` and `upgrade` by default. `minority` and `partitions`
+//! `overload`, `minority`, `partitions`, `relay`, `upgrade`; all but `calm` and `upgrade` by default. `minority` and `partitions`
 //! need root, and run in a copy of this program that is started in a network namespace. Exits with 1 if a guarantee was
 //! violated.
 
@@ -18,6 +18,7 @@ use memring_tests::check::evictable::Memory;
 use memring_tests::real::disks;
 use memring_tests::real::kills;
 use memring_tests::real::namespaces::{NamespaceGuard, NetNamespaces};
+use memring_tests::real::overload;
 use memring_tests::real::own_writes;
 use memring_tests::real::reconfiguration;
 use memring_tests::real::restarts;
@@ -26,7 +27,7 @@ use memring_tests::real::tls_migration;
 use memring_tests::real::upgrade;
 
 /// The scenarios in the order in which they run, and whether each needs network namespaces.
-const SCENARIOS: [(&str, bool); 13] = [
+const SCENARIOS: [(&str, bool); 14] = [
     ("calm", false),
     ("weak", false),
     ("own", false),
@@ -36,6 +37,7 @@ const SCENARIOS: [(&str, bool); 13] = [
     ("copies", false),
     ("disks", false),
     ("tls", false),
+    ("overload", false),
     ("minority", true),
     ("partitions", true),
     ("relay", false),
@@ -43,7 +45,7 @@ const SCENARIOS: [(&str, bool); 13] = [
 ];
 
 /// The scenarios that run if none is named.
-const BY_DEFAULT: std::ops::Range<usize> = 1..12;
+const BY_DEFAULT: std::ops::Range<usize> = 1..13;
 
 struct FaultArgs {
     options: FaultOptions,
@@ -96,7 +98,7 @@ fn arguments() -> Result<FaultArgs, String> {
             "--inside" => parsed.inside = Some(number(value()?)? as u32),
             scenario if SCENARIOS.iter().any(|(name, _)| *name == scenario) => parsed.scenarios.push(arg),
             _ => {
-                let known = "calm, weak, own, kills, restarts, replace, copies, disks, tls, minority, partitions, relay or upgrade";
+                let known = "calm, weak, own, kills, restarts, replace, copies, disks, tls, overload, minority, partitions, relay or upgrade";
                 return Err(format!("{arg} is not a scenario: {known}"));
             }
         }
@@ -144,6 +146,7 @@ fn run_scenario(scenario: &str, options: &FaultOptions, namespaces: Option<&NetN
         ("weak", _) => scenarios::level_one(options),
         ("own", _) => own_writes::own_writes(options),
         ("kills", _) => kills::kills(options),
+        ("overload", _) => overload::overload(options),
         ("upgrade", _) => upgrade::upgrade(options),
         ("disks", _) => disks::disks(options),
         ("restarts", _) => restarts::restarts(options),

@@ -10,7 +10,7 @@
 //! clients    wire (one connection), context (shared state), registers, contention, pressure (keeps memory full)
 //! checks     history (runs the checkers), copies (compares the replicas)
 //! scenarios  scenarios (the runner and the short ones), kills, minority, upgrade, restarts, disks, own_writes,
-//!            tls_migration, reconfiguration; routing and loading test the client library
+//!            overload, tls_migration, reconfiguration; routing and loading test the client library
 //! ```
 
 pub mod cluster;
@@ -25,6 +25,7 @@ pub mod minority;
 pub mod monitor;
 pub mod namespaces;
 pub mod node;
+pub mod overload;
 pub mod own_writes;
 mod pressure;
 pub mod reconfiguration;

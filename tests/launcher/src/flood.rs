@@ -1,0 +1,112 @@
+//! Overloads servers with many connections, each of which always has a pipeline of sets open.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use crate::clock::pause;
+
+const PIPELINE_SETS: usize = 100;
+
+/// The number of different pipelines, which bounds the memory that the items take.
+const PIPELINES: usize = 20;
+
+/// The pause between two passes over all connections. It leaves the processor to the servers.
+const PASS_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The replies that the connections have got so far.
+#[derive(Debug, Default)]
+pub struct Flood {
+    stored: AtomicU64,
+    failed: AtomicU64,
+    is_over: AtomicBool,
+}
+
+struct FloodConnection {
+    stream: TcpStream,
+    pipeline: Vec<u8>,
+    sent_bytes: usize,
+    replies: Vec<u8>,
+}
+
+/// Ends the flood also when the caller panics.
+struct StopOnDrop<'a>(&'a Flood);
+
+impl Flood {
+    /// Floods the servers while `meanwhile` runs. A connection that breaks is not opened again.
+    pub fn during<T>(servers: &[SocketAddr], connections: usize, meanwhile: impl FnOnce(&Self) -> T) -> io::Result<T> {
+        let open = |number: usize| FloodConnection::open(servers[number % servers.len()], number % PIPELINES);
+        let mut connections = (0..connections).map(open).collect::<io::Result<Vec<_>>>()?;
+        let flood = Self::default();
+
+        std::thread::scope(|scope| {
+            scope.spawn(|| {
+                while !flood.is_over.load(Ordering::Relaxed) {
+                    connections.retain_mut(|it| {
+                        it.advance(&flood).err().is_none_or(|error| error.kind() == ErrorKind::WouldBlock)
+                    });
+                    pause(PASS_INTERVAL);
+                }
+            });
+
+            let _stop = StopOnDrop(&flood);
+            Ok(meanwhile(&flood))
+        })
+    }
+
+    /// Returns the number of sets that were stored.
+    pub fn stored(&self) -> u64 {
+        self.stored.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of sets that got another reply.
+    pub fn failed(&self) -> u64 {
+        self.failed.load(Ordering::Relaxed)
+    }
+}
+
+impl FloodConnection {
+    fn open(server: SocketAddr, number: usize) -> io::Result<Self> {
+        let stream = TcpStream::connect(server)?;
+        stream.set_nonblocking(true)?;
+
+        let set = |key| format!("set flood-{number}-{key} 0 0 5\r\nvalue\r\n").into_bytes();
+        Ok(Self { stream, pipeline: (0..PIPELINE_SETS).flat_map(set).collect(), sent_bytes: 0, replies: Vec::new() })
+    }
+
+    fn advance(&mut self, flood: &Flood) -> io::Result<()> {
+        if self.sent_bytes == self.pipeline.len() {
+            self.receive(flood)?;
+        }
+        if self.sent_bytes < self.pipeline.len() {
+            self.sent_bytes += self.stream.write(&self.pipeline[self.sent_bytes..])?;
+        }
+        Ok(())
+    }
+
+    fn receive(&mut self, flood: &Flood) -> io::Result<()> {
+        let mut buffer = [0; 4096];
+        match self.stream.read(&mut buffer)? {
+            0 => return Err(ErrorKind::UnexpectedEof.into()),
+            count => self.replies.extend_from_slice(&buffer[..count]),
+        }
+
+        let replies = String::from_utf8_lossy(&self.replies);
+        if replies.matches('\n').count() == PIPELINE_SETS {
+            let stored = replies.lines().filter(|line| *line == "STORED").count();
+            flood.stored.fetch_add(stored as u64, Ordering::Relaxed);
+            flood.failed.fetch_add((PIPELINE_SETS - stored) as u64, Ordering::Relaxed);
+
+            self.replies.clear();
+            self.sent_bytes = 0;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for StopOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.is_over.store(true, Ordering::Relaxed);
+    }
+}
