@@ -227,6 +227,15 @@ groups:
           summary: "memring is slow"
           description: "1 % of the commands take longer than {{ $value | humanizeDuration }}. Clients with short timeouts fail."
           runbook_url: docs/runbooks.md#memringslowcommands
+      - alert: MemringOverloaded
+        expr: sum without (shortage) (rate(memring_overload_seconds_total[5m])) > 0.2
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "memring node {{ $labels.instance }} is overloaded"
+          description: "For {{ $value | humanizePercentage }} of the time, clients wait 50 ms or more before their requests start. `memring doctor` says what is short."
+          runbook_url: docs/runbooks.md#memringoverloaded
       - alert: MemringCertificateExpires
         expr: memring_tls_certificate_expiry_timestamp_seconds - time() < 7 * 86400
         for: 10m

@@ -502,6 +502,23 @@ tests:
               summary: "memring node n1:11213 has a wrong clock"
               description: "Its clock differs from the time of the ring by more than two seconds. Expiry follows the time of the ring, but the log uses this clock."
               runbook_url: docs/runbooks.md#memringclockoff
+  - name: MemringOverloaded
+    interval: 1m
+    input_series:
+      - series: 'memring_overload_seconds_total{instance="n1:11213", job="memring", shortage="threads"}'
+        values: '0x10 30+30x30'
+      - series: 'memring_overload_seconds_total{instance="n2:11213", job="memring", shortage="nodes"}'
+        values: '0+3x40'
+    alert_rule_test:
+      - {eval_time: 14m, alertname: MemringOverloaded, exp_alerts: []}
+      - eval_time: 25m
+        alertname: MemringOverloaded
+        exp_alerts:
+          - exp_labels: {severity: "warning", instance: "n1:11213", job: "memring"}
+            exp_annotations:
+              summary: "memring node n1:11213 is overloaded"
+              description: "For 50% of the time, clients wait 50 ms or more before their requests start. `memring doctor` says what is short."
+              runbook_url: docs/runbooks.md#memringoverloaded
   - name: MemringLogStorm
     interval: 1m
     input_series:

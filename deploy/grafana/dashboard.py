@@ -139,7 +139,10 @@ NODES = (
         (total(rate("memcached_written_bytes_total"), "instance"), "{{instance}} out"),
         (f"-{total(rate('memcached_read_bytes_total'), 'instance')}", "{{instance}} in"),
     ]),
-    ("timeseries", 8, "Requests in flight", COUNT, [(of("memring_requests_in_flight"), "{{instance}}")]),
+    ("timeseries", 8, "Requests in flight, and connections that wait", COUNT, [
+        (of("memring_requests_in_flight"), "{{instance}} in flight"),
+        (of("memring_admission_waiting_connections"), "{{instance}} waiting"),
+    ]),
     ("timeseries", 8, "Partitions to receive and to hand over", COUNT, [
         (of("memring_partitions", 'state="recovering"'), "{{instance}} recovering"),
         (of("memring_drain_partitions_left"), "{{instance}} draining"),

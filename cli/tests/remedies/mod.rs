@@ -3,6 +3,7 @@
 //!
 //! A new variant of `Remedy` does not compile until the table below names its test.
 
+mod load;
 mod machines;
 mod members;
 mod options;
@@ -65,6 +66,18 @@ remedies! {
     Remedy::OpenPeerPort => { options::a_peer_port_is_made_reachable }
     Remedy::SetPeerListen => { options::a_loopback_address_is_replaced }
     Remedy::RaiseConnLimit => { options::the_limit_of_connections_is_raised }
+    Remedy::RaiseCpuLimit => {
+        #[ignore = "slow: make test-all PARTS=slow-tests"]
+        load::a_cpu_limit_is_removed
+    }
+    Remedy::RaiseThreads => {
+        #[ignore = "slow: make test-all PARTS=slow-tests"]
+        load::a_busy_node_gets_more_threads
+    }
+    Remedy::SpreadLoad => {
+        #[ignore = "slow: make test-all PARTS=slow-tests"]
+        load::a_node_without_a_free_core_gets_a_second_node
+    }
     Remedy::RaiseItemSize => { options::the_limit_for_values_is_raised }
     Remedy::RaiseMemory => { options::evictions_are_allowed }
     Remedy::GrowCache => { sizes::a_cache_that_is_too_small_gets_memory }

@@ -31,6 +31,12 @@ pub enum Remedy {
     SetClocks,
     /// For a node at its limit of connections.
     RaiseConnLimit,
+    /// For an overloaded node that its CPU limit throttles.
+    RaiseCpuLimit,
+    /// For an overloaded node that has more cores than threads.
+    RaiseThreads,
+    /// For any other overloaded node.
+    SpreadLoad,
     /// For values that are too large.
     RaiseItemSize,
     /// For values that found no memory.
@@ -84,6 +90,9 @@ impl fmt::Display for Remedy {
             }
             Self::SetClocks => "Synchronize both clocks with NTP.",
             Self::RaiseConnLimit => "Raise --conn-limit, and the limit of open files (ulimit -n) if the log names it.",
+            Self::RaiseCpuLimit => "Raise or remove the CPU limit of its container or service.",
+            Self::RaiseThreads => "Raise --threads (-t), up to the number of cores.",
+            Self::SpreadLoad => "Add nodes on other machines, and spread the clients over all nodes.",
             Self::RaiseItemSize => "Raise --max-item-size (-I) on all nodes, or lower the clients' limit.",
             Self::RaiseMemory => "Raise --memory-limit (-m), or allow evictions (without -M).",
             Self::GrowCache => {

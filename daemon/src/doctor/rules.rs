@@ -20,6 +20,9 @@ const CONNECTIONS_PERCENT_MAX: u64 = 90;
 /// Any disk is occasionally slow or fails. It is reported above one error in this many operations.
 const DISK_OPERATIONS_PER_ERROR: u64 = 100;
 
+/// A shorter overload is a burst, which needs no action.
+const OVERLOAD_SECONDS_MIN: u64 = 5;
+
 const RING: &str = "the ring";
 const CLUSTER: &str = "the cluster";
 
@@ -35,6 +38,7 @@ pub fn findings(results: &[NodeResult]) -> Vec<DoctorFinding> {
         found.extend(membership(report, &nodes));
         found.extend(report.status.other_rings.iter().map(|ring| split(&report.status.node, ring)));
         found.extend(clock(report));
+        found.extend(overload(report));
         found.extend(refusals(report));
         found.extend(disks(report));
     }
@@ -136,6 +140,23 @@ fn clock(report: &NodeReport) -> Option<DoctorFinding> {
     (time > 0 && difference > CLOCK_SKEW_MAX_S).then(|| {
         finding(node, format!("the clock of {node} and the one here differ by {difference} s"), Remedy::SetClocks)
     })
+}
+
+/// Reports that clients had to wait, with the shortage that has lasted longest.
+fn overload(report: &NodeReport) -> Option<DoctorFinding> {
+    let shortages = [
+        ("overload_nodes_seconds", "its machine, the network or its peers are at their limit", Remedy::SpreadLoad),
+        ("overload_threads_seconds", "it has too few threads", Remedy::RaiseThreads),
+        ("overload_cpu_limit_seconds", "its CPU limit throttles it", Remedy::RaiseCpuLimit),
+    ];
+    let seconds = shortages.iter().map(|(counter, ..)| report.recent(counter)).fold(0, u64::saturating_add);
+    if seconds < OVERLOAD_SECONDS_MIN {
+        return None;
+    }
+
+    let node = &report.status.node;
+    let (_, cause, remedy) = shortages.into_iter().max_by_key(|(counter, ..)| report.recent(counter))?;
+    Some(finding(node, format!("{node} was overloaded for {seconds} s {}: {cause}", period(report)), remedy))
 }
 
 fn refusals(report: &NodeReport) -> Vec<DoctorFinding> {
@@ -340,6 +361,10 @@ mod tests {
             ("n2", "the clock of n2 and the one here differ by 6 s", |report| put(&mut report.stats, "time", "1007")),
             ("n2", "n2 has refused 7 connections in the last 5 minutes; its limit is 1024", |report| {
                 count(report, "rejected_connections", 7);
+            }),
+            ("n2", "n2 was overloaded for 9 s in the last 5 minutes: it has too few threads", |report| {
+                count(report, "overload_threads_seconds", 7);
+                count(report, "overload_cpu_limit_seconds", 2);
             }),
             ("n2", "n2 uses 1000 of its 1024 connections", |report| put(&mut report.stats, "curr_connections", "1000")),
             ("n2", "n2 has refused 1 value above 1048576 bytes in the last 5 minutes", |report| {
