@@ -609,5 +609,32 @@ mutant redirect_counter_saturates reconfiguration/a_write_that_is_redirected eng
 mutant eviction_mark_ignores_ballots evictions/a_late_stamp protocol/src/version.rs \
   '(self.stamp >= version.stamp || self.ballot > version.ballot)' \
   'self.stamp >= version.stamp'
+mutant no_admission overload/a_saturated_network engine/src/worker/request/window.rs \
+  'if bytes < limit_bytes {' \
+  'if bytes < limit_bytes || true {'
+mutant old_requests_hold_window overload/requests_that_wait engine/src/worker/request/window.rs \
+  '!self.is_congested &&' \
+  'false &&'
+mutant distance_is_congestion overload/distance_between engine/src/worker/runtime/peer_load.rs \
+  '2 * round_trip_us + QUEUED_US' \
+  '0 * round_trip_us + QUEUED_US'
+mutant unbounded_lag overload/at_level_one_a_slow engine/src/worker/write/replication.rs \
+  '!ctx.calls.peers.is_lagging(slot)' \
+  'true'
+mutant busy_replica_asked_again overload/a_busy_replica engine/src/worker/read/compare.rs \
+  'if is_busy &&' \
+  'if false && is_busy &&'
+mutant retries_without_budget overload/retries_slow_down engine/src/worker/write/mod.rs \
+  'self.retries.spend()' \
+  'true'
+mutant transfer_does_not_drain overload/a_transfer_waits engine/src/control/leader_transfer.rs \
+  'if is_drained &&' \
+  'if (is_drained || true) &&'
+mutant transfer_on_one_offer overload/leadership_does_not engine/src/control/leader_transfer.rs \
+  '>= majority(replicas.len())' \
+  '>= 1'
+mutant transfer_flaps overload/leadership_does_not engine/src/control/leader_transfer.rs \
+  'now.after(HOLD_DOWN)' \
+  'now'
 
 run_mutants

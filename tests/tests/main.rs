@@ -18,6 +18,7 @@ mod idle;
 mod invalidations;
 mod levels;
 mod node_lists;
+mod overload;
 mod own_writes;
 mod planned_stops;
 mod prefix_flush;

@@ -1,5 +1,7 @@
 //! The simulated cluster: its nodes, the state machines of their threads, and the event queue.
 
+mod capacity;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -26,6 +28,8 @@ use memring_protocol::version::{Slot, Version};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+pub use self::capacity::Capacity;
+use self::capacity::Queues;
 use super::connection::{Connections, Iteration, Protocol};
 use super::data_dir::DataDir;
 use super::disk::SimHintDisk;
@@ -125,6 +129,7 @@ struct SimProcess {
     values: Option<SimValueDisk>,
     control: Control,
     workers: Vec<Worker>,
+    queues: Queues,
     started_us: u64,
     time: ClusterTime,
     /// How much faster than true time its monotonic clock runs, in parts per million.
@@ -177,6 +182,8 @@ enum SimEvent {
     Exit { node: usize, generation: u64 },
     NameLost { node: usize, generation: u64 },
     Pressure,
+    Turn { to: ThreadAddr },
+    Processed(Box<SimEvent>),
 }
 
 /// A node's reply to a client.
@@ -225,6 +232,8 @@ pub struct Cluster {
     pub drift_ppm: Vec<i64>,
     /// Each node's subnet, the third byte of its address, from its next start on.
     pub subnets: Vec<u8>,
+    /// The limits of each node's machine. With `None`, work takes no time.
+    pub capacities: Vec<Option<Capacity>>,
     /// Each node's `-m` in bytes, from its next start on.
     pub memory_bytes: Vec<usize>,
     /// `--cold-replicas` of the nodes that start from now on.
@@ -289,6 +298,7 @@ impl Cluster {
             drift_ppm: vec![0; options.nodes],
             subnets: vec![0; options.nodes],
             memory_bytes: vec![options.memory_limit_bytes; options.nodes],
+            capacities: vec![None; options.nodes],
             cold_replicas: None,
             pressure: None,
             weights: vec![100; options.nodes],
@@ -375,7 +385,9 @@ impl Cluster {
         let values = self.options.value_segments.map(|segments| SimValueDisk::open(now, &shared, file, segments));
         self.data_dirs[node].load(&shared);
         let control = Control::new(Arc::clone(&shared));
-        host.running = Some(SimProcess { shared, values, control, workers, started_us: now_us, time, drift_ppm });
+        let queues = Queues::new(shared.settings());
+        host.running =
+            Some(SimProcess { shared, values, control, workers, queues, started_us: now_us, time, drift_ppm });
         let generation = host.generation;
         self.push(CLOCK_READ_US, SimEvent::Clock { node, generation });
         let until_names = (self.options.names_after.as_micros() as u64).saturating_sub(self.now_us);
@@ -771,6 +783,11 @@ impl Cluster {
         }
 
         let thread = self.random.random_range(0..self.options.workers);
+        self.serve_on(node, thread, receive);
+        true
+    }
+
+    fn serve_on(&mut self, node: usize, thread: usize, receive: impl FnOnce(&mut Iteration<'_>)) {
         let now = self.node_now(node);
         let running = self.hosts[node].running.as_mut().expect("the node is up");
         let item_bytes_max = running.shared.settings().store.item_bytes_max;
@@ -780,7 +797,6 @@ impl Cluster {
         let effects = iteration.end();
 
         self.perform(node, thread, effects);
-        true
     }
 
     /// How many requests each entry point of the workers has accepted so far.
@@ -868,12 +884,16 @@ impl Cluster {
         let ((at, _), event) = self.queue.pop_first().expect("just looked at");
         self.now_us = self.now_us.max(at);
         trace::set_time(self.now_us);
-        self.dispatch(event);
+        match self.processing_us(&event) {
+            Some(delay_us) => self.push(delay_us, SimEvent::Processed(Box::new(event))),
+            None => self.dispatch(event),
+        }
         true
     }
 
     fn dispatch(&mut self, event: SimEvent) {
-        let receiver = match &event {
+        let receiver = match event {
+            SimEvent::Processed(event) => return self.dispatch(*event),
             SimEvent::Pressure => return self.on_pressure(),
             SimEvent::Wake { node, .. }
             | SimEvent::Join { node, .. }
@@ -881,9 +901,12 @@ impl Cluster {
             | SimEvent::HintDisk { node, .. }
             | SimEvent::Depart { node, .. }
             | SimEvent::NameLost { node, .. }
-            | SimEvent::Exit { node, .. } => *node,
-            SimEvent::Frame { to, .. } | SimEvent::Packet { to, .. } => *to,
-            SimEvent::Answer { to, .. } | SimEvent::LinkLost { to, .. } | SimEvent::DiskRead { to, .. } => to.node,
+            | SimEvent::Exit { node, .. } => node,
+            SimEvent::Frame { to, .. } | SimEvent::Packet { to, .. } => to,
+            SimEvent::Answer { to, .. }
+            | SimEvent::LinkLost { to, .. }
+            | SimEvent::DiskRead { to, .. }
+            | SimEvent::Turn { to } => to.node,
         };
         if self.hosts[receiver].paused {
             if matches!(event, SimEvent::Clock { .. }) {
@@ -913,7 +936,8 @@ impl Cluster {
                 self.lost_name.push((node, self.now_us));
                 self.crash(node);
             }
-            SimEvent::Exit { .. } | SimEvent::NameLost { .. } | SimEvent::Pressure => {}
+            SimEvent::Exit { .. } | SimEvent::NameLost { .. } | SimEvent::Pressure | SimEvent::Processed(_) => {}
+            SimEvent::Turn { to } => self.on_turn(to),
             SimEvent::Frame { link, from, ring, to, to_generation, bytes } => {
                 self.on_frame(link, (from, ring), to, to_generation, bytes)
             }
@@ -1090,6 +1114,7 @@ impl Cluster {
             match effect {
                 Effect::Respond(ticket, response) => {
                     if let Some((operation, response)) = self.connections.on_response(ticket, response) {
+                        self.release_share(from, operation, &response);
                         self.answers.push(ClientReply { node, operation, response });
                     }
                 }
@@ -1159,6 +1184,7 @@ impl Cluster {
                 for delay in delays {
                     self.sent_bytes += bytes.len() as u64;
                     self.sent_frames += 1;
+                    let delay = delay + self.sending_us(node, to.thread, bytes.len());
                     self.push(delay, SimEvent::Answer { to, from: node, bytes: bytes.clone() });
                 }
             }
@@ -1194,6 +1220,7 @@ impl Cluster {
                     let bytes = encode(message, self.expiry_precision(from.node, to));
                     self.sent_bytes += bytes.len() as u64;
                     self.sent_frames += 1;
+                    let delay = delay + self.sending_us(from.node, from.thread, bytes.len());
                     self.push(delay, SimEvent::Frame { link, from, ring, to, to_generation, bytes });
                 }
             }

@@ -5,7 +5,7 @@
 //! clock.
 //!
 //! ```text
-//! core       cluster (nodes, event queue, virtual time), network, disk (hints), value_disk, data_dir (snapshots),
+//! core       cluster (nodes, event queue, virtual time, capacity), network, disk (hints), value_disk, data_dir (snapshots),
 //!            connection (passes requests to workers), wire (encodes requests, decodes replies)
 //! clients    workload (registers, counters), contention, leases, meta (parses replies), pressure (keeps memory full),
 //!            in_flight (open operations), key_pool (contended keys)
