@@ -6,7 +6,7 @@ PREFIX ?= /usr/local
 DESTDIR ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help run install deb image check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade interface semver shuttle fuzz bench bench-rooms bench-memory bench-hits bench-disk e2e chart survive kubernetes page dskit clean
+.PHONY: help run install deb image check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade interface semver shuttle fuzz bench bench-rooms bench-memory bench-hits bench-overload bench-disk e2e chart survive kubernetes page dskit clean
 
 ##@ Every day
 
@@ -130,6 +130,9 @@ bench-memory: ## memring's memory beside memcached's, through the protocol (QUIC
 
 bench-hits: ## memring's hit rates beside memcached's, of one node and of clusters (QUICK=1: smaller figures; TRACES: recorded ones; OPTIONS choose rows)
 	scripts/side-by-side.sh hits $(OPTIONS)
+
+bench-overload: ## throughput, errors and memory with 15 to 5,000 connections, beside memcached (QUICK=1: fewer steps; OPTIONS choose rows)
+	scripts/side-by-side.sh overload $(OPTIONS)
 
 bench-disk: ## values on disk beside memcached's: hits, processor time, writes; one file, one memory
 	$(CARGO) build --profile dist --locked --package memring

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# `make bench`, `make bench-memory` and `make bench-hits`: scripts/side-by-side.sh speed|memory|hits [--quick] compares memring
+# `make bench`, `make bench-memory` and `make bench-hits`: scripts/side-by-side.sh speed|memory|hits|overload [--quick] compares memring
 # with memcached 1.6.45, and with Debian's where that can be had, through the protocol; `memory` with Valkey, too, and `speed` with
 # Redis. Tables go to standard output.
 # `speed` and `hits` take more options; without a binary, the program it runs lists them all. One row of the clusters' table:
@@ -23,6 +23,8 @@ if [ "${1:-}" = speed ]; then
   if [ -x "$proxy" ]; then set -- "$@" --nutcracker "$proxy"; fi
   if [ -x .tools/redis/redis-server ]; then set -- "$@" --redis "$PWD/.tools/redis/redis-server"; fi
   set -- "$@" --counter "$PWD/scripts/count-server.py"
+elif [ "${1:-}" = overload ]; then
+  ulimit -n "$(ulimit -Hn)"
 else
   scripts/install-tools.sh debian-memcached
   older=$PWD/.tools/debian-memcached/memcached

@@ -10,6 +10,7 @@
 //! items, random   keys, sizes, seeds         clock      a stopwatch
 //! clusters        `hits` of several nodes    ring       nodes that form a cluster
 //! selection       the rows of `hits` to run  bars       misses, and the exit code
+//! overload        thousands of connections
 //! ```
 //!
 //! Tables go to standard output, progress to standard error. Must not depend on memring's protocol or logic: it sees of
@@ -22,6 +23,7 @@ mod hits;
 mod items;
 mod memory;
 mod memory_report;
+mod overload;
 mod policies;
 mod protocols;
 mod random;
@@ -45,7 +47,7 @@ use selection::{Part, Selection};
 use servers::{Contestant, ServerKind};
 
 const USAGE: &str =
-    "memring-side-by-side memory|hits|speed [--quick] --memring BINARY --memcached BINARY [--older BINARY]
+    "memring-side-by-side memory|hits|speed|overload [--quick] --memring BINARY --memcached BINARY [--older BINARY]
   hits also takes
   --trace FILE:KEY_BYTES:VALUE_BYTES
                        a recorded trace; may come several times. One node replays it at -m 64, and no generated one
@@ -54,6 +56,8 @@ const USAGE: &str =
                        name up to its first dot
   --nodes LIST         sizes of the clusters, from 3 to 6 [3,6]
   --setups LIST        only these kinds of cluster: memcached,all-copies,cold
+  overload also takes
+  --only NAME          only rows whose name holds this, such as 'quorum, epoll' or 'surge'
   memory and speed also take
   --redis BINARY       a column of Redis, or Valkey, beside the servers
   speed also takes
@@ -117,6 +121,7 @@ fn run(args: &Arguments) -> Result<()> {
     match (args.what.as_str(), args.is_quick) {
         ("memory", false) => memory_report::run(&contestants, memory::Plan::FULL),
         ("memory", true) => memory_report::run(&contestants, memory::Plan::QUICK),
+        ("overload", is_quick) => overload::run(&contestants[0], &contestants[1], &args.only, is_quick),
         ("speed", _) => speed::run(&contestants, &request(args)),
         _ => run_hits(&contestants, args),
     }
@@ -194,7 +199,7 @@ fn parse_args(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
         }
     }
     let is_complete = !args.memring.is_empty() && !args.memcached.is_empty();
-    (["speed", "memory", "hits"].contains(&args.what.as_str()) && is_complete).then_some(args)
+    (["speed", "memory", "hits", "overload"].contains(&args.what.as_str()) && is_complete).then_some(args)
 }
 
 #[cfg(test)]

@@ -181,12 +181,19 @@ impl Server {
 
     /// Returns the bytes that a memcached has allocated for items.
     pub(crate) fn slab_bytes(&self) -> Result<u64> {
+        self.stat("stats slabs", "total_malloced")
+    }
+
+    /// Returns one number from the reply to a `stats` command.
+    pub(crate) fn stat(&self, command: &str, name: &str) -> Result<u64> {
         let mut stream = self.connect()?;
         stream.set_read_timeout(Some(READY_TIME_MAX))?;
-        stream.write_all(b"stats slabs\r\nquit\r\n")?;
+        stream.write_all(format!("{command}\r\nquit\r\n").as_bytes())?;
+
         let stats = std::io::read_to_string(stream)?;
-        let bytes = stats.lines().find_map(|line| line.strip_prefix("STAT total_malloced ")?.parse().ok());
-        bytes.ok_or_else(|| Error::other("`stats slabs` has no total_malloced"))
+        let prefix = format!("STAT {name} ");
+        let value = stats.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok());
+        value.ok_or_else(|| Error::other(format!("`{command}` has no {name}")))
     }
 
     /// Whether a set is done: a node that has no ring yet answers otherwise.

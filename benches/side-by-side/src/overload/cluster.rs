@@ -1,0 +1,173 @@
+//! The three servers of the overload benchmark, and what is checked of them under load.
+
+use std::io::{Error, Read, Result, Write};
+use std::net::SocketAddr;
+use std::process::Command;
+use std::time::Duration;
+
+use super::clients::ReplyCounter;
+use super::workloads::{Request, Requests, Workload, filler};
+use crate::ring::Ring;
+use crate::servers::{Contestant, Server, ServerKind, ServerSettings};
+
+pub(super) const MEMORY_MIB: u64 = 256;
+const NODES: usize = 3;
+
+/// A server that takes longer for a request without load fails the run.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The options that differ between the clusters.
+pub(super) struct Setup {
+    level: &'static str,
+    io: &'static str,
+    has_one_cold_replica: bool,
+}
+
+pub(super) struct Cluster {
+    servers: Servers,
+    /// How many bytes of different values the servers can hold.
+    capacity_bytes: usize,
+}
+
+enum Servers {
+    Memring(Ring),
+    /// Each holds all keys, so that a client can ask any of them.
+    Memcached(Vec<Server>),
+}
+
+/// The worst that the checks during one workload have found.
+#[derive(Default)]
+pub(super) struct Health {
+    pub(super) resident_bytes: u64,
+    /// A node was not ready, or had declared another one failed.
+    pub(super) was_reported_down: bool,
+    pub(super) peer_trips: u64,
+    trips_before: u64,
+}
+
+impl Setup {
+    pub(super) const MEMCACHED: Self = Self { level: "", io: "", has_one_cold_replica: false };
+
+    pub(super) fn all() -> Vec<Self> {
+        let mut setups = Vec::new();
+        for has_one_cold_replica in [false, true] {
+            for level in ["quorum", "one"] {
+                setups.extend(["epoll", "uring"].map(|io| Self { level, io, has_one_cold_replica }));
+            }
+        }
+        setups
+    }
+
+    pub(super) fn name(&self) -> String {
+        if self.level.is_empty() {
+            return "memcached".to_owned();
+        }
+        format!("{}, {}{}", self.level, if self.has_one_cold_replica { "cold, " } else { "" }, self.io)
+    }
+
+    fn options(&self) -> String {
+        let Self { level, io, .. } = self;
+        let cold = if self.has_one_cold_replica { "--cold-replicas 1" } else { "" };
+        format!("--read {level} --write {level} --io {io} {cold}")
+    }
+}
+
+impl Cluster {
+    /// Starts the servers, and fills their memory.
+    pub(super) fn start(contestant: &Contestant, setup: &Setup) -> Result<Self> {
+        let settings = ServerSettings { connections_max: 4096, ..ServerSettings::of_cap(MEMORY_MIB) };
+        let servers = if contestant.kind == ServerKind::Memring {
+            Servers::Memring(Ring::start(contestant, &settings, NODES, &|_| setup.options())?)
+        } else {
+            Servers::Memcached((0..NODES).map(|_| contestant.start(&settings, "")).collect::<Result<_>>()?)
+        };
+
+        let distinct_nodes = if setup.has_one_cold_replica { NODES } else { 1 };
+        let cluster = Self { servers, capacity_bytes: (distinct_nodes * MEMORY_MIB as usize) << 20 };
+
+        // Small items come first, so that memcached has pages for them, and memring a leader for their partitions.
+        cluster.send_each(&cluster.prepare(Workload::Surge)?.writes)?;
+        cluster.prepare(Workload::Large)?;
+        cluster.send_each(&filler(cluster.capacity_bytes * 3 / 4))?;
+        Ok(cluster)
+    }
+
+    pub(super) fn addresses(&self) -> Vec<SocketAddr> {
+        self.servers().iter().map(Server::address).collect()
+    }
+
+    /// Stores the keys of a workload, and reads them so that they are not the first to be evicted.
+    pub(super) fn prepare(&self, workload: Workload) -> Result<Requests> {
+        let requests = workload.requests(self.capacity_bytes * 2 / 5);
+        self.send_each(&requests.setup)?;
+        self.send_each(&requests.reads)?;
+        Ok(requests)
+    }
+
+    /// Sends the requests one at a time, and returns how many keys of each have succeeded.
+    pub(super) fn send_each(&self, requests: &[Request]) -> Result<Vec<usize>> {
+        let receivers = if matches!(self.servers, Servers::Memring(_)) { 1 } else { NODES };
+        let mut succeeded = vec![usize::MAX; requests.len()];
+        let mut buffer = vec![0; 256 * 1024];
+
+        for server in &self.servers()[..receivers] {
+            let mut stream = server.connect()?;
+            stream.set_nodelay(true)?;
+            stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
+
+            for (request, succeeded) in requests.iter().zip(&mut succeeded) {
+                stream.write_all(&request.bytes)?;
+
+                let mut reply = ReplyCounter::default();
+                while reply.commands < request.commands {
+                    match stream.read(&mut buffer)? {
+                        0 => return Err(Error::other("a server has closed a connection")),
+                        count => reply.feed(&buffer[..count]),
+                    }
+                }
+                *succeeded = reply.succeeded.min(*succeeded);
+            }
+        }
+        Ok(succeeded)
+    }
+
+    pub(super) fn begin_checks(&self) -> Result<Health> {
+        Ok(Health { trips_before: self.peer_trips()?, ..Health::default() })
+    }
+
+    pub(super) fn check(&self, health: &mut Health) -> Result<()> {
+        for server in self.servers() {
+            health.resident_bytes = health.resident_bytes.max(server.resident_bytes()?);
+        }
+        if let Servers::Memring(ring) = &self.servers {
+            health.was_reported_down |= (0..NODES).any(|node| !ring.is_ready(node) || ring.sees_failure(node));
+        }
+
+        health.peer_trips = self.peer_trips()? - health.trips_before;
+        Ok(())
+    }
+
+    /// Returns the kernel's memory for the client sockets of the first server, as ss(8) reports it.
+    pub(super) fn socket_bytes(&self) -> Result<u64> {
+        let filter = format!("sport = :{}", self.servers()[0].address().port());
+        let output = Command::new("ss").args(["-tmnH", &filter]).output();
+        let output = output.map_err(|error| Error::other(format!("cannot run ss, of iproute2: {error}")))?;
+
+        // In `skmem:(r0,rb131072,t0,tb87040,f0,w0,…)`, these three are received, reserved and unsent bytes.
+        let bytes_of = |field: &str| field.strip_prefix(['r', 'f', 'w'])?.parse::<u64>().ok();
+        Ok(String::from_utf8_lossy(&output.stdout).split(['(', ',']).filter_map(bytes_of).sum())
+    }
+
+    /// Returns how often a node has begun to avoid another one.
+    fn peer_trips(&self) -> Result<u64> {
+        let Servers::Memring(ring) = &self.servers else { return Ok(0) };
+        ring.servers().iter().map(|server| server.stat("stats", "peer_trips")).sum()
+    }
+
+    fn servers(&self) -> &[Server] {
+        match &self.servers {
+            Servers::Memring(ring) => ring.servers(),
+            Servers::Memcached(servers) => servers,
+        }
+    }
+}
