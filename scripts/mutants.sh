@@ -91,7 +91,7 @@ mutant reads_one_short sim engine/src/worker/read/gather.rs \
   'replicas, next, needed - 1, writer);'
 
 # Terms not respected.
-mutant entries_not_fenced sim engine/src/store/write.rs \
+mutant entries_not_fenced sim engine/src/store/shard/write.rs \
   'return ApplyOutcome::Fenced(promised);' \
   'let _ = promised;'
 mutant outbid_looks_go_on rules/a_deposed_leader_that_has_to_look engine/src/worker/write/leader.rs \
@@ -139,10 +139,10 @@ mutant single_copy_is_proof evictions/a_leader_does_not engine/src/cluster/looku
 mutant replicas_hide_their_marks evictions/a_new_leader_does_not engine/src/replica/mod.rs \
   'mark => ReadResult::MaybeEvicted(mark),' \
   '_ => ReadResult::Absent,'
-mutant promises_hide_their_marks evictions/a_new_leader_that_missed engine/src/store/partitions.rs \
+mutant promises_hide_their_marks evictions/a_new_leader_that_missed engine/src/store/operations/partitions.rs \
   ' ^ shard.watermarks.eviction_mark(partition).stamp.0)' \
   ')'
-mutant late_copies_are_stored evictions/a_late_write engine/src/store/write.rs \
+mutant late_copies_are_stored evictions/a_late_write engine/src/store/shard/write.rs \
   'None => self.watermarks.may_have_evicted(' \
   'None => false && self.watermarks.may_have_evicted('
 mutant recovery_needs_no_witness evictions/recovery_does_not engine/src/cluster/witness.rs \
@@ -173,10 +173,10 @@ mutant witnessed_version_ignored cold_replicas/an_outdated_value engine/src/clus
 mutant leader_trusts_its_witness_record cold_replicas/writes_that_need engine/src/worker/write/apply.rs \
   ' && !held.is_witness(),' \
   ','
-mutant evicted_witness_leaves_no_mark cold_replicas/an_outdated_value engine/src/store/witnesses.rs \
+mutant evicted_witness_leaves_no_mark cold_replicas/an_outdated_value engine/src/store/shard/witnesses.rs \
   'self.discard(addr);' \
   'self.remove(addr);'
-mutant witness_takes_any_value cold_replicas/a_stopping_keeper engine/src/store/witnesses.rs \
+mutant witness_takes_any_value cold_replicas/a_stopping_keeper engine/src/store/shard/witnesses.rs \
   '.filter(|addr| self.version(*addr) == version) else' \
   ' else'
 mutant popularity_not_reported evictions/what_is_read engine/src/control/popularity.rs \
@@ -284,7 +284,7 @@ mutant invalidation_tried_again leases engine/src/cluster/mutation.rs \
 mutant gossip_crosses_rings sim/clusters_that engine/src/cluster/membership/identity.rs \
   'tag.ring == self.tag.ring' \
   'true || tag.ring == self.tag.ring'
-mutant links_cross_rings sim/clusters_that engine/src/state/addresses.rs \
+mutant links_cross_rings sim/clusters_that engine/src/state/members/addresses.rs \
   '_ => Admission::Refused,' \
   '_ => Admission::Full,' \
   'known.is_none() || address.is_none() || known == address' \
@@ -353,13 +353,13 @@ mutant only_copy_cancels removals/a_leave_is engine/src/cluster/ring/cancel.rs \
 mutant copies_count_down_themselves rules/an_item_ends engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
   'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { if item.expiry.unix_seconds().is_some() { item.expiry = memring_protocol::entry::Expiry::from_exptime(6, now, memring_protocol::entry::WallOffset(0)); } } let entry = &entry; let applied = match replicate.resend {'
-mutant tombstones_by_age rules/what_was_deleted_is_remembered engine/src/store/shard.rs \
+mutant tombstones_by_age rules/what_was_deleted_is_remembered engine/src/store/shard/mod.rs \
   'age_ms > TOMBSTONE_TTL_MS && self.watermarks.is_settled(tombstone)' \
   'age_ms > TOMBSTONE_TTL_MS'
-mutant tombstones_for_a_moment rules/what_was_deleted_does_not engine/src/store/shard.rs \
+mutant tombstones_for_a_moment rules/what_was_deleted_does_not engine/src/store/shard/mod.rs \
   'age_ms > TOMBSTONE_TTL_MS && self.watermarks.is_settled(tombstone)' \
   'age_ms > 1'
-mutant expired_forgotten rules/what_has_expired engine/src/store/shard.rs \
+mutant expired_forgotten rules/what_has_expired engine/src/store/shard/mod.rs \
   'if !record.is_tombstone() && !is_flushed && !self.watermarks.is_settled(record)' \
   'if false && !is_flushed'
 mutant outdated_copy_kept rules/who_returns engine/src/control/copies.rs \
@@ -390,7 +390,7 @@ mutant hints_count_as_copies rules/a_hint engine/src/worker/write/replication.rs
 mutant shares_change_at_once a_node_that_comes_back_with_another_weight engine/src/cluster/ring/change.rs \
   'member.standing = MemberStatus::Changing(share.clone());' \
   'member.share = share.clone();'
-mutant wrong_epoch_accepted rules/no_write engine/src/state/topology.rs \
+mutant wrong_epoch_accepted rules/no_write engine/src/state/members/topology.rs \
   'layout.config.epoch == epoch || previous.is_some_and(|previous| layout.has_same_replicas(previous, partition))' \
   'layout.config.epoch == epoch || previous.is_some()'
 
@@ -412,7 +412,7 @@ mutant orders_out_of_touch flush/a_counter_that_was_flushed engine/src/worker/wr
 mutant unreachable_not_waited_for flush/a_counter_that_was_flushed engine/src/worker/command/flush.rs \
   '&& (!flush.committing || flush.acked.len() == flush.members)' \
   ''
-mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced engine/src/store/flush.rs \
+mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced engine/src/store/flush/register.rs \
   'if identity(other) > identity(mine) {' \
   'if identity(other).is_some() && (mine.pending.is_none() || identity(other) < identity(mine)) {'
 mutant a_majority_of_the_ring_is_enough flush/a_flush_that_misses engine/src/worker/command/flush.rs \
@@ -481,7 +481,7 @@ mutant short_write_ignores_recovery short_writes/a_late_version_does_not_count_a
   ''
 
 # Reads that the invalidation log confirms.
-mutant removal_not_logged sim engine/src/store/index.rs \
+mutant removal_not_logged sim engine/src/store/records/index.rs \
   'self.invalidations.record(digest);' \
   ''
 mutant log_not_searched invalidations/a_changed engine/src/worker/read/confirmed.rs \

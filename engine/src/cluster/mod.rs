@@ -7,7 +7,6 @@
 pub mod availability;
 pub mod clocks;
 pub mod departure;
-pub mod estimate;
 pub mod health;
 pub mod hints;
 pub mod lookup;

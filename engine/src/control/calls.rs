@@ -10,7 +10,7 @@ use memring_protocol::version::{Ballot, Slot, Version};
 
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
-use crate::state::peers::CALL_TIMEOUT;
+use crate::state::members::CALL_TIMEOUT;
 
 /// The start of the control thread's request ids, which differ from those of all workers.
 const CALLS_FROM: u64 = 0xffff << 48;

@@ -18,8 +18,8 @@ use memring_protocol::ring::{MemberStatus, RingConfig, RingMember};
 use memring_protocol::version::{Slot, Stamp};
 
 use super::calls::{CallKind, ControlCalls};
-use crate::cluster::estimate::{CacheModel, INITIAL_RATE, NamespaceModel, Simulation};
 use crate::effect::Effect;
+use crate::estimate::{CacheModel, INITIAL_RATE, NamespaceModel, Simulation};
 use crate::now::{Mono, Now};
 use crate::state::{Shared, Topology};
 use crate::store::MemoryShare;

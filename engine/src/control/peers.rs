@@ -32,9 +32,8 @@ use crate::cluster::recovery::SourceStatus;
 use crate::cluster::slow_peers::{SlowPeerDetector, WINDOW};
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
-use crate::state::flush_sync::FLUSH_SYNC_TTL;
-use crate::state::peers::CALL_TIMEOUT;
-use crate::state::topology::TopologyPeer;
+use crate::state::flush::FLUSH_SYNC_TTL;
+use crate::state::members::{CALL_TIMEOUT, TopologyPeer};
 use crate::state::{PingReport, Shared, Topology};
 
 /// How long a peer counts as in use after a request: until no operation can wait for the reply any more.

@@ -4,38 +4,13 @@
 //! this node's view of the ring and of who is up. A *stamp* is the logical time of a write. A copy of a partition is
 //! *synced* when it is complete. A *hint* notes a write that a replica has missed.
 
-pub(crate) mod addresses;
-mod availability;
-pub(crate) mod counters;
+pub(crate) mod copies;
 mod crawler;
-mod demand;
-pub(crate) mod details;
-mod disks;
-mod drain;
-mod explain;
-pub(crate) mod flush_sync;
-mod keeper_counts;
-mod keepers;
-mod key_reports;
-mod levels;
-pub(crate) mod list_version;
-mod live_levels;
-mod memory_limit;
-mod namespaces;
-pub(crate) mod peers;
-mod portion;
-mod prefix_support;
-mod prefixes;
-mod process;
-mod repair;
-pub(crate) mod roles;
-mod sampler;
-mod sampling;
-pub mod saved;
-mod saved_copies;
-mod settings;
-pub mod snapshot;
-pub(crate) mod topology;
+pub(crate) mod flush;
+pub(crate) mod members;
+pub(crate) mod persistence;
+pub(crate) mod settings;
+pub(crate) mod telemetry;
 mod wall_clock;
 
 use std::sync::Arc;
@@ -50,36 +25,22 @@ use memring_protocol::text::WatchKinds;
 use memring_protocol::version::{Slot, Stamp};
 use parking_lot::Mutex;
 
-use self::addresses::ALWAYS;
-pub use self::addresses::{Admission, LinkPermit, PeerAddresses};
-use self::counters::CounterSets;
-pub use self::counters::{Counter, Counters, OWN_STATS, OwnStat, StatInputs, StatSource};
+pub(crate) use self::copies::REPAIR_QUEUE_BYTES_MAX;
+use self::copies::{PartitionDemand, PartitionRoles, RepairState};
 use self::crawler::CrawlerState;
-use self::demand::PartitionDemand;
-use self::details::DetailStats;
-pub use self::drain::{DrainState, DrainView};
-use self::flush_sync::FlushSync;
-use self::keeper_counts::KeeperCounts;
-use self::key_reports::{DroppedKeys, FailedWrites};
-pub use self::levels::{LevelsView, NamespaceView};
-use self::list_version::AdvertisedList;
-pub use self::live_levels::Levels;
-use self::live_levels::LiveLevels;
-pub(crate) use self::namespaces::NamespaceReads;
-pub use self::namespaces::NamespaceReport;
-use self::namespaces::{NamespaceSets, ShareConfig};
-use self::peers::PeerHealth;
-pub use self::portion::MemoryPortion;
-use self::prefix_support::PrefixSupport;
-pub use self::process::ProcessStats;
-pub(crate) use self::repair::REPAIR_QUEUE_BYTES_MAX;
-use self::repair::RepairState;
-use self::roles::PartitionRoles;
-use self::sampler::Sampler;
-use self::saved_copies::SavedCopies;
-pub use self::settings::{MemcachedCompatSettings, Namespace, Settings, TlsSettings, UnmetPolicy};
-use self::topology::TopologyCache;
-pub use self::topology::{Layout, Topology};
+use self::flush::{FlushSync, PrefixSupport};
+use self::members::{ALWAYS, AdvertisedList, PeerHealth, TopologyCache};
+pub use self::members::{Admission, DrainState, DrainView, Layout, LinkPermit, PeerAddresses, Topology};
+use self::persistence::SavedCopies;
+pub use self::persistence::{saved, snapshot};
+pub(crate) use self::settings::NamespaceReads;
+use self::settings::{KeeperCounts, LiveLevels, NamespaceSets, ShareConfig};
+pub use self::settings::{
+    Levels, LevelsView, MemcachedCompatSettings, MemoryPortion, Namespace, NamespaceReport, NamespaceView, Settings,
+    TlsSettings, UnmetPolicy,
+};
+pub use self::telemetry::{Counter, Counters, OWN_STATS, OwnStat, ProcessStats, StatInputs, StatSource};
+use self::telemetry::{CounterSets, DetailStats, DroppedKeys, FailedWrites, Sampler};
 use crate::clock::HybridClock;
 use crate::cluster::availability::Availability;
 use crate::cluster::membership::OtherRing;
@@ -154,7 +115,7 @@ pub(crate) struct Lifecycle {
     pub(crate) saved: Mutex<Option<SavedCopies>>,
     /// A client has requested a drain, and the control thread has not started it yet.
     pub(crate) drain_requested: AtomicBool,
-    departure: Mutex<drain::DepartureProgress>,
+    departure: Mutex<members::DepartureProgress>,
     pub(crate) stopping: AtomicBool,
 }
 

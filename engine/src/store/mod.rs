@@ -27,59 +27,20 @@
 //! record a read of it for eviction. A *stub* is the record of an item whose value is only on disk, and a
 //! *witness record* that of an item whose value only other replicas hold.
 
-mod accounting;
-mod balance;
-mod budget;
 mod change;
-mod classes;
-mod cold;
 mod config;
-mod context;
-mod counters;
-mod current;
 pub(crate) mod disk;
-mod evict;
-mod expiries;
 mod flush;
-mod ghost;
-mod handover;
 mod hash;
-mod hot;
-mod index;
-mod inspect;
-mod invalidations;
-mod large;
-mod layout;
-mod light;
-mod log;
 mod memory;
-mod metadata;
-mod namespaces;
-mod partitions;
-mod popularity;
-mod prefixes;
-mod queue;
-mod ranks;
-mod record;
-mod removals;
-mod reserved;
-mod segments;
+mod operations;
+mod records;
+mod replication;
 mod shard;
-mod shares;
-mod size_mix;
-mod spares;
 mod stats;
-mod stubs;
-mod sweep;
 mod sync;
-mod table;
-mod terms;
 #[cfg(test)]
 mod tests;
-mod tiering;
-mod watermarks;
-mod witnesses;
-mod write;
 
 use std::cell::Cell;
 use std::hint::black_box;
@@ -91,38 +52,30 @@ use memring_protocol::key::{Key, KeyRef, Partition, Token};
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 
-use self::budget::SharedPool;
 pub use self::change::{ApplyOutcome, EntryChange, ItemLookup, StoredEntry, UpdateOutcome};
-pub use self::classes::{CLASSES, ClassStats, class_bytes, class_of, item_size};
 pub use self::config::{MEMORY_LIMIT_MIN_BYTES, StoreConfig};
-use self::context::AccessContext;
-pub use self::current::CurrentEntry;
 use self::disk::Disks;
 pub use self::disk::{DiskConfig, DiskRead, DiskStats, DiskTier, LoadOutcome};
 use self::flush::FlushRegister;
-pub use self::handover::{AccessState, Handover, HandoverItem};
+pub use self::flush::Prefixes;
 pub(crate) use self::hash::entry_digest;
-pub use self::inspect::HotKey;
-use self::invalidations::InvalidationLog;
-use self::metadata::EvictionWatch;
-pub use self::metadata::{Evictions, ItemMetadata, MissReason};
-pub use self::namespaces::NamespaceStats;
-use self::namespaces::ShardNamespaces;
-pub(crate) use self::partitions::bucket_of;
-pub use self::partitions::{EntryPage, KnownEntries, MissingValue, VersionPage};
-pub use self::popularity::Heat;
-pub use self::prefixes::Prefixes;
-pub(crate) use self::ranks::{KeeperRanks, Rank};
-use self::shard::Shard;
-pub use self::shard::TOMBSTONE_TTL_MS;
-pub use self::shares::MemoryShare;
-use self::shares::NamespaceShares;
-pub use self::stats::StoreStats;
-use self::sweep::SweepState;
+pub use self::memory::MemoryShare;
+use self::memory::{NamespaceShares, SharedPool};
+pub(crate) use self::operations::bucket_of;
+pub use self::operations::{
+    AccessState, EntryPage, Handover, HandoverItem, HotKey, KnownEntries, MissingValue, VersionPage,
+};
+use self::records::{AccessContext, EvictionWatch, InvalidationLog};
+pub use self::records::{Evictions, ItemMetadata, ItemView, MissReason, PREFETCH_KEYS_MAX};
+pub use self::replication::Heat;
+pub(crate) use self::replication::{KeeperRanks, Rank};
+pub(crate) use self::shard::WitnessState;
+pub(crate) use self::shard::eviction::{QueueBalance, SMALL_QUEUE_DIVISOR};
+pub use self::shard::{CurrentEntry, TOMBSTONE_TTL_MS};
+use self::shard::{Shard, SweepState, WriteError};
+use self::stats::ShardNamespaces;
+pub use self::stats::{CLASSES, ClassStats, NamespaceStats, StoreStats, class_bytes, class_of, item_size};
 use self::sync::{Mutex, MutexGuard};
-pub use self::table::{ItemView, PREFETCH_KEYS_MAX};
-pub(crate) use self::witnesses::WitnessState;
-use self::write::WriteError;
 
 /// The least memory per shard: enough for a small queue of useful size.
 const SHARD_BYTES: usize = 16 << 20;

@@ -12,7 +12,7 @@ use memring_protocol::version::{Slot, Stamp, Version};
 
 use super::{Duration, Effect, START, Shared, SingleNode, command_of};
 use crate::replica::accept_replicate;
-use crate::state::topology::{Layout, TopologyPeer};
+use crate::state::members::{Layout, TopologyPeer};
 
 /// A node alone, and the config in which another one is about to take a part of its ring.
 fn with_joiner() -> (SingleNode, RingConfig) {

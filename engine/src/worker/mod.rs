@@ -57,7 +57,7 @@ use self::runtime::timers::{Timer, Timers};
 use crate::effect::{Effect, Ticket};
 use crate::now::{Mono, Now};
 use crate::report::StatusFormatter;
-use crate::state::topology::TopologyCache;
+use crate::state::members::TopologyCache;
 use crate::state::{Counters, NamespaceReads, Shared};
 use crate::store::{DiskRead, LoadOutcome};
 use crate::trace::{self, Tracer};

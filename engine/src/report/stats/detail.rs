@@ -4,7 +4,7 @@ use bytes::{BufMut, BytesMut};
 use memring_protocol::text::{ErrorReply, Response};
 
 use crate::state::Shared;
-use crate::state::details::PrefixCounts;
+use crate::state::telemetry::PrefixCounts;
 
 pub(super) fn respond(shared: &Shared, word: Option<&[u8]>) -> Response {
     match word {

@@ -17,7 +17,7 @@ use memring_protocol::text::{ErrorReply, Response};
 
 pub use self::namespaces::NamespaceRow;
 use crate::state::Shared;
-use crate::state::list_version::{self, ListVersion};
+use crate::state::members::{DIGEST_STAT, ListVersion, VERSION_STAT};
 
 /// The answer to `version`: the memcached whose protocol this is. Clients decide by it what they may send: libmemcached
 /// takes a server below 1.6 for one with very old errors. `memring --version` and the log's first line have memring's
@@ -78,7 +78,7 @@ pub(crate) fn counts(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
     let mut counts = summable(shared, now);
     let ListVersion { version, digest } = shared.cluster.advertised_list.lock().list;
     // Earlier releases read only the first 127 counts, so those of namespaces come last.
-    counts.extend([(list_version::VERSION.to_owned(), version.into()), (list_version::DIGEST.to_owned(), digest)]);
+    counts.extend([(VERSION_STAT.to_owned(), version.into()), (DIGEST_STAT.to_owned(), digest)]);
     counts.extend(namespaces::counts(shared));
     counts
 }

@@ -4,8 +4,8 @@
 //! when it is switched off.
 
 use super::{ReportLines, put, yes_no};
-use crate::queue_balance::SMALL_QUEUE_DIVISOR;
 use crate::state::Shared;
+use crate::store::SMALL_QUEUE_DIVISOR;
 use crate::store::class_bytes;
 
 pub(super) fn lines(shared: &Shared) -> ReportLines {

@@ -14,7 +14,7 @@ use litemap::LiteMap;
 
 use super::address::{DiskAddr, Extent};
 use super::footer::END_BYTES;
-use crate::store::shares::MemoryShare;
+use crate::store::memory::MemoryShare;
 
 /// Bytes of a segment before its values.
 pub(crate) const HEADER_BYTES: usize = 4096;

@@ -7,8 +7,8 @@ use memring_protocol::version::Version;
 
 use super::{at, check_sound, config_of, item, key, version_at};
 use crate::store::hash::entry_digest;
-use crate::store::queue::Queue;
-use crate::store::ranks::{KeeperRanks, Rank};
+use crate::store::records::Queue;
+use crate::store::replication::{KeeperRanks, Rank};
 use crate::store::{Handover, MemoryShare, Store, StoreConfig};
 
 const MEMORY: usize = 8 << 20;

@@ -15,7 +15,7 @@ use super::found;
 use crate::control::Control;
 use crate::effect::{Effect, Ticket};
 use crate::now::Now;
-use crate::state::topology::TopologyPeer;
+use crate::state::members::TopologyPeer;
 use crate::state::{ProcessStats, Settings, Shared, Topology};
 use crate::store::StoreConfig;
 use crate::worker::{RejectReason, Worker};

@@ -23,7 +23,7 @@ use super::Commands;
 use super::flush_support::SupportCheck;
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
-use crate::state::flush_sync::FLUSH_SYNC_TTL;
+use crate::state::flush::FLUSH_SYNC_TTL;
 use crate::state::{Layout, Shared};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;

@@ -18,7 +18,7 @@ use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
 use crate::report::discovery::{config_text, node_list};
-use crate::state::list_version::{AdvertisedList, ListVersion};
+use crate::state::members::{AdvertisedList, ListVersion};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;

@@ -20,7 +20,7 @@ use crate::cluster::quorum::Slots;
 use crate::cluster::read::{ReadOp, ReadStep};
 use crate::now::{Mono, Now};
 use crate::replica::{self, ReadOptions};
-use crate::state::roles::LastWriter;
+use crate::state::copies::LastWriter;
 use crate::state::{Counters, Shared, Topology};
 use crate::store::MissReason;
 use crate::worker::runtime::purpose::KeyReadId;

@@ -19,7 +19,7 @@ use super::purpose::{Purpose, hops_of};
 use super::slab::{Slab, SlabKey};
 use crate::effect::Effect;
 use crate::now::Mono;
-use crate::state::peers::{CALL_TIMEOUT, ReplyStats};
+use crate::state::members::{CALL_TIMEOUT, ReplyStats};
 
 /// A call that has waited this long is checked: its peer may be silent by now.
 const CHECK_AFTER: Duration = Duration::from_millis(100);
@@ -257,7 +257,7 @@ fn slab_key(id: RequestId) -> SlabKey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::peers::PeerHealth;
+    use crate::state::members::PeerHealth;
 
     fn calls_of(thread: u16) -> Calls {
         Calls::new(thread, PeerHealth::default().replies_of(thread), 0)

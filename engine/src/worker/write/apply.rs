@@ -21,7 +21,7 @@ use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 use super::leader::LeaderWrite;
 use crate::cluster::lookup::{LeaderCopy, QuorumLookup};
 use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, mutate, with_token};
-use crate::state::roles::Term;
+use crate::state::copies::Term;
 use crate::store::EntryChange::Keep;
 use crate::store::{self, CurrentEntry, UpdateOutcome};
 use crate::worker::runtime::context::Context;

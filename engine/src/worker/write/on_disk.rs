@@ -9,7 +9,7 @@ use memring_protocol::message::{Acknowledgement, Mutation, MutationOutcome, Refu
 use memring_protocol::version::{Slot, Version};
 
 use super::leader::{Leader, LeaderWrite, WritePhase};
-use crate::state::roles::Term;
+use crate::state::copies::Term;
 use crate::store::ApplyOutcome;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;

@@ -18,7 +18,7 @@ use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot};
 
 use super::leader::Leader;
 use crate::cluster::quorum::{Quorum, QuorumState};
-use crate::state::roles::Term;
+use crate::state::copies::Term;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;

@@ -1,0 +1,56 @@
+//! Which replicas keep the last copies of a cold item (`--cold-replicas`).
+//!
+//! These *keepers* are the first replicas in the ring's order that are not away. Every node computes that for itself. If
+//! two nodes disagree for a moment, an item has a copy more or is a miss, but no answer is wrong.
+
+use memring_protocol::key::{Key, KeyRef, Partition};
+use memring_protocol::version::{Slot, Version};
+
+use crate::state::{Shared, Topology};
+
+impl Shared {
+    /// Whether some copies may be spare: whether any namespace has a number of cold replicas.
+    #[inline]
+    pub(crate) fn has_spares(&self) -> bool {
+        !self.keepers.by_namespace().is_empty()
+    }
+
+    /// Returns how many replicas keep this key when it is cold. Call it only if [`Shared::has_spares`].
+    pub(crate) fn keeper_count(&self, key: &[u8]) -> usize {
+        self.keepers.by_namespace()[self.store.namespace_of(key)].into()
+    }
+
+    /// Returns the other replica that most likely has a key's value, or `None` if all replicas keep it.
+    pub(crate) fn first_other_keeper(&self, topology: &Topology, key: KeyRef<'_>) -> Option<Slot> {
+        let replicas = topology.layout()?.replicas(key.partition());
+        let mut others = replicas.iter().copied().filter(|slot| Some(*slot) != topology.me());
+        others
+            .find(|slot| self.is_usable(topology, *slot))
+            .filter(|_| self.keeper_count(key.as_bytes()) < replicas.len())
+    }
+
+    /// Returns the replica to query first for a key that this node lacks and may have evicted. The leader's copy is known
+    /// to be current even if it is the last one, while two other replicas that lack the key would agree on a miss.
+    #[cold]
+    pub(crate) fn preferred_leader(&self, topology: &Topology, partition: Partition) -> Option<Slot> {
+        let leader = self.store.leader_after_eviction(partition)?;
+        (self.is_usable(topology, leader) && !self.is_slow(topology, leader)).then_some(leader)
+    }
+
+    /// Lets the store drop this node's spare copy of a write that it has made, if all keepers have stored that write.
+    pub(crate) fn release_if_kept(
+        &self,
+        topology: &Topology,
+        key: &Key,
+        version: Version,
+        has_stored: impl Fn(Slot) -> bool,
+    ) {
+        let Some(layout) = topology.layout() else { return };
+        let ahead = layout.replicas(key.partition()).iter().copied().take_while(|slot| Some(*slot) != topology.me());
+        let count = self.keeper_count(key.as_bytes());
+        let keepers = ahead.filter(|slot| self.is_usable(topology, *slot)).take(count);
+        if keepers.filter(|slot| has_stored(*slot)).count() == count {
+            self.store.mark_held_elsewhere(&key.into(), version);
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! What other replicas lack: *hints* (notes of missed writes), and what anti-entropy (comparing copies) has found.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::AtomicUsize;
+
+use memring_protocol::key::{Key, Partition};
+use memring_protocol::version::{Slot, Version};
+use parking_lot::Mutex;
+
+use crate::cluster::hints::Hints;
+use crate::cluster::repair::Agreements;
+use crate::state::settings::Settings;
+
+/// The memory limit of the repair queue: some 100,000 short keys. Later comparisons find again what did not fit.
+pub(crate) const REPAIR_QUEUE_BYTES_MAX: usize = 16 << 20;
+
+/// The state of hinted handoff and anti-entropy that the workers share with the control thread.
+pub(crate) struct RepairState {
+    pub(crate) hints: Mutex<Hints>,
+    /// What other replicas were found to lack. These entries are kept and sent like hints, but at their own pace, and
+    /// an evicted entry is dropped.
+    pub(crate) queue: Mutex<Hints>,
+    /// The replicas and partitions for which a hint was dropped, and which anti-entropy must therefore compare.
+    pub(crate) hint_gaps: Mutex<BTreeSet<(Slot, Partition)>>,
+    /// Up to which stamp other replicas agree with this one.
+    pub(crate) agreements: Mutex<Agreements>,
+    /// Partitions that are due for a comparison because of a known risk, or that differ.
+    pub(crate) pending: AtomicUsize,
+}
+
+impl RepairState {
+    pub(crate) fn new(settings: &Settings) -> Self {
+        Self {
+            hints: Mutex::new(match settings.hint_disk_bytes {
+                0 => Hints::new(settings.hint_memory_bytes),
+                disk_bytes => Hints::with_disk(settings.hint_memory_bytes, disk_bytes),
+            }),
+            queue: Mutex::new(Hints::new(REPAIR_QUEUE_BYTES_MAX)),
+            hint_gaps: Mutex::default(),
+            agreements: Mutex::default(),
+            pending: AtomicUsize::new(0),
+        }
+    }
+
+    /// Records that a replica has missed a write: with a hint or, if the hints are full, by marking the partition for
+    /// comparison.
+    pub(crate) fn keep_hint(&self, target: Slot, key: &Key, version: Version) {
+        let kept = self.hints.lock().keep(target, key, version);
+        if !kept {
+            self.hint_gaps.lock().insert((target, key.partition()));
+        }
+    }
+
+    pub(crate) fn has_queued_for(&self, target: Slot, partition: Partition) -> bool {
+        let repairs = self.queue.lock().has_any(target, partition);
+        repairs || self.hints.lock().has_any(target, partition)
+    }
+}

@@ -1,0 +1,225 @@
+//! This node's role in each partition: whether its copy is *synced* (complete), and who takes the partition's writes.
+//!
+//! A replica becomes the leader by a *takeover*, and then orders the writes for a *term*, which a *ballot* numbers. In
+//! the takeover a majority of the replicas *promise* to refuse lower ballots. A *slot* is a member's number.
+
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
+use std::time::Duration;
+
+use memring_protocol::key::{PARTITIONS, Partition};
+use memring_protocol::version::{Ballot, Slot};
+
+use crate::now::Mono;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Term {
+    pub(crate) ballot: Ballot,
+    /// Whether this node's copy equalled those of a majority when the term began. If so, it has the newest version of
+    /// every key, and need not query the other replicas before it changes one.
+    pub(crate) digests_match: bool,
+}
+
+/// One atomic per partition in each list, so that all threads read them without a lock.
+#[derive(Debug)]
+pub(crate) struct PartitionRoles {
+    synced: Box<[AtomicBool]>,
+    copy_ids: Box<[AtomicU64]>,
+    ballots: Box<[AtomicU64]>,
+    digests_match: Box<[AtomicBool]>,
+    taking_over: Box<[AtomicBool]>,
+    /// The replica that answered the last write of this node's clients, and when: see [`LastWriter`].
+    writer: Box<[AtomicU64]>,
+    /// How many changes this node has ordered, and how many of them it has answered. Both wrap around.
+    changes_begun: Box<[AtomicU32]>,
+    changes_ended: Box<[AtomicU32]>,
+    /// How often a peer has consulted the copy to learn its newest versions. It wraps around.
+    consultations: Box<[AtomicU32]>,
+    lost_copies: AtomicU64,
+}
+
+/// The replica that takes a partition's writes, as far as this node knows, and when it last answered one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct LastWriter {
+    pub(crate) slot: Slot,
+    answered: Mono,
+}
+
+impl LastWriter {
+    /// Whether the replica has just answered a write of this node's clients, which other replicas may not have yet.
+    /// Reads at level one go there then, even if another replica is nearer or faster. Querying replicas for writes in
+    /// flight would cost every get a message.
+    pub(crate) fn is_ahead(&self, now: Mono) -> bool {
+        self.answered != Mono(0) && now.since(self.answered) < AHEAD_FOR
+    }
+
+    /// Packs the time into the upper bits and the slot's number into the lower ones.
+    fn pack(self) -> u64 {
+        self.answered.0 << SLOT_BITS | u64::from(self.slot.number())
+    }
+
+    fn unpack(packed: u64) -> Option<Self> {
+        let slot = Slot::new((packed & ((1 << SLOT_BITS) - 1)) as u16)?;
+        Some(Self { slot, answered: Mono(packed >> SLOT_BITS) })
+    }
+}
+
+/// Bits for the number of a slot, or of none.
+const SLOT_BITS: u32 = 16;
+
+const NO_WRITER: u64 = u16::MAX as u64;
+
+/// How long other replicas may lack a write: far longer than one message takes, and short beside the time between two
+/// writes of a partition.
+const AHEAD_FOR: Duration = Duration::from_millis(250);
+
+impl PartitionRoles {
+    pub(crate) fn new() -> Self {
+        let flags = || (0..PARTITIONS).map(|_| AtomicBool::new(false)).collect();
+        let numbers = || (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect();
+        let counters = || (0..PARTITIONS).map(|_| AtomicU32::new(0)).collect();
+        Self {
+            synced: flags(),
+            copy_ids: numbers(),
+            ballots: numbers(),
+            digests_match: flags(),
+            taking_over: flags(),
+            writer: (0..PARTITIONS).map(|_| AtomicU64::new(NO_WRITER)).collect(),
+            changes_begun: counters(),
+            changes_ended: counters(),
+            consultations: counters(),
+            lost_copies: AtomicU64::new(0),
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_synced(&self, partition: Partition) -> bool {
+        self.synced[partition.index()].load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_synced(&self, partition: Partition, synced: bool) {
+        if self.synced[partition.index()].swap(synced, Ordering::AcqRel) && !synced {
+            self.lost_copies.fetch_add(1, Ordering::Release);
+        }
+    }
+
+    /// How often a copy has ceased to be synced. A thread that sees the new count also sees the copy's new state.
+    pub(crate) fn lost_copies(&self) -> u64 {
+        self.lost_copies.load(Ordering::Acquire)
+    }
+
+    /// Marks the copy as synced under a new id, by which other replicas notice that it was rebuilt.
+    pub(crate) fn set_copied(&self, partition: Partition, copy: u64) {
+        self.copy_ids[partition.index()].store(copy, Ordering::Release);
+        self.set_synced(partition, true);
+    }
+
+    /// The id that the copy got when it last became synced.
+    pub(crate) fn copy(&self, partition: Partition) -> u64 {
+        self.copy_ids[partition.index()].load(Ordering::Acquire)
+    }
+
+    pub(crate) fn term(&self, partition: Partition) -> Option<Term> {
+        let ballot = Ballot(self.ballots[partition.index()].load(Ordering::Acquire));
+        let digests_match = self.digests_match[partition.index()].load(Ordering::Acquire);
+        (ballot != Ballot::NONE).then_some(Term { ballot, digests_match })
+    }
+
+    /// Starts a term. A reader may see the old ballot with the new `digests_match`. That does no harm: the store has
+    /// promised the new ballot by then, and refuses the old one.
+    pub(crate) fn set_term(&self, partition: Partition, term: Term) {
+        self.digests_match[partition.index()].store(term.digests_match, Ordering::Release);
+        self.ballots[partition.index()].store(term.ballot.0, Ordering::Release);
+    }
+
+    /// The term `ballot` is over. A later term that another thread has begun stays.
+    pub(crate) fn end_term(&self, partition: Partition, ballot: Ballot) {
+        let current = &self.ballots[partition.index()];
+        let _ = current.compare_exchange(ballot.0, 0, Ordering::AcqRel, Ordering::Acquire);
+    }
+
+    /// This node is no longer a replica of the partition, and leads no term of it.
+    pub(crate) fn forget(&self, partition: Partition) {
+        self.ballots[partition.index()].store(Ballot::NONE.0, Ordering::Release);
+        self.digests_match[partition.index()].store(false, Ordering::Release);
+        self.writer[partition.index()].store(NO_WRITER, Ordering::Relaxed);
+    }
+
+    /// True for the one thread that may take the partition over. False also if this node already leads a term above
+    /// `above`: another thread may have gained it, and a second takeover would refuse its writes.
+    pub(crate) fn claim_takeover(&self, partition: Partition, above: Ballot) -> bool {
+        if self.taking_over[partition.index()].swap(true, Ordering::AcqRel) {
+            return false;
+        }
+        let leads = self.term(partition).is_some_and(|current| current.ballot > above);
+        if leads {
+            self.end_takeover(partition);
+        }
+        !leads
+    }
+
+    pub(crate) fn end_takeover(&self, partition: Partition) {
+        self.taking_over[partition.index()].store(false, Ordering::Release);
+    }
+
+    /// Counts a change that this node orders, or an entry whose copies it restores. Call it before the change is stored.
+    pub(crate) fn begin_change(&self, partition: Partition) {
+        self.changes_begun[partition.index()].fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Counts a change that is on a majority, was left to its coordinator, or was given up.
+    pub(crate) fn end_change(&self, partition: Partition) {
+        self.changes_ended[partition.index()].fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// The number of ended changes. As long as `changes_begun` equals it, no change has been in flight since this call.
+    pub(crate) fn changes_ended(&self, partition: Partition) -> u32 {
+        self.changes_ended[partition.index()].load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn changes_begun(&self, partition: Partition) -> u32 {
+        self.changes_begun[partition.index()].load(Ordering::SeqCst)
+    }
+
+    /// Counts a leader's lookup or a recovering replica's fetch. Call it before the copy is read.
+    pub(crate) fn note_consultation(&self, partition: Partition) {
+        self.consultations[partition.index()].fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(crate) fn consultations(&self, partition: Partition) -> u32 {
+        self.consultations[partition.index()].load(Ordering::SeqCst)
+    }
+
+    /// The replica that took the partition's writes when this node last heard: its leader, if there is one.
+    pub(crate) fn writer(&self, partition: Partition) -> Option<LastWriter> {
+        LastWriter::unpack(self.writer[partition.index()].load(Ordering::Relaxed))
+    }
+
+    /// Records the leader that another replica has named. Time 0 means that it has not answered a write yet.
+    pub(crate) fn set_writer(&self, partition: Partition, slot: Slot) {
+        self.note_written(partition, slot, Mono(0));
+    }
+
+    pub(crate) fn note_written(&self, partition: Partition, slot: Slot, now: Mono) {
+        self.writer[partition.index()].store(LastWriter { slot, answered: now }.pack(), Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partition_that_was_just_taken_over_is_not_taken_over_again() {
+        let (roles, partition) = (PartitionRoles::new(), Partition::all().next().expect("there are partitions"));
+        let (first, later) = (Ballot(1 << 20), Ballot(2 << 20));
+        assert!(roles.claim_takeover(partition, Ballot::NONE));
+        assert!(!roles.claim_takeover(partition, Ballot::NONE), "another thread is at it");
+        roles.set_term(partition, Term { ballot: first, digests_match: true });
+        roles.end_takeover(partition);
+        assert!(!roles.claim_takeover(partition, Ballot::NONE), "another thread has done it");
+        assert!(roles.claim_takeover(partition, first), "a later term is requested");
+        roles.end_takeover(partition);
+        roles.end_term(partition, first);
+        assert!(roles.claim_takeover(partition, later));
+    }
+}

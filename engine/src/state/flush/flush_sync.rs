@@ -1,0 +1,101 @@
+//! Keeps a leader that has missed a flush from writing on top of flushed data, such as by an `append` to an old value.
+//!
+//! A member's *flush state* (the flushes that it knows) is *fresh* here for [`FLUSH_SYNC_TTL`] after this node queried
+//! for it. A replica orders writes only while it has a fresh state from a majority of the partition's replicas, itself
+//! included. A flush is acknowledged once a majority of every partition's replicas has it, and the others have been
+//! silent for longer than that time. The two majorities overlap, so a leader has either learned of the flush or
+//! stopped. A read needs no such care: at quorum it meets a replica that knows the flush, and then goes to the leader.
+//!
+//! The control thread pings replicas in use often enough. After an idle period, the first write queries them itself.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use memring_protocol::key::Partition;
+use memring_protocol::level::majority;
+use memring_protocol::version::{SLOTS_MAX, Slot};
+
+use crate::now::Mono;
+use crate::state::{Shared, Topology};
+
+/// How long a member's flush state stays fresh, from when it was queried. Nine pings in a row to a member in use may
+/// get lost.
+pub(crate) const FLUSH_SYNC_TTL: Duration = Duration::from_secs(1);
+
+/// Until when each member's flush state is fresh, on this process's monotonic clock.
+#[derive(Debug)]
+pub(crate) struct FlushSync {
+    /// The minimum over all members, so that most writes check one number.
+    all: AtomicU64,
+    /// By slot, which is a member's number.
+    each: Box<[AtomicU64]>,
+}
+
+impl FlushSync {
+    pub(crate) fn new() -> Self {
+        Self { all: AtomicU64::new(0), each: (0..SLOTS_MAX).map(|_| AtomicU64::new(0)).collect() }
+    }
+
+    /// Records that a member has sent its flush state, in reply to a query sent at `sent`.
+    pub(crate) fn note(&self, slot: Slot, sent: Mono) {
+        self.each[slot.index()].fetch_max(sent.after(FLUSH_SYNC_TTL).0, Ordering::Relaxed);
+    }
+
+    /// Forgets all members: in another ring the slots belong to others.
+    pub(crate) fn forget(&self) {
+        self.all.store(0, Ordering::Relaxed);
+        self.each.iter().for_each(|until| until.store(0, Ordering::Relaxed));
+    }
+
+    /// Updates the time for all members. `others` are the members without this node.
+    pub(crate) fn update_all(&self, others: impl Iterator<Item = Slot>) {
+        let until = others.map(|slot| self.each[slot.index()].load(Ordering::Relaxed)).min();
+        self.all.store(until.unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_fresh(&self, now: Mono, slot: Slot) -> bool {
+        now.0 <= self.each[slot.index()].load(Ordering::Relaxed)
+    }
+}
+
+impl Shared {
+    /// Whether this node has a fresh flush state from a majority of the partition's replicas. It must be a replica
+    /// itself.
+    #[inline]
+    pub(crate) fn is_flush_synced(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
+        now.0 <= self.flush_sync.all.load(Ordering::Relaxed) || self.is_majority_flush_synced(now, topology, partition)
+    }
+
+    #[cold]
+    fn is_majority_flush_synced(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
+        let (Some(layout), me) = (topology.layout(), topology.me()) else { return false };
+        let replicas = layout.replicas(partition);
+        let fresh = replicas.iter().filter(|replica| Some(**replica) == me || self.flush_sync.is_fresh(now, **replica));
+        fresh.count() >= majority(replicas.len())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_are_in_touch_for_as_long_as_each_of_them_is() {
+        let (touch, slots) = (FlushSync::new(), [1, 2].map(|number| Slot::new(number).expect("a slot")));
+        let all = |touch: &FlushSync| touch.all.load(Ordering::Relaxed);
+        touch.note(slots[0], Mono(5_000_000));
+        touch.update_all(slots.into_iter());
+        assert_eq!(all(&touch), 0);
+        touch.note(slots[1], Mono(4_000_000));
+        touch.update_all(slots.into_iter());
+        assert_eq!(all(&touch), 5_000_000);
+        // An answer that was overtaken is no news.
+        touch.note(slots[0], Mono(1_000_000));
+        assert!(touch.is_fresh(Mono(6_000_000), slots[0]) && !touch.is_fresh(Mono(6_000_001), slots[0]));
+        assert!(touch.is_fresh(Mono(5_000_000), slots[1]) && !touch.is_fresh(Mono(5_000_001), slots[1]));
+        touch.update_all(std::iter::empty());
+        assert_eq!(all(&touch), u64::MAX, "nobody else");
+        touch.forget();
+        assert!(all(&touch) == 0 && !touch.is_fresh(Mono(1), slots[0]));
+    }
+}

@@ -1,0 +1,60 @@
+//! Reads, merges and exchanges a node's table of prefix flushes. Each row invalidates the older items under a prefix.
+
+use std::sync::Arc;
+
+use memring_protocol::message::{FetchReply, PrefixReply, PrefixRequest, Request};
+use memring_protocol::prefix_flush::{PrefixTable, PrefixTableError};
+
+use crate::state::Shared;
+
+impl Shared {
+    /// The table of prefix flushes as versioned bytes, for a file. Its times are the wall clock's, which the next run
+    /// begins with.
+    pub fn export_prefix_flushes(&self) -> Vec<u8> {
+        let ahead = self.wall_ahead();
+        self.store.prefixes().table().map_times(|at| ahead.to_wall(at)).export()
+    }
+
+    /// Merges a table that [`Shared::export_prefix_flushes`] has written.
+    pub fn import_prefix_flushes(&self, bytes: &[u8]) -> Result<(), PrefixTableError> {
+        PrefixTable::import(bytes).map(|table| self.merge_prefixes(&table))
+    }
+
+    /// Merges prefix flushes. Later stamps of this node are above them.
+    pub(crate) fn merge_prefixes(&self, table: &PrefixTable) {
+        self.clock.observe(table.latest());
+        self.store.merge_prefixes(table);
+    }
+
+    /// Builds a request that gives a peer these flushes, and returns the peer's table if it differs from this node's.
+    pub(crate) fn prefix_request(&self, table: PrefixTable) -> Request {
+        Request::Prefixes(Box::new(PrefixRequest { table, digest: self.store.prefixes().digest() }))
+    }
+
+    pub(crate) fn answer_prefix_request(&self, request: &PrefixRequest) -> Box<PrefixReply> {
+        self.merge_prefixes(&request.table);
+        let own = self.store.prefixes();
+        let table = if own.digest() == request.digest { PrefixTable::default() } else { (**own.table()).clone() };
+        let support = self.topology().layout().map(|layout| self.cluster.prefix_support.of_members(&layout.config));
+        // The flush state is read after the table, so that it covers what the table has dropped for it.
+        let (flush, latest) = (self.store.flush(), self.clock.latest());
+        Box::new(PrefixReply { table, flush, latest, support: support.unwrap_or_default() })
+    }
+
+    pub(crate) fn merge_prefix_reply(&self, reply: &PrefixReply) {
+        self.merge_flush(reply.flush);
+        self.merge_prefixes(&reply.table);
+    }
+
+    /// The table of prefix flushes, if a prefix is pending.
+    pub fn pending_prefixes(&self) -> Option<Arc<PrefixTable>> {
+        Some(Arc::clone(self.store.prefixes().table())).filter(|table| !table.is_empty())
+    }
+
+    pub(crate) fn merge_flushes_of(&self, page: &FetchReply) {
+        self.merge_flush(page.flush);
+        if let Some(table) = &page.prefixes {
+            self.merge_prefixes(table);
+        }
+    }
+}

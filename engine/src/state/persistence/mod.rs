@@ -1,0 +1,8 @@
+//! The state's persistence.
+
+mod disks;
+pub mod saved;
+mod saved_copies;
+pub mod snapshot;
+
+pub use self::saved_copies::SavedCopies;

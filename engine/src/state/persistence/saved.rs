@@ -1,0 +1,307 @@
+//! The sections that a ring member saves at a planned stop, and loads in its next run.
+//!
+//! ```text
+//! section     tag u8, body. A reader that does not know a tag must not use any of the sections.
+//! 1 stop      the first section: codec of SavedCopies
+//! 2 entries   one after another: kind u8 (0 item, 1 tombstone, 2 item whose value is in the file of values, 3 witness
+//!             record), ballot u64, and an item as in `snapshot`, with its times in cluster time. A witness record has
+//!             the length of the value that it lacks in place of the last access.
+//! 3 marks     for each saved partition: number u16, promised ballot u64, eviction mark (ballot u64, stamp u64)
+//! ```
+//!
+//! All numbers are little-endian. A *ballot* numbers a leader's term, and an *eviction mark* bounds the versions that a
+//! copy has evicted. After the restart, recovery assumes that this node has never had a version above the mark that it
+//! lacks now. A silently lost entry would break that. So nothing is used if a section is missing, and an entry that
+//! cannot be loaded raises the mark.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use memring_protocol::codec;
+use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, ItemMarks, WallOffset};
+use memring_protocol::key::{KeyRef, PARTITIONS, Partition};
+use memring_protocol::ring::NodeName;
+use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
+use parking_lot::Mutex;
+
+pub use super::saved_copies::SavedCopies;
+use super::snapshot::{self, ItemHead, PAGE_BYTES, RestoreStats, SnapshotPage};
+use crate::state::Shared;
+use crate::store::{AccessState, ApplyOutcome, Handover, HandoverItem, WitnessState};
+
+const STOP: u8 = 1;
+const ENTRIES: u8 = 2;
+const MARKS: u8 = 3;
+
+const ITEM: u8 = 0;
+const TOMBSTONE: u8 = 1;
+const ON_DISK: u8 = 2;
+const WITNESS: u8 = 3;
+
+/// Bytes of a section with one large value before the head of its item: tag, kind and ballot.
+pub const BEFORE_ITEM_BYTES: usize = 10;
+
+const MARK_BYTES: usize = 26;
+
+/// A lost value counts as evicted, and recovery does not fetch evicted versions again. So if more than one in this many
+/// values on disk is lost, it is better to drop the copies and fetch everything.
+const LOST_VALUES_ONE_IN: u64 = 100;
+
+/// Why saved sections cannot be used.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum LoadError {
+    /// A section that this release would not write.
+    #[error("it has a section that this release cannot read")]
+    Section,
+    /// The sections were saved by the node with this name.
+    #[error("it belongs to the node {0}")]
+    Owner(NodeName),
+    /// Sections are missing.
+    #[error("it is incomplete")]
+    Incomplete,
+    /// How many values are lost, of how many.
+    #[error("{0} of its {1} values on disk are lost")]
+    Values(u64, u64),
+}
+
+/// Makes the sections of a node that was [sealed](crate::control::Control::seal), so that it takes no more writes.
+pub struct SectionWriter<'a> {
+    shared: &'a Shared,
+    saved: SavedCopies,
+    handover: Option<Handover>,
+    /// How many partitions have had their tombstones and on-disk items written; `None` after the last section.
+    partitions_done: Option<usize>,
+    sections: Sections,
+}
+
+#[derive(Default)]
+struct Sections {
+    full: VecDeque<SnapshotPage>,
+    open: SnapshotPage,
+}
+
+impl<'a> SectionWriter<'a> {
+    /// Begins with the section that describes the stop.
+    pub fn new(shared: &'a Shared, saved: SavedCopies) -> Self {
+        let mut first = SnapshotPage::default();
+        first.bytes.put_u8(STOP);
+        codec::encode(&saved, &mut first.bytes).expect("a ring config and the partitions fit into a control message");
+        let sections = Sections { full: [first].into(), ..Sections::default() };
+        Self { shared, saved, handover: Some(Handover::default()), partitions_done: Some(0), sections }
+    }
+
+    /// Does one step of three phases: items in memory, then tombstones and items on disk, then the marks. Returns false
+    /// when all are done.
+    fn write_more(&mut self) -> bool {
+        let Self { shared: Shared { store, .. }, saved, sections, .. } = self;
+        if let Some(handover) = &mut self.handover {
+            let put = |exported: &HandoverItem<'_>| {
+                if saved.partitions.binary_search(&exported.partition).is_ok() {
+                    sections.put_item(exported);
+                }
+            };
+            if !store.hand_over(saved.at, handover, put) {
+                self.handover = None;
+            }
+            return true;
+        }
+        let Some(partitions_done) = self.partitions_done.take() else { return false };
+        if let Some(partition) = saved.partitions.get(partitions_done) {
+            let put = |key: &[u8], entry: &Entry, witness| sections.put_valueless(key, entry, witness);
+            store.hand_over_valueless(saved.at, *partition, put);
+            self.partitions_done = Some(partitions_done + 1);
+            return true;
+        }
+        sections.close();
+        // The marks come last, because a disk's writer may have evicted values in the meantime.
+        let mut marks = SnapshotPage::default();
+        marks.bytes.put_u8(MARKS);
+        for partition in &saved.partitions {
+            let mark = store.eviction_mark(*partition);
+            marks.bytes.put_u16_le(partition.number());
+            for number in [store.promised(*partition).0, mark.ballot.0, mark.stamp.0] {
+                marks.bytes.put_u64_le(number);
+            }
+        }
+        sections.full.push_back(marks);
+        true
+    }
+}
+
+impl Iterator for SectionWriter<'_> {
+    type Item = SnapshotPage;
+
+    fn next(&mut self) -> Option<SnapshotPage> {
+        while self.sections.full.is_empty() && self.write_more() {}
+        self.sections.full.pop_front()
+    }
+}
+
+impl Sections {
+    fn put_item(&mut self, exported: &HandoverItem<'_>) {
+        let head = ItemHead::of(exported, WallOffset(0));
+        if let Some(value) = exported.item.large_value() {
+            let mut own = SnapshotPage { items: 0, bytes: BytesMut::new(), value };
+            put_head(&mut own, ITEM, exported.version.ballot, &head);
+            return self.full.push_back(own);
+        }
+        put_head(&mut self.open, ITEM, exported.version.ballot, &head);
+        exported.item.copy_value(&mut self.open.bytes);
+        self.close_if_full();
+    }
+
+    fn put_valueless(&mut self, key: &[u8], entry: &Entry, witness: Option<WitnessState>) {
+        let (kind, flags, cas, expiry, marks) = match &entry.body {
+            Body::Item(item) => {
+                (if witness.is_some() { WITNESS } else { ON_DISK }, item.flags, item.cas, item.expiry, item.marks)
+            }
+            Body::Tombstone => (TOMBSTONE, 0, 0, Expiry::NEVER, ItemMarks::NONE),
+        };
+        let reads = witness.map_or(AccessState::default(), |WitnessState { value_len, is_promoted, frequency }| {
+            AccessState { promoted: is_promoted, fetched: false, frequency, accessed_s: value_len as u32 }
+        });
+        let head = ItemHead { key, stamp: entry.version.stamp, reads, marks, value_len: 0, flags, cas, expiry };
+        put_head(&mut self.open, kind, entry.version.ballot, &head);
+        self.close_if_full();
+    }
+
+    fn close_if_full(&mut self) {
+        if self.open.bytes.len() >= PAGE_BYTES {
+            self.close();
+        }
+    }
+
+    fn close(&mut self) {
+        self.full.extend(Some(std::mem::take(&mut self.open)).filter(|section| !section.bytes.is_empty()));
+    }
+}
+
+fn put_head(section: &mut SnapshotPage, kind: u8, ballot: Ballot, head: &ItemHead<'_>) {
+    if section.bytes.is_empty() {
+        section.bytes.put_u8(ENTRIES);
+    }
+    section.bytes.put_u8(kind);
+    section.bytes.put_u64_le(ballot.0);
+    head.put(&mut section.bytes);
+    section.items += u64::from(matches!(kind, ITEM | ON_DISK));
+}
+
+/// Loads sections, on any number of threads, before the node has a ring and after its disks were read.
+///
+/// The time of the stop stands for the present: this node's clock may be wrong until it has heard the others.
+pub struct SectionLoader<'a> {
+    shared: &'a Shared,
+    saved: SavedCopies,
+    marks: Mutex<Option<Vec<u8>>>,
+    on_disk: AtomicU64,
+    lost_on_disk: AtomicU64,
+}
+
+impl<'a> SectionLoader<'a> {
+    /// Takes the first section.
+    pub fn new(shared: &'a Shared, first: &[u8]) -> Result<Self, LoadError> {
+        let body = first.strip_prefix(&[STOP]).ok_or(LoadError::Section)?;
+        let saved: SavedCopies = codec::decode_all(body).map_err(|_| LoadError::Section)?;
+        if saved.config.check().is_err() || !saved.partitions.is_sorted() {
+            return Err(LoadError::Section);
+        }
+        if saved.name != shared.settings().name {
+            return Err(LoadError::Owner(saved.name));
+        }
+        // No write is known to be on all replicas (*settled*) yet, so the store keeps tombstones and marks evictions.
+        saved.partitions.iter().for_each(|partition| shared.store.set_settled(*partition, Stamp::ZERO));
+        Ok(Self { shared, saved, marks: Mutex::new(None), on_disk: AtomicU64::new(0), lost_on_disk: AtomicU64::new(0) })
+    }
+
+    /// Takes any other section. `value` is that of its only item, if it is not in `section`. Items that are loaded
+    /// later are evicted later.
+    pub fn load(&self, section: &[u8], value: &Bytes) -> Result<RestoreStats, LoadError> {
+        let mut restored = RestoreStats::default();
+        match section.split_first() {
+            Some((&ENTRIES, mut entries)) => {
+                while !entries.is_empty() {
+                    self.load_entry(&mut entries, value, &mut restored).ok_or(LoadError::Section)?;
+                }
+            }
+            Some((&MARKS, marks)) if marks.len() == self.saved.partitions.len() * MARK_BYTES => {
+                *self.marks.lock() = Some(marks.to_vec());
+            }
+            _ => return Err(LoadError::Section),
+        }
+        Ok(restored)
+    }
+
+    fn load_entry<'b>(&self, entries: &mut &'b [u8], value: &'b Bytes, restored: &mut RestoreStats) -> Option<()> {
+        let (kind, ballot) = (entries.try_get_u8().ok()?, Ballot(entries.try_get_u64_le().ok()?));
+        let (key, entry, reads) = snapshot::take(entries, value)?;
+        self.saved.partitions.binary_search(&key.partition()).ok()?;
+        let entry = EntryRef { version: Version { ballot, ..entry.version }, ..entry };
+        let (store, now) = (&self.shared.store, self.saved.at);
+        let applied = match kind {
+            ITEM => store.inherit(now, &key, &entry, reads),
+            TOMBSTONE => store.apply(now, key, None, EntryRef { body: BodyRef::Tombstone, ..entry }),
+            ON_DISK => self.load_stub(&key, &entry),
+            WITNESS if entry.value_len() == 0 => {
+                let AccessState { promoted: is_promoted, frequency, accessed_s: value_len, .. } = reads;
+                store.apply_witness(
+                    now,
+                    &key,
+                    &entry,
+                    WitnessState { value_len: value_len as usize, is_promoted, frequency },
+                )
+            }
+            _ => return None,
+        };
+        if applied != ApplyOutcome::Stored {
+            store.raise_eviction_mark(key.partition(), EvictionMark::of(entry.version));
+        }
+        restored.items += u64::from(matches!(kind, ITEM | ON_DISK));
+        restored.too_large += u64::from(applied == ApplyOutcome::TooLarge);
+        Some(())
+    }
+
+    fn load_stub(&self, key: &KeyRef<'_>, entry: &EntryRef<'_>) -> ApplyOutcome {
+        let (store, now) = (&self.shared.store, self.saved.at);
+        let is_found = store.confirm_unverified(now, &key.to_key(), &entry.to_entry());
+        self.on_disk.fetch_add(1, Ordering::Relaxed);
+        self.lost_on_disk.fetch_add(u64::from(!is_found), Ordering::Relaxed);
+        // The caller treats every outcome but `Stored` as an eviction, so `OutOfMemory` also stands for a lost value.
+        if store.version(now, *key, false) == Some(entry.version) {
+            ApplyOutcome::Stored
+        } else {
+            ApplyOutcome::OutOfMemory
+        }
+    }
+
+    /// Hands the copies to the node's [`Control`](crate::control::Control), which must be created afterwards, or clears
+    /// them if they are unusable. `is_complete` means that every section was loaded.
+    pub fn finish(self, is_complete: bool) -> Result<(), LoadError> {
+        let Self { shared, saved, marks, on_disk, lost_on_disk } = self;
+        let (on_disk, lost) = (on_disk.into_inner(), lost_on_disk.into_inner());
+        let outcome = match marks.into_inner().filter(|_| is_complete) {
+            None => Err(LoadError::Incomplete),
+            Some(_) if lost * LOST_VALUES_ONE_IN > on_disk => Err(LoadError::Values(lost, on_disk)),
+            Some(marks) => restore_marks(shared, &marks),
+        };
+        if outcome.is_ok() {
+            shared.clock.observe(saved.latest);
+            *shared.lifecycle.saved.lock() = Some(saved);
+        } else {
+            Partition::all().for_each(|partition| shared.store.clear_partition(partition));
+        }
+        outcome
+    }
+}
+
+fn restore_marks(shared: &Shared, marks: &[u8]) -> Result<(), LoadError> {
+    for mut fields in marks.chunks_exact(MARK_BYTES) {
+        let partition = Partition::new(fields.get_u16_le()).ok_or(LoadError::Section)?;
+        shared.store.raise_promised(partition, Ballot(fields.get_u64_le()));
+        let mark = EvictionMark { ballot: Ballot(fields.get_u64_le()), stamp: Stamp(fields.get_u64_le()) };
+        shared.store.raise_eviction_mark(partition, mark);
+    }
+    Ok(())
+}
+
+const _: () = assert!(PARTITIONS as usize * MARK_BYTES < snapshot::PAGE_BYTES_MAX);

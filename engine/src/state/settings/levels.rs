@@ -1,0 +1,198 @@
+//! Resolves the *level* of a key: how many copies a read or write waits for (`one`, `quorum`, `all` or a number).
+//!
+//! The request's own level comes first, then that of the key's namespace, then the node's, then the default. N is the
+//! number of replicas. A *hint* is a note that a replica has missed a write. With *sloppy* quorums, hints may stand in
+//! for the copies of replicas that are down. An empty key stands for all keys without a namespace.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use memring_protocol::key::{Key, KeyRef};
+use memring_protocol::level::{Level, majority};
+use memring_protocol::message::Mutation;
+use serde::Serialize;
+
+use super::live_levels::Levels;
+use super::startup::UnmetPolicy;
+use crate::cluster::mutation::is_unordered_at_one;
+use crate::state::Shared;
+use crate::state::members::Topology;
+
+/// The levels of a node, as `/api/cluster` shows them.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct LevelsView {
+    /// How many copies a read queries.
+    pub read: String,
+    /// How many copies a write waits for.
+    pub write: String,
+    /// What a read answers when too few replicas respond: miss or error.
+    pub unmet: &'static str,
+    /// Whether hints count as copies of sets and deletes.
+    pub sloppy: bool,
+    /// Levels for keys with certain prefixes.
+    pub namespaces: Vec<NamespaceView>,
+}
+
+/// The levels of one namespace.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct NamespaceView {
+    /// The beginning of its keys. Bytes other than visible ASCII are escaped.
+    pub prefix: String,
+    /// As [`LevelsView::read`].
+    pub read: String,
+    /// As [`LevelsView::write`].
+    pub write: String,
+}
+
+impl Shared {
+    /// The configured levels in force.
+    pub fn levels(&self) -> Arc<Levels> {
+        self.levels.current()
+    }
+
+    /// Replaces the levels for the requests that start from now on.
+    pub fn set_levels(&self, levels: Levels) {
+        self.levels.allowed_single_copies.store(self.has_allowed_single_copies(), Ordering::Relaxed);
+        self.levels.replace(levels);
+    }
+
+    /// Whether the levels let one replica acknowledge a write, or did so before a reload.
+    pub(crate) fn has_allowed_single_copies(&self) -> bool {
+        let (levels, topology) = (self.levels(), self.topology());
+        let mut prefixes = levels.namespaces.iter().map(|namespace| &namespace.prefix[..]).chain([&b""[..]]);
+        let allows = levels.sloppy || prefixes.any(|prefix| self.write_level(&topology, prefix).is_one());
+        allows || self.levels.allowed_single_copies.load(Ordering::Relaxed)
+    }
+
+    #[inline(always)]
+    pub(crate) fn read_level(&self, topology: &Topology, key: &[u8]) -> Level {
+        self.levels.read(key).unwrap_or_else(|| default_level(topology))
+    }
+
+    /// Whether the local copy alone can answer a read: one copy is enough, it is complete, and this node stays a
+    /// replica after the ring change under way, if any. Other nodes may have finished that change already, and then no
+    /// longer send their writes to a departing replica.
+    #[inline(always)]
+    pub(crate) fn can_read_locally(&self, topology: &Topology, key: KeyRef<'_>, level: Option<Level>) -> bool {
+        let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return false };
+        let (partition, replicas) = (key.partition(), layout.replicas(key.partition()));
+        let level = level.unwrap_or_else(|| self.read_level(topology, key.as_bytes()));
+        level.needed(replicas.len()) == 1
+            && replicas.contains(&me)
+            && layout.next_replicas(partition).is_none_or(|next| next.contains(&me))
+            && self.counts_in_quorum(topology, partition)
+    }
+
+    #[inline(always)]
+    pub(crate) fn write_level(&self, topology: &Topology, key: &[u8]) -> Level {
+        self.levels.write(key).unwrap_or_else(|| default_level(topology))
+    }
+
+    /// Returns how many copies a write waits for. More than there are replicas means that the level can never be met.
+    /// With sloppy quorums and too few usable replicas, one copy is enough for a plain set or delete, which does not
+    /// depend on the old item, and the other replicas get hints.
+    pub(crate) fn copies_needed(&self, topology: &Topology, key: &Key, level: Level, mutation: &Mutation) -> usize {
+        let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(key.partition()));
+        // `Confirm` is a read through the leader. It changes nothing, so the write level does not apply to it.
+        let needed = if *mutation == Mutation::Confirm { 1 } else { level.needed(replicas.len()) };
+        let can_be_sloppy = self.levels.is_sloppy() && needed > 1 && needed <= replicas.len();
+        if can_be_sloppy && is_unordered_at_one(mutation) {
+            let usable = replicas.iter().filter(|slot| self.is_usable(topology, **slot)).count();
+            if usable < needed.max(majority(replicas.len())) {
+                return 1;
+            }
+        }
+        needed
+    }
+
+    /// Whether all reads and writes are at level one, unless a request specifies more.
+    pub(crate) fn needs_only_one_copy(&self, topology: &Topology) -> bool {
+        let levels = self.levels();
+        let mut prefixes = levels.namespaces.iter().map(|namespace| &namespace.prefix[..]).chain([&b""[..]]);
+        prefixes.all(|key| self.read_level(topology, key).is_one() && self.write_level(topology, key).is_one())
+    }
+
+    pub(crate) fn levels_view(&self, topology: &Topology) -> LevelsView {
+        let levels = self.levels();
+        let namespaces = levels.namespaces.iter().map(|namespace| NamespaceView {
+            prefix: namespace.prefix.escape_ascii().to_string(),
+            read: self.read_level(topology, &namespace.prefix).to_string(),
+            write: self.write_level(topology, &namespace.prefix).to_string(),
+        });
+        LevelsView {
+            read: self.read_level(topology, b"").to_string(),
+            write: self.write_level(topology, b"").to_string(),
+            unmet: match levels.unmet {
+                UnmetPolicy::Miss => "miss",
+                UnmetPolicy::Error => "error",
+            },
+            sloppy: levels.sloppy,
+            namespaces: namespaces.collect(),
+        }
+    }
+
+    /// The node's levels that need more than `replicas` copies, in words. At the start they were checked against the
+    /// node's own `--replicas`, but the ring may have fewer.
+    pub(crate) fn levels_above(&self, replicas: u8) -> Vec<String> {
+        self.levels().above(replicas)
+    }
+}
+
+/// Quorum; but one if N is 2: a quorum of two is both copies, so one crash would stop all writes.
+fn default_level(topology: &Topology) -> Level {
+    match topology.layout() {
+        Some(layout) if layout.config.replicas == 2 => Level::One,
+        _ => Level::Quorum,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use memring_protocol::ring::NodeName;
+
+    use super::*;
+    use crate::state::settings::startup::{Namespace, Settings};
+
+    fn level(word: &str) -> Option<Level> {
+        Some(word.parse().expect("a level"))
+    }
+
+    fn shared() -> Arc<Shared> {
+        let namespace =
+            |prefix: &[u8], read, write| Namespace { prefix: prefix.to_vec(), read, write, ..Namespace::default() };
+        Shared::new(Settings {
+            read: level("2"),
+            write: level("5"),
+            namespaces: vec![
+                namespace(b"a", level("one"), level("4")),
+                namespace(b"a:b", None, level("all")),
+                namespace(b"\xff\t", None, None),
+            ],
+            ..Settings::single_node(NodeName::new("n1").expect("a legal name"))
+        })
+    }
+
+    #[test]
+    fn the_longest_prefix_decides_and_what_it_leaves_open_is_the_nodes() {
+        let (shared, topology) = (shared(), Topology::default());
+        for (key, read, write) in [
+            (&b"b"[..], "2", "5"),
+            (b"a", "one", "4"),
+            (b"a:", "one", "4"),
+            (b"a:b", "2", "all"),
+            (b"a:bc", "2", "all"),
+            (b"\xff\tx", "2", "5"),
+        ] {
+            let levels = (shared.read_level(&topology, key), shared.write_level(&topology, key));
+            assert_eq!((levels.0.to_string(), levels.1.to_string()), (read.to_owned(), write.to_owned()), "{key:?}");
+        }
+    }
+
+    #[test]
+    fn what_a_ring_can_never_meet_is_named() {
+        let shared = shared();
+        assert_eq!(shared.levels_above(5), [""; 0]);
+        assert_eq!(shared.levels_above(4), ["--write 5"]);
+        assert_eq!(shared.levels_above(1), ["--read 2", "--write 5", "namespace \"a\": write = 4"]);
+    }
+}

@@ -1,0 +1,91 @@
+//! The prefix flushes that a store applies, and the progress of removing their entries.
+//!
+//! A prefix flush hides the entries with one key prefix that were written up to its *stamp* (a logical time). Nodes
+//! share a table of these flushes, and remove the hidden entries in *passes* over the hash tables of the index.
+//!
+//! When a flush leaves the shared table, its remaining entries would become visible again. So it still applies here, as
+//! an *ending* flush, until a full pass that began afterwards is complete.
+
+use std::sync::Arc;
+
+use memring_protocol::prefix_flush::PrefixTable;
+use memring_protocol::version::Stamp;
+
+/// The prefix flushes of a store at one time. Readers share it, so a change replaces it.
+#[derive(Debug)]
+pub struct Prefixes {
+    table: Arc<PrefixTable>,
+    digest: u64,
+    /// Flushes that have left the table, and whose last pass is not complete.
+    ending: PrefixTable,
+    newest: Stamp,
+}
+
+impl Prefixes {
+    /// The table that the node shares with others.
+    pub fn table(&self) -> &Arc<PrefixTable> {
+        &self.table
+    }
+
+    /// The digest of that table.
+    pub fn digest(&self) -> u64 {
+        self.digest
+    }
+
+    pub(crate) fn new(table: PrefixTable, ending: PrefixTable) -> Self {
+        let newest = table.newest().max(ending.newest()).unwrap_or(Stamp::ZERO);
+        Self { digest: table.digest(), table: Arc::new(table), ending, newest }
+    }
+
+    pub(crate) fn ending(&self) -> &PrefixTable {
+        &self.ending
+    }
+
+    /// Returns the highest stamp that any of the flushes covers.
+    pub(crate) fn newest(&self) -> Stamp {
+        self.newest
+    }
+
+    /// Returns the highest stamp that a prefix flush covers for this key.
+    pub(crate) fn floor_of(&self, key: &[u8]) -> Stamp {
+        self.table.floor_of(key).max(self.ending.floor_of(key)).unwrap_or(Stamp::ZERO)
+    }
+}
+
+/// The progress of passes over the index's hash tables. A pass begins at the current table and wraps around.
+#[derive(Debug, Default)]
+pub(crate) struct ReclaimPasses {
+    /// The number of tables that were handed out.
+    steps: u64,
+    /// The step at which the newest pass began.
+    begun: Option<u64>,
+    /// The step at which the last pass of the ending flushes began.
+    last_begun: Option<u64>,
+}
+
+impl ReclaimPasses {
+    /// Begins a pass. `is_last` means that flushes have ended and wait for this pass.
+    pub(super) fn begin(&mut self, is_last: bool) {
+        self.begun = Some(self.steps);
+        if is_last {
+            self.last_begun = self.begun;
+        }
+    }
+
+    /// Returns true, once, when the ending flushes have had their last pass.
+    pub(super) fn take_last_complete(&mut self, tables: u64) -> bool {
+        self.last_begun.take_if(|begun| self.steps - *begun >= tables).is_some()
+    }
+
+    /// Returns the next of `tables` tables to search. The previous one must have been searched.
+    pub(crate) fn next_table(&mut self, tables: u64) -> Option<u64> {
+        self.begun.take_if(|begun| self.steps - *begun >= tables);
+        self.begun?;
+        self.steps += 1;
+        Some(self.steps % tables)
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.begun.is_some()
+    }
+}

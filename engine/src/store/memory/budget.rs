@@ -1,0 +1,185 @@
+//! How shards divide the memory limit. Each takes its *budget*, the bytes that it may use, from a shared pool, and
+//! returns what it does not need. Its *share* is the limit divided by the number of shards.
+//!
+//! A budget grows with the shard's contents. Small values spread evenly over the shards. Large values are few, so one
+//! shard may hold three times as much as another. A shard may therefore exceed its equal share by the size of its large
+//! values while the pool has free memory. It is always entitled to its share: if that is lent out, it overdraws the
+//! pool, and its thread then shrinks other shards until the debt is repaid.
+
+use std::sync::Arc;
+
+use crate::store::sync::{AtomicBool, AtomicUsize, Mutex, Ordering};
+
+/// The memory that one shard may use. Every change goes through the pool, so the budgets and the pool's balance always
+/// add up to the limit.
+pub(crate) struct Budget {
+    pool: Arc<SharedPool>,
+    bytes: usize,
+    share: usize,
+    has_debt: bool,
+}
+
+impl Budget {
+    pub(crate) fn new(pool: &Arc<SharedPool>, share: usize) -> Self {
+        Self { pool: Arc::clone(pool), bytes: 0, share, has_debt: false }
+    }
+
+    pub(crate) fn pool(&self) -> &SharedPool {
+        &self.pool
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the shard's equal share of the limit, to which the budget may always grow.
+    pub(crate) fn share(&self) -> usize {
+        self.share
+    }
+
+    pub(crate) fn set_share(&mut self, share: usize) {
+        self.share = share;
+    }
+
+    /// Grows towards `bytes`, as far as the pool has free memory.
+    pub(crate) fn grow_to(&mut self, bytes: usize) {
+        self.bytes += self.pool.take_free(bytes.saturating_sub(self.bytes));
+    }
+
+    /// Grows to at least `bytes`, and overdraws the pool if necessary.
+    pub(crate) fn overdraw_to(&mut self, bytes: usize) {
+        if bytes > self.bytes {
+            self.has_debt |= self.pool.take(bytes - self.bytes);
+            self.bytes = bytes;
+        }
+    }
+
+    pub(crate) fn lower_to(&mut self, bytes: usize) {
+        if bytes < self.bytes {
+            self.pool.give(self.bytes - bytes);
+            self.bytes = bytes;
+        }
+    }
+
+    /// Returns whether the shard has overdrawn the pool since the last call.
+    #[inline]
+    pub(crate) fn take_debt(&mut self) -> bool {
+        std::mem::take(&mut self.has_debt)
+    }
+}
+
+/// The memory that shards take their budgets from. Its lock is the innermost one, and is held for a few additions.
+pub(crate) struct SharedPool {
+    limit_bytes: AtomicUsize,
+    balance: Mutex<Balance>,
+    /// Whether a large value found too little memory since the shards last returned their unused budget.
+    has_shortage: AtomicBool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Balance {
+    /// Bytes that are in no shard's budget.
+    free: usize,
+    /// Bytes by which the pool is overdrawn.
+    debt: usize,
+    /// Bytes by which the budgets still exceed a lowered limit.
+    excess: usize,
+}
+
+impl SharedPool {
+    pub(crate) fn new(limit_bytes: usize) -> Self {
+        let balance = Balance { free: limit_bytes, debt: 0, excess: 0 };
+        let (balance, has_shortage) = (Mutex::new(balance), AtomicBool::new(false));
+        Self { limit_bytes: AtomicUsize::new(limit_bytes), balance, has_shortage }
+    }
+
+    pub(crate) fn limit_bytes(&self) -> usize {
+        self.limit_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Changes the limit. After a reduction, returned memory pays off the excess before it can be taken again.
+    pub(crate) fn set_limit(&self, limit_bytes: usize) {
+        let mut balance = self.balance.lock();
+        let before = self.limit_bytes.swap(limit_bytes, Ordering::Relaxed);
+        if limit_bytes < before {
+            let less = before - limit_bytes;
+            let at_once = less.min(balance.free);
+            balance.free -= at_once;
+            balance.excess += less - at_once;
+        } else {
+            balance.give(limit_bytes - before);
+        }
+    }
+
+    /// Takes `bytes`, and overdraws the pool if necessary. Returns whether it did.
+    fn take(&self, bytes: usize) -> bool {
+        let mut balance = self.balance.lock();
+        let available = bytes.min(balance.free);
+        balance.free -= available;
+        balance.debt += bytes - available;
+        available < bytes
+    }
+
+    /// Takes up to `bytes` without overdrawing, and returns how many it took.
+    fn take_free(&self, bytes: usize) -> usize {
+        let mut balance = self.balance.lock();
+        let available = bytes.min(balance.free);
+        balance.free -= available;
+        available
+    }
+
+    /// Records that a large value found too little memory. Returns whether the flag was clear.
+    pub(crate) fn flag_shortage(&self) -> bool {
+        !self.has_shortage.swap(true, Ordering::Relaxed)
+    }
+
+    /// Returns whether a large value found too little memory since the last call.
+    pub(crate) fn take_shortage(&self) -> bool {
+        self.has_shortage.load(Ordering::Relaxed) && self.has_shortage.swap(false, Ordering::Relaxed)
+    }
+
+    fn give(&self, bytes: usize) {
+        self.balance.lock().give(bytes);
+    }
+
+    pub(crate) fn debt(&self) -> usize {
+        self.balance.lock().debt
+    }
+
+    pub(crate) fn excess(&self) -> usize {
+        self.balance.lock().excess
+    }
+}
+
+impl Balance {
+    fn give(&mut self, bytes: usize) {
+        let debt = bytes.min(self.debt);
+        let excess = (bytes - debt).min(self.excess);
+        self.debt -= debt;
+        self.excess -= excess;
+        self.free += bytes - debt - excess;
+        debug_assert!(self.free == 0 || self.debt + self.excess == 0, "memory is free only when nothing is owed");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_given_back_pays_what_is_owed_then_what_exceeds_the_limit() {
+        let shared_pool = SharedPool::new(100);
+        assert!(!shared_pool.take(70));
+        assert_eq!((shared_pool.take_free(40), shared_pool.take_free(1)), (30, 0));
+        assert!(shared_pool.take(20));
+        shared_pool.set_limit(90);
+        assert_eq!((shared_pool.debt(), shared_pool.excess()), (20, 10));
+        shared_pool.give(25);
+        assert_eq!((shared_pool.debt(), shared_pool.excess()), (0, 5));
+        shared_pool.set_limit(100);
+        assert_eq!((shared_pool.excess(), shared_pool.take_free(100), shared_pool.limit_bytes()), (0, 5, 100));
+        shared_pool.give(100);
+        shared_pool.set_limit(40);
+        assert_eq!((shared_pool.excess(), shared_pool.take_free(100)), (0, 40));
+    }
+}

@@ -1,0 +1,125 @@
+//! The memory use, minimum and maximum of each namespace. They are counted for the process, not per shard.
+//!
+//! Eviction takes first from a namespace above its maximum, then from the one furthest above its minimum, and last from
+//! those below their minimum. So memory that a namespace does not use is available to all others.
+
+use crate::store::sync::{AtomicUsize, Ordering};
+
+/// The minimum and maximum memory of a namespace, in bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct MemoryShare {
+    /// While the namespace uses less, others are evicted first.
+    pub min: usize,
+    /// While the namespace uses more, it is evicted first.
+    pub max: usize,
+}
+
+impl MemoryShare {
+    /// No minimum and no maximum.
+    pub const NONE: Self = Self { min: 0, max: usize::MAX };
+
+    /// Scales a share of a total of `from` to a total of `to`.
+    pub(crate) fn scaled(self, from: usize, to: usize) -> Self {
+        let part = |bytes: usize| (bytes.min(from) as u128 * to as u128 / from as u128) as usize;
+        Self { min: part(self.min), max: if self.max < from { part(self.max) } else { usize::MAX } }
+    }
+}
+
+/// The index of the pseudo-namespace of the keys that match no prefix.
+pub(crate) const DEFAULT_NAMESPACE: usize = 0;
+
+/// Maps keys to namespaces, and tracks each namespace's use of memory against its share.
+pub(crate) struct NamespaceShares {
+    /// The prefixes with the indexes of their namespaces, the longest first.
+    prefixes: Box<[(Box<[u8]>, usize)]>,
+    /// By namespace index.
+    accounts: Box<[ShareAccount]>,
+}
+
+struct ShareAccount {
+    used: AtomicUsize,
+    min: AtomicUsize,
+    max: AtomicUsize,
+}
+
+impl NamespaceShares {
+    /// Creates one namespace for each prefix, from index 1 on. Index 0 is for all other keys.
+    pub(crate) fn new(prefixes: &[Vec<u8>]) -> Self {
+        let mut sorted: Vec<(Box<[u8]>, usize)> =
+            prefixes.iter().enumerate().map(|(index, prefix)| (prefix.as_slice().into(), index + 1)).collect();
+        // Of two equal prefixes, the last one wins.
+        sorted.sort_by_key(|(prefix, namespace)| std::cmp::Reverse((prefix.len(), *namespace)));
+        let account = || ShareAccount { used: 0.into(), min: 0.into(), max: usize::MAX.into() };
+        Self { prefixes: sorted.into(), accounts: (0..=prefixes.len()).map(|_| account()).collect() }
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.accounts.len()
+    }
+
+    pub(crate) fn namespace_of(&self, key: &[u8]) -> usize {
+        let longest_match = self.prefixes.iter().find(|(prefix, _)| key.starts_with(prefix));
+        longest_match.map_or(DEFAULT_NAMESPACE, |(_, namespace)| *namespace)
+    }
+
+    pub(crate) fn of(&self, namespace: usize) -> MemoryShare {
+        let ShareAccount { min, max, .. } = &self.accounts[namespace];
+        MemoryShare { min: min.load(Ordering::Relaxed), max: max.load(Ordering::Relaxed) }
+    }
+
+    pub(crate) fn set(&self, namespace: usize, share: MemoryShare) {
+        self.accounts[namespace].min.store(share.min, Ordering::Relaxed);
+        self.accounts[namespace].max.store(share.max, Ordering::Relaxed);
+    }
+
+    /// Records that a shard's bytes in a namespace have changed from `from` to `to`.
+    pub(crate) fn update_usage(&self, namespace: usize, from: usize, to: usize) {
+        // The addition wraps, so it also subtracts.
+        self.accounts[namespace].used.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
+    }
+
+    /// Returns the bytes by which a namespace would exceed its maximum with `more` bytes added.
+    pub(crate) fn excess(&self, namespace: usize, more: usize) -> usize {
+        let account = &self.accounts[namespace];
+        let used = account.used.load(Ordering::Relaxed);
+        used.saturating_add(more).saturating_sub(account.max.load(Ordering::Relaxed))
+    }
+
+    /// Returns a namespace's eviction priority. The highest is evicted first.
+    pub(crate) fn rank(&self, namespace: usize) -> (usize, isize) {
+        let account = &self.accounts[namespace];
+        let above_min = account.used.load(Ordering::Relaxed) as isize - account.min.load(Ordering::Relaxed) as isize;
+        (self.excess(namespace, 0), above_min)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_prefix_selects_the_namespace() {
+        let shares = NamespaceShares::new(&[b"a".to_vec(), b"a:b".to_vec(), b"a".to_vec()]);
+        for (key, namespace) in [(&b"b"[..], 0), (b"a", 3), (b"a:", 3), (b"a:bc", 2), (b"", 0)] {
+            assert_eq!(shares.namespace_of(key), namespace, "{key:?}");
+        }
+    }
+
+    #[test]
+    fn who_is_above_its_maximum_gives_way_first_then_who_is_furthest_above_its_minimum() {
+        let shares = NamespaceShares::new(&[b"a".to_vec(), b"b".to_vec(), b"c".to_vec()]);
+        shares.set(1, MemoryShare { min: 50, max: usize::MAX });
+        shares.set(2, MemoryShare { min: 0, max: 20 });
+        let order = |used: [usize; 4]| {
+            used.iter().enumerate().for_each(|(namespace, &used)| shares.update_usage(namespace, 0, used));
+            let mut addrs = [0, 1, 2, 3];
+            addrs.sort_by_key(|&namespace| std::cmp::Reverse(shares.rank(namespace)));
+            used.iter().enumerate().for_each(|(namespace, &used)| shares.update_usage(namespace, used, 0));
+            addrs
+        };
+        assert_eq!(order([30, 60, 15, 20]), [0, 3, 2, 1]);
+        assert_eq!(order([30, 90, 21, 20]), [2, 1, 0, 3]);
+        assert_eq!(order([0, 40, 20, 1]), [2, 3, 0, 1]);
+        assert_eq!((shares.excess(2, 20), shares.excess(2, 21), shares.excess(0, usize::MAX)), (0, 1, 0));
+    }
+}

@@ -1,0 +1,27 @@
+//! Lets memory that lies outside the store count against its limit.
+
+use memring_protocol::entry::UnixMillis;
+use memring_protocol::key::Partition;
+
+use crate::store::Store;
+
+impl Store {
+    /// Changes the memory that the caller uses within the limit from `old_bytes` to `new_bytes`, and evicts what no
+    /// longer fits. Each shard pays an equal part.
+    pub(crate) fn reserve_external(&self, now: UnixMillis, old_bytes: usize, new_bytes: usize) {
+        let shards = self.shards.len();
+        // The first partitions lie in one shard each.
+        for partition in Partition::all().take(shards) {
+            self.with_shard(now, partition, |shard, ctx| {
+                shard.fixed_bytes = shard.fixed_bytes + new_bytes.div_ceil(shards) - old_bytes.div_ceil(shards);
+                // Large values may put a shard above its share. It evicts only if the whole store is full.
+                let needed = shard.used();
+                shard.budget.grow_to(needed);
+                if shard.used() > shard.budget.bytes() {
+                    let budget = shard.budget.bytes();
+                    shard.shrink_towards(ctx, budget, usize::MAX);
+                }
+            });
+        }
+    }
+}

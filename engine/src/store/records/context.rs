@@ -1,0 +1,48 @@
+//! The time and flush state that one access to the store works with.
+
+use memring_protocol::entry::UnixMillis;
+use memring_protocol::key::KeyRef;
+use memring_protocol::version::Stamp;
+
+use super::record::Record;
+use crate::store::flush::{Floors, FlushRegister};
+
+/// The time and flush state of one access to the store, which decide whether a record is dead.
+#[derive(Clone, Copy)]
+pub(crate) struct AccessContext<'a> {
+    /// Cluster time.
+    pub(crate) now: UnixMillis,
+    pub(crate) floors: Floors<'a>,
+    /// Whether evicted items are recorded for a watcher.
+    pub(crate) watches_evictions: bool,
+}
+
+impl AccessContext<'_> {
+    #[inline]
+    pub(crate) fn is_flushed(self, record: Record<'_>) -> bool {
+        record.stamp() <= self.floors.highest && covers_record(self.floors.register, record)
+    }
+
+    #[inline]
+    pub(crate) fn flushes(self, key: &KeyRef<'_>, stamp: Stamp) -> bool {
+        stamp <= self.floors.highest && covers_key(self.floors.register, key, stamp)
+    }
+
+    /// Returns whether a record is flushed or expired. No reader sees it then, and it stays only until it is reclaimed.
+    #[inline(always)]
+    pub(crate) fn is_dead(self, record: Record<'_>) -> bool {
+        self.is_flushed(record) || record.is_expired(self.now)
+    }
+}
+
+#[cold]
+#[inline(never)]
+fn covers_record(register: &FlushRegister, record: Record<'_>) -> bool {
+    record.stamp() <= register.floor_of(record.partition(), record.key())
+}
+
+#[cold]
+#[inline(never)]
+fn covers_key(register: &FlushRegister, key: &KeyRef<'_>, stamp: Stamp) -> bool {
+    stamp <= register.floor_of(key.partition(), key.as_bytes())
+}

@@ -1,0 +1,161 @@
+//! Computes the size of a *record* (an entry in memory) and encodes its *head*: the fixed fields, the optional fields
+//! and the key. The *tag* is the head's first field, with one bit for each optional field. `Record` decodes it.
+
+use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks};
+use memring_protocol::key::KeyRef;
+
+use super::record::{
+    ACCESS_AT, AccessHistory, DISK_ONLY, EXPIRY_BYTES, FETCHED, FIXED_BYTES, FREQUENCY_SHIFT, HAS_BALLOT, HAS_CAS,
+    HAS_DISK, HAS_EXPIRY, HAS_FLAGS, HAS_LARGE, HAS_LONG, HAS_MARKS, KEY_LEN_AT, OPTIONAL_BITS, STAMP_AT, TERM_AT,
+    TOKEN_AT, TOMBSTONE, TermRef, VALUE_LEN_AT, WITNESS, optional_len, write_field,
+};
+use crate::store::disk::Extent;
+
+/// Where a record's value is stored in memory.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ValueStorage {
+    Log,
+    /// Among the large values, under this number.
+    Large(u32),
+}
+
+/// The tag and the sizes of a record that is about to be written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct RecordLayout {
+    tag: u16,
+    /// Bytes of the head, which is contiguous.
+    pub(crate) head_len: usize,
+    /// Bytes of the value in the log.
+    pub(crate) value_len: usize,
+}
+
+impl RecordLayout {
+    /// Returns the layout of an entry. Its value is stored outside the log if `is_large`.
+    #[inline]
+    pub(crate) fn of(key: &KeyRef<'_>, entry: &EntryRef<'_>, term: TermRef, is_large: bool) -> Self {
+        let mut tag = if matches!(term, TermRef::Inline(_)) { HAS_BALLOT } else { 0 };
+        let mut value_len = 0;
+        match &entry.body {
+            BodyRef::Tombstone => tag |= TOMBSTONE,
+            BodyRef::Item(item) => {
+                let set = |bit: u16, is_set: bool| if is_set { bit } else { 0 };
+                value_len = if is_large { 0 } else { item.value.len() };
+                tag |= set(HAS_FLAGS, item.flags != 0)
+                    // Every write but a touch makes the cas token equal to the stamp, and then it is not stored.
+                    | set(HAS_CAS, item.cas != entry.version.stamp.0)
+                    | set(HAS_EXPIRY, item.expiry != Expiry::NEVER)
+                    | set(HAS_MARKS, item.marks != ItemMarks::NONE)
+                    | set(HAS_LONG, value_len > usize::from(u16::MAX))
+                    | set(HAS_LARGE, is_large);
+            }
+        }
+        Self { tag, head_len: FIXED_BYTES + optional_len(tag) + key.len(), value_len }
+    }
+
+    /// Adds a disk address to the layout. With `disk_only`, the record is a stub without a value.
+    pub(crate) fn on_disk(self, key: &KeyRef<'_>, disk_only: bool) -> Self {
+        let cleared = if disk_only { HAS_LONG | HAS_LARGE } else { 0 };
+        let tag = self.tag & !cleared | HAS_DISK | if disk_only { DISK_ONLY } else { 0 };
+        let value_len = if disk_only { 0 } else { self.value_len };
+        Self { tag, head_len: FIXED_BYTES + optional_len(tag) + key.len(), value_len }
+    }
+
+    /// Turns the layout of an item with an empty value into that of a witness record.
+    pub(crate) fn as_witness(self) -> Self {
+        debug_assert!(self.has_value() && self.value_len == 0);
+        Self { tag: self.tag | WITNESS, ..self }
+    }
+
+    /// Whether it is an item whose value is in memory.
+    pub(crate) fn has_value(&self) -> bool {
+        self.tag & (TOMBSTONE | DISK_ONLY) == 0
+    }
+
+    pub(crate) fn is_witness(&self) -> bool {
+        self.tag & WITNESS == WITNESS
+    }
+
+    pub(crate) fn expires(&self) -> bool {
+        self.tag & HAS_EXPIRY != 0
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.head_len + self.value_len
+    }
+
+    /// Encodes the head into the first [`RecordLayout::head_len`] bytes. `entry` must be the one that the layout was
+    /// computed for.
+    #[inline]
+    pub(super) fn write_head(&self, into: &mut [u8], key: &KeyRef<'_>, entry: &EntryRef<'_>, fields: &HeadFields<'_>) {
+        let into = &mut into[..self.head_len];
+        let (fixed, mut rest) = into.split_first_chunk_mut::<FIXED_BYTES>().expect("a head has the fixed fields");
+        let AccessHistory { fetched, frequency, accessed_s } = fields.history;
+        let tag = self.tag | if fetched { FETCHED } else { 0 } | u16::from(frequency) << FREQUENCY_SHIFT;
+        write_field(fixed, 0, tag.to_le_bytes());
+        fixed[KEY_LEN_AT] = key.len() as u8;
+        write_field(fixed, VALUE_LEN_AT, (self.value_len as u16).to_le_bytes());
+        write_field(fixed, ACCESS_AT, accessed_s.to_le_bytes());
+        write_field(fixed, TOKEN_AT, key.digest().token().0.to_le_bytes());
+        let number = if let TermRef::Number(number) = fields.term { number } else { 0 };
+        write_field(fixed, TERM_AT, number.to_le_bytes());
+        write_field(fixed, STAMP_AT, entry.version.stamp.0.to_le_bytes());
+        if self.tag & OPTIONAL_BITS != 0 {
+            rest = self.write_optional(rest, entry, fields);
+        }
+        rest.copy_from_slice(key.as_bytes());
+    }
+
+    #[cold]
+    fn write_optional<'a>(
+        &self,
+        mut into: &'a mut [u8],
+        entry: &EntryRef<'_>,
+        fields: &HeadFields<'_>,
+    ) -> &'a mut [u8] {
+        let mut put = |field: &[u8]| {
+            let (at, rest) = std::mem::take(&mut into).split_at_mut(field.len());
+            at.copy_from_slice(field);
+            into = rest;
+        };
+        if let TermRef::Inline(ballot) = fields.term {
+            put(&ballot.0.to_le_bytes());
+        }
+        if let BodyRef::Item(item) = &entry.body {
+            if self.tag & HAS_FLAGS != 0 {
+                put(&item.flags.to_le_bytes());
+            }
+            if self.tag & HAS_CAS != 0 {
+                put(&item.cas.to_le_bytes());
+            }
+            if let Some(millis) = item.expiry.unix_millis() {
+                put(&millis.to_le_bytes()[..EXPIRY_BYTES]);
+            }
+            if self.tag & HAS_MARKS != 0 {
+                put(&[item.marks.bits()]);
+            }
+            if self.tag & HAS_LONG != 0 {
+                put(&((self.value_len >> 16) as u16).to_le_bytes());
+            }
+            if self.tag & HAS_LARGE != 0
+                && let ValueStorage::Large(number) = fields.storage
+            {
+                put(&number.to_le_bytes());
+            }
+            if let Some(Extent { addr, value_len }) = fields.disk {
+                put(&addr.0.to_le_bytes());
+                put(&value_len.to_le_bytes());
+            }
+        }
+        into
+    }
+}
+
+/// The fields of a record's head that do not come from its entry.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct HeadFields<'a> {
+    pub(crate) term: TermRef,
+    pub(super) storage: ValueStorage,
+    /// Set only if the layout has a disk address.
+    pub(crate) disk: Option<&'a Extent>,
+    pub(crate) history: AccessHistory,
+}

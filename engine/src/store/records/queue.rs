@@ -1,0 +1,211 @@
+//! The queues of a shard and their logs: one each for tombstones, stubs and the witness records of values on other
+//! nodes' disks, and a small and a main one for each pool of items and for spare copies. A pool also has a light
+//! queue: a second small queue, for items that are far smaller than the others.
+//!
+//! A pool holds the items of one namespace that has a share of the memory. The first pool holds all other items. Its
+//! logs are inline in the shard, because every write uses them.
+
+use std::ops::{Index, IndexMut};
+
+use super::log::Log;
+use crate::store::memory::allocation;
+use crate::store::shard::eviction::SizeMix;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Queue(u16);
+
+impl Queue {
+    pub(crate) const TOMBSTONES: Self = Self(0);
+    /// The queue of stubs: the records of items whose values are only on disk.
+    pub(crate) const STUBS: Self = Self(1);
+    /// The queue of witness records whose items have probably moved to the disk of another replica.
+    pub(crate) const WITNESSES: Self = Self(2);
+    pub(crate) const SMALL: Self = Self(Self::ITEMS);
+    pub(crate) const MAIN: Self = Self(Self::ITEMS + 1);
+    /// The queues of spare copies, which belong to no pool.
+    pub(crate) const SPARE_SMALL: Self = Self(Self::ITEMS + 2);
+    pub(crate) const SPARE_MAIN: Self = Self(Self::ITEMS + 3);
+
+    /// The first number of a queue of items in memory.
+    const ITEMS: u16 = 3;
+
+    /// The number of the first pool's light queue. Those of all light queues are odd, like those of the small ones.
+    const LIGHT: u16 = 1 << 15 | 1;
+
+    /// Returns a pool's small queue, where new items are on probation.
+    pub(crate) const fn small(pool: usize) -> Self {
+        if pool == 0 { Self::SMALL } else { Self(2 * pool as u16 + Self::SPARE_SMALL.0) }
+    }
+
+    /// Returns a pool's main queue, which holds the promoted items.
+    pub(crate) const fn main(pool: usize) -> Self {
+        Self(Self::small(pool).0 + 1)
+    }
+
+    /// Returns a pool's light queue, where new items of far less than the typical size are on probation.
+    pub(crate) const fn light(pool: usize) -> Self {
+        Self(Self::LIGHT + 2 * pool as u16)
+    }
+
+    pub(crate) fn is_light(self) -> bool {
+        self.0 >= Self::LIGHT
+    }
+
+    /// Whether its items are on probation, which those of a light queue are too.
+    pub(crate) fn is_small(self) -> bool {
+        self.0 & 1 == 1 && self.0 >= Self::ITEMS
+    }
+
+    pub(crate) fn is_main(self) -> bool {
+        self.0 & 1 == 0 && self.0 >= Self::ITEMS
+    }
+
+    pub(crate) fn is_spare(self) -> bool {
+        self == Self::SPARE_SMALL || self == Self::SPARE_MAIN
+    }
+
+    /// Returns the pool that it belongs to, if any.
+    pub(crate) fn pool(self) -> Option<usize> {
+        let base = if self.is_light() { Self::LIGHT } else { Self::SPARE_SMALL.0 };
+        (self.0 >= Self::ITEMS && !self.is_spare()).then(|| usize::from(self.0.saturating_sub(base)) / 2)
+    }
+}
+
+/// A pool's light queue, and the sizes that decide which items enter it.
+struct LightQueue {
+    log: Log,
+    mix: SizeMix,
+}
+
+impl LightQueue {
+    fn new(pool: usize) -> Self {
+        Self { log: Log::new(Queue::light(pool)), mix: SizeMix::default() }
+    }
+}
+
+pub(crate) struct Logs {
+    /// The logs of records without a value, and of the first pool.
+    first: [Log; 5],
+    /// The logs of spare copies, then those of the other pools. Empty if the shard needs neither.
+    more: Vec<Log>,
+    first_light: LightQueue,
+    /// The light queues of the other pools.
+    more_light: Vec<LightQueue>,
+}
+
+impl Logs {
+    pub(crate) fn new() -> Self {
+        let first = [Queue::TOMBSTONES, Queue::STUBS, Queue::WITNESSES, Queue::SMALL, Queue::MAIN];
+        Self { first: first.map(Log::new), more: Vec::new(), first_light: LightQueue::new(0), more_light: Vec::new() }
+    }
+
+    pub(crate) fn pools(&self) -> usize {
+        (self.more.len() / 2).max(1)
+    }
+
+    /// Whether the first pool's queues are the only ones with items.
+    #[inline(always)]
+    pub(crate) fn has_one_pool(&self) -> bool {
+        self.more.is_empty()
+    }
+
+    /// Adds the logs of spare copies, and of as many pools as are missing.
+    pub(crate) fn grow_pools(&mut self, pools: usize) {
+        if self.more.is_empty() {
+            self.more.extend([Queue::SPARE_SMALL, Queue::SPARE_MAIN].map(Log::new));
+        }
+        for pool in self.pools()..pools {
+            self.more.extend([Queue::small(pool), Queue::main(pool)].map(Log::new));
+            self.more_light.push(LightQueue::new(pool));
+        }
+        self.more.shrink_to_fit();
+        self.more_light.shrink_to_fit();
+    }
+
+    /// Returns the bytes of the logs that are not inline.
+    pub(crate) fn bytes(&self) -> usize {
+        allocation(size_of_val(&*self.more)) + allocation(size_of_val(&*self.more_light))
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &Log> {
+        self.first.iter().chain(&self.more).chain((0..self.pools()).map(|pool| &self.light(pool).log))
+    }
+
+    pub(crate) fn spare_bytes(&self) -> usize {
+        self.item_queues().filter(|queue| queue.is_spare()).map(|queue| self[queue].weight()).sum()
+    }
+
+    /// The light queues come first. So a restart, which reads the saved items backwards, has seen large ones by then.
+    pub(crate) fn item_queues(&self) -> impl Iterator<Item = Queue> + use<> {
+        let others = (Queue::SMALL.0..(self.first.len() + self.more.len()) as u16).map(Queue);
+        (0..self.pools()).map(Queue::light).chain(others)
+    }
+
+    pub(crate) fn size_mix(&self, pool: usize) -> &SizeMix {
+        &self.light(pool).mix
+    }
+
+    #[inline(always)]
+    pub(crate) fn size_mix_mut(&mut self, pool: usize) -> &mut SizeMix {
+        &mut self.light_mut(pool).mix
+    }
+
+    /// Sums a measure over the logs of the items in memory.
+    #[inline(always)]
+    pub(crate) fn sum_of_items(&self, measure: impl Fn(&Log) -> usize) -> usize {
+        let sum = self.sum_except_light(&measure) + measure(&self.first_light.log);
+        if self.more.is_empty() {
+            sum
+        } else {
+            sum + self.more_light.iter().map(|light| measure(&light.log)).sum::<usize>()
+        }
+    }
+
+    /// Does the same without the light queues. Every write calls this, so with one pool there is no loop.
+    #[inline(always)]
+    pub(crate) fn sum_except_light(&self, measure: impl Fn(&Log) -> usize) -> usize {
+        let [.., small, main] = &self.first;
+        let sum = measure(small) + measure(main);
+        if self.more.is_empty() { sum } else { sum + self.more.iter().map(measure).sum::<usize>() }
+    }
+
+    #[inline(always)]
+    fn light(&self, pool: usize) -> &LightQueue {
+        if pool == 0 { &self.first_light } else { &self.more_light[pool - 1] }
+    }
+
+    #[inline(always)]
+    fn light_mut(&mut self, pool: usize) -> &mut LightQueue {
+        if pool == 0 { &mut self.first_light } else { &mut self.more_light[pool - 1] }
+    }
+}
+
+impl Index<Queue> for Logs {
+    type Output = Log;
+
+    #[inline(always)]
+    fn index(&self, queue: Queue) -> &Log {
+        let number = usize::from(queue.0);
+        if number < self.first.len() {
+            &self.first[number]
+        } else if queue.is_light() {
+            &self.light(usize::from(queue.0 - Queue::LIGHT) / 2).log
+        } else {
+            &self.more[number - self.first.len()]
+        }
+    }
+}
+
+impl IndexMut<Queue> for Logs {
+    #[inline(always)]
+    fn index_mut(&mut self, queue: Queue) -> &mut Log {
+        let number = usize::from(queue.0);
+        if number < self.first.len() {
+            &mut self.first[number]
+        } else if queue.is_light() {
+            &mut self.light_mut(usize::from(queue.0 - Queue::LIGHT) / 2).log
+        } else {
+            &mut self.more[number - self.first.len()]
+        }
+    }
+}

@@ -1,0 +1,337 @@
+//! The memory of one shard: equal blocks called *segments*, which are *mapped* (allocated) and freed one by one.
+//!
+//! Segments are small because some always stay free. With 64 of them in a shard, a tenth of the memory was lost.
+//!
+//! An address identifies a byte of this memory in 32 bits: the segment's number times its size, plus the offset. So a
+//! shard has at most 4 GiB, and a store with the most shards 1 TiB.
+
+use memring_protocol::version::Stamp;
+
+use super::expiries::ExpiryHistogram;
+use super::queue::Queue;
+use super::record::{FILLER, FILLER_BYTE, Record};
+use crate::store::memory::allocation;
+
+/// Stands for no segment, or no offset.
+pub(crate) const NONE: u32 = u32::MAX;
+
+/// Segments in a shard's share of the memory limit. Five of them are kept free: half a percent of the memory.
+const SEGMENTS_PER_SHARE: usize = 1024;
+
+/// The smallest segment: one page.
+const SEGMENT_BYTES_MIN: usize = 4 << 10;
+
+/// The largest segment, which bounds what a sweep scans at once.
+const SEGMENT_BYTES_MAX: usize = 1 << 20;
+
+pub(crate) const EXPIRIES_BYTES: usize = allocation(size_of::<ExpiryHistogram>());
+
+/// The list of descriptors grows by an eighth, but at least by this many.
+const DESCRIPTORS_STEP_MIN: usize = 64;
+
+/// The descriptor of one segment. It has a cache line of its own, because every access to a record reads it.
+#[repr(align(64))]
+pub(crate) struct Segment {
+    memory: Option<Box<[u8]>>,
+    /// The next newer segment of its queue.
+    pub(crate) newer: u32,
+    /// The next older segment of its queue.
+    pub(crate) older: u32,
+    /// Bytes written.
+    pub(crate) used: u32,
+    /// The offset of the first record that starts in this segment, or [`NONE`]. The bytes before it continue an older
+    /// record.
+    pub(crate) first: u32,
+    /// Incremented each time the segment is reused, which invalidates saved offsets.
+    pub(crate) generation: u32,
+    pub(crate) queue: Queue,
+    /// Whether reads of its records raise their frequency.
+    pub(crate) counts_reads: bool,
+    /// The stamp up to which entries were flushed when it was last scanned. A later flush requires another scan.
+    pub(crate) floor: Stamp,
+    /// When its records expire, if any do.
+    pub(crate) expiries: Option<Box<ExpiryHistogram>>,
+}
+
+impl Segment {
+    fn vacant() -> Self {
+        Self {
+            memory: None,
+            newer: NONE,
+            older: NONE,
+            used: 0,
+            first: NONE,
+            generation: 0,
+            queue: Queue::TOMBSTONES,
+            counts_reads: true,
+            floor: Stamp::ZERO,
+            expiries: None,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn bytes(&self) -> &[u8] {
+        self.memory.as_deref().expect("a segment in use has memory")
+    }
+
+    #[inline]
+    pub(crate) fn bytes_mut(&mut self) -> &mut [u8] {
+        self.memory.as_deref_mut().expect("a segment in use has memory")
+    }
+
+    /// Returns the offset of the first record, removed or not, that starts at or after `offset`.
+    pub(crate) fn record_from(&self, offset: u32) -> Option<u32> {
+        let mut offset = offset.max(self.first);
+        let bytes = self.bytes();
+        while offset < self.used {
+            let at = offset as usize;
+            match bytes[at] {
+                FILLER_BYTE => offset += 1,
+                FILLER => offset += u32::from_le_bytes(bytes[at + 1..at + 5].try_into().expect("4 bytes")),
+                _ => return Some(offset),
+            }
+        }
+        None
+    }
+
+    #[inline(always)]
+    pub(crate) fn record(&self, offset: u32) -> Record<'_> {
+        Record::new(&self.bytes()[offset as usize..])
+    }
+
+    /// Returns the offset after the record at `offset`, or the end of the written bytes.
+    #[inline]
+    pub(crate) fn next_offset(&self, offset: u32) -> u32 {
+        // A record has less than 2^31 bytes.
+        self.used.min(offset + self.record(offset).len() as u32)
+    }
+}
+
+/// All segments of a shard: in use, free, or without memory.
+#[derive(Default)]
+pub(crate) struct Segments {
+    /// log2 of the segment size.
+    size_bits: u32,
+    all: Vec<Segment>,
+    /// Segments that have memory and no queue.
+    free: Vec<u32>,
+    /// Segments without memory.
+    vacant: Vec<u32>,
+    /// How many have memory.
+    mapped: usize,
+    /// Bytes of the lists.
+    descriptors_bytes: usize,
+    /// Bytes of the expiry histograms.
+    expiries_bytes: usize,
+}
+
+impl Segments {
+    /// Creates an empty set with a segment size that suits a share of `share_bytes`.
+    pub(crate) fn new(share_bytes: usize) -> Self {
+        let size_bits = (share_bytes / SEGMENTS_PER_SHARE).clamp(SEGMENT_BYTES_MIN, SEGMENT_BYTES_MAX).ilog2();
+        Self { size_bits, ..Self::default() }
+    }
+
+    /// Bytes of one segment, a power of two.
+    pub(crate) fn size(&self) -> usize {
+        1 << self.size_bits
+    }
+
+    /// Returns the bytes of all mapped segments, used or free, with descriptors and histograms.
+    pub(crate) fn bytes(&self) -> usize {
+        (self.mapped << self.size_bits) + self.descriptors_bytes + self.expiries_bytes
+    }
+
+    /// Bytes that the next [`Segments::map`] adds to [`Segments::bytes`].
+    pub(crate) fn cost_of_next(&self) -> usize {
+        let descriptors = if self.vacant.is_empty() { self.next_descriptor_count() } else { self.all.len() };
+        self.size() + descriptors_bytes(descriptors) - self.descriptors_bytes
+    }
+
+    pub(crate) fn free(&self) -> usize {
+        self.free.len()
+    }
+
+    /// Allocates one more free segment. Returns false if the allocation fails or the address space is exhausted.
+    pub(crate) fn map(&mut self) -> bool {
+        if self.vacant.is_empty() && !self.grow_descriptors() {
+            return false;
+        }
+        let mut memory = Vec::new();
+        if memory.try_reserve_exact(self.size()).is_err() {
+            return false;
+        }
+        memory.resize(self.size(), 0);
+        let number = self.vacant.pop().expect("there is one");
+        self.get_mut(number).memory = Some(memory.into_boxed_slice());
+        self.free.push(number);
+        self.mapped += 1;
+        true
+    }
+
+    /// Deallocates a free segment. Returns false if there is none.
+    pub(crate) fn unmap(&mut self) -> bool {
+        let Some(number) = self.free.pop() else { return false };
+        self.get_mut(number).memory = None;
+        self.vacant.push(number);
+        self.mapped -= 1;
+        true
+    }
+
+    /// Assigns a free segment to a queue. `floor` is the stamp (time of writing) up to which entries are flushed now.
+    ///
+    /// # Panics
+    ///
+    /// If none is free. A writer must reserve space first.
+    pub(crate) fn take(&mut self, queue: Queue, floor: Stamp) -> u32 {
+        let number = self.free.pop().expect("space was reserved");
+        let segment = self.get_mut(number);
+        assert!(segment.expiries.is_none(), "a free segment holds nothing");
+        let (memory, generation) = (segment.memory.take(), segment.generation.wrapping_add(1));
+        *segment = Segment { memory, generation, queue, floor, ..Segment::vacant() };
+        number
+    }
+
+    /// Records that `bytes` of a segment expire at `at_s`.
+    pub(crate) fn track_expiry(&mut self, number: u32, now_s: u32, at_s: u32, bytes: u32) {
+        let segment = &mut self.all[number as usize];
+        let expiries = segment.expiries.get_or_insert_with(|| {
+            self.expiries_bytes += EXPIRIES_BYTES;
+            Box::new(ExpiryHistogram::new(now_s))
+        });
+        expiries.add(at_s, bytes);
+    }
+
+    /// Returns an empty segment to the free list.
+    pub(crate) fn release(&mut self, number: u32) {
+        let segment = self.get_mut(number);
+        (segment.used, segment.first) = (0, NONE);
+        if segment.expiries.take().is_some() {
+            self.expiries_bytes -= EXPIRIES_BYTES;
+        }
+        self.free.push(number);
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, number: u32) -> &Segment {
+        &self.all[number as usize]
+    }
+
+    #[inline]
+    pub(crate) fn get_mut(&mut self, number: u32) -> &mut Segment {
+        &mut self.all[number as usize]
+    }
+
+    /// One more than the largest number of a segment.
+    pub(crate) fn end(&self) -> u32 {
+        self.all.len() as u32
+    }
+
+    /// Whether it has memory and may be in a queue.
+    pub(crate) fn is_mapped(&self, number: u32) -> bool {
+        self.get(number).memory.is_some()
+    }
+
+    #[inline]
+    pub(crate) fn addr(&self, number: u32, offset: u32) -> u32 {
+        (number << self.size_bits) + offset
+    }
+
+    /// Splits an address into segment number and offset.
+    #[inline]
+    pub(crate) fn split(&self, addr: u32) -> (u32, u32) {
+        (addr >> self.size_bits, addr & ((1 << self.size_bits) - 1))
+    }
+
+    #[inline(always)]
+    pub(crate) fn record(&self, addr: u32) -> Record<'_> {
+        let (number, offset) = self.split(addr);
+        self.get(number).record(offset)
+    }
+
+    /// Returns the bytes from an address to the end of its segment.
+    #[inline]
+    pub(crate) fn bytes_mut(&mut self, addr: u32) -> &mut [u8] {
+        let (number, offset) = self.split(addr);
+        &mut self.get_mut(number).bytes_mut()[offset as usize..]
+    }
+
+    #[inline]
+    pub(crate) fn queue(&self, addr: u32) -> Queue {
+        self.get(self.split(addr).0).queue
+    }
+
+    /// Copies bytes from one segment to another, or within one. `from` and `to` are `(segment, offset)`.
+    pub(crate) fn copy(&mut self, from: (u32, u32), to: (u32, u32), len: usize) {
+        let (from_at, to_at) = (from.1 as usize, to.1 as usize);
+        if from.0 == to.0 {
+            return self.get_mut(from.0).bytes_mut().copy_within(from_at..from_at + len, to_at);
+        }
+        let mut memory = self.get_mut(to.0).memory.take().expect("a segment in use has memory");
+        memory[to_at..to_at + len].copy_from_slice(&self.get(from.0).bytes()[from_at..from_at + len]);
+        self.get_mut(to.0).memory = Some(memory);
+    }
+
+    fn next_descriptor_count(&self) -> usize {
+        self.all.len() + (self.all.len() / 8).max(DESCRIPTORS_STEP_MIN)
+    }
+
+    /// Adds descriptors of vacant segments. Returns false if the address space is exhausted.
+    fn grow_descriptors(&mut self) -> bool {
+        let (count, new_count) = (self.all.len(), self.next_descriptor_count());
+        // `u32::MAX` is not a valid address.
+        if new_count << self.size_bits >= u32::MAX as usize {
+            return false;
+        }
+        self.all.reserve_exact(new_count - count);
+        self.all.resize_with(new_count, Segment::vacant);
+        for list in [&mut self.free, &mut self.vacant] {
+            list.reserve_exact(new_count - list.len());
+        }
+        self.vacant.extend((count as u32..new_count as u32).rev());
+        self.descriptors_bytes = descriptors_bytes(new_count);
+        true
+    }
+}
+
+/// Returns the bytes of the lists for `count` segments.
+fn descriptors_bytes(count: usize) -> usize {
+    allocation(count * size_of::<Segment>()) + 2 * allocation(count * size_of::<u32>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn segments_are_a_1024th_of_a_share_within_bounds() {
+        for (share, size) in [(1 << 20, 4 << 10), (16 << 20, 16 << 10), (31 << 20, 16 << 10), (4 << 30, 1 << 20)] {
+            assert_eq!(Segments::new(share).size(), size, "{share}");
+        }
+    }
+
+    #[test]
+    fn memory_is_counted_as_it_comes_and_goes() {
+        let mut segments = Segments::new(1 << 20);
+        assert_eq!(segments.bytes(), 0);
+        for _ in 0..100 {
+            let expected = segments.bytes() + segments.cost_of_next();
+            assert!(segments.map());
+            assert_eq!(segments.bytes(), expected);
+        }
+        let numbers: Vec<u32> = (0..100).map(|_| segments.take(Queue::MAIN, Stamp(7))).collect();
+        assert!(
+            numbers.iter().all(|&number| segments.get(number).queue == Queue::MAIN && segments.get(number).used == 0)
+        );
+        let (a, b) = (numbers[3], numbers[70]);
+        segments.get_mut(a).bytes_mut()[5..8].copy_from_slice(b"abc");
+        segments.copy((a, 5), (b, 4093), 3);
+        segments.copy((b, 4093), (b, 4092), 3);
+        assert_eq!(&segments.get(b).bytes()[4092..], b"abcc");
+        assert_eq!(segments.split(segments.addr(b, 4093)), (b, 4093));
+        let full = segments.bytes();
+        numbers.into_iter().for_each(|number| segments.release(number));
+        while segments.unmap() {}
+        assert_eq!(full - segments.bytes(), 100 * segments.size());
+    }
+}

@@ -1,0 +1,614 @@
+//! The records of one shard: where they are in memory, and how they are found.
+//!
+//! A *record* is an entry in memory, at an address (`addr`). Records are in *logs*, one per eviction queue, which are
+//! made of equal blocks (*segments*). A *stub* is a record whose value is only on disk. A *term* is an interned
+//! *ballot*, the part of a version that identifies the leader that wrote it. A *token* is a key's 64-bit hash. A record
+//! is *dead* once it has expired or is flushed. A *large* value is kept outside the logs, and an *extent* is a value's
+//! place on a disk.
+//!
+//! The table keeps four invariants. Every record that is not removed is in exactly one log, of a queue that suits its
+//! kind. The index has its address, and no other for its key. Its partition's digest (the hash by which replicas
+//! compare their copies) includes its version. And it holds one reference to its term, to its large value and to its
+//! value on disk, as far as it has them. What to store or to evict is the shard's decision.
+
+use std::sync::Arc;
+
+use bytes::{BufMut, Bytes, BytesMut};
+use memring_protocol::entry::{
+    AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemMarks, ItemRef, UnixMillis, ValueRef,
+};
+use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition, Token};
+use memring_protocol::version::{Ballot, Version};
+
+use super::context::AccessContext;
+use super::index::Index;
+use super::large::LargeValues;
+use super::layout::{HeadFields, RecordLayout, ValueStorage};
+use super::log::{Log, Tail};
+use super::metadata::ItemMetadata;
+use super::queue::{Logs, Queue};
+use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef, second_of};
+use super::segments::{Segment, Segments};
+use super::terms::TermTable;
+use crate::buffer_pool;
+use crate::store::disk::{Disks, Extent};
+use crate::store::shard::eviction::{QueueBalance, SizeMix};
+use crate::store::stats::item_size;
+
+/// The usual number of keys that are prefetched together, which fit into the first-level cache.
+pub const PREFETCH_KEYS_MAX: usize = 32;
+
+/// The offsets in a record that are loaded. They cover its head, a key and the start of the value.
+const PREFETCH_OFFSETS: [usize; 2] = [0, 64];
+
+/// The longest head of a stub: fixed fields, ballot, flags, cas token, expiry, marks, extent and key.
+pub(crate) const STUB_HEAD_BYTES_MAX: usize = FIXED_BYTES + size_of::<Ballot>() + 4 + 8 + 6 + 1 + 12 + KEY_BYTES_MAX;
+
+/// An entry about to be written.
+pub(crate) struct Draft<'a> {
+    pub(crate) key: &'a KeyRef<'a>,
+    pub(crate) entry: &'a EntryRef<'a>,
+    pub(crate) term: TermRef,
+    pub(crate) layout: RecordLayout,
+    pub(crate) is_large: bool,
+    /// Whether it modifies the stored item, and so keeps its access history.
+    pub(crate) amends: bool,
+    /// The value's extent, if it is on disk.
+    pub(crate) disk: Option<&'a Extent>,
+    pub(crate) history: AccessHistory,
+}
+
+impl Draft<'_> {
+    fn write_head(&self, into: &mut [u8], storage: ValueStorage) {
+        let fields = HeadFields { term: self.term, storage, disk: self.disk, history: self.history };
+        self.layout.write_head(into, self.key, self.entry, &fields);
+    }
+
+    fn value(&self) -> &[u8] {
+        match &self.entry.body {
+            BodyRef::Item(item) if !self.is_large => &item.value,
+            BodyRef::Item(_) | BodyRef::Tombstone => &[],
+        }
+    }
+}
+
+/// What stays of an item that loses its value.
+#[derive(Clone, Copy)]
+pub(crate) enum Valueless<'a> {
+    Tombstone,
+    Stub(&'a Extent),
+    Witness { queue: Queue, frequency: u8 },
+}
+
+pub(crate) struct RecordTable {
+    segments: Segments,
+    logs: Logs,
+    larges: LargeValues,
+    terms: TermTable,
+    index: Index,
+    disks: Option<Arc<Disks>>,
+}
+
+impl RecordTable {
+    pub(crate) fn new(segments: Segments, index: Index) -> Self {
+        let (logs, larges, terms) = (Logs::new(), LargeValues::default(), TermTable::new());
+        Self { segments, logs, larges, terms, index, disks: None }
+    }
+
+    pub(crate) fn segments(&self) -> &Segments {
+        &self.segments
+    }
+
+    pub(crate) fn logs(&self) -> &Logs {
+        &self.logs
+    }
+
+    pub(crate) fn index(&self) -> &Index {
+        &self.index
+    }
+
+    pub(crate) fn larges(&self) -> &LargeValues {
+        &self.larges
+    }
+
+    pub(crate) fn has_disks(&self) -> bool {
+        self.disks.is_some()
+    }
+
+    pub(crate) fn disks(&self) -> &Disks {
+        self.disks.as_ref().expect("only a store with disks has anything on them")
+    }
+
+    /// Returns the bytes of the hash tables and the terms, which grow with the contents.
+    #[inline]
+    pub(crate) fn overhead(&self) -> usize {
+        self.index.tables_bytes() + self.terms.bytes()
+    }
+
+    /// Returns the number of records in the queues of items and of stubs, witness records included.
+    #[inline]
+    pub(crate) fn keys(&self) -> usize {
+        self.logs.sum_of_items(Log::len) + self.logs[Queue::STUBS].len()
+    }
+
+    #[inline]
+    pub(crate) fn has_one_pool(&self) -> bool {
+        self.logs.has_one_pool()
+    }
+
+    #[inline(always)]
+    pub(crate) fn size_mix_mut(&mut self, pool: usize) -> &mut SizeMix {
+        self.logs.size_mix_mut(pool)
+    }
+
+    pub(crate) fn item_queues(&self) -> impl Iterator<Item = Queue> + use<> {
+        self.logs.item_queues()
+    }
+
+    #[inline]
+    pub(crate) fn queue(&self, addr: u32) -> Queue {
+        self.segments.queue(addr)
+    }
+
+    /// Returns the address of a key's record, which may be dead.
+    #[inline(always)]
+    pub(crate) fn find(&self, key: &KeyRef<'_>) -> Option<u32> {
+        self.index.find(&self.segments, key)
+    }
+
+    pub(crate) fn find_token(&self, token: Token) -> Option<u32> {
+        self.index.find_token(&self.segments, token)
+    }
+
+    /// Returns the addresses of a partition's records, in no order.
+    pub(crate) fn members(&self, partition: Partition) -> impl Iterator<Item = u32> {
+        self.index.members(&self.segments, partition)
+    }
+
+    pub(crate) fn members_where(&self, partition: Partition, filter: impl Fn(Record<'_>) -> bool) -> Vec<u32> {
+        self.members(partition).filter(|&addr| filter(self.record(addr))).collect()
+    }
+
+    /// Returns the addresses of the records that start in a segment, including removed ones.
+    pub(crate) fn addrs_in(&self, number: u32) -> Vec<u32> {
+        let segment = self.segments.get(number);
+        let offsets = std::iter::successors(segment.record_from(0), |&at| segment.record_from(segment.next_offset(at)));
+        offsets.map(|offset| self.segments.addr(number, offset)).collect()
+    }
+
+    #[inline(always)]
+    pub(crate) fn record(&self, addr: u32) -> Record<'_> {
+        self.segments.record(addr)
+    }
+
+    #[inline(always)]
+    pub(crate) fn version(&self, addr: u32) -> Version {
+        let record = self.record(addr);
+        let ballot: Ballot = match record.term() {
+            TermRef::Number(number) => self.terms.ballot(number),
+            TermRef::Inline(ballot) => ballot,
+        };
+        Version { ballot, stamp: record.stamp() }
+    }
+
+    /// Returns the bytes of a record's value, wherever it is.
+    #[inline(always)]
+    pub(crate) fn value_len(&self, record: Record<'_>) -> usize {
+        if record.is_in_log() { record.value_len() } else { self.external_len(record) }
+    }
+
+    #[inline(never)]
+    fn external_len(&self, record: Record<'_>) -> usize {
+        match record.large() {
+            Some(number) => self.larges.get(number).len(),
+            None => record.disk().map_or(0, |disk| disk.value_len as usize),
+        }
+    }
+
+    /// Returns the size that determines an item's class. It excludes the optional fields.
+    #[inline]
+    pub(crate) fn item_size(&self, record: Record<'_>) -> usize {
+        item_size(record.key_len(), self.value_len(record))
+    }
+
+    /// Returns the item, or `None` for a tombstone. Its value is copied unless it is a large one.
+    #[inline]
+    pub(crate) fn item(&self, addr: u32) -> Option<Item> {
+        let record = self.record(addr);
+        debug_assert!(!record.is_witness(), "a witness record has no value to return");
+        let cas = record.cas()?;
+        let value = self.value(addr);
+        Some(Item { value, flags: record.flags(), cas, expiry: record.expiry(), marks: record.marks() })
+    }
+
+    #[inline]
+    pub(crate) fn entry(&self, addr: u32) -> Entry {
+        Entry { version: self.version(addr), body: self.item(addr).map_or(Body::Tombstone, Body::Item) }
+    }
+
+    /// Returns a record's entry with a value that the caller supplies.
+    pub(crate) fn entry_with(&self, addr: u32, value: Bytes) -> Entry {
+        let record = self.record(addr);
+        let item = |cas| Item { value, flags: record.flags(), cas, expiry: record.expiry(), marks: record.marks() };
+        Entry { version: self.version(addr), body: record.cas().map(item).map_or(Body::Tombstone, Body::Item) }
+    }
+
+    /// Returns an item's metadata, or `None` for a tombstone or a witness record.
+    pub(crate) fn metadata(&self, addr: u32) -> Option<ItemMetadata> {
+        let record = self.record(addr);
+        Some(ItemMetadata {
+            cas: record.cas().filter(|_| record.is_item())?,
+            key: Bytes::copy_from_slice(record.key()),
+            expiry: record.expiry(),
+            accessed_s: record.accessed_s(),
+            fetched: record.was_fetched(),
+            flags: record.flags(),
+            marks: record.marks(),
+            value_bytes: self.value_len(record),
+        })
+    }
+
+    #[inline]
+    pub(crate) fn value(&self, addr: u32) -> Bytes {
+        let record = self.record(addr);
+        if let Some(number) = record.large() {
+            return self.larges.get(number).clone();
+        }
+        if record.value_len() >= buffer_pool::POOLED_BYTES.start {
+            return self.long_value(addr, record);
+        }
+        let mut value = BytesMut::with_capacity(record.value_len());
+        self.copy_value(addr, record, &mut value);
+        value.freeze()
+    }
+
+    #[cold]
+    fn long_value(&self, addr: u32, record: Record<'_>) -> Bytes {
+        let mut value = buffer_pool::buffer(record.value_len()).expect("there is memory for a copy");
+        self.copy_value(addr, record, &mut value);
+        buffer_pool::share(value)
+    }
+
+    #[cold]
+    fn copy_parts(&self, addr: u32, into: &mut impl BufMut) {
+        Log::value(&self.segments, addr).for_each(|part| into.put_slice(part));
+    }
+
+    /// Copies a value that is stored in the log.
+    #[inline(always)]
+    fn copy_value(&self, addr: u32, record: Record<'_>, into: &mut impl BufMut) {
+        let (start, len) = (record.head_len(), record.value_len());
+        // Most values are within one segment.
+        match record.bytes().get(start..start + len) {
+            Some(value) => into.put_slice(value),
+            None => self.copy_parts(addr, into),
+        }
+    }
+
+    /// Loads the memory that lookups of these tokens will read, and returns a sum that keeps the loads from being
+    /// optimised away.
+    ///
+    /// A lookup reads a table's header, its buckets, a segment's descriptor and a record. Each is probably a cache
+    /// miss, and a single lookup waits for one after the other. Here the processor fetches all headers, then all
+    /// buckets, and so on, and waits for many at once. (Group prefetching: Chen et al., "Improving Hash Join
+    /// Performance through Prefetching", 2004; with loads, because there is no safe prefetch.)
+    pub(crate) fn prefetch(&self, tokens: &[(usize, Token)]) -> usize {
+        let mut touched: usize = tokens.iter().map(|(_, token)| self.index.table_len(*token)).sum();
+        let (mut addrs, mut count) = ([0; PREFETCH_KEYS_MAX], 0);
+        for addr in tokens.iter().filter_map(|(_, token)| self.index.probe(*token)) {
+            addrs[count] = addr;
+            count += 1;
+        }
+        let addrs = &addrs[..count];
+        touched += addrs.iter().map(|&addr| usize::from(self.segments.queue(addr).is_main())).sum::<usize>();
+        for at in PREFETCH_OFFSETS {
+            let byte = |&addr: &u32| self.record(addr).bytes().get(at).map_or(0, |byte| usize::from(*byte));
+            touched += addrs.iter().map(byte).sum::<usize>();
+        }
+        touched
+    }
+
+    /// Returns whether a record of `len` bytes can be moved to the head of a queue.
+    #[inline]
+    pub(crate) fn can_move_to(&self, queue: Queue, len: usize) -> bool {
+        self.logs[queue].segments_for(&self.segments, len.min(self.segments.size()), len) <= self.segments.free()
+    }
+
+    #[inline(always)]
+    pub(crate) fn balance_mut(&mut self, pool: usize) -> &mut QueueBalance {
+        &mut self.logs[Queue::small(pool)].balance
+    }
+
+    pub(crate) fn attach_disks(&mut self, disks: Arc<Disks>) {
+        self.disks = Some(disks);
+    }
+
+    pub(crate) fn grow_pools(&mut self, pools: usize) {
+        self.logs.grow_pools(pools);
+    }
+
+    #[inline]
+    pub(crate) fn map(&mut self) -> bool {
+        self.segments.map()
+    }
+
+    #[inline]
+    pub(crate) fn unmap(&mut self) -> bool {
+        self.segments.unmap()
+    }
+
+    /// Advances a queue to its oldest live record: see [`Log::tail`].
+    #[inline(always)]
+    pub(crate) fn tail(&mut self, queue: Queue) -> Tail {
+        self.logs[queue].tail(&mut self.segments)
+    }
+
+    #[inline]
+    pub(crate) fn take_freed(&mut self) -> Option<Vec<Bytes>> {
+        self.larges.take_freed()
+    }
+
+    /// Returns a segment, to update its flush floor, its expiry histogram or the access history of a record.
+    #[inline]
+    pub(crate) fn segment_mut(&mut self, number: u32) -> &mut Segment {
+        self.segments.get_mut(number)
+    }
+
+    /// Returns the bytes from a record on, to update its access history or its disk address.
+    #[inline]
+    pub(crate) fn bytes_mut(&mut self, addr: u32) -> &mut [u8] {
+        self.segments.bytes_mut(addr)
+    }
+
+    /// Raises a partition's promised ballot, or fails with the higher one that it has promised.
+    #[inline]
+    pub(crate) fn promise(&mut self, partition: Partition, ballot: Ballot) -> Result<(), Ballot> {
+        let promised = self.index.promised(partition);
+        if promised > ballot {
+            return Err(promised);
+        }
+        self.index.set_promised(partition, ballot);
+        Ok(())
+    }
+
+    /// Forgets the promised ballot of a partition that has no records.
+    pub(crate) fn reset_partition(&mut self, partition: Partition) {
+        self.index.set_promised(partition, Ballot::NONE);
+        assert_eq!(self.index.digest(partition), 0, "the digest of nothing is 0");
+    }
+
+    /// Takes the reference to a ballot that a new record needs.
+    #[inline]
+    pub(crate) fn acquire_term(&mut self, ballot: Ballot) -> TermRef {
+        self.terms.acquire(ballot).map_or(TermRef::Inline(ballot), TermRef::Number)
+    }
+
+    #[inline]
+    pub(crate) fn release_term(&mut self, term: TermRef) {
+        if let TermRef::Number(number) = term {
+            self.terms.release(number);
+        }
+    }
+
+    /// Writes a record at the head of a queue, removes `current`, the record of its key, and returns the new address.
+    /// Enough segments must be free.
+    #[inline(always)]
+    pub(crate) fn append(&mut self, ctx: AccessContext, queue: Queue, current: Option<u32>, draft: &Draft<'_>) -> u32 {
+        debug_assert_eq!(self.find(draft.key), current, "a key has one record");
+        let storage = match &draft.entry.body {
+            BodyRef::Item(item) if draft.is_large => ValueStorage::Large(self.larges.insert(item.value)),
+            BodyRef::Item(_) | BodyRef::Tombstone => ValueStorage::Log,
+        };
+        let write_head = |into: &mut [u8]| draft.write_head(into, storage);
+        let (head_len, log) = (draft.layout.head_len, &mut self.logs[queue]);
+        let addr = log.append(&mut self.segments, ctx.floors.everywhere, head_len, write_head, draft.value());
+        if let ValueStorage::Large(number) = storage {
+            self.logs[queue].large += self.larges.weight(number);
+        }
+        self.index.on_entry_stored(draft.key.digest().token(), draft.entry.version);
+        if let Some(current) = current {
+            self.index.on_entry_removed(draft.key.digest().token(), self.version(current));
+            self.index.replace(&self.segments, current, addr);
+            self.free_record(current);
+        } else {
+            self.index.insert(&self.segments, addr);
+        }
+        addr
+    }
+
+    /// Overwrites the item at `addr`, which has version `from`, with one of the same term that is not longer.
+    #[inline(always)]
+    pub(crate) fn overwrite(&mut self, addr: u32, queue: Queue, from: Version, draft: &Draft<'_>, value: &[u8]) {
+        debug_assert!(self.record(addr).is_log_only() && from.ballot == draft.entry.version.ballot);
+        let write_head = |into: &mut [u8]| draft.write_head(into, ValueStorage::Log);
+        self.logs[queue].overwrite(&mut self.segments, addr, draft.layout.head_len, write_head, value);
+        let token = draft.key.digest().token();
+        self.index.on_entry_stored(token, draft.entry.version);
+        self.index.on_entry_removed(token, from);
+    }
+
+    /// Moves a record to the head of a queue and returns its new address. Segments must be free as for an append.
+    #[inline]
+    pub(crate) fn relocate(&mut self, ctx: AccessContext, addr: u32, to: Queue) -> u32 {
+        debug_assert!(
+            self.record(addr).is_witness() || self.record(addr).has_value() == (to.is_small() || to.is_main()),
+            "the queue suits the record"
+        );
+        let from = self.queue(addr);
+        let moved = self.logs[to].append_copy(&mut self.segments, ctx.floors.everywhere, addr);
+        self.index.replace(&self.segments, addr, moved);
+        self.track_expiry(moved, second_of(ctx.now));
+        if let Some(number) = self.record(moved).large() {
+            let weight = self.larges.weight(number);
+            self.logs[from].large -= weight;
+            self.logs[to].large += weight;
+        }
+        self.logs[from].remove(&mut self.segments, addr);
+        moved
+    }
+
+    /// Replaces an item by a record of the same version without a value, and returns its address. Enough segments must
+    /// be free.
+    pub(crate) fn strip_value(&mut self, ctx: AccessContext, addr: u32, to: Valueless<'_>) -> u32 {
+        let version = self.version(addr);
+        let term = self.acquire_term(version.ballot);
+        let record = self.record(addr);
+        let key = KeyRef::of_token(record.key(), record.token()).expect("the store holds keys only");
+        let body = if let Valueless::Tombstone = to { BodyRef::Tombstone } else { BodyRef::Item(item_of(record)) };
+        let entry = EntryRef { version, body };
+        let layout = RecordLayout::of(&key, &entry, term, false);
+        let (queue, layout, disk, history) = match to {
+            Valueless::Tombstone => (Queue::TOMBSTONES, layout, None, AccessHistory::fresh(ctx.now)),
+            Valueless::Stub(at) => {
+                // A stub's frequency records whether the value was read since it was written to disk.
+                let history = AccessHistory { frequency: (record.disk() == Some(*at)).into(), ..record.history() };
+                (Queue::STUBS, layout.on_disk(&key, true), Some(at), history)
+            }
+            Valueless::Witness { queue, frequency } => {
+                (queue, layout.as_witness(), None, AccessHistory::of_witness(self.value_len(record), frequency))
+            }
+        };
+        let (mut head, len) = ([0; STUB_HEAD_BYTES_MAX], layout.head_len);
+        layout.write_head(&mut head, &key, &entry, &HeadFields { term, storage: ValueStorage::Log, disk, history });
+        let write_head = |into: &mut [u8]| into.copy_from_slice(&head[..len]);
+        let stripped = self.logs[queue].append(&mut self.segments, ctx.floors.everywhere, len, write_head, &[]);
+        // Key and version are unchanged, and so is the digest.
+        self.index.replace(&self.segments, addr, stripped);
+        self.free_record(addr);
+        stripped
+    }
+
+    #[inline]
+    pub(crate) fn remove(&mut self, addr: u32) {
+        self.index.on_entry_removed(self.record(addr).token(), self.version(addr));
+        self.index.remove(&self.segments, addr);
+        self.free_record(addr);
+    }
+
+    /// Frees a record that is no longer in the index.
+    #[inline]
+    fn free_record(&mut self, addr: u32) {
+        debug_assert!(!self.record(addr).is_removed(), "a record is freed once");
+        let queue = self.queue(addr);
+        if !self.record(addr).is_log_only() {
+            self.release_value(addr, queue);
+        }
+        self.release_term(self.record(addr).term());
+        self.logs[queue].remove(&mut self.segments, addr);
+    }
+
+    /// Releases a record's large value and its reference to a value on disk.
+    #[inline(never)]
+    fn release_value(&mut self, addr: u32, queue: Queue) {
+        if let Some(number) = self.record(addr).large() {
+            self.logs[queue].large -= self.larges.weight(number);
+            self.larges.remove(number);
+        }
+        if let Some(at) = self.record(addr).disk() {
+            self.disks().tier_at(at).lock().space.release(at);
+        }
+    }
+
+    /// Adds a record to its segment's expiry histogram, if it has an expiry.
+    #[inline]
+    pub(crate) fn track_expiry(&mut self, addr: u32, now_s: u32) {
+        let record = self.record(addr);
+        let Some(at_s) = expiry_second(record) else { return };
+        let len = record.len() as u32;
+        let (number, _) = self.segments.split(addr);
+        self.segments.track_expiry(number, now_s, at_s, len);
+    }
+}
+
+/// Returns the second in which a record expires, or `None` if it never does.
+pub(crate) fn expiry_second(record: Record<'_>) -> Option<u32> {
+    record.expiry().unix_millis().map(|at| second_of(UnixMillis(at)))
+}
+
+/// Returns a record's item with an empty value.
+pub(crate) fn item_of(record: Record<'_>) -> ItemRef<'_> {
+    let cas = record.cas().expect("it is no tombstone");
+    let (flags, expiry, marks) = (record.flags(), record.expiry(), record.marks());
+    ItemRef { value: ValueRef::Borrowed(&[]), flags, cas, expiry, marks }
+}
+
+/// A live item, borrowed under its shard's lock. Nothing is copied until it is requested.
+pub struct ItemView<'a> {
+    table: &'a RecordTable,
+    addr: u32,
+    record: Record<'a>,
+    now: UnixMillis,
+}
+
+impl<'a> ItemView<'a> {
+    #[inline]
+    pub(crate) fn new(table: &'a RecordTable, addr: u32, now: UnixMillis) -> Self {
+        Self { table, addr, record: table.record(addr), now }
+    }
+
+    /// Whether the record is an item in memory that is neither expired nor flushed. Only such a view may be passed on.
+    #[inline(always)]
+    pub(crate) fn is_live(&self, ctx: AccessContext) -> bool {
+        self.record.has_value() && !ctx.is_dead(self.record)
+    }
+
+    /// The client's flags.
+    pub fn flags(&self) -> u32 {
+        self.record.flags()
+    }
+
+    /// The cas token.
+    pub fn cas(&self) -> u64 {
+        self.record.cas().expect("a view is of an item")
+    }
+
+    /// When it expires.
+    pub fn expiry(&self) -> Expiry {
+        self.record.expiry()
+    }
+
+    /// The marks that meta commands set on it.
+    pub fn marks(&self) -> ItemMarks {
+        self.record.marks()
+    }
+
+    /// Whether and when it was read before this access.
+    pub fn seen(&self) -> AccessInfo {
+        self.record.seen(self.now)
+    }
+
+    /// Bytes of its value.
+    #[inline(always)]
+    pub fn value_len(&self) -> usize {
+        match self.record.large() {
+            Some(number) => self.table.larges.get(number).len(),
+            None => self.record.value_len(),
+        }
+    }
+
+    /// The size that determines its class.
+    #[inline]
+    pub(crate) fn size(&self) -> usize {
+        item_size(self.record.key_len(), self.value_len())
+    }
+
+    /// Appends its value to `into`, which must have capacity for [`ItemView::value_len`] bytes.
+    #[inline(always)]
+    pub fn copy_value(&self, into: &mut impl BufMut) {
+        match self.large_value() {
+            Some(value) => into.put_slice(&value),
+            None => self.table.copy_value(self.addr, self.record, into),
+        }
+    }
+
+    /// Its value by reference, if it is one of the large ones that are not copied.
+    #[inline]
+    pub fn large_value(&self) -> Option<Bytes> {
+        self.record.large().map(|number| self.table.larges.get(number).clone())
+    }
+
+    /// The item, its value copied unless it is a large one.
+    pub fn to_item(&self) -> Item {
+        self.table.item(self.addr).expect("a view is of an item")
+    }
+}

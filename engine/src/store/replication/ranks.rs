@@ -1,0 +1,86 @@
+//! This node's rank among the replicas of each partition, which decides whether its copies are spare (`spares`), and the
+//! values that it wants back for its witness records (`witnesses`).
+//!
+//! Some reads of a witness record make its value *wanted*, and the control thread then fetches it. Admitting a value with
+//! a low probability favours the most popular ones (q-LRU: Martina et al., "A unified approach to the performance
+//! analysis of caching systems", INFOCOM 2014).
+
+use std::sync::Arc;
+
+use memring_protocol::key::{Partition, Token};
+use memring_protocol::version::Slot;
+
+use crate::store::records::{FIXED_BYTES, Record};
+
+/// One in this many reads of often read witness records makes the value wanted.
+const READS_PER_WANTED: u32 = 8;
+
+/// The most values that a shard asks for between two ticks of the control thread.
+pub(crate) const WANTED_MAX: usize = 128;
+
+/// How many of a partition's replicas come before this node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct Rank {
+    /// Those that are up, and so receive writes.
+    pub(crate) among_up: u8,
+    /// Those that also have complete copies, and so hold what was written while they were away.
+    pub(crate) among_complete: u8,
+}
+
+/// Where this node stands among the replicas of each partition, and so which of its copies are spare.
+#[derive(Debug, Default)]
+pub(crate) struct KeeperRanks {
+    /// By partition.
+    pub(crate) ranks: Box<[Rank]>,
+    /// By namespace: how many replicas are keepers.
+    pub(crate) keepers: Box<[u8]>,
+    /// The other members that are up and have complete copies, sorted.
+    pub(crate) complete: Box<[Slot]>,
+    /// The number of replicas of a partition.
+    pub(crate) replicas: usize,
+}
+
+/// A shard's state for spare copies.
+#[derive(Debug)]
+pub(crate) struct Spares {
+    pub(crate) ranks: Arc<KeeperRanks>,
+    /// The tokens of witness records whose values this node wants back.
+    pub(crate) wanted: Vec<Token>,
+    /// Counts the reads of witness records, of which some make the value wanted.
+    witness_reads: u32,
+    /// The segment at which the search for spare copies in the ordinary queues continues, if one is under way.
+    pub(crate) search_from: Option<u32>,
+}
+
+impl KeeperRanks {
+    /// Whether this node's copy of an item is spare. It never is if the value is shorter than a witness record, because
+    /// dropping it would save less than half.
+    pub(crate) fn is_spare(&self, partition: Partition, namespace: usize, key_len: usize, value_len: usize) -> bool {
+        value_len >= FIXED_BYTES + key_len && self.ranks[partition.index()].among_up >= self.keepers[namespace]
+    }
+
+    /// Whether enough of the replicas before this node have complete copies.
+    pub(crate) fn are_keepers_complete(&self, partition: Partition, namespace: usize) -> bool {
+        self.ranks[partition.index()].among_complete >= self.keepers[namespace]
+    }
+}
+
+impl Spares {
+    pub(crate) fn new(ranks: Arc<KeeperRanks>) -> Self {
+        Self { ranks, wanted: Vec::with_capacity(WANTED_MAX), witness_reads: 0, search_from: None }
+    }
+
+    /// Makes the value of a witness record that was just read wanted: always on a keeper, and else now and then.
+    pub(crate) fn on_witness_read(&mut self, record: Record<'_>, is_keeper: bool) {
+        if !is_keeper && record.frequency() <= 1 {
+            return;
+        }
+        self.witness_reads = self.witness_reads.wrapping_add(1);
+        if (is_keeper || self.witness_reads.is_multiple_of(READS_PER_WANTED))
+            && self.wanted.len() < WANTED_MAX
+            && !self.wanted.contains(&record.token())
+        {
+            self.wanted.push(record.token());
+        }
+    }
+}

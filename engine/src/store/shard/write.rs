@@ -1,0 +1,296 @@
+//! Stores entries: in place if they fit, and otherwise at the head of a queue. Always appending would cost 1 % of the
+//! memory when items are overwritten.
+//!
+//! A *record* is an entry in memory, at an address (`addr`). Its *version* is a *ballot*, which numbers the term of the
+//! leader that wrote it, and a *stamp*, a logical time. A write *amends* an item if it keeps the value, like a touch. A
+//! `Draft` is a record that is about to be written. *Dead* means expired or flushed. The *ghost queue* remembers
+//! recently evicted keys.
+
+use memring_protocol::entry::{BodyRef, EntryRef};
+use memring_protocol::key::KeyRef;
+use memring_protocol::version::{Ballot, Stamp, Version};
+
+use super::Shard;
+use super::eviction::SpaceRequest;
+use crate::store::change::ApplyOutcome;
+use crate::store::disk::Extent;
+use crate::store::records::{
+    AccessContext, AccessHistory, Draft, EXPIRIES_BYTES, Queue, Record, RecordLayout, second_of,
+};
+use crate::store::stats::{ItemFootprint, item_size};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum WriteError {
+    TooLarge,
+    OutOfMemory,
+}
+
+impl From<WriteError> for ApplyOutcome {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::TooLarge => Self::TooLarge,
+            WriteError::OutOfMemory => Self::OutOfMemory,
+        }
+    }
+}
+
+impl Shard {
+    /// Stores an entry if it is newer than the stored one. `fence` is the sender's ballot. If the partition has
+    /// promised a higher one, the sender no longer leads and is refused. Otherwise the partition promises `fence`.
+    pub(crate) fn apply(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        fence: Option<Ballot>,
+        entry: &EntryRef<'_>,
+        as_of: Stamp,
+    ) -> ApplyOutcome {
+        if let Some(ballot) = fence
+            && let Err(promised) = self.table.promise(key.partition(), ballot)
+        {
+            return ApplyOutcome::Fenced(promised);
+        }
+        let current = self.find(key).map(|addr| (addr, self.version(addr)));
+        let stored = current.map(|(_, version)| version);
+        if self.is_superseded(key, stored, entry.version, as_of) || ctx.flushes(key, entry.version.stamp) {
+            self.restore_if_keeper(ctx, key, entry);
+            return ApplyOutcome::Superseded;
+        }
+        self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
+        // An unchanged cas token means that the value is unchanged.
+        let amends = current.is_some_and(|(addr, _)| same_value(self.record(addr), entry));
+        match self.put(ctx, key, current, entry, amends) {
+            Ok(_) => ApplyOutcome::Stored,
+            Err(error) => {
+                self.discard_stale(key);
+                error.into()
+            }
+        }
+    }
+
+    /// Returns whether version `new` must not replace `stored`, the version of the key's record. If there is none, the
+    /// key may have had a newer version that was evicted. Only evictions from the stamp `as_of` on count for that.
+    #[inline(always)]
+    pub(super) fn is_superseded(&self, key: &KeyRef<'_>, stored: Option<Version>, new: Version, as_of: Stamp) -> bool {
+        match stored {
+            Some(stored) => stored >= new,
+            None => self.watermarks.may_have_evicted(key.partition(), Version { stamp: as_of, ..new }),
+        }
+    }
+
+    /// Returns whether a version is flushed, or must not replace `current`, the address of its key's record.
+    pub(super) fn is_outdated(&self, ctx: AccessContext, key: &KeyRef<'_>, current: Option<u32>, new: Version) -> bool {
+        let stored = current.map(|addr| self.version(addr));
+        self.is_superseded(key, stored, new, new.stamp) || ctx.flushes(key, new.stamp)
+    }
+
+    /// Removes a key's record when a newer entry could not be stored. A cache may miss, but must not return stale data.
+    #[cold]
+    pub(super) fn discard_stale(&mut self, key: &KeyRef<'_>) {
+        if let Some(addr) = self.find(key) {
+            self.discard(addr);
+        }
+    }
+
+    /// Stores an entry in place of `current`, the address and version of its key's record, and returns the new address.
+    /// If it `amends` a live item, it keeps that item's access history and does not count as a new item. On an error
+    /// nothing has changed except for evictions, which may include `current`.
+    pub(crate) fn put(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        current: Option<(u32, Version)>,
+        entry: &EntryRef<'_>,
+        amends: bool,
+    ) -> Result<u32, WriteError> {
+        debug_assert!(current.is_none_or(|(_, version)| version < entry.version), "the version of a key only rises");
+        let is_item = matches!(entry.body, BodyRef::Item(_));
+        if is_item && key.len() + entry.value_len() > self.config.item_bytes_max {
+            self.counters.count_too_large();
+            return Err(WriteError::TooLarge);
+        }
+        let addr = match current.and_then(|(addr, version)| self.overwrite(ctx, key, addr, version, entry, amends)) {
+            Some(addr) => return Ok(addr),
+            None => self.append(ctx, key, current.map(|(addr, _)| addr), entry, amends, None)?,
+        };
+        self.cap_tombstones(ctx);
+        self.unmap_excess();
+        Ok(addr)
+    }
+
+    /// Overwrites the stored item in place, if both are in the log, have the same ballot, and the new one is not
+    /// longer.
+    fn overwrite(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        addr: u32,
+        version: Version,
+        entry: &EntryRef<'_>,
+        amends: bool,
+    ) -> Option<u32> {
+        let BodyRef::Item(item) = &entry.body else { return None };
+        let (number, offset) = self.table.segments().split(addr);
+        let segment = self.table.segments().get(number);
+        let (record, queue) = (segment.record(offset), segment.queue);
+        let (is_large, term) = (item.value.len() > self.log_value_max, record.term());
+        let layout = RecordLayout::of(key, entry, term, is_large);
+        let fits = layout.len() <= record.len() && layout.head_len <= record.bytes().len();
+        let is_log_only = record.is_log_only() && !is_large;
+        if !is_log_only || !fits || version.ballot != entry.version.ballot {
+            return None;
+        }
+        if layout.expires() && !self.can_track_expiry(number) {
+            return None;
+        }
+        let amends = amends && !ctx.is_dead(record);
+        let history = history(ctx, Some(record), amends);
+        let draft = Draft { key, entry, term, layout, is_large, amends, disk: None, history };
+        let bytes = (record.head_len() + record.value_len()) as u64;
+        let small = u64::from(queue.is_small());
+        let from = ItemFootprint { size: item_size(record.key_len(), record.value_len()), bytes, small };
+        self.table.overwrite(addr, queue, version, &draft, &item.value);
+        let (size, bytes) = (item_size(key.len(), layout.value_len), layout.len() as u64);
+        self.counters.count_overwrite(&self.table, addr, &from, &ItemFootprint { size, bytes, small });
+        self.counters.count_stored(!amends);
+        self.schedule_reclaim(ctx, addr, &draft);
+        Some(addr)
+    }
+
+    /// Writes a record at the head of its queue. `disk` is the value's extent if it is on disk. With an empty value,
+    /// the record is then a stub.
+    #[inline(never)]
+    pub(crate) fn append(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        current: Option<u32>,
+        entry: &EntryRef<'_>,
+        amends: bool,
+        disk: Option<&Extent>,
+    ) -> Result<u32, WriteError> {
+        let is_item = matches!(entry.body, BodyRef::Item(_));
+        let current_item = current.map(|addr| self.record(addr)).filter(|current| is_item && current.is_item());
+        let amends = amends && current_item.is_some_and(|current| !ctx.is_dead(current));
+        let history = history(ctx, current_item, amends);
+        let is_large = entry.value_len() > self.log_value_max;
+        let term = self.table.acquire_term(entry.version.ballot);
+        let layout = RecordLayout::of(key, entry, term, is_large);
+        let layout = if disk.is_some() { layout.on_disk(key, entry.value_len() == 0) } else { layout };
+        let mut draft = Draft { key, entry, term, layout, is_large, amends, disk, history };
+        let queue = self.queue_for(current, &mut draft);
+        let addr = self.append_draft(ctx, queue, current, &mut draft).ok_or_else(|| self.refuse(&draft))?;
+        self.counters.count_stored(is_item && !amends);
+        Ok(addr)
+    }
+
+    /// Does the work of [`Shard::append`]. Returns `None` if there is no memory.
+    #[inline(always)]
+    pub(super) fn append_draft(
+        &mut self,
+        ctx: AccessContext,
+        queue: Queue,
+        current: Option<u32>,
+        draft: &mut Draft<'_>,
+    ) -> Option<u32> {
+        let mut need = SpaceRequest {
+            queue,
+            head_len: draft.layout.head_len,
+            len: draft.layout.len(),
+            large: if draft.is_large { self.table.larges().cost(draft.entry.value_len()) } else { 0 },
+            extra: self.table.index().growth_bytes(draft.key.digest().token()),
+            amends: draft.amends,
+        };
+        if draft.layout.expires() {
+            need.extra += EXPIRIES_BYTES;
+        }
+        // Freeing memory may have moved or evicted this key's record.
+        let was_stored = current.is_some();
+        let current = if self.reserve_space(ctx, &need)? { self.find(draft.key) } else { current };
+        if was_stored && current.is_none() && !draft.layout.is_witness() {
+            draft.history = AccessHistory::fresh(ctx.now);
+        }
+        if let Some(current) = current {
+            self.counters.count_remove(&self.table, current);
+        }
+        let addr = self.table.append(ctx, queue, current, draft);
+        self.counters.count_insert(&self.table, addr);
+        self.schedule_reclaim(ctx, addr, draft);
+        Some(addr)
+    }
+
+    /// Chooses a record's queue. A stored item stays in its queue. A new one enters the light queue if it is tiny, and
+    /// else the small queue, or the main queue if the ghost queue remembers that its key was recently evicted.
+    fn queue_for(&mut self, current: Option<u32>, draft: &mut Draft<'_>) -> Queue {
+        if !draft.layout.has_value() {
+            return if draft.disk.is_some() { Queue::STUBS } else { Queue::TOMBSTONES };
+        }
+        let stored = current.map(|addr| self.table.queue(addr)).filter(|queue| queue.is_small() || queue.is_main());
+        let spare = if self.spares.is_some() { self.spare_queue_for(current, draft) } else { None };
+        if let Some(stored) = stored {
+            return spare.unwrap_or(stored);
+        }
+        // Spare copies count too, so that all replicas see the same sizes.
+        let pool = self.pool_of(draft.key.as_bytes());
+        let is_light = self.admit_by_size(pool, draft.layout.head_len + draft.entry.value_len());
+        if let Some(spare) = spare {
+            if !is_light && current.is_none() {
+                self.count_return_of_spare(pool, draft.key.digest().token());
+            }
+            return spare;
+        }
+        let remembered = self.ghost.take(self.table.index().hash(draft.key.digest().token()));
+        match remembered {
+            _ if is_light => Queue::light(pool),
+            None => Queue::small(pool),
+            Some(was_promoted) => {
+                self.count_return(pool, was_promoted);
+                // A key that was evicted from the main queue too early now survives one more round of that queue.
+                draft.history.frequency = draft.history.frequency.max(was_promoted.into());
+                Queue::main(pool)
+            }
+        }
+    }
+
+    /// Makes sure that a sweep finds a newly written record once it is dead.
+    #[inline(always)]
+    fn schedule_reclaim(&mut self, ctx: AccessContext, addr: u32, draft: &Draft<'_>) {
+        if draft.layout.expires() {
+            self.table.track_expiry(addr, second_of(ctx.now));
+            self.unmap_excess();
+        }
+        if ctx.flushes(draft.key, draft.entry.version.stamp) {
+            // It is flushed already, so force a scan of its segment.
+            let (number, _) = self.table.segments().split(addr);
+            self.table.segment_mut(number).floor = Stamp::ZERO;
+        }
+    }
+
+    #[cold]
+    pub(super) fn refuse(&mut self, draft: &Draft<'_>) -> WriteError {
+        self.table.release_term(draft.term);
+        // Return the budget that was claimed for it.
+        self.trim_budget();
+        let is_item = matches!(draft.entry.body, BodyRef::Item(_));
+        self.counters.count_out_of_memory(is_item.then(|| item_size(draft.key.len(), draft.entry.value_len())));
+        WriteError::OutOfMemory
+    }
+}
+
+/// Returns the access history of a record that replaces `current`.
+#[inline(always)]
+fn history(ctx: AccessContext, current: Option<Record<'_>>, amends: bool) -> AccessHistory {
+    match current.map(Record::history) {
+        Some(earlier) if amends => earlier,
+        // A new value inherits the frequency: how often a key is read predicts more than when it was written.
+        Some(earlier) => AccessHistory { frequency: earlier.frequency, ..AccessHistory::fresh(ctx.now) },
+        None => AccessHistory::fresh(ctx.now),
+    }
+}
+
+fn same_value(current: Record<'_>, entry: &EntryRef<'_>) -> bool {
+    match &entry.body {
+        BodyRef::Item(item) => current.cas() == Some(item.cas) && current.is_item(),
+        BodyRef::Tombstone => false,
+    }
+}

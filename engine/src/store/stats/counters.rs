@@ -1,0 +1,334 @@
+//! Updates a shard's statistics as items are stored, read, moved and removed. *Gauges* describe what is stored now, and
+//! *counters* count events. Items start in the *small* queue, and reads promote them to the *main* queue. Names follow
+//! memcached: an item is *unfetched* if no client has read it, and *active* if it was read since it last moved. A
+//! *bump* records a read. `addr` is the address of a record in `table`.
+
+use memring_protocol::entry::UnixMillis;
+
+use super::classes::{CLASSES, ClassStats, Classes, class_of, item_size};
+use super::namespaces::{NamespaceStats, ShardNamespaces};
+use super::totals::StoreStats;
+use crate::store::records::{AccessContext, Queue, Record, RecordTable};
+
+/// How many of the oldest items of each queue are sampled for their age. They are few, because the lock is held.
+const AGES_MAX: usize = 64;
+
+/// The statistics of one shard: in total, by size class and by namespace.
+pub(crate) struct ShardCounters {
+    stats: StoreStats,
+    classes: Classes,
+    namespaces: Option<Box<ShardNamespaces>>,
+}
+
+impl ShardCounters {
+    pub(crate) fn new() -> Self {
+        Self { stats: StoreStats::default(), classes: Classes::new(), namespaces: None }
+    }
+
+    pub(crate) fn set_namespaces(&mut self, namespaces: ShardNamespaces) {
+        self.namespaces = Some(Box::new(namespaces));
+    }
+
+    pub(crate) fn namespaces(&self) -> Option<&ShardNamespaces> {
+        self.namespaces.as_deref()
+    }
+
+    pub(crate) fn namespaces_mut(&mut self) -> Option<&mut ShardNamespaces> {
+        self.namespaces.as_deref_mut()
+    }
+
+    pub(crate) fn hits(&self) -> u64 {
+        self.stats.get_hits
+    }
+
+    /// Returns the number of items, including those whose values are only on disk.
+    pub(crate) fn items(&self, table: &RecordTable) -> usize {
+        table.keys() + table.logs()[Queue::WITNESSES].len() - self.stats.witnesses as usize
+    }
+
+    pub(crate) fn totals(&self, table: &RecordTable, used_bytes: usize) -> StoreStats {
+        StoreStats {
+            curr_items: self.items(table) as u64,
+            spare_bytes: table.logs().spare_bytes() as u64,
+            tombstones: table.logs()[Queue::TOMBSTONES].len() as u64,
+            used_bytes: used_bytes as u64,
+            index_bytes: table.index().bytes() as u64,
+            dead_bytes: table.logs().all().map(|log| log.garbage() as u64).sum(),
+            ..self.stats
+        }
+    }
+
+    /// Returns the statistics of all keys, for a store without namespaces. The caller adds the bytes on disk.
+    pub(crate) fn total_namespace_stats(&self, table: &RecordTable) -> NamespaceStats {
+        let evicted_age_s = self.classes.all().iter().map(|class| class.evicted_time_s).max().unwrap_or_default();
+        let StoreStats { bytes, evictions, .. } = self.stats;
+        NamespaceStats { items: self.items(table) as u64, bytes, disk_bytes: 0, evictions, evicted_age_s }
+    }
+
+    /// Returns the statistics of each class, with the current ages of its oldest items.
+    pub(crate) fn class_stats(&self, table: &RecordTable, now: UnixMillis) -> [ClassStats; CLASSES as usize] {
+        let mut all = *self.classes.all();
+        for queue in table.item_queues() {
+            for addr in table.logs()[queue].oldest_first(table.segments()).take(AGES_MAX) {
+                let record = table.record(addr);
+                if record.is_removed() || record.is_witness() {
+                    continue;
+                }
+                let age = u64::from(record.seen(now).idle_s);
+                let class = &mut all[class_of(table.item_size(record)) as usize - 1];
+                let oldest = if queue.is_small() { &mut class.age_small_s } else { &mut class.age_main_s };
+                *oldest = age.max(*oldest);
+            }
+        }
+        all
+    }
+
+    /// Clears the counters and keeps the gauges.
+    pub(crate) fn reset_stats(&mut self) {
+        let StoreStats { bytes, witnesses, witness_bytes, .. } = self.stats;
+        self.stats = StoreStats { bytes, witnesses, witness_bytes, ..StoreStats::default() };
+        self.classes.reset();
+        if let Some(namespaces) = &mut self.namespaces {
+            namespaces.reset();
+        }
+    }
+
+    #[inline]
+    pub(crate) fn count_hit(&mut self) {
+        self.stats.get_hits += 1;
+    }
+
+    #[inline]
+    pub(crate) fn count_miss(&mut self, is_miss: bool) {
+        self.stats.get_misses += u64::from(is_miss);
+    }
+
+    #[inline]
+    pub(crate) fn count_bump(&mut self, size: usize, is_main: bool) {
+        let class = self.classes.of_size(size);
+        if is_main {
+            class.hits_to_main += 1;
+        } else {
+            class.hits_to_small += 1;
+        }
+    }
+
+    /// Counts a write if it stored a new item, and did not only amend one.
+    #[inline]
+    pub(crate) fn count_stored(&mut self, is_new: bool) {
+        self.stats.total_items += u64::from(is_new);
+    }
+
+    pub(crate) fn count_too_large(&mut self) {
+        self.stats.too_large += 1;
+    }
+
+    /// Counts an item of this size, or a tombstone, that was refused for lack of memory.
+    pub(crate) fn count_out_of_memory(&mut self, size: Option<usize>) {
+        self.stats.out_of_memory += 1;
+        if let Some(size) = size {
+            self.classes.of_size(size).out_of_memory += 1;
+        }
+    }
+
+    pub(crate) fn count_dropped_spare(&mut self) {
+        self.stats.spares_dropped += 1;
+    }
+
+    pub(crate) fn count_restored_value(&mut self) {
+        self.stats.values_restored += 1;
+    }
+
+    pub(crate) fn count_dropped_tombstone(&mut self) {
+        self.stats.tombstones_dropped += 1;
+    }
+
+    /// Counts an expired or flushed item of this size that is about to be reclaimed.
+    #[inline]
+    pub(crate) fn count_reclaim(&mut self, size: usize, expired_unfetched: bool) {
+        self.stats.reclaimed += 1;
+        self.stats.expired_unfetched += u64::from(expired_unfetched);
+        self.classes.of_size(size).expired_unfetched += u64::from(expired_unfetched);
+    }
+
+    /// Counts a client's access to an expired or flushed item.
+    pub(crate) fn count_dead(&mut self, table: &RecordTable, ctx: AccessContext, addr: u32) {
+        let record = table.record(addr);
+        if !record.is_item() {
+            return;
+        }
+        if ctx.is_flushed(record) {
+            self.stats.get_flushed += 1;
+        } else {
+            self.stats.get_expired += 1;
+        }
+    }
+
+    #[inline]
+    pub(crate) fn count_insert(&mut self, table: &RecordTable, addr: u32) {
+        let Some(footprint) = footprint(table, addr) else { return self.count_witness(table.record(addr), 1) };
+        self.stats.bytes += footprint.bytes;
+        let class = self.classes.of_size(footprint.size);
+        class.number += 1;
+        class.small += footprint.small;
+        class.bytes += footprint.bytes;
+        class.used = 1;
+        if self.namespaces.is_some() {
+            let on_disk = bytes_on_disk(table, addr);
+            self.update_namespace(table, addr, |stats| {
+                (stats.items, stats.bytes) = (stats.items + 1, stats.bytes + footprint.bytes);
+                stats.disk_bytes += on_disk;
+            });
+        }
+    }
+
+    /// Subtracts a record that is about to be removed from the gauges.
+    #[inline]
+    pub(crate) fn count_remove(&mut self, table: &RecordTable, addr: u32) {
+        let Some(footprint) = footprint(table, addr) else { return self.count_witness(table.record(addr), -1) };
+        self.stats.bytes -= footprint.bytes;
+        let class = self.classes.of_size(footprint.size);
+        class.number -= 1;
+        class.small -= footprint.small;
+        class.bytes -= footprint.bytes;
+        if self.namespaces.is_some() {
+            let on_disk = bytes_on_disk(table, addr);
+            self.update_namespace(table, addr, |stats| {
+                (stats.items, stats.bytes) = (stats.items - 1, stats.bytes - footprint.bytes);
+                stats.disk_bytes -= on_disk;
+            });
+        }
+    }
+
+    /// Adds a record to the gauges of witness records, or with a `sign` of -1 subtracts it, if it is one.
+    #[cold]
+    fn count_witness(&mut self, record: Record<'_>, sign: i64) {
+        if record.is_witness() {
+            self.stats.witnesses = self.stats.witnesses.wrapping_add_signed(sign);
+            self.stats.witness_bytes = self.stats.witness_bytes.wrapping_add_signed(sign * record.len() as i64);
+        }
+    }
+
+    /// Updates the gauges for an item that was overwritten in place.
+    #[inline]
+    pub(crate) fn count_overwrite(&mut self, table: &RecordTable, addr: u32, from: &ItemFootprint, to: &ItemFootprint) {
+        self.stats.bytes = self.stats.bytes + to.bytes - from.bytes;
+        let class = self.classes.of_size(from.size);
+        class.number -= 1;
+        class.small -= from.small;
+        class.bytes -= from.bytes;
+        let class = self.classes.of_size(to.size);
+        class.number += 1;
+        class.small += to.small;
+        class.bytes += to.bytes;
+        class.used = 1;
+        if self.namespaces.is_some() {
+            self.update_namespace(table, addr, |stats| stats.bytes = stats.bytes + to.bytes - from.bytes);
+        }
+    }
+
+    /// Counts a record that is about to be promoted to the main queue, or reinserted in its own.
+    #[inline]
+    pub(crate) fn count_move(&mut self, table: &RecordTable, addr: u32, to: Queue) {
+        if !table.record(addr).is_item() {
+            return;
+        }
+        let (size, len, from) = (table.item_size(table.record(addr)), table.record(addr).len(), table.queue(addr));
+        self.stats.moves += 1;
+        self.stats.moved_bytes += len as u64;
+        let class = self.classes.of_size(size);
+        if from.is_small() && to.is_main() {
+            self.stats.moves_to_main += 1;
+            class.moves_to_main += 1;
+            class.small -= 1;
+        } else {
+            class.moves_within_main += 1;
+        }
+    }
+
+    #[inline]
+    pub(crate) fn count_eviction(&mut self, table: &RecordTable, ctx: AccessContext, addr: u32, queue: Queue) {
+        let record = table.record(addr);
+        let (unfetched, active) = (u64::from(!record.was_fetched()), u64::from(record.frequency() > 0));
+        let (expires, idle_s) = (record.expiry().unix_seconds().is_some(), record.seen(ctx.now).idle_s);
+        let size = table.item_size(record);
+        self.stats.evictions += 1;
+        self.stats.evictions_small += u64::from(queue.is_small());
+        self.stats.evicted_unfetched += unfetched;
+        self.stats.evicted_active += active;
+        let class = self.classes.of_size(size);
+        class.evicted += 1;
+        class.evicted_nonzero += u64::from(expires);
+        class.evicted_unfetched += unfetched;
+        class.evicted_active += active;
+        class.evicted_time_s = u64::from(idle_s);
+        if self.namespaces.is_some() {
+            self.update_namespace(table, addr, |stats| {
+                stats.evictions += 1;
+                stats.evicted_age_s = u64::from(idle_s);
+            });
+        }
+    }
+
+    /// Counts an expired or flushed record that eviction is about to reclaim.
+    pub(crate) fn count_eviction_reclaim(&mut self, table: &RecordTable, addr: u32) {
+        if table.record(addr).is_item() {
+            let size = table.item_size(table.record(addr));
+            self.stats.reclaimed_by_eviction += 1;
+            self.classes.of_size(size).reclaimed += 1;
+        }
+    }
+
+    /// Counts an item that a sweep examines. Returns `is_reclaimed`.
+    pub(crate) fn count_examined(&mut self, table: &RecordTable, addr: u32, is_reclaimed: bool) -> bool {
+        if table.record(addr).is_item() {
+            let size = table.item_size(table.record(addr));
+            let class = self.classes.of_size(size);
+            class.crawler_items_checked += 1;
+            class.crawler_reclaimed += u64::from(is_reclaimed);
+            self.stats.crawler_items_checked += 1;
+            self.stats.crawler_reclaimed += u64::from(is_reclaimed);
+        }
+        is_reclaimed
+    }
+
+    #[cold]
+    fn update_namespace(&mut self, table: &RecordTable, addr: u32, change: impl FnOnce(&mut NamespaceStats)) {
+        if let Some(namespaces) = &mut self.namespaces {
+            change(namespaces.stats_mut(table.record(addr).key()));
+        }
+    }
+}
+
+/// Returns what a record adds to the gauges, or `None` if it is no item.
+#[inline(always)]
+fn footprint(table: &RecordTable, addr: u32) -> Option<ItemFootprint> {
+    let (number, offset) = table.segments().split(addr);
+    let segment = table.segments().get(number);
+    let record = segment.record(offset);
+    if !record.is_item() {
+        return None;
+    }
+    let value_len = table.value_len(record);
+    let in_memory = if record.is_on_disk_only() { 0 } else { value_len };
+    Some(ItemFootprint {
+        size: item_size(record.key_len(), value_len),
+        bytes: (record.head_len() + in_memory) as u64,
+        small: u64::from(segment.queue.is_small()),
+    })
+}
+
+#[cold]
+fn bytes_on_disk(table: &RecordTable, addr: u32) -> u64 {
+    table.record(addr).disk().map_or(0, |at| at.len() as u64)
+}
+
+/// What an item adds to the gauges.
+pub(crate) struct ItemFootprint {
+    /// The size that determines its class.
+    pub(crate) size: usize,
+    /// Its bytes in memory, as `stats` reports them.
+    pub(crate) bytes: u64,
+    /// 1 if it is in the small queue.
+    pub(crate) small: u64,
+}

@@ -1,0 +1,115 @@
+//! Remembers why recently removed keys were removed.
+//!
+//! A read that finds an expired or flushed item reclaims it, so the record is gone by the time an operator investigates
+//! the miss. The table is direct-mapped: a removal overwrites an earlier one in the same slot. Evictions are in the
+//! ghost queue instead. A *token* is a key's 64-bit hash, and a *fingerprint* is 19 bits of it.
+
+use memring_protocol::key::Token;
+use memring_protocol::key_report::{KeyEvent, KeyEventKind};
+
+use crate::store::memory::allocation;
+
+/// The table takes at most a 1,024th of a shard's memory.
+const SHARD_BYTES_PER_SLOT: usize = 1024 * size_of::<u64>();
+
+/// 16 KiB. The table does not shrink, so it must stay small beside the lowest limit that `cache_memlimit` can set.
+const SLOTS_MAX: usize = 2048;
+
+/// A slot has the time in unix milliseconds in its lowest bits, then the kind, then the key's fingerprint.
+const TIME_BITS: u32 = 43;
+const KIND_BITS: u32 = 2;
+const FINGERPRINT_SHIFT: u32 = TIME_BITS + KIND_BITS;
+
+/// The kinds by their number in a slot, which starts at 1: 0 is an empty slot.
+const KINDS: [KeyEventKind; 3] = [KeyEventKind::Expired, KeyEventKind::Flushed, KeyEventKind::Deleted];
+
+#[derive(Debug)]
+pub(crate) struct Removals {
+    slots: Box<[u64]>,
+    /// The time of the latest flush that caused a removal which was later overwritten in the table.
+    overflowed_flush_ms: Option<u64>,
+}
+
+impl Removals {
+    pub(crate) fn new(shard_bytes: usize) -> Self {
+        let slots = (shard_bytes / SHARD_BYTES_PER_SLOT).clamp(1, SLOTS_MAX);
+        Self { slots: vec![0; slots].into(), overflowed_flush_ms: None }
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        allocation(size_of_val(&*self.slots))
+    }
+
+    /// Records a removal, unless a later one of the same key is known.
+    pub(crate) fn insert(&mut self, token: Token, removal: KeyEvent) {
+        let Some(kind) = KINDS.iter().position(|kind| *kind == removal.kind) else { return };
+        let index = self.index(token);
+        let is_same_key = self.slots[index] >> FINGERPRINT_SHIFT == fingerprint(token);
+        match decode(self.slots[index]) {
+            Some(known) if is_same_key && known.at_ms > removal.at_ms => return,
+            Some(KeyEvent { kind: KeyEventKind::Flushed, at_ms }) if !is_same_key => {
+                self.overflowed_flush_ms = self.overflowed_flush_ms.max(Some(at_ms));
+            }
+            _ => {}
+        }
+        let time = removal.at_ms.min((1 << TIME_BITS) - 1);
+        self.slots[index] = fingerprint(token) << FINGERPRINT_SHIFT | (kind as u64 + 1) << TIME_BITS | time;
+    }
+
+    /// Returns the latest removal of a key. Another key in the same slot is mistaken for it with odds of 1 in 500,000.
+    pub(crate) fn find(&self, token: Token) -> Option<KeyEvent> {
+        let slot = self.slots[self.index(token)];
+        decode(slot).filter(|_| slot >> FINGERPRINT_SHIFT == fingerprint(token))
+    }
+
+    pub(crate) fn overflowed_flush_ms(&self) -> Option<u64> {
+        self.overflowed_flush_ms
+    }
+
+    fn index(&self, token: Token) -> usize {
+        (usize::from(token.0 as u16) * self.slots.len()) >> u16::BITS
+    }
+}
+
+/// Bits of the token that choose neither the shard (the highest) nor the slot (the lowest).
+fn fingerprint(token: Token) -> u64 {
+    (token.0 >> u16::BITS) & (u64::MAX >> FINGERPRINT_SHIFT)
+}
+
+fn decode(slot: u64) -> Option<KeyEvent> {
+    let number = (slot >> TIME_BITS) as usize & ((1 << KIND_BITS) - 1);
+    Some(KeyEvent { kind: KINDS[number.checked_sub(1)?], at_ms: slot & ((1 << TIME_BITS) - 1) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    fn token(number: u32) -> Token {
+        Token::of(&number.to_le_bytes())
+    }
+
+    #[test]
+    fn the_latest_removal_of_a_key_is_kept() {
+        let mut removals = Removals::new(16 << 20);
+        assert_eq!(removals.find(token(1)), None);
+        for (kind, at_ms) in KINDS.into_iter().zip(NOW_MS..) {
+            removals.insert(token(1), KeyEvent { kind, at_ms });
+            removals.insert(token(1), KeyEvent { kind: KeyEventKind::Deleted, at_ms: at_ms - 1 });
+            assert_eq!(removals.find(token(1)), Some(KeyEvent { kind, at_ms }));
+        }
+        assert_eq!((removals.find(token(2)), removals.overflowed_flush_ms()), (None, None));
+    }
+
+    #[test]
+    fn a_large_flush_overflows_the_table_and_no_other_key_is_taken_for_flushed() {
+        let mut removals = Removals::new(1 << 30);
+        let flushed = KeyEvent { kind: KeyEventKind::Flushed, at_ms: NOW_MS };
+        (0..10_000).for_each(|number| removals.insert(token(number), flushed));
+        assert_eq!((removals.find(token(9_999)), removals.overflowed_flush_ms()), (Some(flushed), Some(NOW_MS)));
+        assert!((10_000..12_000).all(|number| removals.find(token(number)).is_none()));
+        assert_eq!(removals.bytes(), allocation(16 << 10));
+    }
+}
