@@ -145,7 +145,7 @@ mutant promises_hide_their_marks evictions/a_new_leader_that_missed engine/src/s
 mutant late_copies_are_stored evictions/a_late_write engine/src/store/shard/write.rs \
   'None => self.watermarks.may_have_evicted(' \
   'None => false && self.watermarks.may_have_evicted('
-mutant recovery_needs_no_witness evictions/recovery_does_not engine/src/cluster/witness.rs \
+mutant recovery_needs_no_witness evictions/recovery_does_not engine/src/cluster/voucher.rs \
   '.count() >= self.needed' \
   '.count() >= self.needed.min(1)'
 mutant saved_copy_needs_no_witness planned_stops/a_member_keeps engine/src/cluster/recovery.rs \
@@ -202,7 +202,7 @@ mutant recovering_orders rules/a_recovering_replica_orders engine/src/worker/wri
   'if !ctx.shared.counts_in_quorum(ctx.topology, partition) {' \
   'if false {'
 mutant recovery_from_one_source one_dead_and_one_restarting engine/src/control/copies.rs \
-  '(witnesses_needed(replicas.len()) - usize::from(is_complete)).max(1)' \
+  '(vouchers_needed(replicas.len()) - usize::from(is_complete)).max(1)' \
   '1'
 mutant recovery_forgets_promises rules/recovery_brings_back engine/src/control/copies.rs \
   'self.shared.store.raise_promised(fetched.partition, state.promised);' \
@@ -335,8 +335,8 @@ mutant leavers_copy_lost what_a_leaver_held engine/src/control/copies.rs \
   'next.len() < replicas.len()' \
   'false'
 mutant dead_leaver_waited_for a_leaver_that_dies engine/src/control/copies.rs \
-  'witnesses_needed(replicas.len()) - usize::from(is_complete)' \
-  'witnesses_needed(replicas.len())'
+  'vouchers_needed(replicas.len()) - usize::from(is_complete)' \
+  'vouchers_needed(replicas.len())'
 
 # Forced removals and cancelled drains.
 mutant forced_ring_starts_empty removals/survivors_of engine/src/control/ring.rs \

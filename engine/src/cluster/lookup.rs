@@ -14,7 +14,7 @@ use memring_protocol::version::{EvictionMark, Slot, Version};
 use smallvec::SmallVec;
 
 use super::quorum::{Quorum, QuorumState, Slots};
-use super::witness::witnesses_needed;
+use super::voucher::vouchers_needed;
 
 /// The leader's own state for the key.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +36,7 @@ pub struct QuorumLookup {
     quorum: Quorum,
     /// The other replicas that may still answer.
     pending: Slots,
-    witnesses_needed: usize,
+    vouchers_needed: usize,
     /// For each other replica that has answered: its eviction mark if it lacks the key, and none if it holds a version.
     marks: SmallVec<[EvictionMark; 4]>,
     /// The replicas that have refused, or will not answer.
@@ -54,7 +54,7 @@ impl QuorumLookup {
         Self {
             quorum,
             pending: replicas.iter().copied().filter(|slot| *slot != leader).collect(),
-            witnesses_needed: witnesses_needed(replicas.len()),
+            vouchers_needed: vouchers_needed(replicas.len()),
             marks: SmallVec::new(),
             failed: Slots::new(),
             newest: None,
@@ -133,7 +133,7 @@ impl QuorumLookup {
         let leader_is_witness = own.version.is_some() || is_witness(own.eviction_mark);
         let others = self.marks.iter().filter(|mark| is_witness(**mark)).count();
         // If the leader is no witness, it may have evicted a newer write that is still on its way to the others.
-        others + usize::from(leader_is_witness) >= self.witnesses_needed && (leader_is_witness || own.was_idle)
+        others + usize::from(leader_is_witness) >= self.vouchers_needed && (leader_is_witness || own.was_idle)
     }
 
     fn count_answer(&mut self, from: Slot, mark: EvictionMark) -> bool {

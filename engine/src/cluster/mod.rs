@@ -21,4 +21,4 @@ pub mod repair;
 pub mod ring;
 pub mod saved_copies;
 pub mod slow_peers;
-pub mod witness;
+pub mod voucher;

@@ -30,7 +30,7 @@ pub enum ReadStep {
     Answer(Option<(Entry, AccessInfo)>),
     /// The replicas differ, or may not know the newest version. The leader must write the newest one to a majority, and
     /// return it as the answer.
-    Confirm,
+    Repair,
     /// Too few replicas can answer.
     Unmet,
 }
@@ -190,7 +190,7 @@ impl ReadOp {
                 return self.conclude();
             }
             // A dispute ends in a moment, when all have the newest ring config, and then the leader can decide.
-            let step = if self.is_disputed { ReadStep::Confirm } else { ReadStep::Unmet };
+            let step = if self.is_disputed { ReadStep::Repair } else { ReadStep::Unmet };
             return Some(self.finish(step));
         };
         // One value is enough, so the other replicas send only their version, the "digest".
@@ -324,7 +324,7 @@ impl ReadOp {
         }
         Some(match self.next_candidate() {
             Some(index) => self.query(index, ReadMode::Value),
-            None if self.is_disputed => self.finish(ReadStep::Confirm),
+            None if self.is_disputed => self.finish(ReadStep::Repair),
             None => self.finish(ReadStep::Answer(None)),
         })
     }
@@ -359,7 +359,7 @@ impl ReadOp {
             return Some(self.finish(ReadStep::Answer(found)));
         }
         if self.differs || (self.answered & self.staying).count_ones() < self.staying_needed {
-            return Some(self.finish(ReadStep::Confirm));
+            return Some(self.finish(ReadStep::Repair));
         }
         if self.first_version.is_none() {
             return Some(self.finish(ReadStep::Answer(None)));
@@ -375,7 +375,7 @@ impl ReadOp {
         // The replica that was queried for the value has failed or lacks it. Query the first that holds it, this time for
         // the value, and take its answer back until then.
         if self.holders == 0 {
-            return Some(self.finish(ReadStep::Confirm));
+            return Some(self.finish(ReadStep::Repair));
         }
         let index = self.holders.trailing_zeros() as usize;
         self.answered &= !(1 << index);
@@ -448,7 +448,7 @@ mod tests {
         for (value, digest) in [(found(5), 6), (found(6), 5), (ReadResult::Absent, 5)] {
             let (mut op, _) = read(2);
             answer(&mut op, 0, value);
-            assert_eq!(answer(&mut op, 1, ReadResult::Digest(entry(digest).version)), [ReadStep::Confirm]);
+            assert_eq!(answer(&mut op, 1, ReadResult::Digest(entry(digest).version)), [ReadStep::Repair]);
         }
     }
 
@@ -467,7 +467,7 @@ mod tests {
         answer(&mut op, 0, refused(Refusal::Epoch(memring_protocol::ring::Epoch(2))));
         assert_eq!(
             answer(&mut op, 1, refused(Refusal::Busy)),
-            [ReadStep::Confirm],
+            [ReadStep::Repair],
             "the one that is left is not enough"
         );
     }
@@ -488,7 +488,7 @@ mod tests {
         let op = ReadOp::new([slot(0)].into_iter().collect(), 1).during_move(&[slot(1)]);
         let mut op = op.with_successors(&[slot(1)]);
         steps(&mut op);
-        assert_eq!(answer(&mut op, 0, found(5)), [ReadStep::Confirm], "while it answers it is queried as before");
+        assert_eq!(answer(&mut op, 0, found(5)), [ReadStep::Repair], "while it answers it is queried as before");
     }
 
     #[test]
@@ -525,7 +525,7 @@ mod tests {
 
     #[test]
     fn the_leader_decides_a_miss_beside_a_replica_with_another_placement() {
-        for (refusal, step) in [(Refusal::NotReplica, ReadStep::Confirm), (Refusal::Busy, ReadStep::Answer(None))] {
+        for (refusal, step) in [(Refusal::NotReplica, ReadStep::Repair), (Refusal::Busy, ReadStep::Answer(None))] {
             let (mut op, _) = read(1);
             assert_eq!(answer(&mut op, 0, ReadResult::Absent), [ReadStep::Query(slot(1), ReadMode::Value)]);
             assert_eq!(answer(&mut op, 1, ReadResult::Refused(refusal)), [ReadStep::Query(slot(2), ReadMode::Value)]);

@@ -33,7 +33,7 @@ use self::partition_map::PartitionMap;
 pub use self::progress::SourceStatus;
 use self::progress::{PartitionRecovery, RecoverySource, Transfer};
 use super::saved_copies::SavedCopyQuorum;
-use super::witness::Witnesses;
+use super::voucher::Vouchers;
 use crate::now::Mono;
 
 /// How long to wait before retrying a replica that could not answer.
@@ -59,7 +59,7 @@ pub struct RecoveredPartition {
     /// How many replicas sent a complete copy.
     pub sources: usize,
     /// The sources' copies, which prove the recovered entries to be the newest.
-    pub witnesses: Witnesses,
+    pub witnesses: Vouchers,
 }
 
 /// Schedules the fetches for this node's incomplete copies, and decides when each is complete.
@@ -116,7 +116,7 @@ impl Recovery {
     /// Sets how many sources must be witnesses of each entry of a pending partition.
     pub fn require_witnesses(&mut self, partition: Partition, witnesses: usize) {
         if let Some(progress) = self.pending.get_mut(partition) {
-            progress.witnesses_needed = witnesses;
+            progress.vouchers_needed = witnesses;
         }
     }
 
@@ -139,7 +139,7 @@ impl Recovery {
         let Some(progress) = self.pending.get_mut(partition) else { return };
         self.attempts += 1;
         (progress.is_stale, progress.saved_quorum) = (false, None);
-        (progress.witnesses_needed, progress.attempt) = (witnesses, self.attempts);
+        (progress.vouchers_needed, progress.attempt) = (witnesses, self.attempts);
         progress.sources.iter_mut().for_each(|source| *source = RecoverySource::new(source.slot));
     }
 
@@ -272,7 +272,7 @@ impl Recovery {
             if let Ok(state) = fetched.state {
                 source.copy.eviction_mark = source.copy.eviction_mark.merge(state.eviction_mark);
                 // Tokens matter only if the source has evicted: otherwise it is a witness of every entry.
-                let checks_witnesses = progress.witnesses_needed > 0 || progress.saved_quorum.is_some();
+                let checks_witnesses = progress.vouchers_needed > 0 || progress.saved_quorum.is_some();
                 if checks_witnesses && state.eviction_mark != EvictionMark::NONE {
                     let first = tokens.partition_point(|token| token.partition() < fetched.partition);
                     let end = tokens.partition_point(|token| token.partition() <= fetched.partition);
@@ -342,7 +342,7 @@ impl Recovery {
                 Some(needed) => {
                     (complete >= needed && !progress.awaits(SourceStatus::Reachable, &status), needed, needed)
                 }
-                None => (progress.is_fetch_over(&status), progress.sources_needed, progress.witnesses_needed),
+                None => (progress.is_fetch_over(&status), progress.sources_needed, progress.vouchers_needed),
             };
             if done {
                 debug_assert!(
@@ -354,7 +354,7 @@ impl Recovery {
                     partition,
                     refounded: complete < needed,
                     sources: complete,
-                    witnesses: Witnesses::new(witnesses, copies),
+                    witnesses: Vouchers::new(witnesses, copies),
                 });
             }
             !done
@@ -373,7 +373,7 @@ mod tests {
     use memring_protocol::version::{Ballot, Stamp};
 
     use super::*;
-    use crate::cluster::witness::{SourceCopy, witnesses_needed};
+    use crate::cluster::voucher::{SourceCopy, vouchers_needed};
 
     fn slot(number: u16) -> Slot {
         Slot::new(number).unwrap()
@@ -395,12 +395,12 @@ mod tests {
 
     fn recovery_of_three() -> Recovery {
         let mut recovery = Recovery::default();
-        recovery.begin(partition(), &[slot(1), slot(2)], witnesses_needed(3), false);
+        recovery.begin(partition(), &[slot(1), slot(2)], vouchers_needed(3), false);
         recovery
     }
 
     fn recovered_from(sources: usize, refounded: bool) -> RecoveredPartition {
-        let witnesses = Witnesses::new(0, vec![SourceCopy::default(); sources]);
+        let witnesses = Vouchers::new(0, vec![SourceCopy::default(); sources]);
         RecoveredPartition { partition: partition(), refounded, sources, witnesses }
     }
 
@@ -410,7 +410,7 @@ mod tests {
 
     #[test]
     fn three_replicas_need_two_sources() {
-        assert_eq!([1, 2, 3, 4, 5].map(witnesses_needed), [1, 1, 2, 2, 3]);
+        assert_eq!([1, 2, 3, 4, 5].map(vouchers_needed), [1, 1, 2, 2, 3]);
         let mut recovery = recovery_of_three();
         assert_eq!(recovery.next_fetches(Mono(0), [slot(1), slot(2)]).len(), 1, "one source per partition at a time");
         assert_eq!(recovery.next_fetches(Mono(0), [slot(1), slot(2)]).len(), 0, "one request per source at a time");

@@ -17,7 +17,7 @@ use memring_protocol::ring::{NodeName, Placement, RingConfig};
 use memring_protocol::version::Slot;
 
 use super::quorum::Slots;
-use super::witness::witnesses_needed;
+use super::voucher::vouchers_needed;
 
 /// Why none of a node's saved copies can be used.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -125,7 +125,7 @@ impl SavedPlacement {
         replicas.remove(replicas.iter().position(|slot| *slot == me)?);
         let in_either = current.len() + next.iter().filter(|slot| !current.contains(slot)).count();
         // Both counts leave out the saved copy itself.
-        let for_quorum = witnesses_needed(current.len()).max(witnesses_needed(next.len())) - 1;
+        let for_quorum = vouchers_needed(current.len()).max(vouchers_needed(next.len())) - 1;
         Some(SavedCopyQuorum { replicas, for_quorum, for_single_copies: in_either - 1 })
     }
 }

@@ -19,7 +19,7 @@ use memring_protocol::ring::{MemberState, NodeName, RingConfig};
 
 use crate::cluster::clocks::{FOLLOW_ABOVE_MS, PeerClocks, ReportedClocks, SKEW_MAX_MS, StartupDecision};
 use crate::cluster::membership::Membership;
-use crate::cluster::ring::RingKeeper;
+use crate::cluster::ring::RingConsensus;
 use crate::effect::Effect;
 use crate::now::{ClusterTime, LocalClock, Mono, Now};
 use crate::state::Shared;
@@ -79,7 +79,13 @@ impl TimeSync {
     }
 
     /// Synchronizes or adjusts cluster time. Runs at each tick, and before anything else at the start.
-    pub(super) fn on_tick(&mut self, now: Now, shared: &Shared, keeper: &mut RingKeeper, effects: &mut Vec<Effect>) {
+    pub(super) fn on_tick(
+        &mut self,
+        now: Now,
+        shared: &Shared,
+        consensus: &mut RingConsensus,
+        effects: &mut Vec<Effect>,
+    ) {
         // Before the first tick, `now.cluster` is this machine's wall clock. `Mono` counts microseconds.
         let reading = now.cluster.0.saturating_sub(now.mono.0 / 1000);
         let (own, time) = *self.own.get_or_insert((reading, ClusterTime::of_base(reading)));
@@ -94,7 +100,7 @@ impl TimeSync {
         if self.is_standalone {
             return self.synchronize(now, shared, own, effects);
         }
-        match self.decide_startup(now, own, keeper) {
+        match self.decide_startup(now, own, consensus) {
             // The node that sent the ring config has a clock: wait for it.
             _ if self.awaits_ring_clock(now) => {}
             StartupDecision::Synchronize(base) if self.clocks.has_ring_time() || self.held_config.is_some() => {
@@ -147,9 +153,9 @@ impl TimeSync {
     }
 
     /// Decides which time a starting node uses, and lets it found a ring only if the sampled clocks agree.
-    fn decide_startup(&self, now: Now, own: u64, keeper: &mut RingKeeper) -> StartupDecision {
+    fn decide_startup(&self, now: Now, own: u64, consensus: &mut RingConsensus) -> StartupDecision {
         let start = self.clocks.decide_startup(now.mono, own);
-        keeper.hold_founding(!matches!(start, StartupDecision::Synchronize(_)));
+        consensus.hold_founding(!matches!(start, StartupDecision::Synchronize(_)));
         start
     }
 
@@ -214,12 +220,12 @@ impl TimeSync {
         &mut self,
         now: Now,
         membership: &Membership,
-        keeper: &mut RingKeeper,
+        consensus: &mut RingConsensus,
     ) -> Vec<SocketAddr> {
         let sources = self.clock_sources(membership);
         self.clocks.set_visible(now.mono, sources.iter().map(|(name, _)| name));
         if let (false, Some((own, _))) = (self.is_synchronized, self.own) {
-            self.decide_startup(now, own, keeper);
+            self.decide_startup(now, own, consensus);
         }
         sources.into_iter().map(|(_, peer)| peer).collect()
     }

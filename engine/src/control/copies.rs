@@ -40,7 +40,7 @@ use super::repair::AntiEntropy;
 use super::saved_copies::{SavedCopyTracker, SavedCopyVerdict};
 use crate::cluster::quorum::Slots;
 use crate::cluster::recovery::{RecoveredPartition, Recovery, SourceStatus};
-use crate::cluster::witness::{witnesses_needed, witnesses_to_copy};
+use crate::cluster::voucher::{vouchers_needed, vouchers_to_copy};
 use crate::effect::{Effect, LinkId};
 use crate::now::{Mono, Now};
 use crate::replica::pages::PendingPages;
@@ -164,15 +164,15 @@ impl LocalCopies {
         if must_compare || !is_complete {
             let sources: Slots = replicas.iter().copied().filter(|slot| Some(*slot) != me).collect();
             // A synced local copy replaces one source. So recovery can end even if the leaving member dies meanwhile.
-            let sources_needed = (witnesses_needed(replicas.len()) - usize::from(is_complete)).max(1);
+            let sources_needed = (vouchers_needed(replicas.len()) - usize::from(is_complete)).max(1);
             // An incoming node becomes a replica only when the current ring change ends.
             let is_incoming = !me.is_some_and(|me| replicas.contains(&me));
             self.recovery.begin(partition, &sources, sources_needed, is_incoming);
             // A copy that was synced once has vetted its entries. It needs witnesses only if a replica is leaving.
             let witnesses = match (self.was_synced[partition.index()], must_compare) {
                 (true, false) => 0,
-                (true, true) => witnesses_needed(replicas.len()) - 1,
-                (false, _) => witnesses_to_copy(replicas.len()),
+                (true, true) => vouchers_needed(replicas.len()) - 1,
+                (false, _) => vouchers_to_copy(replicas.len()),
             };
             self.recovery.require_witnesses(partition, witnesses);
             if let Some(quorum) = self.saved.quorum(partition) {
@@ -481,7 +481,7 @@ impl LocalCopies {
         self.was_synced[partition.index()] = false;
         self.saved.forget(partition);
         let replicas = topology.layout().map_or(1, |layout| layout.replicas(partition).len());
-        self.recovery.restart(partition, witnesses_to_copy(replicas));
+        self.recovery.restart(partition, vouchers_to_copy(replicas));
     }
 
     /// Answers another replica's fetch. Entries that it lists as `known` are sent without their values.

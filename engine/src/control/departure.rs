@@ -30,7 +30,7 @@ use super::handover::ValueHandover;
 use crate::cluster::departure::{CopyRequirement, OtherCopies, needed_to_stop};
 use crate::cluster::membership::{MemberView, Membership};
 use crate::cluster::quorum::Slots;
-use crate::cluster::ring::RingKeeper;
+use crate::cluster::ring::RingConsensus;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
 use crate::state::{DrainState, Layout, Shared, Topology};
@@ -182,7 +182,7 @@ impl Departure {
         now: Now,
         shared: &Shared,
         plan: &DeparturePlan<'_>,
-        keeper: &mut RingKeeper,
+        keeper: &mut RingConsensus,
         calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
     ) {
@@ -219,7 +219,7 @@ impl Departure {
         shared: &Shared,
         is_safe: bool,
         plan: &DeparturePlan<'_>,
-        keeper: &mut RingKeeper,
+        keeper: &mut RingConsensus,
     ) {
         let Some(give_up_at) = self.give_up_at else { return };
         let (waited, time_left) = (now.mono.since(self.stop_began), give_up_at.since(now.mono));

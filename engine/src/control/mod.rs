@@ -8,7 +8,7 @@
 //!
 //! ```text
 //! gossip, --join ── Membership ──┐                ┌── LocalCopies   recovery, saved copies
-//! ring messages ─── RingKeeper ──┼── topology ────┼── AntiEntropy   repair
+//! ring messages ─── RingConsensus ──┼── topology ────┼── AntiEntropy   repair
 //! pings ─┬───────── PeerMonitor ─┘                └── Departure     stop and drain
 //!        └── TimeSync, PrefixSync, Keepers, LeaderTransfer
 //! ```
@@ -62,7 +62,7 @@ use self::repair::AntiEntropy;
 use self::ring::RingChanges;
 use crate::cluster::hints::{DiskContext, HintDiskResult};
 use crate::cluster::membership::{JoinKind, JoinList, Membership, MembershipConfig};
-use crate::cluster::ring::{KeeperConfig, RingKeeper};
+use crate::cluster::ring::{ConsensusConfig, RingConsensus};
 use crate::effect::{Effect, LinkId};
 use crate::now::{LocalClock, Mono, Now};
 use crate::replica;
@@ -90,7 +90,7 @@ const SWEEP_BYTES: usize = 4 << 20;
 pub struct Control {
     shared: Arc<Shared>,
     membership: Membership,
-    keeper: RingKeeper,
+    consensus: RingConsensus,
     rings: RingChanges,
     calls: ControlCalls,
     time: TimeSync,
@@ -126,16 +126,16 @@ impl Control {
             client_port: settings.advertised_client_port,
             admin_port: settings.advertised_admin_port,
         };
-        let keeper = new_keeper(settings, saved.is_some());
+        let consensus = new_consensus(settings, saved.is_some());
         let mut membership = Membership::new(id, &settings.cluster, MembershipConfig::default(), settings.seed);
         membership.set_rejoin_empty(settings.rejoin_empty);
-        membership.follow_ring(keeper.config());
+        membership.follow_ring(consensus.config());
         if settings.joining {
             membership.set_join_list(Mono(0), &JoinList::default(), &mut Vec::new());
         }
         Self {
             membership,
-            keeper,
+            consensus,
             rings: RingChanges::default(),
             calls: ControlCalls::default(),
             time: TimeSync::new(!settings.joining && saved.is_none()),
@@ -215,7 +215,7 @@ impl Control {
                 Reply::Control(ControlReply::Pong(self.peers.status(now, &self.time)))
             }
             Request::Control(ControlRequest::Ring { from, message }) => {
-                self.with_keeper(now, effects, |keeper, out| keeper.on_message(now.mono, &from, message, out));
+                self.with_consensus(now, effects, |consensus, out| consensus.on_message(now.mono, &from, message, out));
                 Reply::Control(ControlReply::Done)
             }
             Request::Control(ControlRequest::Stats) => {
@@ -371,12 +371,12 @@ impl Control {
         }
         if self.last_tick.is_none() {
             self.sync_time(now, effects);
-            if let Some(config) = self.keeper.config().cloned() {
+            if let Some(config) = self.consensus.config().cloned() {
                 self.adopt_when_synchronized(now, config);
             }
         }
         self.with_membership(effects, |membership, out| membership.on_timer(now.mono, out));
-        self.with_keeper(now, effects, |keeper, out| keeper.on_timer(now.mono, out));
+        self.with_consensus(now, effects, |consensus, out| consensus.on_timer(now.mono, out));
         self.tick(now, effects);
         self.finish_input(now, effects);
     }
@@ -384,7 +384,7 @@ impl Control {
     /// When [`Control::on_timer`] wants the next call.
     pub fn next_deadline(&self) -> Option<Mono> {
         let tick = self.last_tick.map_or(Mono(0), |last| last.after(if self.is_resting { RESTING_TICK } else { TICK }));
-        let others = [self.membership.next_deadline(), self.keeper.next_deadline()];
+        let others = [self.membership.next_deadline(), self.consensus.next_deadline()];
         others.into_iter().flatten().chain([tick]).min().filter(|_| !self.is_sealed)
     }
 
@@ -400,7 +400,7 @@ impl Control {
         self.peers.check_pause(now);
         let clock_sources = match self.shared.topology().layout() {
             Some(_) => Vec::new(),
-            None => self.time.update_sources(now, &self.membership, &mut self.keeper),
+            None => self.time.update_sources(now, &self.membership, &mut self.consensus),
         };
         let is_pinging = self.peers.ping(now, &self.time, clock_sources, &mut self.calls, effects);
         self.peers.evaluate_health(now, since >= PAUSE_MIN);
@@ -430,11 +430,11 @@ impl Control {
     }
 
     fn sync_time(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.time.on_tick(now, &self.shared, &mut self.keeper, effects);
+        self.time.on_tick(now, &self.shared, &mut self.consensus, effects);
         self.adopt_held(now);
     }
 
-    /// Advances the recovery of this node's copies, and notifies the keeper when all are complete.
+    /// Advances the recovery of this node's copies, and notifies the consensus when all are complete.
     fn recover(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if let Some(majority_seen_at) = self.peers.poll_long_isolation(now) {
             tracing::warn!("this node was cut off from the ring for too long: comparing all copies");
@@ -448,7 +448,7 @@ impl Control {
         }
         self.copies.send_fetches(now, &mut self.calls, effects);
         if let Some(epoch) = self.copies.poll_synced(now, &mut self.peers, &mut self.repair) {
-            self.with_keeper(now, effects, |keeper, out| keeper.on_synced(now.mono, epoch, out));
+            self.with_consensus(now, effects, |consensus, out| consensus.on_synced(now.mono, epoch, out));
         }
         self.copies.drop_unverified();
     }
@@ -527,10 +527,10 @@ impl Control {
     }
 }
 
-fn new_keeper(settings: &Settings, has_saved_copies: bool) -> RingKeeper {
+fn new_consensus(settings: &Settings, has_saved_copies: bool) -> RingConsensus {
     // A node without `--join` would found a ring alone at once, and lose its saved copies. So it listens first.
     let awaits_others = has_saved_copies && !settings.joining;
-    let keeper = KeeperConfig {
+    let consensus = ConsensusConfig {
         name: settings.name.clone(),
         generation: settings.generation,
         cluster: settings.cluster.clone(),
@@ -543,9 +543,9 @@ fn new_keeper(settings: &Settings, has_saved_copies: bool) -> RingKeeper {
         rejoin_empty: settings.rejoin_empty,
         remove_after: settings.remove_after,
     };
-    let mut keeper = RingKeeper::new(keeper, Mono(0), settings.seed ^ 0x5eed);
+    let mut consensus = RingConsensus::new(consensus, Mono(0), settings.seed ^ 0x5eed);
     // The node founds no ring until it knows the cluster time.
-    keeper.hold_founding(true);
-    keeper.want_replicas(settings.is_replicas_given.then_some(settings.replicas));
-    keeper
+    consensus.hold_founding(true);
+    consensus.want_replicas(settings.is_replicas_given.then_some(settings.replicas));
+    consensus
 }

@@ -69,7 +69,7 @@ impl Control {
             !topology.is_up(slot) || layout.config.member(slot).is_some_and(|member| names.contains(&member.name))
         };
         let up = layout.config.voters().filter(|member| !is_missing(member.slot)).count();
-        let quorum = !has_work || (up >= majority(layout.config.voters().count()) && !self.keeper.cannot_agree());
+        let quorum = !has_work || (up >= majority(layout.config.voters().count()) && !self.consensus.cannot_agree());
         let (mut remove, mut remain) = (Vec::new(), Vec::new());
         for member in &layout.config.members {
             let goes = if quorum { names.contains(&member.name) } else { is_down(member.slot) };
@@ -91,16 +91,16 @@ impl Control {
     ) -> Result<RemovalPlan, RemovalError> {
         let plan = self.plan_removal(names)?;
         if plan.quorum {
-            self.with_keeper(now, effects, |keeper, out| {
+            self.with_consensus(now, effects, |consensus, out| {
                 for name in &plan.remove {
                     tracing::warn!("removing {name} from the ring, as requested on the admin port");
-                    keeper.remove(now.mono, name.clone(), out);
+                    consensus.remove(now.mono, name.clone(), out);
                 }
             });
         } else if force {
             let removed = plan.remove.iter().map(NodeName::as_str).collect::<Vec<_>>().join(", ");
             tracing::warn!("continuing as a new ring without {removed}, as forced on the admin port");
-            self.with_keeper(now, effects, |keeper, out| keeper.continue_without(now.mono, &plan.remove, out));
+            self.with_consensus(now, effects, |consensus, out| consensus.continue_without(now.mono, &plan.remove, out));
         } else {
             return Err(RemovalError::NoQuorum(plan));
         }
@@ -112,7 +112,7 @@ impl Control {
     /// `wait`. A node with the only copies leaves the ring, and joins again at its next start.
     pub fn depart(&mut self, now: Now, wait: Duration, effects: &mut Vec<Effect>) {
         self.departure.begin_stop(now, wait);
-        self.keeper.want_replicas(None);
+        self.consensus.want_replicas(None);
         self.advance_departure(now, effects);
         self.finish_input(now, effects);
     }
@@ -121,7 +121,7 @@ impl Control {
     /// stopped. The last member of a ring stays.
     pub fn drain(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.departure.begin_drain();
-        self.with_keeper(now, effects, |keeper, out| keeper.leave(now.mono, out));
+        self.with_consensus(now, effects, |consensus, out| consensus.leave(now.mono, out));
         self.advance_departure(now, effects);
         self.finish_input(now, effects);
     }
@@ -141,9 +141,9 @@ impl Control {
         let topology = Arc::clone(&self.shared.topology());
         if let Some(plan) = self.departure.plan(now, &self.shared, &topology, &self.membership) {
             if plan.starts_leave {
-                self.with_keeper(now, effects, |keeper, out| keeper.leave(now.mono, out));
+                self.with_consensus(now, effects, |consensus, out| consensus.leave(now.mono, out));
             }
-            self.departure.check_copies(now, &self.shared, &plan, &mut self.keeper, &mut self.calls, effects);
+            self.departure.check_copies(now, &self.shared, &plan, &mut self.consensus, &mut self.calls, effects);
         }
         self.departure.publish(&self.shared);
     }
@@ -157,7 +157,7 @@ impl Control {
         if self.departure.is_active() {
             tracing::info!("the drain is cancelled, as requested on the admin port");
             self.departure.cancel_drain(&self.shared);
-            self.with_keeper(now, effects, |keeper, out| keeper.stay(now.mono, out));
+            self.with_consensus(now, effects, |consensus, out| consensus.stay(now.mono, out));
             self.finish_input(now, effects);
         }
         Ok(())

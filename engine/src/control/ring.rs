@@ -1,4 +1,4 @@
-//! Connects *membership* (gossip: who is alive) and the *keeper* (agreement on the ring config) to the rest of a node.
+//! Connects *membership* (gossip: who is alive) and the *consensus* (agreement on the ring config) to the rest of a node.
 //!
 //! This file carries out their effects and *adopts* new configs: it makes them the topology that all threads use. It
 //! also performs a *merge*: if `--join` leads to a second ring, the nodes of one ring drop their items and join the
@@ -21,7 +21,7 @@ use super::repair::AntiEntropy;
 use super::{Control, ring_log};
 use crate::cluster::membership::{MemberView, Membership, MembershipEffect, MergeFlush, RingMerge};
 use crate::cluster::repair::Agreements;
-use crate::cluster::ring::{RingEffect, RingKeeper, VisibleNode, inherits_copies};
+use crate::cluster::ring::{RingConsensus, RingEffect, VisibleNode, inherits_copies};
 use crate::effect::Effect;
 use crate::now::Now;
 use crate::replica::plausible::AHEAD_MAX_MS;
@@ -76,14 +76,14 @@ impl Control {
         }
     }
 
-    pub(super) fn with_keeper(
+    pub(super) fn with_consensus(
         &mut self,
         now: Now,
         effects: &mut Vec<Effect>,
-        call: impl FnOnce(&mut RingKeeper, &mut Vec<RingEffect>),
+        call: impl FnOnce(&mut RingConsensus, &mut Vec<RingEffect>),
     ) {
         let mut out = Vec::new();
-        call(&mut self.keeper, &mut out);
+        call(&mut self.consensus, &mut out);
         for effect in out {
             match effect {
                 RingEffect::Send { to, message } => {
@@ -164,20 +164,20 @@ impl Control {
         let ids = members.iter().map(|member| &member.id).chain([self.membership.me()]);
         self.shared.addresses().set(ids.map(|id| (id.name.clone(), id.peer)).collect());
         let stopped = members.iter().filter(|member| member.state == MemberState::Restarting);
-        self.keeper.note_stopped(stopped.map(|member| member.id.name.clone()).collect());
+        self.consensus.note_stopped(stopped.map(|member| member.id.name.clone()).collect());
         self.peers.set_members(now, &members);
         members
     }
 
-    /// Passes a change of gossip's members on to the topology, the clocks and the keeper.
+    /// Passes a change of gossip's members on to the topology, the clocks and the consensus.
     pub(super) fn on_members_changed(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let visible = |MemberView { id, state, .. }| {
             let alive = matches!(state, MemberState::Alive | MemberState::Suspect);
             VisibleNode { name: id.name, peer: id.peer, generation: id.generation, alive }
         };
         let visible: Vec<_> = self.refresh_members(now).into_iter().map(visible).collect();
-        self.time.update_sources(now, &self.membership, &mut self.keeper);
-        self.with_keeper(now, effects, |keeper, out| keeper.on_members(now.mono, &visible, out));
+        self.time.update_sources(now, &self.membership, &mut self.consensus);
+        self.with_consensus(now, effects, |consensus, out| consensus.on_members(now.mono, &visible, out));
         self.availability.update(now.mono, &self.shared, &self.membership);
     }
 
@@ -202,15 +202,15 @@ impl Control {
         }));
     }
 
-    /// Keeps gossip, links and the keeper in the same ring. Runs after every input, before its messages are sent.
+    /// Keeps gossip, links and the consensus in the same ring. Runs after every input, before its messages are sent.
     pub(super) fn align_rings(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if let Some(merge) = self.rings.merge.take().filter(|_| !self.departure.is_active()) {
             self.carry_out_merge(now, merge, effects);
         }
         for name in std::mem::take(&mut self.rings.in_old_ring) {
-            self.with_keeper(now, effects, |keeper, out| keeper.offer_config(&name, out));
+            self.with_consensus(now, effects, |consensus, out| consensus.offer_config(&name, out));
         }
-        self.membership.follow_ring(self.keeper.config());
+        self.membership.follow_ring(self.consensus.config());
         let (ring, predecessor) = self.membership.ring_ids();
         self.shared.addresses().set_ring(LinkRing { ring, predecessor });
     }
@@ -218,7 +218,7 @@ impl Control {
     /// Publishes and logs the other rings that `--join` leads to. Runs at each tick.
     pub(super) fn watch_rings(&mut self, now: Now) {
         self.note_activity(now);
-        self.keeper.note_join(now.mono, self.membership.joins_nobody(), self.membership.sees_another_ring());
+        self.consensus.note_join(now.mono, self.membership.joins_nobody(), self.membership.sees_another_ring());
         let rings = self.membership.other_rings();
         let mut shown = self.shared.cluster.other_rings.lock();
         for ring in rings.iter().filter(|ring| shown.iter().all(|known| known.ring_id != ring.ring_id)) {
@@ -263,7 +263,7 @@ impl Control {
         } else {
             tracing::warn!("merging into ring {}: this node drops its items and joins it", merge.into);
         }
-        self.keeper.forget_ring(now.mono);
+        self.consensus.forget_ring(now.mono);
         self.with_membership(effects, |membership, out| membership.merge_into(now.mono, merge, out));
         self.members_changed = true;
     }
@@ -294,7 +294,7 @@ impl Control {
         if self.shared.topology().me().is_some() {
             return self.shared.set_waiting(None);
         }
-        let mut waiting = self.keeper.waiting(now.mono);
+        let mut waiting = self.consensus.waiting(now.mono);
         if let (Some(waiting), Some(skew)) = (&mut waiting, self.time.skew_reason(now)) {
             waiting.reason = "the nodes' clocks differ too much".to_owned();
             waiting.details = format!(": {skew}");

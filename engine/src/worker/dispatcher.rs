@@ -45,7 +45,7 @@ impl Dispatcher {
         loop {
             if let Some((write, end)) = commands.writes.ended.pop_front() {
                 match &write.parent.requester {
-                    Requester::Replay(missed) => replays.on_confirmed(ctx, missed, matches!(end, WriteResult::Done(_))),
+                    Requester::Replay(missed) => replays.on_repaired(ctx, missed, matches!(end, WriteResult::Done(_))),
                     _ => commands.end_write(ctx, write, end),
                 }
             } else if commands.writes.take_local_reply(ctx) {
@@ -55,7 +55,7 @@ impl Dispatcher {
             } else if let Some(disputed) = commands.reads.disputed.pop_front() {
                 let (requester, deadline) = (Requester::Read(disputed.read_id), Some(disputed.deadline));
                 commands.start_write(ctx, disputed.target, Mutation::Confirm, requester, deadline);
-            } else if let Some(missed) = replays.to_confirm.pop_front() {
+            } else if let Some(missed) = replays.to_repair.pop_front() {
                 let target = WriteTarget { is_background: true, ..WriteTarget::of(missed.key.clone()) };
                 commands.start_write(ctx, target, Mutation::Confirm, Requester::Replay(Box::new(missed)), None);
             } else if commands.reads.are_queries_due() {

@@ -8,7 +8,7 @@ use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
 use crate::cluster::saved_copies::SavedCopyQuorum;
-use crate::cluster::witness::SourceCopy;
+use crate::cluster::voucher::SourceCopy;
 use crate::now::Mono;
 
 /// How much of a partition a source has sent.
@@ -53,7 +53,7 @@ pub(super) struct PartitionRecovery {
     /// How many sources must finish: so many that one of them is in every majority that has acknowledged a write.
     pub(super) sources_needed: usize,
     /// How many sources must be witnesses of each entry.
-    pub(super) witnesses_needed: usize,
+    pub(super) vouchers_needed: usize,
     /// This node's copy is from before its absence, so it may hold items whose deletion the others have forgotten.
     pub(super) is_stale: bool,
     /// This node becomes a replica only when the current ring change ends, so it can wait for sources that recover too.

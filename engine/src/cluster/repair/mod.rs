@@ -20,7 +20,7 @@
 //!
 //! One case is not repaired: a replica misses a write, nobody replays it, and all others evict it before the next
 //! comparison (within half a minute). That replica keeps its older value, and reads at level one see it. Higher levels
-//! do not use it, because too few replicas can prove that it is the newest (`cluster::witness`).
+//! do not use it, because too few replicas can prove that it is the newest (`cluster::voucher`).
 
 mod agreements;
 mod difference;

@@ -17,7 +17,7 @@ use super::cancel;
 use super::change::{self, RingMove};
 use super::proposal::Proposal;
 use super::state::RingState;
-use super::{RingEffect, RingKeeper, send};
+use super::{RingConsensus, RingEffect, send};
 use crate::now::Mono;
 
 /// How long to wait for votes before resending a request.
@@ -45,7 +45,7 @@ pub(super) struct JoinRequest {
     received_at: Mono,
 }
 
-impl RingKeeper {
+impl RingConsensus {
     pub(super) fn on_join(
         &mut self,
         now: Mono,

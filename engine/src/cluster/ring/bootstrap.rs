@@ -18,7 +18,7 @@ use memring_protocol::version::{SLOTS_MAX, Slot};
 use rand::Rng;
 
 use super::acceptor::VotingRight;
-use super::{KeeperConfig, NAMES_MAX, RingEffect, RingKeeper, send};
+use super::{ConsensusConfig, NAMES_MAX, RingConsensus, RingEffect, send};
 use crate::now::Mono;
 
 /// How often a node that is no member sends queries.
@@ -104,7 +104,7 @@ impl RingSearch {
     }
 }
 
-impl KeeperConfig {
+impl ConsensusConfig {
     /// Whether all expected nodes are present, so that nobody else can know of a ring. A single node cannot be sure.
     fn are_all_present(&self, present: usize) -> bool {
         self.expect.is_some_and(|expected| expected > 1 && present >= expected)
@@ -117,7 +117,7 @@ impl KeeperConfig {
     }
 }
 
-impl RingKeeper {
+impl RingConsensus {
     /// Notes whether `--join` names nobody but this node, and whether it leads to a ring that this node may still join.
     pub fn note_join(&mut self, now: Mono, resolves_only_to_self: bool, sees_ring: bool) {
         let Some(search) = self.search.as_mut().filter(|_| self.ring.is_none()) else { return };

@@ -1,8 +1,8 @@
-//! The ring keeper: founds, joins or leaves a ring, and agrees with the other members on each next ring config.
+//! The ring consensus: founds, joins or leaves a ring, and agrees with the other members on each next ring config.
 //!
 //! It is a pure state machine: members, messages and time come in, [`RingEffect`]s go out, and one seed determines all
 //! its choices. Configs are numbered by *epoch*. The ring makes one *move* at a time, such as a join or a leave. A move
-//! is complete when the members hold their new *shares* of the data, which the keeper's owner reports.
+//! is complete when the members hold their new *shares* of the data, which the consensus's owner reports.
 //!
 //! ```text
 //! bootstrap       a node that is no member searches for a ring, founds one, or requests to join
@@ -67,7 +67,7 @@ const NAMES_MAX: usize = 1024;
 
 /// A node's settings for the ring.
 #[derive(Clone, PartialEq, Debug)]
-pub struct KeeperConfig {
+pub struct ConsensusConfig {
     /// Its name: its identity on the ring.
     pub name: NodeName,
     /// Its generation: the wall clock's milliseconds at its start. A later start with the same name has a higher one.
@@ -105,7 +105,7 @@ pub struct VisibleNode {
     pub alive: bool,
 }
 
-/// An action for the owner of the [`RingKeeper`] to perform.
+/// An action for the owner of the [`RingConsensus`] to perform.
 #[derive(Clone, PartialEq, Debug)]
 pub enum RingEffect {
     /// Send a message; it may get lost.
@@ -130,9 +130,9 @@ struct GossipState {
 }
 
 /// The state machine that founds or joins a ring, and agrees with the other members on its configs.
-pub struct RingKeeper {
-    own: KeeperConfig,
-    /// The generation that this node votes with. [`RingKeeper::note_generations`] explains when it differs from that of
+pub struct RingConsensus {
+    own: ConsensusConfig,
+    /// The generation that this node votes with. [`RingConsensus::note_generations`] explains when it differs from that of
     /// the process.
     generation: u64,
     rng: StdRng,
@@ -160,13 +160,13 @@ pub struct RingKeeper {
     watched_at: Mono,
 }
 
-impl RingKeeper {
-    /// Creates the keeper of a starting node. Without `joining` it founds a ring at once: see [`RingKeeper::config`].
-    pub fn new(config: KeeperConfig, now: Mono, seed: u64) -> Self {
+impl RingConsensus {
+    /// Creates the consensus of a starting node. Without `joining` it founds a ring at once: see [`RingConsensus::config`].
+    pub fn new(config: ConsensusConfig, now: Mono, seed: u64) -> Self {
         let share = Share { weight: config.share.weight.clamp(1, WEIGHT_MAX), ..config.share };
         let (replicas, vnodes) = (config.replicas.max(1), config.vnodes.max(1));
-        let config = KeeperConfig { share, replicas, vnodes, ..config };
-        let mut keeper = Self {
+        let config = ConsensusConfig { share, replicas, vnodes, ..config };
+        let mut consensus = Self {
             generation: config.generation,
             rng: StdRng::seed_from_u64(seed),
             founding_held: false,
@@ -184,13 +184,13 @@ impl RingKeeper {
             watched_at: now,
             own: config,
         };
-        if keeper.own.joining {
-            keeper.search = Some(RingSearch::new(now, now.after(keeper.jitter(Duration::from_millis(20)))));
+        if consensus.own.joining {
+            consensus.search = Some(RingSearch::new(now, now.after(consensus.jitter(Duration::from_millis(20)))));
         } else {
             // The caller learns the same from `config`, and no other node is there.
-            keeper.found_with(now, Default::default(), &mut Vec::new());
+            consensus.found_with(now, Default::default(), &mut Vec::new());
         }
-        keeper
+        consensus
     }
 
     /// Sets whether this node must not found a ring for now, nor consent to one. At first it may.
@@ -261,7 +261,7 @@ impl RingKeeper {
         self.schedule_proposal(now, out);
     }
 
-    /// When [`RingKeeper::on_timer`] wants the next call.
+    /// When [`RingConsensus::on_timer`] wants the next call.
     pub fn next_deadline(&self) -> Option<Mono> {
         let search = self.search.as_ref().map(|search| search.tick_at);
         let gossip = self.is_member().then_some(self.gossip_at);

@@ -12,7 +12,7 @@ use memring_protocol::ring_message::RingMessage;
 
 use super::change::{self, RingMove};
 use super::state::{RingState, WATCH_GAP_MAX};
-use super::{RingEffect, RingKeeper, send};
+use super::{RingConsensus, RingEffect, send};
 use crate::now::Mono;
 
 /// How long a member that a move needs may be absent before the move is aborted.
@@ -29,7 +29,7 @@ const REPLACE_STOPPED_AFTER: Duration = Duration::from_secs(3);
 /// How long a member that has failed, or is cut off, may be absent before a stopping node has it removed.
 const REPLACE_FAILED_AFTER: Duration = Duration::from_secs(30);
 
-impl RingKeeper {
+impl RingConsensus {
     /// Sets this node's explicit `--replicas`. The ring changes to that number once all members were started with it.
     pub fn want_replicas(&mut self, replicas: Option<u8>) {
         self.replica_count.set_own(replicas);
@@ -41,7 +41,7 @@ impl RingKeeper {
         self.replaces_absent = is_enabled && self.own.remove_after.is_some();
     }
 
-    /// Sets the nodes that have stopped as planned and have not returned. Call it before [`RingKeeper::on_members`].
+    /// Sets the nodes that have stopped as planned and have not returned. Call it before [`RingConsensus::on_members`].
     pub fn note_stopped(&mut self, stopped: BTreeSet<NodeName>) {
         self.stopped = stopped;
     }

@@ -1,4 +1,4 @@
-//! The keeper's operations for an operator: cancelling a leave, and continuing without a majority.
+//! The consensus's operations for an operator: cancelling a leave, and continuing without a majority.
 //!
 //! The control thread checks beforehand whether they are appropriate.
 
@@ -7,14 +7,14 @@ use memring_protocol::ring_message::RingMessage;
 
 use super::acceptor::VotingRight;
 use super::bootstrap::RingSearch;
-use super::{RingEffect, RingKeeper, successor};
+use super::{RingConsensus, RingEffect, successor};
 use crate::now::Mono;
 
 /// After so many failed proposals in a row, which take about ten seconds, the members are taken to be unable to agree.
 const FAILED_PROPOSALS_MAX: u32 = 4;
 
-impl RingKeeper {
-    /// Withdraws [`RingKeeper::leave`]. A node that has left, or whose leave cannot be taken back, joins again.
+impl RingConsensus {
+    /// Withdraws [`RingConsensus::leave`]. A node that has left, or whose leave cannot be taken back, joins again.
     pub fn stay(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         self.leaving = false;
         if !self.is_member() {

@@ -27,7 +27,7 @@ use super::acceptor::{Acceptor, VoterRecovery, VotingRight};
 use super::agreement::JoinRequest;
 use super::bootstrap::RingSearch;
 use super::proposal::Proposal;
-use super::{GOSSIP_FANOUT, NAMES_MAX, RETURN_TIME, RingEffect, RingKeeper, cancel, change, send, successor};
+use super::{GOSSIP_FANOUT, NAMES_MAX, RETURN_TIME, RingConsensus, RingEffect, cancel, change, send, successor};
 use crate::now::Mono;
 
 /// How long to wait before resending a new config to the members that have not confirmed it.
@@ -118,7 +118,7 @@ impl RingState {
     }
 }
 
-impl RingKeeper {
+impl RingConsensus {
     /// Answers a query for the config, if this node is a member. A node that left long ago would lead others to a ring
     /// that may no longer exist.
     pub(super) fn on_query(&mut self, from: &NodeName, cluster: &str, out: &mut Vec<RingEffect>) {

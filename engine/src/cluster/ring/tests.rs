@@ -1,4 +1,4 @@
-//! The ring keeper in a world of its own: virtual time, lossy links, partitions, restarts that forget everything.
+//! The ring consensus in a world of its own: virtual time, lossy links, partitions, restarts that forget everything.
 //!
 //! Every config that anyone adopts goes through one check: per ring and epoch there is one config.
 
@@ -16,7 +16,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::acceptor::VotingRight;
-use super::{KeeperConfig, RingEffect, RingKeeper, VisibleNode};
+use super::{ConsensusConfig, RingConsensus, RingEffect, VisibleNode};
 use crate::now::Mono;
 
 const MS: u64 = 1000;
@@ -27,8 +27,8 @@ const VIEW_PERIOD: u64 = 100 * MS;
 const FAILED_AFTER: u64 = 2 * SECOND;
 
 struct Host {
-    config: KeeperConfig,
-    keeper: Option<RingKeeper>,
+    config: ConsensusConfig,
+    consensus: Option<RingConsensus>,
     /// Other node: whether it can be reached, and since when that is so.
     reach: BTreeMap<NodeName, (bool, u64)>,
     view: Vec<VisibleNode>,
@@ -66,8 +66,8 @@ fn share(weight: u32) -> Share {
     Share { zone: String::new(), weight }
 }
 
-fn config(text: &str, joining: bool) -> KeeperConfig {
-    KeeperConfig {
+fn config(text: &str, joining: bool) -> ConsensusConfig {
+    ConsensusConfig {
         name: name(text),
         generation: 1,
         cluster: "memring".to_owned(),
@@ -108,29 +108,29 @@ impl World {
     }
 
     /// Starts a node, or starts it again without its memory.
-    fn start(&mut self, mut config: KeeperConfig) {
+    fn start(&mut self, mut config: ConsensusConfig) {
         let node = config.name.clone();
         if let Some(old) = self.hosts.get(&node) {
             config.generation = config.generation.max(old.config.generation + 1);
         }
-        let keeper = RingKeeper::new(config.clone(), Mono(self.now), self.random.next_u64());
-        if let Some(ring) = keeper.config() {
+        let consensus = RingConsensus::new(config.clone(), Mono(self.now), self.random.next_u64());
+        if let Some(ring) = consensus.config() {
             self.check(Arc::clone(ring));
         }
         let (reach, view) = (BTreeMap::new(), Vec::new());
         let (fatal, warnings) = (Vec::new(), Vec::new());
-        let host = Host { config, keeper: Some(keeper), reach, view, fatal, warnings, copies: true };
+        let host = Host { config, consensus: Some(consensus), reach, view, fatal, warnings, copies: true };
         if self.hosts.insert(node.clone(), host).is_none() {
             self.schedule(self.now, Event::View(node));
         }
     }
 
     fn crash(&mut self, node: &str) {
-        self.host(node).keeper = None;
+        self.host(node).consensus = None;
     }
 
     fn restart(&mut self, node: &str) {
-        let config = KeeperConfig { joining: true, ..self.host(node).config.clone() };
+        let config = ConsensusConfig { joining: true, ..self.host(node).config.clone() };
         self.start(config);
     }
 
@@ -138,18 +138,18 @@ impl World {
         self.hosts.get_mut(&name(node)).expect("a node of this world")
     }
 
-    fn keeper(&self, node: &str) -> &RingKeeper {
-        self.hosts[&name(node)].keeper.as_ref().expect("a running node")
+    fn consensus(&self, node: &str) -> &RingConsensus {
+        self.hosts[&name(node)].consensus.as_ref().expect("a running node")
     }
 
-    fn act(&mut self, node: &str, act: impl FnOnce(&mut RingKeeper, Mono, &mut Vec<RingEffect>)) {
+    fn act(&mut self, node: &str, act: impl FnOnce(&mut RingConsensus, Mono, &mut Vec<RingEffect>)) {
         let (now, mut out) = (Mono(self.now), Vec::new());
-        act(self.host(node).keeper.as_mut().expect("a running node"), now, &mut out);
+        act(self.host(node).consensus.as_mut().expect("a running node"), now, &mut out);
         self.perform(&name(node), out);
     }
 
     fn can_reach(&self, a: &NodeName, b: &NodeName) -> bool {
-        let up = |node| self.hosts.get(node).is_some_and(|host| host.keeper.is_some());
+        let up = |node| self.hosts.get(node).is_some_and(|host| host.consensus.is_some());
         let group = |node| self.group.get(node).copied().unwrap_or(0);
         up(a) && up(b) && group(a) == group(b)
     }
@@ -241,19 +241,19 @@ impl World {
         }
         if self.host(node.as_str()).view != view {
             self.host(node.as_str()).view.clone_from(&view);
-            self.act(node.as_str(), |keeper, now, out| keeper.on_members(now, &view, out));
+            self.act(node.as_str(), |consensus, now, out| consensus.on_members(now, &view, out));
         }
     }
 
     fn is_up(&self, node: &NodeName) -> bool {
-        self.hosts.get(node).is_some_and(|host| host.keeper.is_some())
+        self.hosts.get(node).is_some_and(|host| host.consensus.is_some())
     }
 
     fn run(&mut self, micros: u64) {
         let end = self.now + micros;
         loop {
             let deadline =
-                |(name, host): (&NodeName, &Host)| Some((host.keeper.as_ref()?.next_deadline()?.0, name.clone()));
+                |(name, host): (&NodeName, &Host)| Some((host.consensus.as_ref()?.next_deadline()?.0, name.clone()));
             let timer = self.hosts.iter().filter_map(deadline).min();
             let event = self.events.keys().next().copied();
             let at = timer.iter().map(|(at, _)| *at).chain(event.map(|(at, _)| at)).min().unwrap_or(end + 1);
@@ -263,7 +263,7 @@ impl World {
             }
             self.now = self.now.max(at);
             match timer {
-                Some((due, node)) if due <= at => self.act(node.as_str(), RingKeeper::on_timer),
+                Some((due, node)) if due <= at => self.act(node.as_str(), RingConsensus::on_timer),
                 _ => self.happen(event.expect("the earlier one")),
             }
         }
@@ -274,7 +274,7 @@ impl World {
             Event::Deliver { from, to, message } => {
                 let group = |node| self.group.get(node).copied().unwrap_or(0);
                 if self.is_up(&to) && group(&from) == group(&to) {
-                    self.act(to.as_str(), |keeper, now, out| keeper.on_message(now, &from, message, out));
+                    self.act(to.as_str(), |consensus, now, out| consensus.on_message(now, &from, message, out));
                 }
             }
             Event::View(node) => {
@@ -286,7 +286,7 @@ impl World {
             }
             Event::Synced { name, generation, epoch } => {
                 if self.is_up(&name) && self.hosts[&name].config.generation == generation {
-                    self.act(name.as_str(), |keeper, now, out| keeper.on_synced(now, epoch, out));
+                    self.act(name.as_str(), |consensus, now, out| consensus.on_synced(now, epoch, out));
                 }
             }
         }
@@ -303,23 +303,23 @@ impl World {
 
     /// Whether all these nodes have one config, whose members are exactly they, none of them moving.
     fn is_one_ring(&self, nodes: &[&str]) -> bool {
-        let first = self.keeper(nodes[0]).config();
+        let first = self.consensus(nodes[0]).config();
         first.is_some_and(|config| {
             !config.is_in_transition()
                 && config.members.iter().map(|member| member.name.as_str()).eq(nodes.iter().copied())
-                && nodes.iter().all(|node| self.keeper(node).config() == Some(config))
+                && nodes.iter().all(|node| self.consensus(node).config() == Some(config))
         })
     }
 
     fn may_vote(&self, node: &str) -> bool {
-        let ring = self.keeper(node).ring.as_ref();
+        let ring = self.consensus(node).ring.as_ref();
         ring.is_some_and(|ring| matches!(ring.voting_right, VotingRight::Voting { .. }))
     }
 
     fn describe(&self) -> String {
         let describe = |(name, host): (&NodeName, &Host)| {
-            let Some(keeper) = &host.keeper else { return format!("{name}: down") };
-            let Some(ring) = &keeper.ring else { return format!("{name}: no ring, sees {:?}", keeper.visible) };
+            let Some(consensus) = &host.consensus else { return format!("{name}: down") };
+            let Some(ring) = &consensus.ring else { return format!("{name}: no ring, sees {:?}", consensus.visible) };
             let members: Vec<String> =
                 ring.config.members.iter().map(|m| format!("{}{:?}", m.name, m.standing)).collect();
             let (id, epoch) = (ring.config.ring_id, ring.config.epoch.0);
@@ -337,7 +337,7 @@ fn ring_of(seed: u64, nodes: &[&str]) -> World {
 fn founded(seed: u64, nodes: &[&str], rejoin_empty: bool) -> World {
     let mut world = World::new(seed);
     for node in nodes {
-        world.start(KeeperConfig { expect: Some(nodes.len()), rejoin_empty, ..config(node, true) });
+        world.start(ConsensusConfig { expect: Some(nodes.len()), rejoin_empty, ..config(node, true) });
     }
     world.run_until(30 * SECOND, "founding", |world| world.is_one_ring(nodes));
     world.run_until(5 * SECOND, "founders vote", |world| nodes.iter().all(|node| world.may_vote(node)));
@@ -354,7 +354,7 @@ fn three_that_start_together_become_one_ring() {
             starts.sort_unstable();
             for (at, node) in starts {
                 world.run(at - world.now);
-                world.start(KeeperConfig { expect, ..config(node, true) });
+                world.start(ConsensusConfig { expect, ..config(node, true) });
             }
             world.run_until(40 * SECOND, "one ring", |world| world.is_one_ring(&["n1", "n2", "n3"]));
             longest = longest.max(world.now);
@@ -376,9 +376,9 @@ fn joiners_come_into_a_founders_ring_one_at_a_time() {
         assert!(world.is_one_ring(&["n1"]));
         world.start(config("n2", true));
         world.run_until(20 * SECOND, "the second", |world| world.is_one_ring(&["n1", "n2"]));
-        world.start(KeeperConfig { replicas: 2, vnodes: 8, ..config("n3", true) });
+        world.start(ConsensusConfig { replicas: 2, vnodes: 8, ..config("n3", true) });
         world.run_until(20 * SECOND, "the third", |world| world.is_one_ring(&["n1", "n2", "n3"]));
-        assert_eq!(world.keeper("n3").config().expect("a ring").epoch, Epoch(5));
+        assert_eq!(world.consensus("n3").config().expect("a ring").epoch, Epoch(5));
         assert_eq!(world.host("n3").warnings, ["vnodes 8 is ignored: the ring has 256"]);
         assert!(world.host("n2").warnings.is_empty() && world.host("n2").fatal.is_empty());
     }
@@ -392,7 +392,7 @@ fn joins_at_the_same_time_happen_one_after_the_other() {
         world.start(config("n5", true));
         let all = ["n1", "n2", "n3", "n4", "n5"];
         world.run_until(30 * SECOND, "all in", |world| world.is_one_ring(&all));
-        assert_eq!(world.keeper("n1").config().expect("a ring").epoch, Epoch(5), "seed {seed}");
+        assert_eq!(world.consensus("n1").config().expect("a ring").epoch, Epoch(5), "seed {seed}");
         world.run_until(5 * SECOND, "all vote", |world| all.iter().all(|node| world.may_vote(node)));
     }
 }
@@ -404,13 +404,13 @@ fn a_minority_never_changes_the_ring_and_a_majority_can() {
         world.split(&["n4", "n5"]);
         world.start(config("n6", true));
         world.split(&["n4", "n5", "n6"]);
-        world.act("n4", RingKeeper::leave);
+        world.act("n4", RingConsensus::leave);
         world.run(30 * SECOND);
-        assert_eq!(world.keeper("n4").config().expect("a ring").epoch, Epoch(1), "seed {seed}");
+        assert_eq!(world.consensus("n4").config().expect("a ring").epoch, Epoch(1), "seed {seed}");
 
-        world.act("n1", RingKeeper::leave);
+        world.act("n1", RingConsensus::leave);
         world.run_until(60 * SECOND, "n1 leaves without n4 and n5", |world| {
-            world.keeper("n2").config().is_some_and(|config| config.epoch == Epoch(3) && config.members.len() == 4)
+            world.consensus("n2").config().is_some_and(|config| config.epoch == Epoch(3) && config.members.len() == 4)
         });
         world.heal();
         let rest = ["n2", "n3", "n5", "n6"];
@@ -428,13 +428,13 @@ fn a_restarted_member_votes_only_when_it_knows_what_it_forgot() {
     // n3 meets n1 alone: two others of three voters are needed, since n2 may hold what n3 had helped to decide.
     world.crash("n2");
     world.run(10 * SECOND);
-    assert!(world.is_one_ring(&["n1", "n3"]) || world.keeper("n3").config() == world.keeper("n1").config());
+    assert!(world.is_one_ring(&["n1", "n3"]) || world.consensus("n3").config() == world.consensus("n1").config());
     assert!(!world.may_vote("n3"));
     let step = VoteStep::Prepare(RingBallot { round: 99, slot: 0, generation: 1 });
-    let ring = world.keeper("n3").config().expect("adopted").ring_id;
+    let ring = world.consensus("n3").config().expect("adopted").ring_id;
     let (mut out, message) = (Vec::new(), RingMessage::Vote { ring, epoch: Epoch(1), step });
     let now = Mono(world.now);
-    world.host("n3").keeper.as_mut().expect("up").on_message(now, &name("n1"), message, &mut out);
+    world.host("n3").consensus.as_mut().expect("up").on_message(now, &name("n1"), message, &mut out);
     assert!(out.is_empty(), "{out:?}");
     // Two of three have lost their memory: more than promised, and what n1 knows is the truth.
     world.restart("n2");
@@ -445,12 +445,12 @@ fn a_restarted_member_votes_only_when_it_knows_what_it_forgot() {
 fn when_all_have_forgotten_they_found_a_new_ring() {
     let nodes = ["n1", "n2", "n3"];
     let mut world = ring_of(3, &nodes);
-    let old = world.keeper("n1").config().expect("a ring").ring_id;
+    let old = world.consensus("n1").config().expect("a ring").ring_id;
     nodes.iter().for_each(|node| world.crash(node));
     world.run(3 * SECOND);
     nodes.iter().for_each(|node| world.restart(node));
     world.run_until(30 * SECOND, "a new ring", |world| world.is_one_ring(&nodes));
-    assert_ne!(world.keeper("n1").config().expect("a ring").ring_id, old);
+    assert_ne!(world.consensus("n1").config().expect("a ring").ring_id, old);
 }
 
 #[test]
@@ -459,7 +459,7 @@ fn a_joiner_that_dies_is_taken_out_again() {
         let mut world = ring_of(seed, &["n1", "n2", "n3"]);
         world.start(config("n4", true));
         world.host("n4").copies = false;
-        let is_coming = |world: &World| world.keeper("n1").config().is_some_and(|config| config.is_in_transition());
+        let is_coming = |world: &World| world.consensus("n1").config().is_some_and(|config| config.is_in_transition());
         world.run_until(10 * SECOND, "n4 is coming", is_coming);
         world.crash("n4");
         world.run_until(40 * SECOND, "n4 is out", |world| world.is_one_ring(&["n1", "n2", "n3"]));
@@ -472,16 +472,16 @@ fn a_joiner_that_dies_is_taken_out_again() {
 fn a_member_that_leaves_is_out_and_its_slot_rests() {
     for seed in 0..10 {
         let mut world = ring_of(seed, &["n1", "n2", "n3"]);
-        world.act("n1", RingKeeper::leave);
+        world.act("n1", RingConsensus::leave);
         world.run_until(20 * SECOND, "n1 is out", |world| world.is_one_ring(&["n2", "n3"]));
         world.start(config("n4", true));
         world.run_until(20 * SECOND, "n4 is in", |world| world.is_one_ring(&["n2", "n3", "n4"]));
         let slot = |node| {
-            let config = world.keeper("n4").config().expect("a ring");
+            let config = world.consensus("n4").config().expect("a ring");
             config.member_named(&name(node)).expect("a member").slot.number()
         };
         assert_eq!([slot("n2"), slot("n3"), slot("n4")], [1, 2, 3], "seed {seed}: slot 0 was freed just before");
-        let n1 = world.keeper("n1");
+        let n1 = world.consensus("n1");
         assert!(n1.config().is_some_and(|config| config.member_named(&name("n1")).is_none()));
     }
 }
@@ -490,7 +490,7 @@ fn a_member_that_leaves_is_out_and_its_slot_rests() {
 fn a_member_that_comes_back_with_another_share_gets_it() {
     let mut world = ring_of(7, &["n1", "n2", "n3"]);
     let has = |world: &World, wanted: [u32; 3]| {
-        let config = world.keeper("n1").config().filter(|config| !config.is_in_transition());
+        let config = world.consensus("n1").config().filter(|config| !config.is_in_transition());
         config.is_some_and(|config| config.members.iter().map(|member| member.share.weight).eq(wanted))
     };
     world.run_until(20 * SECOND, "all are in", |world| has(world, [100, 100, 100]));
@@ -502,7 +502,7 @@ fn a_member_that_comes_back_with_another_share_gets_it() {
     world.host("n2").config.share = share(40);
     world.host("n2").copies = false;
     world.restart("n2");
-    let is_changing = |world: &World| world.keeper("n1").config().is_some_and(|config| config.is_in_transition());
+    let is_changing = |world: &World| world.consensus("n1").config().is_some_and(|config| config.is_in_transition());
     world.run_until(20 * SECOND, "n2 is about to shrink", is_changing);
     world.crash("n2");
     world.run_until(30 * SECOND, "the change is taken back", |world| has(world, [100, 250, 100]));
@@ -513,7 +513,7 @@ fn a_failed_member_can_be_removed() {
     let mut world = ring_of(5, &["n1", "n2", "n3"]);
     world.crash("n2");
     world.run(5 * SECOND);
-    world.act("n3", |keeper, now, out| keeper.remove(now, name("n2"), out));
+    world.act("n3", |consensus, now, out| consensus.remove(now, name("n2"), out));
     world.run_until(20 * SECOND, "n2 is out", |world| world.is_one_ring(&["n1", "n3"]));
 }
 
@@ -524,27 +524,27 @@ fn who_was_out_of_touch_removes_nobody_for_having_missed_them() {
     for seed in 0..20 {
         let mut world = ring_of(seed, &names);
         for host in world.hosts.values_mut() {
-            host.keeper.as_mut().expect("all run").own.remove_after = Some(Duration::from_secs(60));
+            host.consensus.as_mut().expect("all run").own.remove_after = Some(Duration::from_secs(60));
         }
-        let config = world.keeper("n1").config().cloned();
+        let config = world.consensus("n1").config().cloned();
         for (group, node) in (1..).zip(names) {
             world.group.insert(name(node), group);
         }
         world.run(90 * SECOND);
         world.heal();
         world.run(30 * SECOND);
-        assert_eq!(world.keeper("n1").config(), config.as_ref(), "seed {seed}");
+        assert_eq!(world.consensus("n1").config(), config.as_ref(), "seed {seed}");
 
         // n2 is away; then n1 is stopped for long, and goes on before it hears that n2 is back.
         world.split(&["n2"]);
         world.run(30 * SECOND);
-        let mut stopped = world.host("n1").keeper.take();
+        let mut stopped = world.host("n1").consensus.take();
         world.heal();
         world.run(45 * SECOND);
-        std::mem::swap(&mut world.host("n1").keeper, &mut stopped);
-        world.act("n1", RingKeeper::on_timer);
+        std::mem::swap(&mut world.host("n1").consensus, &mut stopped);
+        world.act("n1", RingConsensus::on_timer);
         world.run(30 * SECOND);
-        assert_eq!(world.keeper("n1").config(), config.as_ref(), "seed {seed}");
+        assert_eq!(world.consensus("n1").config(), config.as_ref(), "seed {seed}");
     }
 }
 
@@ -556,8 +556,8 @@ fn a_move_does_not_wait_for_ever_for_a_member_that_failed() {
     world.run(5 * SECOND);
     world.start(config("n4", true));
     world.run(20 * SECOND);
-    assert!(world.keeper("n1").config().is_some_and(|config| config.is_in_transition()));
-    let is_in = |world: &World| world.keeper("n1").config().is_some_and(|config| !config.is_in_transition());
+    assert!(world.consensus("n1").config().is_some_and(|config| config.is_in_transition()));
+    let is_in = |world: &World| world.consensus("n1").config().is_some_and(|config| !config.is_in_transition());
     world.run_until(30 * SECOND, "n4 is in", is_in);
     world.restart("n2");
     world.run_until(20 * SECOND, "n2 is back", |world| world.is_one_ring(&["n1", "n2", "n3", "n4"]));
@@ -575,7 +575,7 @@ fn nodes_of_different_rings_stay_apart_and_say_so_once() {
         assert!(world.host(node).fatal[0].contains("rings never merge"), "{:?}", world.host(node).fatal);
     }
     world.crash("n2");
-    world.start(KeeperConfig { rejoin_empty: true, ..config("n2", false) });
+    world.start(ConsensusConfig { rejoin_empty: true, ..config("n2", false) });
     world.run_until(20 * SECOND, "n2 gives way", |world| world.is_one_ring(&["n1", "n2"]));
 }
 
@@ -584,7 +584,7 @@ fn two_that_give_way_to_each_other_end_in_one_ring() {
     for seed in 0..20 {
         let mut world = World::new(seed);
         for node in ["n1", "n2"] {
-            world.start(KeeperConfig { rejoin_empty: true, ..config(node, false) });
+            world.start(ConsensusConfig { rejoin_empty: true, ..config(node, false) });
         }
         world.run_until(60 * SECOND, "one ring", |world| world.is_one_ring(&["n1", "n2"]));
     }
@@ -593,9 +593,9 @@ fn two_that_give_way_to_each_other_end_in_one_ring() {
 #[test]
 fn a_node_of_another_cluster_is_refused() {
     let mut world = ring_of(9, &["n1", "n2"]);
-    world.start(KeeperConfig { cluster: "other".to_owned(), ..config("n0", true) });
+    world.start(ConsensusConfig { cluster: "other".to_owned(), ..config("n0", true) });
     world.run(8 * SECOND);
-    assert!(world.is_one_ring(&["n1", "n2"]) && world.keeper("n0").config().is_none());
+    assert!(world.is_one_ring(&["n1", "n2"]) && world.consensus("n0").config().is_none());
     assert!(world.host("n0").fatal[0].contains("to cluster \"memring\", this node to \"other\""));
 }
 
@@ -606,7 +606,7 @@ fn chaos(seed: u64) -> World {
     let count = 3 + (seed % 3) as usize;
     let mut world = founded(seed, &founders[..count], true);
     for joiner in ["n6", "n7"] {
-        world.start(KeeperConfig { rejoin_empty: true, ..config(joiner, true) });
+        world.start(ConsensusConfig { rejoin_empty: true, ..config(joiner, true) });
     }
     world.loss_percent = 5 + 10 * (seed % 4);
     // A restarted node that is cut off for longer than the silence founds a ring of its own, by design. In even seeds
@@ -635,17 +635,20 @@ fn chaos(seed: u64) -> World {
             5 | 6 => world.heal(),
             _ if world.now - split_at > split_max => world.heal(),
             7 if up && gone.is_empty() => {
-                world.act(&node, RingKeeper::leave);
+                world.act(&node, RingConsensus::leave);
                 gone.push(node);
             }
             // Two who want different things at the same time; the removed ones come back.
             8 => {
-                for voter in
-                    nodes.iter().filter(|node| world.hosts[&name(node)].keeper.is_some()).cloned().collect::<Vec<_>>()
+                for voter in nodes
+                    .iter()
+                    .filter(|node| world.hosts[&name(node)].consensus.is_some())
+                    .cloned()
+                    .collect::<Vec<_>>()
                 {
                     let other = name(&nodes[world.below(nodes.len() as u64) as usize]);
                     if world.below(2) == 0 {
-                        world.act(&voter, |keeper, now, out| keeper.remove(now, other, out));
+                        world.act(&voter, |consensus, now, out| consensus.remove(now, other, out));
                     }
                 }
             }
@@ -657,7 +660,7 @@ fn chaos(seed: u64) -> World {
     world.heal();
     world.loss_percent = 10;
     let down: Vec<String> =
-        world.hosts.iter().filter(|(_, host)| host.keeper.is_none()).map(|(name, _)| name.to_string()).collect();
+        world.hosts.iter().filter(|(_, host)| host.consensus.is_none()).map(|(name, _)| name.to_string()).collect();
     down.iter().for_each(|node| world.restart(node));
     world
 }
@@ -670,10 +673,12 @@ fn can_lose(world: &World, node: &str) -> bool {
     let voters: Vec<&str> = newest.voters().map(|member| member.name.as_str()).collect();
     let remembers = |voter: &&&str| {
         **voter != node
-            && world.hosts[&name(voter)].keeper.as_ref().and_then(|keeper| keeper.ring.as_ref()).is_some_and(|ring| {
-                ring.voting_right == VotingRight::Voting { is_permanent: true }
-                    || (world.may_vote(voter) && ring.config.epoch == newest.epoch)
-            })
+            && world.hosts[&name(voter)].consensus.as_ref().and_then(|consensus| consensus.ring.as_ref()).is_some_and(
+                |ring| {
+                    ring.voting_right == VotingRight::Voting { is_permanent: true }
+                        || (world.may_vote(voter) && ring.config.epoch == newest.epoch)
+                },
+            )
     };
     voters.iter().filter(remembers).count() > voters.len() / 2
 }
@@ -727,7 +732,7 @@ fn forgetful_voters_never_help_to_decide_twice() {
                 world.crash(node);
                 world.restart(node);
             } else if node != other {
-                world.act(node, |keeper, now, out| keeper.remove(now, name(other), out));
+                world.act(node, |consensus, now, out| consensus.remove(now, name(other), out));
             }
             let pause = world.below(250 * MS);
             world.run(pause);

@@ -8,10 +8,10 @@ use memring_protocol::ring_message::{Generations, VoteStep};
 
 use super::acceptor::{Acceptor, VoterReply, VotingRight};
 use super::agreement::{RESEND_PERIOD, vote};
-use super::{RingEffect, RingKeeper};
+use super::{RingConsensus, RingEffect};
 use crate::now::Mono;
 
-impl RingKeeper {
+impl RingConsensus {
     /// Records members' generations. A higher one of this node itself means that its clock was set back between two
     /// starts. The node continues above it, because otherwise nobody would count its votes.
     pub(super) fn note_generations(&mut self, generations: &Generations) {

@@ -7,7 +7,7 @@ use std::fmt;
 use memring_protocol::level::majority;
 use memring_protocol::ring::NodeName;
 
-use super::RingKeeper;
+use super::RingConsensus;
 use super::bootstrap::RING_SILENCE;
 use crate::now::Mono;
 
@@ -33,7 +33,7 @@ impl fmt::Display for WaitReason {
     }
 }
 
-impl RingKeeper {
+impl RingConsensus {
     /// What this node waits for; `None` if it is a member, or has left on purpose.
     pub fn waiting(&self, now: Mono) -> Option<WaitReason> {
         let search = self.search.as_ref()?;

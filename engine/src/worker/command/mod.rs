@@ -141,7 +141,7 @@ impl Commands {
                     WriteResult::Done(outcome) => Some(outcome),
                     WriteResult::Unmet(..) => None,
                 };
-                self.reads.on_confirmed(ctx, read_id, outcome);
+                self.reads.on_repaired(ctx, read_id, outcome);
             }
             Requester::Gather(read_id) => {
                 let result = match end {

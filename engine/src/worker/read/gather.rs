@@ -64,7 +64,7 @@ pub(crate) enum KeyReadState {
     Querying(ReadOp),
     /// The replicas differ, and the leader is making them agree. Holds the cas token and the access state of the newest
     /// value found, as it was before the replicas counted this read.
-    Confirming(Option<(u64, AccessInfo)>),
+    Repairing(Option<(u64, AccessInfo)>),
     /// The read has not started, or a write (`gat`) supplies its result.
     Idle,
     /// The read has not started, and this replica has failed to confirm it in time, so it is queried last.
@@ -75,7 +75,7 @@ pub(crate) enum KeyReadState {
 pub(super) enum NextStep {
     Wait,
     Done,
-    Confirm,
+    Repair,
     Unmet,
 }
 
@@ -164,9 +164,9 @@ impl KeyReader<'_> {
                     read.state = KeyReadState::Done(live);
                     return NextStep::Done;
                 }
-                Some(ReadStep::Confirm) => {
-                    read.state = KeyReadState::Confirming(op.seen_before());
-                    return NextStep::Confirm;
+                Some(ReadStep::Repair) => {
+                    read.state = KeyReadState::Repairing(op.seen_before());
+                    return NextStep::Repair;
                 }
                 Some(ReadStep::Unmet) => {
                     read.state = KeyReadState::Done(None);

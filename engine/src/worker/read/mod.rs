@@ -181,7 +181,7 @@ impl<M> Reads<M> {
                 NextStep::Wait => {}
                 // No peer was queried yet, but the key is moving away from this node, its only replica. The local copy
                 // may be outdated if that move has ended, which only the leader knows.
-                NextStep::Confirm => disputed.push(read_id),
+                NextStep::Repair => disputed.push(read_id),
                 NextStep::Done => gather.waiting -= 1,
                 NextStep::Unmet => {
                     gather.waiting -= 1;
@@ -197,7 +197,7 @@ impl<M> Reads<M> {
         self.hedging.on_begun(gather.waiting);
         self.gathers.set_timer(hedge_at, id, ctx);
         for read_id in disputed {
-            self.act_on(ctx, read_id, NextStep::Confirm);
+            self.act_on(ctx, read_id, NextStep::Repair);
         }
     }
 
@@ -288,7 +288,7 @@ impl<M> Reads<M> {
             NextStep::Wait => {}
             NextStep::Done => self.end_read(ctx, read_id.gather, false),
             NextStep::Unmet => self.end_read(ctx, read_id.gather, true),
-            NextStep::Confirm => {
+            NextStep::Repair => {
                 let Some(gather) = self.gathers.get(read_id.gather) else { return };
                 // The keys of one request share their bytes. A written key lives longer and needs its own.
                 let key = key_of(gather.reads[read_id.index as usize].key.as_bytes());
@@ -301,10 +301,10 @@ impl<M> Reads<M> {
     }
 
     /// Completes a disputed key with the leader's result. `outcome` is `None` if the confirmation failed.
-    pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, outcome: Option<MutationOutcome>) {
+    pub(crate) fn on_repaired(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, outcome: Option<MutationOutcome>) {
         let Some(gather) = self.gathers.get(read_id.gather) else { return };
         let before = match gather.reads.get(read_id.index as usize).map(|read| &read.state) {
-            Some(KeyReadState::Confirming(before)) => *before,
+            Some(KeyReadState::Repairing(before)) => *before,
             _ => return,
         };
         let result = match outcome {

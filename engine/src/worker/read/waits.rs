@@ -49,7 +49,7 @@ impl<M> Reads<M> {
                 }
                 KeyReadState::Querying(_) => wake_at = wake_at.min(read.hedge_at),
                 KeyReadState::Idle | KeyReadState::Avoiding(_) | KeyReadState::Loading => {}
-                KeyReadState::Confirming(_) | KeyReadState::Done(_) => {}
+                KeyReadState::Repairing(_) | KeyReadState::Done(_) => {}
             }
         }
         self.gathers.set_timer(wake_at, id, ctx);

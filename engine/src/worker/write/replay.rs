@@ -102,7 +102,7 @@ pub(crate) struct Replays {
     /// Bytes of repairs that may go out now.
     repair_budget: i64,
     /// Entries whose key must be confirmed through its leader.
-    pub(crate) to_confirm: VecDeque<MissedWrite>,
+    pub(crate) to_repair: VecDeque<MissedWrite>,
 }
 
 impl Replays {
@@ -246,12 +246,12 @@ impl Replays {
     }
 
     fn confirm(&mut self, missed: MissedWrite) {
-        self.to_confirm.push_back(missed);
+        self.to_repair.push_back(missed);
     }
 
     /// Handles the end of a confirmation. If this node still holds the old version, the confirmation has missed the
     /// entry, and the replay is retried.
-    pub(crate) fn on_confirmed(&mut self, ctx: &mut Context<'_>, missed: &MissedWrite, is_done: bool) {
+    pub(crate) fn on_repaired(&mut self, ctx: &mut Context<'_>, missed: &MissedWrite, is_done: bool) {
         let held = ctx.shared.store.version_and_is_witness(ctx.cluster_time(), &missed.key, false);
         // A witness record is confirmed in any term, so its version may well stay.
         let is_missed = held == Some((missed.version, false));

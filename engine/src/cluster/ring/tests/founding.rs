@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::super::{KeeperConfig, RingKeeper};
+use super::super::{ConsensusConfig, RingConsensus};
 use super::{MS, SECOND, World, config, name};
 use crate::now::Mono;
 
@@ -11,7 +11,7 @@ const ALL: [&str; 6] = ["n1", "n2", "n3", "n4", "n5", "n6"];
 /// These nodes, with the same settings, and seeing each other at once.
 fn started(seed: u64, nodes: &[&str], expect: Option<usize>) -> World {
     let mut world = World::new(seed);
-    nodes.iter().for_each(|node| world.start(KeeperConfig { expect, ..config(node, true) }));
+    nodes.iter().for_each(|node| world.start(ConsensusConfig { expect, ..config(node, true) }));
     world
 }
 
@@ -61,7 +61,7 @@ fn nodes_that_know_their_total_found_at_once_if_all_are_here_and_otherwise_as_us
         for seed in 0..20 {
             let mut world = World::new(seed);
             for node in &ALL[..present] {
-                world.start(KeeperConfig { expect: None, nodes_total: Some(total), ..config(node, true) });
+                world.start(ConsensusConfig { expect: None, nodes_total: Some(total), ..config(node, true) });
             }
             let case = format!("{present} of {total}, seed {seed}");
             world.run((after * SECOND).saturating_sub(100 * MS));
@@ -84,14 +84,14 @@ fn without_expect_a_node_founds_alone_ten_seconds_after_join_began_to_name_nobod
         (Some(3), |_| (true, false), None),
     ];
     for (number, (expect, lookup, expected)) in cases.into_iter().enumerate() {
-        let mut keeper = RingKeeper::new(KeeperConfig { expect, ..config("n1", true) }, Mono(0), 1);
+        let mut consensus = RingConsensus::new(ConsensusConfig { expect, ..config("n1", true) }, Mono(0), 1);
         let founded = (0..600).map(|tenth| tenth * 100 * MS).find(|now| {
             if now % SECOND == 0 {
                 let (names_nobody_else, sees_ring) = lookup(now / SECOND);
-                keeper.note_join(Mono(*now), names_nobody_else, sees_ring);
+                consensus.note_join(Mono(*now), names_nobody_else, sees_ring);
             }
-            keeper.on_timer(Mono(*now), &mut Vec::new());
-            keeper.config().is_some()
+            consensus.on_timer(Mono(*now), &mut Vec::new());
+            consensus.config().is_some()
         });
         assert_eq!(founded.map(|now| now / SECOND), expected, "case {number}");
     }
@@ -145,12 +145,12 @@ fn a_founder_that_is_started_anew_returns_to_its_ring() {
         let nodes = &ALL[..2 + (seed % 3) as usize];
         nodes[1..].iter().for_each(|node| world.start(config(node, true)));
         world.run_until(60 * SECOND, "the first ring", |world| world.is_one_ring(nodes));
-        let ring = world.keeper("n2").config().expect("a ring").ring_id;
+        let ring = world.consensus("n2").config().expect("a ring").ring_id;
         world.crash("n1");
         world.run(seed % 10 * SECOND);
         world.start(config("n1", false));
         world.run_until(30 * SECOND, "n1 is back", |world| world.is_one_ring(nodes));
-        assert_eq!(world.keeper("n1").config().expect("a ring").ring_id, ring, "seed {seed}");
+        assert_eq!(world.consensus("n1").config().expect("a ring").ring_id, ring, "seed {seed}");
         assert!(world.hosts.values().all(|host| host.fatal.is_empty()), "seed {seed}");
     }
 }
@@ -158,9 +158,9 @@ fn a_founder_that_is_started_anew_returns_to_its_ring() {
 #[test]
 fn a_node_without_a_ring_says_what_it_waits_for() {
     let start = |expect, sees: &[&str], at: u64| {
-        let mut keeper = RingKeeper::new(KeeperConfig { expect, ..config("n1", true) }, Mono(0), 1);
-        keeper.on_members(Mono(0), &super::rules::visible(sees), &mut Vec::new());
-        keeper.waiting(Mono(at)).map(|waiting| waiting.to_string())
+        let mut consensus = RingConsensus::new(ConsensusConfig { expect, ..config("n1", true) }, Mono(0), 1);
+        consensus.on_members(Mono(0), &super::rules::visible(sees), &mut Vec::new());
+        consensus.waiting(Mono(at)).map(|waiting| waiting.to_string())
     };
     for (expect, sees, at, expected) in [
         (None, &[][..], 0, "no other node is here; a node with --join founds no ring alone (--expect 1 allows it)"),
@@ -182,6 +182,6 @@ fn a_node_without_a_ring_says_what_it_waits_for() {
     ] {
         assert_eq!(start(expect, sees, at).as_deref(), Some(expected));
     }
-    let alone = RingKeeper::new(config("n1", false), Mono(0), 1);
+    let alone = RingConsensus::new(config("n1", false), Mono(0), 1);
     assert_eq!(alone.waiting(Mono(0)), None, "it has a ring");
 }

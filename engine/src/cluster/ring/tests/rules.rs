@@ -8,7 +8,7 @@ use memring_protocol::version::Slot;
 use super::super::acceptor::{Acceptor, VoterRecovery, VoterReply};
 use super::super::change::{self, RingMove};
 use super::super::proposal::Proposal;
-use super::super::{KeeperConfig, RingEffect, RingKeeper, VisibleNode};
+use super::super::{ConsensusConfig, RingConsensus, RingEffect, VisibleNode};
 use super::{SECOND, config, name, ring_of, share};
 use crate::now::Mono;
 
@@ -22,15 +22,15 @@ pub(super) fn visible(names: &[&str]) -> Vec<VisibleNode> {
 }
 
 /// A joiner that sees these nodes, at one second.
-fn joiner(own: &str, sees: &[&str]) -> RingKeeper {
-    let mut keeper = RingKeeper::new(config(own, true), Mono(0), 1);
-    keeper.on_members(Mono(SECOND), &visible(sees), &mut Vec::new());
-    keeper
+fn joiner(own: &str, sees: &[&str]) -> RingConsensus {
+    let mut consensus = RingConsensus::new(config(own, true), Mono(0), 1);
+    consensus.on_members(Mono(SECOND), &visible(sees), &mut Vec::new());
+    consensus
 }
 
-fn answers(keeper: &mut RingKeeper, at: u64, from: &str, message: RingMessage) -> Vec<RingMessage> {
+fn answers(consensus: &mut RingConsensus, at: u64, from: &str, message: RingMessage) -> Vec<RingMessage> {
     let mut out = Vec::new();
-    keeper.on_message(Mono(at), &name(from), message, &mut out);
+    consensus.on_message(Mono(at), &name(from), message, &mut out);
     let sent = out.into_iter().filter_map(|effect| match effect {
         RingEffect::Send { to, message } => (to == name(from)).then_some(message),
         _ => None,
@@ -40,7 +40,7 @@ fn answers(keeper: &mut RingKeeper, at: u64, from: &str, message: RingMessage) -
 
 /// The first config of a ring of three, and the generations of its founders.
 fn three() -> (RingConfig, Vec<(Slot, u64)>) {
-    let config = (**ring_of(1, &["n1", "n2", "n3"]).keeper("n1").config().expect("a ring")).clone();
+    let config = (**ring_of(1, &["n1", "n2", "n3"]).consensus("n1").config().expect("a ring")).clone();
     let generations = config.members.iter().map(|member| (member.slot, 1)).collect();
     (config, generations)
 }
@@ -95,51 +95,51 @@ fn a_voter_recovers_again_when_it_may_have_voted_further_on() {
     let second = change::apply(&first, &RingMove::Leave(name("n2")), &[]).expect("possible");
     let mut again = joiner("n3", &["n1", "n2"]);
     let mut fresh = joiner("n3", &["n1", "n2"]);
-    for (keeper, accepted) in [(&mut again, Some((ballot(1), second.clone()))), (&mut fresh, None)] {
-        answers(keeper, SECOND, "n1", RingMessage::Config(first.clone()));
-        keeper.on_timer(Mono(SECOND), &mut Vec::new());
+    for (consensus, accepted) in [(&mut again, Some((ballot(1), second.clone()))), (&mut fresh, None)] {
+        answers(consensus, SECOND, "n1", RingMessage::Config(first.clone()));
+        consensus.on_timer(Mono(SECOND), &mut Vec::new());
         generations.iter_mut().for_each(|(_, generation)| *generation = 1);
         for other in ["n1", "n2"] {
-            assert!(!votes(keeper, &first));
+            assert!(!votes(consensus, &first));
             let (accepted, generations) = (accepted.clone(), generations.clone());
             let step =
                 VoteStep::RecoverReply { generation: 1, may_vote: true, promised: ballot(1), accepted, generations };
-            answers(keeper, SECOND, other, RingMessage::Vote { ring: first.ring_id, epoch: Epoch(1), step });
+            answers(consensus, SECOND, other, RingMessage::Vote { ring: first.ring_id, epoch: Epoch(1), step });
         }
-        assert!(votes(keeper, &first));
-        answers(keeper, SECOND, "n1", RingMessage::Config(second.clone()));
+        assert!(votes(consensus, &first));
+        answers(consensus, SECOND, "n1", RingMessage::Config(second.clone()));
     }
     assert!(!votes(&mut again, &second));
     assert!(votes(&mut fresh, &second));
 }
 
 /// Whether it answers a proposal.
-fn votes(keeper: &mut RingKeeper, config: &RingConfig) -> bool {
+fn votes(consensus: &mut RingConsensus, config: &RingConfig) -> bool {
     let (ring, epoch) = (config.ring_id, config.epoch);
     let vote = RingMessage::Vote { ring, epoch, step: VoteStep::Prepare(ballot(99)) };
-    !answers(keeper, SECOND, "n1", vote).is_empty()
+    !answers(consensus, SECOND, "n1", vote).is_empty()
 }
 
 #[test]
 fn a_joiner_consents_to_one_founder_at_a_time_and_only_to_the_smallest_it_sees() {
     let cluster = || "memring".to_owned();
     let proposal = |ring| RingMessage::FoundProposal { cluster: cluster(), ring: RingId(ring) };
-    let mut keeper = joiner("n5", &["n3"]);
-    assert!(answers(&mut keeper, SECOND, "n7", proposal(1)).is_empty(), "n5 is smaller than n7");
-    assert!(answers(&mut keeper, SECOND, "n4", proposal(2)).is_empty(), "n3 is smaller than n4");
-    assert_eq!(answers(&mut keeper, SECOND, "n3", proposal(3)).len(), 1);
-    assert_eq!(answers(&mut keeper, 2 * SECOND, "n3", proposal(4)).len(), 1, "another attempt of the same");
-    assert!(answers(&mut keeper, 7 * SECOND, "n1", proposal(5)).is_empty(), "n3 may still found with its consent");
-    assert_eq!(answers(&mut keeper, 9 * SECOND, "n1", proposal(6)).len(), 1);
+    let mut consensus = joiner("n5", &["n3"]);
+    assert!(answers(&mut consensus, SECOND, "n7", proposal(1)).is_empty(), "n5 is smaller than n7");
+    assert!(answers(&mut consensus, SECOND, "n4", proposal(2)).is_empty(), "n3 is smaller than n4");
+    assert_eq!(answers(&mut consensus, SECOND, "n3", proposal(3)).len(), 1);
+    assert_eq!(answers(&mut consensus, 2 * SECOND, "n3", proposal(4)).len(), 1, "another attempt of the same");
+    assert!(answers(&mut consensus, 7 * SECOND, "n1", proposal(5)).is_empty(), "n3 may still found with its consent");
+    assert_eq!(answers(&mut consensus, 9 * SECOND, "n1", proposal(6)).len(), 1);
 }
 
 #[test]
 fn only_the_smallest_name_in_sight_tries_to_found() {
     for (sees, tries) in [("n6", true), ("n3", false)] {
-        let mut keeper = RingKeeper::new(KeeperConfig { expect: Some(2), ..config("n5", true) }, Mono(0), 1);
+        let mut consensus = RingConsensus::new(ConsensusConfig { expect: Some(2), ..config("n5", true) }, Mono(0), 1);
         let mut out = Vec::new();
-        keeper.on_members(Mono(SECOND), &visible(&[sees]), &mut out);
-        keeper.on_timer(Mono(SECOND), &mut out);
+        consensus.on_members(Mono(SECOND), &visible(&[sees]), &mut out);
+        consensus.on_timer(Mono(SECOND), &mut out);
         let is_proposal =
             |effect: &RingEffect| matches!(effect, RingEffect::Send { message: RingMessage::FoundProposal { .. }, .. });
         assert_eq!(out.iter().any(is_proposal), tries, "sees {sees}");
@@ -148,31 +148,31 @@ fn only_the_smallest_name_in_sight_tries_to_found() {
 
 #[test]
 fn a_founder_drops_its_attempt_when_it_consents_to_another() {
-    let mut keeper = RingKeeper::new(KeeperConfig { expect: Some(2), ..config("n5", true) }, Mono(0), 1);
+    let mut consensus = RingConsensus::new(ConsensusConfig { expect: Some(2), ..config("n5", true) }, Mono(0), 1);
     let mut out = Vec::new();
-    keeper.on_members(Mono(SECOND), &visible(&["n6"]), &mut out);
-    keeper.on_timer(Mono(SECOND), &mut out);
+    consensus.on_members(Mono(SECOND), &visible(&["n6"]), &mut out);
+    consensus.on_timer(Mono(SECOND), &mut out);
     let requested = out.iter().find_map(|effect| match effect {
         RingEffect::Send { message: RingMessage::FoundProposal { ring, .. }, .. } => Some(*ring),
         _ => None,
     });
     let (ring, share) = (requested.expect("n5 sends a request to n6"), share(100));
     let proposal = RingMessage::FoundProposal { cluster: "memring".to_owned(), ring: RingId(1) };
-    assert_eq!(answers(&mut keeper, SECOND, "n3", proposal).len(), 1);
-    answers(&mut keeper, SECOND, "n6", RingMessage::FoundConsent { ring, generation: 1, share });
-    assert_eq!(keeper.config(), None);
+    assert_eq!(answers(&mut consensus, SECOND, "n3", proposal).len(), 1);
+    answers(&mut consensus, SECOND, "n6", RingMessage::FoundConsent { ring, generation: 1, share });
+    assert_eq!(consensus.config(), None);
 }
 
 #[test]
 fn a_founder_votes_at_once_only_in_the_generation_that_consented() {
     let (config, generations) = three();
     for (generation, may_vote) in [(1, true), (2, false)] {
-        let mut keeper = joiner("n3", &["n1", "n2"]);
+        let mut consensus = joiner("n3", &["n1", "n2"]);
         let slot = config.member_named(&name("n3")).expect("a member").slot;
         let generations =
             generations.iter().map(|&(of, one)| (of, if of == slot { generation } else { one })).collect();
-        answers(&mut keeper, SECOND, "n1", RingMessage::Founded { config: config.clone(), generations });
-        assert_eq!(votes(&mut keeper, &config), may_vote);
+        answers(&mut consensus, SECOND, "n1", RingMessage::Founded { config: config.clone(), generations });
+        assert_eq!(votes(&mut consensus, &config), may_vote);
     }
 }
 
@@ -216,18 +216,18 @@ fn a_config_makes_exactly_one_move() {
     assert!(!change::is_step(&first, &RingConfig { ring_id: RingId(1), ..coming.clone() }));
 }
 
-/// Nothing a peer can send makes a keeper panic or adopt a config that does not hold together.
+/// Nothing a peer can send makes a consensus panic or adopt a config that does not hold together.
 #[test]
 fn malformed_configs_are_ignored() {
     let (first, generations) = three();
-    let mut keeper = joiner("n3", &["n1", "n2"]);
+    let mut consensus = joiner("n3", &["n1", "n2"]);
     let mut unsorted = first.clone();
     unsorted.members.swap(0, 1);
     let empty = RingConfig { members: Vec::new(), ..first.clone() };
     let zero = RingConfig { epoch: Epoch(0), ..first.clone() };
     for bad in [unsorted, empty, zero] {
-        answers(&mut keeper, SECOND, "n1", RingMessage::Config(bad.clone()));
-        answers(&mut keeper, SECOND, "n1", RingMessage::Founded { config: bad, generations: generations.clone() });
-        assert_eq!(keeper.config(), None);
+        answers(&mut consensus, SECOND, "n1", RingMessage::Config(bad.clone()));
+        answers(&mut consensus, SECOND, "n1", RingMessage::Founded { config: bad, generations: generations.clone() });
+        assert_eq!(consensus.config(), None);
     }
 }

@@ -2,23 +2,23 @@
 //!
 //! A replica that lacks a key may never have had it, or may have evicted a newer version. Its *eviction mark* shows
 //! which: the mark *covers* a version if the replica has evicted something at least as new from the partition. A
-//! replica is a *witness* for a version if it cannot have stored a newer one. Each acknowledged write is on a majority,
-//! so no newer write exists if the witnesses overlap every majority.
+//! replica is a *voucher* for a version if it cannot have stored a newer one. Each acknowledged write is on a majority,
+//! so no newer write exists if the vouchers overlap every majority.
 //!
-//! The recovered copy is a witness itself from then on, so it must not keep an entry that lacks this proof.
+//! The recovered copy is a voucher itself from then on, so it must not keep an entry that lacks this proof.
 
 use memring_protocol::key::Token;
 use memring_protocol::level::majority;
 use memring_protocol::version::{EvictionMark, Version};
 
 /// The smallest number of `replicas` that overlaps every majority.
-pub fn witnesses_needed(replicas: usize) -> usize {
+pub fn vouchers_needed(replicas: usize) -> usize {
     replicas - majority(replicas) + 1
 }
 
-/// How many witnesses an empty replica must find for each entry that it copies, or 0 if the entry's source is enough.
-pub fn witnesses_to_copy(replicas: usize) -> usize {
-    Some(witnesses_needed(replicas)).filter(|needed| *needed > 1).unwrap_or(0)
+/// How many vouchers an empty replica must find for each entry that it copies, or 0 if the entry's source is enough.
+pub fn vouchers_to_copy(replicas: usize) -> usize {
+    Some(vouchers_needed(replicas)).filter(|needed| *needed > 1).unwrap_or(0)
 }
 
 /// What one source has sent of a partition during recovery.
@@ -32,13 +32,13 @@ pub struct SourceCopy {
 
 /// The complete copies that a partition was recovered from.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Witnesses {
+pub struct Vouchers {
     needed: usize,
     copies: Vec<SourceCopy>,
 }
 
-impl Witnesses {
-    /// Requires `needed` of these copies to be witnesses of an entry, or all if they are fewer: no others are left.
+impl Vouchers {
+    /// Requires `needed` of these copies to be vouchers of an entry, or all if they are fewer: no others are left.
     pub fn new(needed: usize, mut copies: Vec<SourceCopy>) -> Self {
         copies.iter_mut().for_each(|copy| copy.tokens.sort_unstable());
         Self { needed: needed.min(copies.len()), copies }
@@ -49,12 +49,12 @@ impl Witnesses {
         self.copies.iter().map(|copy| copy.eviction_mark).fold(EvictionMark::NONE, EvictionMark::merge)
     }
 
-    /// Whether enough copies are witnesses of `version`, the newest that any source sent for this token.
+    /// Whether enough copies are vouchers of `version`, the newest that any source sent for this token.
     pub fn proves(&self, token: Token, version: Version) -> bool {
         // A copy that holds the key has sent its version, which is not newer. Otherwise its mark must rule one out.
-        let is_witness =
+        let is_voucher =
             |copy: &&SourceCopy| !copy.eviction_mark.covers(version) || copy.tokens.binary_search(&token).is_ok();
-        self.copies.iter().filter(is_witness).count() >= self.needed
+        self.copies.iter().filter(is_voucher).count() >= self.needed
     }
 }
 
@@ -74,11 +74,11 @@ mod tests {
             eviction_mark: EvictionMark::of(at(mark)),
             tokens: tokens.iter().copied().map(Token).collect(),
         };
-        let witnesses = Witnesses::new(2, vec![copy(9, &[3, 2, 1]), copy(7, &[1]), copy(8, &[2])]);
-        assert_eq!([1, 2, 3].map(|token| witnesses.proves(Token(token), at(5))), [true, true, false]);
-        assert_eq!([7, 8].map(|stamp| witnesses.proves(Token(3), at(stamp))), [false, true]);
-        assert!(!witnesses.proves(Token(3), Version { ballot: Ballot(1), ..at(20) }), "a late stamp of an old term");
-        assert_eq!(witnesses.eviction_mark().stamp, Stamp(9));
-        assert!(Witnesses::new(2, vec![copy(9, &[3])]).proves(Token(3), at(5)), "the last copy is the truth");
+        let vouchers = Vouchers::new(2, vec![copy(9, &[3, 2, 1]), copy(7, &[1]), copy(8, &[2])]);
+        assert_eq!([1, 2, 3].map(|token| vouchers.proves(Token(token), at(5))), [true, true, false]);
+        assert_eq!([7, 8].map(|stamp| vouchers.proves(Token(3), at(stamp))), [false, true]);
+        assert!(!vouchers.proves(Token(3), Version { ballot: Ballot(1), ..at(20) }), "a late stamp of an old term");
+        assert_eq!(vouchers.eviction_mark().stamp, Stamp(9));
+        assert!(Vouchers::new(2, vec![copy(9, &[3])]).proves(Token(3), at(5)), "the last copy is the truth");
     }
 }
