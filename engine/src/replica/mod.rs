@@ -175,9 +175,9 @@ pub(crate) fn read_key(
             },
             StoredEntry::OnDisk => ON_DISK,
         },
-        ReadMode::Digest => match shared.store.version_and_is_witness(now, key, options.noticed) {
-            Some((version, false)) => ReadResult::Digest(version),
-            Some((version, true)) => ReadResult::Witness(version),
+        ReadMode::Digest => match shared.store.held_version(now, key, options.noticed) {
+            Some(held) if held.is_witness => ReadResult::Witness(held.version),
+            Some(held) => ReadResult::Digest(held.version),
             None => ReadResult::Absent,
         },
     }

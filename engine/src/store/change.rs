@@ -3,6 +3,15 @@
 use memring_protocol::entry::{AccessInfo, Entry, EntryRef};
 use memring_protocol::version::{Ballot, Version};
 
+/// The version that a store has of a key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct HeldVersion {
+    /// The version of the item or tombstone.
+    pub version: Version,
+    /// Whether it is a *witness record*: an item without its value, which only other replicas hold.
+    pub is_witness: bool,
+}
+
 /// The result of applying an entry that was ordered elsewhere.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ApplyOutcome {

@@ -52,7 +52,7 @@ use memring_protocol::key::{Key, KeyRef, Partition, Token};
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 
-pub use self::change::{ApplyOutcome, EntryChange, ItemLookup, StoredEntry, UpdateOutcome};
+pub use self::change::{ApplyOutcome, EntryChange, HeldVersion, ItemLookup, StoredEntry, UpdateOutcome};
 pub use self::config::{MEMORY_LIMIT_MIN_BYTES, StoreConfig};
 use self::disk::Disks;
 pub use self::disk::{DiskConfig, DiskRead, DiskStats, DiskTier, LoadOutcome};
@@ -291,24 +291,19 @@ impl Store {
 
     /// The version of a key's live record of any kind, without a copy of the value.
     pub fn version<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, bump: bool) -> Option<Version> {
-        self.version_and_is_witness(now, key, bump).map(|(version, _)| version)
+        self.held_version(now, key, bump).map(|held| held.version)
     }
 
     /// Like [`Store::version`], and also returns whether the record is a witness record.
     #[inline]
-    pub fn version_and_is_witness<'k>(
-        &self,
-        now: UnixMillis,
-        key: impl Into<KeyRef<'k>>,
-        bump: bool,
-    ) -> Option<(Version, bool)> {
+    pub fn held_version<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, bump: bool) -> Option<HeldVersion> {
         let (ctx, key) = (self.context(now), key.into());
         let mut shard = self.lock(key.partition());
         let addr = shard.find_live(ctx, &key, bump)?;
         if bump {
             shard.bump(ctx, addr);
         }
-        Some((shard.version(addr), shard.record(addr).is_witness()))
+        Some(HeldVersion { version: shard.version(addr), is_witness: shard.record(addr).is_witness() })
     }
 
     /// Like [`Store::version`], and passes an item to `view_item` under the same lock, as [`Store::lookup`] does.

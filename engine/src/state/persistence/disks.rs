@@ -36,8 +36,8 @@ impl Shared {
     /// replicas.
     pub fn held(&self, now: UnixMillis, key: &Key) -> Option<(Version, bool)> {
         let is_tombstone = self.store.peek(now, key).is_some_and(|entry| entry.body == Body::Tombstone);
-        let held = self.store.version_and_is_witness(now, key, false);
-        held.map(|(version, is_witness)| (version, !is_tombstone && !is_witness))
+        let held = self.store.held_version(now, key, false);
+        held.map(|held| (held.version, !is_tombstone && !held.is_witness))
     }
 
     /// As [`Shared::restore`], for items whose values are on disk.

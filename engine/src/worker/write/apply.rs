@@ -23,7 +23,7 @@ use crate::cluster::lookup::{LeaderCopy, QuorumLookup};
 use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, mutate, with_token};
 use crate::state::copies::Term;
 use crate::store::EntryChange::Keep;
-use crate::store::{self, CurrentEntry, UpdateOutcome};
+use crate::store::{self, CurrentEntry, HeldVersion, UpdateOutcome};
 use crate::worker::runtime::context::Context;
 
 pub(crate) enum ApplyResult {
@@ -59,15 +59,20 @@ impl LeaderLookup {
     /// Whether a further answer could prove what the present ones do not.
     pub(super) fn can_learn_more(&self, ctx: &Context<'_>, key: &Key) -> bool {
         let store = &ctx.shared.store;
-        let held = store.version_and_is_witness(ctx.cluster_time(), key, false);
+        let held = store.held_version(ctx.cluster_time(), key, false);
         let own = self.own_copy(ctx, key, held, store.eviction_mark(key.partition()));
         self.look.is_waiting() && !self.look.proves_newest(own)
     }
 
-    fn own_copy(&self, ctx: &Context<'_>, key: &Key, held: Option<(Version, bool)>, mark: EvictionMark) -> LeaderCopy {
+    fn own_copy(&self, ctx: &Context<'_>, key: &Key, held: Option<HeldVersion>, mark: EvictionMark) -> LeaderCopy {
         let was_idle = ctx.shared.roles.changes_begun(key.partition()) == self.changes_ended;
-        let (version, is_witness) = held.unzip();
-        LeaderCopy { version, is_witness: is_witness == Some(true), eviction_mark: mark, was_idle }
+
+        LeaderCopy {
+            version: held.map(|held| held.version),
+            is_witness: held.is_some_and(|held| held.is_witness),
+            eviction_mark: mark,
+            was_idle,
+        }
     }
 }
 
@@ -201,7 +206,7 @@ fn assess_lookup(
     lookup: &LeaderLookup,
     held: &CurrentEntry<'_>,
 ) -> Certainty {
-    let version = held.version().map(|version| (version, held.is_witness()));
+    let version = held.version().map(|version| HeldVersion { version, is_witness: held.is_witness() });
     let (look, own) = (&lookup.look, lookup.own_copy(ctx, &request.key, version, held.eviction_mark()));
     // If the ring has changed or is changing, a new replica may have copied the key, and was not queried.
     let is_stable = ctx.topology.epoch() == lookup.epoch

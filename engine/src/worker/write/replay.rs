@@ -252,9 +252,9 @@ impl Replays {
     /// Handles the end of a confirmation. If this node still holds the old version, the confirmation has missed the
     /// entry, and the replay is retried.
     pub(crate) fn on_repaired(&mut self, ctx: &mut Context<'_>, missed: &MissedWrite, is_done: bool) {
-        let held = ctx.shared.store.version_and_is_witness(ctx.cluster_time(), &missed.key, false);
+        let held = ctx.shared.store.held_version(ctx.cluster_time(), &missed.key, false);
         // A witness record is confirmed in any term, so its version may well stay.
-        let is_missed = held == Some((missed.version, false));
+        let is_missed = held.is_some_and(|held| held.version == missed.version && !held.is_witness);
         self.end(ctx, missed, if is_done && !is_missed { ReplayEnd::Done } else { ReplayEnd::Retry });
     }
 
