@@ -8,7 +8,7 @@ use rustls::{AlertDescription, CertificateError, Error, ExtendedKeyPurpose, Inva
 use crate::session;
 
 /// An error in a TLS connection or in its configuration.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Clone, PartialEq, Debug, thiserror::Error)]
 pub enum TlsError {
     /// A certificate, key or token file is unreadable or invalid.
     #[error("{}: {why}", path.display())]

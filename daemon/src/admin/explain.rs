@@ -39,7 +39,7 @@ pub(super) async fn cluster(
     let answers = fan_out::fetch(&admin, &cluster_view(&admin.shared), &path, Some(&headers)).await;
     let answers = answers.into_iter().map(|(name, answer)| match answer {
         Ok(json) => (name, serde_json::from_value(json).map_or(MemberAnswer::Unsupported, MemberAnswer::Report)),
-        Err(why) if why == fan_out::UNKNOWN_PATH => (name, MemberAnswer::Unsupported),
+        Err(fan_out::QueryError::UnknownPath) => (name, MemberAnswer::Unsupported),
         Err(_) => (name, MemberAnswer::Silent),
     });
     let (shared, now) = (&admin.shared, admin.clock.now().cluster);

@@ -3,6 +3,7 @@
 //! Requests present this node's certificate, and fetch no more than the original client may see. A node that does not
 //! answer delays the response by one second.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -28,8 +29,27 @@ const RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 /// How many requests may fan out to all nodes at once. Further ones wait.
 const FAN_OUTS_MAX: usize = 4;
 
-/// The error for a node whose release does not serve the path.
-pub(super) const UNKNOWN_PATH: &str = "its release does not report this";
+/// Why a member gave no answer.
+pub(super) enum QueryError {
+    /// Its release does not serve the path.
+    UnknownPath,
+    Failed(String),
+}
+
+impl QueryError {
+    pub(super) fn failed(cause: impl fmt::Display) -> Self {
+        Self::Failed(cause.to_string())
+    }
+}
+
+impl fmt::Display for QueryError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::UnknownPath => "its release does not report this",
+            Self::Failed(cause) => cause,
+        })
+    }
+}
 
 /// Returns the `/api/node` response of each other node, and the name and error of each that gave none.
 pub(super) async fn node_views(
@@ -45,7 +65,7 @@ pub(super) async fn node_views(
     for (member, answer) in query_all(admin, cluster, |member| get(admin, member, &path, token)).await {
         match answer {
             Ok(view) => views.push(view),
-            Err(why) => silent.push((member.name.clone(), why)),
+            Err(why) => silent.push((member.name.clone(), why.to_string())),
         }
     }
     (views, silent)
@@ -57,18 +77,18 @@ pub(super) async fn fetch(
     cluster: &ClusterView,
     path: &str,
     headers: Option<&HeaderMap>,
-) -> Vec<(String, Result<Value, String>)> {
+) -> Vec<(String, Result<Value, QueryError>)> {
     let token = headers.and_then(|headers| headers.get(header::AUTHORIZATION));
     let answers = query_all(admin, cluster, |member| get(admin, member, path, token)).await;
     answers.into_iter().map(|(member, answer)| (member.name.clone(), answer)).collect()
 }
 
 /// Runs `query` against all other members concurrently, each under the timeout.
-pub(super) async fn query_all<'a, T, F: Future<Output = Result<T, String>>>(
+pub(super) async fn query_all<'a, T, F: Future<Output = Result<T, QueryError>>>(
     admin: &Admin,
     cluster: &'a ClusterView,
     query: impl Fn(&'a MemberRow) -> F,
-) -> Vec<(&'a MemberRow, Result<T, String>)> {
+) -> Vec<(&'a MemberRow, Result<T, QueryError>)> {
     // This cannot fail: the semaphore is never closed.
     let _permit = admin.fan_outs.acquire().await;
     let others: Vec<&MemberRow> = cluster.members.iter().filter(|member| member.name != cluster.node).collect();
@@ -77,7 +97,7 @@ pub(super) async fn query_all<'a, T, F: Future<Output = Result<T, String>>>(
         requests.push(tokio::time::timeout(TIMEOUT, query(member)));
     }
     let answers = join_all(requests).await.into_iter();
-    let answers = answers.map(|answer| answer.unwrap_or_else(|_elapsed| Err("it does not answer".to_owned())));
+    let answers = answers.map(|answer| answer.unwrap_or_else(|_elapsed| Err(QueryError::failed("it does not answer"))));
     others.into_iter().zip(answers).collect()
 }
 
@@ -91,33 +111,33 @@ pub(super) async fn get(
     member: &MemberRow,
     path: &str,
     token: Option<&HeaderValue>,
-) -> Result<Value, String> {
-    let unknown = |_| "its address is not known".to_owned();
+) -> Result<Value, QueryError> {
+    let unknown = |_| QueryError::failed("its address is not known");
     let (address, peer): (SocketAddr, SocketAddr) =
         (member.admin.parse().map_err(unknown)?, member.peer.parse().map_err(unknown)?);
-    let stream = TcpStream::connect(address).await.map_err(|error| error.to_string())?;
+    let stream = TcpStream::connect(address).await.map_err(QueryError::failed)?;
     let security = &admin.metrics.context.security;
     let mut request = Request::get(path).header(header::HOST, &member.admin);
     if let Some(token) = token {
         request = request.header(header::AUTHORIZATION, token);
     }
-    let request = request.body(Body::empty()).map_err(|error| error.to_string())?;
+    let request = request.body(Body::empty()).map_err(QueryError::failed)?;
     let connection = match security.dial(peer) {
         None => HttpConnection::start(stream).await,
         Some(session) => {
-            let session = session.map_err(|error| error.to_string())?;
-            let secure = SecureStream::establish(stream, session).await.map_err(|error| error.to_string())?;
-            let name = NodeName::new(&member.name).map_err(|error| error.to_string())?;
-            security.check_peer(Some(secure.session()), &name).map_err(|error| error.to_string())?;
+            let session = session.map_err(QueryError::failed)?;
+            let secure = SecureStream::establish(stream, session).await.map_err(QueryError::failed)?;
+            let name = NodeName::new(&member.name).map_err(QueryError::failed)?;
+            security.check_peer(Some(secure.session()), &name).map_err(QueryError::failed)?;
             HttpConnection::start(secure).await
         }
     };
-    let mut connection = connection.map_err(|error| error.to_string())?;
-    let (head, body) = connection.send(request).await.map_err(|error| error.to_string())?.into_parts();
+    let mut connection = connection.map_err(QueryError::failed)?;
+    let (head, body) = connection.send(request).await.map_err(QueryError::failed)?.into_parts();
     match (head.status, axum::body::to_bytes(body, RESPONSE_BYTES_MAX).await) {
-        (StatusCode::OK, Ok(body)) => serde_json::from_slice(&body).map_err(|error| error.to_string()),
-        (StatusCode::NOT_FOUND, _) => Err(UNKNOWN_PATH.to_owned()),
-        (status, Ok(_)) => Err(format!("it answers {status}")),
-        (_, Err(error)) => Err(error.to_string()),
+        (StatusCode::OK, Ok(body)) => serde_json::from_slice(&body).map_err(QueryError::failed),
+        (StatusCode::NOT_FOUND, _) => Err(QueryError::UnknownPath),
+        (status, Ok(_)) => Err(QueryError::Failed(format!("it answers {status}"))),
+        (_, Err(error)) => Err(QueryError::failed(error)),
     }
 }

@@ -8,6 +8,7 @@ use axum::response::Json;
 use memring_engine::report::{ClusterView, MemberRow, cluster_view, stat_lines};
 use memring_server::telemetry::recent::SAMPLE_PERIOD;
 
+use super::fan_out::QueryError;
 use super::{Admin, fan_out};
 use crate::doctor::{self, DoctorFinding, NodeReport, NodeResult, ReportedMember, RingStatus, SETTINGS, STATS};
 
@@ -20,8 +21,8 @@ pub(super) async fn findings(State(admin): State<Arc<Admin>>) -> Json<Vec<Doctor
     let own = NodeResult { server: admin.shared.settings().peer.to_string(), report: Ok(own_report(&admin, &cluster)) };
     let answers = fan_out::query_all(&admin, &cluster, |member| fetch_report(&admin, member)).await;
     // A closed admin port is no fault, and a member that is down shows in the reports of the others.
-    let answered = answers.into_iter().filter(|(_, report)| report.is_ok());
-    let others = answered.map(|(member, report)| NodeResult { server: member.admin.clone(), report });
+    let answered = answers.into_iter().filter_map(|(member, report)| Some((member, report.ok()?)));
+    let others = answered.map(|(member, report)| NodeResult { server: member.admin.clone(), report: Ok(report) });
     Json(doctor::findings(&std::iter::once(own).chain(others).collect::<Vec<_>>()))
 }
 
@@ -33,13 +34,13 @@ pub(super) async fn sample_counters(admin: Arc<Admin>) {
     }
 }
 
-async fn fetch_report(admin: &Admin, member: &MemberRow) -> Result<NodeReport, String> {
+async fn fetch_report(admin: &Admin, member: &MemberRow) -> Result<NodeReport, QueryError> {
     let json = match fan_out::get(admin, member, "/api/report", None).await {
         // An earlier release reports only its view of the ring.
-        Err(error) if error == fan_out::UNKNOWN_PATH => fan_out::get(admin, member, "/api/cluster", None).await?,
+        Err(QueryError::UnknownPath) => fan_out::get(admin, member, "/api/cluster", None).await?,
         json => json?,
     };
-    let report: NodeReport = serde_json::from_value(json).map_err(|error| error.to_string())?;
+    let report: NodeReport = serde_json::from_value(json).map_err(QueryError::failed)?;
     Ok(NodeReport { received_at_s: unix_s(admin), ..report })
 }
 

@@ -121,9 +121,9 @@ impl Security {
     fn replace_current(&self) -> Result<(), String> {
         let read = LoadedCredentials::read(&self.options, &self.cluster, &self.node, self.clock.mono())?;
         // A fault that the previous certificate has too must not hold back a new gossip key or token.
-        let known: Vec<String> = self.current().refusals(&self.options).collect();
-        if let Some(why) = read.refusals(&self.options).find(|why| !known.contains(why)) {
-            return Err(why);
+        let known: Vec<TlsError> = self.current().refusals().collect();
+        if let Some(error) = read.refusals().find(|error| !known.contains(error)) {
+            return Err(self.options.describe(&error));
         }
         tracing::info!("read certificates and keys again");
         read.warn(&self.options);
@@ -299,17 +299,17 @@ impl LoadedCredentials {
     }
 
     /// Returns the reasons for which clients or peers would refuse the certificates now.
-    fn refusals(&self, options: &SecurityOptions) -> impl Iterator<Item = String> {
+    fn refusals(&self) -> impl Iterator<Item = TlsError> {
         let by_peers = self.peers.as_ref().and_then(PeerConfigs::refusal);
         let by_clients = self.credentials.as_ref().and_then(ServerCredentials::refusal);
-        by_peers.into_iter().chain(by_clients).map(|error| options.describe(&error))
+        by_peers.into_iter().chain(by_clients)
     }
 
     /// Logs the problems of files that are used anyway.
     fn warn(&self, options: &SecurityOptions) {
         let unusable = self.credentials.as_ref().and_then(ServerCredentials::unusable_ca);
-        for why in self.refusals(options).chain(unusable.map(|error| options.describe(&error))) {
-            tracing::warn!("{why}");
+        for error in self.refusals().chain(unusable) {
+            tracing::warn!("{}", options.describe(&error));
         }
     }
 }
