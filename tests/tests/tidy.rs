@@ -8,10 +8,10 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-/// Production lines a file may have: what fits in a reader's head at one sitting.
+/// Lines of code that a file may have, without its tests: what fits in a reader's head at one sitting.
 const FILE_LINES_MAX: usize = 700;
 
-/// Lines a function may have: one screen.
+/// Lines of code that a function may have.
 const FUNCTION_LINES_MAX: usize = 70;
 
 /// Names that say nothing of what is inside.
@@ -57,6 +57,11 @@ impl Source {
             |pair: &[&str]| pair[0] == "#[cfg(test)]" && pair[1].contains("mod ") && pair[1].trim_end().ends_with('{');
         lines.windows(2).position(opens_tests).unwrap_or(lines.len())
     }
+}
+
+/// Counts the lines that are neither blank nor a comment, so that no limit rewards dense code.
+fn code_len<'a>(lines: impl Iterator<Item = &'a str>) -> usize {
+    lines.map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("//")).count()
 }
 
 fn top() -> PathBuf {
@@ -114,7 +119,7 @@ fn has_word(line: &str, word: &str) -> bool {
     })
 }
 
-/// The functions of a file's production lines: (line, name, number of lines). Leans on rustfmt: the brace that closes
+/// The functions of a file's production lines: (line, name, lines of code). Leans on rustfmt: the brace that closes
 /// a function stands alone at the function's own indentation.
 fn functions(source: &Source) -> Vec<(usize, String, usize)> {
     let lines: Vec<&str> = source.text.lines().take(source.production_len()).collect();
@@ -128,7 +133,7 @@ fn functions(source: &Source) -> Vec<(usize, String, usize)> {
         }
         let close = format!("{indent}}}");
         let Some(end) = lines[at + open..].iter().position(|l| **l == close) else { continue };
-        found.push((at + 1, name.to_owned(), open + end + 1));
+        found.push((at + 1, name.to_owned(), code_len(lines[at..=at + open + end].iter().copied())));
     }
     found
 }
@@ -292,7 +297,7 @@ fn make_test_names_every_integration_test_executable() {
 fn no_file_has_more_than_700_production_lines() {
     let mut violations = Vec::new();
     for source in rust_sources().iter().filter(|source| !source.is_test()) {
-        let len = source.production_len();
+        let len = code_len(source.text.lines().take(source.production_len()));
         if len > FILE_LINES_MAX {
             violations.push(format!("{}:{len}: {len} production lines, at most {FILE_LINES_MAX}", source.path));
         }
@@ -312,14 +317,15 @@ fn no_function_has_more_than_70_lines() {
 }
 
 /// The engine's layers, each with those that it may import.
-const ENGINE_LAYERS: [(&str, &[&str]); 8] = [
+const ENGINE_LAYERS: [(&str, &[&str]); 9] = [
     ("cluster", &[]),
     ("store", &[]),
-    ("state", &["cluster", "store"]),
+    ("estimate", &["store"]),
+    ("state", &["estimate", "cluster", "store"]),
     ("replica", &["state", "cluster", "store"]),
-    ("report", &["state", "cluster", "store"]),
+    ("report", &["state", "estimate", "cluster", "store"]),
     ("disk", &["state", "store"]),
-    ("control", &["replica", "report", "state", "cluster", "store"]),
+    ("control", &["replica", "report", "state", "estimate", "cluster", "store"]),
     ("worker", &["replica", "report", "state", "cluster", "store"]),
 ];
 
@@ -333,6 +339,36 @@ fn the_engines_layers_know_only_those_below_them() {
         let banned: Vec<String> = others.map(|other| format!("crate::{other}")).collect();
         let banned: Vec<&str> = banned.iter().map(String::as_str).collect();
         violations.extend(naming(&format!("engine/src/{layer}"), &banned, &nobody));
+    }
+    assert_none(&violations);
+}
+
+/// The folders of the store, lowest first.
+const STORE_PARTS: [&str; 8] = ["memory", "flush", "disk", "records", "stats", "replication", "shard", "operations"];
+
+/// The eviction policy's state for each pool of items, which lies beside the pool's logs.
+const POLICY_STATE: [&str; 2] = ["QueueBalance", "SizeMix"];
+
+#[test]
+fn the_parts_of_the_store_import_only_those_below_them() {
+    let is_policy_state = |file: &str, path: &str| {
+        let name = path.strip_prefix("crate::store::shard::eviction::");
+        in_layer(file, "engine/src/store/records") && name.is_some_and(|name| POLICY_STATE.contains(&name))
+    };
+
+    let mut violations = Vec::new();
+    for (height, part) in STORE_PARTS.iter().enumerate().take(STORE_PARTS.len() - 1) {
+        let above = STORE_PARTS[height + 1..].iter().chain(&["Store"]);
+        let banned: Vec<String> = above.map(|other| format!("crate::store::{other}")).collect();
+        let banned: Vec<&str> = banned.iter().map(String::as_str).collect();
+        violations.extend(naming(&format!("engine/src/store/{part}"), &banned, &is_policy_state));
+    }
+
+    for source in rust_sources().iter().filter(|source| !source.is_test()) {
+        let folder = source.path.strip_prefix("engine/src/store/").and_then(|inside| inside.split_once('/'));
+        if folder.is_some_and(|(folder, _)| !STORE_PARTS.contains(&folder)) {
+            violations.push(format!("{}:1: its folder is not in STORE_PARTS", source.path));
+        }
     }
     assert_none(&violations);
 }
@@ -824,11 +860,11 @@ fn use_trees_are_spelled_out_and_super_is_resolved() {
 
 #[test]
 fn functions_are_measured_from_signature_to_brace() {
-    let text = "impl A {\n    pub(crate) async fn long(\n        a: u8,\n    ) {\n        a;\n    }\n    fn short() {}\n}\n\
+    let text = "impl A {\n    pub(crate) async fn long(\n        a: u8,\n    ) {\n\n        // Why.\n        a;\n    }\n    fn short() {}\n}\n\
                 #[cfg(test)]\nmod tests {\n    fn none() {\n    }\n}\n";
     let source = Source { path: "a.rs".to_owned(), text: text.to_owned() };
     assert_eq!(functions(&source), [(2, "long".to_owned(), 5)]);
-    assert_eq!(source.production_len(), 8);
+    assert_eq!(source.production_len(), 10);
 }
 
 /// The index quotes each promise of the page on consistency, and names the tests behind it.
