@@ -1,4 +1,4 @@
-//! Two hashes of a key's token (the first 64 bits of its SHA-1): a keyed one for hash tables, and one that is the same
+//! Two hashes of a key's [`Token`](memring_protocol::key::Token): a keyed one for hash tables, and one that is the same
 //! on every node, for the digests by which replicas compare their copies.
 
 use memring_protocol::version::Version;

@@ -1,6 +1,6 @@
 //! The statistics of disks.
 
-use crate::store::stats::stats_struct;
+use crate::store::memory::stats_struct;
 
 stats_struct! {
     /// The statistics of one disk, or their sum over all disks.

@@ -89,8 +89,11 @@ struct Balance {
 impl SharedPool {
     pub(crate) fn new(limit_bytes: usize) -> Self {
         let balance = Balance { free: limit_bytes, debt: 0, excess: 0 };
-        let (balance, has_shortage) = (Mutex::new(balance), AtomicBool::new(false));
-        Self { limit_bytes: AtomicUsize::new(limit_bytes), balance, has_shortage }
+        Self {
+            limit_bytes: AtomicUsize::new(limit_bytes),
+            balance: Mutex::new(balance),
+            has_shortage: AtomicBool::new(false),
+        }
     }
 
     pub(crate) fn limit_bytes(&self) -> usize {
@@ -101,31 +104,28 @@ impl SharedPool {
     pub(crate) fn set_limit(&self, limit_bytes: usize) {
         let mut balance = self.balance.lock();
         let before = self.limit_bytes.swap(limit_bytes, Ordering::Relaxed);
+
         if limit_bytes < before {
-            let less = before - limit_bytes;
-            let at_once = less.min(balance.free);
-            balance.free -= at_once;
-            balance.excess += less - at_once;
+            let reduction = before - limit_bytes;
+            let taken = balance.take_free(reduction);
+            balance.excess += reduction - taken;
         } else {
             balance.give(limit_bytes - before);
         }
+        debug_assert!(balance.is_valid(limit_bytes), "a new limit keeps the pool balanced: {:?}", *balance);
     }
 
     /// Takes `bytes`, and overdraws the pool if necessary. Returns whether it did.
     fn take(&self, bytes: usize) -> bool {
         let mut balance = self.balance.lock();
-        let available = bytes.min(balance.free);
-        balance.free -= available;
-        balance.debt += bytes - available;
-        available < bytes
+        let taken = balance.take_free(bytes);
+        balance.debt += bytes - taken;
+        taken < bytes
     }
 
     /// Takes up to `bytes` without overdrawing, and returns how many it took.
     fn take_free(&self, bytes: usize) -> usize {
-        let mut balance = self.balance.lock();
-        let available = bytes.min(balance.free);
-        balance.free -= available;
-        available
+        self.balance.lock().take_free(bytes)
     }
 
     /// Records that a large value found too little memory. Returns whether the flag was clear.
@@ -139,7 +139,9 @@ impl SharedPool {
     }
 
     fn give(&self, bytes: usize) {
-        self.balance.lock().give(bytes);
+        let mut balance = self.balance.lock();
+        balance.give(bytes);
+        debug_assert!(balance.is_valid(self.limit_bytes()), "shards return only what they took: {:?}", *balance);
     }
 
     pub(crate) fn debt(&self) -> usize {
@@ -152,13 +154,29 @@ impl SharedPool {
 }
 
 impl Balance {
+    /// Takes up to `bytes` of the free memory, and returns how many it took.
+    #[inline]
+    fn take_free(&mut self, bytes: usize) -> usize {
+        let taken = bytes.min(self.free);
+        self.free -= taken;
+        taken
+    }
+
+    /// Pays off the debt first and then the excess. The rest becomes free.
     fn give(&mut self, bytes: usize) {
-        let debt = bytes.min(self.debt);
-        let excess = (bytes - debt).min(self.excess);
-        self.debt -= debt;
-        self.excess -= excess;
-        self.free += bytes - debt - excess;
-        debug_assert!(self.free == 0 || self.debt + self.excess == 0, "memory is free only when nothing is owed");
+        let for_debt = bytes.min(self.debt);
+        self.debt -= for_debt;
+
+        let for_excess = (bytes - for_debt).min(self.excess);
+        self.excess -= for_excess;
+
+        self.free += bytes - for_debt - for_excess;
+    }
+
+    /// Memory is free only when nothing is owed, and never more than the limit.
+    fn is_valid(&self, limit_bytes: usize) -> bool {
+        let owed = self.debt + self.excess;
+        self.free <= limit_bytes && (self.free == 0 || owed == 0)
     }
 }
 

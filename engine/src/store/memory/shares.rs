@@ -21,7 +21,8 @@ impl MemoryShare {
     /// Scales a share of a total of `from` to a total of `to`.
     pub(crate) fn scaled(self, from: usize, to: usize) -> Self {
         let part = |bytes: usize| (bytes.min(from) as u128 * to as u128 / from as u128) as usize;
-        Self { min: part(self.min), max: if self.max < from { part(self.max) } else { usize::MAX } }
+        let max = if self.max < from { part(self.max) } else { usize::MAX };
+        Self { min: part(self.min), max }
     }
 }
 
@@ -30,10 +31,15 @@ pub(crate) const DEFAULT_NAMESPACE: usize = 0;
 
 /// Maps keys to namespaces, and tracks each namespace's use of memory against its share.
 pub(crate) struct NamespaceShares {
-    /// The prefixes with the indexes of their namespaces, the longest first.
-    prefixes: Box<[(Box<[u8]>, usize)]>,
+    /// The longest first.
+    prefixes: Box<[NamespacePrefix]>,
     /// By namespace index.
     accounts: Box<[ShareAccount]>,
+}
+
+struct NamespacePrefix {
+    bytes: Box<[u8]>,
+    namespace: usize,
 }
 
 struct ShareAccount {
@@ -45,10 +51,12 @@ struct ShareAccount {
 impl NamespaceShares {
     /// Creates one namespace for each prefix, from index 1 on. Index 0 is for all other keys.
     pub(crate) fn new(prefixes: &[Vec<u8>]) -> Self {
-        let mut sorted: Vec<(Box<[u8]>, usize)> =
-            prefixes.iter().enumerate().map(|(index, prefix)| (prefix.as_slice().into(), index + 1)).collect();
+        let numbered = prefixes.iter().zip(1..);
+        let mut sorted: Vec<_> =
+            numbered.map(|(bytes, namespace)| NamespacePrefix { bytes: bytes.as_slice().into(), namespace }).collect();
         // Of two equal prefixes, the last one wins.
-        sorted.sort_by_key(|(prefix, namespace)| std::cmp::Reverse((prefix.len(), *namespace)));
+        sorted.sort_by_key(|prefix| std::cmp::Reverse((prefix.bytes.len(), prefix.namespace)));
+
         let account = || ShareAccount { used: 0.into(), min: 0.into(), max: usize::MAX.into() };
         Self { prefixes: sorted.into(), accounts: (0..=prefixes.len()).map(|_| account()).collect() }
     }
@@ -58,8 +66,8 @@ impl NamespaceShares {
     }
 
     pub(crate) fn namespace_of(&self, key: &[u8]) -> usize {
-        let longest_match = self.prefixes.iter().find(|(prefix, _)| key.starts_with(prefix));
-        longest_match.map_or(DEFAULT_NAMESPACE, |(_, namespace)| *namespace)
+        let longest_match = self.prefixes.iter().find(|prefix| key.starts_with(&prefix.bytes));
+        longest_match.map_or(DEFAULT_NAMESPACE, |prefix| prefix.namespace)
     }
 
     pub(crate) fn of(&self, namespace: usize) -> MemoryShare {
@@ -75,7 +83,8 @@ impl NamespaceShares {
     /// Records that a shard's bytes in a namespace have changed from `from` to `to`.
     pub(crate) fn update_usage(&self, namespace: usize, from: usize, to: usize) {
         // The addition wraps, so it also subtracts.
-        self.accounts[namespace].used.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
+        let before = self.accounts[namespace].used.fetch_add(to.wrapping_sub(from), Ordering::Relaxed);
+        debug_assert!(before >= from, "a namespace's use includes what the shard last reported");
     }
 
     /// Returns the bytes by which a namespace would exceed its maximum with `more` bytes added.
@@ -85,7 +94,8 @@ impl NamespaceShares {
         used.saturating_add(more).saturating_sub(account.max.load(Ordering::Relaxed))
     }
 
-    /// Returns a namespace's eviction priority. The highest is evicted first.
+    /// Returns a namespace's eviction priority: its bytes above its maximum, and then those above its minimum. The
+    /// highest is evicted first.
     pub(crate) fn rank(&self, namespace: usize) -> (usize, isize) {
         let account = &self.accounts[namespace];
         let above_min = account.used.load(Ordering::Relaxed) as isize - account.min.load(Ordering::Relaxed) as isize;

@@ -23,6 +23,7 @@ impl AccessContext<'_> {
         record.stamp() <= self.floors.highest && covers_record(self.floors.register, record)
     }
 
+    /// Returns whether an entry with this key and stamp is flushed.
     #[inline]
     pub(crate) fn flushes(self, key: &KeyRef<'_>, stamp: Stamp) -> bool {
         stamp <= self.floors.highest && covers_key(self.floors.register, key, stamp)

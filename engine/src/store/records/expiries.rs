@@ -1,5 +1,5 @@
-//! A small histogram of when the bytes of one segment (a block of records) expire, so that background work scans only
-//! the segments with many expired items. Seconds are cluster time.
+//! A small histogram of when the bytes of one segment expire, so that background work scans only the segments with many
+//! expired items. Seconds are cluster time.
 //!
 //! ```text
 //! bucket      0      1      2      3      4       5        …  31               32
@@ -34,7 +34,7 @@ pub(crate) struct ExpiryHistogram {
 }
 
 impl ExpiryHistogram {
-    pub(crate) fn new(now_s: u32) -> Self {
+    pub(super) fn new(now_s: u32) -> Self {
         Self { base_s: now_s, rest: 0, counts: [0; BUCKETS] }
     }
 
@@ -46,10 +46,13 @@ impl ExpiryHistogram {
     /// Adds bytes that expire at `at_s`, or at the base if that is later. Items without an expiry are not added.
     pub(crate) fn add(&mut self, at_s: u32, bytes: u32) {
         let count = &mut self.counts[bucket_of(at_s.saturating_sub(self.base_s))];
+
         // The remainder carries over to the next item, whatever its bucket, so the sum stays right. But a non-empty
         // bucket never has a count of 0.
         let total = i32::from(self.rest).saturating_add_unsigned(bytes);
-        let units = (total / UNIT).max(i32::from(*count == 0 && bytes > 0));
+        let units_min = i32::from(*count == 0 && bytes > 0);
+        let units = (total / UNIT).max(units_min);
+
         self.rest = (total - units * UNIT) as i16;
         *count = count.saturating_add(u16::try_from(units).unwrap_or(u16::MAX));
     }
@@ -58,15 +61,20 @@ impl ExpiryHistogram {
     /// once a non-empty bucket has fully passed.
     pub(crate) fn due(&self, now_s: u32) -> u32 {
         let Some(age_s) = now_s.checked_sub(self.base_s) else { return 0 };
-        let last = bucket_of(age_s);
-        let passed: u32 = self.counts[..last].iter().map(|&count| u32::from(count)).sum();
-        if last == BEYOND {
-            return passed * UNIT as u32;
+        let current = bucket_of(age_s);
+
+        let passed_units: u32 = self.counts[..current].iter().map(|&count| u32::from(count)).sum();
+        let passed_bytes = passed_units * UNIT as u32;
+        if current == BEYOND {
+            return passed_bytes;
         }
-        let (start_s, end_s) = (start_of(last), start_of(last + 1));
+
+        let start_s = start_of(current);
+        let width_s = u64::from(start_of(current + 1) - start_s);
         // An item that expires at a second is expired from the start of that second.
-        let share = u64::from(self.counts[last]) * u64::from(age_s - start_s + 1) * UNIT as u64;
-        passed * UNIT as u32 + (share / u64::from(end_s - start_s)) as u32
+        let elapsed_s = u64::from(age_s - start_s + 1);
+        let current_bytes = u64::from(self.counts[current]) * UNIT as u64;
+        passed_bytes + (current_bytes * elapsed_s / width_s) as u32
     }
 
     /// Returns a second before which nothing expires, or `None` if the histogram is empty. Expired bytes stay in it
@@ -87,7 +95,7 @@ impl ExpiryHistogram {
 fn bucket_of(after_s: u32) -> usize {
     let after_s = after_s.max(2);
     let octave = after_s.ilog2();
-    let half = after_s >> (octave - 1) & 1;
+    let half = (after_s >> (octave - 1)) & 1;
     ((octave - 1) * 2 + half).min(BEYOND as u32) as usize
 }
 
@@ -96,7 +104,9 @@ fn start_of(bucket: usize) -> u32 {
     if bucket == 0 {
         return 0;
     }
-    let (octave, half) = (bucket as u32 / 2 + 1, bucket as u32 % 2);
+
+    let octave = bucket as u32 / 2 + 1;
+    let half = bucket as u32 % 2;
     (2 + half) << (octave - 1)
 }
 

@@ -1,6 +1,5 @@
-//! A shard's index: small hash tables from a key's *token* (the first 64 bits of its SHA-1) to its record's address.
-//! For each partition it also keeps the *digest*, an XOR of hashes of all entries by which replicas compare their
-//! copies, and the *promised ballot*, the number of the newest leader's term that this replica has accepted.
+//! A shard's index: small hash tables from a key's [`Token`] to its record's address, and a [`PartitionSummary`] for
+//! each partition.
 //!
 //! Tables are small, so that none takes long to grow. A large store has several for each partition. In a small store,
 //! neighbouring partitions share a table, because thousands of nearly empty ones would fill a megabyte.
@@ -32,7 +31,9 @@ const SHRINK_CAPACITY_MIN: usize = 28;
 /// The state of one partition. The fields are adjacent because a write uses both.
 #[derive(Clone, Copy)]
 struct PartitionSummary {
+    /// The XOR of the hashes of all entries, by which replicas compare their copies.
     digest: u64,
+    /// The highest ballot that this replica has accepted.
     promised: Ballot,
 }
 
@@ -58,6 +59,7 @@ impl Index {
         // `grouped` is the number of tables if no partition is split, and `split` the number of tables per partition.
         let grouped = (memory_bytes / BYTES_PER_TABLE_MIN / shards).next_power_of_two().clamp(1, partitions);
         let split = (memory_bytes / BYTES_PER_TABLE_MAX / shards / partitions).next_power_of_two();
+
         Self {
             tables: std::iter::repeat_with(HashTable::new).take(grouped * split).collect(),
             partitions: vec![PartitionSummary { digest: 0, promised: Ballot::NONE }; partitions].into(),
@@ -83,14 +85,14 @@ impl Index {
         self.tables_bytes
     }
 
-    /// Returns the most bytes that inserting a token adds to [`Index::bytes`]. A table at most doubles.
+    /// Returns the most bytes that inserting a token adds to [`Index::bytes`].
     #[inline(always)]
     pub(crate) fn growth_bytes(&self, token: Token) -> usize {
         let table = &self.tables[self.table_of(token)];
         if table.len() < table.capacity() {
             return 0;
         }
-        allocation(table.allocation_size() * 2 + 64) - allocation(table.allocation_size())
+        allocation(grown_size_max(table.allocation_size())) - allocation(table.allocation_size())
     }
 
     pub(crate) fn hash(&self, token: Token) -> u64 {
@@ -98,9 +100,11 @@ impl Index {
     }
 
     #[inline(always)]
-    pub(crate) fn find(&self, segments: &Segments, key: &KeyRef<'_>) -> Option<u32> {
+    pub(super) fn find(&self, segments: &Segments, key: &KeyRef<'_>) -> Option<u32> {
         let token = key.digest().token();
-        let (table, hash) = (&self.tables[self.table_of(token)], self.hash(token));
+        let table = &self.tables[self.table_of(token)];
+        let hash = self.hash(token);
+
         // Tokens are 64 bits of SHA-1, so a collision is very unlikely, but possible.
         let addr = *table.find(hash, |&addr| segments.record(addr).token() == token)?;
         if segments.record(addr).has_key(key.as_bytes()) {
@@ -109,10 +113,9 @@ impl Index {
         Self::find_colliding(table, hash, segments, key)
     }
 
-    pub(crate) fn find_token(&self, segments: &Segments, token: Token) -> Option<u32> {
-        self.tables[self.table_of(token)]
-            .find(self.hash(token), |&addr| segments.record(addr).token() == token)
-            .copied()
+    pub(super) fn find_token(&self, segments: &Segments, token: Token) -> Option<u32> {
+        let table = &self.tables[self.table_of(token)];
+        table.find(self.hash(token), |&addr| segments.record(addr).token() == token).copied()
     }
 
     pub(super) fn table_len(&self, token: Token) -> usize {
@@ -131,29 +134,37 @@ impl Index {
 
     /// Adds a record whose key is not in the index.
     #[inline(always)]
-    pub(crate) fn insert(&mut self, segments: &Segments, addr: u32) {
-        let (token, seed) = (segments.record(addr).token(), self.seed);
+    pub(super) fn insert(&mut self, segments: &Segments, addr: u32) {
+        let token = segments.record(addr).token();
+        let seed = self.seed;
         let at = self.table_of(token);
         let table = &mut self.tables[at];
+
         let before = table.allocation_size();
         table.insert_unique(table_hash(token.0, seed), addr, |&addr| table_hash(segments.record(addr).token().0, seed));
         let after = table.allocation_size();
+
+        debug_assert!(after <= grown_size_max(before), "a table grows by no more than a write reserves");
         self.count_resize(before, after);
     }
 
     /// Removes a record, which must still be readable.
-    pub(crate) fn remove(&mut self, segments: &Segments, addr: u32) {
-        let (token, seed) = (segments.record(addr).token(), self.seed);
+    pub(super) fn remove(&mut self, segments: &Segments, addr: u32) {
+        let token = segments.record(addr).token();
+        let seed = self.seed;
         let at = self.table_of(token);
         let table = &mut self.tables[at];
+
         let before = table.allocation_size();
         let entry = table.find_entry(table_hash(token.0, seed), |&entry| entry == addr);
         entry.expect("every live record is in the index").remove();
+
         // A table that has just doubled is half full, so shrinking below 7/16 does not undo that at once.
         let is_sparse = table.capacity() >= SHRINK_CAPACITY_MIN && table.len() < table.capacity() * 7 / 16;
         if table.is_empty() || is_sparse {
             table.shrink_to(table.len(), |&addr| table_hash(segments.record(addr).token().0, seed));
         }
+
         let after = table.allocation_size();
         self.count_resize(before, after);
     }
@@ -170,7 +181,8 @@ impl Index {
     /// Takes an entry out of its partition's digest, and logs that the store no longer holds it.
     #[inline]
     pub(super) fn on_entry_removed(&mut self, token: Token, version: Version) {
-        let (local, digest) = (self.local(token.partition()), entry_digest(token.0, version));
+        let local = self.local(token.partition());
+        let digest = entry_digest(token.0, version);
         self.partitions[local].digest ^= digest;
         self.invalidations.record(digest);
     }
@@ -182,13 +194,13 @@ impl Index {
         self.partitions[local].digest ^= entry_digest(token.0, version);
     }
 
-    /// The records of a partition, in no order. Walks the partition's tables, which a small store shares among partitions.
-    pub(crate) fn members<'a>(
+    /// The records of a partition, in no order. Walks its tables, which a small store shares among partitions.
+    pub(super) fn members<'a>(
         &'a self,
         segments: &'a Segments,
         partition: Partition,
     ) -> impl Iterator<Item = u32> + 'a {
-        let first = self.local(partition) >> self.group_bits << self.split_bits;
+        let first = self.first_table_of(partition);
         let addrs = self.tables[first..first + (1 << self.split_bits)].iter().flatten().copied();
         addrs.filter(move |&addr| segments.record(addr).partition() == partition)
     }
@@ -222,9 +234,21 @@ impl Index {
         partition.index() >> self.shard_bits
     }
 
-    fn table_of(&self, token: Token) -> usize {
-        let group = self.local(token.partition()) >> self.group_bits;
-        // The lowest bits of a token are not used for anything else.
-        group << self.split_bits | token.0 as usize & ((1 << self.split_bits) - 1)
+    #[inline(always)]
+    fn first_table_of(&self, partition: Partition) -> usize {
+        let group = self.local(partition) >> self.group_bits;
+        group << self.split_bits
     }
+
+    fn table_of(&self, token: Token) -> usize {
+        // The lowest bits of a token are not used for anything else.
+        let within_partition = token.0 as usize & ((1 << self.split_bits) - 1);
+        self.first_table_of(token.partition()) | within_partition
+    }
+}
+
+/// Returns the most bytes of a table after one insertion. It at most doubles, and 64 bytes cover its first allocation.
+#[inline(always)]
+fn grown_size_max(size: usize) -> usize {
+    size * 2 + 64
 }

@@ -37,13 +37,15 @@ impl InvalidationLog {
         let mut state = self.state.lock();
         self.is_enabled.store(true, Ordering::Relaxed);
         state.read_upto = state.end;
+
         let start = state.end - state.digests.len() as u64;
         let since = since.filter(|since| (start..=state.end).contains(since));
-        (state.end, since.map(|since| state.digests.range((since - start) as usize..).copied().collect()))
+        let digests = since.map(|since| state.digests.range((since - start) as usize..).copied().collect());
+        (state.end, digests)
     }
 
     #[inline]
-    pub(crate) fn record(&self, digest: u64) {
+    pub(super) fn record(&self, digest: u64) {
         if self.is_enabled.load(Ordering::Relaxed) {
             self.append(digest);
         }
@@ -57,6 +59,7 @@ impl InvalidationLog {
         }
         state.digests.push_back(digest);
         state.end += 1;
+
         // Every reader's position has left the log, so none can overlook the gap that follows.
         if state.end - state.read_upto > INVALIDATIONS_MAX as u64 {
             self.is_enabled.store(false, Ordering::Relaxed);

@@ -21,7 +21,9 @@ const PAGE_BYTES: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(crate) struct LargeValues {
+    /// By the number that a record stores.
     values: Vec<Option<Bytes>>,
+    /// The numbers without a value.
     free: Vec<u32>,
     /// Values that were removed but not dropped yet: see [`LargeValues::take_freed`].
     freed: Vec<Bytes>,
@@ -44,46 +46,54 @@ impl LargeValues {
 
     /// Returns the most bytes that inserting a value of this length adds to [`LargeValues::bytes`].
     pub(crate) fn cost(&self, len: usize) -> usize {
-        // If no number is free, `values` and `free` (4 bytes per entry) may double. 64 covers the allocator's overhead.
-        let lists =
-            if self.free.is_empty() { self.values.len().max(4) * 2 * (size_of::<Option<Bytes>>() + 4) + 64 } else { 0 };
-        cost_of(len) + lists
+        if !self.free.is_empty() {
+            return cost_of(len);
+        }
+
+        // `values` and `free` may double. 64 bytes cover the allocator's overhead.
+        let entries = self.values.len().max(4) * 2;
+        let entry_bytes = size_of::<Option<Bytes>>() + size_of::<u32>();
+        cost_of(len) + entries * entry_bytes + 64
     }
 
     /// Stores a value and returns its number, which is reused after the value is removed.
-    pub(crate) fn insert(&mut self, value: ValueRef<'_>) -> u32 {
+    pub(super) fn insert(&mut self, value: ValueRef<'_>) -> u32 {
         let value = if value.len() < OWN_BYTES { exact_copy(&value) } else { value.to_bytes() };
         self.bytes += cost_of(value.len());
+
         if let Some(number) = self.free.pop() {
+            debug_assert!(self.values[number as usize].is_none(), "a free number has no value");
             self.values[number as usize] = Some(value);
             return number;
         }
+
         self.values.push(Some(value));
         // Removing never allocates.
         self.free.reserve(self.values.capacity() - self.free.len());
         (self.values.len() - 1) as u32
     }
 
-    pub(crate) fn get(&self, number: u32) -> &Bytes {
+    pub(super) fn get(&self, number: u32) -> &Bytes {
         self.values[number as usize].as_ref().expect("a record's value is held as long as the record")
     }
 
     /// Returns the values removed since the last call, for the caller to drop after it has released the lock.
     #[inline]
-    pub(crate) fn take_freed(&mut self) -> Option<Vec<Bytes>> {
+    pub(super) fn take_freed(&mut self) -> Option<Vec<Bytes>> {
         if self.freed.is_empty() { None } else { Some(std::mem::take(&mut self.freed)) }
     }
 
     /// Removes a value. Its memory is freed after [`LargeValues::take_freed`], once no reply refers to it.
-    pub(crate) fn remove(&mut self, number: u32) {
+    pub(super) fn remove(&mut self, number: u32) {
         let value = self.values[number as usize].take().expect("a value is removed once");
         self.bytes -= cost_of(value.len());
         self.freed.push(value);
         self.free.push(number);
+        debug_assert_eq!(self.bytes == 0, self.free.len() == self.values.len(), "only stored values are charged");
     }
 
     /// Returns the bytes that a value is charged to its queue.
-    pub(crate) fn weight(&self, number: u32) -> usize {
+    pub(super) fn weight(&self, number: u32) -> usize {
         cost_of(self.get(number).len())
     }
 }

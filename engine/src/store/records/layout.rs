@@ -1,5 +1,4 @@
-//! Computes the size of a *record* (an entry in memory) and encodes its *head*: the fixed fields, the optional fields
-//! and the key. The *tag* is the head's first field, with one bit for each optional field. `Record` decodes it.
+//! Computes the size of a record and encodes its head. [`super::record`] describes the format, and decodes it.
 
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks};
 use memring_protocol::key::KeyRef;
@@ -13,7 +12,7 @@ use crate::store::disk::Extent;
 
 /// Where a record's value is stored in memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ValueStorage {
+pub(super) enum ValueStorage {
     Log,
     /// Among the large values, under this number.
     Large(u32),
@@ -35,6 +34,7 @@ impl RecordLayout {
     pub(crate) fn of(key: &KeyRef<'_>, entry: &EntryRef<'_>, term: TermRef, is_large: bool) -> Self {
         let mut tag = if matches!(term, TermRef::Inline(_)) { HAS_BALLOT } else { 0 };
         let mut value_len = 0;
+
         match &entry.body {
             BodyRef::Tombstone => tag |= TOMBSTONE,
             BodyRef::Item(item) => {
@@ -49,20 +49,26 @@ impl RecordLayout {
                     | set(HAS_LARGE, is_large);
             }
         }
+
         Self { tag, head_len: FIXED_BYTES + optional_len(tag) + key.len(), value_len }
     }
 
     /// Adds a disk address to the layout. With `disk_only`, the record is a stub without a value.
     pub(crate) fn on_disk(self, key: &KeyRef<'_>, disk_only: bool) -> Self {
-        let cleared = if disk_only { HAS_LONG | HAS_LARGE } else { 0 };
-        let tag = self.tag & !cleared | HAS_DISK | if disk_only { DISK_ONLY } else { 0 };
-        let value_len = if disk_only { 0 } else { self.value_len };
+        let mut tag = self.tag | HAS_DISK;
+        let mut value_len = self.value_len;
+        if disk_only {
+            tag &= !(HAS_LONG | HAS_LARGE);
+            tag |= DISK_ONLY;
+            value_len = 0;
+        }
+
         Self { tag, head_len: FIXED_BYTES + optional_len(tag) + key.len(), value_len }
     }
 
     /// Turns the layout of an item with an empty value into that of a witness record.
     pub(crate) fn as_witness(self) -> Self {
-        debug_assert!(self.has_value() && self.value_len == 0);
+        debug_assert!(self.has_value() && self.value_len == 0, "a witness record has only the head of an item");
         Self { tag: self.tag | WITNESS, ..self }
     }
 
@@ -87,10 +93,15 @@ impl RecordLayout {
     /// computed for.
     #[inline]
     pub(super) fn write_head(&self, into: &mut [u8], key: &KeyRef<'_>, entry: &EntryRef<'_>, fields: &HeadFields<'_>) {
+        debug_assert_eq!(self.tag & HAS_DISK != 0, fields.disk.is_some(), "layout and fields agree on the extent");
+
         let into = &mut into[..self.head_len];
         let (fixed, mut rest) = into.split_first_chunk_mut::<FIXED_BYTES>().expect("a head has the fixed fields");
+
         let AccessHistory { fetched, frequency, accessed_s } = fields.history;
-        let tag = self.tag | if fetched { FETCHED } else { 0 } | u16::from(frequency) << FREQUENCY_SHIFT;
+        let fetched_bit = if fetched { FETCHED } else { 0 };
+        let tag = self.tag | fetched_bit | (u16::from(frequency) << FREQUENCY_SHIFT);
+
         write_field(fixed, 0, tag.to_le_bytes());
         fixed[KEY_LEN_AT] = key.len() as u8;
         write_field(fixed, VALUE_LEN_AT, (self.value_len as u16).to_le_bytes());
@@ -99,12 +110,14 @@ impl RecordLayout {
         let number = if let TermRef::Number(number) = fields.term { number } else { 0 };
         write_field(fixed, TERM_AT, number.to_le_bytes());
         write_field(fixed, STAMP_AT, entry.version.stamp.0.to_le_bytes());
+
         if self.tag & OPTIONAL_BITS != 0 {
             rest = self.write_optional(rest, entry, fields);
         }
         rest.copy_from_slice(key.as_bytes());
     }
 
+    /// Encodes the optional fields at the start of `into`, and returns the bytes after them.
     #[cold]
     fn write_optional<'a>(
         &self,
@@ -117,34 +130,35 @@ impl RecordLayout {
             at.copy_from_slice(field);
             into = rest;
         };
+
         if let TermRef::Inline(ballot) = fields.term {
             put(&ballot.0.to_le_bytes());
         }
-        if let BodyRef::Item(item) = &entry.body {
-            if self.tag & HAS_FLAGS != 0 {
-                put(&item.flags.to_le_bytes());
-            }
-            if self.tag & HAS_CAS != 0 {
-                put(&item.cas.to_le_bytes());
-            }
-            if let Some(millis) = item.expiry.unix_millis() {
-                put(&millis.to_le_bytes()[..EXPIRY_BYTES]);
-            }
-            if self.tag & HAS_MARKS != 0 {
-                put(&[item.marks.bits()]);
-            }
-            if self.tag & HAS_LONG != 0 {
-                put(&((self.value_len >> 16) as u16).to_le_bytes());
-            }
-            if self.tag & HAS_LARGE != 0
-                && let ValueStorage::Large(number) = fields.storage
-            {
-                put(&number.to_le_bytes());
-            }
-            if let Some(Extent { addr, value_len }) = fields.disk {
-                put(&addr.0.to_le_bytes());
-                put(&value_len.to_le_bytes());
-            }
+
+        let BodyRef::Item(item) = &entry.body else { return into };
+        if self.tag & HAS_FLAGS != 0 {
+            put(&item.flags.to_le_bytes());
+        }
+        if self.tag & HAS_CAS != 0 {
+            put(&item.cas.to_le_bytes());
+        }
+        if let Some(millis) = item.expiry.unix_millis() {
+            put(&millis.to_le_bytes()[..EXPIRY_BYTES]);
+        }
+        if self.tag & HAS_MARKS != 0 {
+            put(&[item.marks.bits()]);
+        }
+        if self.tag & HAS_LONG != 0 {
+            put(&((self.value_len >> 16) as u16).to_le_bytes());
+        }
+        if self.tag & HAS_LARGE != 0
+            && let ValueStorage::Large(number) = fields.storage
+        {
+            put(&number.to_le_bytes());
+        }
+        if let Some(Extent { addr, value_len }) = fields.disk {
+            put(&addr.0.to_le_bytes());
+            put(&value_len.to_le_bytes());
         }
         into
     }
@@ -152,10 +166,10 @@ impl RecordLayout {
 
 /// The fields of a record's head that do not come from its entry.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct HeadFields<'a> {
-    pub(crate) term: TermRef,
+pub(super) struct HeadFields<'a> {
+    pub(super) term: TermRef,
     pub(super) storage: ValueStorage,
     /// Set only if the layout has a disk address.
-    pub(crate) disk: Option<&'a Extent>,
-    pub(crate) history: AccessHistory,
+    pub(super) disk: Option<&'a Extent>,
+    pub(super) history: AccessHistory,
 }

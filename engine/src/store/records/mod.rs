@@ -1,4 +1,17 @@
-//! The store's records.
+//! The entries of one shard as bytes in memory: their layout, the logs that hold them, and the index that finds them.
+//!
+//! Records are added, moved and removed only through [`RecordTable`]. This folder must not know what to store or to
+//! evict, the shard's budget, statistics or other replicas. It embeds two types of eviction, `QueueBalance` and
+//! `SizeMix`, beside the logs that they describe.
+//!
+//! - `table`: ties the other files together; start here
+//! - `record`, `layout`: decode and encode one record
+//! - `queue`, `log`, `segments`: the queues, the log of each, and the blocks of memory in a log
+//! - `expiries`: when the bytes of a segment expire
+//! - `index`, `invalidations`: from a key to its record; the entries that have left the store
+//! - `large`, `terms`: the values and ballots that a record refers to by number
+//! - `context`: whether a record is expired or flushed
+//! - `view`, `metadata`, `size_class`, `watch`: what readers, dumps and watchers see of an item
 
 mod context;
 mod expiries;
@@ -11,21 +24,27 @@ mod metadata;
 mod queue;
 mod record;
 mod segments;
+mod size_class;
 mod table;
 mod terms;
+mod view;
+mod watch;
 
-pub(crate) use self::context::AccessContext;
-pub(crate) use self::index::Index;
-pub(crate) use self::invalidations::InvalidationLog;
-pub(crate) use self::layout::RecordLayout;
-pub(crate) use self::log::{Log, Tail};
-pub(crate) use self::metadata::EvictionWatch;
-pub use self::metadata::{Evictions, ItemMetadata, MissReason};
-pub(crate) use self::queue::Queue;
-pub(crate) use self::record::{
+pub(super) use self::context::AccessContext;
+pub(super) use self::index::Index;
+pub(super) use self::invalidations::InvalidationLog;
+pub(super) use self::layout::RecordLayout;
+pub(super) use self::log::{Log, Tail};
+pub use self::metadata::{ItemMetadata, MissReason};
+pub(super) use self::queue::Queue;
+pub(super) use self::record::{
     AccessHistory, FIXED_BYTES, FREQUENCY_MAX, Record, record_fetch, second_of, set_disk, set_frequency,
     set_held_elsewhere, set_history,
 };
-pub(crate) use self::segments::{EXPIRIES_BYTES, NONE, Segment, Segments};
-pub(crate) use self::table::{Draft, RecordTable, STUB_HEAD_BYTES_MAX, Valueless, expiry_second, item_of};
-pub use self::table::{ItemView, PREFETCH_KEYS_MAX};
+pub(super) use self::segments::{EXPIRIES_BYTES, NONE, Segment, Segments};
+pub use self::size_class::{CLASSES, class_bytes, class_of, item_size};
+pub use self::table::PREFETCH_KEYS_MAX;
+pub(super) use self::table::{Draft, RecordTable, STUB_HEAD_BYTES_MAX, Valueless, expiry_second, item_of};
+pub use self::view::ItemView;
+pub(super) use self::watch::EvictionWatch;
+pub use self::watch::Evictions;

@@ -11,12 +11,20 @@ use super::log::Log;
 use crate::store::memory::allocation;
 use crate::store::shard::eviction::SizeMix;
 
+/// The number of a queue. Among the queues of items, odd numbers are for probation and even ones are main queues.
+///
+/// ```text
+/// 0, 1, 2          tombstones, stubs, witness records
+/// 3, 4             small and main queue of pool 0
+/// 5, 6             small and main queue of spare copies
+/// 5 + 2p, 6 + 2p   small and main queue of pool p, from 1 on
+/// LIGHT + 2p       light queue of pool p
+/// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Queue(u16);
 
 impl Queue {
     pub(crate) const TOMBSTONES: Self = Self(0);
-    /// The queue of stubs: the records of items whose values are only on disk.
     pub(crate) const STUBS: Self = Self(1);
     /// The queue of witness records whose items have probably moved to the disk of another replica.
     pub(crate) const WITNESSES: Self = Self(2);
@@ -66,8 +74,13 @@ impl Queue {
 
     /// Returns the pool that it belongs to, if any.
     pub(crate) fn pool(self) -> Option<usize> {
+        if self.0 < Self::ITEMS || self.is_spare() {
+            return None;
+        }
+
+        // The numbers of the first pool are below the base, and saturate to 0.
         let base = if self.is_light() { Self::LIGHT } else { Self::SPARE_SMALL.0 };
-        (self.0 >= Self::ITEMS && !self.is_spare()).then(|| usize::from(self.0.saturating_sub(base)) / 2)
+        Some(usize::from(self.0.saturating_sub(base)) / 2)
     }
 }
 
@@ -83,6 +96,7 @@ impl LightQueue {
     }
 }
 
+/// The logs of a shard, indexed by [`Queue`].
 pub(crate) struct Logs {
     /// The logs of records without a value, and of the first pool.
     first: [Log; 5],
@@ -94,23 +108,24 @@ pub(crate) struct Logs {
 }
 
 impl Logs {
-    pub(crate) fn new() -> Self {
+    pub(super) fn new() -> Self {
         let first = [Queue::TOMBSTONES, Queue::STUBS, Queue::WITNESSES, Queue::SMALL, Queue::MAIN];
         Self { first: first.map(Log::new), more: Vec::new(), first_light: LightQueue::new(0), more_light: Vec::new() }
     }
 
     pub(crate) fn pools(&self) -> usize {
+        // The pair of logs for spare copies counts in place of the first pool.
         (self.more.len() / 2).max(1)
     }
 
     /// Whether the first pool's queues are the only ones with items.
     #[inline(always)]
-    pub(crate) fn has_one_pool(&self) -> bool {
+    pub(super) fn has_one_pool(&self) -> bool {
         self.more.is_empty()
     }
 
     /// Adds the logs of spare copies, and of as many pools as are missing.
-    pub(crate) fn grow_pools(&mut self, pools: usize) {
+    pub(super) fn grow_pools(&mut self, pools: usize) {
         if self.more.is_empty() {
             self.more.extend([Queue::SPARE_SMALL, Queue::SPARE_MAIN].map(Log::new));
         }
@@ -118,6 +133,9 @@ impl Logs {
             self.more.extend([Queue::small(pool), Queue::main(pool)].map(Log::new));
             self.more_light.push(LightQueue::new(pool));
         }
+        debug_assert_eq!(self.more_light.len() + 1, self.pools(), "each pool has a light queue");
+
+        // `bytes` counts no spare capacity.
         self.more.shrink_to_fit();
         self.more_light.shrink_to_fit();
     }
@@ -128,7 +146,8 @@ impl Logs {
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Log> {
-        self.first.iter().chain(&self.more).chain((0..self.pools()).map(|pool| &self.light(pool).log))
+        let light = (0..self.pools()).map(|pool| &self.light(pool).log);
+        self.first.iter().chain(&self.more).chain(light)
     }
 
     pub(crate) fn spare_bytes(&self) -> usize {
@@ -136,7 +155,7 @@ impl Logs {
     }
 
     /// The light queues come first. So a restart, which reads the saved items backwards, has seen large ones by then.
-    pub(crate) fn item_queues(&self) -> impl Iterator<Item = Queue> + use<> {
+    pub(super) fn item_queues(&self) -> impl Iterator<Item = Queue> + use<> {
         let others = (Queue::SMALL.0..(self.first.len() + self.more.len()) as u16).map(Queue);
         (0..self.pools()).map(Queue::light).chain(others)
     }
@@ -146,7 +165,7 @@ impl Logs {
     }
 
     #[inline(always)]
-    pub(crate) fn size_mix_mut(&mut self, pool: usize) -> &mut SizeMix {
+    pub(super) fn size_mix_mut(&mut self, pool: usize) -> &mut SizeMix {
         &mut self.light_mut(pool).mix
     }
 

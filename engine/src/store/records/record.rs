@@ -1,7 +1,6 @@
 //! The memory layout of an entry: a head (fixed fields, optional fields, the key), then the value.
 //!
-//! Records are packed into blocks of memory (*segments*), and a gap between two is a *filler*. The *token* is the key's
-//! hash. The *ballot* (the number of a leader's term) and the *stamp* (a logical time) form the entry's version.
+//! Records are packed into segments, and a gap between two is a *filler*.
 //!
 //! ```text
 //!  0  2  tag: kind, which optional fields follow, access bits
@@ -14,8 +13,8 @@
 //! 19  8  stamp
 //! ```
 //!
-//! A *witness record* stands for an item whose value only other replicas hold. It has the item's head and no value, and
-//! keeps the value's length in place of the last access.
+//! A [witness record](crate::store::HeldVersion) has the item's head, and keeps the value's length in place of the last
+//! access.
 //!
 //! The layout is private to the store and may change from build to build.
 
@@ -35,8 +34,7 @@ pub(super) const STAMP_AT: usize = 19;
 /// Bytes of the fields that every record has.
 pub(crate) const FIXED_BYTES: usize = 27;
 
-// The bits of the tag. `HAS_LONG`: the value's length needs more than 16 bits. `HAS_LARGE`: the value is outside the
-// segments. `FETCHED`: a client has read the item. The *frequency* counts up to three reads, for eviction.
+// The bits of the tag.
 pub(super) const TOMBSTONE: u16 = 1;
 const REMOVED: u16 = 1 << 1;
 pub(super) const HAS_BALLOT: u16 = 1 << 2;
@@ -46,9 +44,13 @@ pub(super) const HAS_EXPIRY: u16 = 1 << 5;
 pub(super) const HAS_MARKS: u16 = 1 << 6;
 /// Never set in the low byte, so that no record begins like a filler.
 const ALWAYS_ZERO: u16 = 1 << 7;
+/// The value's length needs more than 16 bits.
 pub(super) const HAS_LONG: u16 = 1 << 8;
+/// The value is outside the segments.
 pub(super) const HAS_LARGE: u16 = 1 << 9;
+/// A client has read the item.
 pub(super) const FETCHED: u16 = 1 << 10;
+/// The *frequency* counts up to three reads, for eviction.
 pub(super) const FREQUENCY_SHIFT: u32 = 11;
 const FREQUENCY_BITS: u16 = 0b11 << FREQUENCY_SHIFT;
 
@@ -68,6 +70,7 @@ pub(super) const OPTIONAL_BITS: u16 =
 /// Six bytes hold the milliseconds since 1970 for eight thousand years.
 pub(super) const EXPIRY_BYTES: usize = 6;
 
+/// The bit and the bytes of each optional field.
 const OPTIONAL: [(u16, u8); 8] = [
     (HAS_BALLOT, 8),
     (HAS_FLAGS, 4),
@@ -81,6 +84,9 @@ const OPTIONAL: [(u16, u8); 8] = [
 
 /// The first byte of a filler whose length follows in 4 bytes.
 pub(super) const FILLER: u8 = 0xff;
+
+/// The least bytes of a filler that includes its length.
+pub(super) const FILLER_HEAD_BYTES: usize = 5;
 
 /// A filler of one byte.
 pub(super) const FILLER_BYTE: u8 = 0xfe;
@@ -140,7 +146,7 @@ pub(crate) struct Record<'a> {
 impl<'a> Record<'a> {
     /// Views the record at the start of `bytes`, which extend to the end of its segment.
     #[inline]
-    pub(crate) fn new(bytes: &'a [u8]) -> Self {
+    pub(super) fn new(bytes: &'a [u8]) -> Self {
         Self { fixed: bytes.first_chunk().expect("a record has the fixed fields"), bytes }
     }
 
@@ -194,7 +200,12 @@ impl<'a> Record<'a> {
     #[inline]
     pub(crate) fn value_len(self) -> usize {
         let low = usize::from(u16::from_le_bytes([self.fixed[VALUE_LEN_AT], self.fixed[VALUE_LEN_AT + 1]]));
-        if self.tag() & HAS_LONG == 0 { low } else { low | usize::from(self.u16_at(self.offset_of(HAS_LONG))) << 16 }
+        if self.tag() & HAS_LONG == 0 {
+            return low;
+        }
+
+        let high = usize::from(self.u16_at(self.offset_of(HAS_LONG)));
+        (high << 16) | low
     }
 
     #[inline]
@@ -258,7 +269,7 @@ impl<'a> Record<'a> {
 
     /// Returns the length of the value that a witness record stands for.
     pub(crate) fn witness_value_len(self) -> usize {
-        debug_assert!(self.is_witness());
+        debug_assert!(self.is_witness(), "other records keep their last access in this field");
         self.accessed_s() as usize
     }
 
@@ -274,7 +285,7 @@ impl<'a> Record<'a> {
     }
 
     #[inline]
-    pub(crate) fn flags(self) -> u32 {
+    pub(super) fn flags(self) -> u32 {
         if self.tag() & HAS_FLAGS == 0 { 0 } else { self.u32_at(self.offset_of(HAS_FLAGS)) }
     }
 
@@ -293,7 +304,9 @@ impl<'a> Record<'a> {
         if self.tag() & HAS_EXPIRY == 0 {
             return Expiry::NEVER;
         }
-        let (at, mut millis) = (self.offset_of(HAS_EXPIRY), [0; 8]);
+
+        let at = self.offset_of(HAS_EXPIRY);
+        let mut millis = [0; 8];
         millis[..EXPIRY_BYTES].copy_from_slice(&self.bytes[at..at + EXPIRY_BYTES]);
         Expiry::at_millis(u64::from_le_bytes(millis))
     }
@@ -304,7 +317,7 @@ impl<'a> Record<'a> {
     }
 
     #[inline]
-    pub(crate) fn marks(self) -> ItemMarks {
+    pub(super) fn marks(self) -> ItemMarks {
         if self.tag() & HAS_MARKS == 0 {
             return ItemMarks::NONE;
         }
@@ -323,7 +336,7 @@ impl<'a> Record<'a> {
     }
 
     #[inline]
-    pub(crate) fn accessed_s(self) -> u32 {
+    pub(super) fn accessed_s(self) -> u32 {
         u32::from_le_bytes(self.fixed[ACCESS_AT..TOKEN_AT].try_into().expect("4 bytes"))
     }
 
@@ -356,7 +369,8 @@ impl<'a> Record<'a> {
     /// Returns the offset of an optional field that the record has. Fields are in the order of their bits.
     #[inline]
     fn offset_of(self, field: u16) -> usize {
-        FIXED_BYTES + optional_len(self.tag() & (field - 1))
+        let earlier_fields = self.tag() & (field - 1);
+        FIXED_BYTES + optional_len(earlier_fields)
     }
 
     #[inline]
@@ -386,8 +400,9 @@ pub(super) fn write_field<const N: usize>(record: &mut [u8], at: usize, field: [
 #[inline]
 pub(crate) fn record_fetch(bytes: &mut [u8], now: UnixMillis, raises_frequency: bool) -> bool {
     let tag = Record::new(bytes).tag();
-    let new_tag =
-        if tag & FREQUENCY_BITS == FREQUENCY_BITS || !raises_frequency { tag } else { tag + (1 << FREQUENCY_SHIFT) };
+    let is_saturated = tag & FREQUENCY_BITS == FREQUENCY_BITS;
+    let new_tag = if is_saturated || !raises_frequency { tag } else { tag + (1 << FREQUENCY_SHIFT) };
+
     write_field(bytes, 0, (new_tag | FETCHED).to_le_bytes());
     write_field(bytes, ACCESS_AT, second_of(now).to_le_bytes());
     new_tag != tag
@@ -395,22 +410,27 @@ pub(crate) fn record_fetch(bytes: &mut [u8], now: UnixMillis, raises_frequency: 
 
 pub(crate) fn set_frequency(bytes: &mut [u8], frequency: u8) {
     assert!(frequency <= FREQUENCY_MAX, "two bits");
-    set_tag(bytes, Record::new(bytes).tag() & !FREQUENCY_BITS | u16::from(frequency) << FREQUENCY_SHIFT);
+    let other_bits = Record::new(bytes).tag() & !FREQUENCY_BITS;
+    set_tag(bytes, other_bits | (u16::from(frequency) << FREQUENCY_SHIFT));
 }
 
 pub(crate) fn set_history(bytes: &mut [u8], history: AccessHistory) {
     let fetched = if history.fetched { FETCHED } else { 0 };
-    set_tag(bytes, Record::new(bytes).tag() & !FETCHED | fetched);
+    let other_bits = Record::new(bytes).tag() & !FETCHED;
+    set_tag(bytes, other_bits | fetched);
+
     set_frequency(bytes, history.frequency);
     bytes[ACCESS_AT..TOKEN_AT].copy_from_slice(&history.accessed_s.to_le_bytes());
 }
 
 /// Sets the disk address of the stub at the start of `bytes`.
 pub(crate) fn set_disk(bytes: &mut [u8], addr: DiskAddr) {
+    debug_assert!(Record::new(bytes).disk().is_some(), "the address would overwrite the key");
     let at = Record::new(bytes).offset_of(HAS_DISK);
     bytes[at..at + 8].copy_from_slice(&addr.0.to_le_bytes());
 }
 
+/// Records that the keepers of the item at the start of `bytes` have stored it.
 pub(crate) fn set_held_elsewhere(bytes: &mut [u8]) {
     debug_assert!(Record::new(bytes).is_item(), "a tombstone would become a witness record");
     set_tag(bytes, Record::new(bytes).tag() | HELD_ELSEWHERE);

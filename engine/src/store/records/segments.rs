@@ -9,7 +9,7 @@ use memring_protocol::version::Stamp;
 
 use super::expiries::ExpiryHistogram;
 use super::queue::Queue;
-use super::record::{FILLER, FILLER_BYTE, Record};
+use super::record::{FILLER, FILLER_BYTE, FILLER_HEAD_BYTES, Record};
 use crate::store::memory::allocation;
 
 /// Stands for no segment, or no offset.
@@ -24,24 +24,32 @@ const SEGMENT_BYTES_MIN: usize = 4 << 10;
 /// The largest segment, which bounds what a sweep scans at once.
 const SEGMENT_BYTES_MAX: usize = 1 << 20;
 
+/// The cost of a segment's expiry histogram.
 pub(crate) const EXPIRIES_BYTES: usize = allocation(size_of::<ExpiryHistogram>());
 
 /// The list of descriptors grows by an eighth, but at least by this many.
 const DESCRIPTORS_STEP_MIN: usize = 64;
+
+/// A byte of a segment, or its end.
+#[derive(Clone, Copy)]
+pub(super) struct Position {
+    pub(super) number: u32,
+    pub(super) offset: u32,
+}
 
 /// The descriptor of one segment. It has a cache line of its own, because every access to a record reads it.
 #[repr(align(64))]
 pub(crate) struct Segment {
     memory: Option<Box<[u8]>>,
     /// The next newer segment of its queue.
-    pub(crate) newer: u32,
+    pub(super) newer: u32,
     /// The next older segment of its queue.
     pub(crate) older: u32,
     /// Bytes written.
     pub(crate) used: u32,
     /// The offset of the first record that starts in this segment, or [`NONE`]. The bytes before it continue an older
     /// record.
-    pub(crate) first: u32,
+    pub(super) first: u32,
     /// Incremented each time the segment is reused, which invalidates saved offsets.
     pub(crate) generation: u32,
     pub(crate) queue: Queue,
@@ -70,7 +78,7 @@ impl Segment {
     }
 
     #[inline]
-    pub(crate) fn bytes(&self) -> &[u8] {
+    pub(super) fn bytes(&self) -> &[u8] {
         self.memory.as_deref().expect("a segment in use has memory")
     }
 
@@ -83,11 +91,15 @@ impl Segment {
     pub(crate) fn record_from(&self, offset: u32) -> Option<u32> {
         let mut offset = offset.max(self.first);
         let bytes = self.bytes();
+
         while offset < self.used {
             let at = offset as usize;
             match bytes[at] {
                 FILLER_BYTE => offset += 1,
-                FILLER => offset += u32::from_le_bytes(bytes[at + 1..at + 5].try_into().expect("4 bytes")),
+                FILLER => {
+                    let len = bytes[at + 1..at + FILLER_HEAD_BYTES].try_into().expect("4 bytes");
+                    offset += u32::from_le_bytes(len);
+                }
                 _ => return Some(offset),
             }
         }
@@ -153,47 +165,54 @@ impl Segments {
     }
 
     /// Allocates one more free segment. Returns false if the allocation fails or the address space is exhausted.
-    pub(crate) fn map(&mut self) -> bool {
+    pub(super) fn map(&mut self) -> bool {
         if self.vacant.is_empty() && !self.grow_descriptors() {
             return false;
         }
+
         let mut memory = Vec::new();
         if memory.try_reserve_exact(self.size()).is_err() {
             return false;
         }
         memory.resize(self.size(), 0);
+
         let number = self.vacant.pop().expect("there is one");
         self.get_mut(number).memory = Some(memory.into_boxed_slice());
         self.free.push(number);
         self.mapped += 1;
+        debug_assert_eq!(self.mapped + self.vacant.len(), self.all.len(), "a segment is counted as mapped or vacant");
         true
     }
 
     /// Deallocates a free segment. Returns false if there is none.
-    pub(crate) fn unmap(&mut self) -> bool {
+    pub(super) fn unmap(&mut self) -> bool {
         let Some(number) = self.free.pop() else { return false };
+        debug_assert!(self.is_mapped(number) && self.get(number).used == 0, "a free segment has empty memory");
+
         self.get_mut(number).memory = None;
         self.vacant.push(number);
         self.mapped -= 1;
         true
     }
 
-    /// Assigns a free segment to a queue. `floor` is the stamp (time of writing) up to which entries are flushed now.
+    /// Assigns a free segment to a queue. `floor` is the stamp up to which entries are flushed now.
     ///
     /// # Panics
     ///
     /// If none is free. A writer must reserve space first.
-    pub(crate) fn take(&mut self, queue: Queue, floor: Stamp) -> u32 {
+    pub(super) fn take(&mut self, queue: Queue, floor: Stamp) -> u32 {
         let number = self.free.pop().expect("space was reserved");
         let segment = self.get_mut(number);
         assert!(segment.expiries.is_none(), "a free segment holds nothing");
-        let (memory, generation) = (segment.memory.take(), segment.generation.wrapping_add(1));
+
+        let memory = segment.memory.take();
+        let generation = segment.generation.wrapping_add(1);
         *segment = Segment { memory, generation, queue, floor, ..Segment::vacant() };
         number
     }
 
     /// Records that `bytes` of a segment expire at `at_s`.
-    pub(crate) fn track_expiry(&mut self, number: u32, now_s: u32, at_s: u32, bytes: u32) {
+    pub(super) fn track_expiry(&mut self, number: u32, now_s: u32, at_s: u32, bytes: u32) {
         let segment = &mut self.all[number as usize];
         let expiries = segment.expiries.get_or_insert_with(|| {
             self.expiries_bytes += EXPIRIES_BYTES;
@@ -203,13 +222,20 @@ impl Segments {
     }
 
     /// Returns an empty segment to the free list.
-    pub(crate) fn release(&mut self, number: u32) {
+    pub(super) fn release(&mut self, number: u32) {
         let segment = self.get_mut(number);
-        (segment.used, segment.first) = (0, NONE);
+        segment.used = 0;
+        segment.first = NONE;
         if segment.expiries.take().is_some() {
             self.expiries_bytes -= EXPIRIES_BYTES;
         }
+
         self.free.push(number);
+        debug_assert!(self.free.len() <= self.mapped, "a segment is released once");
+        debug_assert!(
+            self.expiries_bytes <= (self.mapped - self.free.len()) * EXPIRIES_BYTES,
+            "only segments in use are charged for a histogram"
+        );
     }
 
     #[inline]
@@ -218,7 +244,7 @@ impl Segments {
     }
 
     #[inline]
-    pub(crate) fn get_mut(&mut self, number: u32) -> &mut Segment {
+    pub(super) fn get_mut(&mut self, number: u32) -> &mut Segment {
         &mut self.all[number as usize]
     }
 
@@ -244,32 +270,42 @@ impl Segments {
     }
 
     #[inline(always)]
-    pub(crate) fn record(&self, addr: u32) -> Record<'_> {
+    pub(super) fn record(&self, addr: u32) -> Record<'_> {
         let (number, offset) = self.split(addr);
         self.get(number).record(offset)
     }
 
     /// Returns the bytes from an address to the end of its segment.
     #[inline]
-    pub(crate) fn bytes_mut(&mut self, addr: u32) -> &mut [u8] {
+    pub(super) fn bytes_mut(&mut self, addr: u32) -> &mut [u8] {
         let (number, offset) = self.split(addr);
         &mut self.get_mut(number).bytes_mut()[offset as usize..]
     }
 
-    #[inline]
-    pub(crate) fn queue(&self, addr: u32) -> Queue {
-        self.get(self.split(addr).0).queue
+    #[inline(always)]
+    pub(super) fn slice_mut(&mut self, at: Position, len: usize) -> &mut [u8] {
+        let start = at.offset as usize;
+        &mut self.get_mut(at.number).bytes_mut()[start..start + len]
     }
 
-    /// Copies bytes from one segment to another, or within one. `from` and `to` are `(segment, offset)`.
-    pub(crate) fn copy(&mut self, from: (u32, u32), to: (u32, u32), len: usize) {
-        let (from_at, to_at) = (from.1 as usize, to.1 as usize);
-        if from.0 == to.0 {
-            return self.get_mut(from.0).bytes_mut().copy_within(from_at..from_at + len, to_at);
+    #[inline]
+    pub(super) fn queue(&self, addr: u32) -> Queue {
+        let (number, _) = self.split(addr);
+        self.get(number).queue
+    }
+
+    /// Copies bytes from one segment to another, or within one.
+    pub(super) fn copy(&mut self, from: Position, to: Position, len: usize) {
+        let source = from.offset as usize..from.offset as usize + len;
+        let start = to.offset as usize;
+        if from.number == to.number {
+            return self.get_mut(from.number).bytes_mut().copy_within(source, start);
         }
-        let mut memory = self.get_mut(to.0).memory.take().expect("a segment in use has memory");
-        memory[to_at..to_at + len].copy_from_slice(&self.get(from.0).bytes()[from_at..from_at + len]);
-        self.get_mut(to.0).memory = Some(memory);
+
+        // The target's memory is taken out, so that both segments can be borrowed.
+        let mut memory = self.get_mut(to.number).memory.take().expect("a segment in use has memory");
+        memory[start..start + len].copy_from_slice(&self.get(from.number).bytes()[source]);
+        self.get_mut(to.number).memory = Some(memory);
     }
 
     fn next_descriptor_count(&self) -> usize {
@@ -278,16 +314,19 @@ impl Segments {
 
     /// Adds descriptors of vacant segments. Returns false if the address space is exhausted.
     fn grow_descriptors(&mut self) -> bool {
-        let (count, new_count) = (self.all.len(), self.next_descriptor_count());
+        let count = self.all.len();
+        let new_count = self.next_descriptor_count();
         // `u32::MAX` is not a valid address.
         if new_count << self.size_bits >= u32::MAX as usize {
             return false;
         }
+
         self.all.reserve_exact(new_count - count);
         self.all.resize_with(new_count, Segment::vacant);
         for list in [&mut self.free, &mut self.vacant] {
             list.reserve_exact(new_count - list.len());
         }
+
         self.vacant.extend((count as u32..new_count as u32).rev());
         self.descriptors_bytes = descriptors_bytes(new_count);
         true
@@ -325,8 +364,8 @@ mod tests {
         );
         let (a, b) = (numbers[3], numbers[70]);
         segments.get_mut(a).bytes_mut()[5..8].copy_from_slice(b"abc");
-        segments.copy((a, 5), (b, 4093), 3);
-        segments.copy((b, 4093), (b, 4092), 3);
+        segments.copy(Position { number: a, offset: 5 }, Position { number: b, offset: 4093 }, 3);
+        segments.copy(Position { number: b, offset: 4093 }, Position { number: b, offset: 4092 }, 3);
         assert_eq!(&segments.get(b).bytes()[4092..], b"abcc");
         assert_eq!(segments.split(segments.addr(b, 4093)), (b, 4093));
         let full = segments.bytes();

@@ -1,22 +1,17 @@
 //! The records of one shard: where they are in memory, and how they are found.
 //!
-//! A *record* is an entry in memory, at an address (`addr`). Records are in *logs*, one per eviction queue, which are
-//! made of equal blocks (*segments*). A *stub* is a record whose value is only on disk. A *term* is an interned
-//! *ballot*, the part of a version that identifies the leader that wrote it. A *token* is a key's 64-bit hash. A record
-//! is *dead* once it has expired or is flushed. A *large* value is kept outside the logs, and an *extent* is a value's
-//! place on a disk.
+//! Each [`Record`] has an address (`addr`) in the [`Log`] of one [`Queue`]. What to store or to evict is the shard's
+//! decision. The table keeps four invariants for every record that is not removed:
 //!
-//! The table keeps four invariants. Every record that is not removed is in exactly one log, of a queue that suits its
-//! kind. The index has its address, and no other for its key. Its partition's digest (the hash by which replicas
-//! compare their copies) includes its version. And it holds one reference to its term, to its large value and to its
-//! value on disk, as far as it has them. What to store or to evict is the shard's decision.
+//! 1. It is in exactly one log, of a queue that suits its kind.
+//! 2. The [`Index`] has its address, and no other for its key.
+//! 3. Its partition's digest includes its version.
+//! 4. It holds one reference to its term, to its large value and to its [`Extent`] on disk, as far as it has them.
 
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use memring_protocol::entry::{
-    AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemMarks, ItemRef, UnixMillis, ValueRef,
-};
+use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, ItemRef, UnixMillis, ValueRef};
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition, Token};
 use memring_protocol::version::{Ballot, Version};
 
@@ -29,11 +24,11 @@ use super::metadata::ItemMetadata;
 use super::queue::{Logs, Queue};
 use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef, second_of};
 use super::segments::{Segment, Segments};
+use super::size_class::item_size;
 use super::terms::TermTable;
 use crate::buffer_pool;
 use crate::store::disk::{Disks, Extent};
 use crate::store::shard::eviction::{QueueBalance, SizeMix};
-use crate::store::stats::item_size;
 
 /// The usual number of keys that are prefetched together, which fit into the first-level cache.
 pub const PREFETCH_KEYS_MAX: usize = 32;
@@ -64,6 +59,7 @@ impl Draft<'_> {
         self.layout.write_head(into, self.key, self.entry, &fields);
     }
 
+    /// Returns the bytes that follow the head in the log.
     fn value(&self) -> &[u8] {
         match &self.entry.body {
             BodyRef::Item(item) if !self.is_large => &item.value,
@@ -80,6 +76,18 @@ pub(crate) enum Valueless<'a> {
     Witness { queue: Queue, frequency: u8 },
 }
 
+impl Valueless<'_> {
+    #[inline]
+    fn queue(self) -> Queue {
+        match self {
+            Self::Tombstone => Queue::TOMBSTONES,
+            Self::Stub(_) => Queue::STUBS,
+            Self::Witness { queue, .. } => queue,
+        }
+    }
+}
+
+/// Owns the records of a shard, and everything that refers to them.
 pub(crate) struct RecordTable {
     segments: Segments,
     logs: Logs,
@@ -91,8 +99,14 @@ pub(crate) struct RecordTable {
 
 impl RecordTable {
     pub(crate) fn new(segments: Segments, index: Index) -> Self {
-        let (logs, larges, terms) = (Logs::new(), LargeValues::default(), TermTable::new());
-        Self { segments, logs, larges, terms, index, disks: None }
+        Self {
+            segments,
+            logs: Logs::new(),
+            larges: LargeValues::default(),
+            terms: TermTable::new(),
+            index,
+            disks: None,
+        }
     }
 
     pub(crate) fn segments(&self) -> &Segments {
@@ -184,7 +198,7 @@ impl RecordTable {
     #[inline(always)]
     pub(crate) fn version(&self, addr: u32) -> Version {
         let record = self.record(addr);
-        let ballot: Ballot = match record.term() {
+        let ballot = match record.term() {
             TermRef::Number(number) => self.terms.ballot(number),
             TermRef::Inline(ballot) => ballot,
         };
@@ -230,14 +244,19 @@ impl RecordTable {
     pub(crate) fn entry_with(&self, addr: u32, value: Bytes) -> Entry {
         let record = self.record(addr);
         let item = |cas| Item { value, flags: record.flags(), cas, expiry: record.expiry(), marks: record.marks() };
-        Entry { version: self.version(addr), body: record.cas().map(item).map_or(Body::Tombstone, Body::Item) }
+        let body = record.cas().map(item).map_or(Body::Tombstone, Body::Item);
+        Entry { version: self.version(addr), body }
     }
 
     /// Returns an item's metadata, or `None` for a tombstone or a witness record.
     pub(crate) fn metadata(&self, addr: u32) -> Option<ItemMetadata> {
         let record = self.record(addr);
+        if !record.is_item() {
+            return None;
+        }
+
         Some(ItemMetadata {
-            cas: record.cas().filter(|_| record.is_item())?,
+            cas: record.cas()?,
             key: Bytes::copy_from_slice(record.key()),
             expiry: record.expiry(),
             accessed_s: record.accessed_s(),
@@ -255,15 +274,17 @@ impl RecordTable {
             return self.larges.get(number).clone();
         }
         if record.value_len() >= buffer_pool::POOLED_BYTES.start {
-            return self.long_value(addr, record);
+            return self.pooled_value(addr, record);
         }
+
         let mut value = BytesMut::with_capacity(record.value_len());
         self.copy_value(addr, record, &mut value);
         value.freeze()
     }
 
+    /// Copies a long value into a buffer of the pool.
     #[cold]
-    fn long_value(&self, addr: u32, record: Record<'_>) -> Bytes {
+    fn pooled_value(&self, addr: u32, record: Record<'_>) -> Bytes {
         let mut value = buffer_pool::buffer(record.value_len()).expect("there is memory for a copy");
         self.copy_value(addr, record, &mut value);
         buffer_pool::share(value)
@@ -271,13 +292,17 @@ impl RecordTable {
 
     #[cold]
     fn copy_parts(&self, addr: u32, into: &mut impl BufMut) {
-        Log::value(&self.segments, addr).for_each(|part| into.put_slice(part));
+        for part in Log::value(&self.segments, addr) {
+            into.put_slice(part);
+        }
     }
 
     /// Copies a value that is stored in the log.
     #[inline(always)]
-    fn copy_value(&self, addr: u32, record: Record<'_>, into: &mut impl BufMut) {
-        let (start, len) = (record.head_len(), record.value_len());
+    pub(super) fn copy_value(&self, addr: u32, record: Record<'_>, into: &mut impl BufMut) {
+        let start = record.head_len();
+        let len = record.value_len();
+
         // Most values are within one segment.
         match record.bytes().get(start..start + len) {
             Some(value) => into.put_slice(value),
@@ -293,14 +318,22 @@ impl RecordTable {
     /// buckets, and so on, and waits for many at once. (Group prefetching: Chen et al., "Improving Hash Join
     /// Performance through Prefetching", 2004; with loads, because there is no safe prefetch.)
     pub(crate) fn prefetch(&self, tokens: &[(usize, Token)]) -> usize {
+        // The headers of the hash tables.
         let mut touched: usize = tokens.iter().map(|(_, token)| self.index.table_len(*token)).sum();
-        let (mut addrs, mut count) = ([0; PREFETCH_KEYS_MAX], 0);
+
+        // Their buckets.
+        let mut addrs = [0; PREFETCH_KEYS_MAX];
+        let mut count = 0;
         for addr in tokens.iter().filter_map(|(_, token)| self.index.probe(*token)) {
             addrs[count] = addr;
             count += 1;
         }
         let addrs = &addrs[..count];
+
+        // The descriptors of the segments.
         touched += addrs.iter().map(|&addr| usize::from(self.segments.queue(addr).is_main())).sum::<usize>();
+
+        // The records.
         for at in PREFETCH_OFFSETS {
             let byte = |&addr: &u32| self.record(addr).bytes().get(at).map_or(0, |byte| usize::from(*byte));
             touched += addrs.iter().map(byte).sum::<usize>();
@@ -311,7 +344,8 @@ impl RecordTable {
     /// Returns whether a record of `len` bytes can be moved to the head of a queue.
     #[inline]
     pub(crate) fn can_move_to(&self, queue: Queue, len: usize) -> bool {
-        self.logs[queue].segments_for(&self.segments, len.min(self.segments.size()), len) <= self.segments.free()
+        let head_len_max = len.min(self.segments.size());
+        self.logs[queue].segments_for(&self.segments, head_len_max, len) <= self.segments.free()
     }
 
     #[inline(always)]
@@ -327,11 +361,13 @@ impl RecordTable {
         self.logs.grow_pools(pools);
     }
 
+    /// Allocates a free segment: see [`Segments::map`].
     #[inline]
     pub(crate) fn map(&mut self) -> bool {
         self.segments.map()
     }
 
+    /// Deallocates a free segment: see [`Segments::unmap`].
     #[inline]
     pub(crate) fn unmap(&mut self) -> bool {
         self.segments.unmap()
@@ -395,16 +431,19 @@ impl RecordTable {
     #[inline(always)]
     pub(crate) fn append(&mut self, ctx: AccessContext, queue: Queue, current: Option<u32>, draft: &Draft<'_>) -> u32 {
         debug_assert_eq!(self.find(draft.key), current, "a key has one record");
+
         let storage = match &draft.entry.body {
             BodyRef::Item(item) if draft.is_large => ValueStorage::Large(self.larges.insert(item.value)),
             BodyRef::Item(_) | BodyRef::Tombstone => ValueStorage::Log,
         };
         let write_head = |into: &mut [u8]| draft.write_head(into, storage);
-        let (head_len, log) = (draft.layout.head_len, &mut self.logs[queue]);
+        let head_len = draft.layout.head_len;
+        let log = &mut self.logs[queue];
         let addr = log.append(&mut self.segments, ctx.floors.everywhere, head_len, write_head, draft.value());
         if let ValueStorage::Large(number) = storage {
-            self.logs[queue].large += self.larges.weight(number);
+            self.logs[queue].add_large(self.larges.weight(number));
         }
+
         self.index.on_entry_stored(draft.key.digest().token(), draft.entry.version);
         if let Some(current) = current {
             self.index.on_entry_removed(draft.key.digest().token(), self.version(current));
@@ -419,9 +458,13 @@ impl RecordTable {
     /// Overwrites the item at `addr`, which has version `from`, with one of the same term that is not longer.
     #[inline(always)]
     pub(crate) fn overwrite(&mut self, addr: u32, queue: Queue, from: Version, draft: &Draft<'_>, value: &[u8]) {
-        debug_assert!(self.record(addr).is_log_only() && from.ballot == draft.entry.version.ballot);
+        debug_assert!(self.record(addr).is_log_only(), "no reference to a value is overwritten");
+        debug_assert_eq!(from.ballot, draft.entry.version.ballot, "the record keeps its reference to its term");
+        debug_assert!(from < draft.entry.version, "the version of a key only rises");
+
         let write_head = |into: &mut [u8]| draft.write_head(into, ValueStorage::Log);
         self.logs[queue].overwrite(&mut self.segments, addr, draft.layout.head_len, write_head, value);
+
         let token = draft.key.digest().token();
         self.index.on_entry_stored(token, draft.entry.version);
         self.index.on_entry_removed(token, from);
@@ -434,15 +477,18 @@ impl RecordTable {
             self.record(addr).is_witness() || self.record(addr).has_value() == (to.is_small() || to.is_main()),
             "the queue suits the record"
         );
+
         let from = self.queue(addr);
         let moved = self.logs[to].append_copy(&mut self.segments, ctx.floors.everywhere, addr);
         self.index.replace(&self.segments, addr, moved);
         self.track_expiry(moved, second_of(ctx.now));
+
         if let Some(number) = self.record(moved).large() {
             let weight = self.larges.weight(number);
-            self.logs[from].large -= weight;
-            self.logs[to].large += weight;
+            self.logs[from].remove_large(weight);
+            self.logs[to].add_large(weight);
         }
+
         self.logs[from].remove(&mut self.segments, addr);
         moved
     }
@@ -456,22 +502,31 @@ impl RecordTable {
         let key = KeyRef::of_token(record.key(), record.token()).expect("the store holds keys only");
         let body = if let Valueless::Tombstone = to { BodyRef::Tombstone } else { BodyRef::Item(item_of(record)) };
         let entry = EntryRef { version, body };
-        let layout = RecordLayout::of(&key, &entry, term, false);
-        let (queue, layout, disk, history) = match to {
-            Valueless::Tombstone => (Queue::TOMBSTONES, layout, None, AccessHistory::fresh(ctx.now)),
+        let mut layout = RecordLayout::of(&key, &entry, term, false);
+
+        let mut disk = None;
+        let history = match to {
+            Valueless::Tombstone => AccessHistory::fresh(ctx.now),
             Valueless::Stub(at) => {
+                layout = layout.on_disk(&key, true);
+                disk = Some(at);
                 // A stub's frequency records whether the value was read since it was written to disk.
-                let history = AccessHistory { frequency: (record.disk() == Some(*at)).into(), ..record.history() };
-                (Queue::STUBS, layout.on_disk(&key, true), Some(at), history)
+                let was_read = record.disk() == Some(*at);
+                AccessHistory { frequency: was_read.into(), ..record.history() }
             }
-            Valueless::Witness { queue, frequency } => {
-                (queue, layout.as_witness(), None, AccessHistory::of_witness(self.value_len(record), frequency))
+            Valueless::Witness { frequency, .. } => {
+                layout = layout.as_witness();
+                AccessHistory::of_witness(self.value_len(record), frequency)
             }
         };
-        let (mut head, len) = ([0; STUB_HEAD_BYTES_MAX], layout.head_len);
+
+        // The key is borrowed from the segments, so the head is encoded outside them first.
+        let mut head = [0; STUB_HEAD_BYTES_MAX];
         layout.write_head(&mut head, &key, &entry, &HeadFields { term, storage: ValueStorage::Log, disk, history });
+        let len = layout.head_len;
         let write_head = |into: &mut [u8]| into.copy_from_slice(&head[..len]);
-        let stripped = self.logs[queue].append(&mut self.segments, ctx.floors.everywhere, len, write_head, &[]);
+        let stripped = self.logs[to.queue()].append(&mut self.segments, ctx.floors.everywhere, len, write_head, &[]);
+
         // Key and version are unchanged, and so is the digest.
         self.index.replace(&self.segments, addr, stripped);
         self.free_record(addr);
@@ -489,10 +544,12 @@ impl RecordTable {
     #[inline]
     fn free_record(&mut self, addr: u32) {
         debug_assert!(!self.record(addr).is_removed(), "a record is freed once");
+
         let queue = self.queue(addr);
         if !self.record(addr).is_log_only() {
             self.release_value(addr, queue);
         }
+
         self.release_term(self.record(addr).term());
         self.logs[queue].remove(&mut self.segments, addr);
     }
@@ -501,7 +558,7 @@ impl RecordTable {
     #[inline(never)]
     fn release_value(&mut self, addr: u32, queue: Queue) {
         if let Some(number) = self.record(addr).large() {
-            self.logs[queue].large -= self.larges.weight(number);
+            self.logs[queue].remove_large(self.larges.weight(number));
             self.larges.remove(number);
         }
         if let Some(at) = self.record(addr).disk() {
@@ -514,6 +571,7 @@ impl RecordTable {
     pub(crate) fn track_expiry(&mut self, addr: u32, now_s: u32) {
         let record = self.record(addr);
         let Some(at_s) = expiry_second(record) else { return };
+
         let len = record.len() as u32;
         let (number, _) = self.segments.split(addr);
         self.segments.track_expiry(number, now_s, at_s, len);
@@ -528,87 +586,11 @@ pub(crate) fn expiry_second(record: Record<'_>) -> Option<u32> {
 /// Returns a record's item with an empty value.
 pub(crate) fn item_of(record: Record<'_>) -> ItemRef<'_> {
     let cas = record.cas().expect("it is no tombstone");
-    let (flags, expiry, marks) = (record.flags(), record.expiry(), record.marks());
-    ItemRef { value: ValueRef::Borrowed(&[]), flags, cas, expiry, marks }
-}
-
-/// A live item, borrowed under its shard's lock. Nothing is copied until it is requested.
-pub struct ItemView<'a> {
-    table: &'a RecordTable,
-    addr: u32,
-    record: Record<'a>,
-    now: UnixMillis,
-}
-
-impl<'a> ItemView<'a> {
-    #[inline]
-    pub(crate) fn new(table: &'a RecordTable, addr: u32, now: UnixMillis) -> Self {
-        Self { table, addr, record: table.record(addr), now }
-    }
-
-    /// Whether the record is an item in memory that is neither expired nor flushed. Only such a view may be passed on.
-    #[inline(always)]
-    pub(crate) fn is_live(&self, ctx: AccessContext) -> bool {
-        self.record.has_value() && !ctx.is_dead(self.record)
-    }
-
-    /// The client's flags.
-    pub fn flags(&self) -> u32 {
-        self.record.flags()
-    }
-
-    /// The cas token.
-    pub fn cas(&self) -> u64 {
-        self.record.cas().expect("a view is of an item")
-    }
-
-    /// When it expires.
-    pub fn expiry(&self) -> Expiry {
-        self.record.expiry()
-    }
-
-    /// The marks that meta commands set on it.
-    pub fn marks(&self) -> ItemMarks {
-        self.record.marks()
-    }
-
-    /// Whether and when it was read before this access.
-    pub fn seen(&self) -> AccessInfo {
-        self.record.seen(self.now)
-    }
-
-    /// Bytes of its value.
-    #[inline(always)]
-    pub fn value_len(&self) -> usize {
-        match self.record.large() {
-            Some(number) => self.table.larges.get(number).len(),
-            None => self.record.value_len(),
-        }
-    }
-
-    /// The size that determines its class.
-    #[inline]
-    pub(crate) fn size(&self) -> usize {
-        item_size(self.record.key_len(), self.value_len())
-    }
-
-    /// Appends its value to `into`, which must have capacity for [`ItemView::value_len`] bytes.
-    #[inline(always)]
-    pub fn copy_value(&self, into: &mut impl BufMut) {
-        match self.large_value() {
-            Some(value) => into.put_slice(&value),
-            None => self.table.copy_value(self.addr, self.record, into),
-        }
-    }
-
-    /// Its value by reference, if it is one of the large ones that are not copied.
-    #[inline]
-    pub fn large_value(&self) -> Option<Bytes> {
-        self.record.large().map(|number| self.table.larges.get(number).clone())
-    }
-
-    /// The item, its value copied unless it is a large one.
-    pub fn to_item(&self) -> Item {
-        self.table.item(self.addr).expect("a view is of an item")
+    ItemRef {
+        value: ValueRef::Borrowed(&[]),
+        flags: record.flags(),
+        cas,
+        expiry: record.expiry(),
+        marks: record.marks(),
     }
 }

@@ -1,4 +1,4 @@
-//! Interns *ballots*, the 64-bit numbers of leaders' terms, so that a record stores its ballot as a 16-bit number.
+//! Interns the [`Ballot`] of each term, so that a record stores 16 bits in place of 64.
 //!
 //! Numbers are reference-counted, and reused when no record refers to them.
 
@@ -11,7 +11,7 @@ use crate::store::memory::allocation;
 /// The most ballots that a shard can intern. A partition has one term at a time, and items of earlier terms are
 /// overwritten or evicted. This is enough for every partition of a store of four shards (64 MiB), and for sixteen terms
 /// of each at 1 GiB. Beyond it, [`TermTable::acquire`] fails and records store their ballots inline.
-pub(super) const TERMS_MAX: usize = 4096;
+const TERMS_MAX: usize = 4096;
 
 /// The capacity of the first allocation.
 const TERMS_MIN: usize = 4;
@@ -23,7 +23,7 @@ const NO_TERM: u16 = u16::MAX;
 const SEED: u64 = 0;
 
 #[derive(Clone, Copy, Debug)]
-struct TermSlot {
+struct TermEntry {
     ballot: Ballot,
     /// The number of records with this term, or 0 if the number is free. Records have tens of bytes, so 32 bits
     /// suffice.
@@ -33,9 +33,9 @@ struct TermSlot {
 }
 
 #[derive(Debug)]
-pub(crate) struct TermTable {
+pub(super) struct TermTable {
     /// By number.
-    terms: Vec<TermSlot>,
+    terms: Vec<TermEntry>,
     /// Numbers in use, by their ballot.
     numbers: HashTable<u16>,
     /// The number acquired last. The next record is often of the same term.
@@ -45,7 +45,7 @@ pub(crate) struct TermTable {
 }
 
 impl TermTable {
-    pub(crate) fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self { terms: Vec::new(), numbers: HashTable::new(), last: NO_TERM, first_free: NO_TERM, bytes: 0 }
     }
 
@@ -67,7 +67,7 @@ impl TermTable {
     /// # Panics
     ///
     /// If the number has no references.
-    pub(crate) fn release(&mut self, number: u16) {
+    pub(super) fn release(&mut self, number: u16) {
         let term = &mut self.terms[usize::from(number)];
         assert!(term.references > 0, "a released term was acquired");
         term.references -= 1;
@@ -76,13 +76,13 @@ impl TermTable {
         }
     }
 
-    pub(crate) fn ballot(&self, number: u16) -> Ballot {
+    pub(super) fn ballot(&self, number: u16) -> Ballot {
         let term = &self.terms[usize::from(number)];
         debug_assert!(term.references > 0, "a record holds a reference to its term");
         term.ballot
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
@@ -92,17 +92,25 @@ impl TermTable {
         let found = self.numbers.find(hash, |&number| self.terms[usize::from(number)].ballot == ballot).copied();
         let number = match found {
             Some(number) => number,
-            None => {
-                let number = self.allocate_number()?;
-                self.terms[usize::from(number)].ballot = ballot;
-                let terms = &self.terms;
-                self.numbers.insert_unique(hash, number, |&other| table_hash(terms[usize::from(other)].ballot.0, SEED));
-                self.bytes = terms_bytes(self.terms.capacity()) + allocation(self.numbers.allocation_size());
-                number
-            }
+            None => self.intern(ballot, hash)?,
         };
+
         self.terms[usize::from(number)].references += 1;
         self.last = number;
+        Some(number)
+    }
+
+    /// Gives a new ballot a number, which has no references yet.
+    #[inline]
+    fn intern(&mut self, ballot: Ballot, hash: u64) -> Option<u16> {
+        let number = self.allocate_number()?;
+        let term = &mut self.terms[usize::from(number)];
+        debug_assert_eq!(term.references, 0, "no record refers to a number that is reused");
+        term.ballot = ballot;
+
+        let terms = &self.terms;
+        self.numbers.insert_unique(hash, number, |&other| table_hash(terms[usize::from(other)].ballot.0, SEED));
+        self.bytes = terms_bytes(self.terms.capacity()) + allocation(self.numbers.allocation_size());
         Some(number)
     }
 
@@ -112,14 +120,16 @@ impl TermTable {
             self.first_free = self.terms[usize::from(number)].next_free;
             return Some(number);
         }
+
         let number = self.terms.len();
         if number == TERMS_MAX {
             return None;
         }
+
         if number == self.terms.capacity() {
             self.terms.reserve_exact(next_capacity(number) - number);
         }
-        self.terms.push(TermSlot { ballot: Ballot::NONE, references: 0, next_free: NO_TERM });
+        self.terms.push(TermEntry { ballot: Ballot::NONE, references: 0, next_free: NO_TERM });
         Some(number as u16)
     }
 
@@ -128,6 +138,7 @@ impl TermTable {
         let term = &mut self.terms[usize::from(number)];
         term.next_free = self.first_free;
         self.first_free = number;
+
         let found = self.numbers.find_entry(table_hash(term.ballot.0, SEED), |&found| found == number);
         found.expect("every number in use is in the table").remove();
     }
@@ -138,7 +149,7 @@ fn next_capacity(capacity: usize) -> usize {
 }
 
 fn terms_bytes(capacity: usize) -> usize {
-    allocation(capacity * size_of::<TermSlot>())
+    allocation(capacity * size_of::<TermEntry>())
 }
 
 #[cfg(test)]

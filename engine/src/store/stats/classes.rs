@@ -1,35 +1,7 @@
-//! Statistics by size class, with one class for each doubling of an item's size.
-//!
-//! The store has no slabs. Classes exist only for memcached's statistics, and cost nothing but these counters. For
-//! eviction, new items start in a *small* queue, and those that are read there move to the *main* queue.
+//! Statistics by [size class](class_of). Classes cost nothing but these counters.
 
-use super::totals::stats_struct;
-use crate::store::records::FIXED_BYTES;
-
-/// The number of classes. The last one holds all items above 16 MiB, also those above its nominal size of 32 MiB.
-pub const CLASSES: u32 = 20;
-
-/// The largest item of class 1, in bytes.
-const FIRST_CLASS_BYTES: usize = 64;
-
-/// Returns an item's size as `stats` reports it: key, value and the store's header.
-#[inline]
-pub fn item_size(key_len: usize, value_len: usize) -> usize {
-    FIXED_BYTES + key_len + value_len
-}
-
-/// Returns the class of an item size: 1 for up to 64 bytes, and one more for each doubling, up to [`CLASSES`].
-#[inline]
-pub fn class_of(item_size: usize) -> u32 {
-    // The exponent of the next power of two that is at least `item_size`, and at least `FIRST_CLASS_BYTES`.
-    let bits = (item_size.saturating_sub(1) | (FIRST_CLASS_BYTES - 1)).ilog2() + 1;
-    (bits - FIRST_CLASS_BYTES.ilog2() + 1).min(CLASSES)
-}
-
-/// The largest item of a class, in bytes: class 1 to [`CLASSES`].
-pub fn class_bytes(class: u32) -> usize {
-    FIRST_CLASS_BYTES << (class.clamp(1, CLASSES) - 1)
-}
+use crate::store::memory::stats_struct;
+use crate::store::records::{CLASSES, class_of};
 
 stats_struct! {
     /// The statistics of one class. A reset clears the counters, but not the gauges of what is stored.
@@ -79,11 +51,21 @@ stats_struct! {
     }
 }
 
+/// What an item adds to the gauges.
+pub(crate) struct ItemFootprint {
+    /// The size that determines its class.
+    pub(crate) size: usize,
+    /// Its bytes in memory, as `stats` reports them.
+    pub(crate) bytes: u64,
+    /// 1 if it is in the small queue.
+    pub(crate) small: u64,
+}
+
 #[derive(Debug)]
-pub(crate) struct Classes([ClassStats; CLASSES as usize]);
+pub(super) struct Classes([ClassStats; CLASSES as usize]);
 
 impl Classes {
-    pub(crate) fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self([ClassStats::default(); CLASSES as usize])
     }
 
@@ -92,7 +74,25 @@ impl Classes {
         &mut self.0[class_of(item_size) as usize - 1]
     }
 
-    pub(crate) fn all(&self) -> &[ClassStats; CLASSES as usize] {
+    #[inline(always)]
+    pub(super) fn add_item(&mut self, item: &ItemFootprint) {
+        let class = self.of_size(item.size);
+        class.number += 1;
+        class.small += item.small;
+        class.bytes += item.bytes;
+        class.used = 1;
+    }
+
+    #[inline(always)]
+    pub(super) fn subtract_item(&mut self, item: &ItemFootprint) {
+        let class = self.of_size(item.size);
+        class.number -= 1;
+        class.small -= item.small;
+        class.bytes -= item.bytes;
+        debug_assert_eq!(class.number == 0, class.bytes == 0, "an item leaves its class with the bytes that it added");
+    }
+
+    pub(super) fn all(&self) -> &[ClassStats; CLASSES as usize] {
         &self.0
     }
 
@@ -101,22 +101,6 @@ impl Classes {
         for class in &mut self.0 {
             let ClassStats { number, small, bytes, used, .. } = *class;
             *class = ClassStats { number, small, bytes, used, ..ClassStats::default() };
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_class_holds_sizes_up_to_twice_those_of_the_class_before() {
-        for (size, class) in [(0, 1), (1, 1), (64, 1), (65, 2), (128, 2), (129, 3), (1 << 20, 15), (usize::MAX / 4, 20)]
-        {
-            assert_eq!(class_of(size), class, "{size} bytes");
-        }
-        for class in 1..CLASSES {
-            assert_eq!((class_of(class_bytes(class)), class_of(class_bytes(class) + 1)), (class, class + 1));
         }
     }
 }

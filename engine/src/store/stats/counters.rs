@@ -1,14 +1,14 @@
-//! Updates a shard's statistics as items are stored, read, moved and removed. *Gauges* describe what is stored now, and
-//! *counters* count events. Items start in the *small* queue, and reads promote them to the *main* queue. Names follow
-//! memcached: an item is *unfetched* if no client has read it, and *active* if it was read since it last moved. A
-//! *bump* records a read. `addr` is the address of a record in `table`.
+//! Updates a shard's statistics as items are stored, read, moved and removed.
+//!
+//! *Gauges* describe what is stored now, and *counters* count events. Names follow memcached: an item is *unfetched* if
+//! no client has read it, and *active* if it was read since it last moved.
 
 use memring_protocol::entry::UnixMillis;
 
-use super::classes::{CLASSES, ClassStats, Classes, class_of, item_size};
+use super::classes::{ClassStats, Classes, ItemFootprint};
 use super::namespaces::{NamespaceStats, ShardNamespaces};
 use super::totals::StoreStats;
-use crate::store::records::{AccessContext, Queue, Record, RecordTable};
+use crate::store::records::{AccessContext, CLASSES, Queue, Record, RecordTable, class_of, item_size};
 
 /// How many of the oldest items of each queue are sampled for their age. They are few, because the lock is held.
 const AGES_MAX: usize = 64;
@@ -74,6 +74,7 @@ impl ShardCounters {
                 if record.is_removed() || record.is_witness() {
                     continue;
                 }
+
                 let age = u64::from(record.seen(now).idle_s);
                 let class = &mut all[class_of(table.item_size(record)) as usize - 1];
                 let oldest = if queue.is_small() { &mut class.age_small_s } else { &mut class.age_main_s };
@@ -87,6 +88,7 @@ impl ShardCounters {
     pub(crate) fn reset_stats(&mut self) {
         let StoreStats { bytes, witnesses, witness_bytes, .. } = self.stats;
         self.stats = StoreStats { bytes, witnesses, witness_bytes, ..StoreStats::default() };
+
         self.classes.reset();
         if let Some(namespaces) = &mut self.namespaces {
             namespaces.reset();
@@ -157,6 +159,7 @@ impl ShardCounters {
         if !record.is_item() {
             return;
         }
+
         if ctx.is_flushed(record) {
             self.stats.get_flushed += 1;
         } else {
@@ -164,19 +167,19 @@ impl ShardCounters {
         }
     }
 
+    /// Adds a record that was just written to the gauges.
     #[inline]
     pub(crate) fn count_insert(&mut self, table: &RecordTable, addr: u32) {
         let Some(footprint) = footprint(table, addr) else { return self.count_witness(table.record(addr), 1) };
+
         self.stats.bytes += footprint.bytes;
-        let class = self.classes.of_size(footprint.size);
-        class.number += 1;
-        class.small += footprint.small;
-        class.bytes += footprint.bytes;
-        class.used = 1;
+        self.classes.add_item(&footprint);
+
         if self.namespaces.is_some() {
             let on_disk = bytes_on_disk(table, addr);
             self.update_namespace(table, addr, |stats| {
-                (stats.items, stats.bytes) = (stats.items + 1, stats.bytes + footprint.bytes);
+                stats.items += 1;
+                stats.bytes += footprint.bytes;
                 stats.disk_bytes += on_disk;
             });
         }
@@ -186,15 +189,15 @@ impl ShardCounters {
     #[inline]
     pub(crate) fn count_remove(&mut self, table: &RecordTable, addr: u32) {
         let Some(footprint) = footprint(table, addr) else { return self.count_witness(table.record(addr), -1) };
+
         self.stats.bytes -= footprint.bytes;
-        let class = self.classes.of_size(footprint.size);
-        class.number -= 1;
-        class.small -= footprint.small;
-        class.bytes -= footprint.bytes;
+        self.classes.subtract_item(&footprint);
+
         if self.namespaces.is_some() {
             let on_disk = bytes_on_disk(table, addr);
             self.update_namespace(table, addr, |stats| {
-                (stats.items, stats.bytes) = (stats.items - 1, stats.bytes - footprint.bytes);
+                stats.items -= 1;
+                stats.bytes -= footprint.bytes;
                 stats.disk_bytes -= on_disk;
             });
         }
@@ -203,25 +206,23 @@ impl ShardCounters {
     /// Adds a record to the gauges of witness records, or with a `sign` of -1 subtracts it, if it is one.
     #[cold]
     fn count_witness(&mut self, record: Record<'_>, sign: i64) {
-        if record.is_witness() {
-            self.stats.witnesses = self.stats.witnesses.wrapping_add_signed(sign);
-            self.stats.witness_bytes = self.stats.witness_bytes.wrapping_add_signed(sign * record.len() as i64);
+        if !record.is_witness() {
+            return;
         }
+
+        let stats = &mut self.stats;
+        stats.witnesses = stats.witnesses.wrapping_add_signed(sign);
+        stats.witness_bytes = stats.witness_bytes.wrapping_add_signed(sign * record.len() as i64);
+        debug_assert_eq!(stats.witnesses == 0, stats.witness_bytes == 0, "only stored witness records are charged");
     }
 
     /// Updates the gauges for an item that was overwritten in place.
     #[inline]
     pub(crate) fn count_overwrite(&mut self, table: &RecordTable, addr: u32, from: &ItemFootprint, to: &ItemFootprint) {
         self.stats.bytes = self.stats.bytes + to.bytes - from.bytes;
-        let class = self.classes.of_size(from.size);
-        class.number -= 1;
-        class.small -= from.small;
-        class.bytes -= from.bytes;
-        let class = self.classes.of_size(to.size);
-        class.number += 1;
-        class.small += to.small;
-        class.bytes += to.bytes;
-        class.used = 1;
+        self.classes.subtract_item(from);
+        self.classes.add_item(to);
+
         if self.namespaces.is_some() {
             self.update_namespace(table, addr, |stats| stats.bytes = stats.bytes + to.bytes - from.bytes);
         }
@@ -230,12 +231,17 @@ impl ShardCounters {
     /// Counts a record that is about to be promoted to the main queue, or reinserted in its own.
     #[inline]
     pub(crate) fn count_move(&mut self, table: &RecordTable, addr: u32, to: Queue) {
-        if !table.record(addr).is_item() {
+        let record = table.record(addr);
+        if !record.is_item() {
             return;
         }
-        let (size, len, from) = (table.item_size(table.record(addr)), table.record(addr).len(), table.queue(addr));
+
+        let size = table.item_size(record);
+        let len = record.len();
+        let from = table.queue(addr);
         self.stats.moves += 1;
         self.stats.moved_bytes += len as u64;
+
         let class = self.classes.of_size(size);
         if from.is_small() && to.is_main() {
             self.stats.moves_to_main += 1;
@@ -249,19 +255,24 @@ impl ShardCounters {
     #[inline]
     pub(crate) fn count_eviction(&mut self, table: &RecordTable, ctx: AccessContext, addr: u32, queue: Queue) {
         let record = table.record(addr);
-        let (unfetched, active) = (u64::from(!record.was_fetched()), u64::from(record.frequency() > 0));
-        let (expires, idle_s) = (record.expiry().unix_seconds().is_some(), record.seen(ctx.now).idle_s);
+        let unfetched = u64::from(!record.was_fetched());
+        let active = u64::from(record.frequency() > 0);
+        let expires = record.expiry().unix_seconds().is_some();
+        let idle_s = record.seen(ctx.now).idle_s;
         let size = table.item_size(record);
+
         self.stats.evictions += 1;
         self.stats.evictions_small += u64::from(queue.is_small());
         self.stats.evicted_unfetched += unfetched;
         self.stats.evicted_active += active;
+
         let class = self.classes.of_size(size);
         class.evicted += 1;
         class.evicted_nonzero += u64::from(expires);
         class.evicted_unfetched += unfetched;
         class.evicted_active += active;
         class.evicted_time_s = u64::from(idle_s);
+
         if self.namespaces.is_some() {
             self.update_namespace(table, addr, |stats| {
                 stats.evictions += 1;
@@ -309,6 +320,7 @@ fn footprint(table: &RecordTable, addr: u32) -> Option<ItemFootprint> {
     if !record.is_item() {
         return None;
     }
+
     let value_len = table.value_len(record);
     let in_memory = if record.is_on_disk_only() { 0 } else { value_len };
     Some(ItemFootprint {
@@ -321,14 +333,4 @@ fn footprint(table: &RecordTable, addr: u32) -> Option<ItemFootprint> {
 #[cold]
 fn bytes_on_disk(table: &RecordTable, addr: u32) -> u64 {
     table.record(addr).disk().map_or(0, |at| at.len() as u64)
-}
-
-/// What an item adds to the gauges.
-pub(crate) struct ItemFootprint {
-    /// The size that determines its class.
-    pub(crate) size: usize,
-    /// Its bytes in memory, as `stats` reports them.
-    pub(crate) bytes: u64,
-    /// 1 if it is in the small queue.
-    pub(crate) small: u64,
 }

@@ -17,7 +17,7 @@ pub(crate) const HOT_SAMPLE: u64 = 64;
 const HOT_DECAY_S: u32 = 60;
 
 /// The number of counters. A key with more than 1/32 of the sampled reads is certain to have one.
-pub(super) const HOT_KEYS_MAX: usize = 32;
+const HOT_KEYS_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug)]
 struct Counter {
@@ -84,6 +84,7 @@ impl HotKeys {
             self.counters[at].estimate += 1;
             return;
         }
+
         let counter = Counter { hash, estimate: 1, error: 0, key_len: key.len() as u8 };
         let at = self.counters.len();
         if at < HOT_KEYS_MAX {
@@ -91,6 +92,7 @@ impl HotKeys {
             self.set_key(at, key);
             return;
         }
+
         let lowest = (0..at).min_by_key(|&at| self.counters[at].estimate).expect("it is full");
         let error = self.counters[lowest].estimate;
         self.counters[lowest] = Counter { estimate: error + 1, error, ..counter };
@@ -105,6 +107,7 @@ impl HotKeys {
             let by_estimate = self.counters[b].estimate.cmp(&self.counters[a].estimate);
             by_estimate.then_with(|| self.key(a).cmp(self.key(b)))
         });
+
         let listed = |at: usize| {
             let counter = &self.counters[at];
             (Bytes::copy_from_slice(self.key(at)), counter.estimate, counter.error)
@@ -120,10 +123,13 @@ impl HotKeys {
                 self.drop_counter(at);
                 continue;
             }
+
             // Round the upper bound up and the lower bound down, so that half the true count stays between them.
-            let (halved, certain) = (estimate.div_ceil(2), (estimate - error) / 2);
+            let upper = estimate.div_ceil(2);
+            let lower = (estimate - error) / 2;
             let counter = &mut self.counters[at];
-            (counter.estimate, counter.error) = (halved, halved - certain);
+            counter.estimate = upper;
+            counter.error = upper - lower;
         }
     }
 

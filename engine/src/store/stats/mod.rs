@@ -1,4 +1,12 @@
-//! The store's stats.
+//! What a shard counts and remembers for operators.
+//!
+//! The shard reports each event, and this folder reads the record that it concerns. It changes no record, and must not
+//! know shards, other replicas or how statistics are printed.
+//!
+//! - `counters`: turns events into the statistics of the next three files
+//! - `totals`, `classes`, `namespaces`: the statistics of the store, of each size class and of each namespace
+//! - `hot`: the most read keys
+//! - `removals`: why keys were recently removed
 
 mod classes;
 mod counters;
@@ -7,11 +15,12 @@ mod namespaces;
 mod removals;
 mod totals;
 
-pub use self::classes::{CLASSES, ClassStats, class_bytes, class_of, item_size};
-pub(crate) use self::counters::{ItemFootprint, ShardCounters};
-pub(crate) use self::hot::{HOT_SAMPLE, HotKeys};
+pub use self::classes::ClassStats;
+pub(super) use self::classes::ItemFootprint;
+pub(super) use self::counters::ShardCounters;
+pub(super) use self::hot::{HOT_SAMPLE, HotKeys};
 pub use self::namespaces::NamespaceStats;
-pub(crate) use self::namespaces::ShardNamespaces;
-pub(crate) use self::removals::Removals;
+pub(super) use self::namespaces::ShardNamespaces;
+pub(super) use self::removals::Removals;
 pub use self::totals::StoreStats;
-pub(crate) use self::totals::stats_struct;
+pub use super::records::{CLASSES, class_bytes, class_of, item_size};

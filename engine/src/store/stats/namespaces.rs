@@ -1,10 +1,9 @@
-//! A shard's statistics by *namespace* (the keys with one prefix). The shard also reports the size of each *pool*, the
-//! queues of one namespace, to the store-wide accounts of the namespaces' memory shares.
+//! A shard's statistics by namespace. The shard also reports the size of each namespace's pool of queues to the
+//! store-wide [`NamespaceShares`].
 
 use std::sync::Arc;
 
-use super::totals::stats_struct;
-use crate::store::memory::{NamespaceShares, allocation};
+use crate::store::memory::{NamespaceShares, allocation, stats_struct};
 
 /// A pool's usage is reported in steps of this many bytes, so that shards rarely write to the same cache line.
 const REPORT_STEP_BYTES: usize = 4 << 10;
@@ -46,7 +45,8 @@ impl ShardNamespaces {
 
     pub(super) fn reset(&mut self) {
         for stats in &mut self.stats {
-            (stats.evictions, stats.evicted_age_s) = (0, 0);
+            stats.evictions = 0;
+            stats.evicted_age_s = 0;
         }
     }
 

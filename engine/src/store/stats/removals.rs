@@ -1,8 +1,8 @@
 //! Remembers why recently removed keys were removed.
 //!
 //! A read that finds an expired or flushed item reclaims it, so the record is gone by the time an operator investigates
-//! the miss. The table is direct-mapped: a removal overwrites an earlier one in the same slot. Evictions are in the
-//! ghost queue instead. A *token* is a key's 64-bit hash, and a *fingerprint* is 19 bits of it.
+//! the miss. The table is direct-mapped: a removal overwrites an earlier one in the same bucket. Evictions are in the
+//! ghost queue instead.
 
 use memring_protocol::key::Token;
 use memring_protocol::key_report::{KeyEvent, KeyEventKind};
@@ -10,56 +10,59 @@ use memring_protocol::key_report::{KeyEvent, KeyEventKind};
 use crate::store::memory::allocation;
 
 /// The table takes at most a 1,024th of a shard's memory.
-const SHARD_BYTES_PER_SLOT: usize = 1024 * size_of::<u64>();
+const SHARD_BYTES_PER_BUCKET: usize = 1024 * size_of::<u64>();
 
 /// 16 KiB. The table does not shrink, so it must stay small beside the lowest limit that `cache_memlimit` can set.
-const SLOTS_MAX: usize = 2048;
+const BUCKETS_MAX: usize = 2048;
 
-/// A slot has the time in unix milliseconds in its lowest bits, then the kind, then the key's fingerprint.
+/// A bucket has the time in unix milliseconds in its lowest bits, then the kind, then the key's fingerprint.
 const TIME_BITS: u32 = 43;
 const KIND_BITS: u32 = 2;
 const FINGERPRINT_SHIFT: u32 = TIME_BITS + KIND_BITS;
+const TIME_MASK: u64 = (1 << TIME_BITS) - 1;
+const KIND_MASK: usize = (1 << KIND_BITS) - 1;
 
-/// The kinds by their number in a slot, which starts at 1: 0 is an empty slot.
+/// The kinds by their number in a bucket, which starts at 1: 0 is an empty bucket.
 const KINDS: [KeyEventKind; 3] = [KeyEventKind::Expired, KeyEventKind::Flushed, KeyEventKind::Deleted];
 
 #[derive(Debug)]
 pub(crate) struct Removals {
-    slots: Box<[u64]>,
+    buckets: Box<[u64]>,
     /// The time of the latest flush that caused a removal which was later overwritten in the table.
     overflowed_flush_ms: Option<u64>,
 }
 
 impl Removals {
     pub(crate) fn new(shard_bytes: usize) -> Self {
-        let slots = (shard_bytes / SHARD_BYTES_PER_SLOT).clamp(1, SLOTS_MAX);
-        Self { slots: vec![0; slots].into(), overflowed_flush_ms: None }
+        let buckets = (shard_bytes / SHARD_BYTES_PER_BUCKET).clamp(1, BUCKETS_MAX);
+        Self { buckets: vec![0; buckets].into(), overflowed_flush_ms: None }
     }
 
     pub(crate) fn bytes(&self) -> usize {
-        allocation(size_of_val(&*self.slots))
+        allocation(size_of_val(&*self.buckets))
     }
 
     /// Records a removal, unless a later one of the same key is known.
     pub(crate) fn insert(&mut self, token: Token, removal: KeyEvent) {
         let Some(kind) = KINDS.iter().position(|kind| *kind == removal.kind) else { return };
         let index = self.index(token);
-        let is_same_key = self.slots[index] >> FINGERPRINT_SHIFT == fingerprint(token);
-        match decode(self.slots[index]) {
+
+        let is_same_key = self.buckets[index] >> FINGERPRINT_SHIFT == fingerprint(token);
+        match decode(self.buckets[index]) {
             Some(known) if is_same_key && known.at_ms > removal.at_ms => return,
             Some(KeyEvent { kind: KeyEventKind::Flushed, at_ms }) if !is_same_key => {
                 self.overflowed_flush_ms = self.overflowed_flush_ms.max(Some(at_ms));
             }
             _ => {}
         }
-        let time = removal.at_ms.min((1 << TIME_BITS) - 1);
-        self.slots[index] = fingerprint(token) << FINGERPRINT_SHIFT | (kind as u64 + 1) << TIME_BITS | time;
+
+        self.buckets[index] = encode(token, kind, removal.at_ms);
     }
 
-    /// Returns the latest removal of a key. Another key in the same slot is mistaken for it with odds of 1 in 500,000.
+    /// Returns the latest removal of a key. Another key in its bucket is mistaken for it with odds of 1 in 500,000.
     pub(crate) fn find(&self, token: Token) -> Option<KeyEvent> {
-        let slot = self.slots[self.index(token)];
-        decode(slot).filter(|_| slot >> FINGERPRINT_SHIFT == fingerprint(token))
+        let bucket = self.buckets[self.index(token)];
+        decode(bucket).filter(|_| bucket >> FINGERPRINT_SHIFT == fingerprint(token))
     }
 
     pub(crate) fn overflowed_flush_ms(&self) -> Option<u64> {
@@ -67,18 +70,26 @@ impl Removals {
     }
 
     fn index(&self, token: Token) -> usize {
-        (usize::from(token.0 as u16) * self.slots.len()) >> u16::BITS
+        (usize::from(token.0 as u16) * self.buckets.len()) >> u16::BITS
     }
 }
 
-/// Bits of the token that choose neither the shard (the highest) nor the slot (the lowest).
+/// Returns 19 bits of the token that choose neither the shard (the highest) nor the bucket (the lowest).
 fn fingerprint(token: Token) -> u64 {
     (token.0 >> u16::BITS) & (u64::MAX >> FINGERPRINT_SHIFT)
 }
 
-fn decode(slot: u64) -> Option<KeyEvent> {
-    let number = (slot >> TIME_BITS) as usize & ((1 << KIND_BITS) - 1);
-    Some(KeyEvent { kind: KINDS[number.checked_sub(1)?], at_ms: slot & ((1 << TIME_BITS) - 1) })
+/// `kind` is an index into [`KINDS`].
+#[inline]
+fn encode(token: Token, kind: usize, at_ms: u64) -> u64 {
+    let number = kind as u64 + 1;
+    (fingerprint(token) << FINGERPRINT_SHIFT) | (number << TIME_BITS) | at_ms.min(TIME_MASK)
+}
+
+fn decode(bucket: u64) -> Option<KeyEvent> {
+    let number = (bucket >> TIME_BITS) as usize & KIND_MASK;
+    let kind = number.checked_sub(1)?;
+    Some(KeyEvent { kind: KINDS[kind], at_ms: bucket & TIME_MASK })
 }
 
 #[cfg(test)]

@@ -1,31 +1,10 @@
 //! The statistics of the store.
 
-/// Defines a struct of statistics with a `+=` that adds the fields under `sums`, and keeps the higher of the `maxima`.
-macro_rules! stats_struct {
-    (
-        $(#[$doc:meta])* $name:ident: sums { $($(#[$sum_doc:meta])* $sum:ident,)* }
-        $(maxima { $($(#[$max_doc:meta])* $max:ident,)* })?
-    ) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-        pub struct $name {
-            $($(#[$sum_doc])* pub $sum: u64,)*
-            $($($(#[$max_doc])* pub $max: u64,)*)?
-        }
-
-        impl std::ops::AddAssign for $name {
-            fn add_assign(&mut self, other: Self) {
-                $(self.$sum += other.$sum;)*
-                $($(self.$max = self.$max.max(other.$max);)*)?
-            }
-        }
-    };
-}
-pub(crate) use stats_struct;
+use crate::store::memory::stats_struct;
 
 stats_struct! {
-    /// The store's statistics, summed over all shards. [`Store::reset_stats`](crate::store::Store::reset_stats) clears the
-    /// counters, but not the gauges of what is stored.
+    /// The store's statistics, summed over all shards. [`Store::reset_stats`](crate::store::Store::reset_stats) clears
+    /// the counters, but not the gauges of what is stored.
     StoreStats: sums {
         /// Items stored, including expired ones that were not reclaimed yet.
         curr_items,
