@@ -1,7 +1,7 @@
 //! The prefix flushes that a store applies, and the progress of removing their entries.
 //!
-//! A prefix flush hides the entries with one key prefix that were written up to its *stamp* (a logical time). Nodes
-//! share a table of these flushes, and remove the hidden entries in *passes* over the hash tables of the index.
+//! A prefix flush hides the entries with one key prefix that were written up to its [`Stamp`]. Nodes share a table of
+//! these flushes, and remove the hidden entries in *passes* over the hash tables of the index.
 //!
 //! When a flush leaves the shared table, its remaining entries would become visible again. So it still applies here, as
 //! an *ending* flush, until a full pass that began afterwards is complete.
@@ -32,29 +32,29 @@ impl Prefixes {
         self.digest
     }
 
-    pub(crate) fn new(table: PrefixTable, ending: PrefixTable) -> Self {
+    pub(super) fn new(table: PrefixTable, ending: PrefixTable) -> Self {
         let newest = table.newest().max(ending.newest()).unwrap_or(Stamp::ZERO);
         Self { digest: table.digest(), table: Arc::new(table), ending, newest }
     }
 
-    pub(crate) fn ending(&self) -> &PrefixTable {
+    pub(super) fn ending(&self) -> &PrefixTable {
         &self.ending
     }
 
     /// Returns the highest stamp that any of the flushes covers.
-    pub(crate) fn newest(&self) -> Stamp {
+    pub(super) fn newest(&self) -> Stamp {
         self.newest
     }
 
     /// Returns the highest stamp that a prefix flush covers for this key.
-    pub(crate) fn floor_of(&self, key: &[u8]) -> Stamp {
+    pub(super) fn floor_of(&self, key: &[u8]) -> Stamp {
         self.table.floor_of(key).max(self.ending.floor_of(key)).unwrap_or(Stamp::ZERO)
     }
 }
 
 /// The progress of passes over the index's hash tables. A pass begins at the current table and wraps around.
 #[derive(Debug, Default)]
-pub(crate) struct ReclaimPasses {
+pub(super) struct ReclaimPasses {
     /// The number of tables that were handed out.
     steps: u64,
     /// The step at which the newest pass began.
@@ -64,12 +64,14 @@ pub(crate) struct ReclaimPasses {
 }
 
 impl ReclaimPasses {
-    /// Begins a pass. `is_last` means that flushes have ended and wait for this pass.
-    pub(super) fn begin(&mut self, is_last: bool) {
+    pub(super) fn begin(&mut self) {
         self.begun = Some(self.steps);
-        if is_last {
-            self.last_begun = self.begun;
-        }
+    }
+
+    /// Begins a pass for which ending flushes wait.
+    pub(super) fn begin_last(&mut self) {
+        self.begin();
+        self.last_begun = self.begun;
     }
 
     /// Returns true, once, when the ending flushes have had their last pass.
@@ -78,9 +80,13 @@ impl ReclaimPasses {
     }
 
     /// Returns the next of `tables` tables to search. The previous one must have been searched.
-    pub(crate) fn next_table(&mut self, tables: u64) -> Option<u64> {
-        self.begun.take_if(|begun| self.steps - *begun >= tables);
-        self.begun?;
+    pub(super) fn next_table(&mut self, tables: u64) -> Option<u64> {
+        let begun = self.begun?;
+        if self.steps - begun >= tables {
+            self.begun = None;
+            return None;
+        }
+
         self.steps += 1;
         Some(self.steps % tables)
     }

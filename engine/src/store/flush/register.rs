@@ -1,9 +1,11 @@
 //! The flush register, which decides whether an entry is flushed.
 //!
-//! A flush removes nothing. It sets a *floor*: entries whose *stamp* (the logical time of their write) is not above it
-//! count as absent. A plain flush raises the floor of all keys. A *pending* flush does so at a set time; its *identity*
-//! is the stamp of its request. A *paced* flush applies its stamp to one partition after another, and has so far
-//! *reached* the lowest-numbered ones. A *prefix* flush is a floor for the keys with one prefix.
+//! A flush removes nothing. It sets a *floor*: entries whose [`Stamp`] is not above it count as absent.
+//!
+//! - A plain flush raises the floor of all keys.
+//! - A *pending* flush does so at a set time. Its *identity* is the stamp of its request.
+//! - A *paced* flush applies its stamp to one partition after another, and has so far *reached* the lowest-numbered.
+//! - A *prefix* flush is a floor for the keys with one prefix.
 //!
 //! Every access to the store consults the register, so changes are made under a lock and then published to atomics.
 //! There is no timer: the first access after a scheduled step is due applies that step.
@@ -23,6 +25,7 @@ use crate::store::sync::{AtomicU64, Mutex, Ordering};
 /// The value of `due` when nothing is scheduled.
 const NEVER: u64 = u64::MAX;
 
+/// The bounds of what is flushed at one time.
 #[derive(Clone, Copy)]
 pub(crate) struct Floors<'a> {
     /// No stamp above this is flushed. This one comparison is all that a read pays for flushes of any kind.
@@ -76,8 +79,10 @@ impl FlushRegister {
         if self.due.load(Ordering::Acquire) <= now.0 {
             self.apply_due(now);
         }
+
         let highest = Stamp(self.highest.load(Ordering::Acquire));
-        Floors { highest, everywhere: Stamp(self.everywhere.load(Ordering::Acquire)), register: self }
+        let everywhere = Stamp(self.everywhere.load(Ordering::Acquire));
+        Floors { highest, everywhere, register: self }
     }
 
     /// Returns the highest stamp that a flush of any kind covers for this key.
@@ -87,7 +92,9 @@ impl FlushRegister {
         let paced = Stamp(self.paced.load(Ordering::Acquire));
         let is_reached = partition.index() < self.reached.load(Ordering::Acquire) as usize;
         let everywhere = Stamp(self.everywhere.load(Ordering::Acquire));
-        by_prefix.max(everywhere).max(if is_reached { paced } else { Stamp::ZERO })
+
+        let by_pace = if is_reached { paced } else { Stamp::ZERO };
+        by_prefix.max(everywhere).max(by_pace)
     }
 
     pub(crate) fn prefixes(&self) -> Arc<Prefixes> {
@@ -95,7 +102,8 @@ impl FlushRegister {
     }
 
     pub(crate) fn merge_prefixes(&self, other: &PrefixTable) {
-        let (mut state, before) = (self.state.lock(), self.prefixes());
+        let mut state = self.state.lock();
+        let before = self.prefixes();
         if !before.table().includes(other) {
             self.replace_table(&mut state, &before.table().merged(other));
         }
@@ -103,13 +111,15 @@ impl FlushRegister {
 
     /// Merges a new flush. False if that would make the table grow beyond [`PREFIXES_MAX`].
     pub(crate) fn add_prefix(&self, flush: &PrefixTable) -> bool {
-        let (mut state, before) = (self.state.lock(), self.prefixes());
+        let mut state = self.state.lock();
+        let before = self.prefixes();
         let merged = before.table().merged(flush);
-        let has_space = merged.len() <= PREFIXES_MAX.max(before.table().len());
-        if has_space {
-            self.replace_table(&mut state, &merged);
+        if merged.len() > PREFIXES_MAX.max(before.table().len()) {
+            return false;
         }
-        has_space
+
+        self.replace_table(&mut state, &merged);
+        true
     }
 
     /// Returns the next of the index's `tables` hash tables to search for entries of flushed prefixes. One thread calls
@@ -121,6 +131,7 @@ impl FlushRegister {
             self.prefixes.store(Arc::new(Prefixes::new(table, PrefixTable::default())));
             self.publish(&state);
         }
+
         state.passes.next_table(tables)
     }
 
@@ -131,15 +142,22 @@ impl FlushRegister {
     /// Installs a new table of prefix flushes, and begins a pass over the index to remove their entries. Flushes that
     /// have left the table keep applying, as *ending* ones, until that pass is complete.
     fn replace_table(&self, state: &mut RegisterState, table: &PrefixTable) {
-        let (before, table) = (self.prefixes(), table.above(state.flush.floor));
+        let before = self.prefixes();
+        let table = table.above(state.flush.floor);
         if table == **before.table() {
             return;
         }
+
         let ended = before.table().ended_in(&table);
-        state.passes.begin(!ended.is_empty());
+        if ended.is_empty() {
+            state.passes.begin();
+        } else {
+            state.passes.begin_last();
+        }
         let prefixes = Prefixes::new(table, before.ending().merged(&ended));
-        // Raise `highest` before the table is visible. A thread that sees the new table may report to peers that this node
-        // applies it, and readers only consult the table for stamps up to `highest`.
+
+        // Raise `highest` before the table is visible. A thread that sees the new table may report to peers that this
+        // node applies it, and readers only consult the table for stamps up to `highest`.
         self.highest.fetch_max(prefixes.newest().0, Ordering::Release);
         self.prefixes.store(Arc::new(prefixes));
         self.publish(state);
@@ -153,10 +171,12 @@ impl FlushRegister {
     pub(crate) fn merge(&self, other: FlushState) {
         let mut state = self.state.lock();
         let mine = state.flush;
+
         let identity = |flush: FlushState| flush.pending.map(|(identity, _)| identity);
         if identity(other) > identity(mine) {
             state.flush.pending = other.pending;
         }
+
         state.flush.floor = mine.floor.max(other.floor);
         state.merge_paced(other.paced);
         self.publish(&state);
@@ -165,53 +185,69 @@ impl FlushRegister {
     #[cold]
     fn apply_due(&self, now: UnixMillis) {
         let mut state = self.state.lock();
+
         if let Some((identity, at)) = state.pending()
             && at <= now
         {
             state.flush.floor = state.flush.floor.max(Stamp::end_of(at.0));
             state.applied = Some(identity);
         }
+
         if let Some(paced) = state.running() {
             state.reached = state.reached.max(paced.reached(now));
             if state.reached == PARTITIONS {
                 state.flush.floor = paced.stamp;
             }
         }
+
         let prefixes = self.prefixes();
         if prefixes.table().next_due().is_some_and(|at| at <= now) {
             self.replace_table(&mut state, &prefixes.table().advanced_to(now));
         }
+
         self.publish(&state);
     }
 
     /// Copies `state` to the atomics, and computes when the next step is due.
     fn publish(&self, state: &RegisterState) {
-        let (floor, running) = (state.flush.floor, state.running());
+        let floor = state.flush.floor;
+        let paced = state.running().map_or(floor, |paced| paced.stamp);
+
         // The order of these stores matters. A reader that sees a higher `paced` also sees its `reached`. A reader that
         // sees `reached` restart also sees the floor of the replaced paced flush in `everywhere`. A reader that sees
         // that nothing is `due` also sees the result of the last step.
-        let has_risen = self.everywhere.swap(floor.0, Ordering::Release) < floor.0;
+        let old_floor = Stamp(self.everywhere.swap(floor.0, Ordering::Release));
+        debug_assert!(old_floor <= floor, "flushed entries never reappear");
         self.reached.store(state.reached.into(), Ordering::Release);
-        let paced = running.map_or(floor, |paced| paced.stamp);
         self.paced.store(paced.0, Ordering::Release);
+
         // Prefix flushes at or below the new floor hide nothing more, so drop them.
-        if has_risen {
+        if old_floor < floor {
             let before = self.prefixes();
             self.prefixes.store(Arc::new(Prefixes::new(before.table().above(floor), before.ending().above(floor))));
         }
+
         let prefixes = self.prefixes.load();
         self.highest.store(paced.max(prefixes.newest()).0, Ordering::Release);
-        let next_step = running.map_or(NEVER, |paced| paced.reaches(state.reached + 1).0);
-        let next_step = next_step.min(prefixes.table().next_due().map_or(NEVER, |at| at.0));
-        self.due.store(state.pending().map_or(NEVER, |(_, at)| at.0).min(next_step), Ordering::Release);
+        self.due.store(state.next_due(prefixes.table()), Ordering::Release);
     }
 }
 
 impl RegisterState {
+    /// Returns when a flush of any kind takes its next step, in unix milliseconds, or [`NEVER`].
+    fn next_due(&self, prefixes: &PrefixTable) -> u64 {
+        let of_paced = self.running().map_or(NEVER, |paced| paced.reaches(self.reached + 1).0);
+        let of_prefix = prefixes.next_due().map_or(NEVER, |at| at.0);
+        let of_pending = self.pending().map_or(NEVER, |(_, at)| at.0);
+        of_paced.min(of_prefix).min(of_pending)
+    }
+
+    /// Returns the identity and the time of the pending flush, unless it has taken effect.
     fn pending(&self) -> Option<(Stamp, UnixMillis)> {
         self.flush.pending.filter(|(identity, _)| self.applied != Some(*identity))
     }
 
+    /// Returns the paced flush, unless the floor covers it.
     fn running(&self) -> Option<PacedFlush> {
         self.flush.paced.filter(|paced| paced.stamp > self.flush.floor)
     }
@@ -220,16 +256,20 @@ impl RegisterState {
     /// flushed must not reappear.
     fn merge_paced(&mut self, other: Option<PacedFlush>) {
         let Some(other) = other else { return };
-        match self.flush.paced {
-            Some(mine) if mine.stamp >= other.stamp => {
-                if mine.stamp > other.stamp {
-                    self.flush.floor = self.flush.floor.max(other.stamp);
-                }
+
+        if let Some(mine) = self.flush.paced {
+            if mine.stamp == other.stamp {
+                return;
             }
-            mine => {
-                self.flush.floor = self.flush.floor.max(mine.map_or(Stamp::ZERO, |mine| mine.stamp));
-                (self.flush.paced, self.reached) = (Some(other), 0);
+
+            let earlier = mine.stamp.min(other.stamp);
+            self.flush.floor = self.flush.floor.max(earlier);
+            if mine.stamp > other.stamp {
+                return;
             }
         }
+
+        self.flush.paced = Some(other);
+        self.reached = 0;
     }
 }

@@ -1,10 +1,17 @@
-//! The store's replication.
+//! The state that a shard has only because other replicas exist.
+//!
+//! This folder must not know shards, messages or the ring. Its callers pass in what they have learned from peers.
+//!
+//! - `watermarks`: what the absence of a key proves, and which tombstones may go
+//! - `popularity`: the reads that replicas report to each other
+//! - `ranks`: which copies are spare, and which values this node wants back
 
 mod popularity;
 mod ranks;
 mod watermarks;
 
 pub use self::popularity::Heat;
-pub(crate) use self::popularity::{PopularityReports, heat_of, popularity_of, raise_popularity};
-pub(crate) use self::ranks::{KeeperRanks, Rank, Spares, WANTED_MAX};
-pub(crate) use self::watermarks::WatermarkTable;
+pub(super) use self::popularity::{PopularityReports, heat_of, popularity_of, raise_popularity};
+pub(crate) use self::ranks::{KeeperRanks, Rank};
+pub(super) use self::ranks::{Spares, WANTED_MAX};
+pub(super) use self::watermarks::WatermarkTable;

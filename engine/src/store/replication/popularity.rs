@@ -1,9 +1,8 @@
 //! Popularity that replicas share, so that an item that is read on one of them is not evicted as unread on the others.
 //!
-//! Eviction counts up to three reads of an item (its *frequency*), and *promotes* often read items from the small queue
-//! to the main queue. Only a read that changes the frequency is reported, and a sample of the others in case a report
-//! was lost. So a hot item costs almost nothing. A receiver raises its frequency to the reported one, which is
-//! idempotent: a quorum read that two replicas report counts once.
+//! Only a read that changes an item's frequency is reported, and a sample of the others in case a report was lost. So a
+//! hot item costs almost nothing. A receiver raises its frequency to the reported one, which is idempotent: a quorum
+//! read that two replicas report counts once.
 
 use memring_protocol::key::Token;
 use memring_protocol::limits::POPULAR_ITEMS_MAX;
@@ -63,10 +62,13 @@ pub(crate) fn popularity_of(table: &RecordTable, addr: u32) -> Popularity {
 
 /// Raises a record's frequency to match its popularity on another replica.
 pub(crate) fn raise_popularity(table: &mut RecordTable, addr: u32, popularity: Popularity) {
-    let (record, queue) = (table.record(addr), table.queue(addr));
-    let frequency = if record.is_tombstone() {
+    let record = table.record(addr);
+    let queue = table.queue(addr);
+    if record.is_tombstone() {
         return;
-    } else if record.is_on_disk_only() {
+    }
+
+    let frequency = if record.is_on_disk_only() {
         // Of a value on disk only one read is counted.
         u8::from(popularity != Popularity::default())
     } else if popularity.is_promoted && queue.is_small() && !queue.is_spare() {
@@ -74,6 +76,7 @@ pub(crate) fn raise_popularity(table: &mut RecordTable, addr: u32, popularity: P
     } else {
         popularity.frequency.min(FREQUENCY_MAX)
     };
+
     if frequency > record.frequency() {
         set_frequency(table.bytes_mut(addr), frequency);
     }
@@ -97,8 +100,11 @@ impl Heat {
 
 pub(crate) fn heat_of(table: &RecordTable, addr: u32) -> Heat {
     let queue = table.queue(addr);
+    if queue.is_main() {
+        return Heat::Hot;
+    }
+
     match table.record(addr).frequency() {
-        _ if queue.is_main() => Heat::Hot,
         2.. if queue.is_small() => Heat::Hot,
         1 if queue.is_small() => Heat::Warm,
         _ => Heat::Cold,

@@ -1,8 +1,8 @@
-//! This node's rank among the replicas of each partition, which decides whether its copies are spare (`spares`), and the
-//! values that it wants back for its witness records (`witnesses`).
+//! This node's rank among the replicas of each partition, which decides whether its copies are spare, and the values
+//! that it wants back for its [witness records](crate::store::HeldVersion).
 //!
-//! Some reads of a witness record make its value *wanted*, and the control thread then fetches it. Admitting a value with
-//! a low probability favours the most popular ones (q-LRU: Martina et al., "A unified approach to the performance
+//! Some reads of a witness record make its value *wanted*, and the control thread then fetches it. Admitting a value
+//! with a low probability favours the most popular ones (q-LRU: Martina et al., "A unified approach to the performance
 //! analysis of caching systems", INFOCOM 2014).
 
 use std::sync::Arc;
@@ -56,7 +56,8 @@ impl KeeperRanks {
     /// Whether this node's copy of an item is spare. It never is if the value is shorter than a witness record, because
     /// dropping it would save less than half.
     pub(crate) fn is_spare(&self, partition: Partition, namespace: usize, key_len: usize, value_len: usize) -> bool {
-        value_len >= FIXED_BYTES + key_len && self.ranks[partition.index()].among_up >= self.keepers[namespace]
+        let is_worth_dropping = value_len >= FIXED_BYTES + key_len;
+        is_worth_dropping && self.ranks[partition.index()].among_up >= self.keepers[namespace]
     }
 
     /// Whether enough of the replicas before this node have complete copies.
@@ -75,11 +76,10 @@ impl Spares {
         if !is_keeper && record.frequency() <= 1 {
             return;
         }
+
         self.witness_reads = self.witness_reads.wrapping_add(1);
-        if (is_keeper || self.witness_reads.is_multiple_of(READS_PER_WANTED))
-            && self.wanted.len() < WANTED_MAX
-            && !self.wanted.contains(&record.token())
-        {
+        let is_wanted = is_keeper || self.witness_reads.is_multiple_of(READS_PER_WANTED);
+        if is_wanted && self.wanted.len() < WANTED_MAX && !self.wanted.contains(&record.token()) {
             self.wanted.push(record.token());
         }
     }

@@ -1,9 +1,8 @@
 //! What a replica may conclude from the absence of a key, and which tombstones it may forget.
 //!
-//! A *version* orders the writes of a key, and its *stamp* is the logical time of the write. A partition's *eviction
-//! mark* covers every version that the store has evicted, so an absent key has never had a version above the mark here.
-//! The store also refuses a late copy that the mark covers, because it may have evicted a newer version of that key. So
-//! the version that it holds of a key is always the newest that it has ever stored.
+//! A partition's [`EvictionMark`] covers every version that the store has evicted, so an absent key has never had a
+//! version above the mark here. The store also refuses a late copy that the mark covers, because it may have evicted a
+//! newer version of that key. So the version that it holds of a key is always the newest that it has ever stored.
 //!
 //! A tombstone suppresses the older entry that a replica may still have if it missed the deletion. The version of an
 //! expired item does the same. Both are removed when they are old enough and *settled*: repair has found that all
@@ -27,6 +26,15 @@ struct Watermarks {
     /// all have that entry, so a settled stamp below this one is ignored.
     late_at: Stamp,
     eviction_mark: EvictionMark,
+}
+
+impl Watermarks {
+    /// Requires the replicas to agree again, at or after `now`.
+    #[inline]
+    fn unsettle(&mut self, now: Stamp) {
+        self.settled = Stamp::ZERO;
+        self.late_at = now;
+    }
 }
 
 /// The watermarks of a partition without another replica.
@@ -109,6 +117,7 @@ impl WatermarkTable {
     pub(crate) fn set_settled(&mut self, partition: Partition, settled: Stamp) {
         let Some(marks) = self.get_mut(partition) else { return };
         marks.settled = if settled < marks.late_at { Stamp::ZERO } else { settled };
+
         // Once every replica has the dropped tombstones' deletions, their early removal no longer matters.
         if marks.dropped <= settled {
             marks.dropped = Stamp::ZERO;
@@ -117,8 +126,10 @@ impl WatermarkTable {
 
     /// Discards the settled stamp, and ignores agreements from before `now`.
     pub(crate) fn reset_settled(&mut self, partition: Partition, now: Stamp) {
-        if let Some(marks) = self.get_mut(partition).filter(|marks| marks.settled != Stamp::MAX) {
-            (marks.settled, marks.late_at) = (Stamp::ZERO, now);
+        if let Some(marks) = self.get_mut(partition)
+            && marks.settled != UNREPLICATED.settled
+        {
+            marks.unsettle(now);
         }
     }
 
@@ -130,14 +141,16 @@ impl WatermarkTable {
             BodyRef::Tombstone => true,
             BodyRef::Item(item) => item.expiry != Expiry::NEVER,
         };
+
         if is_temporary
             && let Some(marks) = self.get_mut(partition)
             && entry.version.stamp <= marks.settled
         {
-            (marks.settled, marks.late_at) = (Stamp::ZERO, Stamp::end_of(now.0));
+            marks.unsettle(Stamp::end_of(now.0));
         }
     }
 
+    /// Returns the highest stamp of a tombstone that was dropped before it was settled.
     pub(crate) fn dropped(&self, partition: Partition) -> Stamp {
         self.get(partition).dropped
     }
