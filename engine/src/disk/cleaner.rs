@@ -1,13 +1,12 @@
-//! Cleaning: frees a *segment* (a fixed-size part of a disk's file), and rewrites its values that are worth keeping.
+//! Cleaning: frees a segment, the [`Victim`], and rewrites its values that are worth keeping.
 //!
-//! A value is kept if it was read since it was written, or if its segment is *sparse*: mostly garbage. `DiskSpace`
-//! chooses the segment, the *victim*. Its *footer* lists the keys and metadata (*stubs*) of its values.
+//! A value is kept if it was read since it was written, or if its segment is *sparse*: mostly garbage.
 
 use super::file;
 use super::writer::DiskWriter;
 use crate::now::Now;
 use crate::store::LoadOutcome;
-use crate::store::disk::Victim;
+use crate::store::disk::{Stub, Victim};
 
 /// Cleaning rewrites at most the admitted bytes divided by this, which bounds the wear of the disk.
 const MOVE_BUDGET_DIVISOR: u64 = 4;
@@ -22,6 +21,7 @@ impl DiskWriter {
             if !self.flush(now) {
                 return;
             }
+
             // Halved as a margin for the keys, so that all values of a sparse segment can be moved.
             let sparse_below = (self.movable_bytes() as usize).min(self.tier.config.segment_bytes) / 2;
             let victim = self.tier.lock().space.next_victim(&shares, sparse_below, now.cluster.seconds() as u32);
@@ -30,6 +30,7 @@ impl DiskWriter {
         }
     }
 
+    /// Returns the bytes that cleaning may still rewrite.
     fn movable_bytes(&self) -> u64 {
         let stats = &self.tier.lock().stats;
         (stats.admitted_bytes / MOVE_BUDGET_DIVISOR).saturating_sub(stats.moved_bytes)
@@ -37,36 +38,54 @@ impl DiskWriter {
 
     fn clean(&mut self, now: Now, victim: Victim) {
         self.flush(now);
-        let footer = self.read_footer(victim.slot);
+
+        let footer = self.read_footer(victim.region);
         if footer.is_damaged {
             // Stubs that the footer does not list are dropped later, when they are read or evicted.
             self.tier.lock().stats.damaged += 1;
             tracing::warn!("a segment of {} is damaged; its values are misses", self.file.name());
         }
+        self.move_or_evict(now, victim, footer.stubs);
+
+        self.erase_footer(victim.region);
+        self.chains.remove(&victim.number);
+
+        let mut state = self.tier.lock();
+        state.space.remove(victim);
+        if victim.is_sparse {
+            state.stats.cleaned_segments += 1;
+        } else {
+            state.stats.evicted_segments += 1;
+        }
+    }
+
+    /// Moves the victim's values that are worth keeping, as far as the budget allows, and evicts the others.
+    fn move_or_evict(&mut self, now: Now, victim: Victim, mut stubs: Vec<Stub>) {
         // Unless the segment is sparse, free at least half of it.
         let budget_max = if victim.is_sparse { u64::MAX } else { self.tier.config.segment_bytes as u64 / 2 };
         let mut budget = self.movable_bytes().min(budget_max);
-        let mut stubs = footer.stubs;
+
         // Small values give more hits for the same bytes.
         stubs.sort_by_key(|stub| stub.at.value_len);
+
         for stub in &stubs {
             let Some(was_read) = self.shared.store.was_read(now.cluster, stub) else { continue };
-            let (bytes, mut value) = (stub.key.len() as u64 + u64::from(stub.at.value_len), None);
-            if (was_read || victim.is_sparse)
+
+            let is_worth_keeping = was_read || victim.is_sparse;
+            let bytes = stub.key.len() as u64 + u64::from(stub.at.value_len);
+            let mut value = None;
+            if is_worth_keeping
                 && bytes <= budget
                 && let LoadOutcome::Value(read) = file::read(&self.tier, &*self.file, stub.read())
             {
-                (budget, value) = (budget - bytes, Some(read));
+                budget -= bytes;
+                value = Some(read);
             }
             self.shared.store.move_value(now.cluster, stub, value);
+
             if self.tier.lock().has_work() {
                 self.flush(now);
             }
         }
-        self.erase_footer(victim.slot);
-        self.chains.remove(&victim.number);
-        let mut state = self.tier.lock();
-        state.space.remove(victim);
-        *if victim.is_sparse { &mut state.stats.cleaned_segments } else { &mut state.stats.evicted_segments } += 1;
     }
 }

@@ -25,23 +25,32 @@ pub fn read(tier: &DiskTier, file: &dyn DiskFile, read: DiskRead) -> LoadOutcome
     let addr = read.at.addr;
     let Some(segment) = tier.lock().space.segment(addr.segment()) else { return LoadOutcome::Lost };
     let Some(mut bytes) = buffer_pool::buffer(read.at.len()) else { return LoadOutcome::TimedOut };
-    let offset = tier.config.start_of(segment.slot) + u64::from(addr.offset());
-    let outcome = file.read(offset, read.at.len(), &mut bytes).map(|()| read.verify(&bytes));
+
+    let offset = tier.config.start_of(segment.region) + u64::from(addr.offset());
+    let is_intact = file.read(offset, read.at.len(), &mut bytes).map(|()| read.verify(&bytes));
+
     let mut state = tier.lock();
     state.stats.reads += 1;
     state.stats.read_bytes += read.at.len() as u64;
-    let (count, reason) = match outcome {
+
+    let reason = match is_intact {
         Ok(true) => {
             bytes.truncate(read.value_len());
             return LoadOutcome::Value(buffer_pool::share(bytes));
         }
-        // The segment was freed and its slot reused during the read.
+        // The segment was freed and its region reused during the read.
         Ok(false) if state.space.segment(addr.segment()).is_none() => return LoadOutcome::Lost,
-        Ok(false) => (&mut state.stats.damaged, "wrong checksum".to_owned()),
-        Err(error) => (&mut state.stats.failed_reads, error.to_string()),
+        Ok(false) => {
+            state.stats.damaged += 1;
+            "wrong checksum".to_owned()
+        }
+        Err(error) => {
+            state.stats.failed_reads += 1;
+            error.to_string()
+        }
     };
-    *count += 1;
     drop(state);
+
     tracing::warn!("cannot read a value from {}: {reason}; it is a miss", file.name());
     LoadOutcome::Lost
 }

@@ -41,6 +41,36 @@ pub(super) struct CleanShutdown {
     pub(super) flush: FlushState,
 }
 
+/// What a *run*, one lifetime of the process, leaves in the header for the next.
+#[derive(Clone, Copy)]
+pub(super) struct RunRecord {
+    pub(super) closed: Option<CleanShutdown>,
+    /// The id of the snapshot beside the file, or 0.
+    pub(super) snapshot: u64,
+}
+
+impl RunRecord {
+    /// The record of a file that is in use, which gives the next run nothing to trust.
+    pub(super) const NONE: Self = Self { closed: None, snapshot: 0 };
+}
+
+/// Why a header is not trusted.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HeaderError {
+    #[error("it is not memring's")]
+    Magic,
+    #[error("it has another version of the format")]
+    Version,
+    #[error("it is of another node or cluster")]
+    Owner,
+    #[error("it was made for another size")]
+    SegmentSize,
+    #[error("its head is damaged")]
+    Damaged,
+    #[error("it is older than --remove-after")]
+    TooOld,
+}
+
 /// The constant start of the header: format, owner and segment size.
 pub(super) struct FileIdentity(Vec<u8>);
 
@@ -53,40 +83,47 @@ impl FileIdentity {
         Self(bytes)
     }
 
-    /// The seed of the checksum chain of a slot's footer.
-    pub(super) fn seed(&self, slot: u32) -> u32 {
-        self.crc_with(&slot.to_le_bytes())
+    /// The seed of the checksum chain of a region's footer.
+    pub(super) fn seed(&self, region: u32) -> u32 {
+        self.crc_with(&region.to_le_bytes())
     }
 
-    pub(super) fn encode_header(&self, closed: Option<CleanShutdown>, snapshot: u64) -> Vec<u8> {
+    pub(super) fn encode_header(&self, RunRecord { closed, snapshot }: RunRecord) -> Vec<u8> {
         let mut rest = Vec::new();
         let closed = closed.map(|closed| (closed.run, closed.at, closed.flush));
         codec::encode(&(closed, snapshot), &mut rest).expect("a few numbers");
         rest.resize(BYTES - CLOSED_AT, 0);
+
         [&self.0[..], &self.crc_with(&rest).to_le_bytes(), &rest].concat()
     }
 
-    /// Decodes a header of [`BYTES`] into the shutdown record and the snapshot id, or returns why it is invalid.
-    pub(super) fn decode_header(&self, header: &[u8]) -> Result<(Option<CleanShutdown>, u64), &'static str> {
-        const DAMAGED: &str = "its head is damaged";
-        if header.iter().all(|byte| *byte == 0) {
-            return Ok((None, 0));
+    /// Decodes a header of [`BYTES`].
+    pub(super) fn decode_header(&self, header: &[u8]) -> Result<RunRecord, HeaderError> {
+        let is_new_file = header.iter().all(|byte| *byte == 0);
+        if is_new_file {
+            return Ok(RunRecord::NONE);
         }
-        let fields = [
-            (MAGIC.len(), "it is not memring's"),
-            (OWNER_AT, "it has another version of the format"),
-            (SEGMENT_BYTES_AT, "it is of another node or cluster"),
-            (CRC_AT, "it was made for another size"),
+
+        let field_ends = [
+            (MAGIC.len(), HeaderError::Magic),
+            (OWNER_AT, HeaderError::Version),
+            (SEGMENT_BYTES_AT, HeaderError::Owner),
+            (CRC_AT, HeaderError::SegmentSize),
         ];
-        if let Some((_, reason)) = fields.iter().find(|(end, _)| header[..*end] != self.0[..*end]) {
-            return Err(reason);
+        for (end, error) in field_ends {
+            if header[..end] != self.0[..end] {
+                return Err(error);
+            }
         }
+
         let mut rest = &header[CLOSED_AT..];
         if header[CRC_AT..CLOSED_AT] != self.crc_with(rest).to_le_bytes() {
-            return Err(DAMAGED);
+            return Err(HeaderError::Damaged);
         }
-        let (closed, snapshot): (Option<_>, u64) = codec::decode(&mut rest).map_err(|_| DAMAGED)?;
-        Ok((closed.map(|(run, at, flush)| CleanShutdown { run, at, flush }), snapshot))
+
+        let (closed, snapshot): (Option<_>, u64) = codec::decode(&mut rest).map_err(|_| HeaderError::Damaged)?;
+        let closed = closed.map(|(run, at, flush)| CleanShutdown { run, at, flush });
+        Ok(RunRecord { closed, snapshot })
     }
 
     fn crc_with(&self, more: &[u8]) -> u32 {

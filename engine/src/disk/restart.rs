@@ -1,7 +1,6 @@
 //! Keeps the values on a disk across a restart.
 //!
-//! The file consists of *slots*, each with one *segment* of values and a *footer* that lists their keys and metadata
-//! (*stubs*). A *run* is one lifetime of the process. A planned stop rewrites each footer with only the live items.
+//! A planned stop rewrites the [footer](crate::store::disk::footer) of each segment with only the live items.
 //!
 //! A node that was alone also records the stop in the header (`closed`), and its next run trusts the footers, because
 //! no key can have changed meanwhile. In all other cases the values are *unverified*: one is used only if recovery
@@ -10,10 +9,11 @@
 use std::io;
 use std::time::Duration;
 
+use memring_protocol::entry::WallOffset;
 use memring_protocol::key::{PARTITIONS, Partition};
 
-use super::header::{self, CleanShutdown};
-use super::writer::DiskWriter;
+use super::header::{self, CleanShutdown, HeaderError, RunRecord};
+use super::writer::{DiskWriter, Footer};
 use crate::now::Now;
 use crate::store::disk::WriteStream;
 use crate::store::disk::footer::{END_BYTES, SegmentLabel, decode_label};
@@ -34,20 +34,29 @@ pub struct DiskScan {
     pub snapshot: u64,
 }
 
+/// A region with a footer. The one with the oldest segment sorts first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct UsedRegion {
+    segment: u64,
+    region: u32,
+}
+
 impl DiskWriter {
     /// Reads the footers back, before the node has a ring. `keep_going` receives the completed and the total steps. If
     /// it returns false, the result is `None` and the file stays valid for the next run.
     pub fn open(&mut self, now: Now, keep_going: impl FnMut(u64, u64) -> bool) -> Option<DiskScan> {
-        let (closed, snapshot) = self.read_header(now);
-        if !self.begin_run(now) && closed.is_some() {
+        let last_run = self.read_header(now);
+        let is_marked_in_use = self.begin_run(now);
+        if !is_marked_in_use && last_run.closed.is_some() {
             return Some(DiskScan { stays_closed: true, ..DiskScan::default() });
         }
-        let scan = self.read_footers(now, closed, keep_going);
-        if scan.is_none() {
-            // If that fails, the next run starts empty.
-            let _ = self.write(0, &[&self.identity.encode_header(closed, snapshot)]);
-        }
-        scan.map(|scan| DiskScan { snapshot, ..scan })
+
+        let Some(scan) = self.read_footers(now, last_run.closed, keep_going) else {
+            // If the header cannot be put back, the next run starts empty.
+            let _ = self.write_header(last_run);
+            return None;
+        };
+        Some(DiskScan { snapshot: last_run.snapshot, ..scan })
     }
 
     fn read_footers(
@@ -56,15 +65,11 @@ impl DiskWriter {
         closed: Option<CleanShutdown>,
         mut keep_going: impl FnMut(u64, u64) -> bool,
     ) -> Option<DiskScan> {
-        let (store, slots) = (&self.shared.store, self.tier.config.segments);
-        let mut scan = DiskScan { is_trusted: closed.is_some(), ..DiskScan::default() };
-        let mut used = Vec::new();
-        for slot in 0..slots {
-            // The first half of the progress is finding the used slots, and the second half reading their footers.
-            keep_going(slot.into(), 2 * u64::from(slots)).then_some(())?;
-            let end = self.read(self.offset_from_end(slot, END_BYTES), END_BYTES).ok();
-            used.extend(end.filter(|end| *end != [0; END_BYTES]).map(|end| (decode_label(&end).segment, slot)));
-        }
+        // The first half of the progress is finding the used regions, and the second half reading their footers.
+        let regions = self.tier.config.segments;
+        let half = u64::from(regions);
+        let mut used = self.find_used_regions(|done| keep_going(done, 2 * half))?;
+
         // If memory is too small, keep the newest values. Trusted stubs evict earlier ones, so they load oldest first.
         // Unverified values stop at a limit, so they load newest first.
         used.sort_unstable();
@@ -72,61 +77,97 @@ impl DiskWriter {
             Some(closed) => self.shared.restore_flush(closed.flush),
             None => used.reverse(),
         }
-        for (done, &(_, slot)) in (0..).zip(&used) {
-            keep_going(u64::from(slots) + done * u64::from(slots) / used.len() as u64, 2 * u64::from(slots))
-                .then_some(())?;
-            let mut footer = self.read_footer(slot);
-            scan.damaged += u64::from(footer.is_damaged);
-            let SegmentLabel { segment, closed_by, promoted } = footer.label;
-            // After a recorded stop, only the footers that this stop rewrote are free of outdated items.
-            footer.stubs.truncate(match closed {
-                Some(closed) if closed.run == closed_by => usize::MAX,
-                Some(_) => 0,
-                None => store.unverified_max(&self.tier) - scan.count,
-            });
-            let stream = footer.stubs.first().map(|stub| WriteStream { pool: store.pool_of(&stub.key), promoted });
-            let now_s = now.cluster.seconds() as u32;
-            if !stream.is_some_and(|stream| self.tier.lock().space.inherit(segment, slot, stream, now_s)) {
-                self.erase_footer(slot);
-                continue;
+
+        let mut scan = DiskScan { is_trusted: closed.is_some(), ..DiskScan::default() };
+        for (done, next) in (0..).zip(&used) {
+            let progress = half + done * half / used.len() as u64;
+            if !keep_going(progress, 2 * half) {
+                return None;
             }
-            scan.count += footer.stubs.len();
-            match closed {
-                Some(_) => self.shared.restore_stubs(now.cluster, footer.stubs),
-                None => store.add_unverified(&footer.stubs),
-            }
+            self.restore_region(now, next.region, closed, &mut scan);
         }
-        store.sort_unverified();
+
+        self.shared.store.sort_unverified();
         self.tier.lock().stats.damaged += scan.damaged;
-        self.tier.lock().space.use_slots(slots);
+        self.tier.lock().space.use_regions(regions);
         Some(scan)
     }
 
-    /// Returns the last run's shutdown record if its footers can be trusted, and the id of its snapshot.
-    fn read_header(&self, now: Now) -> (Option<CleanShutdown>, u64) {
-        let Ok(header) = self.read(0, header::BYTES) else { return (None, 0) };
+    /// Returns `None` if `keep_going`, which receives the number of searched regions, returns false.
+    fn find_used_regions(&self, mut keep_going: impl FnMut(u64) -> bool) -> Option<Vec<UsedRegion>> {
+        let mut used = Vec::new();
+        for region in 0..self.tier.config.segments {
+            if !keep_going(region.into()) {
+                return None;
+            }
+
+            let Ok(end) = self.read(self.offset_from_end(region, END_BYTES), END_BYTES) else { continue };
+            if end != [0; END_BYTES] {
+                used.push(UsedRegion { segment: decode_label(&end).segment, region });
+            }
+        }
+        Some(used)
+    }
+
+    /// Passes the usable values of a region to the store. Erases its footer if there are none.
+    fn restore_region(&self, now: Now, region: u32, closed: Option<CleanShutdown>, scan: &mut DiskScan) {
+        let store = &self.shared.store;
+        let Footer { label, mut stubs, is_damaged } = self.read_footer(region);
+        scan.damaged += u64::from(is_damaged);
+
+        match closed {
+            // After a recorded stop, only the footers that this stop rewrote are free of outdated items.
+            Some(closed) if closed.run == label.closed_by => {}
+            Some(_) => stubs.clear(),
+            None => stubs.truncate(store.unverified_max(&self.tier) - scan.count),
+        }
+        let Some(first) = stubs.first() else { return self.erase_footer(region) };
+
+        let stream = WriteStream { pool: store.pool_of(&first.key), promoted: label.promoted };
+        let now_s = now.cluster.seconds() as u32;
+        let is_registered = self.tier.lock().space.inherit(label.segment, region, stream, now_s);
+        if !is_registered {
+            return self.erase_footer(region);
+        }
+
+        scan.count += stubs.len();
+        match closed {
+            Some(_) => self.shared.restore_stubs(now.cluster, stubs),
+            None => store.add_unverified(&stubs),
+        }
+    }
+
+    /// Returns the last run's record, or [`RunRecord::NONE`] if it cannot be trusted.
+    fn read_header(&self, now: Now) -> RunRecord {
+        let Ok(header) = self.read(0, header::BYTES) else { return RunRecord::NONE };
+
         let is_old = |closed: CleanShutdown| {
             let age = Duration::from_millis(now.cluster.0.abs_diff(closed.at.0));
             self.shared.settings().remove_after.is_some_and(|age_max| age > age_max)
         };
         let reason = match self.identity.decode_header(&header) {
-            Ok((Some(closed), _)) if is_old(closed) => "it is older than --remove-after",
-            Ok(read) => return read,
+            Ok(last_run) if last_run.closed.is_some_and(is_old) => HeaderError::TooOld,
+            Ok(last_run) => return last_run,
             Err(reason) => reason,
         };
+
         tracing::warn!("not trusting {}: {reason}", self.file.name());
-        (None, 0)
+        RunRecord::NONE
     }
 
     /// Records, at a planned stop, which snapshot this run wrote beside the file. Any later run erases the record.
     pub fn record_snapshot(&self, snapshot: u64) -> io::Result<()> {
-        self.write(0, &[&self.identity.encode_header(None, snapshot)])
+        self.write_header(RunRecord { closed: None, snapshot })
     }
 
     /// Writes the values that are only in memory, at a planned stop after all changes have ceased. `keep_going`
     /// receives the completed and the total steps, and returns false to stop.
     pub fn write_out(&mut self, now: Now, mut keep_going: impl FnMut(u64, u64) -> bool) {
-        for partition in Partition::all().take_while(|at| keep_going(at.index() as u64, PARTITIONS.into())) {
+        for partition in Partition::all() {
+            if !keep_going(partition.index() as u64, PARTITIONS.into()) {
+                return;
+            }
+
             self.shared.store.write_out(now.cluster, &self.tier, partition);
             if self.tier.lock().has_work() {
                 self.work(now);
@@ -138,35 +179,49 @@ impl DiskWriter {
     /// because `keep_going` returned false.
     pub fn close(mut self, now: Now, mut keep_going: impl FnMut(u64, u64) -> bool) -> io::Result<usize> {
         self.flush(now);
+
         // A node that has handed off its partitions, or has not recovered them yet, will need values that are not in
         // its store.
         if self.shared.topology().me().is_none() || !self.shared.is_synced() {
             return Ok(0);
         }
-        // The run's id must not be 0, which means "not closed". Times are saved by the wall clock, with which the next
-        // run begins. `ahead` is that clock's offset from cluster time.
-        let (run, ahead) = (self.shared.settings().seed | 1, self.shared.wall_ahead());
+
+        // The run's id must not be 0, which means "not closed".
+        let run = self.shared.settings().seed | 1;
+        // Times are saved by the wall clock, with which the next run begins.
+        let ahead = self.shared.wall_ahead();
         if self.shared.is_only_member() {
             let closed = CleanShutdown { run, at: ahead.to_wall(now.cluster), flush: self.shared.flush_state() };
-            self.write(0, &[&self.identity.encode_header(Some(closed), 0)])?;
+            self.write_header(RunRecord { closed: Some(closed), snapshot: 0 })?;
         }
+
         let mut numbers = self.tier.lock().space.numbers();
         let all = numbers.len() as u64;
         while keep_going(all - numbers.len() as u64, all)
             && let Some(number) = numbers.pop()
         {
-            let segment = self.tier.lock().space.segment(number).expect("only the writer removes segments");
-            let written = self.read_footer(segment.slot).stubs;
-            let own = written.iter().filter(|stub| stub.at.addr.segment() == number);
-            let mut stubs: Vec<_> = own.filter_map(|stub| self.shared.store.current_stub(now.cluster, stub)).collect();
-            stubs.iter_mut().for_each(|stub| stub.item.expiry = stub.item.expiry.on_wall(ahead));
-            if stubs.is_empty() {
-                self.erase_footer(segment.slot);
-            } else {
-                let label = SegmentLabel { segment: number, closed_by: run, promoted: segment.stream.promoted };
-                self.write_block(segment.slot, self.new_chain(segment.slot), label, &stubs)?;
-            }
+            self.rewrite_footer(now, number, run, ahead)?;
         }
         Ok(numbers.len())
+    }
+
+    /// Replaces the footer of a segment by one that lists only its live items, and names `run` as having closed it.
+    fn rewrite_footer(&self, now: Now, number: u64, run: u64, ahead: WallOffset) -> io::Result<()> {
+        let segment = self.tier.lock().space.segment(number).expect("only the writer removes segments");
+        let written = self.read_footer(segment.region).stubs;
+        let own = written.iter().filter(|stub| stub.at.addr.segment() == number);
+        let mut stubs: Vec<_> = own.filter_map(|stub| self.shared.store.current_stub(now.cluster, stub)).collect();
+        if stubs.is_empty() {
+            self.erase_footer(segment.region);
+            return Ok(());
+        }
+
+        for stub in &mut stubs {
+            stub.item.expiry = stub.item.expiry.on_wall(ahead);
+        }
+
+        let label = SegmentLabel { segment: number, closed_by: run, promoted: segment.stream.promoted };
+        self.write_block(segment.region, self.new_chain(segment.region), label, &stubs)?;
+        Ok(())
     }
 }

@@ -1,7 +1,7 @@
 //! Writes a disk's pending values with their footers, and handles write failures.
 //!
-//! The file consists of *slots*, each with one *segment* of values. Its *footer* lists their keys and metadata
-//! (*stubs*) in a *chain* of blocks. Values are not synced: checksums detect what a power failure lost.
+//! Each write adds one block to its segment's [`FooterChain`]. Values are not synced: checksums detect what a power
+//! failure lost.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::file::DiskFile;
-use super::header::FileIdentity;
+use super::header::{FileIdentity, RunRecord};
 use crate::now::{Mono, Now};
 use crate::state::Shared;
 use crate::store::DiskTier;
@@ -35,8 +35,9 @@ pub struct DiskWriter {
     pub(super) chains: BTreeMap<u64, FooterChain>,
     /// When to retry, while writes are failing.
     retry_at: Option<Mono>,
+    /// When to use all regions again, after the file system was full.
     grow_at: Option<Mono>,
-    /// The first slot that the file system had no space for, until the file has grown into it.
+    /// The first region that the file system had no space for, until the file has grown into it.
     full_from: Option<u32>,
 }
 
@@ -57,89 +58,117 @@ impl DiskWriter {
 
     /// Writes all pending values. Returns false if the disk is failing.
     pub(super) fn flush(&mut self, now: Now) -> bool {
-        // The file system was full a while ago. Allow all slots again, to find out whether it has space now.
+        // The file system was full a while ago. Allow all regions again, to find out whether it has space now.
         if self.grow_at.take_if(|at| *at <= now.mono).is_some() {
-            self.tier.lock().space.slots_end = u32::MAX;
+            self.tier.lock().space.allow_all_regions();
         }
         if self.retry_at.is_some_and(|at| at <= now.mono) {
             self.begin_run(now);
         }
+
         let pending = self.tier.lock().pending();
         for stubs in pending.chunk_by(|one, next| one.at.addr.segment() == next.at.addr.segment()) {
             if let Err(error) = self.write_values(now, stubs) {
                 self.fail(now, &error);
                 // Moving without a value evicts the item.
-                stubs.iter().for_each(|stub| self.shared.store.move_value(now.cluster, stub, None));
+                for stub in stubs {
+                    self.shared.store.move_value(now.cluster, stub, None);
+                }
             }
             self.tier.lock().complete(stubs);
         }
+
         self.retry_at.is_none()
     }
 
     /// Durably marks the file as in use in its header. Returns false if that write fails.
     pub(super) fn begin_run(&mut self, now: Now) -> bool {
-        match self.write(0, &[&self.identity.encode_header(None, 0)]).and_then(|()| self.file.sync()) {
-            Ok(()) if self.retry_at.take().is_some() => {
-                self.tier.lock().stats.failing = 0;
-                tracing::info!("{} takes values again", self.file.name());
-            }
-            Ok(()) => {}
-            Err(error) => self.fail(now, &error),
+        if let Err(error) = self.write_header(RunRecord::NONE).and_then(|()| self.file.sync()) {
+            self.fail(now, &error);
+            return false;
         }
-        self.retry_at.is_none()
+
+        let was_failing = self.retry_at.take().is_some();
+        if was_failing {
+            self.tier.lock().stats.failing = 0;
+            tracing::info!("{} takes values again", self.file.name());
+        }
+        true
+    }
+
+    pub(super) fn write_header(&self, record: RunRecord) -> io::Result<()> {
+        self.write(0, &[&self.identity.encode_header(record)])
     }
 
     /// Writes contiguous values of one segment, and then their stubs.
     fn write_values(&mut self, now: Now, stubs: &[Stub]) -> io::Result<()> {
-        let (number, offset) = (stubs[0].at.addr.segment(), stubs[0].at.addr.offset());
+        let first = stubs[0].at.addr;
+        let number = first.segment();
         let segment = self.tier.lock().space.segment(number).expect("a segment is written before it goes");
+        let region = segment.region;
+
+        let offset = self.tier.config.start_of(region) + u64::from(first.offset());
         let trailers: Vec<_> = stubs.iter().map(|stub| stub.read().trailer(&stub.item.value)).collect();
-        let parts = stubs.iter().zip(&trailers).flat_map(|(stub, trailer)| [&stub.item.value[..], trailer]);
-        let chain = self.chains.get(&number).copied().unwrap_or(self.new_chain(segment.slot));
+        let parts: Vec<_> =
+            stubs.iter().zip(&trailers).flat_map(|(stub, trailer)| [&stub.item.value[..], trailer]).collect();
+
+        let chain = self.chains.get(&number).copied().unwrap_or(self.new_chain(region));
         let label = SegmentLabel { segment: number, closed_by: 0, promoted: segment.stream.promoted };
-        let written = self
-            .write(self.tier.config.start_of(segment.slot) + u64::from(offset), &parts.collect::<Vec<_>>())
-            .and_then(|()| self.write_block(segment.slot, chain, label, stubs));
+        let written = self.write(offset, &parts).and_then(|()| self.write_block(region, chain, label, stubs));
         if written.as_ref().is_err_and(is_out_of_space) {
-            // Slots are used in ascending order, so the file system has already allocated the lower ones.
-            let mut state = self.tier.lock();
-            state.space.slots_end = state.space.slots_end.min(segment.slot);
-            state.space.seal(number);
-            (state.stats.full, self.full_from) = (1, Some(state.space.slots_end));
-            self.grow_at = Some(now.mono.after(GROW_AFTER));
-        } else if written.is_ok()
-            && self.grow_at.is_none()
-            && self.full_from.take_if(|from| *from <= segment.slot).is_some()
-        {
-            self.tier.lock().stats.full = 0;
+            self.stop_growing(now, number, region);
         }
         self.chains.insert(number, written?);
+
+        let has_grown = self.grow_at.is_none() && self.full_from.is_some_and(|from| from <= region);
+        if has_grown {
+            self.full_from = None;
+            self.tier.lock().stats.full = 0;
+        }
         Ok(())
     }
 
-    pub(super) fn new_chain(&self, slot: u32) -> FooterChain {
-        FooterChain::new(self.identity.seed(slot))
+    /// Closes a segment for which the file system has no space, and uses only lower regions for a while. Regions are
+    /// used in ascending order, so the file system has already allocated those.
+    fn stop_growing(&mut self, now: Now, segment: u64, region: u32) {
+        let mut state = self.tier.lock();
+        let first_excluded = state.space.exclude_regions_from(region);
+        state.space.seal(segment);
+        state.stats.full = 1;
+
+        self.full_from = Some(first_excluded);
+        self.grow_at = Some(now.mono.after(GROW_AFTER));
     }
 
+    pub(super) fn new_chain(&self, region: u32) -> FooterChain {
+        FooterChain::new(self.identity.seed(region))
+    }
+
+    /// Adds a block to a region's footer, and returns the chain that includes it.
     pub(super) fn write_block(
         &self,
-        slot: u32,
+        region: u32,
         mut chain: FooterChain,
         label: SegmentLabel,
         stubs: &[Stub],
     ) -> io::Result<FooterChain> {
         let block = chain.write(label, stubs);
-        self.write(self.offset_from_end(slot, chain.len + END_BYTES), &[&block]).map(|()| chain)
+        self.write(self.offset_from_end(region, chain.len + END_BYTES), &[&block])?;
+        Ok(chain)
     }
 
-    /// Marks a slot as empty for the next run. A failure is harmless: the next run does not trust the old footer.
-    pub(super) fn erase_footer(&self, slot: u32) {
-        let _ = self.write(self.offset_from_end(slot, END_BYTES), &[&[0; END_BYTES]]);
+    /// Marks a region as empty for the next run. A failure is harmless: the next run does not trust the old footer.
+    pub(super) fn erase_footer(&self, region: u32) {
+        let _ = self.write(self.offset_from_end(region, END_BYTES), &[&[0; END_BYTES]]);
     }
 
-    pub(super) fn read_footer(&self, slot: u32) -> Footer {
-        let (mut footer, mut chain, mut last) = (Footer::default(), self.new_chain(slot), Vec::new());
+    pub(super) fn read_footer(&self, region: u32) -> Footer {
+        let mut footer = Footer::default();
+        let mut chain = self.new_chain(region);
+        // The last bytes of the region, as far as they have been read.
+        let mut last = Vec::new();
         let segment_bytes = self.tier.config.segment_bytes;
+
         loop {
             match chain.read(self.tier.number, &last) {
                 FooterRead::Block(label, stubs) => {
@@ -149,24 +178,28 @@ impl DiskWriter {
                 FooterRead::Needs(len) if len <= segment_bytes => {
                     // Read ahead, and four times as much each time, so that a long footer takes few reads.
                     let len = (len + END_BYTES).max(4 * last.len()).max(FOOTER_READ_BYTES).min(segment_bytes);
-                    let Ok(more) = self.read(self.offset_from_end(slot, len), len) else { break };
+                    let Ok(more) = self.read(self.offset_from_end(region, len), len) else { break };
                     last = more;
                 }
                 FooterRead::Needs(_) | FooterRead::Damaged => break,
                 FooterRead::End => return footer,
             }
         }
+
         Footer { is_damaged: true, ..footer }
     }
 
-    /// Returns the file offset of the last `len` bytes of a slot.
-    pub(super) fn offset_from_end(&self, slot: u32, len: usize) -> u64 {
-        self.tier.config.start_of(slot + 1) - len as u64
+    /// Returns the file offset of the last `len` bytes of a region.
+    pub(super) fn offset_from_end(&self, region: u32, len: usize) -> u64 {
+        self.tier.config.start_of(region + 1) - len as u64
     }
 
     pub(super) fn read(&self, offset: u64, len: usize) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(len);
-        self.file.read(offset, len, &mut bytes).inspect_err(|_| self.tier.lock().stats.failed_reads += 1)?;
+        if let Err(error) = self.file.read(offset, len, &mut bytes) {
+            self.tier.lock().stats.failed_reads += 1;
+            return Err(error);
+        }
         Ok(bytes)
     }
 
@@ -176,15 +209,20 @@ impl DiskWriter {
         Ok(())
     }
 
+    /// Stops admitting values until a retry succeeds.
     fn fail(&mut self, now: Now, error: &io::Error) {
-        if self.retry_at.replace(now.mono.after(RETRY_AFTER)).is_none() {
+        let was_failing = self.retry_at.is_some();
+        self.retry_at = Some(now.mono.after(RETRY_AFTER));
+        if !was_failing {
             tracing::warn!(
                 "cannot write to {}: {error}; values that do not fit in memory are evicted",
                 self.file.name()
             );
         }
+
         let stats = &mut self.tier.lock().stats;
-        (stats.failing, stats.failed_writes) = (1, stats.failed_writes + 1);
+        stats.failing = 1;
+        stats.failed_writes += 1;
     }
 }
 

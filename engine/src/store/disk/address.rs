@@ -24,18 +24,19 @@ pub(crate) struct DiskAddr(pub(crate) u64);
 
 impl DiskAddr {
     /// No segment has this number, or a higher one.
-    pub(crate) const SEGMENTS_END: u64 = 1 << SEGMENT_BITS;
+    pub(super) const SEGMENTS_END: u64 = 1 << SEGMENT_BITS;
 
-    pub(crate) fn new(disk: u8, segment: u64, offset: u32) -> Self {
-        Self((u64::from(disk) << SEGMENT_BITS | segment) << OFFSET_BITS | u64::from(offset))
+    pub(super) fn new(disk: u8, segment: u64, offset: u32) -> Self {
+        let disk_and_segment = (u64::from(disk) << SEGMENT_BITS) | segment;
+        Self((disk_and_segment << OFFSET_BITS) | u64::from(offset))
     }
 
-    pub(crate) fn disk(self) -> usize {
+    pub(super) fn disk(self) -> usize {
         (self.0 >> (SEGMENT_BITS + OFFSET_BITS)) as usize
     }
 
     pub(crate) fn segment(self) -> u64 {
-        self.0 >> OFFSET_BITS & (Self::SEGMENTS_END - 1)
+        (self.0 >> OFFSET_BITS) & (Self::SEGMENTS_END - 1)
     }
 
     pub(crate) fn offset(self) -> u32 {
@@ -43,6 +44,7 @@ impl DiskAddr {
     }
 }
 
+/// The place of a value on a disk.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct Extent {
     pub(crate) addr: DiskAddr,
@@ -68,6 +70,7 @@ pub(crate) struct Stub {
 }
 
 impl Stub {
+    /// Returns the request that reads its value.
     pub(crate) fn read(&self) -> DiskRead {
         DiskRead::new(self.at, &self.key, self.item.cas)
     }
@@ -106,6 +109,7 @@ impl DiskRead {
         let mut crc = Hasher::new_with_initial(self.key_crc);
         crc.update(value);
         let addr = DiskAddr::new(0, self.at.addr.segment(), self.at.addr.offset());
+
         let mut trailer = [0; TRAILER_BYTES];
         trailer[..8].copy_from_slice(&addr.0.to_le_bytes());
         trailer[8..].copy_from_slice(&crc.finalize().to_le_bytes());

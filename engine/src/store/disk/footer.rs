@@ -1,4 +1,4 @@
-//! The footer of a segment (a fixed-size part of a disk's file): the *stubs*, or keys and metadata, of its values.
+//! The footer of a segment on disk, which lists the [`Stub`] of each of its values.
 //!
 //! It grows from the segment's end towards the values, by one block for each write, so a crash loses only the last
 //! write and not the open segment. Each checksum continues the previous one. The first starts from a seed derived from
@@ -23,6 +23,10 @@ use super::address::{DiskAddr, Extent, OFFSET_BITS, Stub};
 /// Bytes of a block after its stubs.
 pub(crate) const END_BYTES: usize = 25;
 
+/// A block ends with the length of its stubs and its checksum.
+const LEN_BYTES: usize = 4;
+const CRC_BYTES: usize = 4;
+
 /// Bytes of a stub before its key.
 const STUB_BYTES: usize = 46;
 
@@ -44,6 +48,7 @@ pub(crate) struct FooterChain {
     crc: u32,
 }
 
+/// The result of one step through a footer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum FooterRead {
     Block(SegmentLabel, Vec<Stub>),
@@ -72,12 +77,16 @@ impl FooterChain {
     pub(crate) fn write(&mut self, label: SegmentLabel, stubs: &[Stub]) -> Vec<u8> {
         // The leading zeros mark the end of the footer. The next block overwrites them, and the checksum omits them.
         let mut bytes = vec![0; END_BYTES];
-        stubs.iter().for_each(|stub| encode_stub(stub, &mut bytes));
+        for stub in stubs {
+            encode_stub(stub, &mut bytes);
+        }
         let stubs_len = bytes.len() - END_BYTES;
+
         bytes.put_u64_le(label.segment);
         bytes.put_u64_le(label.closed_by);
         bytes.put_u8(label.promoted.into());
         bytes.put_u32_le(stubs_len as u32);
+
         *self = self.extended(&bytes[END_BYTES..]);
         bytes.put_u32_le(self.crc);
         bytes
@@ -90,19 +99,28 @@ impl FooterChain {
         if *end == [0; END_BYTES] {
             return FooterRead::End;
         }
-        // The last 8 bytes of a block are the length of its stubs and its checksum.
-        let (label, mut fields) = (decode_label(end), &end[END_BYTES - 8..]);
-        let (len, crc) = (fields.get_u32_le() as usize + END_BYTES, fields.get_u32_le());
-        let Some(start) = rest.len().checked_sub(len) else { return FooterRead::Needs(self.len + len) };
-        let extended = self.extended(&rest[start..rest.len() - 4]);
+
+        let label = decode_label(end);
+        let mut fields = &end[END_BYTES - LEN_BYTES - CRC_BYTES..];
+        let stubs_len = fields.get_u32_le() as usize;
+        let crc = fields.get_u32_le();
+
+        let block_len = stubs_len + END_BYTES;
+        let Some(start) = rest.len().checked_sub(block_len) else { return FooterRead::Needs(self.len + block_len) };
+        let block = &rest[start..];
+
+        let extended = self.extended(&block[..block_len - CRC_BYTES]);
         if extended.crc != crc || label.segment >= DiskAddr::SEGMENTS_END {
             return FooterRead::Damaged;
         }
-        let (mut bytes, mut stubs) = (Bytes::copy_from_slice(&rest[start..rest.len() - END_BYTES]), Vec::new());
+
+        let mut bytes = Bytes::copy_from_slice(&block[..stubs_len]);
+        let mut stubs = Vec::new();
         while !bytes.is_empty() {
             let Some(stub) = decode_stub(&mut bytes, disk, label.segment) else { return FooterRead::Damaged };
             stubs.push(stub);
         }
+
         *self = extended;
         FooterRead::Block(label, stubs)
     }
@@ -111,7 +129,7 @@ impl FooterChain {
     fn extended(self, block: &[u8]) -> Self {
         let mut crc = Hasher::new_with_initial(self.crc);
         crc.update(block);
-        Self { len: self.len + block.len() + 4, crc: crc.finalize() }
+        Self { len: self.len + block.len() + CRC_BYTES, crc: crc.finalize() }
     }
 }
 
@@ -130,12 +148,25 @@ fn decode_stub(bytes: &mut Bytes, disk: u8, segment: u64) -> Option<Stub> {
     if bytes.len() < STUB_BYTES + usize::from(bytes[0]) {
         return None;
     }
-    let (key_len, marks) = (bytes.get_u8(), ItemMarks::from_bits(bytes.get_u8())?);
-    let (offset, value_len, flags) = (bytes.get_u32_le(), bytes.get_u32_le(), bytes.get_u32_le());
+
+    let key_len = bytes.get_u8();
+    let marks = ItemMarks::from_bits(bytes.get_u8())?;
+    let offset = bytes.get_u32_le();
+    let value_len = bytes.get_u32_le();
+    let flags = bytes.get_u32_le();
     let version = Version { ballot: Ballot(bytes.get_u64_le()), stamp: Stamp(bytes.get_u64_le()) };
-    let (cas, expiry) = (bytes.get_u64_le(), bytes.get_u64_le());
-    let expiry = if expiry == 0 { Expiry::NEVER } else { Expiry::at_millis(expiry) };
-    (value_len > 0 && offset.checked_add(value_len)? < 1 << OFFSET_BITS).then(|| Stub {
+    let cas = bytes.get_u64_le();
+    let expiry = match bytes.get_u64_le() {
+        0 => Expiry::NEVER,
+        millis => Expiry::at_millis(millis),
+    };
+
+    let value_end = offset.checked_add(value_len)?;
+    if value_len == 0 || value_end >= 1 << OFFSET_BITS {
+        return None;
+    }
+
+    Some(Stub {
         key: bytes.split_to(key_len.into()),
         version,
         item: Item { value: Bytes::new(), flags, cas, expiry, marks },

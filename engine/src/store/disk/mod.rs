@@ -2,11 +2,17 @@
 //! run.
 //!
 //! ```text
-//! file     [ segment | segment | … ]                       equal slots, used in any order
-//! segment  [ header | value value … →    ← … footer ]      only the first slot uses its header
+//! file     [ region | region | … ]                         of equal size, used in any order; each holds one segment
+//! segment  [ header | value value … →    ← … footer ]      only the first region uses its header
 //! ```
 //!
-//! Shards keep the addresses of the values, and `crate::disk` does the I/O.
+//! This folder must not know records or shards, which keep the addresses of the values. `crate::disk` does the I/O.
+//!
+//! - `tier`: the shared state of one disk, with admission and the pending writes; start here
+//! - `space`: where the next value goes, and which segment is freed next
+//! - `address`, `footer`: the formats of a value, and of a segment's list of values
+//! - `unverified`: the values of an earlier run that may be outdated
+//! - `stats`: the statistics
 
 mod address;
 pub(crate) mod footer;
@@ -15,10 +21,11 @@ mod stats;
 mod tier;
 mod unverified;
 
-pub(crate) use self::address::{DiskAddr, Extent, Stub};
+pub(crate) use self::address::Stub;
+pub(super) use self::address::{DiskAddr, Extent};
 pub use self::address::{DiskRead, LoadOutcome};
 pub(crate) use self::space::{HEADER_BYTES, Victim, WriteStream};
 pub use self::stats::DiskStats;
 pub use self::tier::{DiskConfig, DiskTier};
-pub(crate) use self::tier::{Disks, ValueLocation, WriteReason};
-pub(crate) use self::unverified::UnverifiedValue;
+pub(super) use self::tier::{Disks, ValueLocation, WriteReason};
+pub(super) use self::unverified::UnverifiedValue;

@@ -1,12 +1,9 @@
 //! Space management of one disk: where the next value is written, and which segment is freed next.
 //!
-//! The file consists of equal *slots*. A *segment* is one filling of a slot, with a number that is never reused. To
-//! free space, one segment, the *victim*, is *cleaned*: its values are moved or evicted, and its slot becomes free.
-//!
-//! A *pool* holds the items of one namespace, which may have a minimum and a maximum (its *share*). Each pool writes
-//! two *streams*: values that were read (*promoted*), and the others. A segment holds one stream, so the choice of the
-//! victim enforces the shares without rewriting anything. Segments of unread values are freed first. When only promoted
-//! ones are left, unread values are not admitted.
+//! Each pool of items writes two [streams](WriteStream): values that were read (*promoted*), and the others. A
+//! [`DiskSegment`] holds one stream, so the choice of the [`Victim`] enforces each pool's [`MemoryShare`] without
+//! rewriting anything. Segments of unread values are freed first. When only promoted ones are left, unread values are
+//! not admitted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,9 +29,10 @@ pub(crate) struct WriteStream {
     pub(crate) promoted: bool,
 }
 
+/// The file consists of equal *regions*. A segment is one filling of a region, with a number that is never reused.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DiskSegment {
-    pub(crate) slot: u32,
+    pub(crate) region: u32,
     pub(crate) stream: WriteStream,
     /// Bytes of the values that are still referenced.
     pub(super) live: usize,
@@ -50,10 +48,17 @@ struct OpenSegment {
     remaining: usize,
 }
 
+/// The place that [`DiskSpace::allocate`] has given to a value.
+pub(super) struct Allocation {
+    pub(super) segment: u64,
+    pub(super) offset: u32,
+}
+
+/// The segment to *clean*: its values are moved or evicted, and its region becomes free.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Victim {
     pub(crate) number: u64,
-    pub(crate) slot: u32,
+    pub(crate) region: u32,
     /// Whether it was chosen because it is mostly garbage.
     pub(crate) is_sparse: bool,
 }
@@ -63,20 +68,30 @@ pub(crate) struct DiskSpace {
     /// By segment number, so the oldest comes first.
     pub(super) segments: BTreeMap<u64, DiskSegment>,
     open: LiteMap<WriteStream, OpenSegment>,
+    /// The regions without a segment.
     free: BTreeSet<u32>,
-    /// The file system has no space for the slots from this one on.
-    pub(crate) slots_end: u32,
+    /// The file system has no space for the regions from this one on.
+    regions_end: u32,
     next_number: u64,
+    /// The number of the current victim.
     cleaning: Option<u64>,
     /// Pools that admit only promoted values.
     promoted_only: BTreeSet<usize>,
 }
 
 impl DiskSpace {
-    /// Creates a space without slots. [`DiskSpace::use_slots`] adds them.
+    /// Creates a space without regions. [`DiskSpace::use_regions`] adds them.
     pub(super) fn new(segment_bytes: usize) -> Self {
-        let (segments, open, free, promoted_only) = Default::default();
-        Self { segment_bytes, segments, open, free, slots_end: u32::MAX, next_number: 0, cleaning: None, promoted_only }
+        Self {
+            segment_bytes,
+            segments: BTreeMap::new(),
+            open: LiteMap::new(),
+            free: BTreeSet::new(),
+            regions_end: u32::MAX,
+            next_number: 0,
+            cleaning: None,
+            promoted_only: BTreeSet::new(),
+        }
     }
 
     /// Returns the bytes of a segment that are available for values and their stubs.
@@ -84,18 +99,29 @@ impl DiskSpace {
         self.segment_bytes - HEADER_BYTES - END_BYTES
     }
 
-    /// Registers a segment, such as one of an earlier run. Returns false if its number is in use in another slot.
-    pub(crate) fn inherit(&mut self, number: u64, slot: u32, stream: WriteStream, now_s: u32) -> bool {
+    /// Registers a segment, such as one of an earlier run. Returns false if its number is in use in another region.
+    pub(crate) fn inherit(&mut self, number: u64, region: u32, stream: WriteStream, now_s: u32) -> bool {
         self.next_number = self.next_number.max(number + 1);
-        self.segments.entry(number).or_insert(DiskSegment { slot, stream, live: 0, used_at_s: now_s }).slot == slot
+        let segment = self.segments.entry(number).or_insert(DiskSegment { region, stream, live: 0, used_at_s: now_s });
+        segment.region == region
     }
 
-    /// Makes those of the first `slots` slots available that hold no segment.
-    pub(crate) fn use_slots(&mut self, slots: u32) {
-        self.free = (0..slots).collect();
+    /// Makes those of the first `regions` regions available that hold no segment.
+    pub(crate) fn use_regions(&mut self, regions: u32) {
+        self.free = (0..regions).collect();
         for segment in self.segments.values() {
-            self.free.remove(&segment.slot);
+            self.free.remove(&segment.region);
         }
+    }
+
+    /// Opens no more segments from `region` on. Returns the first region that is excluded, which may be a lower one.
+    pub(crate) fn exclude_regions_from(&mut self, region: u32) -> u32 {
+        self.regions_end = self.regions_end.min(region);
+        self.regions_end
+    }
+
+    pub(crate) fn allow_all_regions(&mut self) {
+        self.regions_end = u32::MAX;
     }
 
     pub(crate) fn segment(&self, number: u64) -> Option<DiskSegment> {
@@ -110,28 +136,42 @@ impl DiskSpace {
         stream.promoted || !self.promoted_only.contains(&stream.pool)
     }
 
-    /// Allocates `len` bytes for a value and `footer` bytes in the footer. Returns segment and offset, or `None` if no
-    /// slot is free.
+    /// Allocates `len` bytes for a value and `footer` bytes in the footer. Returns `None` if no region is free.
     pub(super) fn allocate(
         &mut self,
         stream: WriteStream,
         len: usize,
         footer: usize,
         now_s: u32,
-    ) -> Option<(u64, u32)> {
+    ) -> Option<Allocation> {
         if self.open.get(&stream).is_none_or(|open| open.remaining < len + footer) {
-            let slot =
-                *self.free.range(..self.slots_end).next().filter(|_| self.next_number < DiskAddr::SEGMENTS_END)?;
-            self.free.remove(&slot);
-            let open = OpenSegment { number: self.next_number, offset: HEADER_BYTES, remaining: self.capacity() };
-            self.open.insert(stream, open);
-            self.inherit(self.next_number, slot, stream, now_s);
+            self.open_segment(stream, now_s)?;
         }
+
         let open = self.open.get_mut(&stream).expect("it was opened");
+        let offset = open.offset as u32;
+        open.offset += len;
+        open.remaining -= len + footer;
+
         let segment = self.segments.get_mut(&open.number).expect("an open segment is there");
-        (segment.live, segment.used_at_s) = (segment.live + len, now_s);
-        (open.offset, open.remaining) = (open.offset + len, open.remaining - len - footer);
-        Some((open.number, (open.offset - len) as u32))
+        segment.live += len;
+        segment.used_at_s = now_s;
+        Some(Allocation { segment: open.number, offset })
+    }
+
+    /// Continues a stream in the lowest free region. Returns `None` if regions or segment numbers have run out.
+    fn open_segment(&mut self, stream: WriteStream, now_s: u32) -> Option<()> {
+        let region = *self.free.range(..self.regions_end).next()?;
+        let number = self.next_number;
+        if number >= DiskAddr::SEGMENTS_END {
+            return None;
+        }
+
+        self.free.remove(&region);
+        self.open.insert(stream, OpenSegment { number, offset: HEADER_BYTES, remaining: self.capacity() });
+        let is_registered = self.inherit(number, region, stream, now_s);
+        debug_assert!(is_registered, "the number of a segment is never reused");
+        Some(())
     }
 
     /// Returns whether a value's segment exists and is not being cleaned.
@@ -141,11 +181,15 @@ impl DiskSpace {
 
     /// Counts one more reference to a value, so that its bytes are live. [`DiskSpace::release`] undoes that.
     pub(crate) fn retain(&mut self, at: Extent) {
-        self.segments.entry(at.addr.segment()).and_modify(|segment| segment.live += at.len());
+        if let Some(segment) = self.segments.get_mut(&at.addr.segment()) {
+            segment.live += at.len();
+        }
     }
 
     pub(crate) fn release(&mut self, at: Extent) {
-        self.segments.entry(at.addr.segment()).and_modify(|segment| segment.live -= at.len());
+        if let Some(segment) = self.segments.get_mut(&at.addr.segment()) {
+            segment.live -= at.len();
+        }
     }
 
     /// Closes a segment for further values.
@@ -157,60 +201,108 @@ impl DiskSpace {
     /// `shares` are the pools' shares in bytes of this disk. Unless a pool is above its maximum, a segment with fewer
     /// live bytes than `sparse_below` is chosen first.
     pub(crate) fn next_victim(&mut self, shares: &[MemoryShare], sparse_below: usize, now_s: u32) -> Option<Victim> {
-        let (pools, sparse) = self.usage(shares.len(), sparse_below, now_s);
-        let free = self.free.range(..self.slots_end).take(FREE_MIN + 1).count();
-        let above_max = |pool: usize, more: usize| (pools[pool].bytes + more).saturating_sub(shares[pool].max);
-        // The victim pool is the one furthest above its maximum, or else furthest above its minimum.
-        let rank = |pool: &usize| (above_max(*pool, 0), pools[*pool].bytes as i64 - shares[*pool].min as i64);
-        let victim_pool = (0..pools.len()).filter(|pool| pools[*pool].next_to_free.is_some()).max_by_key(rank);
-        // A pool admits no unread values if it would have to free a recently read, promoted (*hot*) segment for them.
-        let is_promoted_only = |pool: &usize| {
-            let must_shrink = (free <= FREE_MIN && sparse.is_none() && victim_pool == Some(*pool))
-                || above_max(*pool, self.segment_bytes) > 0;
-            must_shrink && pools[*pool].next_to_free.is_some_and(|(is_hot, _)| is_hot)
+        let DiskUsage { pools, sparse } = self.usage(shares, sparse_below, now_s);
+        let free = self.free.range(..self.regions_end).take(FREE_MIN + 1).count();
+
+        let shrinkable = (0..pools.len()).filter(|&pool| pools[pool].next_to_free.is_some());
+        let victim_pool = shrinkable.max_by_key(|&pool| pools[pool].rank());
+
+        // A pool admits no unread values if it would have to free a hot segment for them.
+        let is_full = free <= FREE_MIN && sparse.is_none();
+        let is_promoted_only = |&pool: &usize| {
+            let must_shrink = (is_full && victim_pool == Some(pool)) || pools[pool].excess(self.segment_bytes) > 0;
+            must_shrink && pools[pool].next_to_free.is_some_and(|next| next.is_hot)
         };
         self.promoted_only = (0..pools.len()).filter(is_promoted_only).collect();
-        let candidate = victim_pool.and_then(|pool| pools[pool].next_to_free).map(|(_, number)| number);
-        // A pool above its maximum always gives up a segment. Otherwise one is freed only if too few slots are free.
-        let number = match victim_pool {
-            Some(pool) if above_max(pool, 0) > 0 => candidate,
-            _ if free >= FREE_MIN => None,
-            // With more streams than slots, all segments may be open. Then the oldest is freed.
-            _ => sparse.or(candidate).or(self.segments.keys().next().copied().filter(|_| free == 0)),
-        }?;
+
+        // A pool above its maximum always gives up a segment. Otherwise one is freed only if too few regions are free.
+        let candidate = victim_pool.and_then(|pool| pools[pool].next_to_free).map(|next| next.number);
+        let number = if victim_pool.is_some_and(|pool| pools[pool].excess(0) > 0) {
+            candidate?
+        } else if free >= FREE_MIN {
+            return None;
+        } else if free > 0 {
+            sparse.or(candidate)?
+        } else {
+            // With more streams than regions, all segments may be open. Then the oldest is freed.
+            let oldest = self.segments.keys().next().copied();
+            sparse.or(candidate).or(oldest)?
+        };
+
         self.seal(number);
         self.cleaning = Some(number);
-        Some(Victim { number, slot: self.segments[&number].slot, is_sparse: sparse == Some(number) })
+        Some(Victim { number, region: self.segments[&number].region, is_sparse: sparse == Some(number) })
     }
 
+    /// Frees the region of a victim that has been cleaned.
     pub(crate) fn remove(&mut self, victim: Victim) {
+        debug_assert_eq!(self.cleaning, Some(victim.number), "one segment is cleaned at a time");
+
         self.segments.remove(&victim.number);
-        self.free.insert(victim.slot);
+        self.free.insert(victim.region);
         self.cleaning = None;
     }
 
-    /// Returns the usage of each pool, and the emptiest of the sparse segments.
-    fn usage(&self, pools: usize, sparse_below: usize, now_s: u32) -> (Vec<PoolUsage>, Option<u64>) {
-        let mut pools = vec![PoolUsage::default(); pools];
-        // The live bytes and the number of the emptiest closed segment so far. Only one below the limit replaces this.
-        let mut sparse = (sparse_below.max(1), None);
+    fn usage(&self, shares: &[MemoryShare], sparse_below: usize, now_s: u32) -> DiskUsage {
+        let mut pools: Vec<_> = shares.iter().map(|&share| PoolUsage { share, bytes: 0, next_to_free: None }).collect();
+        let mut sparse = None;
+        // A segment without live bytes is always sparse.
+        let mut least_live = sparse_below.max(1);
+
         for (&number, segment) in &self.segments {
             let pool = &mut pools[segment.stream.pool];
             pool.bytes += self.segment_bytes;
-            if self.open.get(&segment.stream).is_none_or(|open| open.number != number) {
-                let priority = (segment.stream.promoted && now_s.saturating_sub(segment.used_at_s) < IDLE_S, number);
-                pool.next_to_free = Some(pool.next_to_free.map_or(priority, |next| next.min(priority)));
-                sparse = sparse.min((segment.live, Some(number)));
+
+            let is_open = self.open.get(&segment.stream).is_some_and(|open| open.number == number);
+            if is_open {
+                continue;
+            }
+
+            let is_hot = segment.stream.promoted && now_s.saturating_sub(segment.used_at_s) < IDLE_S;
+            let candidate = Candidate { is_hot, number };
+            if pool.next_to_free.is_none_or(|next| candidate < next) {
+                pool.next_to_free = Some(candidate);
+            }
+
+            if segment.live < least_live {
+                least_live = segment.live;
+                sparse = Some(number);
             }
         }
-        (pools, sparse.1)
+
+        DiskUsage { pools, sparse }
     }
 }
 
-#[derive(Clone, Copy, Default)]
+struct DiskUsage {
+    pools: Vec<PoolUsage>,
+    /// The number of the emptiest closed segment, if it is sparse.
+    sparse: Option<u64>,
+}
+
 struct PoolUsage {
+    share: MemoryShare,
     bytes: usize,
-    /// The closed segment that the pool would free next, as `(is_hot, number)`. The lowest pair is the oldest segment
-    /// that is not hot, or else the oldest hot one.
-    next_to_free: Option<(bool, u64)>,
+    next_to_free: Option<Candidate>,
+}
+
+impl PoolUsage {
+    /// Returns the bytes by which the pool would exceed its maximum with `more` bytes added.
+    fn excess(&self, more: usize) -> usize {
+        (self.bytes + more).saturating_sub(self.share.max)
+    }
+
+    /// The pool of the highest rank shrinks: the one furthest above its maximum, or else furthest above its minimum.
+    fn rank(&self) -> (usize, i64) {
+        let above_min = self.bytes as i64 - self.share.min as i64;
+        (self.excess(0), above_min)
+    }
+}
+
+/// A closed segment. The lowest is freed first: the oldest that is not hot, or else the oldest hot one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Candidate {
+    /// Whether it is promoted, and was used within [`IDLE_S`].
+    is_hot: bool,
+    number: u64,
 }

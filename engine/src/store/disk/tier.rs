@@ -1,8 +1,7 @@
 //! The state of one disk (a *tier*) that the shards and the disk's threads share: admission, and the pending writes.
 //!
 //! The disk's lock is taken under a shard's, never the other way round, and is not held during I/O. A value is queued
-//! with its key and metadata (its *stub*), and is read from memory until it is written. If the disk cannot keep up,
-//! values are refused.
+//! in its [`Stub`], and is read from memory until it is written. If the disk cannot keep up, values are refused.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -12,7 +11,7 @@ use memring_protocol::key::{PARTITIONS, Partition};
 
 use super::address::{DiskAddr, Extent, OFFSET_BITS, Stub, TRAILER_BYTES};
 use super::footer;
-use super::space::{DiskSpace, HEADER_BYTES, WriteStream};
+use super::space::{Allocation, DiskSpace, HEADER_BYTES, WriteStream};
 use super::stats::DiskStats;
 use super::unverified::UnverifiedValues;
 use crate::store::sync::{Mutex, MutexGuard};
@@ -54,8 +53,9 @@ impl DiskConfig {
         self.start_of(self.segments)
     }
 
-    pub(crate) fn start_of(&self, slot: u32) -> u64 {
-        u64::from(slot) * self.segment_bytes as u64
+    /// Returns the offset of a region in the file.
+    pub(crate) fn start_of(&self, region: u32) -> u64 {
+        u64::from(region) * self.segment_bytes as u64
     }
 }
 
@@ -68,6 +68,7 @@ pub(crate) enum ValueLocation {
     Lost,
 }
 
+/// Why a value is written to disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WriteReason {
     /// It is evicted from memory.
@@ -88,10 +89,21 @@ pub(crate) struct TierState {
     pub(crate) space: DiskSpace,
     pub(crate) stats: DiskStats,
     pending: BTreeMap<DiskAddr, Stub>,
+    /// The writer is woken once this many bytes are pending.
     batch_bytes: u64,
 }
 
 impl DiskTier {
+    fn new(number: u8, config: DiskConfig) -> Self {
+        let state = TierState {
+            space: DiskSpace::new(config.segment_bytes),
+            stats: DiskStats::default(),
+            pending: BTreeMap::new(),
+            batch_bytes: (config.waiting_bytes_max / WRITE_BATCH_DIVISOR) as u64,
+        };
+        Self { number, config, state: Mutex::new(state), wake: OnceLock::new() }
+    }
+
     /// Registers a callback that runs whenever enough values wait to be written. It must not block.
     pub fn on_work(&self, wake: impl Fn() + Send + Sync + 'static) {
         assert!(self.wake.set(Box::new(wake)).is_ok(), "a disk has one writer");
@@ -115,14 +127,22 @@ impl DiskTier {
     /// Returns whether the disk would accept a value now. Called before the value is copied.
     pub(crate) fn admits(&self, stream: WriteStream, key_len: usize, value_len: usize) -> bool {
         let TierState { space, stats, .. } = &mut *self.lock();
-        if value_len + TRAILER_BYTES + footer::bytes_per_value(key_len) > space.capacity() || stats.failing > 0 {
+        let needed = value_len + TRAILER_BYTES + footer::bytes_per_value(key_len);
+        if needed > space.capacity() || stats.failing > 0 {
             return false;
         }
-        let (is_admitted, is_behind) =
-            (space.admits(stream), stats.waiting_bytes >= self.config.waiting_bytes_max as u64);
-        stats.declined += u64::from(!is_admitted);
-        stats.refused += u64::from(is_admitted && is_behind);
-        is_admitted && !is_behind
+
+        if !space.admits(stream) {
+            stats.declined += 1;
+            return false;
+        }
+
+        if stats.waiting_bytes >= self.config.waiting_bytes_max as u64 {
+            stats.refused += 1;
+            return false;
+        }
+
+        true
     }
 
     /// Queues a stub's value for writing and returns its extent, which has one reference. Returns `None` if no segment
@@ -136,27 +156,37 @@ impl DiskTier {
     ) -> Option<Extent> {
         let mut state = self.lock();
         let TierState { space, stats, pending, .. } = &mut *state;
-        let (key_len, value_len) = (stub.key.len(), stub.item.value.len());
-        let Some((segment, offset)) =
-            space.allocate(stream, value_len + TRAILER_BYTES, footer::bytes_per_value(key_len), now_s)
-        else {
+        let key_len = stub.key.len();
+        let value_len = stub.item.value.len();
+
+        let allocation = space.allocate(stream, value_len + TRAILER_BYTES, footer::bytes_per_value(key_len), now_s);
+        let Some(Allocation { segment, offset }) = allocation else {
             // `refused` counts slowness, so do not count a value that a full file system turns away.
             stats.refused += u64::from(stats.full == 0);
             return None;
         };
-        let (count, bytes) = match reason {
-            WriteReason::Evicted => (&mut stats.admitted, &mut stats.admitted_bytes),
-            WriteReason::Moved => (&mut stats.moved, &mut stats.moved_bytes),
-        };
-        (*count, *bytes) = (*count + 1, *bytes + (key_len + value_len) as u64);
+
+        let bytes = (key_len + value_len) as u64;
+        match reason {
+            WriteReason::Evicted => {
+                stats.admitted += 1;
+                stats.admitted_bytes += bytes;
+            }
+            WriteReason::Moved => {
+                stats.moved += 1;
+                stats.moved_bytes += bytes;
+            }
+        }
         stats.opened_segments += u64::from(offset as usize == HEADER_BYTES);
         stats.waiting_bytes += value_len as u64;
+
         let at = Extent { addr: DiskAddr::new(self.number, segment, offset), value_len: value_len as u32 };
         stub.at = at;
         pending.insert(at.addr, stub);
+
         let has_work = state.has_work();
         drop(state);
-        if let Some(wake) = self.wake.get().filter(|_| has_work) {
+        if has_work && let Some(wake) = self.wake.get() {
             wake();
         }
         Some(at)
@@ -166,9 +196,14 @@ impl DiskTier {
     pub(crate) fn find(&self, at: Extent, read_at_s: Option<u32>) -> ValueLocation {
         let mut state = self.lock();
         let Some(segment) = state.space.segments.get_mut(&at.addr.segment()) else { return ValueLocation::Lost };
-        segment.used_at_s = read_at_s.unwrap_or(segment.used_at_s);
-        let pending = state.pending.get(&at.addr);
-        pending.map_or(ValueLocation::Written, |stub| ValueLocation::Pending(stub.item.value.clone()))
+        if let Some(now_s) = read_at_s {
+            segment.used_at_s = now_s;
+        }
+
+        match state.pending.get(&at.addr) {
+            Some(stub) => ValueLocation::Pending(stub.item.value.clone()),
+            None => ValueLocation::Written,
+        }
     }
 
     /// Returns the statistics, except for [`DiskStats::items`].
@@ -176,6 +211,7 @@ impl DiskTier {
         let state = self.lock();
         let used = state.space.segments.len();
         let live = state.space.segments.values().map(|segment| segment.live.min(state.space.capacity()) as u64);
+
         DiskStats {
             capacity_bytes: self.config.file_bytes(),
             segments: self.config.segments.into(),
@@ -205,9 +241,14 @@ impl TierState {
             self.pending.remove(&stub.at.addr);
             self.stats.waiting_bytes -= u64::from(stub.at.value_len);
         }
+        debug_assert!(
+            !self.pending.is_empty() || self.stats.waiting_bytes == 0,
+            "only pending values count as waiting"
+        );
     }
 }
 
+/// All disks of a store.
 pub(crate) struct Disks {
     pub(crate) tiers: Vec<Arc<DiskTier>>,
     pub(in crate::store) unverified: Mutex<UnverifiedValues>,
@@ -216,16 +257,9 @@ pub(crate) struct Disks {
 impl Disks {
     pub(crate) fn new(configs: &[DiskConfig]) -> Self {
         assert!((1..=16).contains(&configs.len()), "an address has four bits for its disk");
-        let tier = |(number, config): (u8, &DiskConfig)| {
-            let state = TierState {
-                space: DiskSpace::new(config.segment_bytes),
-                stats: DiskStats::default(),
-                pending: BTreeMap::new(),
-                batch_bytes: (config.waiting_bytes_max / WRITE_BATCH_DIVISOR) as u64,
-            };
-            Arc::new(DiskTier { number, config: *config, state: Mutex::new(state), wake: OnceLock::new() })
-        };
-        Self { tiers: (0..).zip(configs).map(tier).collect(), unverified: Mutex::new(UnverifiedValues::default()) }
+
+        let tiers = (0..).zip(configs).map(|(number, config)| Arc::new(DiskTier::new(number, *config))).collect();
+        Self { tiers, unverified: Mutex::new(UnverifiedValues::default()) }
     }
 
     pub(crate) fn tier_at(&self, at: Extent) -> &DiskTier {
@@ -235,12 +269,15 @@ impl Disks {
     /// Returns the disk for a partition's values. Each disk gets partitions in proportion to its size.
     pub(crate) fn tier_for(&self, partition: Partition) -> &DiskTier {
         let point = self.file_bytes() / u64::from(PARTITIONS) * partition.index() as u64;
+
         let mut end = 0;
-        let covers = |tier: &&Arc<DiskTier>| {
+        for tier in &self.tiers {
             end += tier.config.file_bytes();
-            point < end
-        };
-        self.tiers.iter().find(covers).expect("the point is below the sum")
+            if point < end {
+                return tier;
+            }
+        }
+        unreachable!("the point is below the sum")
     }
 
     pub(crate) fn file_bytes(&self) -> u64 {

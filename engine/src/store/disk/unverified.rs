@@ -1,7 +1,7 @@
-//! Values found on disk at startup, until recovery confirms or discards them.
+//! Values found on disk at startup, until a replica confirms them or recovery discards them.
 //!
 //! They may have been overwritten or deleted while this node was down, so they are in no index and cannot be read. A
-//! replica confirms one by sending its key and version. So only the *token*, the key's hash, is kept here.
+//! replica confirms one by sending its key and version. So only the key's [`Token`] is kept here.
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,9 @@ impl UnverifiedValues {
 
     /// Returns a partition's values from the token `first` on.
     pub(crate) fn starting_at(&self, partition: Partition, first: Token) -> &[UnverifiedValue] {
-        self.partitions.get(&partition).map_or(&[], |list| &list[list.partition_point(|value| value.token < first)..])
+        let Some(list) = self.partitions.get(&partition) else { return &[] };
+        let start = list.partition_point(|value| value.token < first);
+        &list[start..]
     }
 
     /// Removes and returns the values of the first partition at or after `from` that is not awaited.
@@ -46,6 +48,7 @@ impl UnverifiedValues {
         from: Partition,
         is_awaited: impl Fn(Partition) -> bool,
     ) -> Option<Vec<UnverifiedValue>> {
-        self.partitions.extract_if(from.., |partition, _| !is_awaited(*partition)).next().map(|(_, list)| list)
+        let (_, list) = self.partitions.extract_if(from.., |partition, _| !is_awaited(*partition)).next()?;
+        Some(list)
     }
 }
