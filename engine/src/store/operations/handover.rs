@@ -107,11 +107,7 @@ impl Store {
             if shard.find(key).is_some() || ctx.flushes(key, entry.version.stamp) {
                 return ApplyOutcome::Superseded;
             }
-            if access.promoted {
-                // A key in the ghost queue is inserted into the main queue.
-                shard.ghost.remember(shard.table.index().hash(key.digest().token()), true);
-            }
-            shard.clear_light_debt(key.as_bytes());
+            shard.prepare_inherited(key, access.promoted);
             match shard.put(ctx, key, None, entry, false) {
                 Ok(addr) => {
                     let AccessState { fetched, frequency, accessed_s, .. } = access;

@@ -158,7 +158,7 @@ impl Store {
         let (ctx, shard) = (self.context(now), self.lock(key.partition()));
         let token = key.digest().token();
         let remembered = shard.removals.find(token);
-        let was_evicted = shard.ghost.contains(shard.table.index().hash(token));
+        let was_evicted = shard.was_evicted(token);
         let Some(addr) = shard.find(&key.into()) else {
             // The ghost queue remembers evicted keys until they are written again. So an eviction that it still knows
             // came after any other removal.

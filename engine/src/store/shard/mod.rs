@@ -11,6 +11,8 @@
 
 mod current;
 pub(super) mod eviction;
+mod memory;
+mod pools;
 mod spares;
 mod stubs;
 mod sweep;
@@ -30,13 +32,13 @@ pub(crate) use self::sweep::SweepState;
 pub(crate) use self::witnesses::WitnessState;
 pub(crate) use self::write::WriteError;
 use super::config::StoreConfig;
-use super::memory::{Budget, DEFAULT_NAMESPACE, SharedPool};
+use super::memory::{Budget, SharedPool};
 use super::records::{
     AccessContext, Evictions, FIXED_BYTES, FREQUENCY_MAX, Index, InvalidationLog, Log, Queue, Record, RecordTable,
     Segments, Tail, Valueless, record_fetch, set_frequency,
 };
 use super::replication::{PopularityReports, Spares, WatermarkTable};
-use super::stats::{HotKeys, Removals, ShardCounters, ShardNamespaces};
+use super::stats::{HotKeys, Removals, ShardCounters};
 use super::sync::Mutex;
 
 /// Values up to a shard's memory divided by this are stored in the log. Space for moving a few of them is kept free.
@@ -52,9 +54,6 @@ pub const TOMBSTONE_TTL_MS: u64 = 10 * 60 * 1000;
 
 /// Tombstones may take a shard's memory divided by this: 2 %.
 const TOMBSTONES_DIVISOR: usize = 50;
-
-/// The step by which a budget grows and shrinks, in segments beyond the headroom, so that it rarely changes.
-pub(super) const STEP_SEGMENTS: usize = 4;
 
 /// The most tombstones that one maintenance call examines.
 const OLD_TOMBSTONES_MAX: usize = 64;
@@ -129,56 +128,11 @@ impl Shard {
         shard
     }
 
-    pub(super) fn set_namespaces(&mut self, namespaces: ShardNamespaces) {
-        self.fixed_bytes += namespaces.bytes();
-        self.counters.set_namespaces(namespaces);
-    }
-
-    pub(super) fn grow_pools(&mut self, pools: usize) {
-        let Some(namespaces) = self.counters.namespaces_mut() else { return };
-        if pools > self.table.logs().pools() {
-            self.fixed_bytes -= namespaces.bytes() + self.table.logs().bytes();
-            namespaces.grow_pools(pools);
-            self.table.grow_pools(pools);
-            self.fixed_bytes += namespaces.bytes() + self.table.logs().bytes();
-        }
-    }
-
     /// Allocates the state that only a store with other replicas needs. `shards` is the store's number of shards.
     pub(super) fn begin_replication(&mut self, shards: usize) {
         self.watermarks.begin_replication();
         self.reports = PopularityReports::new(self.budget.share(), shards);
         self.fixed_bytes += self.reports.bytes();
-    }
-
-    fn take_initial_budget(&mut self) {
-        self.budget.grow_to(self.used().min(self.budget.share()));
-        self.try_reserve(2 * STEP_SEGMENTS * self.table.segments().size());
-    }
-
-    /// Returns whether `bytes` more fit into the budget, which it grows from the pool's free memory if necessary.
-    fn try_reserve(&mut self, bytes: usize) -> bool {
-        let needed = self.used() + bytes;
-        if needed > self.budget.bytes() && needed <= self.budget.share() + self.table.larges().weights() {
-            self.budget.grow_to(needed);
-        }
-        needed <= self.budget.bytes()
-    }
-
-    /// Returns whether a head of `len` bytes fits into a queue without eviction. May allocate a segment.
-    pub(super) fn has_space_in(&mut self, queue: Queue, len: usize) -> bool {
-        let fits = |shard: &Self| shard.table.can_move_to(queue, len);
-        fits(self) || (self.try_reserve(self.table.segments().cost_of_next()) && self.table.map() && fits(self))
-    }
-
-    /// Returns the bytes of everything that the limit covers.
-    pub(super) fn used(&self) -> usize {
-        self.overhead() + self.table.segments().bytes() + self.table.larges().bytes()
-    }
-
-    /// Returns the bytes in use apart from records and large values.
-    pub(super) fn overhead(&self) -> usize {
-        self.fixed_bytes + self.table.overhead() + self.ghost.bytes() + self.watermarks.bytes()
     }
 
     #[inline(always)]
@@ -290,10 +244,6 @@ impl Shard {
     pub(super) fn is_spare(&self, partition: Partition, key: &[u8], value_len: usize) -> bool {
         let is_spare = |spares: &Spares| spares.ranks.is_spare(partition, self.namespace_of(key), key.len(), value_len);
         self.spares.as_deref().is_some_and(is_spare)
-    }
-
-    pub(super) fn namespace_of(&self, key: &[u8]) -> usize {
-        self.counters.namespaces().map_or(DEFAULT_NAMESPACE, |namespaces| namespaces.shares().namespace_of(key))
     }
 
     /// Samples a read for the sketch of hot keys, and reports it to the other replicas in case a report was lost.

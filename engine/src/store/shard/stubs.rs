@@ -22,7 +22,7 @@ pub(crate) const STUBS_DIVISOR: usize = 2;
 const STUB_GARBAGE_DIVISOR: usize = 32;
 
 /// The most stubs that move when one is added or removed: enough to pass two removed ones.
-const STUB_MOVES_MAX: usize = 2 * STUB_GARBAGE_DIVISOR;
+pub(super) const STUB_MOVES_MAX: usize = 2 * STUB_GARBAGE_DIVISOR;
 
 impl Shard {
     /// Returns the address of a key's live stub, and where its value is on disk.
@@ -199,44 +199,6 @@ impl Shard {
                 self.table.relocate(ctx, addr, Queue::STUBS);
             }
         }
-    }
-
-    pub(super) fn has_too_many_stubs(&self) -> bool {
-        let segments = self.log(Queue::STUBS).segments() + self.log(Queue::WITNESSES).segments();
-        segments * self.table.segments().size() > self.budget.share() / STUBS_DIVISOR
-    }
-
-    /// Evicts the oldest stub, or skips the garbage before it. Stubs of a namespace below its minimum are reinserted
-    /// instead. Witness records of values on other disks go in step with the stubs. Returns false if neither is left.
-    #[cold]
-    pub(super) fn evict_oldest_stub(&mut self, ctx: AccessContext) -> bool {
-        if self.has_too_many_witnesses() {
-            return self.evict_oldest_witness(ctx);
-        }
-        let mut moves = 0;
-        loop {
-            let addr = match self.table.tail(Queue::STUBS) {
-                Tail::Empty => return self.evict_oldest_witness(ctx),
-                Tail::Garbage(_) => return true,
-                Tail::Live(addr) => addr,
-            };
-            let is_spared = moves < STUB_MOVES_MAX && self.is_below_minimum(self.record(addr).key());
-            if !is_spared || !self.has_space_in(Queue::STUBS, STUB_HEAD_BYTES_MAX) {
-                self.drop_stub(ctx, addr);
-                return true;
-            }
-            self.table.relocate(ctx, addr, Queue::STUBS);
-            moves += 1;
-        }
-    }
-
-    /// Returns whether a key's namespace has a smaller fraction of this shard's items than its minimum is of the
-    /// memory.
-    fn is_below_minimum(&self, key: &[u8]) -> bool {
-        let Some(namespaces) = self.counters.namespaces() else { return false };
-        let (namespace, all) = (namespaces.shares().namespace_of(key), self.counters.items(&self.table));
-        namespaces.stats()[namespace].items
-            < namespaces.shares().of(namespace).scaled(self.budget.pool().limit_bytes(), all).min as u64
     }
 
     pub(crate) fn drop_stub(&mut self, ctx: AccessContext, addr: u32) {

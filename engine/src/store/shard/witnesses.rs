@@ -15,18 +15,11 @@ use memring_protocol::popularity::Popularity;
 use memring_protocol::version::{EvictionMark, Version};
 
 use super::Shard;
-use super::stubs::is_worth_writing;
+use super::eviction::Placement;
 use crate::store::change::ApplyOutcome;
 use crate::store::records::{
-    AccessContext, AccessHistory, Draft, FREQUENCY_MAX, Queue, RecordLayout, STUB_HEAD_BYTES_MAX, Tail, Valueless,
-    item_of, second_of, set_frequency,
+    AccessContext, AccessHistory, Draft, Queue, RecordLayout, STUB_HEAD_BYTES_MAX, Valueless, item_of, second_of,
 };
-
-/// Witness records of values on other disks may take a shard's memory divided by this, however few its own stubs are.
-const ON_DISK_DIVISOR: usize = 32;
-
-/// The most witness records that move before the oldest is evicted although it was read.
-const MOVES_MAX: usize = 16;
 
 /// What a witness record knows beyond its entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,22 +39,8 @@ impl Shard {
 
     /// Replaces an item by a witness record, or evicts it if there is no memory for one.
     pub(crate) fn drop_spare(&mut self, ctx: AccessContext, addr: u32) {
-        let (record, from) = (self.record(addr), self.table.queue(addr));
-        let (pool, frequency) = (self.pool_of(record.key()), record.frequency());
-        let probation = self.probation_queue_of(addr);
-        let (queue, frequency) = if from == Queue::SPARE_MAIN {
-            // It was hot here, so the keeper's slower queue has counted as many reads as it can.
-            (if probation.is_light() { probation } else { Queue::main(pool) }, FREQUENCY_MAX)
-        } else if from.is_main() || from.is_light() {
-            (from, frequency)
-        } else if probation.is_light() {
-            (probation, frequency)
-        } else {
-            match self.ghost.take(self.table.index().hash(record.token())) {
-                Some(was_promoted) => (Queue::main(pool), frequency.max(was_promoted.into())),
-                None => (Queue::small(pool), frequency),
-            }
-        };
+        let from = self.table.queue(addr);
+        let Placement { queue, frequency } = self.place_dropped_spare(addr, from);
         if !self.has_space_in(queue, STUB_HEAD_BYTES_MAX) {
             self.record_eviction(ctx, addr, from);
             return self.remove(addr);
@@ -83,15 +62,11 @@ impl Shard {
             return ApplyOutcome::Superseded;
         }
         self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
-        let (term, pool) = (self.table.acquire_term(version.ballot), self.pool_of(key.as_bytes()));
+        let term = self.table.acquire_term(version.ballot);
         let layout = RecordLayout::of(key, entry, term, false).as_witness();
         let history = AccessHistory::of_witness(state.value_len, state.frequency);
         let draft = Draft { key, entry, term, layout, is_large: false, amends: false, disk: None, history };
-        let queue = if state.is_promoted {
-            Queue::main(pool)
-        } else {
-            self.probation_queue(pool, layout.head_len + state.value_len)
-        };
+        let queue = self.queue_for_witness(key, layout.head_len, state);
         if self.append_to(ctx, queue, current, draft) {
             return ApplyOutcome::Stored;
         }
@@ -123,14 +98,8 @@ impl Shard {
         if key.len() + value.len() > self.config.item_bytes_max {
             return;
         }
-        let pool = self.pool_of(key.as_bytes());
-        let (queue, frequency) = if !keeps && !self.is_keeper_of_witness(addr) {
-            (Queue::SPARE_MAIN, 0)
-        } else if witness.is_promoted {
-            (Queue::main(pool), witness.frequency)
-        } else {
-            (self.probation_queue_of(addr), witness.frequency)
-        };
+        let is_spare = !keeps && !self.is_keeper_of_witness(addr);
+        let Placement { queue, frequency } = self.place_restored(addr, witness, is_spare);
         let ItemRef { flags, cas, expiry, marks, .. } = item_of(self.record(addr));
         let entry = &EntryRef { version, body: BodyRef::Item(ItemRef { value, flags, cas, expiry, marks }) };
         let (term, is_large) = (self.table.acquire_term(version.ballot), value.len() > self.log_value_max);
@@ -163,71 +132,8 @@ impl Shard {
     pub(crate) fn on_read_elsewhere(&mut self, addr: u32, popularity: Popularity) {
         if self.record(addr).is_witness() {
             self.on_witness_read(addr);
-        } else if popularity.is_promoted && self.table.queue(addr) == Queue::SPARE_SMALL {
-            // The ghost queue sends the copy's witness record to the main queue.
-            let hash = self.table.index().hash(self.record(addr).token());
-            if !self.ghost.contains(hash) {
-                self.ghost.remember(hash, popularity.frequency > 0);
-            }
-        }
-    }
-
-    /// Evicts a witness record, or keeps it for longer if the keeper probably moves the value to a disk.
-    #[cold]
-    pub(super) fn evict_witness(&mut self, ctx: AccessContext, addr: u32) {
-        let (record, from) = (self.record(addr), self.table.queue(addr));
-        debug_assert!(record.is_witness(), "stubs and tombstones have their own eviction");
-        let goes_to_disk = self.table.has_disks() && from != Queue::WITNESSES && {
-            let tier = self.table.disks().tier_for(record.partition());
-            is_worth_writing(tier, record.witness_value_len(), record.expiry(), second_of(ctx.now))
-        };
-        let stamp = record.stamp();
-        if goes_to_disk && self.has_space_in(Queue::WITNESSES, STUB_HEAD_BYTES_MAX) {
-            self.table.relocate(ctx, addr, Queue::WITNESSES);
-            // Two go for the one that came, so that the queue also follows a falling number of stubs.
-            for _ in 0..2 {
-                if self.has_too_many_witnesses() {
-                    self.evict_oldest_witness(ctx);
-                }
-            }
-            return;
-        }
-        self.watermarks.raise_evicted_upto(stamp);
-        self.remember_evicted(addr, from);
-        self.discard(addr);
-    }
-
-    /// Whether the queue of witness records is longer than the other replicas' disks need. These hold at most N − 1
-    /// values for each of this node's, and one more allows for differences between the nodes.
-    pub(super) fn has_too_many_witnesses(&self) -> bool {
-        let (log, replicas) =
-            (self.log(Queue::WITNESSES), self.spares.as_ref().map_or(0, |spares| spares.ranks.replicas));
-        log.records() > replicas * self.log(Queue::STUBS).len()
-            && log.segments() * self.table.segments().size() > self.budget.share() / ON_DISK_DIVISOR
-    }
-
-    /// Evicts the oldest witness record of a value on another disk that was not read, or skips the garbage before it.
-    /// Returns false if there is none.
-    pub(super) fn evict_oldest_witness(&mut self, ctx: AccessContext) -> bool {
-        let mut moves = 0;
-        loop {
-            let addr = match self.table.tail(Queue::WITNESSES) {
-                Tail::Empty => return false,
-                Tail::Garbage(_) => return true,
-                Tail::Live(addr) => addr,
-            };
-            if ctx.is_dead(self.record(addr)) {
-                self.reclaim(ctx, addr);
-                return true;
-            }
-            let was_read = self.record(addr).frequency() > 0;
-            if !was_read || moves == MOVES_MAX || !self.has_space_in(Queue::WITNESSES, STUB_HEAD_BYTES_MAX) {
-                self.evict_witness(ctx, addr);
-                return true;
-            }
-            let moved = self.table.relocate(ctx, addr, Queue::WITNESSES);
-            set_frequency(self.table.bytes_mut(moved), 0);
-            moves += 1;
+        } else {
+            self.follow_promotion(addr, popularity);
         }
     }
 }

@@ -219,39 +219,6 @@ impl Shard {
         Some(addr)
     }
 
-    /// Chooses a record's queue. A stored item stays in its queue. A new one enters the light queue if it is tiny, and
-    /// else the small queue, or the main queue if the ghost queue remembers that its key was recently evicted.
-    fn queue_for(&mut self, current: Option<u32>, draft: &mut Draft<'_>) -> Queue {
-        if !draft.layout.has_value() {
-            return if draft.disk.is_some() { Queue::STUBS } else { Queue::TOMBSTONES };
-        }
-        let stored = current.map(|addr| self.table.queue(addr)).filter(|queue| queue.is_small() || queue.is_main());
-        let spare = if self.spares.is_some() { self.spare_queue_for(current, draft) } else { None };
-        if let Some(stored) = stored {
-            return spare.unwrap_or(stored);
-        }
-        // Spare copies count too, so that all replicas see the same sizes.
-        let pool = self.pool_of(draft.key.as_bytes());
-        let is_light = self.admit_by_size(pool, draft.layout.head_len + draft.entry.value_len());
-        if let Some(spare) = spare {
-            if !is_light && current.is_none() {
-                self.count_return_of_spare(pool, draft.key.digest().token());
-            }
-            return spare;
-        }
-        let remembered = self.ghost.take(self.table.index().hash(draft.key.digest().token()));
-        match remembered {
-            _ if is_light => Queue::light(pool),
-            None => Queue::small(pool),
-            Some(was_promoted) => {
-                self.count_return(pool, was_promoted);
-                // A key that was evicted from the main queue too early now survives one more round of that queue.
-                draft.history.frequency = draft.history.frequency.max(was_promoted.into());
-                Queue::main(pool)
-            }
-        }
-    }
-
     /// Makes sure that a sweep finds a newly written record once it is dead.
     #[inline(always)]
     fn schedule_reclaim(&mut self, ctx: AccessContext, addr: u32, draft: &Draft<'_>) {

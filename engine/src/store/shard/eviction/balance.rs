@@ -21,7 +21,7 @@ impl Shard {
 
     /// Adds a record that is evicted from `queue` to the ghost queue.
     #[inline(always)]
-    pub(crate) fn remember_evicted(&mut self, addr: u32, queue: Queue) {
+    pub(super) fn remember_evicted(&mut self, addr: u32, queue: Queue) {
         self.ghost.remember(self.table.index().hash(self.record(addr).token()), queue.is_main());
         if let Some(pool) = queue.pool().filter(|pool| !self.is_light_record(addr, *pool, queue)) {
             self.table.balance_mut(pool).on_eviction(queue.is_main());
@@ -37,14 +37,14 @@ impl Shard {
     }
 
     /// Records that an evicted key of a pool has been written again.
-    pub(crate) fn count_return(&mut self, pool: usize, was_in_main: bool) {
+    pub(super) fn count_return(&mut self, pool: usize, was_in_main: bool) {
         let items = self.log(Queue::small(pool)).len() + self.log(Queue::main(pool)).len();
         self.table.balance_mut(pool).on_return(was_in_main, items);
     }
 
     /// Does so for a spare copy. Its key stays in the ghost queue, which later chooses the queue of its witness record.
     #[cold]
-    pub(crate) fn count_return_of_spare(&mut self, pool: usize, token: Token) {
+    pub(super) fn count_return_of_spare(&mut self, pool: usize, token: Token) {
         if let Some(was_in_main) = self.ghost.peek(self.table.index().hash(token)) {
             self.count_return(pool, was_in_main);
         }

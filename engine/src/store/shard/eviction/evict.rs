@@ -17,19 +17,15 @@
 //! Each write frees some memory in advance, in proportion to its size, so that [`SLACK_SEGMENTS`] stay free (the
 //! *slack*). Compaction recovers the first missing segment, and eviction the others.
 //!
-//! A shard may use as many bytes as its *budget*. It takes them from the store's *shared pool*, and is entitled to an
-//! equal *share* of the limit. A *pool* of items is a different thing: the small and main queue of one namespace. A
-//! *stub* is the record of an item whose value is only on disk. To *map* a segment is to allocate its memory. A record
-//! is *dead* if it has expired or is flushed. A *tombstone* records a deletion. A *large* value is too big for a log
-//! and has its own allocation. `config.evict` is false under `-M`, where a write that does not fit fails.
+//! `config.evict` is false under `-M`, where a write that does not fit fails.
 
-use bytes::Bytes;
 use memring_protocol::entry::Expiry;
 
+use super::spare_queues::SpareAction;
 use crate::store::memory::DEFAULT_NAMESPACE;
 use crate::store::records::{AccessContext, EXPIRIES_BYTES, Log, Queue, Tail, set_frequency};
-use crate::store::shard::spares::SpareAction;
-use crate::store::shard::{STEP_SEGMENTS, Shard};
+use crate::store::shard::Shard;
+use crate::store::shard::memory::{SLACK_SEGMENTS, STEP_SEGMENTS};
 
 /// The frequency above which an item of the small queue is promoted.
 const PROMOTE_ABOVE: u8 = 1;
@@ -58,10 +54,6 @@ const WORK_BYTES_MIN: usize = 8 << 10;
 /// there.
 const RESCUE_BYTES_MIN: usize = 256 << 10;
 
-/// The space that is kept free, in units of [`Shard::unit`]. The unused parts of the segments at heads and tails count
-/// towards it.
-const SLACK_SEGMENTS: usize = 5;
-
 /// The part of the slack that a write must leave for the moves of the next one.
 const RESERVE_SEGMENTS: usize = 2;
 
@@ -69,7 +61,7 @@ const RESERVE_SEGMENTS: usize = 2;
 const SEARCH_BYTES_MAX: usize = 1 << 20;
 
 /// The memory that a write needs.
-pub(crate) struct SpaceRequest {
+pub(in crate::store::shard) struct SpaceRequest {
     pub(crate) queue: Queue,
     /// Bytes of the record's head, which must be contiguous.
     pub(crate) head_len: usize,
@@ -127,7 +119,7 @@ impl Shard {
     /// Frees memory for a write, and some more in advance. Returns whether any record was moved or removed, or `None`
     /// if the write cannot fit.
     #[inline(always)] // Witness records call it too, and the compiler would then stop inlining it into each write.
-    pub(crate) fn reserve_space(&mut self, ctx: AccessContext, need: &SpaceRequest) -> Option<bool> {
+    pub(in crate::store::shard) fn reserve_space(&mut self, ctx: AccessContext, need: &SpaceRequest) -> Option<bool> {
         let for_tombstone = need.queue == Queue::TOMBSTONES;
         self.largest = self.largest.max(need.len);
         let quota = if self.config.evict { WORK_FACTOR * need.len + WORK_BYTES_MIN } else { SEARCH_BYTES_MAX };
@@ -213,34 +205,9 @@ impl Shard {
         self.budget.bytes() <= budget || !can_continue
     }
 
-    /// Unmaps free segments to pay for a list or table that has grown beyond the budget.
-    pub(crate) fn unmap_excess(&mut self) {
-        while self.used() > self.budget.bytes() && self.table.unmap() {}
-    }
-
-    /// Returns whether [`Shard::shrink_towards`] can reach this share with some headroom, not counting large values.
-    pub(crate) fn can_fit(&self, share: usize) -> bool {
-        if self.config.evict {
-            self.fixed_bytes < share - share / 8
-        } else {
-            self.min_bytes() - self.table.larges().weights() <= share
-        }
-    }
-
-    /// Returns the bytes that remain in use after dropping everything that may be dropped.
-    pub(crate) fn min_bytes(&self) -> usize {
-        if self.config.evict {
-            return self.fixed_bytes;
-        }
-        let live: usize = self.table.logs().all().map(|log| log.live()).sum();
-        let rounding = (self.table.logs().all().count() + SLACK_SEGMENTS) * self.table.segments().size();
-        // `rounding` allows for the slack and a partly used segment per log. `live / 128` is a further margin.
-        self.overhead() + self.table.larges().bytes() + live + live / 128 + rounding
-    }
-
     /// Moves up to `bytes_max` bytes of live records from the tails to the heads of their queues while there is too
     /// much garbage. Dead records are reclaimed on the way.
-    pub(crate) fn compact(&mut self, ctx: AccessContext, bytes_max: usize) {
+    pub(in crate::store::shard) fn compact(&mut self, ctx: AccessContext, bytes_max: usize) {
         let mut work =
             EvictionWork { quota: bytes_max, for_tombstone: true, is_in_advance: true, ..EvictionWork::default() };
         while work.bytes < bytes_max && self.has_much_garbage() && self.compact_step(ctx, &mut work) {}
@@ -266,33 +233,6 @@ impl Shard {
         let excess = self.excess_of(pool, needed).min(2 * needed);
         let target = self.pool_weight(pool).saturating_sub(excess);
         while self.pool_weight(pool) > target && self.evict_from_pool(ctx, work, pool) == TailStep::Done {}
-    }
-
-    /// Returns the unit of slack and reserve: a segment, or the largest record so far, which a move may have to copy.
-    fn unit(&self) -> usize {
-        self.table.segments().size().max(self.largest)
-    }
-
-    /// Returns the bytes that are free, or will be once a tail or head reaches the end of its segment, less `extra`.
-    #[inline(always)]
-    fn slack(&self, extra: usize) -> usize {
-        let size = self.table.segments().size();
-        let heads_and_tails = self.table.logs().sum_except_light(|log| log.slack(self.table.segments()));
-        // With many queues, the unused parts are rarely in the queue that needs them.
-        let heads_and_tails = if self.table.has_one_pool() { heads_and_tails } else { heads_and_tails.min(2 * size) };
-        let unmapped = self.budget.bytes().saturating_sub(self.used() + extra) / size * size;
-        self.table.segments().free() * size + unmapped + heads_and_tails
-    }
-
-    /// Returns whether the shard's share has `len` bytes free beyond the slack.
-    pub(crate) fn has_free_memory_for(&self, len: usize) -> bool {
-        self.slack(len) + self.budget.share().saturating_sub(self.budget.bytes()) > SLACK_SEGMENTS * self.unit()
-    }
-
-    /// Returns whether a segment has an expiry histogram, or there is memory for one.
-    pub(crate) fn can_track_expiry(&self, number: u32) -> bool {
-        let has_histogram = self.table.segments().get(number).expiries.is_some();
-        has_histogram || self.table.segments().free() > 0 || self.used() + EXPIRIES_BYTES <= self.budget.bytes()
     }
 
     /// Does one step towards freeing memory: items first, then stubs, then tombstones. Returns false if nothing may be
@@ -458,7 +398,7 @@ impl Shard {
         true
     }
 
-    pub(crate) fn main_queue_for(&self, addr: u32) -> Queue {
+    pub(super) fn main_queue_for(&self, addr: u32) -> Queue {
         Queue::main(if self.table.has_one_pool() { 0 } else { self.pool_of(self.record(addr).key()) })
     }
 
@@ -498,7 +438,7 @@ impl Shard {
     /// Records the imminent eviction of a live item: for watchers, the eviction mark, the statistics and the ghost
     /// queue.
     #[inline(always)]
-    pub(crate) fn record_eviction(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
+    pub(in crate::store::shard) fn record_eviction(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
         if ctx.watches_evictions {
             let listing = self.table.metadata(addr);
             self.evictions.record(listing);
@@ -527,17 +467,6 @@ impl Shard {
         true
     }
 
-    #[inline]
-    pub(crate) fn pool_of(&self, key: &[u8]) -> usize {
-        if self.table.has_one_pool() { DEFAULT_NAMESPACE } else { self.pool_among_many(key) }
-    }
-
-    #[cold]
-    fn pool_among_many(&self, key: &[u8]) -> usize {
-        let namespace = self.namespace_of(key);
-        if namespace < self.table.logs().pools() { namespace } else { DEFAULT_NAMESPACE }
-    }
-
     /// Returns the pool to evict from next, when there are several.
     #[cold]
     fn victim_pool(&self) -> usize {
@@ -547,31 +476,10 @@ impl Shard {
         pools.max_by_key(|&pool| namespaces.shares().rank(pool)).unwrap_or(DEFAULT_NAMESPACE)
     }
 
-    fn pool(&self, pool: usize) -> [&Log; 3] {
-        [self.log(Queue::small(pool)), self.log(Queue::main(pool)), self.log(Queue::light(pool))]
-    }
-
-    pub(super) fn pool_weight(&self, pool: usize) -> usize {
-        self.pool(pool).iter().map(|log| log.weight()).sum()
-    }
-
     /// Returns the bytes by which a pool would exceed its maximum with `more` bytes added.
     fn excess_of(&mut self, pool: usize, more: usize) -> usize {
         self.report_pool_usage(pool);
         self.counters.namespaces().map_or(0, |namespaces| namespaces.shares().excess(pool, more))
-    }
-
-    fn report_pool_usage(&mut self, pool: usize) {
-        let weight = self.pool_weight(pool);
-        if let Some(namespaces) = self.counters.namespaces_mut() {
-            namespaces.report_pool(pool, weight);
-        }
-    }
-
-    pub(crate) fn report_usage(&mut self) {
-        if !self.table.has_one_pool() {
-            (0..self.table.logs().pools()).for_each(|pool| self.report_pool_usage(pool));
-        }
     }
 
     /// Grows the budget, as far as possible, to cover a write, `extra` bytes outside the log, and the headroom.
@@ -609,44 +517,5 @@ impl Shard {
             self.budget.share().max(minimum)
         };
         self.budget.overdraw_to(target.min(entitled));
-    }
-
-    /// Returns the large values that were removed, for the caller to drop after it has released the lock.
-    #[inline]
-    pub(crate) fn take_freed(&mut self) -> Option<Vec<Bytes>> {
-        let freed = self.table.take_freed();
-        if freed.is_some() {
-            self.trim_budget();
-        }
-        freed
-    }
-
-    /// Returns to the pool the budget that the shard will not need soon.
-    pub(crate) fn trim_budget(&mut self) {
-        let step = STEP_SEGMENTS * self.table.segments().size();
-        let kept = self.used() + self.headroom() + step;
-        if self.budget.bytes() > kept + step {
-            self.budget.lower_to(kept);
-        }
-    }
-
-    pub(crate) fn lower_budget(&mut self, budget: usize) {
-        self.budget.lower_to(budget.max(self.used()));
-    }
-
-    /// Frees empty segments and returns all unused budget except the headroom.
-    pub(crate) fn release_unused(&mut self) {
-        for queue in self.table.item_queues() {
-            while matches!(self.table.tail(queue), Tail::Garbage(_)) {}
-        }
-        while self.table.segments().free() * self.table.segments().size() > SLACK_SEGMENTS * self.unit()
-            && self.table.unmap()
-        {}
-        self.lower_budget(self.used() + self.headroom());
-    }
-
-    /// Returns the bytes that are kept available for moving records.
-    fn headroom(&self) -> usize {
-        SLACK_SEGMENTS * self.unit() + self.table.segments().size()
     }
 }

@@ -67,7 +67,7 @@ impl GhostQueue {
 
     /// Returns the most bytes that [`GhostQueue::fit`] for up to `items` items would allocate. It grows by one chunk at
     /// a time.
-    pub(crate) fn growth_bytes(&self, items: usize) -> usize {
+    pub(super) fn growth_bytes(&self, items: usize) -> usize {
         if self.target > self.buckets {
             let next = (self.frontier - 1) / CHUNK_BUCKETS;
             return if self.chunks[next].is_empty() { chunk_bytes(chunk_len(next, self.target)) } else { 0 };
@@ -80,7 +80,7 @@ impl GhostQueue {
 
     /// Does one step of resizing for `items` items, if the size is off by more than an eighth. A resize in progress is
     /// finished first.
-    pub(crate) fn fit(&mut self, items: usize) {
+    pub(super) fn fit(&mut self, items: usize) {
         if self.target != self.buckets {
             return self.migrate();
         }
@@ -89,7 +89,7 @@ impl GhostQueue {
         }
     }
 
-    pub(crate) fn remember(&mut self, hash: u64, was_promoted: bool) {
+    pub(super) fn remember(&mut self, hash: u64, was_promoted: bool) {
         let bucket = self.bucket(hash);
         *bucket = *bucket << FINGERPRINT_BITS | Bucket::from(fingerprint(hash) | u16::from(was_promoted));
     }
@@ -97,7 +97,7 @@ impl GhostQueue {
     /// Forgets a key and returns whether it was promoted, or `None` if it is unknown. Its slot stays empty, so that the
     /// others age at the same rate.
     #[inline(always)]
-    pub(crate) fn take(&mut self, hash: u64) -> Option<bool> {
+    pub(super) fn take(&mut self, hash: u64) -> Option<bool> {
         const LOWEST_BITS: u64 = u64::MAX / 0xffff;
         const HIGHEST_BITS: u64 = LOWEST_BITS << (FINGERPRINT_BITS - 1);
         let bucket = self.bucket(hash);
@@ -118,13 +118,13 @@ impl GhostQueue {
         Some(was_promoted)
     }
 
-    pub(crate) fn contains(&self, hash: u64) -> bool {
+    pub(super) fn contains(&self, hash: u64) -> bool {
         self.peek(hash).is_some()
     }
 
     /// Like [`GhostQueue::take`], but goes on remembering the key.
     #[cold]
-    pub(crate) fn peek(&self, hash: u64) -> Option<bool> {
+    pub(super) fn peek(&self, hash: u64) -> Option<bool> {
         let at = if self.target == self.buckets { scale(hash, self.target) } else { self.bucket_during_resize(hash) };
         let bucket = self.chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS];
         let mut slots = (0..BUCKET_LEN as u32).map(|slot| (bucket >> (slot * FINGERPRINT_BITS)) as u16);

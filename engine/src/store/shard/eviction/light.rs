@@ -6,25 +6,25 @@ use crate::store::shard::Shard;
 impl Shard {
     /// Counts an item that is new in a pool's memory. Returns whether it is admitted to the light queue.
     #[inline(always)]
-    pub(crate) fn admit_by_size(&mut self, pool: usize, size: usize) -> bool {
+    pub(super) fn admit_by_size(&mut self, pool: usize, size: usize) -> bool {
         // Without eviction, one more queue would only cost memory.
         self.table.size_mix_mut(pool).admit(size, self.budget.share()) && self.config.evict
     }
 
     /// Returns the small or the light queue, for a record that is not a new item. For a witness record, `size` is that
     /// of its item, so that both are evicted at about the same time.
-    pub(crate) fn probation_queue(&self, pool: usize, size: usize) -> Queue {
+    pub(super) fn probation_queue(&self, pool: usize, size: usize) -> Queue {
         let is_light = self.config.evict && self.table.logs().size_mix(pool).is_light(size, self.budget.share());
         if is_light { Queue::light(pool) } else { Queue::small(pool) }
     }
 
     /// Returns the [`Shard::probation_queue`] of a stored record.
-    pub(crate) fn probation_queue_of(&self, addr: u32) -> Queue {
+    pub(super) fn probation_queue_of(&self, addr: u32) -> Queue {
         self.probation_queue(self.pool_of(self.record(addr).key()), self.size_of_item(addr))
     }
 
     /// Lets the next light item of this key's pool in. A saved light queue arrives in one run, which is no scan.
-    pub(crate) fn clear_light_debt(&mut self, key: &[u8]) {
+    pub(super) fn clear_light_debt(&mut self, key: &[u8]) {
         let pool = self.pool_of(key);
         self.table.size_mix_mut(pool).clear_debt();
     }

@@ -1,0 +1,109 @@
+//! Evicts spare copies. They have a small and a main queue of their own, which S3-FIFO manages like the others. These
+//! are evicted from first, until they hold only 6 % of the memory.
+
+use memring_protocol::popularity::Popularity;
+
+use crate::store::records::{AccessContext, Draft, Queue};
+use crate::store::shard::Shard;
+
+/// New spare copies may take a shard's memory divided by this. They need only wait for the keeper's acknowledgement.
+const SMALL_DIVISOR: usize = 100;
+
+/// Hot spare copies may take a shard's memory divided by this. Hits grow with about the logarithm of the memory, so
+/// this costs a calm cache less than one point, and saves over half of the hits that a crash would lose.
+const MAIN_DIVISOR: usize = 20;
+
+/// What happens to the oldest record of a queue.
+pub(super) enum SpareAction {
+    /// It moves to this queue with this frequency, or is evicted.
+    Proceed(Option<(Queue, u8)>),
+    /// It is replaced by a witness record.
+    Drop,
+}
+
+impl Shard {
+    /// Moves a spare copy that may be dropped out of the ordinary queues. If its own queue has no space, it is dropped
+    /// unless it is hot.
+    #[inline]
+    pub(in crate::store::shard) fn requeue_spare(&mut self, ctx: AccessContext, addr: u32) {
+        let record = self.record(addr);
+        let token = record.token();
+        let len = record.len();
+        let frequency = record.frequency();
+
+        if self.has_free_memory_for(len) && self.has_space_in(Queue::SPARE_SMALL, len) {
+            if self.table.queue(addr).is_main() {
+                self.ghost.remember(self.table.index().hash(token), frequency > 0);
+            }
+            self.counters.count_remove(&self.table, addr);
+            let moved = self.table.relocate(ctx, addr, Queue::SPARE_SMALL);
+            self.counters.count_insert(&self.table, moved);
+        } else if frequency < 2 && self.config.evict {
+            self.drop_spare(ctx, addr);
+        }
+    }
+
+    /// Lets a new spare copy follow its item, if another replica has promoted that.
+    #[inline]
+    pub(in crate::store::shard) fn follow_promotion(&mut self, addr: u32, popularity: Popularity) {
+        if popularity.is_promoted && self.table.queue(addr) == Queue::SPARE_SMALL {
+            // The ghost queue sends the copy's witness record to the main queue.
+            let hash = self.table.index().hash(self.record(addr).token());
+            if !self.ghost.contains(hash) {
+                self.ghost.remember(hash, popularity.frequency > 0);
+            }
+        }
+    }
+
+    /// Returns the queue for an item that is written, or `None` if the ordinary rules choose it.
+    #[cold]
+    pub(super) fn spare_queue_for(&mut self, current: Option<u32>, draft: &mut Draft<'_>) -> Option<Queue> {
+        let witness = current.and_then(|addr| self.witness_state(addr));
+        if !self.is_spare(draft.key.partition(), draft.key.as_bytes(), draft.entry.value_len()) {
+            draft.history.frequency = witness.map_or(draft.history.frequency, |witness| witness.frequency);
+            return None;
+        }
+        match (current.map(|addr| self.table.queue(addr)), witness) {
+            (Some(queue), None) if queue.is_small() || queue.is_main() => return None,
+            // The keeper's item stays in its main queue, and the next witness record must follow it there.
+            (_, Some(witness)) if witness.is_promoted => {
+                self.ghost.remember(self.table.index().hash(draft.key.digest().token()), witness.frequency > 0);
+            }
+            _ => {}
+        }
+        Some(Queue::SPARE_SMALL)
+    }
+
+    /// Returns a queue of spare copies that is above its share of the memory.
+    pub(super) fn excess_spares(&self) -> Option<Queue> {
+        let is_above = |queue, divisor| self.log(queue).weight() > self.budget.share() / divisor;
+        let shares = [(Queue::SPARE_SMALL, SMALL_DIVISOR), (Queue::SPARE_MAIN, MAIN_DIVISOR)];
+        shares.into_iter().find(|(queue, divisor)| is_above(*queue, *divisor)).map(|(queue, _)| queue)
+    }
+
+    /// Returns a queue of spare copies that takes any memory.
+    pub(super) fn any_spares(&self) -> Option<Queue> {
+        [Queue::SPARE_SMALL, Queue::SPARE_MAIN].into_iter().find(|queue| self.log(*queue).segments() > 0)
+    }
+
+    /// Decides on the oldest record of a queue. `ordinary` is what would happen to it if it were no spare copy.
+    /// `must_free` means that the write may move no more records.
+    #[cold]
+    pub(super) fn spare_action(&self, addr: u32, ordinary: Option<(Queue, u8)>, must_free: bool) -> SpareAction {
+        let (record, queue) = (self.record(addr), self.table.queue(addr));
+        let frequency = record.frequency();
+        if !record.has_value() {
+            return SpareAction::Proceed(ordinary);
+        }
+        if !self.may_drop(addr) {
+            let to = if queue.is_main() { self.main_queue_for(addr) } else { self.probation_queue_of(addr) };
+            return SpareAction::Proceed(if queue.is_spare() { Some((to, frequency)) } else { ordinary });
+        }
+        // A copy needs two reads to enter the main queue of spare copies, and one to stay there.
+        let reads_needed = if queue == Queue::SPARE_MAIN { 1 } else { 2 };
+        if frequency >= reads_needed && !must_free && self.table.can_move_to(Queue::SPARE_MAIN, record.len()) {
+            return SpareAction::Proceed(Some((Queue::SPARE_MAIN, frequency - 1)));
+        }
+        SpareAction::Drop
+    }
+}

@@ -1,0 +1,62 @@
+//! Which *pool* an item belongs to, and how much memory each pool takes.
+//!
+//! A pool is the eviction queues of one namespace. Namespaces that need no pool of their own use the first one. The
+//! store's shared pool of memory is a different thing.
+
+use super::Shard;
+use crate::store::memory::DEFAULT_NAMESPACE;
+use crate::store::records::{Log, Queue};
+use crate::store::stats::ShardNamespaces;
+
+impl Shard {
+    pub(crate) fn set_namespaces(&mut self, namespaces: ShardNamespaces) {
+        self.fixed_bytes += namespaces.bytes();
+        self.counters.set_namespaces(namespaces);
+    }
+
+    pub(crate) fn grow_pools(&mut self, pools: usize) {
+        let Some(namespaces) = self.counters.namespaces_mut() else { return };
+        if pools > self.table.logs().pools() {
+            self.fixed_bytes -= namespaces.bytes() + self.table.logs().bytes();
+            namespaces.grow_pools(pools);
+            self.table.grow_pools(pools);
+            self.fixed_bytes += namespaces.bytes() + self.table.logs().bytes();
+        }
+    }
+
+    pub(super) fn namespace_of(&self, key: &[u8]) -> usize {
+        self.counters.namespaces().map_or(DEFAULT_NAMESPACE, |namespaces| namespaces.shares().namespace_of(key))
+    }
+
+    #[inline]
+    pub(crate) fn pool_of(&self, key: &[u8]) -> usize {
+        if self.table.has_one_pool() { DEFAULT_NAMESPACE } else { self.pool_among_many(key) }
+    }
+
+    #[cold]
+    fn pool_among_many(&self, key: &[u8]) -> usize {
+        let namespace = self.namespace_of(key);
+        if namespace < self.table.logs().pools() { namespace } else { DEFAULT_NAMESPACE }
+    }
+
+    pub(super) fn pool(&self, pool: usize) -> [&Log; 3] {
+        [self.log(Queue::small(pool)), self.log(Queue::main(pool)), self.log(Queue::light(pool))]
+    }
+
+    pub(super) fn pool_weight(&self, pool: usize) -> usize {
+        self.pool(pool).iter().map(|log| log.weight()).sum()
+    }
+
+    pub(super) fn report_pool_usage(&mut self, pool: usize) {
+        let weight = self.pool_weight(pool);
+        if let Some(namespaces) = self.counters.namespaces_mut() {
+            namespaces.report_pool(pool, weight);
+        }
+    }
+
+    pub(super) fn report_usage(&mut self) {
+        if !self.table.has_one_pool() {
+            (0..self.table.logs().pools()).for_each(|pool| self.report_pool_usage(pool));
+        }
+    }
+}
