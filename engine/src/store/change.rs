@@ -48,7 +48,7 @@ pub enum EntryChange<'a> {
     Write(EntryRef<'a>),
 }
 
-/// The result of a [`EntryChange`].
+/// The result of an [`EntryChange`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UpdateOutcome {
     /// The change stored nothing.

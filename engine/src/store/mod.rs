@@ -20,12 +20,22 @@
 //!        └─ ghost       fingerprints of evicted keys
 //! ```
 //!
-//! An *entry* is an item or a tombstone (a deleted item). Its *version* orders the writes of its key: by *ballot*, the
-//! number of the term of the leader that wrote it, and then by *stamp*, a logical time. A *record* is an entry as it is
-//! laid out in memory, and an *address* (`addr`) locates it within its shard. An entry is *dead* when it has expired or
-//! is flushed: no reader sees it, but it stays until an access, eviction or scan *reclaims* it. To *bump* an item is to
-//! record a read of it for eviction. A *stub* is the record of an item whose value is only on disk, and a
-//! *witness record* that of an item whose value only other replicas hold.
+//! Each folder imports only those below it:
+//!
+//! ```text
+//! operations/    the methods of `Store` beyond those of this file: they choose shards and lock them
+//! shard/         all that happens under one shard's lock; the eviction policy is in shard/eviction/
+//! replication/   what a shard knows for other replicas: watermarks, popularity, keepers
+//! stats/         counters, size classes and hot keys
+//! records/       how entries are laid out in memory, and found
+//! disk/          the space on the disks, and the values that wait to be written
+//! flush/         which stamps are flushed
+//! memory/        how shards and namespaces divide the limit
+//! ```
+//!
+//! A *record* is an [`Entry`] as it is laid out in memory, and an *address* (`addr`) locates it within its shard. An
+//! entry is *dead* when it has expired or is flushed: no reader sees it, but it stays until an access, eviction or scan
+//! *reclaims* it. To *bump* an item is to record a read of it for eviction.
 
 mod change;
 mod config;
@@ -42,15 +52,12 @@ mod sync;
 #[cfg(test)]
 mod tests;
 
-use std::cell::Cell;
 use std::hint::black_box;
 use std::sync::{Arc, OnceLock};
 
 use memring_protocol::entry::{AccessInfo, Entry, EntryRef, Item, UnixMillis};
-use memring_protocol::flush::FlushState;
 use memring_protocol::key::{Key, KeyRef, Partition, Token};
-use memring_protocol::prefix_flush::PrefixTable;
-use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
+use memring_protocol::version::{Ballot, Stamp, Version};
 
 pub use self::change::{ApplyOutcome, EntryChange, HeldVersion, ItemLookup, StoredEntry, UpdateOutcome};
 pub use self::config::{MEMORY_LIMIT_MIN_BYTES, StoreConfig};
@@ -61,18 +68,18 @@ pub use self::flush::Prefixes;
 pub(crate) use self::hash::entry_digest;
 pub use self::memory::MemoryShare;
 use self::memory::{NamespaceShares, SharedPool};
-pub(crate) use self::operations::bucket_of;
-pub use self::operations::{
-    AccessState, EntryPage, Handover, HandoverItem, HotKey, KnownEntries, MissingValue, VersionPage,
-};
+use self::operations::SweepState;
+pub use self::operations::{Handover, HotKey, VersionPage};
 use self::records::{AccessContext, EvictionWatch, InvalidationLog};
 pub use self::records::{Evictions, ItemMetadata, ItemView, MissReason, PREFETCH_KEYS_MAX};
 pub use self::replication::Heat;
 pub(crate) use self::replication::{KeeperRanks, Rank};
-pub(crate) use self::shard::WitnessState;
+use self::shard::Shard;
 pub(crate) use self::shard::eviction::{QueueBalance, SMALL_QUEUE_DIVISOR};
-pub use self::shard::{CurrentEntry, TOMBSTONE_TTL_MS};
-use self::shard::{Shard, SweepState, WriteError};
+pub use self::shard::{
+    AccessState, CurrentEntry, EntryPage, HandoverItem, KnownEntries, MissingValue, TOMBSTONE_TTL_MS,
+};
+pub(crate) use self::shard::{WitnessState, bucket_of};
 use self::stats::ShardNamespaces;
 pub use self::stats::{CLASSES, ClassStats, NamespaceStats, StoreStats, class_bytes, class_of, item_size};
 use self::sync::{Mutex, MutexGuard};
@@ -127,21 +134,21 @@ impl Store {
     /// Creates an empty store with one namespace for each of these key prefixes.
     pub fn with_namespaces(config: StoreConfig, prefixes: &[Vec<u8>]) -> Self {
         let limit_bytes = config.memory_limit_bytes.max(MEMORY_LIMIT_MIN_BYTES);
-        let share_min = SHARD_BYTES.max(config.item_bytes_max.saturating_mul(LARGEST_ITEMS));
-        let useful = usize::from(config.threads.max(1)).next_power_of_two() * SHARDS_PER_THREAD;
-        let count = 1 << (limit_bytes / share_min).clamp(1, useful.min(SHARDS_MAX)).ilog2();
+        let count = shard_count(&config, limit_bytes);
         let shared_pool = Arc::new(SharedPool::new(limit_bytes));
         let shares = (!prefixes.is_empty()).then(|| Arc::new(NamespaceShares::new(prefixes)));
         let invalidations = Arc::new(InvalidationLog::new());
-        let shard = || {
+
+        let new_shard = || {
             let mut shard = Shard::new(&config, &shared_pool, &invalidations, count);
             if let Some(shares) = &shares {
                 shard.set_namespaces(ShardNamespaces::new(shares));
             }
             PaddedShard(Mutex::new(shard))
         };
+
         Self {
-            shards: std::iter::repeat_with(shard).take(count).collect(),
+            shards: std::iter::repeat_with(new_shard).take(count).collect(),
             shares,
             flush: FlushRegister::new(),
             invalidations,
@@ -178,7 +185,8 @@ impl Store {
         partition: Partition,
         work: impl FnOnce(&mut Shard, AccessContext) -> R,
     ) -> R {
-        let (ctx, mut shard) = (self.context(now), self.lock(partition));
+        let ctx = self.context(now);
+        let mut shard = self.lock(partition);
         let result = work(&mut shard, ctx);
         self.unlock(ctx, partition, shard);
         result
@@ -188,10 +196,11 @@ impl Store {
     /// repays any debt to the shared pool.
     #[inline]
     fn unlock(&self, ctx: AccessContext, partition: Partition, mut shard: MutexGuard<'_, Shard>) {
-        self.watch.flag(&shard.evictions);
+        self.watch.flag(shard.evictions());
         let freed = shard.take_freed();
-        let has_debt = shard.budget.take_debt();
+        let has_debt = shard.take_debt();
         drop(shard);
+
         drop(freed);
         if has_debt {
             self.repay_debt(ctx, Some(self.shard_of(partition)));
@@ -233,25 +242,9 @@ impl Store {
         bump: bool,
         view_item: impl FnOnce(&ItemView<'_>) -> Option<R>,
     ) -> ItemLookup<R> {
-        let (ctx, key) = (self.context(now), key.into());
-        let mut shard = self.lock(key.partition());
-        let addr = shard.table.find(&key);
-        let view = addr.map(|addr| (addr, ItemView::new(&shard.table, addr, now)));
-        let Some((addr, view)) = view.filter(|(_, view)| view.is_live(ctx)) else {
-            shard.miss(ctx, addr);
-            return if shard.table.has_disks() && shard.is_on_disk_only(ctx, &key) {
-                ItemLookup::Declined
-            } else {
-                ItemLookup::Absent
-            };
-        };
-        let (found, size) = (view_item(&view), view.size());
-        let Some(found) = found else { return ItemLookup::Declined };
-        shard.counters.count_hit();
-        if bump {
-            shard.bump_item(ctx, addr, size);
-        }
-        ItemLookup::Found(found)
+        let ctx = self.context(now);
+        let key = key.into();
+        self.lock(key.partition()).lookup(ctx, &key, bump, view_item)
     }
 
     /// Returns an item or tombstone and its previous access state, for a peer's read. Expired and flushed entries are
@@ -267,21 +260,7 @@ impl Store {
     /// Like [`Store::read`], but also reports an item whose value is on disk or on other replicas.
     pub fn read_in_memory(&self, now: UnixMillis, key: &Key, bump: bool) -> StoredEntry {
         let ctx = self.context(now);
-        let mut shard = self.lock(key.partition());
-        let Some(addr) = shard.find_live(ctx, &key.into(), bump) else { return StoredEntry::Absent };
-        let record = shard.record(addr);
-        if record.is_on_disk_only() {
-            return StoredEntry::OnDisk;
-        }
-        let found = if record.is_witness() {
-            StoredEntry::Witness(shard.version(addr))
-        } else {
-            StoredEntry::Found(shard.table.entry(addr), record.seen(now))
-        };
-        if bump {
-            shard.bump(ctx, addr);
-        }
-        found
+        self.lock(key.partition()).read_in_memory(ctx, &key.into(), bump)
     }
 
     /// Like [`Store::read`], without a bump.
@@ -297,13 +276,9 @@ impl Store {
     /// Like [`Store::version`], and also returns whether the record is a witness record.
     #[inline]
     pub fn held_version<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, bump: bool) -> Option<HeldVersion> {
-        let (ctx, key) = (self.context(now), key.into());
-        let mut shard = self.lock(key.partition());
-        let addr = shard.find_live(ctx, &key, bump)?;
-        if bump {
-            shard.bump(ctx, addr);
-        }
-        Some(HeldVersion { version: shard.version(addr), is_witness: shard.record(addr).is_witness() })
+        let ctx = self.context(now);
+        let key = key.into();
+        self.lock(key.partition()).held_version(ctx, &key, bump)
     }
 
     /// Like [`Store::version`], and passes an item to `view_item` under the same lock, as [`Store::lookup`] does.
@@ -315,21 +290,9 @@ impl Store {
         bump: bool,
         view_item: impl FnOnce(&ItemView<'_>) -> Option<R>,
     ) -> (Option<Version>, ItemLookup<R>) {
-        let (ctx, key) = (self.context(now), key.into());
-        let mut shard = self.lock(key.partition());
-        let Some(addr) = shard.find_live(ctx, &key, bump) else { return (None, ItemLookup::Absent) };
-        let version = Some(shard.version(addr));
-        if !shard.record(addr).has_value() {
-            let is_tombstone = shard.record(addr).is_tombstone();
-            return (version, if is_tombstone { ItemLookup::Absent } else { ItemLookup::Declined });
-        }
-        let view = ItemView::new(&shard.table, addr, now);
-        let (found, size) = (view_item(&view), view.size());
-        let Some(found) = found else { return (version, ItemLookup::Declined) };
-        if bump {
-            shard.bump_item(ctx, addr, size);
-        }
-        (version, ItemLookup::Found(found))
+        let ctx = self.context(now);
+        let key = key.into();
+        self.lock(key.partition()).lookup_with_version(ctx, &key, bump, view_item)
     }
 
     /// Stores an entry that another node ordered, if it is newer than the stored one and its term is still current.
@@ -379,104 +342,25 @@ impl Store {
         key: impl Into<KeyRef<'a>>,
         decide: impl FnOnce(&CurrentEntry<'_>) -> (EntryChange<'a>, R),
     ) -> (UpdateOutcome, R) {
-        let (ctx, key) = (self.context(now), key.into());
-        let mut shard = self.lock(key.partition());
-        let addr = shard.table.find(&key);
-        let (version, partition) = (addr.map(|addr| shard.version(addr)), key.partition());
-        let current = CurrentEntry { addr, version, shard: &shard, partition, ctx, found_dead: Cell::new(false) };
+        let ctx = self.context(now);
+        let key = key.into();
+        let partition = key.partition();
+        let mut shard = self.lock(partition);
+
+        let current = shard.current_entry(ctx, &key);
         let (change, result) = decide(&current);
-        if current.found_dead.get()
-            && let Some(addr) = addr
-        {
-            let Shard { counters, table, .. } = &mut *shard;
-            counters.count_dead(table, ctx, addr);
+        let observation = current.observation();
+
+        let outcome = shard.change_entry(ctx, &key, observation, &change);
+        // Only a write can have freed or claimed memory.
+        if outcome != UpdateOutcome::Kept {
+            self.unlock(ctx, partition, shard);
         }
-        let borrowed;
-        let (entry, amends, bump) = match &change {
-            EntryChange::Keep => return (UpdateOutcome::Kept, result),
-            EntryChange::Bump => {
-                if let Some(addr) = addr {
-                    shard.bump(ctx, addr);
-                }
-                return (UpdateOutcome::Kept, result);
-            }
-            EntryChange::Write(entry) => (entry, false, false),
-            EntryChange::Put(entry) => {
-                borrowed = EntryRef::from(entry);
-                (&borrowed, false, false)
-            }
-            EntryChange::Amend { entry, bump } => {
-                borrowed = EntryRef::from(entry);
-                (&borrowed, true, *bump)
-            }
-        };
-        assert!(version.is_none_or(|version| entry.version > version), "a new version is above the one it replaces");
-        let stored = shard.put(ctx, &key, addr.zip(version), entry, amends);
-        if bump && let Ok(addr) = stored {
-            shard.bump(ctx, addr);
-        }
-        self.unlock(ctx, partition, shard);
-        let updated = match stored {
-            Ok(_) => UpdateOutcome::Put,
-            Err(WriteError::TooLarge) => UpdateOutcome::TooLarge,
-            Err(WriteError::OutOfMemory) => UpdateOutcome::OutOfMemory,
-        };
-        (updated, result)
-    }
-
-    /// Returns the flush state. A pending or paced flush advances when an access or a sweep finds it due.
-    pub fn flush(&self) -> FlushState {
-        self.flush.state()
-    }
-
-    /// Merges a flush state. The higher *floor*, the stamp up to which all entries are flushed, wins. So does the
-    /// pending (delayed) flush that was requested later. Once a call's `now` reaches the time of that flush, the floor
-    /// rises to the end of that millisecond. To cancel a pending flush as well, an immediate flush passes both its
-    /// floor and a pending flush with that floor as its request stamp and a time in the past. Of two paced flushes,
-    /// which proceed partition by partition, the later one continues, and the floor rises to the other one's stamp.
-    pub fn merge_flush(&self, other: FlushState) {
-        self.flush.merge(other);
-    }
-
-    /// The stamp up to which all keys are flushed.
-    pub(crate) fn flushed_upto(&self, now: UnixMillis) -> Stamp {
-        self.flush.floors(now).everywhere
-    }
-
-    /// The stamp above which no key is flushed.
-    pub(crate) fn highest_flushed(&self, now: UnixMillis) -> Stamp {
-        self.flush.floors(now).highest
+        (outcome, result)
     }
 
     pub(crate) fn invalidations(&self) -> &InvalidationLog {
         &self.invalidations
-    }
-
-    /// The flushed prefixes.
-    pub fn prefixes(&self) -> Arc<Prefixes> {
-        self.flush.prefixes()
-    }
-
-    /// Merges a table of prefix flushes.
-    pub fn merge_prefixes(&self, other: &PrefixTable) {
-        self.flush.merge_prefixes(other);
-    }
-
-    /// Merges a new prefix flush. False if the table is full.
-    pub fn add_prefix(&self, flush: &PrefixTable) -> bool {
-        self.flush.add_prefix(flush)
-    }
-
-    /// Whether an entry with this key and stamp is flushed, by a flush of all keys or of a prefix.
-    pub fn is_flushed(&self, now: UnixMillis, key: &Key, stamp: Stamp) -> bool {
-        self.context(now).flushes(&key.into(), stamp)
-    }
-
-    /// Returns a mark that covers every version that an absent key may have had here: what was evicted from its
-    /// partition, and what was flushed.
-    pub fn absence_mark(&self, now: UnixMillis, key: &Key) -> EvictionMark {
-        let flushed = self.flush.floors(now).register.floor_of(key.partition(), key.as_bytes());
-        self.eviction_mark(key.partition()).merge(EvictionMark { stamp: flushed, ..EvictionMark::NONE })
     }
 
     /// Prefetches what lookups of the first [`PREFETCH_KEYS_MAX`] of these keys will read. Locks each shard once.
@@ -493,12 +377,21 @@ impl Store {
         for (token, key) in tokens.iter_mut().zip(keys) {
             *token = (self.shard_of(key.partition()), key.digest().token());
         }
+
         tokens.sort_unstable_by_key(|(shard, _)| *shard);
         for group in tokens.chunk_by(|(one, _), (other, _)| one == other) {
             let shard = self.shards[group[0].0].lock();
             for part in group.chunks(PREFETCH_KEYS_MAX) {
-                black_box(shard.table.prefetch(part));
+                black_box(shard.table().prefetch(part));
             }
         }
     }
+}
+
+/// Returns the number of shards: a power of two, so that the low bits of a partition's number select its shard.
+fn shard_count(config: &StoreConfig, limit_bytes: usize) -> usize {
+    let share_min = SHARD_BYTES.max(config.item_bytes_max.saturating_mul(LARGEST_ITEMS));
+    let affordable = limit_bytes / share_min;
+    let useful = usize::from(config.threads.max(1)).next_power_of_two() * SHARDS_PER_THREAD;
+    1 << affordable.clamp(1, useful.min(SHARDS_MAX)).ilog2()
 }

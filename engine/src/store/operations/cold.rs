@@ -10,9 +10,8 @@ use memring_protocol::version::Version;
 use crate::store::Store;
 use crate::store::change::ApplyOutcome;
 use crate::store::memory::allocation;
-use crate::store::records::Queue;
 use crate::store::replication::KeeperRanks;
-use crate::store::shard::{Shard, WitnessState};
+use crate::store::shard::WitnessState;
 
 impl Store {
     /// Sets which copies are spare. [`Store::gather_spares`] applies that to the stored ones.
@@ -28,21 +27,25 @@ impl Store {
     /// has loaded at its start. They would otherwise outlast older items of which this node has the last copy.
     pub(crate) fn search_for_spares(&self) {
         for shard in &self.shards {
-            shard.lock().spares.iter_mut().for_each(|spares| spares.search_from = Some(0));
+            shard.lock().search_for_spares();
         }
     }
 
     /// Continues that search in about `bytes_max` bytes. Returns `None` if it is over, and else how many spare copies
     /// had to stay where they are.
     pub(crate) fn gather_spares(&self, now: UnixMillis, bytes_max: usize) -> Option<usize> {
-        let (ctx, mut left) = (self.context(now), None);
+        let ctx = self.context(now);
+        let mut left = None;
+
         for shard in &self.shards {
             let mut bytes = 0;
             while bytes < bytes_max / self.shards.len() {
                 let mut shard = shard.lock();
                 let Some(staying) = shard.gather_spares(ctx) else { break };
                 left = Some(left.unwrap_or(0) + staying);
-                bytes += shard.table.segments().size();
+                bytes += shard.table().segments().size();
+
+                // Large values are freed without the lock.
                 let freed = shard.take_freed();
                 drop(shard);
                 drop(freed);
@@ -79,33 +82,18 @@ impl Store {
     pub(crate) fn take_wanted(&self) -> Vec<(Key, usize)> {
         let mut wanted = Vec::new();
         for shard in &self.shards {
-            let Shard { spares: Some(spares), table, .. } = &mut *shard.lock() else { continue };
-            let records = spares.wanted.drain(..).filter_map(|token| Some(table.record(table.find_token(token)?)));
-            let witnesses = records.filter(|record| record.is_witness());
-            wanted.extend(witnesses.map(|record| (Bytes::copy_from_slice(record.key()), record.witness_value_len())));
+            shard.lock().drain_wanted(&mut wanted);
         }
         wanted.into_iter().map(|(key, len)| (Key::new(key).expect("the store holds keys only"), len)).collect()
     }
 
     /// Returns the sorted tokens of a partition's witness records for which this node is a keeper.
     pub(crate) fn lacking_values(&self, partition: Partition) -> Vec<Token> {
-        let shard = self.lock(partition);
-        if shard.counters.items(&shard.table) == shard.table.keys() + shard.log(Queue::WITNESSES).len() {
-            return Vec::new();
-        }
-        let lacking = shard.table.members(partition).filter(|addr| shard.is_keeper_of_witness(*addr));
-        let mut tokens: Vec<Token> = lacking.map(|addr| shard.record(addr).token()).collect();
-        tokens.sort_unstable();
-        tokens
+        self.lock(partition).lacking_values(partition)
     }
 
     /// Replaces an item by a witness record, whichever replica this node is.
     pub(crate) fn drop_value(&self, now: UnixMillis, key: &Key) {
-        self.with_shard(now, key.partition(), |shard, ctx| {
-            if let Some(addr) = shard.find_live(ctx, &key.into(), false).filter(|addr| shard.record(*addr).has_value())
-            {
-                shard.drop_spare(ctx, addr);
-            }
-        });
+        self.with_shard(now, key.partition(), |shard, ctx| shard.drop_value(ctx, &key.into()));
     }
 }

@@ -1,19 +1,18 @@
 //! The store's memory limit and namespace shares, and the shrinking of shards. Two shards are never locked at once.
 //!
-//! Each shard takes its *budget*, the bytes that it may use, from a shared pool, and is entitled to an equal *share* of
-//! the limit. Shards must shrink when their budgets exceed a lowered limit (the *excess*), and when a shard has claimed
-//! its share although the pool was empty (the *debt*). A namespace's `MemoryShare` is unrelated: it is the minimum and
-//! maximum memory of the keys with one prefix.
+//! A shard's [`Budget`](crate::store::memory::Budget) must shrink when the budgets exceed a lowered limit (the
+//! *excess*), and when a shard has claimed its share although the shared pool was empty (the *debt*). A namespace's
+//! [`MemoryShare`] is unrelated to a shard's share.
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Key;
 
+use crate::store::Store;
 use crate::store::config::MEMORY_LIMIT_MIN_BYTES;
 use crate::store::memory::MemoryShare;
 use crate::store::records::AccessContext;
 use crate::store::shard::Shard;
 use crate::store::sync::MutexGuard;
-use crate::store::{PaddedShard, Store};
 
 /// The most records that a shrinking shard drops before its lock is released for a moment.
 const SHRINK_STEP_RECORDS: usize = 256;
@@ -26,6 +25,7 @@ impl Store {
     pub fn set_limit(&self, limit_bytes: usize) -> bool {
         let limit_bytes = limit_bytes.max(MEMORY_LIMIT_MIN_BYTES);
         let share = limit_bytes / self.shards.len();
+
         let mut minimum = 0;
         for shard in &self.shards {
             let shard = shard.lock();
@@ -34,12 +34,10 @@ impl Store {
                 return false;
             }
         }
+
         self.shared_pool.set_limit(limit_bytes);
-        // Until a lower limit is enforced, writes cannot grow a shard beyond its current use.
         for shard in &self.shards {
-            let mut shard = shard.lock();
-            shard.budget.set_share(share);
-            shard.lower_budget(share);
+            shard.lock().set_share(share);
         }
         true
     }
@@ -59,8 +57,9 @@ impl Store {
             if excess == 0 {
                 return true;
             }
+
             let mut shard = shard.lock();
-            let budget = shard.budget.share().max(shard.budget.bytes().saturating_sub(excess));
+            let budget = shard.budget().share().max(shard.budget().bytes().saturating_sub(excess));
             fits &= shard.shrink_towards(ctx, budget, records_max);
             self.unlock_shrunk(shard);
         }
@@ -69,24 +68,24 @@ impl Store {
 
     /// Evicts one item as if memory were full.
     pub(crate) fn evict(&self, now: UnixMillis, key: &Key) {
-        self.with_shard(now, key.partition(), |shard, ctx| {
-            if let Some(addr) = shard.find_live(ctx, &key.into(), false)
-                && (shard.record(addr).has_value() || shard.record(addr).is_witness())
-            {
-                shard.evict(ctx, addr, shard.table.queue(addr));
-            }
-        });
+        self.with_shard(now, key.partition(), |shard, ctx| shard.evict_key(ctx, &key.into()));
     }
 
     /// Sets the minimum and maximum of each namespace, in the order of their prefixes. Once a namespace has had either,
-    /// its items enter a *pool* (a pair of eviction queues) of their own as they are written or moved.
+    /// its items enter a pool of eviction queues of their own as they are written or moved.
     ///
     /// # Panics
     ///
     /// If there are more shares than namespaces.
     pub fn set_shares(&self, shares: &[MemoryShare]) {
-        let Some(all) = &self.shares else { return assert!(shares.is_empty(), "a share is of a namespace") };
-        shares.iter().zip(1..).for_each(|(share, namespace)| all.set(namespace, *share));
+        let Some(all) = &self.shares else {
+            assert!(shares.is_empty(), "a share is of a namespace");
+            return;
+        };
+        for (share, namespace) in shares.iter().zip(1..) {
+            all.set(namespace, *share);
+        }
+
         // Pool 0 is for keys without a namespace, so the last share that is set, at index `last`, has pool `last + 1`.
         let pools = shares.iter().rposition(|share| *share != MemoryShare::NONE).map_or(1, |last| last + 2);
         for shard in &self.shards {
@@ -106,22 +105,33 @@ impl Store {
             }
             shard.lock().release_unused();
         }
+
         let mut can_continue = true;
         while self.shared_pool.debt() > 0 && can_continue {
-            // The debtor counts as empty here, so that it is spared until the others can give no more.
-            let budget_of = |(at, shard): (usize, &PaddedShard)| {
-                (if Some(at) == debtor { 0 } else { shard.lock().budget.bytes() }, at)
-            };
-            let mut budgets: Vec<_> = self.shards.iter().enumerate().map(budget_of).collect();
-            budgets.sort_unstable_by(|a, b| b.cmp(a));
-            let level = level_below(&budgets, self.shared_pool.debt());
-            let highest = budgets.iter().take_while(|(budget, _)| *budget > level);
-            can_continue =
-                highest.fold(false, |can_continue, &(_, at)| self.shrink_shard(ctx, at, level) || can_continue);
+            can_continue = self.shrink_largest(ctx, debtor);
         }
+
         if let Some(debtor) = debtor {
             while self.shrink_shard(ctx, debtor, 0) {}
         }
+    }
+
+    /// Shrinks the shards with the highest budgets by one step. Returns whether any has further to go.
+    fn shrink_largest(&self, ctx: AccessContext, debtor: Option<usize>) -> bool {
+        let mut budgets = Vec::with_capacity(self.shards.len());
+        for (at, shard) in self.shards.iter().enumerate() {
+            // The debtor counts as empty here, so that it is spared until the others can give no more.
+            let budget = if Some(at) == debtor { 0 } else { shard.lock().budget().bytes() };
+            budgets.push((budget, at));
+        }
+        budgets.sort_unstable_by(|a, b| b.cmp(a));
+
+        let level = level_below(&budgets, self.shared_pool.debt());
+        let mut can_continue = false;
+        for &(_, at) in budgets.iter().take_while(|(budget, _)| *budget > level) {
+            can_continue |= self.shrink_shard(ctx, at, level);
+        }
+        can_continue
     }
 
     /// Shrinks a shard towards `budget`, by no more than the debt. Returns whether it has further to go.
@@ -130,8 +140,9 @@ impl Store {
         if debt == 0 {
             return false;
         }
+
         let mut shard = self.shards[at].lock();
-        let budget = budget.max(shard.budget.bytes().saturating_sub(debt));
+        let budget = budget.max(shard.budget().bytes().saturating_sub(debt));
         let fits = shard.shrink_towards(ctx, budget, SHRINK_STEP_RECORDS);
         self.unlock_shrunk(shard);
         !fits
@@ -139,7 +150,7 @@ impl Store {
 
     /// Unlocks a shard that has evicted, and only then drops the large values that it removed.
     fn unlock_shrunk(&self, mut shard: MutexGuard<'_, Shard>) {
-        self.watch.flag(&shard.evictions);
+        self.watch.flag(shard.evictions());
         let freed = shard.take_freed();
         drop(shard);
         drop(freed);

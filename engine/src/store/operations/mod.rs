@@ -1,14 +1,22 @@
-//! The store's operations.
+//! The methods of [`Store`](super::Store) beyond the read and the write of one key, by topic.
+//!
+//! They own what spans shards: which shard is locked, in which order and for how long, the cursors of long walks, and
+//! the sums of results. Slow work, such as hashing keys and freeing large values, is done here without a lock.
+//!
+//! They must not know how a record is laid out or which one is evicted, and change a shard only through its methods.
 
 mod cold;
+mod flushes;
 mod handover;
 mod inspect;
 mod limit;
 mod partitions;
 mod reserved;
+mod sweep;
 mod tiering;
+mod unverified;
 
-pub use self::handover::{AccessState, Handover, HandoverItem};
+pub use self::handover::Handover;
 pub use self::inspect::HotKey;
-pub(crate) use self::partitions::bucket_of;
-pub use self::partitions::{EntryPage, KnownEntries, MissingValue, VersionPage};
+pub use self::partitions::VersionPage;
+pub(super) use self::sweep::SweepState;

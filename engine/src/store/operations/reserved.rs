@@ -13,12 +13,11 @@ impl Store {
         // The first partitions lie in one shard each.
         for partition in Partition::all().take(shards) {
             self.with_shard(now, partition, |shard, ctx| {
-                shard.fixed_bytes = shard.fixed_bytes + new_bytes.div_ceil(shards) - old_bytes.div_ceil(shards);
-                // Large values may put a shard above its share. It evicts only if the whole store is full.
-                let needed = shard.used();
-                shard.budget.grow_to(needed);
-                if shard.used() > shard.budget.bytes() {
-                    let budget = shard.budget.bytes();
+                shard.charge_external(old_bytes.div_ceil(shards), new_bytes.div_ceil(shards));
+
+                // The budget falls short only if the whole store is full.
+                let budget = shard.budget().bytes();
+                if shard.used() > budget {
                     shard.shrink_towards(ctx, budget, usize::MAX);
                 }
             });

@@ -1,23 +1,32 @@
-//! The read-only view of one key that a read-modify-write decides on.
+//! A read-modify-write of one key: the view that the caller decides on, and how its decision is carried out.
 
 use std::cell::Cell;
 
-use memring_protocol::entry::{AccessInfo, Entry};
-use memring_protocol::key::Partition;
+use memring_protocol::entry::{AccessInfo, Entry, EntryRef};
+use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::version::{Ballot, EvictionMark, Version};
 
 use super::Shard;
+use super::write::{StoredRecord, WriteError, WriteKind};
+use crate::store::change::{EntryChange, UpdateOutcome};
 use crate::store::records::AccessContext;
 
 /// The current state of one key, borrowed under its shard's lock.
 pub struct CurrentEntry<'a> {
-    pub(crate) shard: &'a Shard,
-    pub(crate) addr: Option<u32>,
-    pub(crate) version: Option<Version>,
-    pub(crate) partition: Partition,
-    pub(crate) ctx: AccessContext<'a>,
+    shard: &'a Shard,
+    addr: Option<u32>,
+    version: Option<Version>,
+    partition: Partition,
+    ctx: AccessContext<'a>,
     /// Whether the caller requested the entry and it was expired or flushed.
-    pub(crate) found_dead: Cell<bool>,
+    found_dead: Cell<bool>,
+}
+
+/// What a [`CurrentEntry`] has found, without its borrow of the shard. It is valid until the shard changes.
+#[derive(Clone, Copy)]
+pub(crate) struct Observation {
+    stored: Option<StoredRecord>,
+    found_dead: bool,
 }
 
 impl CurrentEntry<'_> {
@@ -32,9 +41,9 @@ impl CurrentEntry<'_> {
     /// The value is empty if it is [only on disk](CurrentEntry::is_on_disk_only).
     pub fn entry(&self) -> Option<Entry> {
         let addr = self.addr?;
-        let dead = self.ctx.is_dead(self.shard.record(addr));
-        self.found_dead.set(dead);
-        (!dead && !self.shard.record(addr).is_witness()).then(|| self.shard.table.entry(addr))
+        let is_dead = self.ctx.is_dead(self.shard.record(addr));
+        self.found_dead.set(is_dead);
+        (!is_dead && !self.shard.record(addr).is_witness()).then(|| self.shard.table.entry(addr))
     }
 
     /// Returns whether it is a live item whose value is only on disk.
@@ -43,7 +52,7 @@ impl CurrentEntry<'_> {
         record.is_some_and(|record| record.is_on_disk_only() && !self.ctx.is_dead(record))
     }
 
-    /// Returns whether it is a witness record of a live item, whose value only other replicas hold.
+    /// Returns whether it is a witness record of a live item.
     pub fn is_witness(&self) -> bool {
         let record = self.addr.map(|addr| self.shard.record(addr));
         record.is_some_and(|record| record.is_witness() && !self.ctx.is_dead(record))
@@ -68,5 +77,64 @@ impl CurrentEntry<'_> {
     /// Returns the ballot of the newest leader that the key's partition has promised to follow.
     pub fn promised(&self) -> Ballot {
         self.shard.table.index().promised(self.partition)
+    }
+
+    #[inline(always)]
+    pub(crate) fn observation(&self) -> Observation {
+        let stored = self.addr.zip(self.version).map(|(addr, version)| StoredRecord { addr, version });
+        Observation { stored, found_dead: self.found_dead.get() }
+    }
+}
+
+impl Shard {
+    #[inline(always)]
+    pub(crate) fn current_entry<'a>(&'a self, ctx: AccessContext<'a>, key: &KeyRef<'_>) -> CurrentEntry<'a> {
+        let addr = self.table.find(key);
+        let version = addr.map(|addr| self.version(addr));
+        CurrentEntry { shard: self, addr, version, partition: key.partition(), ctx, found_dead: Cell::new(false) }
+    }
+
+    /// Carries out a change that was decided on `observation`, under the same lock.
+    #[inline(always)]
+    pub(crate) fn change_entry(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        observation: Observation,
+        change: &EntryChange<'_>,
+    ) -> UpdateOutcome {
+        let Observation { stored, found_dead } = observation;
+        if found_dead && let Some(stored) = stored {
+            self.counters.count_dead(&self.table, ctx, stored.addr);
+        }
+
+        let entry = match change {
+            EntryChange::Keep => return UpdateOutcome::Kept,
+            EntryChange::Bump => {
+                if let Some(stored) = stored {
+                    self.bump(ctx, stored.addr);
+                }
+                return UpdateOutcome::Kept;
+            }
+            EntryChange::Write(entry) => entry,
+            EntryChange::Put(entry) | EntryChange::Amend { entry, .. } => &EntryRef::from(entry),
+        };
+        assert!(
+            stored.is_none_or(|stored| entry.version > stored.version),
+            "a new version is above the one it replaces"
+        );
+
+        let kind = if matches!(change, EntryChange::Amend { .. }) { WriteKind::Amend } else { WriteKind::Replace };
+        let bump = matches!(change, EntryChange::Amend { bump: true, .. });
+        let addr = match self.put(ctx, key, stored, entry, kind) {
+            Ok(addr) => addr,
+            Err(WriteError::TooLarge) => return UpdateOutcome::TooLarge,
+            Err(WriteError::OutOfMemory) => return UpdateOutcome::OutOfMemory,
+        };
+
+        if bump {
+            self.bump(ctx, addr);
+        }
+        UpdateOutcome::Put
     }
 }

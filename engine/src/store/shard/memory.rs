@@ -31,6 +31,7 @@ impl Shard {
         if self.config.evict {
             return self.fixed_bytes;
         }
+
         let live: usize = self.table.logs().all().map(|log| log.live()).sum();
         let rounding = (self.table.logs().all().count() + SLACK_SEGMENTS) * self.table.segments().size();
         // `rounding` allows for the slack and a partly used segment per log. `live / 128` is a further margin.
@@ -58,6 +59,7 @@ impl Shard {
         let heads_and_tails = self.table.logs().sum_except_light(|log| log.slack(self.table.segments()));
         // With many queues, the unused parts are rarely in the queue that needs them.
         let heads_and_tails = if self.table.has_one_pool() { heads_and_tails } else { heads_and_tails.min(2 * size) };
+
         let unmapped = self.budget.bytes().saturating_sub(self.used() + extra) / size * size;
         self.table.segments().free() * size + unmapped + heads_and_tails
     }
@@ -80,8 +82,12 @@ impl Shard {
 
     /// Returns whether a head of `len` bytes fits into a queue without eviction. May allocate a segment.
     pub(super) fn has_space_in(&mut self, queue: Queue, len: usize) -> bool {
-        let fits = |shard: &Self| shard.table.can_move_to(queue, len);
-        fits(self) || (self.try_reserve(self.table.segments().cost_of_next()) && self.table.map() && fits(self))
+        if self.table.can_move_to(queue, len) {
+            return true;
+        }
+
+        let has_new_segment = self.try_reserve(self.table.segments().cost_of_next()) && self.table.map();
+        has_new_segment && self.table.can_move_to(queue, len)
     }
 
     pub(super) fn take_initial_budget(&mut self) {
@@ -112,18 +118,41 @@ impl Shard {
         }
     }
 
-    pub(crate) fn lower_budget(&mut self, budget: usize) {
+    /// Lowers the budget towards `budget`, but not below what is in use.
+    pub(super) fn lower_budget(&mut self, budget: usize) {
         self.budget.lower_to(budget.max(self.used()));
+    }
+
+    /// Sets the shard's share of a new limit. Until a lower one is enforced, writes cannot grow the shard beyond its
+    /// current use.
+    pub(crate) fn set_share(&mut self, share: usize) {
+        self.budget.set_share(share);
+        self.lower_budget(share);
+    }
+
+    /// Changes the memory outside the store that this shard pays for. The budget follows as far as the shared pool has
+    /// free memory, also beyond the share, which large values may have exceeded already.
+    pub(crate) fn charge_external(&mut self, old_bytes: usize, new_bytes: usize) {
+        self.fixed_bytes = self.fixed_bytes + new_bytes - old_bytes;
+        self.budget.grow_to(self.used());
+    }
+
+    /// Returns whether the shard has overdrawn the shared pool since the last call.
+    #[inline]
+    pub(crate) fn take_debt(&mut self) -> bool {
+        self.budget.take_debt()
     }
 
     /// Frees empty segments and returns all unused budget except the headroom.
     pub(crate) fn release_unused(&mut self) {
+        // Skipping the garbage at a queue's tail frees the segments that hold nothing else.
         for queue in self.table.item_queues() {
             while matches!(self.table.tail(queue), Tail::Garbage(_)) {}
         }
-        while self.table.segments().free() * self.table.segments().size() > SLACK_SEGMENTS * self.unit()
-            && self.table.unmap()
-        {}
+
+        let slack_bytes = SLACK_SEGMENTS * self.unit();
+        while self.table.segments().free() * self.table.segments().size() > slack_bytes && self.table.unmap() {}
+
         self.lower_budget(self.used() + self.headroom());
     }
 

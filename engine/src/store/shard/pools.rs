@@ -16,12 +16,14 @@ impl Shard {
 
     pub(crate) fn grow_pools(&mut self, pools: usize) {
         let Some(namespaces) = self.counters.namespaces_mut() else { return };
-        if pools > self.table.logs().pools() {
-            self.fixed_bytes -= namespaces.bytes() + self.table.logs().bytes();
-            namespaces.grow_pools(pools);
-            self.table.grow_pools(pools);
-            self.fixed_bytes += namespaces.bytes() + self.table.logs().bytes();
+        if pools <= self.table.logs().pools() {
+            return;
         }
+
+        self.fixed_bytes -= namespaces.bytes() + self.table.logs().bytes();
+        namespaces.grow_pools(pools);
+        self.table.grow_pools(pools);
+        self.fixed_bytes += namespaces.bytes() + self.table.logs().bytes();
     }
 
     pub(super) fn namespace_of(&self, key: &[u8]) -> usize {
@@ -47,6 +49,7 @@ impl Shard {
         self.pool(pool).iter().map(|log| log.weight()).sum()
     }
 
+    /// Publishes what a pool takes here, because a namespace's minimum and maximum span all shards.
     pub(super) fn report_pool_usage(&mut self, pool: usize) {
         let weight = self.pool_weight(pool);
         if let Some(namespaces) = self.counters.namespaces_mut() {
@@ -56,7 +59,9 @@ impl Shard {
 
     pub(super) fn report_usage(&mut self) {
         if !self.table.has_one_pool() {
-            (0..self.table.logs().pools()).for_each(|pool| self.report_pool_usage(pool));
+            for pool in 0..self.table.logs().pools() {
+                self.report_pool_usage(pool);
+            }
         }
     }
 }

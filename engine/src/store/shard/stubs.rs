@@ -1,62 +1,128 @@
-//! A shard's items whose values are on disk: moving (*demoting*) a value there, loading it again, and evicting stubs.
+//! Reads and changes the items whose values are on disk.
 //!
-//! A *stub* is an item's record without its value, so versions, digests and expiry never wait for a disk. It holds the
-//! value's *extent* (`at`): its address and length on a disk (a *tier*). Each record with an extent holds one reference
-//! to it, by which the disk knows its live bytes. Stubs have their own queue, a log in which a removed stub remains as
-//! *garbage* until the queue is compacted. A record is *dead* once it has expired or is flushed. An entry is
-//! *superseded* if its key has, or may have had, a version at least as new.
+//! Such an item keeps a stub in memory, with the [`Extent`] of its value (`at`). So versions, digests and expiry never
+//! wait for a disk. An item whose value cannot be read is evicted.
 
 use bytes::Bytes;
-use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, UnixMillis, ValueRef};
+use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, ValueRef};
 use memring_protocol::key::KeyRef;
+use memring_protocol::version::{Ballot, Version};
 
 use super::Shard;
+use super::demotion::is_worth_writing;
+use super::write::WriteKind;
 use crate::store::change::ApplyOutcome;
-use crate::store::disk::{DiskAddr, DiskRead, DiskTier, Extent, Stub, ValueLocation, WriteReason, WriteStream};
-use crate::store::records::{AccessContext, Queue, STUB_HEAD_BYTES_MAX, Tail, Valueless, item_of, second_of};
+use crate::store::disk::{DiskAddr, DiskRead, Extent, Stub, ValueLocation, WriteReason, WriteStream};
+use crate::store::records::{AccessContext, item_of, second_of, set_disk, set_frequency};
 
-/// Stubs may take a shard's memory divided by this.
-pub(crate) const STUBS_DIVISOR: usize = 2;
+/// Where a live item's stub is in memory, and its value on disk.
+#[derive(Clone, Copy)]
+pub(super) struct LiveStub {
+    pub(super) addr: u32,
+    at: Extent,
+}
 
-/// Stubs are compacted while their garbage exceeds their live bytes divided by this. Each disk read adds garbage.
-const STUB_GARBAGE_DIVISOR: usize = 32;
-
-/// The most stubs that move when one is added or removed: enough to pass two removed ones.
-pub(super) const STUB_MOVES_MAX: usize = 2 * STUB_GARBAGE_DIVISOR;
+/// How to get the value of a stub.
+pub(super) enum StubValue {
+    /// It still waits in memory to be written.
+    Pending(Bytes),
+    /// This read fetches it, or fails if it is lost.
+    OnDisk(DiskRead),
+}
 
 impl Shard {
-    /// Returns the address of a key's live stub, and where its value is on disk.
-    pub(crate) fn stub_of(&self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<(u32, Extent)> {
+    pub(super) fn stub_of(&self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<LiveStub> {
         let addr = self.find(key)?;
         let record = self.record(addr);
         let at = record.disk().filter(|_| record.is_on_disk_only() && !ctx.is_dead(record))?;
-        Some((addr, at))
+        Some(LiveStub { addr, at })
     }
 
-    /// Returns whether the key is live and its value only on disk. A dead stub is reclaimed and counts as a miss.
-    #[cold]
-    pub(crate) fn is_on_disk_only(&mut self, ctx: AccessContext, key: &KeyRef<'_>) -> bool {
-        let Some(addr) = self.find(key).filter(|addr| self.record(*addr).is_on_disk_only()) else { return false };
-        let is_dead = ctx.is_dead(self.record(addr));
-        if is_dead {
-            self.miss_dead(ctx, addr);
-        }
-        !is_dead
+    /// Returns the address of a key's live stub, if that still refers to the value at `at`.
+    #[inline]
+    fn stub_with(&self, ctx: AccessContext, key: &KeyRef<'_>, at: Extent) -> Option<u32> {
+        let stub = self.stub_of(ctx, key)?;
+        (stub.at == at).then_some(stub.addr)
     }
 
-    /// Returns a stub's value if it still waits in memory to be written, or else the read that fetches it. The read of
-    /// a lost value will fail. Returns `None` if the record is no stub.
-    pub(crate) fn locate_value(&self, addr: u32) -> Option<Result<Bytes, DiskRead>> {
+    /// Returns the version and the value length of a live item whose value is only on disk.
+    #[inline]
+    pub(crate) fn version_on_disk(&self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<(Version, usize)> {
+        let LiveStub { addr, at } = self.stub_of(ctx, key)?;
+        Some((self.version(addr), at.value_len as usize))
+    }
+
+    /// Returns `None` if the record is no stub.
+    pub(super) fn locate_value(&self, addr: u32) -> Option<StubValue> {
         let at = self.record(addr).disk().filter(|_| self.record(addr).is_on_disk_only())?;
         Some(match self.table.disks().tier_at(at).find(at, None) {
-            ValueLocation::Pending(value) => Ok(value),
-            ValueLocation::Written | ValueLocation::Lost => Err(self.read_of(addr, at)),
+            ValueLocation::Pending(value) => StubValue::Pending(value),
+            ValueLocation::Written | ValueLocation::Lost => StubValue::OnDisk(self.read_of(addr, at)),
         })
+    }
+
+    /// Returns the disk read that a key's value needs. A value that is not written yet is loaded at once instead.
+    #[inline]
+    pub(crate) fn required_read(&mut self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<DiskRead> {
+        let LiveStub { addr, at } = self.stub_of(ctx, key)?;
+        match self.table.disks().tier_at(at).find(at, Some(second_of(ctx.now))) {
+            ValueLocation::Written => return Some(self.read_of(addr, at)),
+            ValueLocation::Pending(value) => self.load_value(ctx, key, addr, at, &value),
+            ValueLocation::Lost => self.drop_stub(ctx, addr),
+        }
+        None
+    }
+
+    fn read_of(&self, addr: u32, at: Extent) -> DiskRead {
+        DiskRead::new(at, self.record(addr).key(), item_of(self.record(addr)).cas)
+    }
+
+    /// Returns a key's entry with the value that was read from `at`, unless the key has another value by now.
+    #[inline]
+    pub(crate) fn entry_from_disk(
+        &self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        at: Extent,
+        value: &Bytes,
+    ) -> Option<(Entry, AccessInfo)> {
+        let addr = self.stub_with(ctx, key, at)?;
+        Some((self.table.entry_with(addr, value.clone()), self.record(addr).seen(ctx.now)))
+    }
+
+    /// Loads the value that was read from `at`, or evicts its item if the read failed.
+    #[inline]
+    pub(crate) fn finish_disk_read(&mut self, ctx: AccessContext, key: &KeyRef<'_>, at: Extent, value: Option<&Bytes>) {
+        let Some(addr) = self.stub_with(ctx, key, at) else { return };
+        match value {
+            Some(value) => self.load_value(ctx, key, addr, at, value),
+            None => self.drop_stub(ctx, addr),
+        }
+    }
+
+    /// Replaces the stub at `addr` by a record with the value. It keeps the extent, so a later eviction needs no write.
+    fn load_value(&mut self, ctx: AccessContext, key: &KeyRef<'_>, addr: u32, at: Extent, value: &Bytes) {
+        let item = ItemRef { value: ValueRef::Shared(value), ..item_of(self.record(addr)) };
+        let entry = EntryRef { version: self.version(addr), body: BodyRef::Item(item) };
+
+        // If the value does not fit, evict the stub. Otherwise the request would repeat the read forever.
+        if !self.put_on_disk(ctx, key, Some(addr), &entry, at)
+            && let Some(LiveStub { addr, .. }) = self.stub_of(ctx, key)
+        {
+            self.drop_stub(ctx, addr);
+        }
+    }
+
+    /// Stores a stub for a value that an earlier run wrote to disk, unless the key has a newer entry.
+    pub(crate) fn restore_stub(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &Entry, at: Extent) {
+        if self.apply_on_disk(ctx, key, &entry.into(), at) == ApplyOutcome::Stored {
+            self.table.disks().tier_at(at).lock().stats.restored_bytes += u64::from(at.value_len);
+        }
     }
 
     /// Like [`Shard::apply`], for an item whose value is on disk. If `entry` has an empty value, it is stored as a
     /// stub.
-    pub(crate) fn apply_on_disk(
+    fn apply_on_disk(
         &mut self,
         ctx: AccessContext,
         key: &KeyRef<'_>,
@@ -64,32 +130,19 @@ impl Shard {
         at: Extent,
     ) -> ApplyOutcome {
         self.compact_stubs(ctx);
+
         let current = self.find(key);
         if self.is_outdated(ctx, key, current, entry.version) {
             return ApplyOutcome::Superseded;
         }
+
         self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
         if self.put_on_disk(ctx, key, current, entry, at) {
             return ApplyOutcome::Stored;
         }
+
         self.discard_stale(key);
         ApplyOutcome::OutOfMemory
-    }
-
-    pub(crate) fn read_of(&self, addr: u32, at: Extent) -> DiskRead {
-        DiskRead::new(at, self.record(addr).key(), item_of(self.record(addr)).cas)
-    }
-
-    /// Replaces the stub at `addr` by a record with the value. It keeps the extent, so a later eviction needs no write.
-    pub(crate) fn load_value(&mut self, ctx: AccessContext, key: &KeyRef<'_>, addr: u32, at: Extent, value: &Bytes) {
-        let item = ItemRef { value: ValueRef::Shared(value), ..item_of(self.record(addr)) };
-        let entry = EntryRef { version: self.version(addr), body: BodyRef::Item(item) };
-        // If the value does not fit, evict the stub. Otherwise the request would repeat the read forever.
-        if !self.put_on_disk(ctx, key, Some(addr), &entry, at)
-            && let Some((addr, _)) = self.stub_of(ctx, key)
-        {
-            self.drop_stub(ctx, addr);
-        }
     }
 
     /// Stores a record that refers to the value at `at`, in place of `current`. Returns false if it does not fit.
@@ -103,60 +156,59 @@ impl Shard {
     ) -> bool {
         self.table.disks().tier_at(at).lock().space.retain(at);
         let is_stored = key.len() + at.value_len as usize <= self.config.item_bytes_max
-            // `true`: the write amends the item, which so keeps its access history.
-            && self.append(ctx, key, current, entry, true, Some(&at)).is_ok();
+            && self.append(ctx, key, current, entry, WriteKind::Amend, Some(&at)).is_ok();
         if !is_stored {
             self.table.disks().tier_at(at).lock().space.release(at);
         }
+
         self.unmap_excess();
         is_stored
     }
 
-    /// Moves an item's value to disk and replaces its record by a stub. Returns false if the disk does not admit it, or
-    /// if there is no memory for the stub.
-    #[inline(never)]
-    pub(crate) fn demote(&mut self, ctx: AccessContext, addr: u32) -> bool {
-        if !self.has_space_in(Queue::STUBS, STUB_HEAD_BYTES_MAX) {
-            return false;
-        }
-        let Some(at) = self.write_to_disk(ctx, addr) else { return false };
-        let stub = self.strip_value(ctx, addr, Valueless::Stub(&at));
-        self.table.track_expiry(stub, second_of(ctx.now));
-        self.compact_stubs(ctx);
-        true
-    }
-
-    /// Returns the extent of an item's value, with a new reference. Queues the value for writing unless it is on disk
-    /// already.
-    pub(crate) fn write_to_disk(&self, ctx: AccessContext, addr: u32) -> Option<Extent> {
-        let record = self.record(addr);
-        if let Some(at) = record.disk() {
-            let space = &mut self.table.disks().tier_at(at).lock().space;
-            if space.contains(at) {
-                space.retain(at);
-                return Some(at);
-            }
-        }
-        let (tier, now_s) = (self.table.disks().tier_for(record.partition()), second_of(ctx.now));
-        let (value_len, stream) = (self.table.value_len(record), self.stream_of(addr));
-        if !is_worth_writing(tier, value_len, record.expiry(), now_s)
-            || !tier.admits(stream, record.key_len(), value_len)
+    /// Like [`Shard::apply`], but the value goes straight to a disk if one admits it.
+    #[inline]
+    pub(crate) fn apply_cold(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        fence: Option<Ballot>,
+        entry: &Entry,
+    ) -> ApplyOutcome {
+        if let Some(ballot) = fence
+            && let Err(promised) = self.table.promise(key.partition(), ballot)
         {
-            return None;
+            return ApplyOutcome::Fenced(promised);
         }
-        let unassigned = Extent { addr: DiskAddr(0), value_len: value_len as u32 };
-        tier.append(stream, self.stub(addr, unassigned, self.table.value(addr)), WriteReason::Evicted, now_s)
+
+        // Have the value copied: a shared slice of it would keep the whole received message in memory.
+        let full = EntryRef::borrowed(entry);
+        if let BodyRef::Item(item) = full.body
+            && let Some(at) = self.write_cold(ctx, key, entry)
+        {
+            let stub = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Borrowed(&[]), ..item }), ..full };
+            let applied = self.apply_on_disk(ctx, key, &stub, at);
+            // The stub has taken its own reference to the value, so release the one from `write_cold`.
+            self.table.disks().tier_at(at).lock().space.release(at);
+            return applied;
+        }
+
+        let applied = self.apply(ctx, key, None, &full, entry.version.stamp);
+        self.mark_held_elsewhere(key, entry.version);
+        applied
     }
 
     /// Queues the value of an entry that is not stored yet, and returns its extent with one reference. Returns `None`
     /// if no disk admits it, if it would be a spare copy, or if the entry is superseded.
-    pub(crate) fn write_cold(&self, ctx: AccessContext, key: &KeyRef<'_>, entry: &Entry) -> Option<Extent> {
+    fn write_cold(&self, ctx: AccessContext, key: &KeyRef<'_>, entry: &Entry) -> Option<Extent> {
         let Body::Item(item) = &entry.body else { return None };
-        let tier =
-            (self.config.evict && self.table.has_disks()).then(|| self.table.disks().tier_for(key.partition()))?;
+        if !self.config.evict || !self.table.has_disks() {
+            return None;
+        }
+
+        let tier = self.table.disks().tier_for(key.partition());
         let now_s = second_of(ctx.now);
-        let (value_len, stream) =
-            (item.value.len(), WriteStream { pool: self.pool_of(key.as_bytes()), promoted: false });
+        let value_len = item.value.len();
+        let stream = WriteStream { pool: self.pool_of(key.as_bytes()), promoted: false };
         if self.is_outdated(ctx, key, self.find(key), entry.version)
             || self.is_spare(key.partition(), key.as_bytes(), value_len)
             || !is_worth_writing(tier, value_len, item.expiry, now_s)
@@ -164,55 +216,84 @@ impl Shard {
         {
             return None;
         }
+
         let item = Item { value: Bytes::copy_from_slice(&item.value), ..item.clone() };
         let unassigned = Extent { addr: DiskAddr(0), value_len: value_len as u32 };
         let stub = Stub { key: Bytes::copy_from_slice(key.as_bytes()), version: entry.version, item, at: unassigned };
         tier.append(stream, stub, WriteReason::Evicted, now_s)
     }
 
-    /// Returns the group of values with which this one shares disk segments: by namespace, and by whether it was read.
-    pub(crate) fn stream_of(&self, addr: u32) -> WriteStream {
-        let record = self.record(addr);
-        WriteStream {
-            pool: self.pool_of(record.key()),
-            promoted: record.was_fetched() || self.table.queue(addr).is_main(),
+    /// Gives the live item of version `from` a new expiry and version `to`, wherever its value is. Returns `None` if
+    /// neither that item nor a newer entry is stored.
+    #[inline]
+    pub(crate) fn touch(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        from: Version,
+        to: Version,
+        expiry: Expiry,
+    ) -> Option<ApplyOutcome> {
+        if let Err(promised) = self.table.promise(key.partition(), to.ballot) {
+            return Some(ApplyOutcome::Fenced(promised));
         }
-    }
-
-    pub(crate) fn stub(&self, addr: u32, at: Extent, value: Bytes) -> Stub {
-        let record = self.record(addr);
-        let ItemRef { flags, cas, expiry, marks, .. } = item_of(record);
-        let item = Item { value, flags, cas, expiry, marks };
-        Stub { key: Bytes::copy_from_slice(record.key()), version: self.version(addr), item, at }
-    }
-
-    pub(super) fn compact_stubs(&mut self, ctx: AccessContext) {
-        for _ in 0..STUB_MOVES_MAX {
-            let log = self.log(Queue::STUBS);
-            if log.garbage() <= log.live() / STUB_GARBAGE_DIVISOR {
-                return;
-            }
-            if let Tail::Live(addr) = self.table.tail(Queue::STUBS) {
-                if !self.has_space_in(Queue::STUBS, STUB_HEAD_BYTES_MAX) {
-                    return;
-                }
-                self.table.relocate(ctx, addr, Queue::STUBS);
-            }
+        let addr = self.find_live(ctx, key, false)?;
+        if self.version(addr) >= to {
+            return Some(ApplyOutcome::Superseded);
         }
+
+        let witness = self.witness_state(addr);
+        let mut entry =
+            if witness.is_some() { self.table.entry_with(addr, Bytes::new()) } else { self.table.entry(addr) };
+        if entry.version != from {
+            return None;
+        }
+
+        let Body::Item(item) = &mut entry.body else { return None };
+        item.expiry = expiry;
+        entry.version = to;
+
+        let entry = EntryRef::from(&entry);
+        Some(match (self.record(addr).disk(), witness) {
+            (Some(at), _) => self.apply_on_disk(ctx, key, &entry, at),
+            (None, Some(witness)) => self.apply_witness(ctx, key, &entry, witness),
+            (None, None) => self.apply(ctx, key, None, &entry, to.stamp),
+        })
     }
 
-    pub(crate) fn drop_stub(&mut self, ctx: AccessContext, addr: u32) {
-        if ctx.is_dead(self.record(addr)) {
-            self.reclaim(ctx, addr);
+    /// Returns the current stub of the live item whose value `stub` describes.
+    pub(crate) fn current_stub(&self, ctx: AccessContext, key: &KeyRef<'_>, stub: &Stub) -> Option<Stub> {
+        let addr = self.find(key)?;
+        let record = self.record(addr);
+        let is_same_value =
+            record.disk() == Some(stub.at) || (record.has_value() && self.version(addr) == stub.version);
+        (is_same_value && !ctx.is_dead(record)).then(|| self.stub(addr, stub.at, Bytes::new()))
+    }
+
+    /// Returns whether the value at `at` was read since it was written, or `None` if no stub refers to it.
+    pub(crate) fn was_read(&self, ctx: AccessContext, key: &KeyRef<'_>, at: Extent) -> Option<bool> {
+        let addr = self.stub_with(ctx, key, at)?;
+        Some(self.record(addr).frequency() > 0)
+    }
+
+    /// Writes the value at `from` to its disk again. Without the value, or without free space, its item is evicted.
+    pub(crate) fn move_value(&mut self, ctx: AccessContext, key: &KeyRef<'_>, from: Extent, value: Option<Bytes>) {
+        let Some(addr) = self.stub_with(ctx, key, from) else { return };
+        let tier = self.table.disks().tier_at(from);
+        let stream = self.stream_of(addr);
+
+        if let Some(value) = value
+            && let Some(to) = tier.append(stream, self.stub(addr, from, value), WriteReason::Moved, second_of(ctx.now))
+        {
+            set_disk(self.table.bytes_mut(addr), to.addr);
+            set_frequency(self.table.bytes_mut(addr), 0);
             return;
         }
-        self.record_eviction(ctx, addr, Queue::STUBS);
-        self.remove(addr);
-    }
-}
 
-/// Returns whether a value is large enough, and far enough from its expiry, to be written to disk.
-pub(super) fn is_worth_writing(tier: &DiskTier, value_len: usize, expiry: Expiry, now_s: u32) -> bool {
-    let expires_soon = |at| second_of(UnixMillis(at)).saturating_sub(now_s) < tier.config.ttl_min_s;
-    value_len >= tier.config.value_bytes_min && !expiry.unix_millis().is_some_and(expires_soon)
+        let mut state = tier.lock();
+        state.stats.evicted += 1;
+        state.stats.evicted_bytes += u64::from(from.value_len);
+        drop(state);
+        self.drop_stub(ctx, addr);
+    }
 }

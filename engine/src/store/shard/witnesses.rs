@@ -2,54 +2,26 @@
 //! Pâris, "Voting with Witnesses", ICDCS 1986.)
 //!
 //! A witness record has the key, the version and the metadata. So this replica still counts in quorums for that version,
-//! and proves that it has stored no newer one, while a *keeper* supplies the value. Evicting the record raises the
+//! and proves that it has stored no newer one, while a keeper supplies the value. Evicting the record raises the
 //! eviction mark, like evicting an item.
 //!
 //! The record is needed for as long as the keeper holds the item. So it passes through the same queues as the item does
 //! there, with the same count of reads. Where the item would move to a disk, the record moves to a queue whose length
 //! follows the number of this node's own values on disk.
 
+use bytes::Bytes;
 use memring_protocol::entry::{BodyRef, EntryRef, ItemRef, ValueRef};
-use memring_protocol::key::KeyRef;
+use memring_protocol::key::{KeyRef, Partition, Token};
 use memring_protocol::popularity::Popularity;
 use memring_protocol::version::{EvictionMark, Version};
 
-use super::Shard;
 use super::eviction::Placement;
+use super::{Shard, WitnessState};
 use crate::store::change::ApplyOutcome;
-use crate::store::records::{
-    AccessContext, AccessHistory, Draft, Queue, RecordLayout, STUB_HEAD_BYTES_MAX, Valueless, item_of, second_of,
-};
-
-/// What a witness record knows beyond its entry.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct WitnessState {
-    pub(crate) value_len: usize,
-    /// Whether the item has outlived the small queue.
-    pub(crate) is_promoted: bool,
-    pub(crate) frequency: u8,
-}
+use crate::store::records::{AccessContext, AccessHistory, Draft, Queue, RecordLayout, item_of};
 
 impl Shard {
-    pub(crate) fn witness_state(&self, addr: u32) -> Option<WitnessState> {
-        let record = Some(self.record(addr)).filter(|record| record.is_witness())?;
-        let is_promoted = !self.table.queue(addr).is_small();
-        Some(WitnessState { value_len: record.witness_value_len(), is_promoted, frequency: record.frequency() })
-    }
-
-    /// Replaces an item by a witness record, or evicts it if there is no memory for one.
-    pub(crate) fn drop_spare(&mut self, ctx: AccessContext, addr: u32) {
-        let from = self.table.queue(addr);
-        let Placement { queue, frequency } = self.place_dropped_spare(addr, from);
-        if !self.has_space_in(queue, STUB_HEAD_BYTES_MAX) {
-            self.record_eviction(ctx, addr, from);
-            return self.remove(addr);
-        }
-        let witness = self.strip_value(ctx, addr, Valueless::Witness { queue, frequency });
-        self.table.track_expiry(witness, second_of(ctx.now));
-        self.counters.count_dropped_spare();
-    }
-
+    /// Like [`Shard::apply`], for a witness record. Without memory for it, its version counts as evicted.
     pub(crate) fn apply_witness(
         &mut self,
         ctx: AccessContext,
@@ -57,11 +29,13 @@ impl Shard {
         entry: &EntryRef<'_>,
         state: WitnessState,
     ) -> ApplyOutcome {
-        let (current, version) = (self.find(key), entry.version);
+        let current = self.find(key);
+        let version = entry.version;
         if self.is_outdated(ctx, key, current, version) {
             return ApplyOutcome::Superseded;
         }
         self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
+
         let term = self.table.acquire_term(version.ballot);
         let layout = RecordLayout::of(key, entry, term, false).as_witness();
         let history = AccessHistory::of_witness(state.value_len, state.frequency);
@@ -70,6 +44,7 @@ impl Shard {
         if self.append_to(ctx, queue, current, draft) {
             return ApplyOutcome::Stored;
         }
+
         self.discard_stale(key);
         self.watermarks.raise_eviction_mark(key.partition(), EvictionMark::of(version));
         ApplyOutcome::OutOfMemory
@@ -85,6 +60,7 @@ impl Shard {
         }
     }
 
+    /// Gives a witness record of exactly this version its value back. With `keeps` this node acts as its keeper.
     pub(crate) fn restore_value(
         &mut self,
         ctx: AccessContext,
@@ -98,11 +74,14 @@ impl Shard {
         if key.len() + value.len() > self.config.item_bytes_max {
             return;
         }
+
         let is_spare = !keeps && !self.is_keeper_of_witness(addr);
         let Placement { queue, frequency } = self.place_restored(addr, witness, is_spare);
+
         let ItemRef { flags, cas, expiry, marks, .. } = item_of(self.record(addr));
         let entry = &EntryRef { version, body: BodyRef::Item(ItemRef { value, flags, cas, expiry, marks }) };
-        let (term, is_large) = (self.table.acquire_term(version.ballot), value.len() > self.log_value_max);
+        let term = self.table.acquire_term(version.ballot);
+        let is_large = value.len() > self.log_value_max;
         let layout = RecordLayout::of(key, entry, term, is_large);
         let history = AccessHistory {
             fetched: witness.is_promoted || witness.frequency > 0,
@@ -110,6 +89,7 @@ impl Shard {
             ..AccessHistory::fresh(ctx.now)
         };
         let draft = Draft { key, entry, term, layout, is_large, amends: true, disk: None, history };
+
         if self.append_to(ctx, queue, Some(addr), draft) {
             self.counters.count_restored_value();
             if queue.is_spare() {
@@ -129,11 +109,84 @@ impl Shard {
     }
 
     /// Handles another replica's report that it has served a read of this record's key.
-    pub(crate) fn on_read_elsewhere(&mut self, addr: u32, popularity: Popularity) {
+    pub(super) fn on_read_elsewhere(&mut self, addr: u32, popularity: Popularity) {
         if self.record(addr).is_witness() {
             self.on_witness_read(addr);
         } else {
             self.follow_promotion(addr, popularity);
         }
+    }
+
+    /// Adds the key and the value's length of each witness record that has become wanted since the last call.
+    pub(crate) fn drain_wanted(&mut self, wanted: &mut Vec<(Bytes, usize)>) {
+        let Some(spares) = &mut self.spares else { return };
+        for token in spares.wanted.drain(..) {
+            let Some(addr) = self.table.find_token(token) else { continue };
+            let record = self.table.record(addr);
+            if record.is_witness() {
+                wanted.push((Bytes::copy_from_slice(record.key()), record.witness_value_len()));
+            }
+        }
+    }
+
+    /// Returns the sorted tokens of a partition's witness records for which this node is a keeper.
+    pub(crate) fn lacking_values(&self, partition: Partition) -> Vec<Token> {
+        let items_and_witnesses = self.table.keys() + self.log(Queue::WITNESSES).len();
+        if self.counters.items(&self.table) == items_and_witnesses {
+            return Vec::new();
+        }
+
+        let lacking = self.table.members(partition).filter(|addr| self.is_keeper_of_witness(*addr));
+        let mut tokens: Vec<Token> = lacking.map(|addr| self.record(addr).token()).collect();
+        tokens.sort_unstable();
+        tokens
+    }
+
+    /// Replaces a key's item by a witness record, whichever replica this node is.
+    pub(crate) fn drop_value(&mut self, ctx: AccessContext, key: &KeyRef<'_>) {
+        if let Some(addr) = self.find_live(ctx, key, false)
+            && self.record(addr).has_value()
+        {
+            self.drop_spare(ctx, addr);
+        }
+    }
+
+    /// Makes [`Shard::gather_spares`] begin at the first segment.
+    pub(crate) fn search_for_spares(&mut self) {
+        if let Some(spares) = &mut self.spares {
+            spares.search_from = Some(0);
+        }
+    }
+
+    /// Moves the spare copies of the next segment out of the ordinary queues, or replaces them by witness records.
+    /// Returns how many may not be dropped yet, or `None` if the search is over.
+    pub(crate) fn gather_spares(&mut self, ctx: AccessContext) -> Option<usize> {
+        let segments = self.table.segments();
+        let spares = self.spares.as_mut()?;
+        let number = spares.search_from.take().filter(|number| *number < segments.end())?;
+        spares.search_from = Some(number + 1);
+        if !segments.is_mapped(number) || segments.get(number).queue.pool().is_none() {
+            return Some(0);
+        }
+
+        let mut staying = 0;
+        for addr in self.table.addrs_in(number) {
+            let record = self.record(addr);
+            let is_spare = !record.is_removed()
+                && record.has_value()
+                && self.is_spare(record.partition(), record.key(), self.table.value_len(record));
+            if !is_spare {
+                continue;
+            }
+
+            if self.may_drop(addr) {
+                self.requeue_spare(ctx, addr);
+            } else {
+                staying += 1;
+            }
+        }
+
+        self.unmap_excess();
+        Some(staying)
     }
 }

@@ -1,10 +1,7 @@
 //! Stores entries: in place if they fit, and otherwise at the head of a queue. Always appending would cost 1 % of the
 //! memory when items are overwritten.
 //!
-//! A *record* is an entry in memory, at an address (`addr`). Its *version* is a *ballot*, which numbers the term of the
-//! leader that wrote it, and a *stamp*, a logical time. A write *amends* an item if it keeps the value, like a touch. A
-//! `Draft` is a record that is about to be written. *Dead* means expired or flushed. The *ghost queue* remembers
-//! recently evicted keys.
+//! The [`Version`] of a key only rises. [`Shard::apply`] checks that, and [`Shard::put`] relies on it.
 
 use memring_protocol::entry::{BodyRef, EntryRef};
 use memring_protocol::key::KeyRef;
@@ -19,8 +16,23 @@ use crate::store::records::{
 };
 use crate::store::stats::{ItemFootprint, item_size};
 
+/// The record that a key has before a write. It may be dead.
+#[derive(Clone, Copy)]
+pub(super) struct StoredRecord {
+    pub(super) addr: u32,
+    pub(super) version: Version,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum WriteError {
+pub(super) enum WriteKind {
+    /// Stores a new item or a tombstone.
+    Replace,
+    /// Modifies the stored item, like a touch. If that is live, it keeps its access history and does not count as new.
+    Amend,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum WriteError {
     TooLarge,
     OutOfMemory,
 }
@@ -50,16 +62,20 @@ impl Shard {
         {
             return ApplyOutcome::Fenced(promised);
         }
-        let current = self.find(key).map(|addr| (addr, self.version(addr)));
-        let stored = current.map(|(_, version)| version);
+
+        let current = self.find(key).map(|addr| StoredRecord { addr, version: self.version(addr) });
+        let stored = current.map(|current| current.version);
         if self.is_superseded(key, stored, entry.version, as_of) || ctx.flushes(key, entry.version.stamp) {
             self.restore_if_keeper(ctx, key, entry);
             return ApplyOutcome::Superseded;
         }
+
         self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
+
         // An unchanged cas token means that the value is unchanged.
-        let amends = current.is_some_and(|(addr, _)| same_value(self.record(addr), entry));
-        match self.put(ctx, key, current, entry, amends) {
+        let amends = current.is_some_and(|current| same_value(self.record(current.addr), entry));
+        let kind = if amends { WriteKind::Amend } else { WriteKind::Replace };
+        match self.put(ctx, key, current, entry, kind) {
             Ok(_) => ApplyOutcome::Stored,
             Err(error) => {
                 self.discard_stale(key);
@@ -92,27 +108,31 @@ impl Shard {
         }
     }
 
-    /// Stores an entry in place of `current`, the address and version of its key's record, and returns the new address.
-    /// If it `amends` a live item, it keeps that item's access history and does not count as a new item. On an error
-    /// nothing has changed except for evictions, which may include `current`.
-    pub(crate) fn put(
+    /// Stores an entry in place of `current`, and returns the new address. On an error nothing has changed except for
+    /// evictions, which may include `current`.
+    pub(super) fn put(
         &mut self,
         ctx: AccessContext,
         key: &KeyRef<'_>,
-        current: Option<(u32, Version)>,
+        current: Option<StoredRecord>,
         entry: &EntryRef<'_>,
-        amends: bool,
+        kind: WriteKind,
     ) -> Result<u32, WriteError> {
-        debug_assert!(current.is_none_or(|(_, version)| version < entry.version), "the version of a key only rises");
+        debug_assert!(current.is_none_or(|current| current.version < entry.version), "the version of a key only rises");
+
         let is_item = matches!(entry.body, BodyRef::Item(_));
         if is_item && key.len() + entry.value_len() > self.config.item_bytes_max {
             self.counters.count_too_large();
             return Err(WriteError::TooLarge);
         }
-        let addr = match current.and_then(|(addr, version)| self.overwrite(ctx, key, addr, version, entry, amends)) {
-            Some(addr) => return Ok(addr),
-            None => self.append(ctx, key, current.map(|(addr, _)| addr), entry, amends, None)?,
-        };
+
+        if let Some(current) = current
+            && let Some(addr) = self.overwrite(ctx, key, current, entry, kind)
+        {
+            return Ok(addr);
+        }
+
+        let addr = self.append(ctx, key, current.map(|current| current.addr), entry, kind, None)?;
         self.cap_tombstones(ctx);
         self.unmap_excess();
         Ok(addr)
@@ -124,16 +144,19 @@ impl Shard {
         &mut self,
         ctx: AccessContext,
         key: &KeyRef<'_>,
-        addr: u32,
-        version: Version,
+        current: StoredRecord,
         entry: &EntryRef<'_>,
-        amends: bool,
+        kind: WriteKind,
     ) -> Option<u32> {
         let BodyRef::Item(item) = &entry.body else { return None };
+        let StoredRecord { addr, version } = current;
         let (number, offset) = self.table.segments().split(addr);
         let segment = self.table.segments().get(number);
-        let (record, queue) = (segment.record(offset), segment.queue);
-        let (is_large, term) = (item.value.len() > self.log_value_max, record.term());
+        let record = segment.record(offset);
+        let queue = segment.queue;
+
+        let is_large = item.value.len() > self.log_value_max;
+        let term = record.term();
         let layout = RecordLayout::of(key, entry, term, is_large);
         let fits = layout.len() <= record.len() && layout.head_len <= record.bytes().len();
         let is_log_only = record.is_log_only() && !is_large;
@@ -143,15 +166,20 @@ impl Shard {
         if layout.expires() && !self.can_track_expiry(number) {
             return None;
         }
-        let amends = amends && !ctx.is_dead(record);
+
+        let amends = kind == WriteKind::Amend && !ctx.is_dead(record);
         let history = history(ctx, Some(record), amends);
         let draft = Draft { key, entry, term, layout, is_large, amends, disk: None, history };
-        let bytes = (record.head_len() + record.value_len()) as u64;
-        let small = u64::from(queue.is_small());
-        let from = ItemFootprint { size: item_size(record.key_len(), record.value_len()), bytes, small };
+        let before = ItemFootprint {
+            size: item_size(record.key_len(), record.value_len()),
+            bytes: (record.head_len() + record.value_len()) as u64,
+            small: u64::from(queue.is_small()),
+        };
         self.table.overwrite(addr, queue, version, &draft, &item.value);
-        let (size, bytes) = (item_size(key.len(), layout.value_len), layout.len() as u64);
-        self.counters.count_overwrite(&self.table, addr, &from, &ItemFootprint { size, bytes, small });
+
+        let after =
+            ItemFootprint { size: item_size(key.len(), layout.value_len), bytes: layout.len() as u64, ..before };
+        self.counters.count_overwrite(&self.table, addr, &before, &after);
         self.counters.count_stored(!amends);
         self.schedule_reclaim(ctx, addr, &draft);
         Some(addr)
@@ -160,26 +188,28 @@ impl Shard {
     /// Writes a record at the head of its queue. `disk` is the value's extent if it is on disk. With an empty value,
     /// the record is then a stub.
     #[inline(never)]
-    pub(crate) fn append(
+    pub(super) fn append(
         &mut self,
         ctx: AccessContext,
         key: &KeyRef<'_>,
         current: Option<u32>,
         entry: &EntryRef<'_>,
-        amends: bool,
+        kind: WriteKind,
         disk: Option<&Extent>,
     ) -> Result<u32, WriteError> {
         let is_item = matches!(entry.body, BodyRef::Item(_));
         let current_item = current.map(|addr| self.record(addr)).filter(|current| is_item && current.is_item());
-        let amends = amends && current_item.is_some_and(|current| !ctx.is_dead(current));
+        let amends = kind == WriteKind::Amend && current_item.is_some_and(|current| !ctx.is_dead(current));
         let history = history(ctx, current_item, amends);
+
         let is_large = entry.value_len() > self.log_value_max;
         let term = self.table.acquire_term(entry.version.ballot);
         let layout = RecordLayout::of(key, entry, term, is_large);
         let layout = if disk.is_some() { layout.on_disk(key, entry.value_len() == 0) } else { layout };
         let mut draft = Draft { key, entry, term, layout, is_large, amends, disk, history };
+
         let queue = self.queue_for(current, &mut draft);
-        let addr = self.append_draft(ctx, queue, current, &mut draft).ok_or_else(|| self.refuse(&draft))?;
+        let Some(addr) = self.append_draft(ctx, queue, current, &mut draft) else { return Err(self.refuse(&draft)) };
         self.counters.count_stored(is_item && !amends);
         Ok(addr)
     }
@@ -204,12 +234,15 @@ impl Shard {
         if draft.layout.expires() {
             need.extra += EXPIRIES_BYTES;
         }
+        let has_changed_records = self.reserve_space(ctx, &need)?;
+
         // Freeing memory may have moved or evicted this key's record.
         let was_stored = current.is_some();
-        let current = if self.reserve_space(ctx, &need)? { self.find(draft.key) } else { current };
+        let current = if has_changed_records { self.find(draft.key) } else { current };
         if was_stored && current.is_none() && !draft.layout.is_witness() {
             draft.history = AccessHistory::fresh(ctx.now);
         }
+
         if let Some(current) = current {
             self.counters.count_remove(&self.table, current);
         }
@@ -226,6 +259,7 @@ impl Shard {
             self.table.track_expiry(addr, second_of(ctx.now));
             self.unmap_excess();
         }
+
         if ctx.flushes(draft.key, draft.entry.version.stamp) {
             // It is flushed already, so force a scan of its segment.
             let (number, _) = self.table.segments().split(addr);
@@ -233,11 +267,13 @@ impl Shard {
         }
     }
 
+    /// Releases what was taken for a draft that found no memory, and counts the failure.
     #[cold]
     pub(super) fn refuse(&mut self, draft: &Draft<'_>) -> WriteError {
         self.table.release_term(draft.term);
         // Return the budget that was claimed for it.
         self.trim_budget();
+
         let is_item = matches!(draft.entry.body, BodyRef::Item(_));
         self.counters.count_out_of_memory(is_item.then(|| item_size(draft.key.len(), draft.entry.value_len())));
         WriteError::OutOfMemory

@@ -20,6 +20,7 @@
 //! `config.evict` is false under `-M`, where a write that does not fit fails.
 
 use memring_protocol::entry::Expiry;
+use memring_protocol::key::KeyRef;
 
 use super::spare_queues::SpareAction;
 use crate::store::memory::DEFAULT_NAMESPACE;
@@ -425,8 +426,17 @@ impl Shard {
         work.changed = true;
     }
 
+    /// Evicts a key's item or witness record as if memory were full.
+    pub(crate) fn evict_key(&mut self, ctx: AccessContext, key: &KeyRef<'_>) {
+        if let Some(addr) = self.find_live(ctx, key, false)
+            && (self.record(addr).has_value() || self.record(addr).is_witness())
+        {
+            self.evict(ctx, addr, self.table.queue(addr));
+        }
+    }
+
     /// Evicts an item from memory: to a disk if one admits it, and otherwise entirely.
-    pub(crate) fn evict(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
+    fn evict(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
         if !self.record(addr).has_value() {
             self.evict_witness(ctx, addr);
         } else if !self.table.has_disks() || !self.demote(ctx, addr) {
@@ -438,7 +448,7 @@ impl Shard {
     /// Records the imminent eviction of a live item: for watchers, the eviction mark, the statistics and the ghost
     /// queue.
     #[inline(always)]
-    pub(in crate::store::shard) fn record_eviction(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
+    pub(super) fn record_eviction(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
         if ctx.watches_evictions {
             let listing = self.table.metadata(addr);
             self.evictions.record(listing);

@@ -3,14 +3,14 @@
 //! It owns these decisions and the state that only they need. It must not know other shards, locks, or which version of
 //! a key wins. `estimate/` imitates it, so change both together.
 //!
-//! The rest of the shard sees only these methods of [`Shard`](super::Shard), which another policy must provide:
+//! The rest of the store sees only these methods of [`Shard`](super::Shard), which another policy must provide:
 //!
 //! | purpose | methods |
 //! |---|---|
 //! | free memory | `reserve_space` for a [`SpaceRequest`], `shrink_towards` a budget, `compact` without evicting |
-//! | evict a given item | `evict`; `record_eviction` if the caller removes it; `was_evicted` to ask later |
+//! | evict a given item | `evict_key`, `drop_stub`, `drop_spare`; `was_evicted` to ask later |
 //! | place an entry | `queue_for`, after `prepare_inherited` for an item of an earlier run |
-//! | place a witness record, or its item | `queue_for_witness`, `place_dropped_spare`, `place_restored` |
+//! | place a witness record, or its item | `queue_for_witness`, `place_restored` |
 //! | move a spare copy | `requeue_spare`, `follow_promotion` |
 //!
 //! Reads do not call the policy. They leave a count in the record, which the policy finds there.

@@ -59,7 +59,7 @@ impl Shard {
 
     /// Places the witness record that will replace an item of the queue `from`: where the keeper probably has the item.
     #[inline]
-    pub(in crate::store::shard) fn place_dropped_spare(&mut self, addr: u32, from: Queue) -> Placement {
+    pub(super) fn place_dropped_spare(&mut self, addr: u32, from: Queue) -> Placement {
         let record = self.record(addr);
         let pool = self.pool_of(record.key());
         let frequency = record.frequency();
@@ -101,7 +101,7 @@ impl Shard {
 
     /// Makes the next write of a key enter the queue that its item had in an earlier run.
     #[inline]
-    pub(crate) fn prepare_inherited(&mut self, key: &KeyRef<'_>, was_promoted: bool) {
+    pub(in crate::store::shard) fn prepare_inherited(&mut self, key: &KeyRef<'_>, was_promoted: bool) {
         if was_promoted {
             // A key in the ghost queue is inserted into the main queue.
             self.ghost.remember(self.table.index().hash(key.digest().token()), true);
@@ -110,7 +110,7 @@ impl Shard {
     }
 
     /// Returns whether a key was recently evicted, and has not been written since. It is rarely wrong.
-    pub(crate) fn was_evicted(&self, token: Token) -> bool {
+    pub(in crate::store::shard) fn was_evicted(&self, token: Token) -> bool {
         self.ghost.contains(self.table.index().hash(token))
     }
 }

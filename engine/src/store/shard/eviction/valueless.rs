@@ -1,8 +1,9 @@
-//! Evicts the records of items whose values are not in memory: stubs and witness records.
+//! Turns evicted spare copies into witness records, and evicts witness records and stubs.
 
-use crate::store::records::{AccessContext, Queue, STUB_HEAD_BYTES_MAX, Tail, second_of, set_frequency};
+use super::placement::Placement;
+use crate::store::records::{AccessContext, Queue, STUB_HEAD_BYTES_MAX, Tail, Valueless, second_of, set_frequency};
 use crate::store::shard::Shard;
-use crate::store::shard::stubs::{STUB_MOVES_MAX, STUBS_DIVISOR, is_worth_writing};
+use crate::store::shard::demotion::{STUB_MOVES_MAX, STUBS_DIVISOR, is_worth_writing};
 
 /// Witness records of values on other disks may take a shard's memory divided by this, however few its own stubs are.
 const ON_DISK_DIVISOR: usize = 32;
@@ -11,6 +12,29 @@ const ON_DISK_DIVISOR: usize = 32;
 const MOVES_MAX: usize = 16;
 
 impl Shard {
+    /// Replaces an item by a witness record, or evicts it if there is no memory for one.
+    pub(in crate::store::shard) fn drop_spare(&mut self, ctx: AccessContext, addr: u32) {
+        let from = self.table.queue(addr);
+        let Placement { queue, frequency } = self.place_dropped_spare(addr, from);
+        if !self.has_space_in(queue, STUB_HEAD_BYTES_MAX) {
+            self.record_eviction(ctx, addr, from);
+            return self.remove(addr);
+        }
+        let witness = self.strip_value(ctx, addr, Valueless::Witness { queue, frequency });
+        self.table.track_expiry(witness, second_of(ctx.now));
+        self.counters.count_dropped_spare();
+    }
+
+    /// Evicts an item whose value is only on disk.
+    pub(in crate::store::shard) fn drop_stub(&mut self, ctx: AccessContext, addr: u32) {
+        if ctx.is_dead(self.record(addr)) {
+            self.reclaim(ctx, addr);
+            return;
+        }
+        self.record_eviction(ctx, addr, Queue::STUBS);
+        self.remove(addr);
+    }
+
     pub(super) fn has_too_many_stubs(&self) -> bool {
         let segments = self.log(Queue::STUBS).segments() + self.log(Queue::WITNESSES).segments();
         segments * self.table.segments().size() > self.budget.share() / STUBS_DIVISOR

@@ -1,0 +1,85 @@
+//! The store's operations on values that an earlier run has left on disk.
+//!
+//! They may be outdated. So they stay unverified, and invisible to reads, until another replica sends exactly their
+//! version.
+
+use memring_protocol::entry::{Entry, UnixMillis};
+use memring_protocol::key::{Key, Partition, Token};
+use memring_protocol::version::Version;
+
+use crate::store::Store;
+use crate::store::disk::{DiskTier, Stub, UnverifiedValue};
+use crate::store::records::FIXED_BYTES;
+use crate::store::shard::STUBS_DIVISOR;
+
+impl Store {
+    /// Returns the most values of a disk that there would be memory for as stubs.
+    pub(crate) fn unverified_max(&self, tier: &DiskTier) -> usize {
+        // Assume that a stub with its key takes twice the fixed fields.
+        let all = (self.shared_pool.limit_bytes() / STUBS_DIVISOR / (2 * FIXED_BYTES)) as u128;
+
+        // Disks share the total by size.
+        let Some(disks) = self.disks.get() else { return 0 };
+        (all * u128::from(tier.config.file_bytes()) / u128::from(disks.file_bytes())) as usize
+    }
+
+    /// Adds values of an earlier run as unverified. Call [`Store::sort_unverified`] after the last.
+    pub(crate) fn add_unverified(&self, stubs: &[Stub]) {
+        let Some(disks) = self.disks.get() else { return };
+        for Stub { key, version, at, .. } in stubs {
+            let value = UnverifiedValue { token: Token::of(key), version: *version, at: *at };
+            disks.tier_at(*at).lock().space.retain(*at);
+            disks.unverified.lock().add(value);
+        }
+    }
+
+    pub(crate) fn sort_unverified(&self) {
+        if let Some(disks) = self.disks.get() {
+            disks.unverified.lock().sort();
+        }
+    }
+
+    /// Returns token and version of up to `count` unverified values of a partition, in order from the token `first` on.
+    pub(crate) fn unverified(&self, partition: Partition, first: Token, count: usize) -> Vec<(Token, Version)> {
+        let Some(disks) = self.disks.get() else { return Vec::new() };
+        let unverified = disks.unverified.lock();
+        let values = unverified.starting_at(partition, first).iter();
+        let kept = values.filter(|value| disks.tier_at(value.at).lock().space.contains(value.at));
+        kept.take(count).map(|value| (value.token, value.version)).collect()
+    }
+
+    /// Restores the unverified value of an entry that another replica holds. `entry` has no value. Returns false if the
+    /// value is no longer on disk.
+    pub(crate) fn confirm_unverified(&self, now: UnixMillis, key: &Key, entry: &Entry) -> bool {
+        let Some(disks) = self.disks.get() else { return false };
+        let token = key.digest().token();
+        let is_on_disk = |value: &UnverifiedValue| disks.tier_at(value.at).lock().space.contains(value.at);
+
+        let unverified = disks.unverified.lock();
+        let mut of_key = unverified.starting_at(key.partition(), token).iter().take_while(|value| value.token == token);
+        let Some(value) = of_key.find(|value| value.version == entry.version && is_on_disk(value)) else {
+            return false;
+        };
+
+        self.restore_stub(now, &key.into(), entry, value.at);
+        true
+    }
+
+    /// Discards about `count` unverified values, except in the partitions whose recovery `is_awaited`.
+    pub(crate) fn drop_unverified(&self, count: usize, is_awaited: impl Fn(Partition) -> bool) {
+        let Some(disks) = self.disks.get() else { return };
+        let mut unverified = disks.unverified.lock();
+
+        let mut from = Token(0).partition();
+        let mut dropped = 0;
+        while dropped < count
+            && let Some(list) = unverified.take(from, &is_awaited)
+        {
+            for value in &list {
+                disks.tier_at(value.at).lock().space.release(value.at);
+            }
+            from = list[0].token.partition();
+            dropped += list.len();
+        }
+    }
+}

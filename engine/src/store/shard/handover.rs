@@ -1,0 +1,137 @@
+//! Exports a shard's entries for the next run of its process, and imports items there with their access history.
+
+use bytes::Bytes;
+use memring_protocol::entry::{Entry, EntryRef};
+use memring_protocol::key::{KeyRef, Partition};
+use memring_protocol::version::Version;
+
+use super::write::WriteKind;
+use super::{Shard, WitnessState};
+use crate::store::change::ApplyOutcome;
+use crate::store::records::{AccessContext, AccessHistory, ItemView, NONE, set_history};
+use crate::store::replication::{Heat, heat_of};
+
+/// The access history of a stored item, as eviction uses it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct AccessState {
+    /// Whether it is in the main queue.
+    pub promoted: bool,
+    /// Whether a client has read it since it was stored.
+    pub fetched: bool,
+    /// Reads since it was stored or last moved, up to 3.
+    pub frequency: u8,
+    /// When it was last read or stored, in unix seconds.
+    pub accessed_s: u32,
+}
+
+/// An exported item, borrowed under its shard's lock.
+pub struct HandoverItem<'a> {
+    /// Its key.
+    pub key: &'a [u8],
+    /// The partition of its key.
+    pub partition: Partition,
+    /// Its version.
+    pub version: Version,
+    /// Its access history.
+    pub access: AccessState,
+    /// Its value and metadata.
+    pub item: ItemView<'a>,
+}
+
+/// The items that one pass of an export visits.
+#[derive(Clone, Copy)]
+pub(crate) struct HandoverPass {
+    /// Whether they are in the main queues.
+    pub(crate) promoted: bool,
+    pub(crate) heat: Heat,
+}
+
+impl Shard {
+    /// Returns the segments that a pass visits, oldest first within each queue.
+    pub(crate) fn segments_of(&self, pass: HandoverPass) -> Vec<u32> {
+        let mut numbers = Vec::new();
+        for queue in self.table.item_queues().filter(|queue| queue.is_main() == pass.promoted) {
+            let mut number = self.log(queue).newest_segment();
+            while number != NONE {
+                numbers.push(number);
+                number = self.table.segments().get(number).older;
+            }
+        }
+
+        numbers.reverse();
+        numbers
+    }
+
+    /// Visits the live items of a segment that belong to the pass.
+    pub(crate) fn visit_segment(
+        &self,
+        ctx: AccessContext,
+        number: u32,
+        pass: HandoverPass,
+        mut visit: impl FnMut(&HandoverItem<'_>),
+    ) {
+        let table = &self.table;
+        // The segment may have been freed or reused since it was listed.
+        if !table.segments().is_mapped(number) || table.segments().get(number).queue.is_main() != pass.promoted {
+            return;
+        }
+
+        for addr in table.addrs_in(number) {
+            let record = table.record(addr);
+            if record.is_removed() || !record.is_item() || ctx.is_dead(record) || heat_of(table, addr) != pass.heat {
+                continue;
+            }
+
+            let AccessHistory { fetched, frequency, accessed_s } = record.history();
+            visit(&HandoverItem {
+                key: record.key(),
+                partition: record.partition(),
+                version: table.version(addr),
+                access: AccessState { promoted: pass.promoted, fetched, frequency, accessed_s },
+                item: ItemView::new(table, addr, ctx.now),
+            });
+        }
+    }
+
+    /// Reclaims a partition's dead entries, and then visits those that have no value in memory.
+    pub(crate) fn visit_valueless(
+        &mut self,
+        ctx: AccessContext,
+        partition: Partition,
+        mut visit: impl FnMut(&[u8], &Entry, Option<WitnessState>),
+    ) {
+        self.reclaim_dead_of(ctx, partition);
+        for addr in self.table.members_where(partition, |record| !record.has_value()) {
+            visit(self.record(addr).key(), &self.table.entry_with(addr, Bytes::new()), self.witness_state(addr));
+        }
+    }
+
+    /// Stores an item that an earlier run exported, unless the key has an entry already.
+    pub(crate) fn inherit(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        entry: &EntryRef<'_>,
+        access: AccessState,
+    ) -> ApplyOutcome {
+        // The disk's scan may have restored this item as a stub without its value. Prefer the full item.
+        if let Some(stub) = self.stub_of(ctx, key)
+            && self.version(stub.addr) <= entry.version
+        {
+            self.remove(stub.addr);
+        }
+        if self.find(key).is_some() || ctx.flushes(key, entry.version.stamp) {
+            return ApplyOutcome::Superseded;
+        }
+
+        let AccessState { promoted, fetched, frequency, accessed_s } = access;
+        self.prepare_inherited(key, promoted);
+        let addr = match self.put(ctx, key, None, entry, WriteKind::Replace) {
+            Ok(addr) => addr,
+            Err(error) => return error.into(),
+        };
+
+        set_history(self.table.bytes_mut(addr), AccessHistory { fetched, frequency, accessed_s });
+        ApplyOutcome::Stored
+    }
+}

@@ -1,0 +1,140 @@
+//! What replication reads and changes of a partition: its promise, versions and watermarks, and its items' popularity.
+
+use bytes::Bytes;
+use memring_protocol::key::{KeyRef, PARTITIONS, Partition, Token};
+use memring_protocol::limits::BUCKETS;
+use memring_protocol::popularity::{PopularItems, Popularity};
+use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
+
+use super::Shard;
+use crate::store::hash::entry_digest;
+use crate::store::records::AccessContext;
+use crate::store::replication::{PopularityReports, popularity_of, raise_popularity};
+
+impl Shard {
+    /// Raises a partition's promised ballot, or fails with the higher one that it has promised.
+    #[inline]
+    pub(crate) fn promise(&mut self, partition: Partition, ballot: Ballot) -> Result<(), Ballot> {
+        self.table.promise(partition, ballot)
+    }
+
+    pub(crate) fn clear_partition(&mut self, partition: Partition) {
+        for addr in self.table.members_where(partition, |_| true) {
+            self.remove(addr);
+        }
+        self.table.reset_partition(partition);
+        self.watermarks.clear_eviction_mark(partition);
+    }
+
+    /// Reclaims a partition's dead entries, and returns the digest of each bucket.
+    pub(crate) fn bucket_digests(&mut self, ctx: AccessContext, partition: Partition) -> [u64; BUCKETS] {
+        self.reclaim_dead_of(ctx, partition);
+
+        let mut digests = [0; BUCKETS];
+        for addr in self.table.members(partition) {
+            let token = self.record(addr).token();
+            digests[bucket_of(token)] ^= entry_digest(token.0, self.version(addr));
+        }
+        digests
+    }
+
+    /// Reclaims a partition's dead entries, and lists those of the others whose token `is_wanted`, in no order.
+    pub(crate) fn versions_where(
+        &mut self,
+        ctx: AccessContext,
+        partition: Partition,
+        is_wanted: impl Fn(Token) -> bool,
+    ) -> Vec<(Token, Version)> {
+        self.reclaim_dead_of(ctx, partition);
+        let all = self.table.members(partition).map(|addr| (self.record(addr).token(), self.version(addr)));
+        all.filter(|(token, _)| is_wanted(*token)).collect()
+    }
+
+    /// Returns key and version of the entries with these tokens, which must be sorted.
+    pub(crate) fn keys_of(&self, partition: Partition, tokens: &[Token]) -> Vec<(Bytes, Version)> {
+        let addrs = self.table.members(partition);
+        let matching = addrs.filter(|&addr| tokens.binary_search(&self.record(addr).token()).is_ok());
+        matching.map(|addr| (Bytes::copy_from_slice(self.record(addr).key()), self.version(addr))).collect()
+    }
+
+    /// Returns a stamp that covers what was evicted from a partition, also in a store that keeps no eviction marks.
+    pub(crate) fn highest_evicted(&self, partition: Partition) -> Stamp {
+        let marks = &self.watermarks;
+        if marks.is_replicated() { marks.eviction_mark(partition).stamp } else { marks.evicted_upto() }
+    }
+
+    #[inline]
+    pub(crate) fn raise_eviction_mark(&mut self, partition: Partition, mark: EvictionMark) {
+        self.watermarks.raise_eviction_mark(partition, mark);
+    }
+
+    /// Evicts the entries that `is_current` rejects, and raises the eviction mark to that of other replicas.
+    pub(crate) fn inherit_eviction_mark(
+        &mut self,
+        partition: Partition,
+        mark: EvictionMark,
+        is_current: &dyn Fn(Token, Version) -> bool,
+    ) {
+        for addr in self.table.members_where(partition, |_| true) {
+            if !is_current(self.record(addr).token(), self.version(addr)) {
+                self.discard(addr);
+            }
+        }
+        self.watermarks.raise_eviction_mark(partition, mark);
+    }
+
+    /// Evicts the entry with this token if `should_evict` accepts its version. `version` then counts as evicted too.
+    pub(crate) fn evict_if(&mut self, token: Token, version: Version, should_evict: &dyn Fn(Version) -> bool) {
+        if let Some(addr) = self.table.find_token(token)
+            && should_evict(self.version(addr))
+        {
+            self.discard(addr);
+            self.watermarks.raise_eviction_mark(token.partition(), EvictionMark::of(version));
+        }
+    }
+
+    /// Sets a partition's settled stamp. The first one below [`Stamp::MAX`] shows that there are other replicas.
+    #[inline]
+    pub(crate) fn set_settled(&mut self, partition: Partition, settled: Stamp, shards: usize) {
+        if settled != Stamp::MAX && !self.watermarks.is_replicated() {
+            self.begin_replication(shards);
+        }
+        self.watermarks.set_settled(partition, settled);
+    }
+
+    /// Allocates the state that only a store with other replicas needs. `shards` is the store's number of shards.
+    fn begin_replication(&mut self, shards: usize) {
+        self.watermarks.begin_replication();
+        self.reports = PopularityReports::new(self.budget.share(), shards);
+        self.fixed_bytes += self.reports.bytes();
+    }
+
+    #[inline]
+    pub(crate) fn reset_settled(&mut self, partition: Partition, now: Stamp) {
+        self.watermarks.reset_settled(partition, now);
+    }
+
+    /// Adds the items that were read since the last call.
+    #[inline]
+    pub(crate) fn drain_popular(&mut self, popular: &mut PopularItems) {
+        self.reports.drain_into(popular);
+    }
+
+    #[inline]
+    pub(crate) fn raise_popularity(&mut self, token: Token, popularity: Popularity) {
+        if let Some(addr) = self.table.find_token(token) {
+            raise_popularity(&mut self.table, addr, popularity);
+            self.on_read_elsewhere(addr, popularity);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn popularity(&self, key: &KeyRef<'_>) -> Popularity {
+        self.find(key).map(|addr| popularity_of(&self.table, addr)).unwrap_or_default()
+    }
+}
+
+/// Returns a token's bucket within its partition: the bits that follow those of the partition.
+pub(crate) fn bucket_of(token: Token) -> usize {
+    (token.0 >> (u64::BITS - PARTITIONS.trailing_zeros() - BUCKETS.trailing_zeros())) as usize % BUCKETS
+}

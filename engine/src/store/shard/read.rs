@@ -1,0 +1,172 @@
+//! Reads one key, and records the read for the statistics, for eviction and for the other replicas.
+
+use memring_protocol::key::KeyRef;
+use memring_protocol::version::Version;
+
+use super::Shard;
+use crate::store::change::{HeldVersion, ItemLookup, StoredEntry};
+use crate::store::records::{AccessContext, FREQUENCY_MAX, ItemView, record_fetch, set_frequency};
+
+impl Shard {
+    /// Passes a live item to `view_item`, and counts a hit or a miss. Nothing is counted if `view_item` declines it.
+    #[inline(always)]
+    pub(crate) fn lookup<R>(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        bump: bool,
+        view_item: impl FnOnce(&ItemView<'_>) -> Option<R>,
+    ) -> ItemLookup<R> {
+        let addr = self.table.find(key);
+        if let Some(addr) = addr
+            && let view = ItemView::new(&self.table, addr, ctx.now)
+            && view.is_live(ctx)
+        {
+            let Some(found) = view_item(&view) else { return ItemLookup::Declined };
+            let size = view.size();
+
+            self.counters.count_hit();
+            if bump {
+                self.bump_item(ctx, addr, size);
+            }
+            return ItemLookup::Found(found);
+        }
+
+        self.miss(ctx, addr);
+        let is_on_disk = self.table.has_disks() && self.is_on_disk_only(ctx, key);
+        if is_on_disk { ItemLookup::Declined } else { ItemLookup::Absent }
+    }
+
+    /// Like [`Shard::lookup`], and also returns the version of a live record of any kind. Counts no hit or miss.
+    #[inline(always)]
+    pub(crate) fn lookup_with_version<R>(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        bump: bool,
+        view_item: impl FnOnce(&ItemView<'_>) -> Option<R>,
+    ) -> (Option<Version>, ItemLookup<R>) {
+        let Some(addr) = self.find_live(ctx, key, bump) else { return (None, ItemLookup::Absent) };
+        let version = Some(self.version(addr));
+        if !self.record(addr).has_value() {
+            let lookup = if self.record(addr).is_tombstone() { ItemLookup::Absent } else { ItemLookup::Declined };
+            return (version, lookup);
+        }
+
+        let view = ItemView::new(&self.table, addr, ctx.now);
+        let Some(found) = view_item(&view) else { return (version, ItemLookup::Declined) };
+        let size = view.size();
+
+        if bump {
+            self.bump_item(ctx, addr, size);
+        }
+        (version, ItemLookup::Found(found))
+    }
+
+    /// Returns a copy of a key's live entry, or where its value is instead.
+    #[inline(always)]
+    pub(crate) fn read_in_memory(&mut self, ctx: AccessContext, key: &KeyRef<'_>, bump: bool) -> StoredEntry {
+        let Some(addr) = self.find_live(ctx, key, bump) else { return StoredEntry::Absent };
+        let record = self.record(addr);
+        if record.is_on_disk_only() {
+            return StoredEntry::OnDisk;
+        }
+
+        let found = if record.is_witness() {
+            StoredEntry::Witness(self.version(addr))
+        } else {
+            StoredEntry::Found(self.table.entry(addr), record.seen(ctx.now))
+        };
+
+        if bump {
+            self.bump(ctx, addr);
+        }
+        found
+    }
+
+    #[inline(always)]
+    pub(crate) fn held_version(&mut self, ctx: AccessContext, key: &KeyRef<'_>, bump: bool) -> Option<HeldVersion> {
+        let addr = self.find_live(ctx, key, bump)?;
+        if bump {
+            self.bump(ctx, addr);
+        }
+        Some(HeldVersion { version: self.version(addr), is_witness: self.record(addr).is_witness() })
+    }
+
+    /// Returns whether the key is live and its value only on disk. A dead stub is reclaimed and counts as a miss.
+    #[cold]
+    fn is_on_disk_only(&mut self, ctx: AccessContext, key: &KeyRef<'_>) -> bool {
+        let Some(addr) = self.find(key).filter(|addr| self.record(*addr).is_on_disk_only()) else { return false };
+        let is_dead = ctx.is_dead(self.record(addr));
+        if is_dead {
+            self.miss_dead(ctx, addr);
+        }
+        !is_dead
+    }
+
+    /// Counts a client's read that found no live item in memory. `addr` is the key's record, if it has one.
+    #[inline]
+    fn miss(&mut self, ctx: AccessContext, addr: Option<u32>) {
+        match addr {
+            None => self.counters.count_miss(true),
+            Some(addr) if self.record(addr).has_value() => self.miss_dead(ctx, addr),
+            // A stub is neither a hit nor a miss until its value has been read.
+            Some(addr) => self.counters.count_miss(self.table.record(addr).is_tombstone()),
+        }
+    }
+
+    #[cold]
+    fn miss_dead(&mut self, ctx: AccessContext, addr: u32) {
+        self.counters.count_miss(true);
+        self.counters.count_dead(&self.table, ctx, addr);
+        self.reclaim(ctx, addr);
+    }
+
+    /// Records a read of an item, for eviction and for the access state that meta commands report.
+    pub(super) fn bump(&mut self, ctx: AccessContext, addr: u32) {
+        if self.record(addr).is_item() {
+            self.bump_item(ctx, addr, self.table.item_size(self.record(addr)));
+        } else if self.record(addr).is_witness() {
+            self.bump_witness(addr);
+        }
+    }
+
+    /// Like [`Shard::bump`], for a record that is known to be an item of this size.
+    #[inline(always)]
+    fn bump_item(&mut self, ctx: AccessContext, addr: u32, size: usize) {
+        if self.hot.is_sample_due() {
+            self.sample(addr);
+        }
+
+        let (number, offset) = self.table.segments().split(addr);
+        let segment = self.table.segment_mut(number);
+        let is_main = segment.queue.is_main();
+        let counts_reads = segment.counts_reads;
+        let has_frequency_risen = record_fetch(&mut segment.bytes_mut()[offset as usize..], ctx.now, counts_reads);
+
+        self.counters.count_bump(size, is_main);
+        if has_frequency_risen && self.reports.is_on() {
+            self.reports.report_read(&mut self.table, addr);
+        }
+    }
+
+    /// Like [`Shard::bump`], for a witness record. The keeper has served that read, and reports it to the others.
+    #[cold]
+    fn bump_witness(&mut self, addr: u32) {
+        let (number, _) = self.table.segments().split(addr);
+        if self.table.segments().get(number).counts_reads {
+            let frequency = (self.record(addr).frequency() + 1).min(FREQUENCY_MAX);
+            set_frequency(self.table.bytes_mut(addr), frequency);
+        }
+        self.on_witness_read(addr);
+    }
+
+    /// Samples a read for the sketch of hot keys, and reports it to the other replicas in case a report was lost.
+    #[cold]
+    fn sample(&mut self, addr: u32) {
+        self.hot.sample(self.table.record(addr).key(), self.counters.hits());
+        if self.reports.is_on() {
+            self.reports.report_read(&mut self.table, addr);
+        }
+    }
+}

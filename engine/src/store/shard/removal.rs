@@ -1,0 +1,200 @@
+//! Removes records: dead ones, live ones that must go, and tombstones.
+//!
+//! A tombstone keeps another replica's older copy of a deleted item from returning. So it stays until it is settled:
+//! until every replica is known to have it. Dropping a live entry raises the [`EvictionMark`], which shows later
+//! readers that an absent key may have had a version up to the mark.
+
+use memring_protocol::key::{KeyRef, Partition};
+use memring_protocol::key_report::{KeyEvent, KeyEventKind};
+use memring_protocol::version::{Ballot, EvictionMark};
+
+use super::Shard;
+use crate::store::records::{AccessContext, FIXED_BYTES, Queue, Record, Tail, Valueless};
+
+/// How long a tombstone is kept after its stamp, in milliseconds. Ten minutes is far longer than any message is in
+/// flight, so a late write cannot resurrect a deleted item.
+pub const TOMBSTONE_TTL_MS: u64 = 10 * 60 * 1000;
+
+/// Tombstones may take a shard's memory divided by this: 2 %.
+const TOMBSTONES_DIVISOR: usize = 50;
+
+/// The most tombstones that one maintenance call examines.
+const OLD_TOMBSTONES_MAX: usize = 64;
+
+impl Shard {
+    /// Finds a key's record. A dead one is reclaimed, and counted in the statistics if `is_client_read`. If that leaves
+    /// a tombstone, the tombstone is returned.
+    pub(super) fn find_live(&mut self, ctx: AccessContext, key: &KeyRef<'_>, is_client_read: bool) -> Option<u32> {
+        let addr = self.find(key)?;
+        if !ctx.is_dead(self.record(addr)) {
+            return Some(addr);
+        }
+
+        if is_client_read {
+            self.counters.count_dead(&self.table, ctx, addr);
+        }
+        self.reclaim(ctx, addr)
+    }
+
+    /// Removes a dead record and counts it. If another replica may have missed an item that has expired here, its older
+    /// copy may still be live. The item then becomes a tombstone, whose address is returned.
+    pub(super) fn reclaim(&mut self, ctx: AccessContext, addr: u32) -> Option<u32> {
+        self.record_removal(ctx, addr);
+
+        let record = self.table.record(addr);
+        let is_flushed = ctx.is_flushed(record);
+        if record.is_item() {
+            let has_expired_unread = !record.was_fetched() && !is_flushed;
+            self.counters.count_reclaim(self.table.item_size(record), has_expired_unread);
+        }
+
+        if !record.is_tombstone() && !is_flushed && !self.watermarks.is_settled(record) {
+            return self.replace_by_tombstone(ctx, addr);
+        }
+        self.remove(addr);
+        None
+    }
+
+    pub(super) fn reclaim_dead_of(&mut self, ctx: AccessContext, partition: Partition) {
+        for addr in self.table.members_where(partition, |record| ctx.is_dead(record)) {
+            self.reclaim(ctx, addr);
+        }
+    }
+
+    /// Remembers why a tombstone, or an expired or flushed item, is about to be removed.
+    #[cold]
+    fn record_removal(&mut self, ctx: AccessContext, addr: u32) {
+        let record = self.table.record(addr);
+        self.removals.insert(record.token(), removal_of(record, ctx));
+    }
+
+    /// Removes a live entry without counting an eviction.
+    pub(super) fn discard(&mut self, addr: u32) {
+        self.mark_evicted(addr);
+        self.remove(addr);
+    }
+
+    /// Raises the eviction mark for a live entry that is about to be dropped.
+    #[inline(never)]
+    pub(super) fn mark_evicted(&mut self, addr: u32) {
+        let partition = self.record(addr).partition();
+        let version = self.version(addr);
+        self.watermarks.raise_eviction_mark(partition, EvictionMark::of(version));
+    }
+
+    pub(super) fn remove(&mut self, addr: u32) {
+        self.counters.count_remove(&self.table, addr);
+        self.table.remove(addr);
+    }
+
+    /// Replaces an item by a record without a value: see `RecordTable::strip_value`.
+    pub(super) fn strip_value(&mut self, ctx: AccessContext, addr: u32, to: Valueless<'_>) -> u32 {
+        self.counters.count_remove(&self.table, addr);
+        let stripped = self.table.strip_value(ctx, addr, to);
+        self.counters.count_insert(&self.table, stripped);
+        stripped
+    }
+
+    /// Replaces an expired item by a tombstone of the same version and returns its address. Drops the item if there is
+    /// no memory for that.
+    fn replace_by_tombstone(&mut self, ctx: AccessContext, addr: u32) -> Option<u32> {
+        // Assume the longest head, in which the ballot is inline.
+        let len_max = FIXED_BYTES + size_of::<Ballot>() + self.record(addr).key_len();
+        if !self.has_space_in(Queue::TOMBSTONES, len_max) {
+            self.drop_tombstone(addr);
+            return None;
+        }
+
+        Some(self.strip_value(ctx, addr, Valueless::Tombstone))
+    }
+
+    /// Drops the oldest tombstones while they exceed their share, except for the last one. If their queue is mostly
+    /// garbage, compacts it instead.
+    #[inline]
+    pub(super) fn cap_tombstones(&mut self, ctx: AccessContext) {
+        if self.has_tombstones_above_cap() {
+            self.drop_tombstones_above_cap(ctx);
+        }
+    }
+
+    #[inline]
+    fn has_tombstones_above_cap(&self) -> bool {
+        let log = self.log(Queue::TOMBSTONES);
+        let segment_bytes = self.table.segments().size();
+        let cap_bytes = (self.budget.share() / TOMBSTONES_DIVISOR).max(2 * segment_bytes);
+        log.segments() * segment_bytes > cap_bytes && log.len() > 1
+    }
+
+    #[cold]
+    fn drop_tombstones_above_cap(&mut self, ctx: AccessContext) {
+        while self.has_tombstones_above_cap() {
+            let log = self.log(Queue::TOMBSTONES);
+            let is_mostly_garbage = log.garbage() > log.live();
+
+            match self.table.tail(Queue::TOMBSTONES) {
+                Tail::Live(addr)
+                    if is_mostly_garbage && self.table.can_move_to(Queue::TOMBSTONES, self.record(addr).len()) =>
+                {
+                    self.table.relocate(ctx, addr, Queue::TOMBSTONES);
+                }
+                Tail::Live(addr) => self.drop_tombstone(addr),
+                Tail::Garbage(_) | Tail::Empty => {}
+            }
+        }
+    }
+
+    /// Whether a tombstone has been kept for long enough, and no replica can have missed it.
+    pub(super) fn is_obsolete(&self, tombstone: Record<'_>, ctx: AccessContext) -> bool {
+        let age_ms = ctx.now.0.saturating_sub(tombstone.stamp().unix_ms());
+        age_ms > TOMBSTONE_TTL_MS && self.watermarks.is_settled(tombstone)
+    }
+
+    /// Removes the oldest tombstones that have been kept for long enough, [`OLD_TOMBSTONES_MAX`] at most.
+    pub(super) fn drop_old_tombstones(&mut self, ctx: AccessContext) {
+        for _ in 0..OLD_TOMBSTONES_MAX {
+            match self.table.tail(Queue::TOMBSTONES) {
+                Tail::Live(addr) if self.is_obsolete(self.record(addr), ctx) => {
+                    self.record_removal(ctx, addr);
+                    self.remove(addr);
+                }
+                Tail::Garbage(_) => {}
+                Tail::Live(_) | Tail::Empty => return,
+            }
+        }
+    }
+
+    /// Drops a tombstone early for lack of memory, or an expired item that should have become one.
+    pub(super) fn drop_tombstone(&mut self, addr: u32) {
+        let record = self.table.record(addr);
+        if !self.watermarks.is_settled(record) {
+            self.watermarks.raise_dropped(record);
+            self.mark_evicted(addr);
+        }
+
+        self.counters.count_dropped_tombstone();
+        self.remove(addr);
+    }
+}
+
+/// Returns why and when a tombstone, or an expired or flushed item, lost its value.
+pub(super) fn removal_of(record: Record<'_>, ctx: AccessContext) -> KeyEvent {
+    let written_ms = record.stamp().unix_ms();
+    if record.is_tombstone() {
+        return KeyEvent { kind: KeyEventKind::Deleted, at_ms: written_ms };
+    }
+
+    // The time of the flush is not stored. The newest flush's stamp is the best guess. If the item has both expired and
+    // been flushed, the earlier event is the reason.
+    let floor = ctx.floors.highest;
+    let flushed_ms = if record.stamp() <= floor { floor.unix_ms() } else { ctx.now.0 };
+    let expired_ms = record.expiry().unix_millis().filter(|_| record.is_expired(ctx.now));
+    let event = match expired_ms {
+        Some(at_ms) if at_ms <= flushed_ms || !ctx.is_flushed(record) => {
+            KeyEvent { kind: KeyEventKind::Expired, at_ms }
+        }
+        _ => KeyEvent { kind: KeyEventKind::Flushed, at_ms: flushed_ms },
+    };
+
+    // A client can store an item that has expired already. Its removal still has to sort after its write.
+    KeyEvent { at_ms: event.at_ms.max(written_ms + 1), ..event }
+}
