@@ -31,6 +31,8 @@ impl Shard {
     /// if there is no memory for the stub.
     #[inline(never)]
     pub(super) fn demote(&mut self, ctx: AccessContext, addr: u32) -> bool {
+        debug_assert!(self.record(addr).has_value(), "only a value in memory moves to disk");
+
         if !self.has_space_in(Queue::STUBS, STUB_HEAD_BYTES_MAX) {
             return false;
         }

@@ -87,6 +87,7 @@ impl Shard {
         }
 
         let has_new_segment = self.try_reserve(self.table.segments().cost_of_next()) && self.table.map();
+        debug_assert!(!has_new_segment || self.used() <= self.budget.bytes(), "the budget covers a new segment");
         has_new_segment && self.table.can_move_to(queue, len)
     }
 
@@ -133,6 +134,8 @@ impl Shard {
     /// Changes the memory outside the store that this shard pays for. The budget follows as far as the shared pool has
     /// free memory, also beyond the share, which large values may have exceeded already.
     pub(crate) fn charge_external(&mut self, old_bytes: usize, new_bytes: usize) {
+        debug_assert!(self.fixed_bytes >= size_of::<Self>() + old_bytes, "only what was charged is returned");
+
         self.fixed_bytes = self.fixed_bytes + new_bytes - old_bytes;
         self.budget.grow_to(self.used());
     }

@@ -104,6 +104,8 @@ impl Shard {
 
     /// Allocates the state that only a store with other replicas needs. `shards` is the store's number of shards.
     fn begin_replication(&mut self, shards: usize) {
+        debug_assert!(!self.watermarks.is_replicated(), "a second call would lose the marks and count memory twice");
+
         self.watermarks.begin_replication();
         self.reports = PopularityReports::new(self.budget.share(), shards);
         self.fixed_bytes += self.reports.bytes();

@@ -10,6 +10,7 @@ use crate::store::stats::ShardNamespaces;
 
 impl Shard {
     pub(crate) fn set_namespaces(&mut self, namespaces: ShardNamespaces) {
+        debug_assert!(self.counters.namespaces().is_none(), "the memory of the namespaces is counted once");
         self.fixed_bytes += namespaces.bytes();
         self.counters.set_namespaces(namespaces);
     }

@@ -89,6 +89,8 @@ impl Shard {
 
     /// Replaces an item by a record without a value: see `RecordTable::strip_value`.
     pub(super) fn strip_value(&mut self, ctx: AccessContext, addr: u32, to: Valueless<'_>) -> u32 {
+        debug_assert!(!self.record(addr).is_tombstone(), "a tombstone has nothing to strip");
+
         self.counters.count_remove(&self.table, addr);
         let stripped = self.table.strip_value(ctx, addr, to);
         self.counters.count_insert(&self.table, stripped);

@@ -102,6 +102,8 @@ impl Shard {
 
     /// Replaces the stub at `addr` by a record with the value. It keeps the extent, so a later eviction needs no write.
     fn load_value(&mut self, ctx: AccessContext, key: &KeyRef<'_>, addr: u32, at: Extent, value: &Bytes) {
+        debug_assert!(self.record(addr).disk() == Some(at), "a stub takes only its own value");
+
         let item = ItemRef { value: ValueRef::Shared(value), ..item_of(self.record(addr)) };
         let entry = EntryRef { version: self.version(addr), body: BodyRef::Item(item) };
 

@@ -118,6 +118,10 @@ impl Shard {
         entry: &EntryRef<'_>,
         kind: WriteKind,
     ) -> Result<u32, WriteError> {
+        debug_assert!(
+            current.is_none_or(|current| self.version(current.addr) == current.version),
+            "the record has not changed since it was found"
+        );
         debug_assert!(current.is_none_or(|current| current.version < entry.version), "the version of a key only rises");
 
         let is_item = matches!(entry.body, BodyRef::Item(_));
@@ -176,6 +180,7 @@ impl Shard {
             small: u64::from(queue.is_small()),
         };
         self.table.overwrite(addr, queue, version, &draft, &item.value);
+        debug_assert_eq!(self.version(addr), entry.version, "the reused term stands for the new ballot");
 
         let after =
             ItemFootprint { size: item_size(key.len(), layout.value_len), bytes: layout.len() as u64, ..before };
@@ -235,6 +240,7 @@ impl Shard {
             need.extra += EXPIRIES_BYTES;
         }
         let has_changed_records = self.reserve_space(ctx, &need)?;
+        debug_assert!(self.used() + need.large + need.extra <= self.budget.bytes(), "the budget covers the write");
 
         // Freeing memory may have moved or evicted this key's record.
         let was_stored = current.is_some();
@@ -244,9 +250,11 @@ impl Shard {
         }
 
         if let Some(current) = current {
+            debug_assert!(self.version(current) <= draft.entry.version, "no record replaces a newer one");
             self.counters.count_remove(&self.table, current);
         }
         let addr = self.table.append(ctx, queue, current, draft);
+        debug_assert_eq!(self.version(addr), draft.entry.version, "a record has the version of its entry");
         self.counters.count_insert(&self.table, addr);
         self.schedule_reclaim(ctx, addr, draft);
         Some(addr)

@@ -14,6 +14,8 @@ const MOVES_MAX: usize = 16;
 impl Shard {
     /// Replaces an item by a witness record, or evicts it if there is no memory for one.
     pub(in crate::store::shard) fn drop_spare(&mut self, ctx: AccessContext, addr: u32) {
+        debug_assert!(self.record(addr).has_value(), "only an item in memory becomes a witness record");
+
         let from = self.table.queue(addr);
         let Placement { queue, frequency } = self.place_dropped_spare(addr, from);
         if !self.has_space_in(queue, STUB_HEAD_BYTES_MAX) {
