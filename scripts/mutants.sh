@@ -140,7 +140,7 @@ mutant replicas_hide_their_marks evictions/a_new_leader_does_not engine/src/repl
   'mark => ReadResult::MaybeEvicted(mark),' \
   '_ => ReadResult::Absent,'
 mutant promises_hide_their_marks evictions/a_new_leader_that_missed engine/src/store/operations/partitions.rs \
-  ' ^ shard.watermarks.eviction_mark(partition).stamp.0)' \
+  ' ^ shard.watermarks().eviction_mark(partition).stamp.0)' \
   ')'
 mutant late_copies_are_stored evictions/a_late_write engine/src/store/shard/write.rs \
   'None => self.watermarks.may_have_evicted(' \
@@ -173,7 +173,7 @@ mutant witnessed_version_ignored cold_replicas/an_outdated_value engine/src/clus
 mutant leader_trusts_its_witness_record cold_replicas/writes_that_need engine/src/worker/write/apply.rs \
   ' && !held.is_witness(),' \
   ','
-mutant evicted_witness_leaves_no_mark cold_replicas/an_outdated_value engine/src/store/shard/witnesses.rs \
+mutant evicted_witness_leaves_no_mark cold_replicas/an_outdated_value engine/src/store/shard/eviction/valueless.rs \
   'self.discard(addr);' \
   'self.remove(addr);'
 mutant witness_takes_any_value cold_replicas/a_stopping_keeper engine/src/store/shard/witnesses.rs \
@@ -353,13 +353,13 @@ mutant only_copy_cancels removals/a_leave_is engine/src/cluster/ring/cancel.rs \
 mutant copies_count_down_themselves rules/an_item_ends engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
   'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { if item.expiry.unix_seconds().is_some() { item.expiry = memring_protocol::entry::Expiry::from_exptime(6, now, memring_protocol::entry::WallOffset(0)); } } let entry = &entry; let applied = match replicate.resend {'
-mutant tombstones_by_age rules/what_was_deleted_is_remembered engine/src/store/shard/mod.rs \
+mutant tombstones_by_age rules/what_was_deleted_is_remembered engine/src/store/shard/removal.rs \
   'age_ms > TOMBSTONE_TTL_MS && self.watermarks.is_settled(tombstone)' \
   'age_ms > TOMBSTONE_TTL_MS'
-mutant tombstones_for_a_moment rules/what_was_deleted_does_not engine/src/store/shard/mod.rs \
+mutant tombstones_for_a_moment rules/what_was_deleted_does_not engine/src/store/shard/removal.rs \
   'age_ms > TOMBSTONE_TTL_MS && self.watermarks.is_settled(tombstone)' \
   'age_ms > 1'
-mutant expired_forgotten rules/what_has_expired engine/src/store/shard/mod.rs \
+mutant expired_forgotten rules/what_has_expired engine/src/store/shard/removal.rs \
   'if !record.is_tombstone() && !is_flushed && !self.watermarks.is_settled(record)' \
   'if false && !is_flushed'
 mutant outdated_copy_kept rules/who_returns engine/src/control/copies.rs \

@@ -78,7 +78,7 @@ impl Store {
         (entries, next)
     }
 
-    /// Like [`Store::page`], but includes witness records and the items whose values are only on disk, with empty values.
+    /// Like [`Store::page`], but includes witness records and stubs, with empty values.
     pub fn page_with_disk_reads(
         &self,
         now: UnixMillis,

@@ -1,9 +1,9 @@
 //! Witness records: what stays of a spare copy (`spares`) when its value is dropped. (Replicas that vote without data:
 //! Pâris, "Voting with Witnesses", ICDCS 1986.)
 //!
-//! A witness record has the key, the version and the metadata. So this replica still counts in quorums for that version,
-//! and proves that it has stored no newer one, while a keeper supplies the value. Evicting the record raises the
-//! eviction mark, like evicting an item.
+//! A witness record has the key, the version and the metadata. So this replica still counts in quorums for that
+//! version, and proves that it has stored no newer one, while a keeper supplies the value. Evicting the record raises
+//! the eviction mark, like evicting an item.
 //!
 //! The record is needed for as long as the keeper holds the item. So it passes through the same queues as the item does
 //! there, with the same count of reads. Where the item would move to a disk, the record moves to a queue whose length
@@ -50,7 +50,7 @@ impl Shard {
         ApplyOutcome::OutOfMemory
     }
 
-    /// Takes the value of an entry that has arrived again, if this node is a keeper and has only a witness record of it.
+    /// Takes the value of an entry that has arrived again, if this node is a keeper and has only its witness record.
     #[cold]
     pub(super) fn restore_if_keeper(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &EntryRef<'_>) {
         if let BodyRef::Item(item) = &entry.body
