@@ -1,7 +1,10 @@
-//! This node's role in each partition: whether its copy is *synced* (complete), and who takes the partition's writes.
+//! This node's role in each partition: whether its copy is complete, and who takes the partition's writes.
 //!
-//! A replica becomes the leader by a *takeover*, and then orders the writes for a *term*, which a *ballot* numbers. In
-//! the takeover a majority of the replicas *promise* to refuse lower ballots. A *slot* is a member's number.
+//! Two pairs of calls enclose a leader's work:
+//!
+//! - `claim_takeover` and `end_takeover`. One thread holds the claim, and only that thread may begin a [`Term`]. Any
+//!   thread may end one.
+//! - `begin_change` and `end_change`. While their counts differ, a write of the partition is in flight.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
@@ -11,6 +14,19 @@ use memring_protocol::version::{Ballot, Slot};
 
 use crate::now::Mono;
 
+/// Bits for the number of a slot, or of none.
+const SLOT_BITS: u32 = 16;
+
+/// Unpacks to no [`LastWriter`], because no slot has this number.
+const NO_WRITER: u64 = u16::MAX as u64;
+
+const NEVER_ANSWERED: Mono = Mono(0);
+
+/// How long other replicas may lack a write: far longer than one message takes, and short beside the time between two
+/// writes of a partition.
+const AHEAD_FOR: Duration = Duration::from_millis(250);
+
+/// The time during which this node leads a partition under one [`Ballot`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Term {
     pub(crate) ballot: Ballot,
@@ -22,10 +38,13 @@ pub(crate) struct Term {
 /// One atomic per partition in each list, so that all threads read them without a lock.
 #[derive(Debug)]
 pub(crate) struct PartitionRoles {
+    /// Whether the copy is *synced*: it is complete, and needs no recovery.
     synced: Box<[AtomicBool]>,
     copy_ids: Box<[AtomicU64]>,
+    /// The fields of this node's [`Term`]. The ballot is [`Ballot::NONE`] if it leads none.
     ballots: Box<[AtomicU64]>,
     digests_match: Box<[AtomicBool]>,
+    /// Whether a thread holds the claim to take the partition over.
     taking_over: Box<[AtomicBool]>,
     /// The replica that answered the last write of this node's clients, and when: see [`LastWriter`].
     writer: Box<[AtomicU64]>,
@@ -41,6 +60,7 @@ pub(crate) struct PartitionRoles {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct LastWriter {
     pub(crate) slot: Slot,
+    /// [`NEVER_ANSWERED`] if another replica has only named it.
     answered: Mono,
 }
 
@@ -49,7 +69,7 @@ impl LastWriter {
     /// Reads at level one go there then, even if another replica is nearer or faster. Querying replicas for writes in
     /// flight would cost every get a message.
     pub(crate) fn is_ahead(&self, now: Mono) -> bool {
-        self.answered != Mono(0) && now.since(self.answered) < AHEAD_FOR
+        self.answered != NEVER_ANSWERED && now.since(self.answered) < AHEAD_FOR
     }
 
     /// Packs the time into the upper bits and the slot's number into the lower ones.
@@ -63,20 +83,12 @@ impl LastWriter {
     }
 }
 
-/// Bits for the number of a slot, or of none.
-const SLOT_BITS: u32 = 16;
-
-const NO_WRITER: u64 = u16::MAX as u64;
-
-/// How long other replicas may lack a write: far longer than one message takes, and short beside the time between two
-/// writes of a partition.
-const AHEAD_FOR: Duration = Duration::from_millis(250);
-
 impl PartitionRoles {
-    pub(crate) fn new() -> Self {
+    pub(in crate::state) fn new() -> Self {
         let flags = || (0..PARTITIONS).map(|_| AtomicBool::new(false)).collect();
         let numbers = || (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect();
         let counters = || (0..PARTITIONS).map(|_| AtomicU32::new(0)).collect();
+
         Self {
             synced: flags(),
             copy_ids: numbers(),
@@ -97,7 +109,8 @@ impl PartitionRoles {
     }
 
     pub(crate) fn set_synced(&self, partition: Partition, synced: bool) {
-        if self.synced[partition.index()].swap(synced, Ordering::AcqRel) && !synced {
+        let was_synced = self.synced[partition.index()].swap(synced, Ordering::AcqRel);
+        if was_synced && !synced {
             self.lost_copies.fetch_add(1, Ordering::Release);
         }
     }
@@ -118,6 +131,7 @@ impl PartitionRoles {
         self.copy_ids[partition.index()].load(Ordering::Acquire)
     }
 
+    /// The term that this node leads, as far as it knows. The store refuses its writes if it is over.
     pub(crate) fn term(&self, partition: Partition) -> Option<Term> {
         let ballot = Ballot(self.ballots[partition.index()].load(Ordering::Acquire));
         let digests_match = self.digests_match[partition.index()].load(Ordering::Acquire);
@@ -127,6 +141,12 @@ impl PartitionRoles {
     /// Starts a term. A reader may see the old ballot with the new `digests_match`. That does no harm: the store has
     /// promised the new ballot by then, and refuses the old one.
     pub(crate) fn set_term(&self, partition: Partition, term: Term) {
+        debug_assert!(self.is_claimed(partition), "a term begins only under the takeover claim");
+        debug_assert!(
+            self.term(partition).is_none_or(|current| current.ballot < term.ballot),
+            "a new term has a higher ballot than the one that it replaces"
+        );
+
         self.digests_match[partition.index()].store(term.digests_match, Ordering::Release);
         self.ballots[partition.index()].store(term.ballot.0, Ordering::Release);
     }
@@ -134,7 +154,7 @@ impl PartitionRoles {
     /// The term `ballot` is over. A later term that another thread has begun stays.
     pub(crate) fn end_term(&self, partition: Partition, ballot: Ballot) {
         let current = &self.ballots[partition.index()];
-        let _ = current.compare_exchange(ballot.0, 0, Ordering::AcqRel, Ordering::Acquire);
+        let _ = current.compare_exchange(ballot.0, Ballot::NONE.0, Ordering::AcqRel, Ordering::Acquire);
     }
 
     /// This node is no longer a replica of the partition, and leads no term of it.
@@ -147,18 +167,27 @@ impl PartitionRoles {
     /// True for the one thread that may take the partition over. False also if this node already leads a term above
     /// `above`: another thread may have gained it, and a second takeover would refuse its writes.
     pub(crate) fn claim_takeover(&self, partition: Partition, above: Ballot) -> bool {
-        if self.taking_over[partition.index()].swap(true, Ordering::AcqRel) {
+        let was_claimed = self.taking_over[partition.index()].swap(true, Ordering::AcqRel);
+        if was_claimed {
             return false;
         }
-        let leads = self.term(partition).is_some_and(|current| current.ballot > above);
-        if leads {
+
+        let leads_already = self.term(partition).is_some_and(|current| current.ballot > above);
+        if leads_already {
             self.end_takeover(partition);
+            return false;
         }
-        !leads
+        true
     }
 
+    /// Releases the claim, whether or not a term has begun.
     pub(crate) fn end_takeover(&self, partition: Partition) {
+        debug_assert!(self.is_claimed(partition), "a takeover claim is released once, by its holder");
         self.taking_over[partition.index()].store(false, Ordering::Release);
+    }
+
+    fn is_claimed(&self, partition: Partition) -> bool {
+        self.taking_over[partition.index()].load(Ordering::Acquire)
     }
 
     /// Counts a change that this node orders, or an entry whose copies it restores. Call it before the change is stored.
@@ -168,7 +197,13 @@ impl PartitionRoles {
 
     /// Counts a change that is on a majority, was left to its coordinator, or was given up.
     pub(crate) fn end_change(&self, partition: Partition) {
-        self.changes_ended[partition.index()].fetch_add(1, Ordering::SeqCst);
+        let ended_before = self.changes_ended[partition.index()].fetch_add(1, Ordering::SeqCst);
+
+        // The begun changes are read last, so other threads can only raise the difference. Both counts wrap around.
+        debug_assert!(
+            self.changes_begun(partition).wrapping_sub(ended_before) as i32 > 0,
+            "a change ends only after it has begun"
+        );
     }
 
     /// The number of ended changes. As long as `changes_begun` equals it, no change has been in flight since this call.
@@ -194,13 +229,15 @@ impl PartitionRoles {
         LastWriter::unpack(self.writer[partition.index()].load(Ordering::Relaxed))
     }
 
-    /// Records the leader that another replica has named. Time 0 means that it has not answered a write yet.
+    /// Records the leader that another replica has named.
     pub(crate) fn set_writer(&self, partition: Partition, slot: Slot) {
-        self.note_written(partition, slot, Mono(0));
+        self.note_written(partition, slot, NEVER_ANSWERED);
     }
 
+    /// Records that a replica has answered a write of this node's clients.
     pub(crate) fn note_written(&self, partition: Partition, slot: Slot, now: Mono) {
-        self.writer[partition.index()].store(LastWriter { slot, answered: now }.pack(), Ordering::Relaxed);
+        let writer = LastWriter { slot, answered: now };
+        self.writer[partition.index()].store(writer.pack(), Ordering::Relaxed);
     }
 }
 
