@@ -14,18 +14,22 @@ use crate::state::{Shared, Topology};
 /// `host|ip|port` of every node that is up and has a known client port, in ElastiCache's form, and the start of the
 /// youngest of them in unix milliseconds. `None` if there is no such node.
 pub(crate) fn node_list(shared: &Shared, topology: &Topology) -> Option<(String, u64)> {
-    let (mut nodes, mut newest_start) = (Vec::new(), 0);
-    for member in topology.layout().map_or(&[][..], |layout| &layout.config.members[..]) {
+    let layout = topology.layout()?;
+
+    let mut nodes = Vec::new();
+    let mut newest_start = 0;
+    for member in &layout.config.members {
         if !topology.is_up(member.slot) {
             continue;
         }
-        if let Some(client) = client_address(shared, topology, member) {
-            let (ip, port) = (client.ip(), client.port());
-            let host = if ip.is_ipv6() { format!("[{ip}]") } else { ip.to_string() };
-            nodes.push(format!("{host}|{ip}|{port}"));
-            newest_start = newest_start.max(start_of(shared, topology, member));
-        }
+        let Some(client) = client_address(shared, topology, member) else { continue };
+
+        let ip = client.ip();
+        let host = if ip.is_ipv6() { format!("[{ip}]") } else { ip.to_string() };
+        nodes.push(format!("{host}|{ip}|{}", client.port()));
+        newest_start = newest_start.max(start_of(shared, topology, member));
     }
+
     (!nodes.is_empty()).then(|| (nodes.join(" "), newest_start))
 }
 
@@ -43,6 +47,7 @@ pub(crate) fn advertised_ring(shared: &Shared) -> Response {
         config: (*layout.config).clone(),
         members: layout.config.members.iter().map(|member| advertised_member(shared, &topology, member)).collect(),
     });
+
     // A client cannot use a ring without a node that it can reach. It keeps the address that it has.
     let ring = ring.filter(|ring| ring.members.iter().any(|member| member.client.is_some()));
     config_text("ring", &ring_text(ring.as_ref()))
@@ -54,6 +59,7 @@ fn advertised_member(shared: &Shared, topology: &Topology, member: &RingMember) 
         let synced_permille = shared.cluster.synced_permille.load(Ordering::Relaxed);
         return MemberHealth { client, state: MemberState::Alive, synced_permille };
     }
+
     let state = topology.peer(member.slot).map(|peer| peer.state).unwrap_or_default();
     let synced_permille =
         shared.cluster.ping_reports.get(member.name.as_str()).map_or(0, |report| report.synced_permille);
@@ -63,14 +69,16 @@ fn advertised_member(shared: &Shared, topology: &Topology, member: &RingMember) 
 /// The address at which clients reach a member, if it is known and valid for all of them: on another host a loopback
 /// address means that host.
 fn client_address(shared: &Shared, topology: &Topology, member: &RingMember) -> Option<SocketAddr> {
-    let (ip, port) = if Some(member.slot) == topology.me() {
-        (shared.settings().peer.ip(), shared.settings().advertised_client_port)
+    let settings = shared.settings();
+    let address = if Some(member.slot) == topology.me() {
+        SocketAddr::new(settings.peer.ip(), settings.advertised_client_port)
     } else {
         let port = shared.cluster.ping_reports.get(member.name.as_str())?.client_port;
-        (topology.peer(member.slot)?.address.ip(), port)
+        SocketAddr::new(topology.peer(member.slot)?.address.ip(), port)
     };
-    let is_reachable = port != 0 && !(ip.is_loopback() && shared.settings().serves_other_hosts);
-    is_reachable.then(|| SocketAddr::new(ip, port))
+
+    let misleads_other_hosts = address.ip().is_loopback() && settings.serves_other_hosts;
+    (address.port() != 0 && !misleads_other_hosts).then_some(address)
 }
 
 pub(crate) fn config_text(name: &str, payload: &str) -> Response {

@@ -29,6 +29,7 @@ pub fn dump(
 ) -> (Vec<ItemMetadata>, Option<DumpCursor>) {
     let mut listings = Vec::new();
     let end = from.partition + DUMP_PARTITIONS_MAX;
+
     for (index, partition) in Partition::all().enumerate().skip(from.partition) {
         if listings.len() >= items_wanted || index == end {
             return (listings, Some(DumpCursor { partition: index }));

@@ -47,12 +47,15 @@ pub fn estimate_view(shared: &Shared) -> Option<EstimateView> {
     let estimate = shared.sampler.estimate.load();
     let ratios = |curve: &HitCurve| curve.map(HitRate::ratio);
     let hit_rates = ratios(estimate.curve.as_ref()?);
-    let (tokens, configured) = (shared.namespace_tokens(), &shared.settings().namespaces);
+
+    let tokens = shared.namespace_tokens();
+    let configured = &shared.settings().namespaces;
     let namespaces = estimate.namespaces.iter().filter_map(|(token, curve)| {
         let number = tokens.iter().position(|own| own == token)?;
         let prefix = number.checked_sub(1).map(|index| configured[index].prefix.escape_ascii().to_string());
         Some(NamespaceCurve { number, prefix: prefix.unwrap_or_default(), hit_rates: ratios(curve) })
     });
+
     Some(EstimateView {
         capacity_bytes: estimate.capacity_bytes,
         sampled_share: estimate.rate.share(0),
@@ -71,14 +74,20 @@ pub(super) fn lines(shared: &Shared) -> Vec<(Cow<'static, str>, String)> {
         let line = |(size, rate)| (format!("{start}hit_rate_{size}x").into(), format!("{rate:.4}"));
         SIZE_FACTORS.into_iter().zip(hit_rates).map(line).collect()
     };
+
     let mut lines = vec![
         ("capacity_bytes".into(), view.capacity_bytes.to_string()),
         ("sampled_share".into(), format!("{:.8}", view.sampled_share)),
     ];
     lines.extend(curve("", view.hit_rates));
-    lines.extend(view.with_one_cold_replica.map(|rate| ("hit_rate_one_cold_replica".into(), format!("{rate:.4}"))));
+    if let Some(rate) = view.with_one_cold_replica {
+        lines.push(("hit_rate_one_cold_replica".into(), format!("{rate:.4}")));
+    }
+
     for NamespaceCurve { number, prefix, hit_rates } in view.namespaces {
-        lines.extend((number > 0).then(|| (format!("{number}:prefix").into(), prefix)));
+        if number > 0 {
+            lines.push((format!("{number}:prefix").into(), prefix));
+        }
         lines.extend(curve(&format!("{number}:"), hit_rates));
     }
     lines

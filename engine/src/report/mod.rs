@@ -1,6 +1,17 @@
 //! What a node reports about itself: `stats`, values for metrics, its view of the cluster, and node lists for clients.
 //!
-//! These are plain functions over the shared state. They query no other node, and only `stats reset` changes anything.
+//! These are plain functions over the shared state. They query no other node, and only `stats reset` and `stats detail`
+//! change anything.
+//!
+//! | place | answers |
+//! |---|---|
+//! | `stats/` | the forms of `stats` that one node can answer alone |
+//! | `node_stats` | `/metrics` |
+//! | `view` | `/api/cluster` and `config get status` |
+//! | `discovery` | `config get cluster` and `config get ring` |
+//! | `explain/` | `stats explain` and `/api/explain` |
+//! | `estimate` | `stats estimate` |
+//! | `dump` | `lru_crawler metadump` and `mgdump` |
 
 pub(crate) mod discovery;
 mod dump;

@@ -107,10 +107,11 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
     let counters = shared.telemetry.counters.sums();
     let total = (counters.get_hits.value(), counters.get_misses.value());
     let other_rings = shared.cluster.other_rings.lock().len();
-    let (partitions, partitions_led) = partition_counts(shared, &topology);
+    let partitions = partition_counts(shared, &topology);
     let availability = topology.me().map(|_| shared.availability());
-    let repairs = shared.repair.queue.lock();
-    let repairs = (repairs.len(), repairs.bytes(), REPAIR_QUEUE_BYTES_MAX);
+    let repair_queue = shared.repair.queue.lock();
+    let repairs = (repair_queue.len(), repair_queue.bytes(), REPAIR_QUEUE_BYTES_MAX);
+
     NodeStats {
         namespaces: shared.namespace_reports(total),
         counters,
@@ -125,8 +126,8 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
         is_in_minority: availability.as_ref().is_some_and(|availability| !availability.has_majority),
         partitions_without_quorum: availability.map_or(0, |availability| availability.partitions_without_quorum),
         members: member_counts(shared),
-        partitions,
-        partitions_led,
+        partitions: (partitions.synced, partitions.recovering),
+        partitions_led: partitions.led,
         drain: shared.drain_view(),
         is_ready: shared.is_ready(),
         peers: all_peer_stats(shared, &topology),
@@ -136,6 +137,7 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
 fn hint_stats(shared: &Shared, now: UnixMillis) -> HintStats {
     let hints = shared.repair.hints.lock();
     let (memory, disk) = hints.limits();
+
     HintStats {
         count: (hints.len() as u64, hints.on_disk_len()),
         bytes: (hints.bytes() as u64, hints.disk_bytes()),
@@ -144,18 +146,30 @@ fn hint_stats(shared: &Shared, now: UnixMillis) -> HintStats {
     }
 }
 
-/// Counts this node's partitions as `((complete, still being copied), led by this node)`.
-fn partition_counts(shared: &Shared, topology: &Topology) -> ((usize, usize), usize) {
-    let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return ((0, 0), 0) };
-    let mine = Partition::all().filter(|partition| layout.replicas(*partition).contains(&me));
-    let (mut synced, mut recovering, mut led) = (0, 0, 0);
-    for partition in mine {
-        let is_synced = shared.roles.is_synced(partition);
-        synced += usize::from(is_synced);
-        recovering += usize::from(!is_synced);
-        led += usize::from(shared.roles.term(partition).is_some());
+/// The partitions of which this node is a replica.
+#[derive(Default)]
+struct PartitionCounts {
+    synced: usize,
+    recovering: usize,
+    led: usize,
+}
+
+fn partition_counts(shared: &Shared, topology: &Topology) -> PartitionCounts {
+    let mut counts = PartitionCounts::default();
+    let Some(layout) = topology.layout() else { return counts };
+    let Some(me) = topology.me() else { return counts };
+
+    for partition in Partition::all().filter(|partition| layout.replicas(*partition).contains(&me)) {
+        if shared.roles.is_synced(partition) {
+            counts.synced += 1;
+        } else {
+            counts.recovering += 1;
+        }
+        if shared.roles.term(partition).is_some() {
+            counts.led += 1;
+        }
     }
-    ((synced, recovering), led)
+    counts
 }
 
 fn member_counts(shared: &Shared) -> Vec<(&'static str, usize)> {
@@ -178,6 +192,7 @@ fn peer_stats(shared: &Shared, topology: &Topology, name: String, slot: Slot) ->
         Some(Trust::Silent) => silent,
         Some(Trust::Trusted) | None => closed,
     };
+
     let (replies, replies_took_us) = shared.peers.latency_sums(slot);
     PeerStats { name, address, breaker, is_slow: shared.is_slow(topology, slot), replies, replies_took_us }
 }

@@ -2,11 +2,12 @@
 //!
 //! Scripts rely on the field names: releases may add fields, and never rename them.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use memring_protocol::key::PARTITIONS;
-use memring_protocol::ring::{MemberState, MemberStatus};
+use memring_protocol::ring::{MemberState, MemberStatus, RingMember};
 use serde::Serialize;
 
 use super::estimate::{EstimateView, estimate_view};
@@ -169,50 +170,63 @@ pub fn cluster_view(shared: &Shared) -> ClusterView {
         members: Vec::new(),
         estimate: estimate_view(shared),
     };
-    if let Some(layout) = topology.layout() {
-        view.cluster = layout.config.cluster.clone();
-        view.ring_id = layout.config.ring_id.to_string();
-        view.wanted_replicas =
-            Some(view.replicas).filter(|own| shared.settings().is_replicas_given && *own != layout.config.replicas);
-        (view.replicas, view.next_replicas) = (layout.config.replicas, layout.config.next_replicas());
-        view.members = layout.config.members.iter().map(|member| row(shared, &topology, member)).collect();
+    let Some(layout) = topology.layout() else { return view };
+
+    // Once there is a ring, its config counts in place of this node's settings.
+    let config = &layout.config;
+    view.cluster = config.cluster.clone();
+    view.ring_id = config.ring_id.to_string();
+    view.replicas = config.replicas;
+    view.next_replicas = config.next_replicas();
+    view.members = config.members.iter().map(|member| member_row(shared, &topology, member)).collect();
+
+    let settings = shared.settings();
+    if settings.is_replicas_given && settings.replicas != config.replicas {
+        view.wanted_replicas = Some(settings.replicas);
     }
     view
 }
 
-fn row(shared: &Shared, topology: &Topology, member: &memring_protocol::ring::RingMember) -> MemberRow {
-    let settings = shared.settings();
-    let is_me = Some(member.slot) == topology.me();
+fn member_row(shared: &Shared, topology: &Topology, member: &RingMember) -> MemberRow {
+    if Some(member.slot) == topology.me() {
+        return row(member, MemberState::Alive, Some(shared.settings().peer), &own_ping_report(shared, topology));
+    }
+
     let peer = topology.peer(member.slot);
-    let state = if is_me { MemberState::Alive } else { peer.map(|peer| peer.state).unwrap_or_default() };
-    let report = if is_me {
-        let synced_permille = shared.cluster.synced_permille.load(Ordering::Relaxed);
-        let advertised_port = settings.advertised_client_port;
-        PingReport {
-            generation: settings.generation,
-            epoch: topology.epoch(),
-            synced_permille,
-            client_port: if advertised_port == 0 { settings.client_port } else { advertised_port },
-            admin_port: settings.advertised_admin_port,
-        }
-    } else {
-        shared.cluster.ping_reports.get(member.name.as_str()).map(|report| report.clone()).unwrap_or_default()
-    };
-    let address = if is_me { Some(settings.peer) } else { peer.map(|peer| peer.address) };
-    // The member's IP address with another port, or with `None` its peer address. Empty if either is unknown.
-    let at = |port: Option<u16>| match (address, port) {
-        (Some(address), None) => address.to_string(),
-        (Some(address), Some(port)) if port != 0 => std::net::SocketAddr::new(address.ip(), port).to_string(),
+    let state = peer.map(|peer| peer.state).unwrap_or_default();
+    let report = shared.cluster.ping_reports.get(member.name.as_str()).map(|report| report.clone()).unwrap_or_default();
+    row(member, state, peer.map(|peer| peer.address), &report)
+}
+
+/// Describes this node in the form in which pings describe the others.
+fn own_ping_report(shared: &Shared, topology: &Topology) -> PingReport {
+    let settings = shared.settings();
+    let advertised_port = settings.advertised_client_port;
+
+    PingReport {
+        generation: settings.generation,
+        epoch: topology.epoch(),
+        synced_permille: shared.cluster.synced_permille.load(Ordering::Relaxed),
+        client_port: if advertised_port == 0 { settings.client_port } else { advertised_port },
+        admin_port: settings.advertised_admin_port,
+    }
+}
+
+fn row(member: &RingMember, state: MemberState, peer_address: Option<SocketAddr>, report: &PingReport) -> MemberRow {
+    // The member's IP address with another port. Empty if either is unknown.
+    let with_port = |port: u16| match peer_address {
+        Some(address) if port != 0 => SocketAddr::new(address.ip(), port).to_string(),
         _ => String::new(),
     };
+
     MemberRow {
         name: member.name.to_string(),
         state: state_name(&member.standing, state),
         zone: member.share.zone.clone(),
         weight: f64::from(member.share.weight) / 100.0,
-        client: at(Some(report.client_port)),
-        peer: at(None),
-        admin: at(Some(report.admin_port)),
+        client: with_port(report.client_port),
+        peer: peer_address.map(|address| address.to_string()).unwrap_or_default(),
+        admin: with_port(report.admin_port),
         synced: f64::from(report.synced_permille) / 1000.0,
         started_at_ms: report.generation,
         load: None,

@@ -9,7 +9,7 @@ pub(crate) struct CrawlerState {
     is_disabled: AtomicBool,
     is_crawling: AtomicBool,
     /// The number of crawls since the last `stats reset`.
-    pub(crate) crawls: AtomicU64,
+    crawls: AtomicU64,
 }
 
 impl CrawlerState {
@@ -19,7 +19,8 @@ impl CrawlerState {
 
     /// Enables or disables the crawler. Returns false if it was in that state already.
     pub(crate) fn set_enabled(&self, is_enabled: bool) -> bool {
-        self.is_disabled.swap(!is_enabled, Relaxed) == is_enabled
+        let was_enabled = !self.is_disabled.swap(!is_enabled, Relaxed);
+        was_enabled != is_enabled
     }
 
     pub(crate) fn is_crawling(&self) -> bool {
@@ -35,5 +36,13 @@ impl CrawlerState {
 
     pub(crate) fn end_crawl(&self) {
         self.is_crawling.store(false, Relaxed);
+    }
+
+    pub(crate) fn crawls(&self) -> u64 {
+        self.crawls.load(Relaxed)
+    }
+
+    pub(crate) fn reset_crawls(&self) {
+        self.crawls.store(0, Relaxed);
     }
 }

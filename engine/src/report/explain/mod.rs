@@ -16,7 +16,7 @@ use memring_protocol::key_report::{KeyCopy, KeyReport};
 use memring_protocol::text::put_uri_encoded;
 use serde::Serialize;
 
-use self::verdict::Evidence;
+use self::verdict::{Evidence, KeyVerdict};
 use crate::state::{Shared, Topology};
 
 /// The result of querying a member about a key.
@@ -72,7 +72,9 @@ pub fn explain(
     mut answers: Vec<(String, MemberAnswer)>,
 ) -> Result<Explanation, String> {
     let layout = topology.layout().ok_or_else(|| shared.no_ring_text())?;
-    answers.push((shared.settings().name.to_string(), MemberAnswer::Report(shared.key_report(topology, now, key))));
+    let own_report = shared.key_report(topology, now, key);
+    answers.push((shared.settings().name.to_string(), MemberAnswer::Report(own_report)));
+
     let members = layout.replicas(key.partition()).iter().filter_map(|slot| layout.config.member(*slot));
     let replicas: Vec<ReplicaReport<'_>> = members
         .map(|member| {
@@ -81,6 +83,7 @@ pub fn explain(
             ReplicaReport { name, answer: answer.unwrap_or(MemberAnswer::Silent), is_up: topology.is_up(member.slot) }
         })
         .collect();
+
     let evidence = Evidence {
         replicas: &replicas,
         answers: &answers,
@@ -88,7 +91,8 @@ pub fn explain(
         item_bytes_max: shared.settings().store.item_bytes_max,
         now,
     };
-    let (reason, summary) = evidence.verdict();
+    let KeyVerdict { reason, summary } = evidence.verdict();
+
     let replicas = replicas.iter().map(|replica| replica.row(now)).collect();
     Ok(Explanation { found: reason.is_none(), reason, summary, replicas })
 }
@@ -97,8 +101,11 @@ impl Explanation {
     /// The lines of `stats explain`. A replica is one line of `name=value` words with percent-encoded values.
     pub(crate) fn lines(self) -> Vec<(Cow<'static, str>, String)> {
         let mut lines = vec![(Cow::Borrowed("found"), if self.found { "yes" } else { "no" }.to_owned())];
-        lines.extend(self.reason.map(|reason| (Cow::Borrowed("reason"), reason.to_owned())));
+        if let Some(reason) = self.reason {
+            lines.push((Cow::Borrowed("reason"), reason.to_owned()));
+        }
         lines.push((Cow::Borrowed("summary"), self.summary));
+
         for (number, row) in (1..).zip(self.replicas) {
             let fields = [
                 ("node", Some(row.node)),
@@ -128,6 +135,7 @@ impl ReplicaReport<'_> {
     fn row(&self, now: UnixMillis) -> ReplicaRow {
         let row = ReplicaRow { node: self.name.to_owned(), note: self.note(now), ..ReplicaRow::default() };
         let MemberAnswer::Report(report) = self.answer else { return ReplicaRow { holds: "no_answer", ..row } };
+
         let version = report.copy.version().map(|version| format!("{:x}-{:x}", version.ballot.0, version.stamp.0));
         match report.copy {
             KeyCopy::Absent | KeyCopy::Dead(_) => ReplicaRow { holds: "nothing", ..row },

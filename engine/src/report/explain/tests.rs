@@ -6,7 +6,7 @@ use memring_protocol::key_report::{KeyCopy, KeyEvent, KeyEventKind, KeyReport, U
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::MemberAnswer::{Report, Silent, Unsupported};
-use super::verdict::{Evidence, MissReason};
+use super::verdict::Evidence;
 use super::{MemberAnswer, ReplicaReport};
 
 const NOW: UnixMillis = UnixMillis(1_000_000);
@@ -33,11 +33,13 @@ fn removed(copy: KeyCopy, kind: KeyEventKind, ago_ms: u64) -> MemberAnswer {
 }
 
 /// Three replicas n1 to n3 at quorum, and the failed write of a member n4 that is no replica.
-fn verdict(answers: [MemberAnswer; 3], failed_write: Option<KeyEvent>) -> MissReason {
+fn verdict(answers: [MemberAnswer; 3], failed_write: Option<KeyEvent>) -> (Option<&'static str>, String) {
     let replica = |(name, answer)| ReplicaReport { name, answer, is_up: true };
     let replicas: Vec<_> = ["n1", "n2", "n3"].into_iter().zip(answers).map(replica).collect();
     let answers = [("n4".to_owned(), Report(KeyReport { failed_write, ..nothing() }))];
-    Evidence { replicas: &replicas, answers: &answers, needed: 2, item_bytes_max: 1024, now: NOW }.verdict()
+    let evidence = Evidence { replicas: &replicas, answers: &answers, needed: 2, item_bytes_max: 1024, now: NOW };
+    let verdict = evidence.verdict();
+    (verdict.reason, verdict.summary)
 }
 
 #[test]

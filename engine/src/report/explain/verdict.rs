@@ -10,9 +10,21 @@ use super::{MemberAnswer, ReplicaReport};
 /// A set that is too large deletes the old value. A deletion within this time after the refusal is taken as its effect.
 const FAILED_WRITE_MS: u64 = 1000;
 
-/// The reason for a miss, `None` for a hit, and the sentence that says so.
-pub(super) type MissReason = (Option<&'static str>, String);
+/// Whether a read finds the key, and why not.
+pub(super) struct KeyVerdict {
+    /// The reason for a miss; `None` for a hit.
+    pub(super) reason: Option<&'static str>,
+    /// The sentence that says so.
+    pub(super) summary: String,
+}
 
+impl KeyVerdict {
+    fn miss(reason: &'static str, summary: String) -> Self {
+        Self { reason: Some(reason), summary }
+    }
+}
+
+/// All that is known about one key.
 pub(super) struct Evidence<'a> {
     pub(super) replicas: &'a [ReplicaReport<'a>],
     /// The answers of all members, whether they are replicas or not.
@@ -24,9 +36,12 @@ pub(super) struct Evidence<'a> {
 }
 
 impl Evidence<'_> {
-    pub(super) fn verdict(&self) -> MissReason {
-        let known = self.too_few_replicas().or_else(|| self.hit()).or_else(|| self.latest_event());
-        known.or_else(|| self.likely_loss()).unwrap_or_else(|| self.unknown())
+    pub(super) fn verdict(&self) -> KeyVerdict {
+        self.too_few_replicas()
+            .or_else(|| self.newest_item())
+            .or_else(|| self.latest_event())
+            .or_else(|| self.likely_loss())
+            .unwrap_or_else(|| self.unknown())
     }
 
     /// The reports of the replicas that count in reads.
@@ -47,24 +62,35 @@ impl Evidence<'_> {
         self.reports().filter(|(_, report)| report.was_evicted).map(|(name, _)| name).collect()
     }
 
-    fn too_few_replicas(&self) -> Option<MissReason> {
-        let (available, all, needed) =
-            (self.reports().count() + self.unsupporting_replicas().len(), self.replicas.len(), self.needed);
+    fn too_few_replicas(&self) -> Option<KeyVerdict> {
+        let available = self.reports().count() + self.unsupporting_replicas().len();
+        let needed = self.needed;
+        if available >= needed {
+            return None;
+        }
+
+        let all = self.replicas.len();
         let summary =
             format!("Quorum not reached: {available} of {all} replicas can answer, and a read needs {needed}.");
-        (available < needed).then_some((Some("quorum_not_reached"), summary))
+        Some(KeyVerdict::miss("quorum_not_reached", summary))
     }
 
-    fn hit(&self) -> Option<MissReason> {
+    /// Decides if the newest version is an item: a hit, or a miss if only witness records are left of it.
+    fn newest_item(&self) -> Option<KeyVerdict> {
         let newest = self.reports().filter_map(|(_, report)| report.copy.version()).max();
         let is_newest_item = |copy| matches!(copy, KeyCopy::Item { version, .. } if Some(version) == newest);
         let holders = self.reports().filter(|(_, report)| is_newest_item(report.copy)).count();
         let is_witness = |report: &KeyReport| Some(report.copy) == newest.map(KeyCopy::Witness);
         let witnesses = self.reports().filter(|(_, report)| is_witness(report)).count();
-        if holders == 0 && witnesses > 0 {
-            let summary = "The item was cold, and its last copies were evicted or are on nodes that are away.";
-            return Some((Some("probably_evicted"), summary.to_owned()));
+
+        if holders == 0 && witnesses == 0 {
+            return None;
         }
+        if holders == 0 {
+            let summary = "The item was cold, and its last copies were evicted or are on nodes that are away.";
+            return Some(KeyVerdict::miss("probably_evicted", summary.to_owned()));
+        }
+
         let unsupporting = self.unsupporting_replicas();
         let caveat = if !unsupporting.is_empty() {
             format!("; {}", cannot_answer(&unsupporting))
@@ -76,7 +102,7 @@ impl Evidence<'_> {
             String::new()
         };
         let summary = format!("The newest version is on {holders} of {} replicas{caveat}.", self.replicas.len());
-        (holders > 0).then_some((None, summary))
+        Some(KeyVerdict { reason: None, summary })
     }
 
     /// The latest expiry, flush or deletion that a replica remembers. At equal times a deletion ranks last.
@@ -85,27 +111,38 @@ impl Evidence<'_> {
         // like a client's delete unless the leader still remembers it (as `Dropped`), so a deletion is then ignored.
         let is_evicted = 2 * self.evicting_replicas().len() >= self.replicas.len();
         let removals = self.reports().filter_map(|(_, report)| report.removal);
-        let removal = removals.max_by_key(|event| (event.at_ms, event.kind != KeyEventKind::Deleted));
-        removal.filter(|event| !(is_evicted && event.kind == KeyEventKind::Deleted))
+        let removal = removals.max_by_key(|event| (event.at_ms, event.kind != KeyEventKind::Deleted))?;
+
+        let is_doubtful = is_evicted && removal.kind == KeyEventKind::Deleted;
+        (!is_doubtful).then_some(removal)
     }
 
-    /// Explains the miss by the latest removal or the latest failed write, whichever came later.
-    fn latest_event(&self) -> Option<MissReason> {
-        let removal = self.latest_removal();
+    /// The latest failed write that any member remembers, with that member's name.
+    fn latest_failed_write(&self) -> Option<(&str, KeyEvent)> {
         let failed_writes = self.answers.iter().filter_map(|(name, answer)| match answer {
             MemberAnswer::Report(report) => Some((name.as_str(), report.failed_write?)),
             MemberAnswer::Unsupported | MemberAnswer::Silent => None,
         });
-        let outranks_removal = |(_, failed): &(&str, KeyEvent)| {
-            removal.is_none_or(|removal| {
-                let caused_removal = removal.kind == KeyEventKind::Deleted && failed.kind == KeyEventKind::TooLarge;
-                removal.at_ms <= failed.at_ms.saturating_add(if caused_removal { FAILED_WRITE_MS } else { 0 })
-            })
-        };
-        let failed = failed_writes.max_by_key(|(_, event)| event.at_ms).filter(outranks_removal);
-        // Only the sentences about failed writes name a node.
-        let (node, event) = failed.or(removal.map(|removal| ("", removal)))?;
-        let (ago, limit) = (ago(event.at_ms, self.now), self.item_bytes_max);
+        failed_writes.max_by_key(|(_, event)| event.at_ms)
+    }
+
+    /// Explains the miss by the latest removal or the latest failed write, whichever came later.
+    fn latest_event(&self) -> Option<KeyVerdict> {
+        let removal = self.latest_removal();
+        if let Some((node, failed)) = self.latest_failed_write()
+            && removal.is_none_or(|removal| outranks_removal(failed, removal))
+        {
+            return Some(self.miss_after(failed, node));
+        }
+
+        Some(self.miss_after(removal?, ""))
+    }
+
+    /// Puts an event into words. Only the sentences about failed writes name the `node`.
+    fn miss_after(&self, event: KeyEvent, node: &str) -> KeyVerdict {
+        let ago = ago(event.at_ms, self.now);
+        let limit = self.item_bytes_max;
+
         let (reason, summary) = match event.kind {
             KeyEventKind::Expired => ("expired", format!("The item expired {ago}.")),
             KeyEventKind::Flushed => ("flushed", format!("The item was flushed {ago}.")),
@@ -124,33 +161,47 @@ impl Evidence<'_> {
                 ("quorum_not_reached", format!("Quorum not reached: a write through {node} failed {ago}."))
             }
         };
-        Some((Some(reason), summary))
+        KeyVerdict::miss(reason, summary)
     }
 
-    fn likely_loss(&self) -> Option<MissReason> {
+    /// Explains the miss by an eviction or a flush that no replica can tie to this key for certain.
+    fn likely_loss(&self) -> Option<KeyVerdict> {
         let evicting = self.evicting_replicas();
         if !evicting.is_empty() {
             let summary = format!("The item was probably evicted to free memory on {}.", evicting.join(", "));
-            return Some((Some("probably_evicted"), summary));
+            return Some(KeyVerdict::miss("probably_evicted", summary));
         }
+
         // A replica that has lost nothing, or that cannot answer, may contradict the others.
-        let losses: Option<Vec<UntrackedLoss>> = self.reports().map(|(_, report)| report.untracked).collect();
-        let (reason, cause) = match losses.filter(|_| self.unsupporting_replicas().is_empty())?.first()? {
+        let losses: Vec<UntrackedLoss> = self.reports().map(|(_, report)| report.untracked).collect::<Option<_>>()?;
+        if !self.unsupporting_replicas().is_empty() {
+            return None;
+        }
+
+        let (reason, cause) = match losses.first()? {
             UntrackedLoss::Evictions => ("probably_evicted", "evicted, because the replicas have run full".to_owned()),
             UntrackedLoss::Flush(at_ms) => ("flushed", format!("flushed {}", ago(*at_ms, self.now))),
         };
-        Some((Some(reason), format!("No replica has a trace of the key: if it was written, it was probably {cause}.")))
+        let summary = format!("No replica has a trace of the key: if it was written, it was probably {cause}.");
+        Some(KeyVerdict::miss(reason, summary))
     }
 
-    fn unknown(&self) -> MissReason {
+    fn unknown(&self) -> KeyVerdict {
         let unsupporting = self.unsupporting_replicas();
         let summary = if unsupporting.is_empty() {
             "No replica has a trace of the key: it was never written, or was lost long ago or in a restart.".to_owned()
         } else {
             format!("No replica that answers has a trace of the key; {}.", cannot_answer(&unsupporting))
         };
-        (Some("unknown"), summary)
+        KeyVerdict::miss("unknown", summary)
     }
+}
+
+/// Whether a failed write explains a miss better than a removal: it came later, or has caused the removal.
+fn outranks_removal(failed: KeyEvent, removal: KeyEvent) -> bool {
+    let may_be_cause = removal.kind == KeyEventKind::Deleted && failed.kind == KeyEventKind::TooLarge;
+    let margin_ms = if may_be_cause { FAILED_WRITE_MS } else { 0 };
+    removal.at_ms <= failed.at_ms.saturating_add(margin_ms)
 }
 
 pub(super) fn describe(event: KeyEvent, now: UnixMillis) -> String {

@@ -13,7 +13,7 @@ use memring_protocol::text::{ErrorReply, Response, put_key_as_sent};
 
 use super::ReportLines;
 use crate::state::Shared;
-use crate::store::{CLASSES, class_bytes};
+use crate::store::{CLASSES, ItemMetadata, class_bytes};
 
 /// The page size that memcached's statistics assume, in bytes.
 const PAGE_BYTES: usize = 1 << 20;
@@ -33,6 +33,7 @@ pub(super) fn items(shared: &Shared, now: UnixMillis) -> ReportLines {
         let mut put = |name: &str, value: u64| {
             lines.push((Cow::Owned(format!("items:{class_id}:{name}")), value.to_string()));
         };
+
         put("number", class.number);
         put("number_hot", class.small);
         put("number_warm", class.number - class.small);
@@ -66,12 +67,15 @@ pub(super) fn items(shared: &Shared, now: UnixMillis) -> ReportLines {
 }
 
 pub(super) fn slabs(shared: &Shared, now: UnixMillis) -> ReportLines {
+    let stats = shared.store.class_stats(now);
+    let counters = shared.telemetry.counters.sums();
+
     let mut lines = ReportLines::new();
-    let (stats, counters) = (shared.store.class_stats(now), shared.telemetry.counters.sums());
     for (class_id, class) in (1_u32..).zip(&stats).filter(|(_, class)| class.used > 0) {
         let counters = counters.class(class_id);
         let mut put =
             |name: &str, value: u64| lines.push((Cow::Owned(format!("{class_id}:{name}")), value.to_string()));
+
         let chunk = class_bytes(class_id);
         put("chunk_size", chunk as u64);
         put("chunks_per_page", (PAGE_BYTES / chunk).max(1) as u64);
@@ -80,6 +84,7 @@ pub(super) fn slabs(shared: &Shared, now: UnixMillis) -> ReportLines {
         put("used_chunks", class.number);
         put("free_chunks", 0);
         put("free_chunks_end", 0);
+
         put("get_hits", counters.get_hits.value());
         put("cmd_set", counters.cmd_set.value());
         put("delete_hits", counters.delete_hits.value());
@@ -89,6 +94,7 @@ pub(super) fn slabs(shared: &Shared, now: UnixMillis) -> ReportLines {
         put("cas_badval", counters.cas_badval.value());
         put("touch_hits", counters.touch_hits.value());
     }
+
     let active = stats.iter().filter(|class| class.used > 0).count();
     super::put(&mut lines, "active_slabs", active);
     super::put(&mut lines, "total_malloced", shared.store.stats().used_bytes);
@@ -97,17 +103,24 @@ pub(super) fn slabs(shared: &Shared, now: UnixMillis) -> ReportLines {
 
 /// `stats cachedump <class> <limit>`: `ITEM <key> [<bytes> b; <expiry> s]` for each item. A limit of 0 means none.
 pub(super) fn dump(shared: &Shared, now: UnixMillis, class: Option<&[u8]>, limit: Option<&[u8]>) -> Response {
-    let (Some(class), Some(limit)) = (class, limit) else { return Response::Failed(ErrorReply::BadLine) };
+    let Some(class) = class else { return Response::Failed(ErrorReply::BadLine) };
+    let Some(limit) = limit else { return Response::Failed(ErrorReply::BadLine) };
+
     let parse = |word: &[u8]| std::str::from_utf8(word).ok()?.parse::<u32>().ok();
-    let (Some(class), Some(limit)) = (parse(class), parse(limit)) else {
-        return Response::Failed(ErrorReply::BadLineFormat);
-    };
+    let Some(class) = parse(class) else { return Response::Failed(ErrorReply::BadLineFormat) };
+    let Some(limit) = parse(limit) else { return Response::Failed(ErrorReply::BadLineFormat) };
     if class > CLASS_NUMBER_MAX {
         return Response::Failed(ErrorReply::IllegalSlab);
     }
+
     let limit = if limit == 0 { DUMP_ITEMS_MAX } else { DUMP_ITEMS_MAX.min(limit as usize) };
     let listed =
         if (1..=CLASSES).contains(&class) { shared.store.newest_of_class(now, class, limit) } else { Vec::new() };
+    dump_response(shared, listed)
+}
+
+/// Formats as many of the items as fit into a dump.
+fn dump_response(shared: &Shared, listed: Vec<ItemMetadata>) -> Response {
     let mut out = BytesMut::new();
     let mut key = Vec::new();
     for item in listed {
@@ -118,10 +131,12 @@ pub(super) fn dump(shared: &Shared, now: UnixMillis, class: Option<&[u8]>, limit
         if out.len() + key.len() + rest.len() > DUMP_BYTES_MAX {
             break;
         }
+
         out.put_slice(b"ITEM ");
         out.put_slice(&key);
         out.put_slice(rest.as_bytes());
     }
+
     out.put_slice(b"END\r\n");
     Response::Text(out.freeze())
 }

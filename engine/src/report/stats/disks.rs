@@ -10,6 +10,7 @@ pub(super) fn get_lines(shared: &Shared, lines: &mut ReportLines) {
     let Some(DiskStats { reads, moved, late_reads, failed_reads, damaged, .. }) = shared.store.disk_stats() else {
         return;
     };
+
     put(lines, "get_extstore", reads.saturating_sub(moved));
     put(lines, "get_aborted_extstore", late_reads);
     put(lines, "get_oom_extstore", 0);
@@ -20,6 +21,7 @@ pub(super) fn get_lines(shared: &Shared, lines: &mut ReportLines) {
 
 pub(super) fn lines(shared: &Shared, lines: &mut ReportLines) {
     let Some(disks) = shared.store.disk_stats() else { return };
+
     for (name, count) in [
         ("extstore_compact_lost", 0),
         ("extstore_compact_rescues", disks.moved),

@@ -2,11 +2,9 @@
 //!
 //! The statistics of features that memring lacks are 0: docs/statistics.md lists them.
 
-use std::sync::atomic::Ordering;
-
 use memring_protocol::entry::UnixMillis;
 
-use super::{ReportLines, VERSION, disks, put};
+use super::{ReportLines, VERSION, disks, put, put_zeros};
 use crate::state::{OWN_STATS, Shared, StatInputs, StatSource};
 use crate::store::StoreStats;
 
@@ -83,21 +81,24 @@ pub(super) fn is_summed(name: &str) -> bool {
 pub(super) fn lines(shared: &Shared, now: UnixMillis) -> ReportLines {
     let mut lines = ReportLines::new();
     let inputs = StatInputs::new(shared, now);
+
     process_lines(shared, &mut lines);
     command_lines(shared, &inputs, &mut lines);
     traffic_lines(shared, &inputs.store, &mut lines);
     background_work_lines(shared, &mut lines);
     disks::lines(shared, &mut lines);
     tls_lines(shared, &mut lines);
-    NETWORK_QUEUES.iter().for_each(|name| put(&mut lines, name, 0));
+    put_zeros(&mut lines, NETWORK_QUEUES);
     item_lines(&inputs.store, &mut lines);
     memring_lines(shared, &inputs, &mut lines);
     lines
 }
 
 fn process_lines(shared: &Shared, lines: &mut ReportLines) {
-    let (process, before) = (shared.telemetry.process.load(), shared.telemetry.process_at_reset.load());
+    let process = shared.telemetry.process.load();
+    let before = shared.telemetry.process_at_reset.load();
     let cpu = |us: u64| format!("{}.{:06}", us / 1_000_000, us % 1_000_000);
+
     put(lines, "pid", process.pid);
     put(lines, "uptime", process.uptime_s);
     put(lines, "time", process.unix_s);
@@ -106,13 +107,14 @@ fn process_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "pointer_size", usize::BITS);
     put(lines, "rusage_user", cpu(process.rusage_user_us));
     put(lines, "rusage_system", cpu(process.rusage_system_us));
+
     put(lines, "max_connections", process.max_connections);
     put(lines, "curr_connections", process.curr_connections);
     put(lines, "total_connections", process.total_connections.saturating_sub(before.total_connections));
     put(lines, "rejected_connections", process.rejected_connections.saturating_sub(before.rejected_connections));
     // A connection's structure is freed with it.
     put(lines, "connection_structures", process.curr_connections);
-    BUFFERS.iter().for_each(|name| put(lines, name, 0));
+    put_zeros(lines, BUFFERS);
 }
 
 fn command_lines(shared: &Shared, inputs: &StatInputs<'_>, lines: &mut ReportLines) {
@@ -130,7 +132,9 @@ fn command_lines(shared: &Shared, inputs: &StatInputs<'_>, lines: &mut ReportLin
     ] {
         put(lines, name, count);
     }
+
     disks::get_lines(shared, lines);
+
     for (name, count) in [
         ("delete_misses", counters.delete_misses.value()),
         ("delete_hits", counters.delete_hits.value()),
@@ -151,12 +155,15 @@ fn command_lines(shared: &Shared, inputs: &StatInputs<'_>, lines: &mut ReportLin
 }
 
 fn traffic_lines(shared: &Shared, store: &StoreStats, lines: &mut ReportLines) {
-    let (process, before) = (shared.telemetry.process.load(), shared.telemetry.process_at_reset.load());
+    let process = shared.telemetry.process.load();
+    let before = shared.telemetry.process_at_reset.load();
+
     put(lines, "auth_cmds", process.auth_cmds.saturating_sub(before.auth_cmds));
     put(lines, "auth_errors", process.auth_errors.saturating_sub(before.auth_errors));
     if shared.settings().idle_timeout_s > 0 {
         put(lines, "idle_kicks", process.idle_kicks.saturating_sub(before.idle_kicks));
     }
+
     put(lines, "bytes_read", process.bytes_read.saturating_sub(before.bytes_read));
     put(lines, "bytes_written", process.bytes_written.saturating_sub(before.bytes_written));
     put(lines, "limit_maxbytes", store.limit_maxbytes);
@@ -164,6 +171,7 @@ fn traffic_lines(shared: &Shared, store: &StoreStats, lines: &mut ReportLines) {
     put(lines, "listen_disabled_num", process.listen_disabled_num.saturating_sub(before.listen_disabled_num));
     let disabled_us = process.listen_disabled_us.saturating_sub(before.listen_disabled_us);
     put(lines, "time_in_listen_disabled_us", disabled_us);
+
     put(lines, "threads", process.threads);
     put(lines, "conn_yields", 0);
     put(lines, "hash_power_level", 0);
@@ -173,13 +181,14 @@ fn traffic_lines(shared: &Shared, store: &StoreStats, lines: &mut ReportLines) {
 
 /// Appends the statistics of the crawler, and of memcached's background work that memring lacks.
 fn background_work_lines(shared: &Shared, lines: &mut ReportLines) {
-    SLAB_MOVES.iter().for_each(|name| put(lines, name, 0));
+    put_zeros(lines, SLAB_MOVES);
     put(lines, "slab_reassign_last_busy_status", "none");
     put(lines, "slab_reassign_running", 0);
     put(lines, "slabs_moved", 0);
+
     put(lines, "lru_crawler_running", u8::from(shared.crawler.is_crawling()));
-    put(lines, "lru_crawler_starts", shared.store.laps() + shared.crawler.crawls.load(Ordering::Relaxed));
-    THREADS.iter().for_each(|name| put(lines, name, 0));
+    put(lines, "lru_crawler_starts", shared.store.laps() + shared.crawler.crawls());
+    put_zeros(lines, THREADS);
 }
 
 /// As in memcached, only with TLS.
@@ -218,7 +227,9 @@ fn item_lines(store: &StoreStats, lines: &mut ReportLines) {
 }
 
 fn memring_lines(shared: &Shared, inputs: &StatInputs<'_>, lines: &mut ReportLines) {
-    let (process, before) = (shared.telemetry.process.load(), shared.telemetry.process_at_reset.load());
+    let process = shared.telemetry.process.load();
+    let before = shared.telemetry.process_at_reset.load();
+
     for own in OWN_STATS {
         let Some(name) = own.stat else { continue };
         match own.source {

@@ -30,6 +30,13 @@ fn put(lines: &mut ReportLines, name: &'static str, value: impl ToString) {
     lines.push((Cow::Borrowed(name), value.to_string()));
 }
 
+/// Appends statistics of features that memring lacks.
+fn put_zeros(lines: &mut ReportLines, names: &[&'static str]) {
+    for name in names {
+        put(lines, name, 0);
+    }
+}
+
 fn yes_no(yes: bool) -> &'static str {
     if yes { "yes" } else { "no" }
 }
@@ -67,6 +74,7 @@ pub fn stat_lines(shared: &Shared, now: UnixMillis, arguments: &str) -> Vec<(Cow
     }
 }
 
+/// Returns the counts of plain `stats` that `stats cluster` sums over the nodes.
 pub(crate) fn summable(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
     let lines = general::lines(shared, now);
     let counts = lines.into_iter().filter(|(name, _)| general::is_summed(name));
@@ -77,8 +85,9 @@ pub(crate) fn summable(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
 pub(crate) fn counts(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
     let mut counts = summable(shared, now);
     let ListVersion { version, digest } = shared.cluster.advertised_list.lock().list;
-    // Earlier releases read only the first 127 counts, so those of namespaces come last.
     counts.extend([(VERSION_STAT.to_owned(), version.into()), (DIGEST_STAT.to_owned(), digest)]);
+
+    // Earlier releases read only the first 127 counts, so those of namespaces come last.
     counts.extend(namespaces::counts(shared));
     counts
 }
@@ -89,6 +98,6 @@ fn reset(shared: &Shared) {
     shared.store.reset_stats();
     shared.sampler.reset();
     shared.telemetry.details.clear();
-    shared.crawler.crawls.store(0, std::sync::atomic::Ordering::Relaxed);
+    shared.crawler.reset_crawls();
     shared.telemetry.process_at_reset.store(shared.telemetry.process.load_full());
 }

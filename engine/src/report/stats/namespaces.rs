@@ -38,9 +38,10 @@ fn prefix_of(namespace: &NamespaceReport) -> String {
 
 /// Returns a namespace's statistics. The memory limits appear only if they are configured.
 fn statistics_of(namespace: &NamespaceReport) -> impl Iterator<Item = (&'static str, u64)> + use<> {
-    let (held, share) = (namespace.held, namespace.share);
+    let NamespaceReport { held, share, .. } = *namespace;
     let min = (share.min != MemoryShare::NONE.min).then_some(("memory_min", share.min as u64));
     let max = (share.max != MemoryShare::NONE.max).then_some(("memory_max", share.max as u64));
+
     let counts = [
         ("get_hits", namespace.hits),
         ("get_misses", namespace.misses),
@@ -54,16 +55,18 @@ fn statistics_of(namespace: &NamespaceReport) -> impl Iterator<Item = (&'static 
 
 /// `stats namespaces`. Namespaces are numbered as `stats items` numbers its classes; 0 is for keys without one.
 pub(super) fn lines(shared: &Shared) -> ReportLines {
-    let stats = namespace_stats(shared);
-    let lines = stats.iter().enumerate().flat_map(|(number, namespace)| {
-        let prefix = Some(prefix_of(namespace)).filter(|prefix| !prefix.is_empty());
-        let name = move |statistic: &str| Cow::Owned(format!("{number}:{statistic}"));
-        let prefix = prefix.map(|prefix| (name("prefix"), prefix));
-        prefix
-            .into_iter()
-            .chain(statistics_of(namespace).map(move |(statistic, count)| (name(statistic), count.to_string())))
-    });
-    lines.collect()
+    let mut lines = ReportLines::new();
+    for (number, namespace) in namespace_stats(shared).iter().enumerate() {
+        let prefix = prefix_of(namespace);
+        if !prefix.is_empty() {
+            lines.push((Cow::Owned(format!("{number}:prefix")), prefix));
+        }
+
+        for (statistic, count) in statistics_of(namespace) {
+            lines.push((Cow::Owned(format!("{number}:{statistic}")), count.to_string()));
+        }
+    }
+    lines
 }
 
 /// Returns this node's contribution to the cluster's sums; nothing without namespaces.
@@ -71,6 +74,7 @@ pub(crate) fn counts(shared: &Shared) -> Vec<(String, u64)> {
     if shared.settings().namespaces.is_empty() {
         return Vec::new();
     }
+
     let stats = namespace_stats(shared);
     let named = stats.iter().flat_map(|namespace| {
         let prefix = prefix_of(namespace);
@@ -85,6 +89,7 @@ pub(crate) fn add(name: &str, sum: &mut u64, count: u64) {
     *sum = if is_age { count.max(*sum) } else { sum.saturating_add(count) };
 }
 
+/// Groups the cluster's sums by namespace, and skips those that belong to none.
 pub(crate) fn rows(sums: &BTreeMap<String, u64>) -> Vec<NamespaceRow> {
     let mut rows = BTreeMap::<&str, BTreeMap<String, u64>>::new();
     for (name, sum) in sums {
@@ -92,5 +97,6 @@ pub(crate) fn rows(sums: &BTreeMap<String, u64>) -> Vec<NamespaceRow> {
             rows.entry(prefix).or_default().insert(statistic.to_owned(), *sum);
         }
     }
+
     rows.into_iter().map(|(prefix, counts)| NamespaceRow { prefix: prefix.to_owned(), counts }).collect()
 }

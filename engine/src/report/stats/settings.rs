@@ -4,9 +4,8 @@
 //! when it is switched off.
 
 use super::{ReportLines, put, yes_no};
-use crate::state::Shared;
-use crate::store::SMALL_QUEUE_DIVISOR;
-use crate::store::class_bytes;
+use crate::state::{NamespaceView, Shared};
+use crate::store::{SMALL_QUEUE_DIVISOR, class_bytes};
 
 pub(super) fn lines(shared: &Shared) -> ReportLines {
     let mut lines = ReportLines::new();
@@ -28,7 +27,9 @@ fn one_word(text: &str) -> String {
 }
 
 fn network_lines(shared: &Shared, lines: &mut ReportLines) {
-    let (settings, process) = (shared.settings(), shared.telemetry.process.load());
+    let settings = shared.settings();
+    let process = shared.telemetry.process.load();
+
     put(lines, "maxbytes", shared.store.limit_bytes());
     put(lines, "maxconns", process.max_connections);
     put(lines, "tcpport", settings.client_port);
@@ -67,12 +68,14 @@ fn store_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "lru_crawler_sleep", 0);
     put(lines, "lru_crawler_tocrawl", 0);
     put(lines, "tail_repair_time", 0);
+
     let settings = shared.settings();
     put(lines, "flush_enabled", yes_no(settings.flush_enabled));
     put(lines, "dump_enabled", yes_no(settings.dump_enabled));
     put(lines, "hash_algorithm", "sha1");
     put(lines, "lru_maintainer_thread", "no");
     put(lines, "lru_segmented", "no");
+
     // memring evicts by S3-FIFO: "hot" is the share of its small queue, and "warm" that of its main queue.
     put(lines, "hot_lru_pct", 100 / SMALL_QUEUE_DIVISOR);
     put(lines, "warm_lru_pct", 100 - 100 / SMALL_QUEUE_DIVISOR);
@@ -132,7 +135,9 @@ fn last_memcached_lines(lines: &mut ReportLines) {
 }
 
 fn memring_lines(shared: &Shared, lines: &mut ReportLines) {
-    let (settings, topology) = (shared.settings(), shared.topology());
+    let settings = shared.settings();
+    let topology = shared.topology();
+
     put(lines, "node_version", env!("CARGO_PKG_VERSION"));
     put(lines, "node_commit", settings.commit.unwrap_or("unknown"));
     put(lines, "node_name", &settings.name);
@@ -140,15 +145,16 @@ fn memring_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "admin_port", settings.admin_port);
     put(lines, "replicas", topology.layout().map_or(settings.replicas, |layout| layout.config.replicas));
     put(lines, "cold_replicas", settings.cold_replicas.map_or_else(|| "all".to_owned(), |count| count.to_string()));
+
     let levels = shared.levels_view(&topology);
     put(lines, "read_level", levels.read);
     put(lines, "write_level", levels.write);
     // `unmet`: what a read answers if too few replicas do. `sloppy`: whether hints for absent replicas count as copies.
     put(lines, "unmet", levels.unmet);
-    put(lines, "sloppy", if levels.sloppy { "yes" } else { "no" });
+    put(lines, "sloppy", yes_no(levels.sloppy));
+
     put(lines, "namespaces", levels.namespaces.len());
-    for (number, namespace) in (1..).zip(levels.namespaces) {
-        let (prefix, read, write) = (namespace.prefix, namespace.read, namespace.write);
+    for (number, NamespaceView { prefix, read, write }) in (1..).zip(levels.namespaces) {
         lines.push((format!("namespace_{number}").into(), format!("prefix={prefix},read={read},write={write}")));
     }
 }
