@@ -16,6 +16,7 @@ impl Shared {
         WallOffset(self.cluster.wall_ahead_ms.load(Ordering::Relaxed))
     }
 
+    /// Returns a function that converts the exptimes of clients to cluster time.
     pub(crate) fn exptimes(&self, now: UnixMillis) -> impl Fn(i64) -> Expiry + Copy + use<> {
         let ahead = self.wall_ahead();
         move |exptime| Expiry::from_exptime(exptime, now, ahead)
@@ -24,6 +25,7 @@ impl Shared {
     /// The time of a flush with this exptime; `None`: at once.
     pub(crate) fn flush_moment(&self, exptime: i64, now: UnixMillis) -> Option<UnixMillis> {
         let exptime = u64::try_from(exptime).ok().filter(|exptime| *exptime > 0)?;
-        Some(exptime_to_cluster_time(exptime, now, self.wall_ahead())).filter(|at| *at > now)
+        let at = exptime_to_cluster_time(exptime, now, self.wall_ahead());
+        (at > now).then_some(at)
     }
 }

@@ -15,7 +15,7 @@ pub(crate) struct PartitionDemand {
 }
 
 impl PartitionDemand {
-    pub(crate) fn new() -> Self {
+    pub(in crate::state) fn new() -> Self {
         let counts = (0..PARTITIONS).map(|_| AtomicU32::new(0)).collect();
         Self { counting: AtomicBool::new(false), counts }
     }

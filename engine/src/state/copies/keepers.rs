@@ -24,9 +24,8 @@ impl Shared {
     pub(crate) fn first_other_keeper(&self, topology: &Topology, key: KeyRef<'_>) -> Option<Slot> {
         let replicas = topology.layout()?.replicas(key.partition());
         let mut others = replicas.iter().copied().filter(|slot| Some(*slot) != topology.me());
-        others
-            .find(|slot| self.is_usable(topology, *slot))
-            .filter(|_| self.keeper_count(key.as_bytes()) < replicas.len())
+        let first = others.find(|slot| self.is_usable(topology, *slot))?;
+        (self.keeper_count(key.as_bytes()) < replicas.len()).then_some(first)
     }
 
     /// Returns the replica to query first for a key that this node lacks and may have evicted. The leader's copy is known
@@ -46,9 +45,12 @@ impl Shared {
         has_stored: impl Fn(Slot) -> bool,
     ) {
         let Some(layout) = topology.layout() else { return };
+
+        // If too few usable replicas come before this node, it is a keeper itself, and the count is not reached.
         let ahead = layout.replicas(key.partition()).iter().copied().take_while(|slot| Some(*slot) != topology.me());
         let count = self.keeper_count(key.as_bytes());
         let keepers = ahead.filter(|slot| self.is_usable(topology, *slot)).take(count);
+
         if keepers.filter(|slot| has_stored(*slot)).count() == count {
             self.store.mark_held_elsewhere(&key.into(), version);
         }

@@ -1,10 +1,24 @@
-//! The state's copies.
+//! Owns the state of this node's copies: which are complete, which it leads, and what the other replicas lack.
+//!
+//! It must not know the steps of a takeover, a recovery or a repair. The workers and the control thread run those, and
+//! record their results here. The entries themselves are in the store.
+//!
+//! | file | contains |
+//! |---|---|
+//! | `roles` | for each partition: whether the copy is complete, this node's term, and its changes in flight |
+//! | `status` | whether a copy counts in quorums, and how it compares with the other replicas' |
+//! | `repair` | hints, and the findings of anti-entropy |
+//! | `keepers` | which replicas keep a cold item |
+//! | `demand` | which incomplete copies clients want most |
 
 mod demand;
 mod keepers;
 mod repair;
 mod roles;
+mod status;
 
-pub(crate) use self::demand::PartitionDemand;
-pub(crate) use self::repair::{REPAIR_QUEUE_BYTES_MAX, RepairState};
-pub(crate) use self::roles::{LastWriter, PartitionRoles, Term};
+pub(super) use self::demand::PartitionDemand;
+pub(crate) use self::repair::REPAIR_QUEUE_BYTES_MAX;
+pub(super) use self::repair::RepairState;
+pub(super) use self::roles::PartitionRoles;
+pub(crate) use self::roles::{LastWriter, Term};

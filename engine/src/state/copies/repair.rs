@@ -1,4 +1,4 @@
-//! What other replicas lack: *hints* (notes of missed writes), and what anti-entropy (comparing copies) has found.
+//! What other replicas lack: the [`Hints`] for the writes that they have missed, and what anti-entropy has found.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::AtomicUsize;
@@ -29,12 +29,14 @@ pub(crate) struct RepairState {
 }
 
 impl RepairState {
-    pub(crate) fn new(settings: &Settings) -> Self {
+    pub(in crate::state) fn new(settings: &Settings) -> Self {
+        let hints = match settings.hint_disk_bytes {
+            0 => Hints::new(settings.hint_memory_bytes),
+            disk_bytes => Hints::with_disk(settings.hint_memory_bytes, disk_bytes),
+        };
+
         Self {
-            hints: Mutex::new(match settings.hint_disk_bytes {
-                0 => Hints::new(settings.hint_memory_bytes),
-                disk_bytes => Hints::with_disk(settings.hint_memory_bytes, disk_bytes),
-            }),
+            hints: Mutex::new(hints),
             queue: Mutex::new(Hints::new(REPAIR_QUEUE_BYTES_MAX)),
             hint_gaps: Mutex::default(),
             agreements: Mutex::default(),
@@ -51,8 +53,10 @@ impl RepairState {
         }
     }
 
+    /// Whether a repair or a hint of this partition waits for the replica.
     pub(crate) fn has_queued_for(&self, target: Slot, partition: Partition) -> bool {
-        let repairs = self.queue.lock().has_any(target, partition);
-        repairs || self.hints.lock().has_any(target, partition)
+        // Two statements, so that the first lock is released before the second is taken.
+        let has_repairs = self.queue.lock().has_any(target, partition);
+        has_repairs || self.hints.lock().has_any(target, partition)
     }
 }

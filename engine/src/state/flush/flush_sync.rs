@@ -27,12 +27,12 @@ pub(crate) const FLUSH_SYNC_TTL: Duration = Duration::from_secs(1);
 pub(crate) struct FlushSync {
     /// The minimum over all members, so that most writes check one number.
     all: AtomicU64,
-    /// By slot, which is a member's number.
+    /// By slot.
     each: Box<[AtomicU64]>,
 }
 
 impl FlushSync {
-    pub(crate) fn new() -> Self {
+    pub(in crate::state) fn new() -> Self {
         Self { all: AtomicU64::new(0), each: (0..SLOTS_MAX).map(|_| AtomicU64::new(0)).collect() }
     }
 
@@ -44,7 +44,9 @@ impl FlushSync {
     /// Forgets all members: in another ring the slots belong to others.
     pub(crate) fn forget(&self) {
         self.all.store(0, Ordering::Relaxed);
-        self.each.iter().for_each(|until| until.store(0, Ordering::Relaxed));
+        for until in &self.each {
+            until.store(0, Ordering::Relaxed);
+        }
     }
 
     /// Updates the time for all members. `others` are the members without this node.
@@ -68,7 +70,9 @@ impl Shared {
 
     #[cold]
     fn is_majority_flush_synced(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
-        let (Some(layout), me) = (topology.layout(), topology.me()) else { return false };
+        let Some(layout) = topology.layout() else { return false };
+        let me = topology.me();
+
         let replicas = layout.replicas(partition);
         let fresh = replicas.iter().filter(|replica| Some(**replica) == me || self.flush_sync.is_fresh(now, **replica));
         fresh.count() >= majority(replicas.len())

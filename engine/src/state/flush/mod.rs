@@ -1,8 +1,17 @@
-//! The state's flush.
+//! Owns what this node knows about the flushes of other members, and merges their flushes into the store.
+//!
+//! It must not know which items a flush hides, which the store decides, nor how a worker runs a flush command.
+//!
+//! | file | contains |
+//! |---|---|
+//! | `exchange` | reads and merges flushes, of all keys and of prefixes |
+//! | `flush_sync` | whether this node has heard from enough replicas to have missed no flush |
+//! | `prefix_support` | which members run a release with prefix flushes |
 
+mod exchange;
 mod flush_sync;
 mod prefix_support;
-mod prefixes;
 
-pub(crate) use self::flush_sync::{FLUSH_SYNC_TTL, FlushSync};
-pub(crate) use self::prefix_support::PrefixSupport;
+pub(crate) use self::flush_sync::FLUSH_SYNC_TTL;
+pub(super) use self::flush_sync::FlushSync;
+pub(super) use self::prefix_support::PrefixSupport;

@@ -10,13 +10,16 @@ use parking_lot::Mutex;
 pub(crate) struct PrefixSupport(Mutex<LiteMap<NodeName, bool>>);
 
 impl PrefixSupport {
+    /// Records a member's answer. A new name makes it forget the members that have left, which bounds the map.
     pub(crate) fn note(&self, config: &RingConfig, name: &NodeName, is_supported: bool) {
         let mut members = self.0.lock();
-        if members.insert(name.clone(), is_supported).is_none() {
+        let is_new = members.insert(name.clone(), is_supported).is_none();
+        if is_new {
             members.retain(|name, _| config.member_named(name).is_some());
         }
     }
 
+    /// The answers of those members that have given one.
     pub(crate) fn of_members(&self, config: &RingConfig) -> Vec<(Slot, bool)> {
         let known = self.0.lock();
         config.members.iter().filter_map(|member| Some((member.slot, *known.get(&member.name)?))).collect()

@@ -7,33 +7,16 @@
 //!
 //! A *link* is a connection from another node, which states its name, address and ring when it dials. Links from other
 //! rings are refused, because an address may pass to a node of another cluster with the same names.
-//!
-//! A process that was paused for long may itself have been replaced. It answers no client from its own copies, and
-//! these do not count in quorums, until enough members have answered it. The first thread to run after a long pause
-//! notices that the control thread's heartbeat is overdue, and marks the topology for all threads.
 
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use litemap::LiteMap;
 use memring_protocol::frame::LinkRing;
-use memring_protocol::key::Partition;
 use memring_protocol::ring::NodeName;
 use parking_lot::Mutex;
-
-use super::topology::Topology;
-use crate::now::Mono;
-use crate::state::Shared;
-
-/// A process whose control thread has not run for this time may have lost its name. That takes three seconds of silence
-/// (`cluster::membership`).
-const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
-
-/// The value of `running_until` for a process without peers, which never counts as paused.
-pub(crate) const ALWAYS: u64 = u64::MAX;
 
 /// The address of the process that owns each node name, and this node's ring. Shared by all threads.
 #[derive(Debug, Default)]
@@ -62,6 +45,7 @@ impl PeerAddresses {
     pub fn admits_ring(&self, name: &NodeName, address: Option<SocketAddr>, theirs: Option<LinkRing>) -> Admission {
         let Some(theirs) = theirs else { return Admission::Full };
         let is_known = || address.is_some() && self.by_name.lock().get(name).copied() == address;
+
         match (theirs.ring, self.own_ring().ring) {
             (ring, own) if ring == own => Admission::Full,
             // One side has no ring yet: the nodes that form a new ring do not all learn of it at the same time.
@@ -142,6 +126,7 @@ impl LinkPermit {
         if is_outdated || !self.addresses.admits(&self.name, self.address) {
             return Admission::Refused;
         }
+
         self.addresses.admits_ring(&self.name, self.address, self.ring)
     }
 
@@ -150,7 +135,9 @@ impl LinkPermit {
     pub fn confirmed_address(&self) -> Option<SocketAddr> {
         let own_ring = self.addresses.own_ring().ring?;
         let owner = self.addresses.by_name.lock().get(&self.name).copied()?;
-        (self.ring?.ring == Some(own_ring) && self.address == Some(owner)).then_some(owner)
+
+        let is_in_own_ring = self.ring?.ring == Some(own_ring);
+        (is_in_own_ring && self.address == Some(owner)).then_some(owner)
     }
 
     /// Whether the process still has its name, and is in this node's ring.
@@ -165,33 +152,6 @@ impl LinkPermit {
         let is_valid = self.admission() == Admission::Full;
         self.checked_at.set(is_valid.then_some(changes));
         is_valid
-    }
-}
-
-impl Shared {
-    /// Whether this process has run recently. Check this before using a topology.
-    #[inline]
-    pub(crate) fn has_run_recently(&self, now: Mono) -> bool {
-        now.0 <= self.running_until.load(Ordering::Relaxed)
-    }
-
-    /// Marks the topology, because this process has been paused.
-    #[cold]
-    pub(crate) fn note_pause(&self) {
-        if !self.topology().was_paused() {
-            self.mark_paused();
-        }
-    }
-
-    pub(crate) fn note_running(&self, now: Mono, has_others: bool) {
-        let until = if has_others { now.after(PAUSE_THRESHOLD).0 } else { ALWAYS };
-        self.running_until.store(until, Ordering::Relaxed);
-    }
-
-    /// Whether this node's copy of a partition counts in quorums: it is complete, and the process was not paused.
-    #[inline]
-    pub(crate) fn counts_in_quorum(&self, topology: &Topology, partition: Partition) -> bool {
-        !topology.was_paused() && self.roles.is_synced(partition)
     }
 }
 

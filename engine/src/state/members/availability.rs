@@ -1,5 +1,4 @@
-//! Whether this node and the other members hold their copies, and the cluster's health, as the control thread last
-//! found them. `synced_permille` is the part of a node's copies that are complete, in thousandths.
+//! Whether this node and the cluster can serve, as the control thread last found them, and the error texts if not.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,7 +6,11 @@ use std::sync::atomic::Ordering;
 use memring_protocol::ring::{MemberStatus, RingMember};
 
 use crate::cluster::availability::Availability;
-use crate::state::{Layout, Shared};
+use crate::cluster::ring::WaitReason;
+use crate::state::{Layout, Shared, Topology};
+
+/// The `synced_permille` of a node whose copies are all complete.
+const ALL_SYNCED: u16 = 1000;
 
 impl Shared {
     /// What the ring can do with the members that are up.
@@ -19,22 +22,60 @@ impl Shared {
         self.cluster.availability.store(Arc::new(availability));
     }
 
+    /// Whether clients may use this node: it has a topology and is not leaving.
+    pub fn is_ready(&self) -> bool {
+        self.topology().me().is_some() && !self.lifecycle.stopping.load(Ordering::Relaxed)
+    }
+
     /// Whether all copies of this node are complete.
     pub fn is_synced(&self) -> bool {
-        self.topology().me().is_some() && self.cluster.synced_permille.load(Ordering::Relaxed) == 1000
+        self.topology().me().is_some() && self.cluster.synced_permille.load(Ordering::Relaxed) == ALL_SYNCED
     }
 
     /// Whether this node is a full member of the ring (neither joining nor leaving) and all its copies are complete.
     pub fn is_settled(&self) -> bool {
         let topology = self.topology();
-        let member = topology.layout().zip(topology.me()).and_then(|(layout, me)| layout.config.member(me));
-        member.is_some_and(|member| matches!(member.standing, MemberStatus::Active | MemberStatus::ChangingReplicas(_)))
-            && self.is_synced()
+        let Some(layout) = topology.layout() else { return false };
+        let Some(member) = topology.me().and_then(|me| layout.config.member(me)) else { return false };
+
+        matches!(member.standing, MemberStatus::Active | MemberStatus::ChangingReplicas(_)) && self.is_synced()
     }
 
     /// Whether another member has reported complete copies for this ring config.
     pub(crate) fn has_synced(&self, member: &RingMember, layout: &Layout) -> bool {
         let report = self.cluster.ping_reports.get(member.name.as_str());
-        report.is_some_and(|report| report.synced_permille == 1000 && report.epoch == layout.config.epoch)
+        report.is_some_and(|report| report.synced_permille == ALL_SYNCED && report.epoch == layout.config.epoch)
+    }
+
+    /// What this node waits for while it has no ring and wants one.
+    pub fn waiting(&self) -> Option<Arc<WaitReason>> {
+        self.cluster.waiting.load_full()
+    }
+
+    pub(crate) fn set_waiting(&self, waiting: Option<WaitReason>) {
+        if self.cluster.waiting.load().as_deref() != waiting.as_ref() {
+            self.cluster.waiting.store(waiting.map(Arc::new));
+        }
+    }
+
+    /// The text of the error for too few copies: how many of how many, if known. Without a ring nothing was tried, so
+    /// nothing is in doubt.
+    pub(crate) fn unmet_text(&self, topology: &Topology, copies: Option<(usize, usize)>) -> String {
+        if !topology.has_member_up() && topology.me().is_none() {
+            return self.no_ring_text();
+        }
+
+        match copies {
+            Some((acknowledged, needed)) => format!("quorum not reached ({acknowledged} of {needed})"),
+            None => "quorum not reached".to_owned(),
+        }
+    }
+
+    /// The text of the error when only a member can answer.
+    pub(crate) fn no_ring_text(&self) -> String {
+        match self.waiting() {
+            Some(waiting) => format!("no ring yet: {}", waiting.reason),
+            None => "no ring yet".to_owned(),
+        }
     }
 }

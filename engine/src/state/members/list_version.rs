@@ -26,8 +26,11 @@ impl ListVersion {
     /// release.
     pub(crate) fn from_counts(counts: &[(String, u64)]) -> Option<Self> {
         let count = |key: &str| counts.iter().find(|(name, _)| name == key).map(|(_, count)| *count);
-        let version =
-            u32::try_from(count(VERSION_STAT)?).ok().filter(|version| (1..i32::MAX as u32).contains(version))?;
+        let version = u32::try_from(count(VERSION_STAT)?).ok()?;
+        if !(1..i32::MAX as u32).contains(&version) {
+            return None;
+        }
+
         Some(Self { version, digest: count(DIGEST_STAT)? })
     }
 }

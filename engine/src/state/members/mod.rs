@@ -1,17 +1,46 @@
-//! The state's members.
+//! Owns this node's view of the members, itself included: who is in the ring, at which address, and who answers.
+//!
+//! It must not know how gossip and the ring's consensus reach their results, which the control thread publishes here,
+//! nor any key or item.
+//!
+//! | file | contains |
+//! |---|---|
+//! | `topology` | the ring config, the placement and the members' liveness, as one snapshot |
+//! | `addresses` | which process owns each node name, and which links are served |
+//! | `cluster_state`, `list_version` | what pings have reported; the node list that clients last got |
+//! | `peers`, `reply_stats` | circuit breakers and slow peers; each worker's measurements behind them |
+//! | `reachability` | which members a request may use, by gossip and circuit breakers together |
+//! | `availability` | whether this node and the cluster can serve, and the error texts if not |
+//! | `heartbeat` | whether this process was paused for long |
+//! | `lifecycle` | what this process has from its last run, and whether it stops |
+//! | `drain`, `departure` | the progress of leaving the ring; whether this node may leave and stop |
 
 mod addresses;
 mod availability;
+mod cluster_state;
+mod departure;
 mod drain;
+mod heartbeat;
+mod lifecycle;
 mod list_version;
 mod peers;
+mod reachability;
+mod reply_stats;
 mod topology;
 
-pub(crate) use self::addresses::ALWAYS;
+use dashmap::DashMap;
+
 pub use self::addresses::{Admission, LinkPermit, PeerAddresses};
-pub(crate) use self::drain::DepartureProgress;
+pub(super) use self::cluster_state::ClusterState;
+pub(crate) use self::cluster_state::PingReport;
 pub use self::drain::{DrainState, DrainView};
+pub(super) use self::heartbeat::Heartbeat;
+pub(super) use self::lifecycle::Lifecycle;
 pub(crate) use self::list_version::{AdvertisedList, DIGEST_STAT, ListVersion, VERSION_STAT};
-pub(crate) use self::peers::{CALL_TIMEOUT, PeerHealth, ReplyStats};
-pub(crate) use self::topology::TopologyCache;
-pub use self::topology::{Layout, Topology, TopologyPeer};
+pub(crate) use self::peers::{CALL_TIMEOUT, PeerHealth};
+pub(crate) use self::reply_stats::ReplyStats;
+pub use self::topology::{Layout, Topology};
+pub(crate) use self::topology::{TopologyCache, TopologyPeer};
+
+/// A map between threads with the same order in every run.
+type SharedMap<K, V> = DashMap<K, V, std::hash::BuildHasherDefault<std::hash::DefaultHasher>>;

@@ -2,8 +2,7 @@
 //! answers.
 //!
 //! Workers record what they see, and the control thread evaluates it once per tick. So a request that stays on its node
-//! pays nothing for it. A peer's circuit breaker is its `Trust`: `Trusted` (used normally), `Doubted` (a last choice)
-//! or `Silent` (not used). A *slot* is a member's number. A member is *far* if it is in another zone.
+//! pays nothing for it. A peer's circuit breaker is its [`Trust`].
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,22 +10,16 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use litemap::LiteMap;
-use memring_protocol::key::Partition;
-use memring_protocol::ring::MemberState;
-use memring_protocol::version::{SLOTS_MAX, Slot};
+use memring_protocol::version::Slot;
 use parking_lot::Mutex;
 
-use super::topology::Topology;
+use super::SharedMap;
+use super::reply_stats::ReplyStats;
 use crate::cluster::health::Trust;
 use crate::now::Mono;
-use crate::state::copies::LastWriter;
-use crate::state::{Shared, SharedMap};
 
 /// A request without an answer counts as lost after this time. No operation waits longer.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A worker that checks its waiting calls this much too late is stalled: it is overloaded, or gets no processor.
-const STALLED_AFTER: Duration = Duration::from_millis(150);
 
 /// The peers that are not trusted. Every request checks this map, and it is nearly always empty.
 #[derive(Debug, Default)]
@@ -42,19 +35,24 @@ impl TrustMap {
     }
 
     fn trust_of(&self, peer: SocketAddr) -> Trust {
-        if self.is_empty() { Trust::Trusted } else { self.peers.get(&peer).map_or(Trust::Trusted, |trust| *trust) }
+        if self.is_empty() {
+            return Trust::Trusted;
+        }
+        self.peers.get(&peer).map_or(Trust::Trusted, |trust| *trust)
     }
 
     fn set(&self, peer: SocketAddr, trust: Trust) {
-        let (before, after) = match trust {
-            Trust::Trusted => (self.peers.remove(&peer).is_some(), false),
-            doubt => (self.peers.insert(peer, doubt).is_some(), true),
-        };
-        match (before, after) {
-            (false, true) => self.count.fetch_add(1, Ordering::Relaxed),
-            (true, false) => self.count.fetch_sub(1, Ordering::Relaxed),
-            _ => 0,
-        };
+        if trust == Trust::Trusted {
+            let is_removed = self.peers.remove(&peer).is_some();
+            if is_removed {
+                self.count.fetch_sub(1, Ordering::Relaxed);
+            }
+        } else {
+            let is_added = self.peers.insert(peer, trust).is_none();
+            if is_added {
+                self.count.fetch_add(1, Ordering::Relaxed);
+            }
+        }
     }
 
     fn retain(&self, keep: impl Fn(&SocketAddr) -> bool) {
@@ -111,10 +109,13 @@ impl PeerHealth {
         self.lost.insert(peer, now);
     }
 
+    /// Returns the peers whose links were lost since the last call, each with the time of its latest loss.
     pub(crate) fn take_lost(&self) -> Vec<(SocketAddr, Mono)> {
         if self.lost.is_empty() {
             return Vec::new();
         }
+
+        // The keys are collected first, because an iterator holds a lock that a removal needs.
         let peers: Vec<SocketAddr> = self.lost.iter().map(|lost| *lost.key()).collect();
         peers.into_iter().filter_map(|peer| self.lost.remove(&peer)).collect()
     }
@@ -125,7 +126,7 @@ impl PeerHealth {
     }
 
     /// How many peers are avoided, and how many are slow.
-    pub(crate) fn counts(&self) -> (usize, usize) {
+    pub(in crate::state) fn counts(&self) -> (usize, usize) {
         (self.doubted.count.load(Ordering::Relaxed), self.slow.count.load(Ordering::Relaxed))
     }
 
@@ -144,7 +145,7 @@ impl PeerHealth {
 
     /// Returns when a member last answered any worker.
     pub(crate) fn answered_at(&self, slot: Slot) -> Option<Mono> {
-        self.replies.lock().values().map(|replies| Mono(replies.of(slot).answered_at.load(Ordering::Relaxed))).max()
+        self.replies.lock().values().map(|replies| replies.of(slot).answered_at()).max()
     }
 
     /// Returns when any worker last sent a member a request that an operation waits for.
@@ -154,188 +155,14 @@ impl PeerHealth {
 
     /// How many replies a member has given, and how long they took together, in microseconds.
     pub(crate) fn latency_sums(&self, slot: Slot) -> (u64, u64) {
-        let replies = self.replies.lock();
-        let sums = replies.values().map(|replies| replies.of(slot));
-        sums.fold((0, 0), |(count, sum), stats| {
-            (count + stats.count.load(Ordering::Relaxed), sum.wrapping_add(stats.took_us.load(Ordering::Relaxed)))
-        })
-    }
-}
-
-/// One worker's reply statistics for each member, covering the requests that a peer can answer without other nodes.
-#[derive(Debug)]
-pub(crate) struct ReplyStats {
-    each: Box<[PeerReplyStats]>,
-    /// When the worker last checked its waiting calls, and when its last stall ended.
-    checked_at: AtomicU64,
-    resumed_at: AtomicU64,
-}
-
-/// No request is outstanding. Links keep their order: if the latest request was answered, an earlier one without a
-/// reply was lost, and is no sign of silence.
-const NOT_WAITING: u64 = u64::MAX;
-
-/// Written by one thread, without locked instructions.
-#[derive(Debug, Default)]
-struct PeerReplyStats {
-    unanswered: AtomicU64,
-    /// When the oldest open request since the last reply was sent, or [`NOT_WAITING`].
-    silent_since: AtomicU64,
-    last_sent: AtomicU64,
-    answered_at: AtomicU64,
-    /// When the member was last sent a request that it cannot answer alone.
-    relied_on: AtomicU64,
-    count: AtomicU64,
-    took_us: AtomicU64,
-}
-
-impl PeerReplyStats {
-    fn waiting_since(&self) -> Option<Mono> {
-        let since = self.silent_since.load(Ordering::Relaxed);
-        (self.unanswered.load(Ordering::Relaxed) > 0 && since != NOT_WAITING).then_some(Mono(since))
-    }
-
-    fn used_at(&self) -> Option<Mono> {
-        let at = self.last_sent.load(Ordering::Relaxed).max(self.relied_on.load(Ordering::Relaxed));
-        (at > 0).then_some(Mono(at))
-    }
-}
-
-#[inline]
-fn add(counter: &AtomicU64, count: u64) {
-    counter.store(counter.load(Ordering::Relaxed).wrapping_add(count), Ordering::Relaxed);
-}
-
-impl ReplyStats {
-    fn new() -> Self {
-        let each = (0..SLOTS_MAX).map(|_| PeerReplyStats::default()).collect();
-        Self { each, checked_at: AtomicU64::new(0), resumed_at: AtomicU64::new(0) }
-    }
-
-    fn is_stalled(&self, now: Mono) -> bool {
-        now.since(Mono(self.checked_at.load(Ordering::Acquire))) >= STALLED_AFTER
-    }
-
-    fn waiting_since(&self, slot: Slot) -> Option<Mono> {
-        let resumed_at = Mono(self.resumed_at.load(Ordering::Relaxed));
-        self.of(slot).waiting_since().map(|since| since.max(resumed_at))
-    }
-
-    /// Records a check of the waiting calls that was due at `due`. After a stall, silence counts anew.
-    pub(crate) fn on_checked(&self, due: Mono, now: Mono) {
-        if now.since(due) >= STALLED_AFTER {
-            self.resumed_at.store(now.0, Ordering::Relaxed);
+        let mut count = 0;
+        let mut took_us = 0_u64;
+        for replies in self.replies.lock().values() {
+            let stats = replies.of(slot);
+            count += stats.measured_replies();
+            took_us = took_us.wrapping_add(stats.measured_us());
         }
-        self.checked_at.store(now.0, Ordering::Release);
-    }
-
-    fn of(&self, slot: Slot) -> &PeerReplyStats {
-        &self.each[slot.index()]
-    }
-
-    /// Records a request that the member can answer at once.
-    #[inline]
-    pub(crate) fn on_sent(&self, slot: Slot, now: Mono) {
-        let stats = self.of(slot);
-        if stats.unanswered.load(Ordering::Relaxed) == 0 || stats.silent_since.load(Ordering::Relaxed) == NOT_WAITING {
-            stats.silent_since.store(now.0, Ordering::Relaxed);
-        }
-        stats.last_sent.store(now.0, Ordering::Relaxed);
-        add(&stats.unanswered, 1);
-    }
-
-    /// Records a request that needs other nodes too, so that its latency does not reflect on the member.
-    #[inline]
-    pub(crate) fn on_relied_on(&self, slot: Slot, now: Mono) {
-        self.of(slot).relied_on.store(now.0, Ordering::Relaxed);
-    }
-
-    /// Records the reply to a request from `sent_at`, and its latency if `measures_latency` is set.
-    #[inline]
-    pub(crate) fn on_answered(&self, slot: Slot, sent_at: Mono, now: Mono, measures_latency: bool) {
-        self.on_abandoned(slot);
-        let stats = self.of(slot);
-        stats.answered_at.store(now.0, Ordering::Relaxed);
-        let is_last = sent_at.0 >= stats.last_sent.load(Ordering::Relaxed);
-        stats.silent_since.store(if is_last { NOT_WAITING } else { now.0 }, Ordering::Relaxed);
-        if measures_latency {
-            add(&stats.count, 1);
-            add(&stats.took_us, now.since(sent_at).as_micros() as u64);
-        }
-    }
-
-    /// Records the reply to a request that needed other nodes too.
-    #[inline]
-    pub(crate) fn on_relayed_answer(&self, slot: Slot, now: Mono) {
-        self.of(slot).answered_at.store(now.0, Ordering::Relaxed);
-        self.on_progress(slot, now);
-    }
-
-    /// Records that part of a large message was transferred to or from the member.
-    #[inline]
-    pub(crate) fn on_progress(&self, slot: Slot, now: Mono) {
-        let stats = self.of(slot);
-        if stats.silent_since.load(Ordering::Relaxed) != NOT_WAITING {
-            stats.silent_since.store(now.0, Ordering::Relaxed);
-        }
-    }
-
-    /// Records that one request to the member is no longer awaited.
-    #[inline]
-    pub(crate) fn on_abandoned(&self, slot: Slot) {
-        let stats = self.of(slot);
-        stats.unanswered.store(stats.unanswered.load(Ordering::Relaxed).saturating_sub(1), Ordering::Relaxed);
-    }
-}
-
-impl Shared {
-    /// Whether a member is a first choice for requests: gossip has it as up, and its circuit breaker is closed.
-    pub(crate) fn is_usable(&self, topology: &Topology, slot: Slot) -> bool {
-        Some(slot) == topology.me()
-            || (topology.is_up(slot)
-                && topology.peer(slot).is_some_and(|peer| self.peers.trust_of(peer.address) == Trust::Trusted))
-    }
-
-    /// Whether a member may be queried as a last choice. Silent and failed members may not, because no operation should
-    /// wait for them.
-    pub(crate) fn may_query(&self, topology: &Topology, slot: Slot) -> bool {
-        Some(slot) == topology.me() || (topology.peer(slot).is_some() && !self.is_unreachable(topology, slot))
-    }
-
-    /// Whether a member may be queried and gossip has it as up, so that a reply is likely.
-    pub(crate) fn can_answer(&self, topology: &Topology, slot: Slot) -> bool {
-        topology.is_up(slot) && self.may_query(topology, slot)
-    }
-
-    pub(crate) fn is_unreachable(&self, topology: &Topology, slot: Slot) -> bool {
-        topology
-            .peer(slot)
-            .is_some_and(|peer| peer.state == MemberState::Failed || self.peers.trust_of(peer.address) == Trust::Silent)
-    }
-
-    pub(crate) fn is_partition_unreachable(&self, topology: &Topology, partition: Partition) -> bool {
-        let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
-        topology.has_lost(partition)
-            || replicas.iter().all(|slot| Some(*slot) != topology.me() && self.is_unreachable(topology, *slot))
-    }
-
-    pub(crate) fn is_slow(&self, topology: &Topology, slot: Slot) -> bool {
-        !self.peers.none_is_slow() && topology.peer(slot).is_some_and(|peer| self.peers.is_slow(peer.address))
-    }
-
-    /// Whether to read a partition from the replica that takes its writes. While other replicas may lack its last
-    /// write, this holds even if it is slow or far.
-    pub(crate) fn prefers_writer(&self, topology: &Topology, writer: LastWriter, now: Mono) -> bool {
-        let is_near = || !topology.is_far(writer.slot) && !self.is_slow(topology, writer.slot);
-        self.is_usable(topology, writer.slot) && (writer.is_ahead(now) || is_near())
-    }
-
-    /// Returns the mean latency of a member's replies since the sums `before`, if there were `least` or more, and the
-    /// current sums of [`PeerHealth::latency_sums`].
-    pub(crate) fn latency_since(&self, slot: Slot, before: (u64, u64), least: u64) -> (Option<Duration>, (u64, u64)) {
-        let after = self.peers.latency_sums(slot);
-        let (count, took_us) = (after.0.saturating_sub(before.0), after.1.saturating_sub(before.1));
-        ((count >= least.max(1)).then(|| Duration::from_micros(took_us / count)), after)
+        (count, took_us)
     }
 }
 

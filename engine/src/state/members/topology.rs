@@ -1,8 +1,7 @@
 //! The topology: an immutable snapshot of the ring config, the placement and the members' liveness, replaced as a
 //! whole.
 //!
-//! A *slot* is a member's number, and the *epoch* is the config's. During a *move* (a member joins, leaves or changes
-//! its share) a partition has a current and a next set of replicas.
+//! During a *move* (a member joins, leaves or changes its share) a partition has a current and a next set of replicas.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -66,12 +65,12 @@ impl Layout {
     }
 
     /// Whether a member is leaving a ring with one copy. Every other move can be cancelled before it ends.
-    pub fn is_leave(&self) -> bool {
+    pub(crate) fn is_leave(&self) -> bool {
         self.config.replicas == 1 && self.config.members.iter().any(|member| member.standing == MemberStatus::Leaving)
     }
 
     /// Current and next replicas, each once.
-    pub fn all_replicas(&self, partition: Partition) -> Slots {
+    pub(crate) fn all_replicas(&self, partition: Partition) -> Slots {
         let mut all: Slots = self.replicas(partition).into();
         for slot in self.next_replicas(partition).unwrap_or_default() {
             if !all.contains(slot) {
@@ -95,6 +94,7 @@ pub(crate) type TopologyCache = Cache<Arc<ArcSwap<Topology>>, Arc<Topology>>;
 #[derive(Clone, Debug, Default)]
 pub struct Topology {
     layout: Option<Arc<Layout>>,
+    /// The layout before the last change of the ring config, for requests of nodes that still have it.
     previous: Option<Arc<Layout>>,
     me: Option<Slot>,
     /// By slot: whether the member is in another zone than this node. Empty if no other member is in this node's zone.
@@ -112,9 +112,16 @@ impl Topology {
     pub fn with_layout(&self, layout: Arc<Layout>, me: &NodeName) -> Self {
         let me = layout.config.member_named(me).map(|member| member.slot);
         let far = far_from(&layout.config, me).into();
-        let Self { address_changes, was_paused, .. } = *self;
-        let previous = self.layout.clone();
-        Self { previous, layout: Some(layout), me, far, peers: Arc::default(), address_changes, was_paused }
+
+        Self {
+            previous: self.layout.clone(),
+            layout: Some(layout),
+            me,
+            far,
+            peers: Arc::default(),
+            address_changes: self.address_changes,
+            was_paused: self.was_paused,
+        }
     }
 
     /// The view after a change of liveness.
@@ -124,6 +131,7 @@ impl Topology {
         for (slot, peer) in peers {
             by_slot[slot.index()] = Some(peer.clone());
         }
+
         let has_moved =
             |(slot, peer): &(Slot, TopologyPeer)| self.peer(*slot).is_some_and(|known| known.address != peer.address);
         let address_changes = self.address_changes.wrapping_add(u16::from(peers.iter().any(has_moved)));
@@ -161,7 +169,8 @@ impl Topology {
         self.epoch().0 << u16::BITS | u64::from(self.address_changes)
     }
 
-    pub(crate) fn epoch_of(version: u64) -> Epoch {
+    /// Extracts the epoch from a [`Topology::version`].
+    pub(in crate::state) fn epoch_of(version: u64) -> Epoch {
         Epoch(version >> u16::BITS)
     }
 
@@ -171,7 +180,7 @@ impl Topology {
     }
 
     /// The ring member that listens on this peer address.
-    pub fn slot_at(&self, address: SocketAddr) -> Option<Slot> {
+    pub(crate) fn slot_at(&self, address: SocketAddr) -> Option<Slot> {
         let index = self.peers.iter().position(|peer| peer.as_ref().is_some_and(|peer| peer.address == address))?;
         Slot::new(index as u16)
     }
@@ -188,21 +197,19 @@ impl Topology {
     }
 
     /// Whether the ring has any member that may answer.
-    pub fn has_member_up(&self) -> bool {
+    pub(super) fn has_member_up(&self) -> bool {
         self.layout.as_ref().is_some_and(|layout| layout.config.members.iter().any(|member| self.is_up(member.slot)))
     }
 
     /// Whether gossip counts all replicas of a partition as failed, and no move gives it new ones. Then nobody can
     /// order its writes until a replica is back.
     pub fn has_lost(&self, partition: Partition) -> bool {
-        self.layout.as_ref().is_some_and(|layout| {
-            layout.next_replicas(partition).is_none()
-                && !layout.replicas(partition).iter().any(|slot| self.is_up(*slot))
-        })
+        let Some(layout) = &self.layout else { return false };
+        layout.next_replicas(partition).is_none() && !layout.replicas(partition).iter().any(|slot| self.is_up(*slot))
     }
 
     /// Whether some members are in this node's zone and some are in others.
-    pub fn has_far(&self) -> bool {
+    pub(crate) fn has_far(&self) -> bool {
         !self.far.is_empty()
     }
 
@@ -213,7 +220,7 @@ impl Topology {
 
     /// Whether the sender of a request, whose config is `epoch`, has this partition on the same replicas.
     #[inline]
-    pub fn agrees(&self, epoch: Epoch, partition: Partition) -> bool {
+    pub(crate) fn agrees(&self, epoch: Epoch, partition: Partition) -> bool {
         let Some(layout) = &self.layout else { return false };
         let previous = self.previous.as_ref().filter(|previous| previous.config.epoch == epoch);
         layout.config.epoch == epoch || previous.is_some_and(|previous| layout.has_same_replicas(previous, partition))
@@ -225,13 +232,17 @@ fn far_from(config: &RingConfig, me: Option<Slot>) -> Vec<bool> {
     let Some(own) = me.and_then(|me| config.member(me)).filter(|own| !own.share.zone.is_empty()) else {
         return Vec::new();
     };
+
     let is_near = |member: &RingMember| member.share.zone == own.share.zone;
     let near = config.members.iter().filter(|member| is_near(member)).count();
     if near == 1 || near == config.members.len() {
         return Vec::new();
     }
+
     let slots = config.members.iter().map(|member| member.slot.index() + 1).max().unwrap_or(0);
     let mut far = vec![false; slots];
-    config.members.iter().for_each(|member| far[member.slot.index()] = !is_near(member));
+    for member in &config.members {
+        far[member.slot.index()] = !is_near(member);
+    }
     far
 }

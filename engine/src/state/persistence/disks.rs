@@ -43,12 +43,16 @@ impl Shared {
     /// As [`Shared::restore`], for items whose values are on disk.
     pub(crate) fn restore_stubs(&self, now: UnixMillis, stubs: Vec<Stub>) {
         self.lifecycle.restored.store(true, Ordering::Relaxed);
+
         for Stub { key, version, item, at } in stubs {
             self.clock.observe(version.stamp);
-            if let (Ok(key), false) = (KeyRef::new(&key), item.expiry.is_past(now)) {
-                let entry = Entry { version: Version { ballot: Ballot::NONE, ..version }, body: Body::Item(item) };
-                self.store.restore_stub(now, &key, &entry, at);
+            let Ok(key) = KeyRef::new(&key) else { continue };
+            if item.expiry.is_past(now) {
+                continue;
             }
+
+            let entry = Entry { version: Version { ballot: Ballot::NONE, ..version }, body: Body::Item(item) };
+            self.store.restore_stub(now, &key, &entry, at);
         }
     }
 }

@@ -1,8 +1,18 @@
-//! The state's persistence.
+//! Owns the formats in which a node saves its items at a planned stop, and the rules for loading them in its next run.
+//!
+//! It must not know files, checksums or threads: the server writes and reads the pages. Nor does it decide whether a
+//! loaded copy counts again, which is the job of recovery.
+//!
+//! | file | contains |
+//! |---|---|
+//! | `snapshot` | the encoding of an item, and the pages of a node that is alone in its ring |
+//! | `saved` | the sections of a member of a larger ring, which add ballots, tombstones and eviction marks |
+//! | `saved_copies` | the first of those sections: what the member knew when it stopped |
+//! | `disks` | items whose values are on disk, and the simulator's access to single items |
 
 mod disks;
 pub mod saved;
 mod saved_copies;
 pub mod snapshot;
 
-pub use self::saved_copies::SavedCopies;
+pub(super) use self::saved_copies::SavedCopies;

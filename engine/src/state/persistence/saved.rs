@@ -9,10 +9,9 @@
 //! 3 marks     for each saved partition: number u16, promised ballot u64, eviction mark (ballot u64, stamp u64)
 //! ```
 //!
-//! All numbers are little-endian. A *ballot* numbers a leader's term, and an *eviction mark* bounds the versions that a
-//! copy has evicted. After the restart, recovery assumes that this node has never had a version above the mark that it
-//! lacks now. A silently lost entry would break that. So nothing is used if a section is missing, and an entry that
-//! cannot be loaded raises the mark.
+//! All numbers are little-endian. After the restart, recovery assumes that this node has never had a version above the
+//! [`EvictionMark`] that it lacks now. A silently lost entry would break that. So nothing is used if a section is
+//! missing, and an entry that cannot be loaded raises the mark.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,14 +25,16 @@ use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 use parking_lot::Mutex;
 
 pub use super::saved_copies::SavedCopies;
-use super::snapshot::{self, ItemHead, PAGE_BYTES, RestoreStats, SnapshotPage};
+use super::snapshot::{self, DecodedItem, ItemHead, PAGE_BYTES, RestoreStats, SnapshotPage};
 use crate::state::Shared;
 use crate::store::{AccessState, ApplyOutcome, Handover, HandoverItem, WitnessState};
 
+// The tags of sections.
 const STOP: u8 = 1;
 const ENTRIES: u8 = 2;
 const MARKS: u8 = 3;
 
+// The kinds of entries.
 const ITEM: u8 = 0;
 const TOMBSTONE: u8 = 1;
 const ON_DISK: u8 = 2;
@@ -42,6 +43,7 @@ const WITNESS: u8 = 3;
 /// Bytes of a section with one large value before the head of its item: tag, kind and ballot.
 pub const BEFORE_ITEM_BYTES: usize = 10;
 
+/// Bytes of one partition in the section of marks.
 const MARK_BYTES: usize = 26;
 
 /// A lost value counts as evicted, and recovery does not fetch evicted versions again. So if more than one in this many
@@ -69,12 +71,24 @@ pub enum LoadError {
 pub struct SectionWriter<'a> {
     shared: &'a Shared,
     saved: SavedCopies,
-    handover: Option<Handover>,
-    /// How many partitions have had their tombstones and on-disk items written; `None` after the last section.
-    partitions_done: Option<usize>,
+    phase: WriterPhase,
     sections: Sections,
 }
 
+/// What a [`SectionWriter`] writes next, in this order.
+enum WriterPhase {
+    /// The items in memory.
+    Items(Handover),
+    /// The tombstones, witness records and items on disk of the saved partition with this index.
+    Valueless {
+        index: usize,
+    },
+    /// The marks come last, because a disk's writer may have evicted values in the meantime.
+    Marks,
+    Done,
+}
+
+/// The sections that wait to be taken, and the one that is being filled.
 #[derive(Default)]
 struct Sections {
     full: VecDeque<SnapshotPage>,
@@ -87,44 +101,44 @@ impl<'a> SectionWriter<'a> {
         let mut first = SnapshotPage::default();
         first.bytes.put_u8(STOP);
         codec::encode(&saved, &mut first.bytes).expect("a ring config and the partitions fit into a control message");
+
         let sections = Sections { full: [first].into(), ..Sections::default() };
-        Self { shared, saved, handover: Some(Handover::default()), partitions_done: Some(0), sections }
+        Self { shared, saved, phase: WriterPhase::Items(Handover::default()), sections }
     }
 
-    /// Does one step of three phases: items in memory, then tombstones and items on disk, then the marks. Returns false
-    /// when all are done.
+    /// Does one step of the current phase. Returns false when all phases are done.
     fn write_more(&mut self) -> bool {
-        let Self { shared: Shared { store, .. }, saved, sections, .. } = self;
-        if let Some(handover) = &mut self.handover {
-            let put = |exported: &HandoverItem<'_>| {
-                if saved.partitions.binary_search(&exported.partition).is_ok() {
-                    sections.put_item(exported);
+        let Self { shared, saved, phase, sections } = self;
+        match phase {
+            WriterPhase::Items(handover) => {
+                let put = |exported: &HandoverItem<'_>| {
+                    if saved.partitions.binary_search(&exported.partition).is_ok() {
+                        sections.put_item(exported);
+                    }
+                };
+                let has_more = shared.store.hand_over(saved.at, handover, put);
+                if !has_more {
+                    *phase = WriterPhase::Valueless { index: 0 };
                 }
-            };
-            if !store.hand_over(saved.at, handover, put) {
-                self.handover = None;
             }
-            return true;
-        }
-        let Some(partitions_done) = self.partitions_done.take() else { return false };
-        if let Some(partition) = saved.partitions.get(partitions_done) {
-            let put = |key: &[u8], entry: &Entry, witness| sections.put_valueless(key, entry, witness);
-            store.hand_over_valueless(saved.at, *partition, put);
-            self.partitions_done = Some(partitions_done + 1);
-            return true;
-        }
-        sections.close();
-        // The marks come last, because a disk's writer may have evicted values in the meantime.
-        let mut marks = SnapshotPage::default();
-        marks.bytes.put_u8(MARKS);
-        for partition in &saved.partitions {
-            let mark = store.eviction_mark(*partition);
-            marks.bytes.put_u16_le(partition.number());
-            for number in [store.promised(*partition).0, mark.ballot.0, mark.stamp.0] {
-                marks.bytes.put_u64_le(number);
+
+            WriterPhase::Valueless { index } => match saved.partitions.get(*index) {
+                Some(partition) => {
+                    let put = |key: &[u8], entry: &Entry, witness| sections.put_valueless(key, entry, witness);
+                    shared.store.hand_over_valueless(saved.at, *partition, put);
+                    *index += 1;
+                }
+                None => *phase = WriterPhase::Marks,
+            },
+
+            WriterPhase::Marks => {
+                sections.close();
+                sections.full.push_back(marks_section(shared, &saved.partitions));
+                *phase = WriterPhase::Done;
             }
+
+            WriterPhase::Done => return false,
         }
-        sections.full.push_back(marks);
         true
     }
 }
@@ -146,22 +160,36 @@ impl Sections {
             put_head(&mut own, ITEM, exported.version.ballot, &head);
             return self.full.push_back(own);
         }
+
         put_head(&mut self.open, ITEM, exported.version.ballot, &head);
         exported.item.copy_value(&mut self.open.bytes);
         self.close_if_full();
     }
 
     fn put_valueless(&mut self, key: &[u8], entry: &Entry, witness: Option<WitnessState>) {
-        let (kind, flags, cas, expiry, marks) = match &entry.body {
-            Body::Item(item) => {
-                (if witness.is_some() { WITNESS } else { ON_DISK }, item.flags, item.cas, item.expiry, item.marks)
-            }
-            Body::Tombstone => (TOMBSTONE, 0, 0, Expiry::NEVER, ItemMarks::NONE),
+        let kind = match entry.body {
+            Body::Item(_) if witness.is_some() => WITNESS,
+            Body::Item(_) => ON_DISK,
+            Body::Tombstone => TOMBSTONE,
         };
-        let reads = witness.map_or(AccessState::default(), |WitnessState { value_len, is_promoted, frequency }| {
-            AccessState { promoted: is_promoted, fetched: false, frequency, accessed_s: value_len as u32 }
-        });
-        let head = ItemHead { key, stamp: entry.version.stamp, reads, marks, value_len: 0, flags, cas, expiry };
+
+        let bare = ItemHead {
+            key,
+            stamp: entry.version.stamp,
+            reads: witness.map(witness_as_reads).unwrap_or_default(),
+            marks: ItemMarks::NONE,
+            value_len: 0,
+            flags: 0,
+            cas: 0,
+            expiry: Expiry::NEVER,
+        };
+        let head = match &entry.body {
+            Body::Item(item) => {
+                ItemHead { marks: item.marks, flags: item.flags, cas: item.cas, expiry: item.expiry, ..bare }
+            }
+            Body::Tombstone => bare,
+        };
+
         put_head(&mut self.open, kind, entry.version.ballot, &head);
         self.close_if_full();
     }
@@ -173,7 +201,10 @@ impl Sections {
     }
 
     fn close(&mut self) {
-        self.full.extend(Some(std::mem::take(&mut self.open)).filter(|section| !section.bytes.is_empty()));
+        let section = std::mem::take(&mut self.open);
+        if !section.bytes.is_empty() {
+            self.full.push_back(section);
+        }
     }
 }
 
@@ -181,10 +212,37 @@ fn put_head(section: &mut SnapshotPage, kind: u8, ballot: Ballot, head: &ItemHea
     if section.bytes.is_empty() {
         section.bytes.put_u8(ENTRIES);
     }
+
     section.bytes.put_u8(kind);
     section.bytes.put_u64_le(ballot.0);
     head.put(&mut section.bytes);
     section.items += u64::from(matches!(kind, ITEM | ON_DISK));
+}
+
+/// Fits a witness record into the head of an item: the length of its value takes the place of the last access.
+fn witness_as_reads(witness: WitnessState) -> AccessState {
+    let WitnessState { value_len, is_promoted, frequency } = witness;
+    AccessState { promoted: is_promoted, fetched: false, frequency, accessed_s: value_len as u32 }
+}
+
+fn witness_from_reads(reads: AccessState) -> WitnessState {
+    WitnessState { value_len: reads.accessed_s as usize, is_promoted: reads.promoted, frequency: reads.frequency }
+}
+
+fn marks_section(shared: &Shared, partitions: &[Partition]) -> SnapshotPage {
+    let mut section = SnapshotPage::default();
+    section.bytes.put_u8(MARKS);
+
+    for &partition in partitions {
+        let mark = shared.store.eviction_mark(partition);
+        section.bytes.put_u16_le(partition.number());
+        section.bytes.put_u64_le(shared.store.promised(partition).0);
+        section.bytes.put_u64_le(mark.ballot.0);
+        section.bytes.put_u64_le(mark.stamp.0);
+    }
+
+    debug_assert_eq!(section.bytes.len(), 1 + partitions.len() * MARK_BYTES, "the loader accepts only this length");
+    section
 }
 
 /// Loads sections, on any number of threads, before the node has a ring and after its disks were read.
@@ -193,7 +251,9 @@ fn put_head(section: &mut SnapshotPage, kind: u8, ballot: Ballot, head: &ItemHea
 pub struct SectionLoader<'a> {
     shared: &'a Shared,
     saved: SavedCopies,
+    /// The body of the section of marks, which is applied when all entries are loaded.
     marks: Mutex<Option<Vec<u8>>>,
+    /// How many entries had their values on disk, and how many of those were not found there.
     on_disk: AtomicU64,
     lost_on_disk: AtomicU64,
 }
@@ -209,8 +269,12 @@ impl<'a> SectionLoader<'a> {
         if saved.name != shared.settings().name {
             return Err(LoadError::Owner(saved.name));
         }
-        // No write is known to be on all replicas (*settled*) yet, so the store keeps tombstones and marks evictions.
-        saved.partitions.iter().for_each(|partition| shared.store.set_settled(*partition, Stamp::ZERO));
+
+        // No write is known to be on all replicas yet, so the store keeps tombstones and marks evictions.
+        for &partition in &saved.partitions {
+            shared.store.set_settled(partition, Stamp::ZERO);
+        }
+
         Ok(Self { shared, saved, marks: Mutex::new(None), on_disk: AtomicU64::new(0), lost_on_disk: AtomicU64::new(0) })
     }
 
@@ -232,40 +296,40 @@ impl<'a> SectionLoader<'a> {
         Ok(restored)
     }
 
+    /// Takes the first entry off `entries`, and stores it. `None` if it is malformed, or its partition was not saved.
     fn load_entry<'b>(&self, entries: &mut &'b [u8], value: &'b Bytes, restored: &mut RestoreStats) -> Option<()> {
-        let (kind, ballot) = (entries.try_get_u8().ok()?, Ballot(entries.try_get_u64_le().ok()?));
-        let (key, entry, reads) = snapshot::take(entries, value)?;
+        let kind = entries.try_get_u8().ok()?;
+        let ballot = Ballot(entries.try_get_u64_le().ok()?);
+        let DecodedItem { key, entry, reads } = snapshot::take_item(entries, value)?;
         self.saved.partitions.binary_search(&key.partition()).ok()?;
         let entry = EntryRef { version: Version { ballot, ..entry.version }, ..entry };
-        let (store, now) = (&self.shared.store, self.saved.at);
+
+        let store = &self.shared.store;
+        let now = self.saved.at;
         let applied = match kind {
             ITEM => store.inherit(now, &key, &entry, reads),
             TOMBSTONE => store.apply(now, key, None, EntryRef { body: BodyRef::Tombstone, ..entry }),
             ON_DISK => self.load_stub(&key, &entry),
-            WITNESS if entry.value_len() == 0 => {
-                let AccessState { promoted: is_promoted, frequency, accessed_s: value_len, .. } = reads;
-                store.apply_witness(
-                    now,
-                    &key,
-                    &entry,
-                    WitnessState { value_len: value_len as usize, is_promoted, frequency },
-                )
-            }
+            WITNESS if entry.value_len() == 0 => store.apply_witness(now, &key, &entry, witness_from_reads(reads)),
             _ => return None,
         };
         if applied != ApplyOutcome::Stored {
             store.raise_eviction_mark(key.partition(), EvictionMark::of(entry.version));
         }
+
         restored.items += u64::from(matches!(kind, ITEM | ON_DISK));
         restored.too_large += u64::from(applied == ApplyOutcome::TooLarge);
         Some(())
     }
 
     fn load_stub(&self, key: &KeyRef<'_>, entry: &EntryRef<'_>) -> ApplyOutcome {
-        let (store, now) = (&self.shared.store, self.saved.at);
+        let store = &self.shared.store;
+        let now = self.saved.at;
+
         let is_found = store.confirm_unverified(now, &key.to_key(), &entry.to_entry());
         self.on_disk.fetch_add(1, Ordering::Relaxed);
         self.lost_on_disk.fetch_add(u64::from(!is_found), Ordering::Relaxed);
+
         // The caller treats every outcome but `Stored` as an eviction, so `OutOfMemory` also stands for a lost value.
         if store.version(now, *key, false) == Some(entry.version) {
             ApplyOutcome::Stored
@@ -276,21 +340,33 @@ impl<'a> SectionLoader<'a> {
 
     /// Hands the copies to the node's [`Control`](crate::control::Control), which must be created afterwards, or clears
     /// them if they are unusable. `is_complete` means that every section was loaded.
-    pub fn finish(self, is_complete: bool) -> Result<(), LoadError> {
-        let Self { shared, saved, marks, on_disk, lost_on_disk } = self;
-        let (on_disk, lost) = (on_disk.into_inner(), lost_on_disk.into_inner());
-        let outcome = match marks.into_inner().filter(|_| is_complete) {
-            None => Err(LoadError::Incomplete),
-            Some(_) if lost * LOST_VALUES_ONE_IN > on_disk => Err(LoadError::Values(lost, on_disk)),
-            Some(marks) => restore_marks(shared, &marks),
-        };
-        if outcome.is_ok() {
-            shared.clock.observe(saved.latest);
-            *shared.lifecycle.saved.lock() = Some(saved);
-        } else {
-            Partition::all().for_each(|partition| shared.store.clear_partition(partition));
+    pub fn finish(mut self, is_complete: bool) -> Result<(), LoadError> {
+        if let Err(error) = self.check_and_restore_marks(is_complete) {
+            for partition in Partition::all() {
+                self.shared.store.clear_partition(partition);
+            }
+            return Err(error);
         }
-        outcome
+
+        self.shared.clock.observe(self.saved.latest);
+        *self.shared.lifecycle.saved.lock() = Some(self.saved);
+        Ok(())
+    }
+
+    /// Restores the marks, unless a section or too many values are missing.
+    fn check_and_restore_marks(&mut self, is_complete: bool) -> Result<(), LoadError> {
+        if !is_complete {
+            return Err(LoadError::Incomplete);
+        }
+        let marks = self.marks.get_mut().as_deref().ok_or(LoadError::Incomplete)?;
+
+        let on_disk = *self.on_disk.get_mut();
+        let lost = *self.lost_on_disk.get_mut();
+        if lost * LOST_VALUES_ONE_IN > on_disk {
+            return Err(LoadError::Values(lost, on_disk));
+        }
+
+        restore_marks(self.shared, marks)
     }
 }
 

@@ -22,7 +22,7 @@ pub struct SavedCopies {
     pub(crate) at: UnixMillis,
     /// How far the wall clock was ahead of cluster time.
     pub(crate) wall_ahead_ms: i64,
-    /// The highest stamp (logical time of a write) that the node had seen.
+    /// The highest stamp that the node had seen.
     pub(crate) latest: Stamp,
     pub(crate) flush: FlushState,
     pub(crate) prefixes: PrefixTable,

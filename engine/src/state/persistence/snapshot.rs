@@ -1,8 +1,8 @@
 //! Saves the items of a ring's only member page by page, and restores them at its next start.
 //!
-//! A member of a larger ring saves more than its items: see `saved`. An item's *stamp* is the logical time of its
-//! write, and its *ballot* numbers the term of the leader that wrote it. `reads` is its access history, which keeps the
-//! eviction order: it is *promoted* if reads have moved it to the main eviction queue.
+//! A member of a larger ring saves more than its items: see `saved`. Of an item's [`Version`], only the stamp is saved.
+//! `reads` is its access history, which keeps the eviction order: it is *promoted* if reads have moved it to the main
+//! eviction queue.
 //!
 //! ```text
 //! page: items, one after another; all numbers little-endian, all times by the wall clock, which the next run begins with
@@ -36,6 +36,7 @@ const FIXED_BYTES: usize = 40;
 /// The most bytes of an item before its value.
 pub const ITEM_HEAD_BYTES_MAX: usize = FIXED_BYTES + KEY_BYTES_MAX;
 
+// The bits of an item's `reads`.
 const FREQUENCY: u8 = 0b11;
 const FETCHED: u8 = 1 << 2;
 const PROMOTED: u8 = 1 << 3;
@@ -84,7 +85,9 @@ impl Shared {
 
     /// The number of items held in memory, with expired ones that are not removed yet.
     pub fn items_held(&self) -> u64 {
-        self.store.stats().curr_items.saturating_sub(self.store.disk_stats().map_or(0, |disks| disks.items))
+        let all = self.store.stats().curr_items;
+        let on_disk = self.store.disk_stats().map_or(0, |disks| disks.items);
+        all.saturating_sub(on_disk)
     }
 
     /// The number of items held, including those whose values are on disk.
@@ -94,7 +97,9 @@ impl Shared {
 
     /// The flushes that the node knows, by the wall clock.
     pub fn flush_state(&self) -> FlushState {
-        let (ahead, flush) = (self.wall_ahead(), self.store.flush());
+        let ahead = self.wall_ahead();
+        let flush = self.store.flush();
+
         FlushState {
             pending: flush.pending.map(|(stamp, at)| (stamp, ahead.to_wall(at))),
             paced: flush.paced.map(|paced| PacedFlush { from: ahead.to_wall(paced.from), ..paced }),
@@ -106,8 +111,17 @@ impl Shared {
     pub fn next_snapshot_page(&self, now: UnixMillis, snapshot: &mut SnapshotCursor) -> Option<SnapshotPage> {
         let SnapshotCursor { handover, full, page } = snapshot;
         let ahead = self.wall_ahead();
-        while full.is_empty() && self.store.hand_over(now, handover, |exported| put(exported, ahead, page, full)) {}
-        full.pop_front().or_else(|| Some(std::mem::take(page)).filter(|page| page.items > 0))
+
+        let mut has_more = true;
+        while has_more && full.is_empty() {
+            has_more = self.store.hand_over(now, handover, |exported| put(exported, ahead, page, full));
+        }
+        if let Some(next) = full.pop_front() {
+            return Some(next);
+        }
+
+        let last = std::mem::take(page);
+        (last.items > 0).then_some(last)
     }
 
     /// Restores the flushes that the last run has kept. Call it before restoring items.
@@ -121,9 +135,10 @@ impl Shared {
     pub fn restore<'a>(&self, now: UnixMillis, mut page: &'a [u8], value: &'a Bytes) -> Result<RestoreStats, BadPage> {
         debug_assert!(self.topology().layout().is_none(), "a ring has been found already");
         self.lifecycle.restored.store(true, Ordering::Relaxed);
+
         let mut restored = RestoreStats::default();
         while !page.is_empty() {
-            let (key, entry, reads) = take(&mut page, value).ok_or(BadPage)?;
+            let DecodedItem { key, entry, reads } = take_item(&mut page, value).ok_or(BadPage)?;
             restored.count(self.inherit(now, &key, &entry, reads));
         }
         Ok(restored)
@@ -132,6 +147,7 @@ impl Shared {
     /// Does the same for a page of the first snapshot version, which does not say how items were read.
     pub fn restore_entries(&self, now: UnixMillis, page: &FetchReply) -> RestoreStats {
         self.merge_flush(page.flush);
+
         let mut restored = RestoreStats::default();
         for (key, entry) in &page.entries {
             let reads = AccessState { accessed_s: now.seconds() as u32, ..AccessState::default() };
@@ -144,17 +160,24 @@ impl Shared {
     /// At its first ring config a node without other members keeps the restored items. Otherwise it drops them, because
     /// the others have answered meanwhile.
     pub(crate) fn keep_or_drop_restored(&self, is_alone: bool) {
-        if self.lifecycle.restored.swap(false, Ordering::Relaxed) && !is_alone {
-            tracing::warn!("dropping the items kept from the last run: the ring has other members with newer data");
-            Partition::all().for_each(|partition| self.store.clear_partition(partition));
+        let has_restored = self.lifecycle.restored.swap(false, Ordering::Relaxed);
+        if !has_restored || is_alone {
+            return;
+        }
+
+        tracing::warn!("dropping the items kept from the last run: the ring has other members with newer data");
+        for partition in Partition::all() {
+            self.store.clear_partition(partition);
         }
     }
 
+    /// Stores an entry of the last run without its ballot. An item that has expired counts as superseded.
     fn inherit(&self, now: UnixMillis, key: &KeyRef<'_>, entry: &EntryRef<'_>, reads: AccessState) -> ApplyOutcome {
         self.clock.observe(entry.version.stamp);
         if matches!(&entry.body, BodyRef::Item(item) if item.expiry.is_past(now)) {
             return ApplyOutcome::Superseded;
         }
+
         let version = Version { ballot: Ballot::NONE, stamp: entry.version.stamp };
         self.store.inherit(now, key, &EntryRef { version, ..*entry }, reads)
     }
@@ -190,32 +213,34 @@ fn put(exported: &HandoverItem<'_>, ahead: WallOffset, page: &mut SnapshotPage, 
         full.push_back(own);
         return;
     }
+
     if page.items == 0 {
         page.bytes.reserve(PAGE_BYTES_MAX);
     }
     ItemHead::of(exported, ahead).put(&mut page.bytes);
     exported.item.copy_value(&mut page.bytes);
     page.items += 1;
+
     if page.bytes.len() >= PAGE_BYTES {
         full.push_back(std::mem::take(page));
     }
 }
 
 /// All of an item but its value.
-pub(crate) struct ItemHead<'a> {
-    pub(crate) key: &'a [u8],
+pub(super) struct ItemHead<'a> {
+    pub(super) key: &'a [u8],
     pub(super) stamp: Stamp,
-    pub(crate) reads: AccessState,
+    pub(super) reads: AccessState,
     pub(super) marks: ItemMarks,
-    pub(crate) value_len: usize,
-    pub(crate) flags: u32,
+    pub(super) value_len: usize,
+    pub(super) flags: u32,
     pub(super) cas: u64,
-    pub(crate) expiry: Expiry,
+    pub(super) expiry: Expiry,
 }
 
 impl<'a> ItemHead<'a> {
     /// Converts the times to a clock that is `ahead` of cluster time.
-    pub(crate) fn of(exported: &HandoverItem<'a>, ahead: WallOffset) -> Self {
+    pub(super) fn of(exported: &HandoverItem<'a>, ahead: WallOffset) -> Self {
         let HandoverItem { key, version, access: reads, item, .. } = exported;
         Self {
             key,
@@ -232,8 +257,10 @@ impl<'a> ItemHead<'a> {
     pub(super) fn put(&self, into: &mut BytesMut) {
         let Self { key, reads, .. } = self;
         let bit = |is_set: bool, bit: u8| if is_set { bit } else { 0 };
+        let read_bits = reads.frequency & FREQUENCY | bit(reads.fetched, FETCHED) | bit(reads.promoted, PROMOTED);
+
         into.put_u8(key.len() as u8);
-        into.put_u8(reads.frequency & FREQUENCY | bit(reads.fetched, FETCHED) | bit(reads.promoted, PROMOTED));
+        into.put_u8(read_bits);
         into.put_u8(self.marks.bits());
         into.put_u8(0);
         into.put_u32_le(self.value_len as u32);
@@ -244,28 +271,58 @@ impl<'a> ItemHead<'a> {
         into.put_u64_le(self.expiry.unix_millis().unwrap_or(0));
         into.put_slice(key);
     }
+
+    /// Decodes what [`ItemHead::put`] has written, and returns the bytes after it.
+    #[inline]
+    fn parse(page: &'a [u8]) -> Option<(Self, &'a [u8])> {
+        let (mut fixed, rest) = page.split_at_checked(FIXED_BYTES)?;
+        let key_len = fixed.get_u8();
+        let read_bits = fixed.get_u8();
+        let marks = ItemMarks::from_bits(fixed.get_u8())?;
+        let _padding = fixed.get_u8();
+        let value_len = fixed.get_u32_le() as usize;
+        let flags = fixed.get_u32_le();
+        let accessed_s = fixed.get_u32_le();
+        let stamp = Stamp(fixed.get_u64_le());
+        let cas = fixed.get_u64_le();
+        let expiry_ms = fixed.get_u64_le();
+        let (key, rest) = rest.split_at_checked(usize::from(key_len))?;
+
+        let expiry = if expiry_ms == 0 { Expiry::NEVER } else { Expiry::at_millis(expiry_ms) };
+        let reads = AccessState {
+            promoted: read_bits & PROMOTED != 0,
+            fetched: read_bits & FETCHED != 0,
+            frequency: read_bits & FREQUENCY,
+            accessed_s,
+        };
+        Some((Self { key, stamp, reads, marks, value_len, flags, cas, expiry }, rest))
+    }
+}
+
+/// An item that borrows from its page. Its version has no ballot.
+pub(super) struct DecodedItem<'a> {
+    pub(super) key: KeyRef<'a>,
+    pub(super) entry: EntryRef<'a>,
+    pub(super) reads: AccessState,
 }
 
 /// Takes the first item off a page. `apart` is its value if that is stored after the page, or else empty.
-pub(crate) fn take<'a>(page: &mut &'a [u8], apart: &'a Bytes) -> Option<(KeyRef<'a>, EntryRef<'a>, AccessState)> {
-    let (mut head, rest) = page.split_at_checked(FIXED_BYTES)?;
-    let (key_len, bits, marks, _) = (head.get_u8(), head.get_u8(), ItemMarks::from_bits(head.get_u8())?, head.get_u8());
-    let (value_len, flags, accessed_s) = (head.get_u32_le() as usize, head.get_u32_le(), head.get_u32_le());
-    let (stamp, cas, expiry) = (Stamp(head.get_u64_le()), head.get_u64_le(), head.get_u64_le());
-    let (key, rest) = rest.split_at_checked(usize::from(key_len))?;
-    let (value, rest) = if rest.is_empty() && !apart.is_empty() {
-        (ValueRef::Shared(apart), rest)
+pub(super) fn take_item<'a>(page: &mut &'a [u8], apart: &'a Bytes) -> Option<DecodedItem<'a>> {
+    let (head, mut rest) = ItemHead::parse(page)?;
+    let ItemHead { key, stamp, reads, marks, value_len, flags, cas, expiry } = head;
+
+    let value = if rest.is_empty() && !apart.is_empty() {
+        ValueRef::Shared(apart)
     } else {
-        let (value, rest) = rest.split_at_checked(value_len)?;
-        (ValueRef::Borrowed(value), rest)
+        ValueRef::Borrowed(rest.split_off(..value_len)?)
     };
     if value.len() != value_len {
         return None;
     }
     *page = rest;
-    let expiry = if expiry == 0 { Expiry::NEVER } else { Expiry::at_millis(expiry) };
-    let (promoted, fetched) = (bits & PROMOTED != 0, bits & FETCHED != 0);
-    let reads = AccessState { promoted, fetched, frequency: bits & FREQUENCY, accessed_s };
+
+    let key = KeyRef::new(key).ok()?;
+    let version = Version { ballot: Ballot::NONE, stamp };
     let body = BodyRef::Item(ItemRef { value, flags, cas, expiry, marks });
-    Some((KeyRef::new(key).ok()?, EntryRef { version: Version { ballot: Ballot::NONE, stamp }, body }, reads))
+    Some(DecodedItem { key, entry: EntryRef { version, body }, reads })
 }

@@ -10,11 +10,13 @@ const ALL: u8 = u8::MAX;
 pub(crate) struct KeeperCounts(Box<[u8]>);
 
 impl KeeperCounts {
-    pub(crate) fn new(settings: &Settings) -> Self {
+    pub(in crate::state) fn new(settings: &Settings) -> Self {
         let own = settings.cold_replicas.unwrap_or(ALL);
         let of_namespaces = settings.namespaces.iter().map(|namespace| namespace.cold_replicas.unwrap_or(own));
         let counts: Box<[u8]> = std::iter::once(own).chain(of_namespaces).collect();
-        Self(if counts.iter().all(|count| *count == ALL) { Box::default() } else { counts })
+
+        let has_spares = counts.iter().any(|count| *count != ALL);
+        Self(if has_spares { counts } else { Box::default() })
     }
 
     pub(crate) fn by_namespace(&self) -> &[u8] {

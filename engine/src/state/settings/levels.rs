@@ -1,8 +1,8 @@
-//! Resolves the *level* of a key: how many copies a read or write waits for (`one`, `quorum`, `all` or a number).
+//! Resolves the [`Level`] of a key: how many copies a read or write waits for.
 //!
-//! The request's own level comes first, then that of the key's namespace, then the node's, then the default. N is the
-//! number of replicas. A *hint* is a note that a replica has missed a write. With *sloppy* quorums, hints may stand in
-//! for the copies of replicas that are down. An empty key stands for all keys without a namespace.
+//! The request's own level comes first, then that of the key's namespace, then the node's, then the default. With
+//! *sloppy* quorums, hints may stand in for the copies of replicas that are down. An empty key stands for all keys
+//! without a namespace.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,8 +15,7 @@ use serde::Serialize;
 use super::live_levels::Levels;
 use super::startup::UnmetPolicy;
 use crate::cluster::mutation::is_unordered_at_one;
-use crate::state::Shared;
-use crate::state::members::Topology;
+use crate::state::{Shared, Topology};
 
 /// The levels of a node, as `/api/cluster` shows them.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -58,9 +57,11 @@ impl Shared {
 
     /// Whether the levels let one replica acknowledge a write, or did so before a reload.
     pub(crate) fn has_allowed_single_copies(&self) -> bool {
-        let (levels, topology) = (self.levels(), self.topology());
-        let mut prefixes = levels.namespaces.iter().map(|namespace| &namespace.prefix[..]).chain([&b""[..]]);
-        let allows = levels.sloppy || prefixes.any(|prefix| self.write_level(&topology, prefix).is_one());
+        let levels = self.levels();
+        let topology = self.topology();
+
+        let allows =
+            levels.sloppy || key_of_each_namespace(&levels).any(|key| self.write_level(&topology, key).is_one());
         allows || self.levels.allowed_single_copies.load(Ordering::Relaxed)
     }
 
@@ -74,9 +75,13 @@ impl Shared {
     /// longer send their writes to a departing replica.
     #[inline(always)]
     pub(crate) fn can_read_locally(&self, topology: &Topology, key: KeyRef<'_>, level: Option<Level>) -> bool {
-        let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return false };
-        let (partition, replicas) = (key.partition(), layout.replicas(key.partition()));
+        let Some(layout) = topology.layout() else { return false };
+        let Some(me) = topology.me() else { return false };
+
+        let partition = key.partition();
+        let replicas = layout.replicas(partition);
         let level = level.unwrap_or_else(|| self.read_level(topology, key.as_bytes()));
+
         level.needed(replicas.len()) == 1
             && replicas.contains(&me)
             && layout.next_replicas(partition).is_none_or(|next| next.contains(&me))
@@ -93,23 +98,24 @@ impl Shared {
     /// depend on the old item, and the other replicas get hints.
     pub(crate) fn copies_needed(&self, topology: &Topology, key: &Key, level: Level, mutation: &Mutation) -> usize {
         let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(key.partition()));
-        // `Confirm` is a read through the leader. It changes nothing, so the write level does not apply to it.
+        // `Confirm` is a read repair. It changes nothing, so the write level does not apply to it.
         let needed = if *mutation == Mutation::Confirm { 1 } else { level.needed(replicas.len()) };
+
         let can_be_sloppy = self.levels.is_sloppy() && needed > 1 && needed <= replicas.len();
-        if can_be_sloppy && is_unordered_at_one(mutation) {
-            let usable = replicas.iter().filter(|slot| self.is_usable(topology, **slot)).count();
-            if usable < needed.max(majority(replicas.len())) {
-                return 1;
-            }
+        if !can_be_sloppy || !is_unordered_at_one(mutation) {
+            return needed;
         }
-        needed
+
+        let usable = replicas.iter().filter(|slot| self.is_usable(topology, **slot)).count();
+        let lacks_replicas = usable < needed.max(majority(replicas.len()));
+        if lacks_replicas { 1 } else { needed }
     }
 
     /// Whether all reads and writes are at level one, unless a request specifies more.
     pub(crate) fn needs_only_one_copy(&self, topology: &Topology) -> bool {
         let levels = self.levels();
-        let mut prefixes = levels.namespaces.iter().map(|namespace| &namespace.prefix[..]).chain([&b""[..]]);
-        prefixes.all(|key| self.read_level(topology, key).is_one() && self.write_level(topology, key).is_one())
+        let is_at_one = |key| self.read_level(topology, key).is_one() && self.write_level(topology, key).is_one();
+        key_of_each_namespace(&levels).all(is_at_one)
     }
 
     pub(crate) fn levels_view(&self, topology: &Topology) -> LevelsView {
@@ -119,6 +125,7 @@ impl Shared {
             read: self.read_level(topology, &namespace.prefix).to_string(),
             write: self.write_level(topology, &namespace.prefix).to_string(),
         });
+
         LevelsView {
             read: self.read_level(topology, b"").to_string(),
             write: self.write_level(topology, b"").to_string(),
@@ -138,7 +145,12 @@ impl Shared {
     }
 }
 
-/// Quorum; but one if N is 2: a quorum of two is both copies, so one crash would stop all writes.
+/// Returns keys that together meet every configured level: each prefix, and the empty key.
+fn key_of_each_namespace(levels: &Levels) -> impl Iterator<Item = &[u8]> {
+    levels.namespaces.iter().map(|namespace| &namespace.prefix[..]).chain([&b""[..]])
+}
+
+/// Quorum; but one with two replicas: a quorum of two is both copies, so one crash would stop all writes.
 fn default_level(topology: &Topology) -> Level {
     match topology.layout() {
         Some(layout) if layout.config.replicas == 2 => Level::One,

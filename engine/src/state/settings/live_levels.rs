@@ -1,4 +1,4 @@
-//! The configured *levels* (how many copies a read or write waits for), which can be replaced while the node serves.
+//! The configured [`Level`]s, which can be replaced while the node serves.
 //!
 //! Every request reads them, so the node's own levels are single bytes that need no lock. A request that runs during a
 //! change can see some old and some new levels.
@@ -21,7 +21,7 @@ pub struct Levels {
     pub write: Option<Level>,
     /// What a read answers when too few copies can.
     pub unmet: UnmetPolicy,
-    /// Whether hints (notes of a write, kept for replicas that are down) count as copies.
+    /// Whether hints count as copies.
     pub sloppy: bool,
     /// Levels by key prefix. Their shares of the memory have no meaning here.
     pub namespaces: Vec<Namespace>,
@@ -35,6 +35,7 @@ impl Levels {
             let of = |what: &str| format!("namespace \"{}\": {what}", namespace.prefix.escape_ascii());
             [(of("read ="), namespace.read), (of("write ="), namespace.write)]
         });
+
         let given = own.into_iter().chain(namespaced).filter_map(|(name, level)| Some((name, level?)));
         let above = given.filter(|(_, level)| level.needed(replicas.into()) > replicas.into());
         above.map(|(name, level)| format!("{name} {level}")).collect()
@@ -59,7 +60,7 @@ pub(crate) struct LiveLevels {
 }
 
 impl LiveLevels {
-    pub(crate) fn new(levels: Levels) -> Self {
+    pub(in crate::state) fn new(levels: Levels) -> Self {
         let live = Self {
             read: AtomicLevel::default(),
             write: AtomicLevel::default(),
@@ -71,31 +72,33 @@ impl LiveLevels {
             current: ArcSwap::from_pointee(levels.clone()),
             allowed_single_copies: AtomicBool::default(),
         };
+
         live.replace(levels);
         live
     }
 
     /// Only one thread may call this at a time.
-    pub(crate) fn replace(&self, levels: Levels) {
+    pub(super) fn replace(&self, levels: Levels) {
         let levels = Arc::new(levels);
         self.current.store(Arc::clone(&levels));
         self.are_namespaces_replaced.store(levels.namespaces != self.initial_namespaces, Ordering::Release);
         self.has_namespaces.store(!levels.namespaces.is_empty(), Ordering::Release);
+
         self.read.store(levels.read);
         self.write.store(levels.write);
         self.fails_unmet_reads.store(levels.unmet == UnmetPolicy::Error, Ordering::Relaxed);
         self.is_sloppy.store(levels.sloppy, Ordering::Relaxed);
     }
 
-    pub(crate) fn current(&self) -> Arc<Levels> {
+    pub(super) fn current(&self) -> Arc<Levels> {
         self.current.load_full()
     }
 
     /// The read level for a key; `None` for the default.
     #[inline(always)]
-    pub(crate) fn read(&self, key: &[u8]) -> Option<Level> {
+    pub(super) fn read(&self, key: &[u8]) -> Option<Level> {
         if self.has_namespaces()
-            && let (Some(level), _) = self.of_namespace(key)
+            && let Some(level) = self.of_namespace(key).read
         {
             return Some(level);
         }
@@ -106,7 +109,7 @@ impl LiveLevels {
     #[inline(always)]
     pub(super) fn write(&self, key: &[u8]) -> Option<Level> {
         if self.has_namespaces()
-            && let (_, Some(level)) = self.of_namespace(key)
+            && let Some(level) = self.of_namespace(key).write
         {
             return Some(level);
         }
@@ -130,18 +133,28 @@ impl LiveLevels {
 
     /// The read and write levels of the namespace with the longest matching prefix.
     #[inline(never)]
-    fn of_namespace(&self, key: &[u8]) -> (Option<Level>, Option<Level>) {
+    fn of_namespace(&self, key: &[u8]) -> NamespaceLevels {
         let find = |namespaces: &[Namespace]| {
             let matching = namespaces.iter().filter(|namespace| key.starts_with(&namespace.prefix));
             let longest = matching.max_by_key(|namespace| namespace.prefix.len());
-            longest.map_or((None, None), |namespace| (namespace.read, namespace.write))
+            longest
+                .map(|namespace| NamespaceLevels { read: namespace.read, write: namespace.write })
+                .unwrap_or_default()
         };
+
         if self.are_namespaces_replaced.load(Ordering::Acquire) {
             find(&self.current.load().namespaces)
         } else {
             find(&self.initial_namespaces)
         }
     }
+}
+
+/// The levels that a namespace sets in place of the node's.
+#[derive(Default)]
+struct NamespaceLevels {
+    read: Option<Level>,
+    write: Option<Level>,
 }
 
 /// An optional level in one byte: 0 for none, a count as itself, and named levels as the highest numbers.

@@ -7,7 +7,7 @@
 //! docs/metrics.md follow from it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 
 use litemap::LiteMap;
 use memring_protocol::entry::UnixMillis;
@@ -15,6 +15,7 @@ use memring_protocol::key::PARTITIONS;
 use parking_lot::Mutex;
 
 use self::StatSource::{Millis, PerNode, SinceReset, Summed};
+use super::counter::Counter;
 use super::process::ProcessStats;
 use crate::state::Shared;
 use crate::store::{CLASSES, StoreStats, class_of};
@@ -114,35 +115,6 @@ macro_rules! counters {
             },)*];
         )?
     };
-}
-
-/// One counter. Only one thread may add to it, because it adds without a locked instruction: the counts of a second
-/// thread could get lost. Any thread may read it.
-#[derive(Debug, Default)]
-pub struct Counter(AtomicU64);
-
-impl Counter {
-    /// Adds one.
-    #[inline]
-    pub fn increment(&self) {
-        self.add(1);
-    }
-
-    /// Adds `count`.
-    #[inline]
-    pub fn add(&self, count: u64) {
-        self.0.store(self.value() + count, Ordering::Relaxed);
-    }
-
-    /// The count.
-    #[inline]
-    pub fn value(&self) -> u64 {
-        self.0.load(Ordering::Relaxed)
-    }
-
-    fn subtract(&self, count: u64) {
-        self.0.store(self.value() - count, Ordering::Relaxed);
-    }
 }
 
 counters! {
@@ -435,9 +407,14 @@ impl CounterSets {
     }
 
     /// Counts the hits and misses of gets since the start.
-    pub(crate) fn reads(&self) -> (u64, u64) {
-        let add = |(hits, misses), set: &Arc<Counters>| (hits + set.get_hits.value(), misses + set.get_misses.value());
-        self.registry.lock().workers.values().fold((0, 0), add)
+    pub(super) fn reads(&self) -> (u64, u64) {
+        let mut hits = 0;
+        let mut misses = 0;
+        for set in self.registry.lock().workers.values() {
+            hits += set.get_hits.value();
+            misses += set.get_misses.value();
+        }
+        (hits, misses)
     }
 
     pub(crate) fn reset(&self) {

@@ -48,10 +48,12 @@ impl DetailStats {
         }
     }
 
+    /// Counts reads, each given as its key and whether it was found.
     pub(crate) fn note_reads<'k>(&self, reads: impl Iterator<Item = (&'k Key, bool)>) {
         if !self.is_on() {
             return;
         }
+
         let mut prefixes = self.prefixes.lock();
         for (key, found) in reads {
             count(&mut prefixes, key.as_bytes(), |counts| {
@@ -70,13 +72,16 @@ impl DetailStats {
     }
 
     pub(crate) fn each(&self, mut show: impl FnMut(&[u8], &PrefixCounts)) {
-        self.prefixes.lock().iter().for_each(|(prefix, counts)| show(prefix, counts));
+        for (prefix, counts) in self.prefixes.lock().iter() {
+            show(prefix, counts);
+        }
     }
 }
 
 fn count(prefixes: &mut BTreeMap<Box<[u8]>, PrefixCounts>, key: &[u8], add: impl FnOnce(&mut PrefixCounts)) {
     let Some(end) = key.iter().position(|byte| *byte == DELIMITER) else { return };
     let prefix = &key[..end];
+
     if let Some(counts) = prefixes.get_mut(prefix) {
         add(counts);
     } else if prefixes.len() < PREFIXES_MAX {

@@ -11,12 +11,15 @@ impl Shared {
     #[cold]
     pub fn key_report(&self, topology: &Topology, now: UnixMillis, key: &Key) -> KeyReport {
         let report = self.store.explain(now, key);
+
+        // The store cannot distinguish a client's delete from a tombstone that this node has made as the leader.
         let removal = report.removal.map(|event| match event.kind {
             KeyEventKind::Deleted if self.telemetry.dropped_keys.contains(key, event.at_ms) => {
                 KeyEvent { kind: KeyEventKind::Dropped, ..event }
             }
             _ => event,
         });
+
         KeyReport {
             removal,
             failed_write: self.telemetry.failed_writes.latest(key),

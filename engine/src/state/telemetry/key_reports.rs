@@ -16,32 +16,32 @@ use parking_lot::Mutex;
 /// Failures that are kept of each kind, in 16 KiB.
 const KEPT_MAX: usize = 1024;
 
-/// Slots of [`DroppedKeys`], in 32 KiB.
-const DROPPED_SLOTS: usize = 4096;
+/// Buckets of [`DroppedKeys`], in 32 KiB.
+const DROPPED_BUCKETS: usize = 4096;
 
 /// Recent tombstones that this node has made as a leader without a client's delete. It has no lock, because the leader
-/// holds a shard's. A slot holds the key's hash XOR the tombstone's time, and a later key may overwrite it.
+/// holds a shard's. A bucket holds the key's hash XOR the tombstone's time, and a later key may overwrite it.
 #[derive(Debug)]
 pub(crate) struct DroppedKeys(Box<[AtomicU64]>);
 
 impl Default for DroppedKeys {
     fn default() -> Self {
-        Self((0..DROPPED_SLOTS).map(|_| AtomicU64::new(0)).collect())
+        Self((0..DROPPED_BUCKETS).map(|_| AtomicU64::new(0)).collect())
     }
 }
 
 impl DroppedKeys {
     #[cold]
     pub(crate) fn note(&self, key: &Key, tombstone: Stamp) {
-        self.slot(key).store(key.digest().token().0 ^ tombstone.unix_ms(), Ordering::Relaxed);
+        self.bucket(key).store(key.digest().token().0 ^ tombstone.unix_ms(), Ordering::Relaxed);
     }
 
-    pub(crate) fn contains(&self, key: &Key, at_ms: u64) -> bool {
-        self.slot(key).load(Ordering::Relaxed) == key.digest().token().0 ^ at_ms
+    pub(super) fn contains(&self, key: &Key, at_ms: u64) -> bool {
+        self.bucket(key).load(Ordering::Relaxed) == key.digest().token().0 ^ at_ms
     }
 
-    fn slot(&self, key: &Key) -> &AtomicU64 {
-        &self.0[key.digest().token().0 as usize % DROPPED_SLOTS]
+    fn bucket(&self, key: &Key) -> &AtomicU64 {
+        &self.0[key.digest().token().0 as usize % DROPPED_BUCKETS]
     }
 }
 
@@ -64,7 +64,7 @@ impl FailedWrites {
         self.unmet.push(key, now);
     }
 
-    pub(crate) fn latest(&self, key: &Key) -> Option<KeyEvent> {
+    pub(super) fn latest(&self, key: &Key) -> Option<KeyEvent> {
         let queues = [(&self.too_large, KeyEventKind::TooLarge), (&self.unmet, KeyEventKind::WriteUnmet)];
         let events = queues.into_iter().filter_map(|(queue, kind)| Some(KeyEvent { kind, at_ms: queue.find(key)?.0 }));
         events.max_by_key(|event| event.at_ms)

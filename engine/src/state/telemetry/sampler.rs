@@ -30,22 +30,32 @@ pub(crate) struct Sampler {
 struct Buffer {
     batch: SampleBatch,
     samples_max: usize,
-    /// Recently sampled keys, each with its hits in a row.
-    recent: [(u64, u8); RECENT_KEYS],
+    recent: [RecentKey; RECENT_KEYS],
+}
+
+/// A recently sampled key.
+#[derive(Debug, Default)]
+struct RecentKey {
+    token: u64,
+    /// Its hits in a row.
+    repeats: u8,
 }
 
 impl Sampler {
     /// Whether an access is sampled: all that most requests pay for the estimate.
     #[inline(always)]
     pub(crate) fn selects(&self, token: Token, value_len: usize) -> bool {
-        let (base, size_bits) = (self.base.load(Ordering::Relaxed), self.size_bits.load(Ordering::Relaxed));
+        let base = self.base.load(Ordering::Relaxed);
+        let size_bits = self.size_bits.load(Ordering::Relaxed);
         SampleRate { base, size_bits }.selects(token, value_len as u32)
     }
 
     /// Sets the rate and the size of the buffer.
     pub(crate) fn configure(&self, rate: SampleRate, samples_max: usize) {
         let mut buffer = self.buffer.lock();
-        (buffer.batch.rate, buffer.samples_max) = (rate, samples_max);
+        buffer.batch.rate = rate;
+        buffer.samples_max = samples_max;
+
         self.size_bits.store(rate.size_bits, Ordering::Relaxed);
         self.base.store(rate.base, Ordering::Relaxed);
     }
@@ -57,9 +67,12 @@ impl Sampler {
         if batch.samples.len() < samples_min && !batch.is_reset && !batch.has_overflowed {
             return None;
         }
+
         *recent = Default::default();
         self.base.store(batch.rate.base, Ordering::Relaxed);
-        Some(std::mem::replace(batch, SampleBatch { rate: batch.rate, ..SampleBatch::default() }))
+
+        let empty = SampleBatch { rate: batch.rate, ..SampleBatch::default() };
+        Some(std::mem::replace(batch, empty))
     }
 
     /// Makes the cluster's estimate forget the reads so far.
@@ -67,14 +80,18 @@ impl Sampler {
         self.buffer.lock().batch.is_reset = true;
     }
 
-    pub(crate) fn push(&self, sample: Sample) {
+    /// Adds a sample, unless it repeats a hit too often. A full buffer stops the sampling until it is taken.
+    pub(super) fn push(&self, sample: Sample) {
         let mut buffer = self.buffer.lock();
-        let (token, hits) = &mut buffer.recent[(sample.token.0 >> u32::BITS) as usize % RECENT_KEYS];
-        let is_repeated = *token == sample.token.0 && sample.access == Access::Hit;
-        if is_repeated && *hits == REPEATS_MAX {
+
+        let recent = &mut buffer.recent[(sample.token.0 >> u32::BITS) as usize % RECENT_KEYS];
+        let is_repeated = recent.token == sample.token.0 && sample.access == Access::Hit;
+        if is_repeated && recent.repeats == REPEATS_MAX {
             return;
         }
-        (*token, *hits) = (sample.token.0, if is_repeated { *hits + 1 } else { 0 });
+        recent.token = sample.token.0;
+        recent.repeats = if is_repeated { recent.repeats + 1 } else { 0 };
+
         if buffer.batch.samples.len() < buffer.samples_max {
             buffer.batch.samples.push(sample);
         } else {

@@ -1,13 +1,26 @@
-//! Reads, merges and exchanges a node's table of prefix flushes. Each row invalidates the older items under a prefix.
+//! Reads, merges and exchanges a node's flushes: its [`FlushState`] for all keys, and its [`PrefixTable`], in which
+//! each row invalidates the older items under a prefix.
 
 use std::sync::Arc;
 
+use memring_protocol::flush::FlushState;
 use memring_protocol::message::{FetchReply, PrefixReply, PrefixRequest, Request};
 use memring_protocol::prefix_flush::{PrefixTable, PrefixTableError};
 
 use crate::state::Shared;
 
 impl Shared {
+    /// The flushes that this node knows.
+    pub fn flush(&self) -> FlushState {
+        self.store.flush()
+    }
+
+    /// Merges another node's flush state. Later stamps of this node are above its flushes.
+    pub(crate) fn merge_flush(&self, flush: FlushState) {
+        self.clock.observe(flush.latest());
+        self.store.merge_flush(flush);
+    }
+
     /// The table of prefix flushes as versioned bytes, for a file. Its times are the wall clock's, which the next run
     /// begins with.
     pub fn export_prefix_flushes(&self) -> Vec<u8> {
@@ -17,7 +30,9 @@ impl Shared {
 
     /// Merges a table that [`Shared::export_prefix_flushes`] has written.
     pub fn import_prefix_flushes(&self, bytes: &[u8]) -> Result<(), PrefixTableError> {
-        PrefixTable::import(bytes).map(|table| self.merge_prefixes(&table))
+        let table = PrefixTable::import(bytes)?;
+        self.merge_prefixes(&table);
+        Ok(())
     }
 
     /// Merges prefix flushes. Later stamps of this node are above them.
@@ -33,11 +48,14 @@ impl Shared {
 
     pub(crate) fn answer_prefix_request(&self, request: &PrefixRequest) -> Box<PrefixReply> {
         self.merge_prefixes(&request.table);
+
         let own = self.store.prefixes();
         let table = if own.digest() == request.digest { PrefixTable::default() } else { (**own.table()).clone() };
         let support = self.topology().layout().map(|layout| self.cluster.prefix_support.of_members(&layout.config));
+
         // The flush state is read after the table, so that it covers what the table has dropped for it.
-        let (flush, latest) = (self.store.flush(), self.clock.latest());
+        let flush = self.store.flush();
+        let latest = self.clock.latest();
         Box::new(PrefixReply { table, flush, latest, support: support.unwrap_or_default() })
     }
 
@@ -48,9 +66,11 @@ impl Shared {
 
     /// The table of prefix flushes, if a prefix is pending.
     pub fn pending_prefixes(&self) -> Option<Arc<PrefixTable>> {
-        Some(Arc::clone(self.store.prefixes().table())).filter(|table| !table.is_empty())
+        let table = Arc::clone(self.store.prefixes().table());
+        (!table.is_empty()).then_some(table)
     }
 
+    /// Merges the flushes that come with a page of another replica's entries.
     pub(crate) fn merge_flushes_of(&self, page: &FetchReply) {
         self.merge_flush(page.flush);
         if let Some(table) = &page.prefixes {

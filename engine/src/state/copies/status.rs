@@ -1,0 +1,39 @@
+//! Whether this node's copy of a partition counts, and how it compares with those of the other replicas.
+
+use memring_protocol::key::Partition;
+use memring_protocol::version::{Slot, Stamp};
+
+use crate::state::{Shared, Topology};
+
+impl Shared {
+    /// Whether this node's copy of a partition counts in quorums: it is complete, and the process was not paused.
+    #[inline]
+    pub(crate) fn counts_in_quorum(&self, topology: &Topology, partition: Partition) -> bool {
+        !topology.was_paused() && self.roles.is_synced(partition)
+    }
+
+    /// The digest of this node's copy of a partition, by keys and versions; `None` if this node is not a replica.
+    /// Complete copies with the same entries have the same digest.
+    pub fn digest(&self, partition: Partition) -> Option<u64> {
+        let topology = self.topology();
+        let layout = topology.layout()?;
+        let me = topology.me()?;
+        layout.replicas(partition).contains(&me).then(|| self.store.digest(partition))
+    }
+
+    /// Records that another replica has all of this node's entries of a partition up to a stamp. Tombstones below the
+    /// lowest such stamp of all replicas, the *settled* stamp, may be dropped.
+    pub(crate) fn agree(&self, partition: Partition, other: Slot, upto: Stamp) {
+        // Held until the store has the result: two threads must not report in the wrong order.
+        let mut agreements = self.repair.agreements.lock();
+        if let Some(settled) = agreements.set_agreed(partition, other, upto) {
+            self.store.set_settled(partition, settled);
+        }
+    }
+
+    /// Whether some hints are only in memory although the disk has space: see
+    /// [`Control::save_hints`](crate::control::Control::save_hints).
+    pub fn has_unsaved_hints(&self) -> bool {
+        self.repair.hints.lock().is_unsaved()
+    }
+}

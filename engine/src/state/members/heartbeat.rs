@@ -1,0 +1,42 @@
+//! Detects that this process was paused.
+//!
+//! A process that was paused for long may have been replaced (`addresses`). It answers no client from its own copies,
+//! and these do not count in quorums, until enough members have answered it. The first thread to run after a long pause
+//! notices that the control thread's heartbeat is overdue, and marks the topology for all threads.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use crate::now::Mono;
+
+/// A process whose control thread has not run for this time may have lost its name. That takes three seconds of silence
+/// (`cluster::membership`).
+const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
+
+/// The value of `running_until` for a process without peers, which never counts as paused.
+const ALWAYS: u64 = u64::MAX;
+
+pub(in crate::state) struct Heartbeat {
+    /// Until when this process is known not to have been paused, on the monotonic clock.
+    running_until: AtomicU64,
+}
+
+impl Heartbeat {
+    pub(in crate::state) fn new() -> Self {
+        Self { running_until: AtomicU64::new(ALWAYS) }
+    }
+
+    #[inline]
+    pub(in crate::state) fn is_recent(&self, now: Mono) -> bool {
+        now.0 <= self.running_until.load(Ordering::Relaxed)
+    }
+
+    pub(in crate::state) fn renew(&self, now: Mono) {
+        self.running_until.store(now.after(PAUSE_THRESHOLD).0, Ordering::Relaxed);
+    }
+
+    /// Lets no pause count until the next renewal.
+    pub(in crate::state) fn disable(&self) {
+        self.running_until.store(ALWAYS, Ordering::Relaxed);
+    }
+}

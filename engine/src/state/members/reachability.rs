@@ -1,0 +1,80 @@
+//! Which members a request may use. This combines gossip's view in the [`Topology`] with this node's own [`Trust`].
+//!
+//! Each of these tests implies the next: `is_usable`, `can_answer`, `may_query`.
+
+use std::time::Duration;
+
+use memring_protocol::key::Partition;
+use memring_protocol::ring::MemberState;
+use memring_protocol::version::Slot;
+
+use super::topology::{Topology, TopologyPeer};
+use crate::cluster::health::Trust;
+use crate::now::Mono;
+use crate::state::Shared;
+use crate::state::copies::LastWriter;
+
+impl Shared {
+    /// Whether a member is a first choice for requests: gossip has it as up, and its circuit breaker is closed.
+    pub(crate) fn is_usable(&self, topology: &Topology, slot: Slot) -> bool {
+        if Some(slot) == topology.me() {
+            return true;
+        }
+
+        let is_trusted = |peer: &TopologyPeer| self.peers.trust_of(peer.address) == Trust::Trusted;
+        topology.is_up(slot) && topology.peer(slot).is_some_and(is_trusted)
+    }
+
+    /// Whether a member may be queried as a last choice. Silent and failed members may not, because no operation should
+    /// wait for them.
+    pub(crate) fn may_query(&self, topology: &Topology, slot: Slot) -> bool {
+        Some(slot) == topology.me() || (topology.peer(slot).is_some() && !self.is_unreachable(topology, slot))
+    }
+
+    /// Whether a member may be queried and gossip has it as up, so that a reply is likely.
+    pub(crate) fn can_answer(&self, topology: &Topology, slot: Slot) -> bool {
+        topology.is_up(slot) && self.may_query(topology, slot)
+    }
+
+    /// Whether gossip has a member as failed, or its circuit breaker as silent.
+    pub(crate) fn is_unreachable(&self, topology: &Topology, slot: Slot) -> bool {
+        let Some(peer) = topology.peer(slot) else { return false };
+        peer.state == MemberState::Failed || self.peers.trust_of(peer.address) == Trust::Silent
+    }
+
+    /// Whether a member is down, as far as an operator is concerned. Gossip declares a suspect failed only when others
+    /// report it too. A node that is cut off gets no such report, so a suspect that does not answer counts too.
+    pub(crate) fn is_down(&self, topology: &Topology, slot: Slot) -> bool {
+        let is_suspect = topology.peer(slot).is_some_and(|peer| peer.state == MemberState::Suspect);
+        !topology.is_up(slot) || (is_suspect && !self.is_usable(topology, slot))
+    }
+
+    pub(crate) fn is_partition_unreachable(&self, topology: &Topology, partition: Partition) -> bool {
+        let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
+        topology.has_lost(partition)
+            || replicas.iter().all(|slot| Some(*slot) != topology.me() && self.is_unreachable(topology, *slot))
+    }
+
+    pub(crate) fn is_slow(&self, topology: &Topology, slot: Slot) -> bool {
+        !self.peers.none_is_slow() && topology.peer(slot).is_some_and(|peer| self.peers.is_slow(peer.address))
+    }
+
+    /// Whether to read a partition from the replica that takes its writes. While other replicas may lack its last
+    /// write, this holds even if it is slow or far.
+    pub(crate) fn prefers_writer(&self, topology: &Topology, writer: LastWriter, now: Mono) -> bool {
+        let is_near = || !topology.is_far(writer.slot) && !self.is_slow(topology, writer.slot);
+        self.is_usable(topology, writer.slot) && (writer.is_ahead(now) || is_near())
+    }
+
+    /// Returns the mean latency of a member's replies since the sums `before`, if there were `least` or more, and the
+    /// current sums of [`PeerHealth::latency_sums`](super::PeerHealth::latency_sums).
+    pub(crate) fn latency_since(&self, slot: Slot, before: (u64, u64), least: u64) -> (Option<Duration>, (u64, u64)) {
+        let (count_before, took_us_before) = before;
+        let sums @ (count_now, took_us_now) = self.peers.latency_sums(slot);
+
+        let count = count_now.saturating_sub(count_before);
+        let took_us = took_us_now.saturating_sub(took_us_before);
+        let mean = (count >= least.max(1)).then(|| Duration::from_micros(took_us / count));
+        (mean, sums)
+    }
+}
