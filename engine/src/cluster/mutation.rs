@@ -1,9 +1,11 @@
 //! What each command does to a key's value: memcached's rules as one pure function.
 //!
 //! The partition's leader passes in the newest live item, and applies and replicates the result. Every `token` here is
-//! a cas token, by default the write's *stamp* (its logical time). A *lease* is the meta protocol's right to refill a
-//! missing, stale or expiring item: the first reader wins it, and the mark `WON` on the item shows that it is taken.
-//! The mark `STALE` means that a client has invalidated the item, which is still served until it is refilled.
+//! a cas token, by default the write's [`Stamp`](memring_protocol::version::Stamp).
+//!
+//! A *lease* is the meta protocol's right to refill a missing, stale or expiring item: the first reader wins it, and
+//! the mark `WON` on the item shows that it is taken. The mark `STALE` means that a client has invalidated the item,
+//! which is still served until it is refilled.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::entry::{AccessInfo, Expiry, Item, ItemMarks};
@@ -98,13 +100,17 @@ pub fn mutate(
         Mutation::Arithmetic(by) => apply_arithmetic(by, held),
         Mutation::MetaGet(options) => meta_get(options, held, access),
         Mutation::Touch(expiry) => match held {
-            Some(item) => (MutationOutcome::Touched, update_item(Item { expiry: *expiry, ..item.clone() }, true)),
+            Some(item) => {
+                let touched = Item { expiry: *expiry, ..item.clone() };
+                (MutationOutcome::Touched, KeyChange::Put(updating(touched)))
+            }
             None => (MutationOutcome::NotFound, KeyChange::Keep),
         },
         Mutation::GetAndTouch(expiry) => match held {
             Some(item) => {
                 let touched = Item { expiry: *expiry, ..item.clone() };
-                (item_outcome(touched.clone(), item.expiry, access), update_item(touched, true))
+                let outcome = item_outcome(touched.clone(), item.expiry, access);
+                (outcome, KeyChange::Put(updating(touched)))
             }
             None => (MutationOutcome::Miss, KeyChange::Keep),
         },
@@ -120,48 +126,53 @@ fn item_outcome(item: Item, before: Expiry, access: AccessInfo) -> MutationOutco
     MutationOutcome::Item(ItemResult { item, access, old_expiry: before, won: false, created: false })
 }
 
-fn update_item(item: Item, counts_as_read: bool) -> KeyChange {
-    KeyChange::Put(NewItem { item, stamped: false, is_update: true, counts_as_read })
+/// The old item, changed in place by a command that reads it. Its cas token stays.
+fn updating(item: Item) -> NewItem {
+    NewItem { item, stamped: false, is_update: true, counts_as_read: true }
 }
 
 /// The storage commands. `compare` is the client's cas token. As in memcached, 0 never matches, except that append and
 /// prepend take it as no token. `accept_older` is the flag `I` of `ms`.
-fn store(new: &StoreMutation, held: Option<&Item>, value_bytes_max: usize) -> (MutationOutcome, KeyChange) {
-    match (new.mode, held, new.compare) {
-        (StoreMode::Add, Some(_), _) => (MutationOutcome::NotStored, KeyChange::Keep),
-        (StoreMode::Add, None, _) | (StoreMode::Set, _, None) | (StoreMode::Replace, Some(_), None) => {
-            put_new(new, None, value_bytes_max)
-        }
-        (StoreMode::Set | StoreMode::Replace, Some(item), Some(token)) if token != 0 && token == item.cas => {
-            put_new(new, None, value_bytes_max)
-        }
-        (StoreMode::Set | StoreMode::Replace, Some(item), Some(token))
-            if new.accept_older && token != 0 && token < item.cas =>
-        {
-            put_new(new, Some(item), value_bytes_max)
-        }
-        (StoreMode::Set | StoreMode::Replace, Some(_), Some(_)) => (MutationOutcome::Exists, KeyChange::Keep),
-        (StoreMode::Set | StoreMode::Replace, None, Some(_)) => (MutationOutcome::NotFound, KeyChange::Keep),
-        (StoreMode::Append | StoreMode::Prepend, Some(item), Some(token)) if token != 0 && token != item.cas => {
-            (MutationOutcome::Exists, KeyChange::Keep)
-        }
-        (StoreMode::Append, Some(item), _) => concatenate(new, item, &item.value, &new.new.value, value_bytes_max),
-        (StoreMode::Prepend, Some(item), _) => concatenate(new, item, &new.new.value, &item.value, value_bytes_max),
-        (StoreMode::Append | StoreMode::Prepend, None, _) if new.create => put_new(new, None, value_bytes_max),
-        (StoreMode::Replace | StoreMode::Append | StoreMode::Prepend, None, _) => {
-            (MutationOutcome::NotStored, KeyChange::Keep)
-        }
+fn store(command: &StoreMutation, held: Option<&Item>, value_bytes_max: usize) -> (MutationOutcome, KeyChange) {
+    use StoreMode::{Add, Append, Prepend, Replace, Set};
+
+    let Some(item) = held else {
+        return match command.mode {
+            Set | Replace if command.compare.is_some() => (MutationOutcome::NotFound, KeyChange::Keep),
+            Set | Add => put_new(command, None, value_bytes_max),
+            Append | Prepend if command.create => put_new(command, None, value_bytes_max),
+            Replace | Append | Prepend => (MutationOutcome::NotStored, KeyChange::Keep),
+        };
+    };
+
+    match command.mode {
+        Add => (MutationOutcome::NotStored, KeyChange::Keep),
+        Set | Replace => match command.compare {
+            None => put_new(command, None, value_bytes_max),
+            Some(0) => (MutationOutcome::Exists, KeyChange::Keep),
+            Some(token) if token == item.cas => put_new(command, None, value_bytes_max),
+            Some(token) if command.accept_older && token < item.cas => put_new(command, Some(item), value_bytes_max),
+            Some(_) => (MutationOutcome::Exists, KeyChange::Keep),
+        },
+        Append | Prepend if is_other_token(command.compare, item) => (MutationOutcome::Exists, KeyChange::Keep),
+        Append => concatenate(command, item, &item.value, &command.new.value, value_bytes_max),
+        Prepend => concatenate(command, item, &command.new.value, &item.value, value_bytes_max),
     }
 }
 
+/// Whether the client's cas token differs from the item's, for the commands that take 0 as no token.
+fn is_other_token(compare: Option<u64>, item: &Item) -> bool {
+    compare.is_some_and(|token| token != 0 && token != item.cas)
+}
+
 /// Stores the value. `newer` is the held item if the client's cas token is older; the value is then marked as stale.
-fn put_new(new: &StoreMutation, newer: Option<&Item>, value_bytes_max: usize) -> (MutationOutcome, KeyChange) {
-    let NewValue { value, flags, expiry, binary_key } = new.new.clone();
+fn put_new(command: &StoreMutation, newer: Option<&Item>, value_bytes_max: usize) -> (MutationOutcome, KeyChange) {
+    let NewValue { value, flags, mut expiry, binary_key } = command.new.clone();
     if value.len() > value_bytes_max {
         return (MutationOutcome::TooLarge, KeyChange::Keep);
     }
+
     let mut marks = if binary_key { ItemMarks::BINARY_KEY } else { ItemMarks::NONE };
-    let mut expiry = expiry;
     if let Some(item) = newer {
         expiry = item.expiry;
         marks = marks.with(ItemMarks::STALE);
@@ -169,7 +180,8 @@ fn put_new(new: &StoreMutation, newer: Option<&Item>, value_bytes_max: usize) ->
             marks = marks.with(ItemMarks::WON);
         }
     }
-    put(Item { value, flags, expiry, marks, cas: 0 }, new.token)
+
+    put(Item { value, flags, expiry, marks, cas: 0 }, command.token)
 }
 
 /// Replaces the old item. `token` is the new cas token; with `None` it is the new version's stamp.
@@ -189,7 +201,7 @@ fn empty(expiry: Expiry) -> Item {
 
 /// append and prepend: flags and expiry stay. A result above the limit is NOT_STORED, as in memcached.
 fn concatenate(
-    new: &StoreMutation,
+    command: &StoreMutation,
     item: &Item,
     first: &Bytes,
     second: &Bytes,
@@ -198,52 +210,61 @@ fn concatenate(
     if first.len() + second.len() > value_bytes_max {
         return (MutationOutcome::NotStored, KeyChange::Keep);
     }
+
     let mut value = BytesMut::with_capacity(first.len() + second.len());
     value.put_slice(first);
     value.put_slice(second);
-    put(Item { value: value.freeze(), marks: ItemMarks::NONE, ..item.clone() }, new.token)
+    put(Item { value: value.freeze(), marks: ItemMarks::NONE, ..item.clone() }, command.token)
 }
 
-/// incr, decr and ma: flags and expiry stay. The text never gets shorter: spaces fill it up (protocol.txt,
-/// "Increment/Decrement"). Marks stay unless the text gets longer, because memcached then makes a new item. A number
-/// that is created is Stored and not counted up or down.
-fn apply_arithmetic(by: &ArithmeticMutation, held: Option<&Item>) -> (MutationOutcome, KeyChange) {
-    let (number, width, item) = match (held, by.create) {
-        (None, None) => return (MutationOutcome::NotFound, KeyChange::Keep),
-        (None, Some((number, expiry))) => {
-            return put(Item { value: Bytes::from(number.to_string()), ..empty(expiry) }, by.token);
-        }
-        (Some(item), _) if item.value.is_empty() => return (MutationOutcome::NonNumeric, KeyChange::Keep),
-        (Some(item), _) if by.compare.is_some_and(|token| token != 0 && token != item.cas) => {
-            return (MutationOutcome::Exists, KeyChange::Keep);
-        }
-        (Some(item), _) => {
-            let number = if item.value.len() > COUNTER_BYTES_MAX { None } else { parse_counter(&item.value) };
-            let Some(number) = number else { return (MutationOutcome::NonNumeric, KeyChange::Keep) };
-            let number = match by.step {
-                ArithmeticStep::Up(by) => number.wrapping_add(by),
-                ArithmeticStep::Down(by) => number.saturating_sub(by),
-            };
-            let expiry = by.expiry.unwrap_or(item.expiry);
-            (number, item.value.len(), Item { expiry, ..item.clone() })
-        }
+/// incr, decr and ma: flags and expiry stay.
+fn apply_arithmetic(command: &ArithmeticMutation, held: Option<&Item>) -> (MutationOutcome, KeyChange) {
+    let Some(item) = held else {
+        // A number that is created is `Stored`, and not counted up or down.
+        let Some((number, expiry)) = command.create else { return (MutationOutcome::NotFound, KeyChange::Keep) };
+        return put(Item { value: Bytes::from(number.to_string()), ..empty(expiry) }, command.token);
     };
+
+    if item.value.is_empty() {
+        return (MutationOutcome::NonNumeric, KeyChange::Keep);
+    }
+    if is_other_token(command.compare, item) {
+        return (MutationOutcome::Exists, KeyChange::Keep);
+    }
+
+    let Some(old_number) = parse_counter(&item.value) else { return (MutationOutcome::NonNumeric, KeyChange::Keep) };
+    let number = match command.step {
+        ArithmeticStep::Up(by) => old_number.wrapping_add(by),
+        ArithmeticStep::Down(by) => old_number.saturating_sub(by),
+    };
+
+    // The text never gets shorter: spaces fill it up (protocol.txt, "Increment/Decrement").
+    let old_width = item.value.len();
     let mut text = number.to_string().into_bytes();
-    text.resize(width.max(text.len()), b' ');
-    let value = Bytes::from(text);
-    let is_update = value.len() == width;
+    text.resize(old_width.max(text.len()), b' ');
+
+    // Marks stay unless the text gets longer, because memcached then makes a new item.
+    let is_update = text.len() == old_width;
     let marks = if is_update { item.marks } else { ItemMarks::NONE };
-    let before = held.map_or(Expiry::NEVER, |item| item.expiry);
-    let counted = ArithmeticResult { number, token: by.token.unwrap_or(0), old_expiry: before, expiry: item.expiry };
-    let put = NewItem { is_update, ..replacing(Item { value, marks, ..item }, by.token) };
+    let expiry = command.expiry.unwrap_or(item.expiry);
+    let next = Item { value: Bytes::from(text), expiry, marks, ..*item };
+
+    let counted = ArithmeticResult { number, token: command.token.unwrap_or(0), old_expiry: item.expiry, expiry };
+    let put = NewItem { is_update, ..replacing(next, command.token) };
     (MutationOutcome::Number(counted), KeyChange::Put(put))
 }
 
 /// Parses a counter: spaces, a plus sign, digits, then the end or a space.
 fn parse_counter(text: &[u8]) -> Option<u64> {
+    if text.len() > COUNTER_BYTES_MAX {
+        return None;
+    }
+
+    // Unlike Rust, C also takes the vertical tab for a space.
     let is_blank = |byte: &u8| byte.is_ascii_whitespace() || *byte == 0x0b;
     let start = text.iter().position(|byte| !is_blank(byte))?;
     let text = text[start..].strip_prefix(b"+").unwrap_or(&text[start..]);
+
     let digits = text.split(|byte| is_blank(byte) || *byte == 0).next()?;
     if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
         return None;
@@ -253,14 +274,8 @@ fn parse_counter(text: &[u8]) -> Option<u64> {
 
 /// Applies an `mg`. The first client wins the lease, and a mark on the item shows later ones that it is taken.
 fn meta_get(options: &GetMutation, held: Option<&Item>, access: AccessInfo) -> (MutationOutcome, KeyChange) {
-    let counts_as_read = !options.is_peek;
-    let Some(item) = held else {
-        let Some(expiry) = options.create else { return (MutationOutcome::Miss, KeyChange::Keep) };
-        let put = replacing(Item { marks: ItemMarks::WON, ..empty(expiry) }, options.token);
-        let (item, access) = (put.item.clone(), AccessInfo::default());
-        let fetched = ItemResult { item, access, old_expiry: Expiry::NEVER, won: true, created: true };
-        return (MutationOutcome::Item(fetched), KeyChange::Put(NewItem { counts_as_read, ..put }));
-    };
+    let Some(item) = held else { return meta_get_missing(options) };
+
     let expiry = options.expiry.unwrap_or(item.expiry);
     let compared = if options.recache_after_touch { expiry } else { item.expiry };
     // memcached compares whole seconds: right after a TTL of 30 s is set, a threshold of 30 s is not met.
@@ -268,23 +283,48 @@ fn meta_get(options: &GetMutation, held: Option<&Item>, access: AccessInfo) -> (
     let won = !item.marks.has(ItemMarks::WON) && (expires_soon || item.marks.has(ItemMarks::STALE));
     let marks = if won { item.marks.with(ItemMarks::WON) } else { item.marks };
     let next = Item { expiry, marks, ..item.clone() };
-    let change = match (expiry == item.expiry && !won, counts_as_read) {
-        (false, counts_as_read) => update_item(next.clone(), counts_as_read),
-        (true, true) => KeyChange::MarkRead,
-        (true, false) => KeyChange::Keep,
+
+    let counts_as_read = !options.is_peek;
+    let change = if won || expiry != item.expiry {
+        KeyChange::Put(NewItem { counts_as_read, ..updating(next.clone()) })
+    } else if counts_as_read {
+        KeyChange::MarkRead
+    } else {
+        KeyChange::Keep
     };
-    (MutationOutcome::Item(ItemResult { item: next, access, old_expiry: item.expiry, won, created: false }), change)
+
+    let fetched = ItemResult { item: next, access, old_expiry: item.expiry, won, created: false };
+    (MutationOutcome::Item(fetched), change)
+}
+
+/// Applies an `mg` that finds no item. If it may create one, an empty item holds the lease.
+fn meta_get_missing(options: &GetMutation) -> (MutationOutcome, KeyChange) {
+    let Some(expiry) = options.create else { return (MutationOutcome::Miss, KeyChange::Keep) };
+
+    let placeholder = Item { marks: ItemMarks::WON, ..empty(expiry) };
+    let put = NewItem { counts_as_read: !options.is_peek, ..replacing(placeholder, options.token) };
+
+    let fetched = ItemResult {
+        item: put.item.clone(),
+        access: AccessInfo::default(),
+        old_expiry: Expiry::NEVER,
+        won: true,
+        created: true,
+    };
+    (MutationOutcome::Item(fetched), KeyChange::Put(put))
 }
 
 fn remove(options: &RemoveMutation, held: Option<&Item>) -> (MutationOutcome, KeyChange) {
-    match (held, options.invalidate) {
-        (None, _) => (MutationOutcome::NotFound, KeyChange::Keep),
-        (Some(item), _) if options.compare.is_some_and(|token| token != item.cas) => {
-            (MutationOutcome::Exists, KeyChange::Keep)
-        }
-        (Some(_), None) => (MutationOutcome::Deleted, KeyChange::Delete),
-        (Some(item), Some(instead)) => (MutationOutcome::Deleted, invalidate(&instead, item)),
+    let Some(item) = held else { return (MutationOutcome::NotFound, KeyChange::Keep) };
+    if options.compare.is_some_and(|token| token != item.cas) {
+        return (MutationOutcome::Exists, KeyChange::Keep);
     }
+
+    let change = match &options.invalidate {
+        Some(instead) => invalidate(instead, item),
+        None => KeyChange::Delete,
+    };
+    (MutationOutcome::Deleted, change)
 }
 
 /// An `md` that keeps the key: it empties the value (flag `x`), marks it as stale and frees the lease (`I`), or both.
@@ -293,6 +333,7 @@ fn invalidate(instead: &Invalidate, item: &Item) -> KeyChange {
         Some(flags) => Item { flags, cas: item.cas, ..empty(instead.expiry.unwrap_or(Expiry::NEVER)) },
         None => item.clone(),
     };
+
     if instead.stale {
         next.expiry = instead.expiry.unwrap_or(next.expiry);
         next.marks = next.marks.with(ItemMarks::STALE).without(ItemMarks::WON);
@@ -300,6 +341,7 @@ fn invalidate(instead: &Invalidate, item: &Item) -> KeyChange {
     if let Some(token) = instead.token {
         next.cas = token;
     }
+
     let stamped = instead.stale && instead.token.is_none();
     KeyChange::Put(NewItem { item: next, stamped, is_update: instead.empty.is_none(), counts_as_read: false })
 }
