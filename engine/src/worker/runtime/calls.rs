@@ -42,6 +42,7 @@ const CALLS_MAX: usize = 1 << GENERATION_SHIFT;
 /// Deadlines of answered calls are removed when there are more than this.
 const DEADLINES_SWEPT_ABOVE: usize = 1024;
 
+/// Whom a call went to, and which operation waits for the reply.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerCall {
     pub(crate) slot: Slot,
@@ -49,23 +50,32 @@ pub(crate) struct PeerCall {
     pub(crate) purpose: Purpose,
 }
 
-/// A call with the time when it was sent, and whether its transfer has made progress since its deadline was set.
 #[derive(Debug)]
 struct OpenCall {
     call: PeerCall,
     sent_at: Mono,
     /// What the call adds to the lag of its peer. It is 0 unless it replicates a write.
     write_bytes: u32,
+    /// Whether its transfer has made progress since its deadline was set.
     has_progressed: bool,
+    /// Whether it has ever made progress, which only large messages report.
     is_large: bool,
+}
+
+/// When a call counts as lost.
+#[derive(Debug)]
+struct CallDeadline {
+    at: Mono,
+    id: RequestId,
 }
 
 #[derive(Debug)]
 pub(crate) struct Calls {
+    /// The thread's number, at its place in a request id.
     thread: u64,
     open: Slab<OpenCall>,
     /// Sorted by time. The first entry belongs to an open call; later ones may belong to answered calls.
-    deadlines: VecDeque<(Mono, RequestId)>,
+    deadlines: VecDeque<CallDeadline>,
     /// When the waiting calls were last checked.
     checked_at: Mono,
     /// Reply statistics for the control thread, which derives each peer's health from them.
@@ -75,9 +85,14 @@ pub(crate) struct Calls {
 
 impl Calls {
     pub(crate) fn new(thread: u16, replies: Arc<ReplyStats>, in_flight_bytes_max: usize) -> Self {
-        let thread = u64::from(thread) << THREAD_SHIFT;
-        let (open, deadlines) = (Slab::new(GENERATIONS), VecDeque::new());
-        Self { thread, open, deadlines, checked_at: Mono(0), replies, peers: PeerLoads::new(in_flight_bytes_max) }
+        Self {
+            thread: u64::from(thread) << THREAD_SHIFT,
+            open: Slab::new(GENERATIONS),
+            deadlines: VecDeque::new(),
+            checked_at: Mono(0),
+            replies,
+            peers: PeerLoads::new(in_flight_bytes_max),
+        }
     }
 
     /// Opens a call and returns its id. Gives the call back if too many are open.
@@ -85,21 +100,31 @@ impl Calls {
         if self.open.len() >= CALLS_MAX {
             return Err(call);
         }
+
         if call.purpose.is_prompt() {
             self.replies.on_sent(call.slot, now);
         } else if call.purpose.is_rerouted() {
             self.replies.on_relied_on(call.slot, now);
         }
         self.peers.on_opened(call.slot, write_bytes);
-        let key =
-            self.open.insert(OpenCall { call, sent_at: now, write_bytes, has_progressed: false, is_large: false });
+
+        let open = OpenCall { call, sent_at: now, write_bytes, has_progressed: false, is_large: false };
+        let key = self.open.insert(open);
         let id = RequestId(self.thread | u64::from(key.generation) << GENERATION_SHIFT | u64::from(key.index));
-        let deadlines = self.deadlines.len();
-        if deadlines == self.deadlines.capacity() && deadlines > DEADLINES_SWEPT_ABOVE + 2 * self.open.len() {
-            self.deadlines.retain(|(_, id)| self.open.get(slab_key(*id)).is_some());
-        }
-        self.deadlines.push_back((now.after(CALL_TIMEOUT), id));
+        debug_assert_eq!(slab_key(id), key, "the fields of a request id do not overlap");
+
+        self.sweep_deadlines_if_full();
+        self.deadlines.push_back(CallDeadline { at: now.after(CALL_TIMEOUT), id });
         Ok(id)
+    }
+
+    /// Deadlines of answered calls pile up behind an open one. Removes them before they make the queue grow.
+    #[inline]
+    fn sweep_deadlines_if_full(&mut self) {
+        let len = self.deadlines.len();
+        if len == self.deadlines.capacity() && len > DEADLINES_SWEPT_ABOVE + 2 * self.open.len() {
+            self.deadlines.retain(|deadline| self.open.get(slab_key(deadline.id)).is_some());
+        }
     }
 
     /// Removes the call that this reply answers, if the reply comes from the peer that was called. `reply` is
@@ -111,7 +136,9 @@ impl Calls {
         id: RequestId,
         reply: Option<&Reply>,
     ) -> Option<PeerCall> {
-        self.find_mut(id).filter(|open| open.call.peer == from)?;
+        if self.find_mut(id)?.call.peer != from {
+            return None;
+        }
         let open = self.open.remove(slab_key(id))?;
         let slot = open.call.slot;
 
@@ -131,28 +158,43 @@ impl Calls {
         Some(open.call)
     }
 
-    /// Returns the call with this id if it is still open. A later call in the same slab slot has another id.
+    /// Returns the call with this id if it is still open. A later call with the same slab index has another id.
     fn find_mut(&mut self, id: RequestId) -> Option<&mut OpenCall> {
-        if id.0 >> THREAD_SHIFT == self.thread >> THREAD_SHIFT { self.open.get_mut(slab_key(id)) } else { None }
+        if !self.is_own_id(id) {
+            return None;
+        }
+        self.open.get_mut(slab_key(id))
     }
 
     /// Returns the purpose of a call; `None` if it is no longer open.
     pub(crate) fn purpose(&self, id: RequestId) -> Option<&Purpose> {
-        let is_own = id.0 >> THREAD_SHIFT == self.thread >> THREAD_SHIFT;
-        self.open.get(slab_key(id)).filter(|_| is_own).map(|open| &open.call.purpose)
+        if !self.is_own_id(id) {
+            return None;
+        }
+        self.open.get(slab_key(id)).map(|open| &open.call.purpose)
     }
 
+    #[inline]
+    fn is_own_id(&self, id: RequestId) -> bool {
+        id.0 >> THREAD_SHIFT == self.thread >> THREAD_SHIFT
+    }
+
+    /// Drops deadlines until the first one belongs to an open call.
     fn drop_answered(&mut self) {
-        while self.deadlines.front().is_some_and(|(_, id)| self.open.get(slab_key(*id)).is_none()) {
+        while self.deadlines.front().is_some_and(|first| self.open.get(slab_key(first.id)).is_none()) {
             self.deadlines.pop_front();
         }
+        debug_assert!(self.deadlines.len() >= self.open.len(), "each open call has a deadline");
     }
 
     /// Records that a large request or reply has made progress. Returns the call's member and purpose.
     pub(crate) fn on_progress(&mut self, now: Mono, from: SocketAddr, id: RequestId) -> Option<(Slot, Purpose)> {
         let open = self.find_mut(id).filter(|open| open.call.peer == from)?;
-        (open.has_progressed, open.is_large) = (true, true);
-        let (slot, purpose) = (open.call.slot, open.call.purpose.clone());
+        open.has_progressed = true;
+        open.is_large = true;
+
+        let slot = open.call.slot;
+        let purpose = open.call.purpose.clone();
         self.replies.on_progress(slot, now);
         Some((slot, purpose))
     }
@@ -172,14 +214,17 @@ impl Calls {
         self.abandon(calls)
     }
 
+    /// Accounts for calls that were removed without a reply.
     fn abandon(&mut self, calls: Vec<OpenCall>) -> Vec<PeerCall> {
         self.drop_answered();
+
         for open in &calls {
             self.peers.on_closed(open.call.slot, open.write_bytes);
             if open.call.purpose.is_prompt() {
                 self.replies.on_abandoned(open.call.slot);
             }
         }
+
         calls.into_iter().map(|open| open.call).collect()
     }
 
@@ -187,13 +232,18 @@ impl Calls {
     pub(crate) fn overdue(&mut self, now: Mono) -> SmallVec<[(Slot, SocketAddr); 4]> {
         self.replies.on_checked(self.next_deadline().unwrap_or(now), now);
         self.checked_at = now;
+
         let mut peers = SmallVec::new();
-        for (deadline, id) in &self.deadlines {
-            if *deadline > now.after(CALL_TIMEOUT - CHECK_AFTER) {
+        for deadline in &self.deadlines {
+            if deadline.at > now.after(CALL_TIMEOUT - CHECK_AFTER) {
                 break;
             }
-            let waits_for = self.open.get(slab_key(*id)).map(|open| (open.call.slot, open.call.peer));
-            peers.extend(waits_for.filter(|peer| !peers.contains(peer)));
+
+            let Some(open) = self.open.get(slab_key(deadline.id)) else { continue };
+            let peer = (open.call.slot, open.call.peer);
+            if !peers.contains(&peer) {
+                peers.push(peer);
+            }
         }
         peers
     }
@@ -201,20 +251,23 @@ impl Calls {
     /// Takes out the calls that have waited too long.
     pub(crate) fn expired(&mut self, now: Mono) -> Vec<PeerCall> {
         let mut calls = Vec::new();
-        while let Some((_, id)) = self.deadlines.pop_front_if(|(deadline, _)| *deadline <= now) {
-            if let Some(open) = self.find_mut(id).filter(|open| open.has_progressed) {
+        while let Some(CallDeadline { id, .. }) = self.deadlines.pop_front_if(|deadline| deadline.at <= now) {
+            if let Some(open) = self.find_mut(id)
+                && open.has_progressed
+            {
                 open.has_progressed = false;
-                self.deadlines.push_back((now.after(CALL_TIMEOUT), id));
-                continue;
+                self.deadlines.push_back(CallDeadline { at: now.after(CALL_TIMEOUT), id });
+            } else if let Some(open) = self.open.remove(slab_key(id)) {
+                calls.push(open);
             }
-            calls.extend(self.open.remove(slab_key(id)));
         }
+
         self.abandon(calls)
     }
 
     /// When to check the calls again; no call expires before.
     pub(crate) fn next_deadline(&self) -> Option<Mono> {
-        let (deadline, _) = self.deadlines.front()?;
+        let deadline = self.deadlines.front()?.at;
         let check_at = Mono(deadline.0.saturating_sub((CALL_TIMEOUT - CHECK_AFTER).as_micros() as u64));
         Some(check_at.max(self.checked_at.after(CHECK_INTERVAL)))
     }
@@ -242,8 +295,9 @@ impl Context<'_> {
     ) -> Result<(SocketAddr, RequestId), Purpose> {
         let Some(peer) = self.topology.peer(slot).map(|peer| peer.address) else { return Err(purpose) };
         let hops = hops_of(self.counters, &purpose);
-        let id =
-            self.calls.open(self.mono(), PeerCall { slot, peer, purpose }, write_bytes).map_err(|call| call.purpose)?;
+
+        let call = PeerCall { slot, peer, purpose };
+        let id = self.calls.open(self.mono(), call, write_bytes).map_err(|call| call.purpose)?;
         hops.increment();
         Ok((peer, id))
     }

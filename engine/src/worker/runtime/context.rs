@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use memring_protocol::entry::UnixMillis;
-use memring_protocol::key::Key;
+use memring_protocol::key::{Key, Partition};
+use memring_protocol::version::Slot;
 
 use super::calls::Calls;
 use super::loads::{DiskLoads, Waiter};
@@ -29,9 +30,15 @@ pub(crate) struct Context<'a> {
     pub(crate) frame: Option<&'a Bytes>,
 }
 
-impl Context<'_> {
+impl<'a> Context<'a> {
     pub(crate) fn mono(&self) -> Mono {
         self.now.mono
+    }
+
+    /// A partition's replicas, without those to which it is moving. Empty while this node has no ring.
+    #[inline]
+    pub(crate) fn current_replicas(&self, partition: Partition) -> &'a [Slot] {
+        self.topology.layout().map_or(&[], |layout| layout.replicas(partition))
     }
 
     /// Starts to read a key's value if it is only on disk. Returns false if it is in memory or absent, or if too many
@@ -42,10 +49,11 @@ impl Context<'_> {
 
     #[cold]
     fn load_from_disk(&mut self, key: &Key, waiter: Waiter) -> bool {
-        let disk_read = self.shared.store.required_read(self.now.cluster, key);
-        disk_read.is_some_and(|read| self.loads.start(read, key, waiter, self.effects))
+        let Some(read) = self.shared.store.required_read(self.now.cluster, key) else { return false };
+        self.loads.start(read, key, waiter, self.effects)
     }
 
+    /// A value of this step's command, in a form that outlasts the step.
     pub(crate) fn owned(&self, value: &[u8]) -> Bytes {
         owned(self.frame, value)
     }
@@ -56,9 +64,11 @@ impl Context<'_> {
         if self.frame.is_some() {
             return (Key::copy_from(key).expect(legal), self.owned(value));
         }
+
         let mut both = Vec::with_capacity(key.len() + value.len());
         both.extend_from_slice(key);
         both.extend_from_slice(value);
+
         let mut value = Bytes::from(both);
         let key = value.split_to(key.len());
         (Key::new(key).expect(legal), value)

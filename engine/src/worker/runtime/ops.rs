@@ -5,7 +5,7 @@ use super::slab::{Slab, SlabKey};
 use super::timers::Timer;
 use crate::now::Mono;
 
-/// The id of an operation. The next operation in the same slab slot gets another id.
+/// The id of an operation. The next operation with the same slab index gets another id.
 pub(crate) type OpId = u64;
 
 /// The upper half of an id is the slab generation.
@@ -14,6 +14,7 @@ const GENERATION_SHIFT: u32 = 32;
 #[derive(Debug)]
 struct Running<T> {
     op: T,
+    /// The time of its timer. Entries of the wheel with another time are cancelled.
     wake_at: Option<Mono>,
 }
 
@@ -21,6 +22,7 @@ struct Running<T> {
 #[derive(Debug)]
 pub(crate) struct Ops<T> {
     running: Slab<Running<T>>,
+    /// Names an operation of this kind as the owner of a timer.
     timer: fn(OpId) -> Timer,
 }
 
@@ -66,7 +68,8 @@ impl<T> Ops<T> {
     }
 
     fn clear_timer(&mut self, id: OpId, ctx: &mut Context<'_>) {
-        if let Some(at) = self.running.get_mut(slab_key(id)).and_then(|running| running.wake_at.take()) {
+        let Some(running) = self.running.get_mut(slab_key(id)) else { return };
+        if let Some(at) = running.wake_at.take() {
             ctx.timers.cancel(at);
         }
     }
@@ -74,12 +77,15 @@ impl<T> Ops<T> {
     /// Sets an operation's timer to `at`, replacing any earlier timer.
     pub(crate) fn set_timer(&mut self, at: Mono, id: OpId, ctx: &mut Context<'_>) {
         let Some(running) = self.running.get_mut(slab_key(id)) else { return };
-        if let Some(at) = running.wake_at {
-            ctx.timers.cancel(at);
+        if let Some(previous) = running.wake_at {
+            ctx.timers.cancel(previous);
         }
-        running.wake_at = Some(ctx.timers.insert(at, (self.timer)(id)));
+
+        let timer = (self.timer)(id);
+        running.wake_at = Some(ctx.timers.insert(at, timer));
     }
 
+    /// Whether the operation is still running, and has no timer.
     pub(crate) fn has_no_timer(&self, id: OpId) -> bool {
         self.running.get(slab_key(id)).is_some_and(|running| running.wake_at.is_none())
     }

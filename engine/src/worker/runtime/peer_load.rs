@@ -47,10 +47,12 @@ pub(crate) struct PeerLoads {
 #[derive(Clone, Debug)]
 struct PeerLoad {
     answered_at: Mono,
+    /// The latency of the last reply.
     latency_us: u64,
     /// The lowest latency in this interval and in the last one.
     lowest_us: u64,
     previous_lowest_us: u64,
+    /// The [`write_bytes`] of all open calls.
     unacknowledged_bytes: usize,
 }
 
@@ -83,7 +85,8 @@ impl PeerLoads {
         if now >= self.interval_ends {
             self.interval_ends = now.after(ROUND_TRIP_INTERVAL);
             for peer in &mut self.peers {
-                peer.previous_lowest_us = std::mem::replace(&mut peer.lowest_us, ROUND_TRIP_US_MAX);
+                peer.previous_lowest_us = peer.lowest_us;
+                peer.lowest_us = ROUND_TRIP_US_MAX;
             }
         }
 
@@ -100,7 +103,9 @@ impl PeerLoads {
 
     #[inline]
     pub(super) fn on_closed(&mut self, slot: Slot, write_bytes: u32) {
-        self.peers[slot.index()].unacknowledged_bytes -= write_bytes as usize;
+        let peer = &mut self.peers[slot.index()];
+        debug_assert!(peer.unacknowledged_bytes >= write_bytes as usize, "a call is closed once");
+        peer.unacknowledged_bytes -= write_bytes as usize;
     }
 
     #[inline]

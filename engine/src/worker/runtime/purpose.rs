@@ -8,6 +8,7 @@ use super::ops::OpId;
 use crate::now::Mono;
 use crate::state::{Counter, Counters};
 
+/// Why a peer was called.
 #[derive(Clone, Debug)]
 pub(crate) enum Purpose {
     /// A batch of reads, in the order of the keys in the message.
@@ -18,9 +19,11 @@ pub(crate) enum Purpose {
     GetBatch(OpId),
     /// A leader's search for a key's newest version, in the term with this ballot.
     Lookup(OpId, Ballot),
+    /// A write that its coordinator has sent to the leader.
     Write(WriteAttempt),
     /// One key, for this node's own copy.
     Fetch(OpId),
+    /// A write that the leader has sent to another replica.
     Replicate(OpId),
     /// A touch that goes without its value.
     Touch(OpId),
@@ -28,7 +31,9 @@ pub(crate) enum Purpose {
     Prepare(Partition, Ballot),
     /// A query, sent at this time, for the flushes that a replica knows.
     FlushSync(Mono),
+    /// The first round of a flush.
     FlushProbe(OpId),
+    /// The second round of a flush.
     FlushCommit(OpId),
     /// Statistics, for `stats cluster` or `config get status`.
     Sum(OpId),
@@ -57,6 +62,7 @@ pub(crate) struct KeyReadId {
 /// The key reads behind one message, in the order of its keys.
 pub(crate) type KeyReadIds = SmallVec<[KeyReadId; 3]>;
 
+/// How a missed write became known.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum ReplayKind {
     /// The replica did not acknowledge the write.

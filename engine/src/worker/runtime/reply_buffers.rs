@@ -16,33 +16,47 @@ const KEPT_BYTES_MAX: usize = 256 * 1024;
 /// A pool of buffers whose bytes may still be in use.
 #[derive(Debug, Default)]
 pub(crate) struct ReplyBuffers {
-    /// The oldest first, each with the size of its allocation.
-    kept: VecDeque<(BytesMut, usize)>,
+    /// The oldest first.
+    kept: VecDeque<KeptBuffer>,
     /// The expected size of the next reply: that of the last one, rounded up to what its buffer may have.
     guess: usize,
+}
+
+#[derive(Debug)]
+struct KeptBuffer {
+    buffer: BytesMut,
+    /// The size of its allocation, with the part that a reply may still hold.
+    size: usize,
 }
 
 impl ReplyBuffers {
     /// An empty buffer, about as large as the last one became.
     pub(crate) fn take(&mut self) -> BytesMut {
-        if let Some((mut buffer, size)) = self.kept.pop_front() {
-            if size >= self.guess && buffer.try_reclaim(size) {
-                return buffer;
+        // A buffer that is too small is dropped.
+        if let Some(mut oldest) = self.kept.pop_front()
+            && oldest.size >= self.guess
+        {
+            if oldest.buffer.try_reclaim(oldest.size) {
+                return oldest.buffer;
             }
-            // Leave space for the new buffer.
-            if size >= self.guess && self.has_space(2, size + self.guess) {
-                self.kept.push_back((buffer, size));
+
+            // Its reply is still in use. Keep it for later, if that leaves space for the new buffer.
+            if self.has_space(2, oldest.size + self.guess) {
+                self.kept.push_back(oldest);
             }
         }
+
         BytesMut::with_capacity(self.guess)
     }
 
     /// Splits off the buffer's contents as the reply, and keeps the buffer for reuse.
     pub(crate) fn freeze(&mut self, mut buffer: BytesMut) -> bytes::Bytes {
         self.guess = buffer.len().next_power_of_two().min(buffer.capacity()).min(KEPT_BYTES_MAX);
-        let (size, bytes) = (buffer.capacity(), buffer.split().freeze());
+
+        let size = buffer.capacity();
+        let bytes = buffer.split().freeze();
         if bytes.len() <= KEPT_BYTES_MAX && self.has_space(1, size) {
-            self.kept.push_back((buffer, size));
+            self.kept.push_back(KeptBuffer { buffer, size });
         }
         bytes
     }
@@ -52,13 +66,13 @@ impl ReplyBuffers {
         buffer.clear();
         let size = buffer.capacity();
         if size <= KEPT_BYTES_MAX && self.has_space(1, size) {
-            self.kept.push_front((buffer, size));
+            self.kept.push_front(KeptBuffer { buffer, size });
         }
     }
 
     fn has_space(&self, buffers: usize, bytes: usize) -> bool {
         self.kept.len() + buffers <= KEPT_MAX
-            && self.kept.iter().map(|(_, size)| size).sum::<usize>() + bytes <= POOL_BYTES_MAX
+            && self.kept.iter().map(|kept| kept.size).sum::<usize>() + bytes <= POOL_BYTES_MAX
     }
 }
 
@@ -91,7 +105,7 @@ mod tests {
                 spare.freeze(buffer)
             })
             .collect();
-        assert!(spare.kept.len() <= KEPT_MAX && spare.kept.iter().all(|(_, size)| *size <= KEPT_BYTES_MAX));
+        assert!(spare.kept.len() <= KEPT_MAX && spare.kept.iter().all(|kept| kept.size <= KEPT_BYTES_MAX));
         assert_eq!(held.len(), 100);
     }
 
@@ -101,6 +115,6 @@ mod tests {
         for _ in 0..KEPT_MAX {
             pool.freeze(BytesMut::zeroed(KEPT_BYTES_MAX));
         }
-        assert_eq!(pool.kept.iter().map(|(_, size)| size).sum::<usize>(), POOL_BYTES_MAX);
+        assert_eq!(pool.kept.iter().map(|kept| kept.size).sum::<usize>(), POOL_BYTES_MAX);
     }
 }

@@ -1,11 +1,11 @@
-//! A generational slab for short-lived values: a stale key never finds a later value in the same slot.
+//! A generational slab for short-lived values: a stale key never finds a later value at the same index.
 //!
-//! Slots are allocated in chunks. An empty chunk frees its memory, except for one that is kept for the next values.
+//! Entries are allocated in chunks. An empty chunk frees its memory, except for one that is kept for the next values.
 
-/// Slots per chunk: one for each bit of a word.
-const CHUNK_SLOTS: usize = 64;
+/// Entries per chunk: one for each bit of a word.
+const CHUNK_ENTRIES: usize = 64;
 
-/// The key of a value: its slot's index, and the generation that distinguishes it from other values in that slot.
+/// The key of a value: its index, and the generation that distinguishes it from other values at that index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct SlabKey {
     pub(crate) index: u32,
@@ -13,24 +13,36 @@ pub(crate) struct SlabKey {
     pub(crate) generation: u32,
 }
 
+impl SlabKey {
+    #[inline]
+    fn chunk_number(self) -> usize {
+        self.index as usize / CHUNK_ENTRIES
+    }
+
+    #[inline]
+    fn index_in_chunk(self) -> usize {
+        self.index as usize % CHUNK_ENTRIES
+    }
+}
+
 #[derive(Debug)]
-struct SlabSlot<T> {
+struct SlabEntry<T> {
     generation: u32,
     value: Option<T>,
 }
 
 #[derive(Debug)]
 struct Chunk<T> {
-    /// A bit for each free slot.
+    /// A bit for each free entry.
     vacant: u64,
     /// Empty if the chunk's memory was freed.
-    slots: Vec<SlabSlot<T>>,
+    entries: Vec<SlabEntry<T>>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Slab<T> {
     chunks: Vec<Chunk<T>>,
-    /// Chunks with a free slot; the last one is filled first.
+    /// Chunks with a free entry; the last one is filled first.
     non_full: Vec<u32>,
     len: usize,
     /// Counts all insertions, so a key repeats only when this wraps around.
@@ -57,36 +69,41 @@ impl<T> Slab<T> {
             Some(number) => *number,
             None => self.add_chunk(),
         };
+
         let chunk = &mut self.chunks[number as usize];
-        if chunk.slots.is_empty() {
-            chunk.slots.resize_with(CHUNK_SLOTS, || SlabSlot { generation: 0, value: None });
+        if chunk.entries.is_empty() {
+            chunk.entries.resize_with(CHUNK_ENTRIES, || SlabEntry { generation: 0, value: None });
         }
         if self.spare == Some(number) {
             self.spare = None;
         }
+
         let at = chunk.vacant.trailing_zeros();
-        chunk.vacant &= chunk.vacant - 1;
+        debug_assert!(chunk.entries[at as usize].value.is_none(), "a vacant entry has no value");
+        chunk.vacant &= chunk.vacant - 1; // clears the lowest bit, which is bit `at`
         if chunk.vacant == 0 {
             self.non_full.pop();
         }
+
         self.generation = self.generation.wrapping_add(1) & self.generation_mask;
         self.len += 1;
-        chunk.slots[at as usize] = SlabSlot { generation: self.generation, value: Some(value) };
-        SlabKey { index: number * CHUNK_SLOTS as u32 + at, generation: self.generation }
+        chunk.entries[at as usize] = SlabEntry { generation: self.generation, value: Some(value) };
+        SlabKey { index: number * CHUNK_ENTRIES as u32 + at, generation: self.generation }
     }
 
     fn add_chunk(&mut self) -> u32 {
         let number = u32::try_from(self.chunks.len()).expect("chunk indexes fit into u32");
-        assert!(number <= u32::MAX / CHUNK_SLOTS as u32, "slot indexes fit into u32");
-        self.chunks.push(Chunk { vacant: u64::MAX, slots: Vec::new() });
+        assert!(number <= u32::MAX / CHUNK_ENTRIES as u32, "entry indexes fit into u32");
+        self.chunks.push(Chunk { vacant: u64::MAX, entries: Vec::new() });
         self.non_full.push(number);
         number
     }
 
     #[inline]
     pub(crate) fn get(&self, key: SlabKey) -> Option<&T> {
-        let slot = self.chunks.get(key.index as usize / CHUNK_SLOTS)?.slots.get(key.index as usize % CHUNK_SLOTS)?;
-        if slot.generation == key.generation { slot.value.as_ref() } else { None }
+        let chunk = self.chunks.get(key.chunk_number())?;
+        let entry = chunk.entries.get(key.index_in_chunk())?;
+        if entry.generation == key.generation { entry.value.as_ref() } else { None }
     }
 
     #[inline]
@@ -109,40 +126,48 @@ impl<T> Slab<T> {
         true
     }
 
-    /// Returns the value's slot, unless the key is stale.
+    /// Returns the value's place, which is never `None`, unless the key is stale.
     fn find_mut(&mut self, key: SlabKey) -> Option<&mut Option<T>> {
-        let chunk = self.chunks.get_mut(key.index as usize / CHUNK_SLOTS)?;
-        let slot = chunk.slots.get_mut(key.index as usize % CHUNK_SLOTS)?;
-        (slot.generation == key.generation && slot.value.is_some()).then_some(&mut slot.value)
+        let chunk = self.chunks.get_mut(key.chunk_number())?;
+        let entry = chunk.entries.get_mut(key.index_in_chunk())?;
+        (entry.generation == key.generation && entry.value.is_some()).then_some(&mut entry.value)
     }
 
+    /// Frees the entry of a value that was just removed.
     fn vacate(&mut self, key: SlabKey) {
-        let number = key.index / CHUNK_SLOTS as u32;
-        let (chunk, at) = (&mut self.chunks[number as usize], key.index as usize % CHUNK_SLOTS);
+        let number = key.chunk_number() as u32;
+        let chunk = &mut self.chunks[key.chunk_number()];
+        let bit = 1 << key.index_in_chunk();
+        debug_assert!(chunk.vacant & bit == 0, "an entry is freed once");
+
         if chunk.vacant == 0 {
             self.non_full.push(number);
         }
-        chunk.vacant |= 1 << at;
+        chunk.vacant |= bit;
         self.len -= 1;
+
         // The chunk that became empty last is most likely filled next.
         if chunk.vacant == u64::MAX
             && let Some(former) = self.spare.replace(number)
         {
-            self.chunks[former as usize].slots = Vec::new();
+            let former = &mut self.chunks[former as usize];
+            debug_assert!(former.vacant == u64::MAX, "the spare chunk is empty");
+            former.entries = Vec::new();
         }
     }
 
-    /// Removes all values that match `predicate`, in slot order.
+    /// Removes all values that match `predicate`, in the order of their indexes.
     pub(crate) fn remove_where(&mut self, predicate: impl Fn(&T) -> bool) -> Vec<T> {
         let mut keys = Vec::new();
         for (number, chunk) in self.chunks.iter().enumerate() {
-            for (at, slot) in chunk.slots.iter().enumerate() {
-                if slot.value.as_ref().is_some_and(&predicate) {
-                    let index = (number * CHUNK_SLOTS + at) as u32;
-                    keys.push(SlabKey { index, generation: slot.generation });
+            for (at, entry) in chunk.entries.iter().enumerate() {
+                if entry.value.as_ref().is_some_and(&predicate) {
+                    let index = (number * CHUNK_ENTRIES + at) as u32;
+                    keys.push(SlabKey { index, generation: entry.generation });
                 }
             }
         }
+
         keys.into_iter().filter_map(|key| self.remove(key)).collect()
     }
 }
@@ -157,7 +182,7 @@ mod tests {
 
     impl<T> Slab<T> {
         fn chunks_with_memory(&self) -> usize {
-            self.chunks.iter().filter(|chunk| !chunk.slots.is_empty()).count()
+            self.chunks.iter().filter(|chunk| !chunk.entries.is_empty()).count()
         }
     }
 
@@ -178,8 +203,8 @@ mod tests {
     #[test]
     fn the_memory_of_a_burst_is_given_back() {
         let mut slab = Slab::new(0xff);
-        let keys: Vec<SlabKey> = (0..100 * CHUNK_SLOTS).map(|number| slab.insert(number)).collect();
-        assert_eq!((slab.len(), slab.chunks_with_memory()), (100 * CHUNK_SLOTS, 100));
+        let keys: Vec<SlabKey> = (0..100 * CHUNK_ENTRIES).map(|number| slab.insert(number)).collect();
+        assert_eq!((slab.len(), slab.chunks_with_memory()), (100 * CHUNK_ENTRIES, 100));
         let last = keys.len() - 1;
         for key in &keys[..last] {
             assert!(slab.remove(*key).is_some());

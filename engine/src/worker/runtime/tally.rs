@@ -9,6 +9,7 @@ use crate::cluster::mutation::counts_as_cas;
 use crate::state::{Counters, NamespaceReads, Shared};
 use crate::store::item_size;
 
+/// One thread's counters, with the rules for which of them a command raises.
 #[derive(Clone, Copy)]
 pub(crate) struct CommandCounters<'a> {
     pub(crate) shared: &'a Shared,
@@ -25,6 +26,7 @@ impl CommandCounters<'_> {
         counters.class_of(item_size(key_len, value_len)).cmd_set.increment();
     }
 
+    /// Counts the keys of a read. If it is `touching`, as `gat` is, they count as touches and not as gets.
     #[inline]
     pub(crate) fn count_reads(self, touching: bool, hits: u64, misses: u64) {
         let counters = self.counters;
@@ -45,6 +47,7 @@ impl CommandCounters<'_> {
         if touching { class.touch_hits.increment() } else { class.get_hits.increment() }
     }
 
+    /// Counts a write as a hit or a miss of its command, at its coordinator.
     pub(crate) fn count_write(self, mutation: &Mutation, outcome: &MutationOutcome) {
         let counters = self.counters;
         let found = match outcome {
@@ -57,6 +60,7 @@ impl CommandCounters<'_> {
             MutationOutcome::Stored { .. } if matches!(mutation, Mutation::Arithmetic(_)) => return,
             outcome => *outcome != MutationOutcome::NotFound,
         };
+
         let counter = match mutation {
             Mutation::Arithmetic(arithmetic) => match arithmetic.step {
                 ArithmeticStep::Up(_) if found => &counters.incr_hits,
@@ -86,6 +90,7 @@ impl CommandCounters<'_> {
         outcome: &MutationOutcome,
     ) {
         let class = |value_len| self.counters.class_of(item_size(key_len, value_len));
+
         match (mutation, outcome, held_len) {
             (Mutation::Arithmetic(arithmetic), MutationOutcome::Number(_), Some(held)) => match arithmetic.step {
                 ArithmeticStep::Up(_) => class(held).incr_hits.increment(),
@@ -93,7 +98,7 @@ impl CommandCounters<'_> {
             },
             (Mutation::Touch(_), MutationOutcome::Touched, Some(held)) => class(held).touch_hits.increment(),
             (Mutation::Remove(remove), MutationOutcome::Deleted, Some(held))
-                if remove.invalidate.is_none_or(|it| !it.stale) =>
+                if remove.invalidate.is_none_or(|invalidate| !invalidate.stale) =>
             {
                 class(held).delete_hits.increment();
             }
@@ -107,6 +112,7 @@ impl CommandCounters<'_> {
         if !counts_as_cas(mutation) {
             return;
         }
+
         let class = self.counters.class_of(item_size(key_len, store.new.value.len()));
         match outcome {
             MutationOutcome::Stored { .. } => class.cas_hits.increment(),

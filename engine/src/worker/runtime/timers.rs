@@ -46,11 +46,32 @@ const BUCKET_CAPACITY: usize = 16;
 /// Cancelled entries are removed from a bucket with more than this many.
 const SWEPT_ABOVE: usize = 32;
 
+/// An empty bucket keeps the memory for this many entries, because the next burst will probably need it.
+const KEPT_CAPACITY_MAX: usize = 16 * SWEPT_ABOVE;
+
 /// One timer. It is live as long as its owner has recorded exactly this time.
 #[derive(Clone, Copy, Debug)]
 struct TimerEntry {
     at: Mono,
     timer: Timer,
+}
+
+/// Where a bucket is in the wheel.
+#[derive(Clone, Copy)]
+struct BucketId {
+    level: usize,
+    index: usize,
+}
+
+impl BucketId {
+    /// The bucket for timers beyond all levels.
+    const OVERFLOW: Self = Self { level: LEVELS, index: 0 };
+
+    /// Its position in [`Timers::buckets`].
+    #[inline]
+    fn flat_index(self) -> usize {
+        self.level * BUCKETS + self.index
+    }
 }
 
 #[derive(Debug)]
@@ -80,11 +101,12 @@ impl Bucket {
 
     fn clear(&mut self) {
         self.entries.clear();
-        // Gives back the memory of a burst, unless the next burst will probably need it.
-        if self.entries.capacity() > 16 * SWEPT_ABOVE {
+        if self.entries.capacity() > KEPT_CAPACITY_MAX {
             self.entries = Vec::new();
         }
-        (self.live, self.earliest) = (0, Mono(u64::MAX));
+
+        self.live = 0;
+        self.earliest = Mono(u64::MAX);
     }
 }
 
@@ -119,13 +141,16 @@ impl Timers {
     /// Sets a timer and returns its time. A time in the past is moved forward, so that it fires in the next step.
     pub(crate) fn insert(&mut self, at: Mono, timer: Timer) -> Mono {
         let at = at.max(Mono(self.past.0.saturating_add(1)));
-        let (level, index) = self.bucket_of(at);
-        let bucket = &mut self.buckets[level * BUCKETS + index];
-        self.is_crowded |= bucket.entries.len() == bucket.entries.capacity() && bucket.is_mostly_cancelled();
+        let id = self.bucket_of(at);
+        let bucket = &mut self.buckets[id.flat_index()];
+
+        let must_grow = bucket.entries.len() == bucket.entries.capacity();
+        self.is_crowded |= must_grow && bucket.is_mostly_cancelled();
+
         bucket.entries.push(TimerEntry { at, timer });
         bucket.live += 1;
         bucket.earliest = bucket.earliest.min(at);
-        self.occupied[level] |= 1 << index;
+        self.occupied[id.level] |= 1 << id.index;
         at
     }
 
@@ -139,6 +164,7 @@ impl Timers {
     #[cold]
     pub(crate) fn sweep(&mut self, is_live: impl Fn(Mono, Timer) -> bool) {
         self.is_crowded = false;
+
         for (number, bucket) in self.buckets.iter_mut().enumerate().filter(|(_, bucket)| bucket.is_mostly_cancelled()) {
             bucket.sweep(&is_live);
             bucket.entries.shrink_to(SWEPT_ABOVE.max(2 * bucket.live));
@@ -153,12 +179,13 @@ impl Timers {
         if at <= self.past {
             return;
         }
-        let (level, index) = self.bucket_of(at);
-        let bucket = &mut self.buckets[level * BUCKETS + index];
+
+        let id = self.bucket_of(at);
+        let bucket = &mut self.buckets[id.flat_index()];
         bucket.live = bucket.live.saturating_sub(1);
         if bucket.live == 0 {
             bucket.clear();
-            self.occupied[level] &= !(1 << index);
+            self.occupied[id.level] &= !(1 << id.index);
         }
     }
 
@@ -167,6 +194,7 @@ impl Timers {
         if self.due.is_empty() && now > self.past {
             self.advance(now, &is_live);
         }
+
         while let Some(TimerEntry { at, timer }) = self.due.pop_front() {
             if is_live(at, timer) {
                 return Some((at, timer));
@@ -181,76 +209,99 @@ impl Timers {
         if !self.due.is_empty() {
             return Some(self.past);
         }
-        self.first().map(|(level, index)| self.buckets[level * BUCKETS + index].earliest)
+        self.first().map(|id| self.buckets[id.flat_index()].earliest)
     }
 
-    /// Returns the level and index of the bucket for a future time.
-    fn bucket_of(&self, at: Mono) -> (usize, usize) {
-        let (tick, past) = (at.0 >> TICK_BITS, self.past.0 >> TICK_BITS);
+    /// Returns the bucket for a future time.
+    fn bucket_of(&self, at: Mono) -> BucketId {
+        debug_assert!(at >= self.past, "the wheel has no bucket for the past");
+        let tick = at.0 >> TICK_BITS;
+        let past_tick = self.past.0 >> TICK_BITS;
+
         // The highest 6-bit digit in which the two ticks differ gives the level.
-        let level = match tick ^ past {
+        let level = match tick ^ past_tick {
             0..0x40 => 0,
             0x40..0x1000 => 1,
             0x1000..0x4_0000 => 2,
-            _ => return (LEVELS, 0),
+            _ => return BucketId::OVERFLOW,
         };
-        (level, (tick >> (LEVEL_BITS * level as u32)) as usize % BUCKETS)
+
+        let index = (tick >> (LEVEL_BITS * level as u32)) as usize % BUCKETS;
+        BucketId { level, index }
     }
 
     /// The first bucket in time that is not empty. All of a lower level comes before all of a higher one.
-    fn first(&self) -> Option<(usize, usize)> {
+    fn first(&self) -> Option<BucketId> {
         let level = self.occupied.iter().position(|bits| *bits != 0)?;
-        Some((level, self.occupied[level].trailing_zeros() as usize))
+        Some(BucketId { level, index: self.occupied[level].trailing_zeros() as usize })
     }
 
-    /// Returns the first and the last microsecond of a bucket. `>> n << n` rounds down to a multiple of 2^n.
-    fn span(&self, level: usize, index: usize) -> (Mono, Mono) {
-        let width = TICK_BITS + LEVEL_BITS * level as u32;
-        let begins = if level == LEVELS {
+    /// Returns the first and the last microsecond of a bucket.
+    fn span(&self, id: BucketId) -> (Mono, Mono) {
+        let width_bits = TICK_BITS + LEVEL_BITS * id.level as u32;
+        let begins = if id.level == LEVELS {
             // The timers beyond all levels cascade when their first one is near.
-            self.buckets[LEVELS * BUCKETS].earliest.0 >> width << width
+            clear_low_bits(self.buckets[BucketId::OVERFLOW.flat_index()].earliest.0, width_bits)
         } else {
-            let level_begins = self.past.0 >> (width + LEVEL_BITS) << (width + LEVEL_BITS);
-            level_begins + ((index as u64) << width)
+            let level_begins = clear_low_bits(self.past.0, width_bits + LEVEL_BITS);
+            level_begins + ((id.index as u64) << width_bits)
         };
-        (Mono(begins), Mono(begins | ((1 << width) - 1)))
+
+        let ends = begins | ((1 << width_bits) - 1);
+        (Mono(begins), Mono(ends))
     }
 
     /// Advances to `now`: due timers are queued, and buckets that have begun cascade to lower levels.
     fn advance(&mut self, now: Mono, is_live: &impl Fn(Mono, Timer) -> bool) {
-        while let Some((level, index)) = self.first() {
-            let (begins, ends) = self.span(level, index);
-            let bucket = &mut self.buckets[level * BUCKETS + index];
-            if begins > now || (level == 0 && bucket.earliest > now) {
+        while let Some(id) = self.first() {
+            let (begins, ends) = self.span(id);
+            let bucket = &mut self.buckets[id.flat_index()];
+            if begins > now || (id.level == 0 && bucket.earliest > now) {
                 break;
             }
+
+            // Take the live entries, and leave the allocation of `scratch` in the bucket.
+            debug_assert!(self.scratch.is_empty(), "a timer in the scratch buffer would be lost");
             bucket.sweep(is_live);
-            // Move the entries to `scratch`, and leave its empty allocation in the bucket.
-            std::mem::swap(&mut self.scratch, &mut bucket.entries);
+            let entries = std::mem::replace(&mut bucket.entries, std::mem::take(&mut self.scratch));
             bucket.clear();
-            self.occupied[level] &= !(1 << index);
+            self.occupied[id.level] &= !(1 << id.index);
+
             // Everything before this bucket is done, and on the lowest level everything up to now.
-            let reached = if level == 0 { ends.min(now) } else { begins };
+            let reached = if id.level == 0 { ends.min(now) } else { begins };
             self.past = self.past.max(reached);
-            let mut scratch = std::mem::take(&mut self.scratch);
-            // Usually they are sorted: timers with the same timeout were set in this order.
-            if !scratch.is_sorted_by_key(|entry| entry.at) {
-                scratch.sort_by_key(|entry| entry.at);
-            }
-            for entry in scratch.drain(..) {
-                if entry.at <= now {
-                    self.due.push_back(entry);
-                } else {
-                    self.insert(entry.at, entry.timer);
-                }
-            }
-            // Gives back the memory of a burst.
-            if scratch.capacity() <= 16 * SWEPT_ABOVE {
-                self.scratch = scratch;
-            }
+            self.cascade(now, entries);
         }
+
         self.past = self.past.max(now);
     }
+
+    /// Queues those of a bucket's entries that are due, and sets the others again.
+    #[inline]
+    fn cascade(&mut self, now: Mono, mut entries: Vec<TimerEntry>) {
+        // Usually they are sorted: timers with the same timeout were set in this order.
+        if !entries.is_sorted_by_key(|entry| entry.at) {
+            entries.sort_by_key(|entry| entry.at);
+        }
+
+        for entry in entries.drain(..) {
+            if entry.at <= now {
+                self.due.push_back(entry);
+            } else {
+                self.insert(entry.at, entry.timer);
+            }
+        }
+
+        if entries.capacity() <= KEPT_CAPACITY_MAX {
+            self.scratch = entries;
+        }
+    }
+}
+
+/// Rounds down to a multiple of 2^`bits`.
+#[inline]
+fn clear_low_bits(value: u64, bits: u32) -> u64 {
+    value >> bits << bits
 }
 
 #[cfg(test)]

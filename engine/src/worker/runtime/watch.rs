@@ -41,11 +41,12 @@ impl PriorState {
 }
 
 impl Context<'_> {
-    /// Emits the event for a client's lookup of a key.
+    /// Emits the event for a client's lookup of a key. `found` is the size of the value, or why there is none.
     pub(crate) fn emit_fetch(&mut self, ticket: Ticket, key: &Key, found: Result<usize, MissReason>) {
         if self.shared.watched().has(WatchKinds::FETCHERS) {
             let class = found.map_or(0, |size| class(key, size));
-            let (connection, key) = (ticket.connection, key.to_bytes());
+            let connection = ticket.connection;
+            let key = key.to_bytes();
             self.effects.push(Effect::Event(Event::Fetched { connection, key, found, class }));
         }
     }
@@ -65,10 +66,12 @@ impl Context<'_> {
         if watched == WatchKinds::NONE || !kinds.iter().any(|kind| watched.has(*kind)) {
             return PriorState::Unknown;
         }
-        let replicas = self.topology.layout().map_or(&[][..], |layout| layout.replicas(key.partition()));
+
+        let replicas = self.current_replicas(key.partition());
         if self.topology.me().is_none_or(|me| !replicas.contains(&me)) {
             return PriorState::Unknown;
         }
+
         match self.shared.store.listing(self.cluster_time(), key) {
             Ok(listing) => PriorState::Held(Box::new(listing)),
             Err(why) => PriorState::Missing(why),
@@ -80,6 +83,7 @@ impl Context<'_> {
         if !self.shared.watched().has(WatchKinds::EVICTIONS) {
             return;
         }
+
         let evictions = self.shared.store.take_evictions();
         let now = self.cluster_time();
         self.effects.extend(evictions.items.into_iter().map(|item| {
@@ -92,6 +96,7 @@ impl Context<'_> {
                 key: item.key,
             })
         }));
+
         if evictions.missed > 0 {
             self.effects.push(Effect::Event(Event::EvictionsMissed(evictions.missed)));
         }
@@ -112,13 +117,15 @@ impl Context<'_> {
         (size, ttl_s): (usize, u32),
     ) {
         if self.shared.watched().has(WatchKinds::MUTATIONS) {
-            let (connection, class) = (ticket.connection, class(key, size));
+            let connection = ticket.connection;
+            let class = class(key, size);
             let key = key.to_bytes();
             self.effects.push(Effect::Event(Event::Stored { connection, key, status, verb, ttl_s, class, size }));
         }
     }
 }
 
+/// The size class of an item whose value has `size` bytes.
 pub(crate) fn class(key: &Key, size: usize) -> u32 {
     class_of(item_size(key.len(), size))
 }
