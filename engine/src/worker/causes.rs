@@ -28,24 +28,21 @@ pub type Causes = SmallVec<[Cause; 2]>;
 impl Worker {
     /// Returns the requests that wait for the call `id`. Empty if none does any more, or for background work.
     pub fn causes(&self, id: RequestId) -> Causes {
-        let commands = &self.dispatcher.commands;
-        let found = match self.calls.purpose(id) {
-            Some(Purpose::Read(read_ids)) => {
-                return read_ids.iter().filter_map(|read_id| self.cause_of_gather(read_id.gather)).collect();
+        let reads = &self.dispatcher.commands.reads;
+        let Some(purpose) = self.calls.purpose(id) else { return Causes::new() };
+
+        match purpose {
+            Purpose::Read(read_ids) => {
+                read_ids.iter().filter_map(|read_id| self.cause_of_gather(read_id.gather)).collect()
             }
-            Some(Purpose::GetBatch(op)) => return commands.reads.batch_tickets(*op).map(Cause::Client).collect(),
-            Some(Purpose::Compare(op, _)) => commands.reads.compared_for(*op).map(Cause::Client),
-            Some(Purpose::Write(attempt)) => self.cause_of_write(*attempt),
-            Some(Purpose::Replicate(op) | Purpose::Touch(op) | Purpose::Lookup(op, _)) => {
-                match commands.writes.leader.origin(*op) {
-                    Some(WriteOrigin::Remote(link, request)) => Some(Cause::Peer(link, request)),
-                    Some(WriteOrigin::Local(attempt)) => self.cause_of_write(attempt),
-                    None => None,
-                }
+            Purpose::GetBatch(op) => reads.batch_tickets(*op).map(Cause::Client).collect(),
+            Purpose::Compare(op, _) => Causes::from_iter(reads.compared_for(*op).map(Cause::Client)),
+            Purpose::Write(attempt) => Causes::from_iter(self.cause_of_write(*attempt)),
+            Purpose::Replicate(op) | Purpose::Touch(op) | Purpose::Lookup(op, _) => {
+                Causes::from_iter(self.cause_of_leader_write(*op))
             }
-            _ => None,
-        };
-        found.into_iter().collect()
+            _ => Causes::new(),
+        }
     }
 
     /// Whether the call `id` still waits for its reply.
@@ -53,11 +50,18 @@ impl Worker {
         self.calls.purpose(id).is_some()
     }
 
+    fn cause_of_leader_write(&self, id: OpId) -> Option<Cause> {
+        match self.dispatcher.commands.writes.leader.origin(id)? {
+            WriteOrigin::Remote(link, request) => Some(Cause::Peer(link, request)),
+            WriteOrigin::Local(attempt) => self.cause_of_write(attempt),
+        }
+    }
+
     fn cause_of_write(&self, attempt: WriteAttempt) -> Option<Cause> {
-        let who = &self.dispatcher.commands.writes.writes.get(attempt.write)?.parent.requester;
-        match who {
+        let write = self.dispatcher.commands.writes.writes.get(attempt.write)?;
+        match &write.parent.requester {
             Requester::Gather(read_id) | Requester::Read(read_id) => self.cause_of_gather(read_id.gather),
-            _ => who.ticket().map(Cause::Client),
+            requester => requester.ticket().map(Cause::Client),
         }
     }
 

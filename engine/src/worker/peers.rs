@@ -1,6 +1,6 @@
 //! A worker's entry points for requests and replies from peers, and for lost links.
 //!
-//! Messages with implausible timestamps or ballots (leaders' term numbers) are rejected before any operation sees them.
+//! Messages with implausible stamps or ballots are rejected before any operation sees them.
 
 use std::net::SocketAddr;
 
@@ -11,7 +11,6 @@ use memring_protocol::message::{
 };
 use smallvec::SmallVec;
 
-use super::runtime::calls::PeerCall;
 use super::runtime::purpose::Purpose;
 use super::write::leader::WriteOrigin;
 use super::{Worker, replica_requests};
@@ -35,11 +34,13 @@ impl Worker {
         if trace::is_on() {
             self.tracer().request(link, id, &request);
         }
+
         if !plausible::is_plausible_request(now.cluster, &request) {
             let refused = Message::Reply(id, Reply::Control(ControlReply::Refused(Refusal::Busy)));
             effects.push(Effect::Answer(link, refused));
             return;
         }
+
         self.run_step(now, effects, |dispatcher, ctx| match request {
             Request::Write(write) => dispatcher.commands.writes.leader.start(ctx, WriteOrigin::Remote(link, id), write),
             Request::Control(ControlRequest::Stats) => {
@@ -65,11 +66,13 @@ impl Worker {
         if trace::is_on() {
             self.tracer().reply(from, id, &reply);
         }
+
         self.run_step(now, effects, |dispatcher, ctx| {
-            if let Some(call) = ctx.calls.answered(ctx.mono(), from, id, Some(&reply)) {
-                let reply = plausible::is_plausible_reply(now.cluster, &reply).then_some(reply);
-                dispatcher.on_answer(ctx, call, reply);
-            }
+            let Some(call) = ctx.calls.answered(ctx.mono(), from, id, Some(&reply)) else { return };
+
+            // An implausible reply counts as lost.
+            let reply = plausible::is_plausible_reply(now.cluster, &reply).then_some(reply);
+            dispatcher.on_answer(ctx, call, reply);
         });
     }
 
@@ -80,17 +83,21 @@ impl Worker {
             UpcomingWrite::Ordered(_) => None,
         });
         let mut keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = KeyRef::each_of(sent);
+
+        // The reply to a short write has no key, but makes this node store one.
         keys.extend(writes.iter().filter_map(|write| match write {
             UpcomingWrite::Key(_) => None,
             UpcomingWrite::Ordered(id) => self.key_of_write(*id),
         }));
+
         self.prefetch(&keys);
     }
 
     /// Returns the key of the write that waits for the reply to the call `id`.
     fn key_of_write(&self, id: RequestId) -> Option<KeyRef<'_>> {
         let Purpose::Write(attempt) = self.calls.purpose(id)? else { return None };
-        Some((&self.dispatcher.commands.writes.writes.get(attempt.write)?.key).into())
+        let write = self.dispatcher.commands.writes.writes.get(attempt.write)?;
+        Some(KeyRef::from(&write.key))
     }
 
     /// Records that part of a large request was sent to `from`, or part of a large reply was received from it.
@@ -125,12 +132,15 @@ impl Worker {
                 if trace::is_on() {
                     Tracer::new(ctx.shared.settings(), Some(ctx.worker)).acknowledgement(from, id, ack);
                 }
+
                 let Some(call) = ctx.calls.answered(ctx.mono(), from, id, None) else { continue };
-                match (call, plausible::is_plausible_acknowledgement(now.cluster, ack)) {
-                    (PeerCall { purpose: Purpose::Replicate(op), slot, .. }, true) => {
-                        dispatcher.commands.writes.leader.on_acknowledgement(ctx, op, slot, ack);
-                    }
-                    (call, plausible) => dispatcher.on_answer(ctx, call, plausible.then_some(Reply::Replicate(ack))),
+                if !plausible::is_plausible_acknowledgement(now.cluster, ack) {
+                    dispatcher.on_answer(ctx, call, None);
+                } else if let Purpose::Replicate(op) = call.purpose {
+                    // The usual case goes straight to its write, without building a `Reply`.
+                    dispatcher.commands.writes.leader.on_acknowledgement(ctx, op, call.slot, ack);
+                } else {
+                    dispatcher.on_answer(ctx, call, Some(Reply::Replicate(ack)));
                 }
             }
         });

@@ -1,5 +1,6 @@
-//! Serves other nodes' requests from this node's own copies: reads, writes that a leader *replicates*, and comparisons
-//! of versions. `Refusal::Busy` is also the answer to a request that is unsupported or has implausible timestamps.
+//! Serves other nodes' requests from this node's own copies: reads, replicated writes, and comparisons of versions.
+//!
+//! `Refusal::Busy` is also the answer to a request that is unsupported or has implausible stamps.
 
 use memring_protocol::entry::{AccessInfo, Entry};
 use memring_protocol::frame::CompareRequestRef;
@@ -21,9 +22,12 @@ use crate::trace;
 
 /// Answers a request from this node's own copy.
 pub(super) fn answer(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request: Request) {
-    if let (Request::Read(read), true) = (&request, ctx.shared.store.has_disks()) {
+    if let Request::Read(read) = &request
+        && ctx.shared.store.has_disks()
+    {
         return answer_with_disks(ctx, link, id, read);
     }
+
     let answer = replica::answer(ctx.shared, ctx.topology, ctx.cluster_time(), request);
     let reply = answer.unwrap_or(Reply::Control(ControlReply::Refused(Refusal::Busy)));
     ctx.effects.push(Effect::Answer(link, Message::Reply(id, reply)));
@@ -35,26 +39,41 @@ pub(super) fn answer(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
 #[inline(never)]
 fn answer_with_disks(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request: &ReadRequest) {
     let mut results = replica::answer_read(ctx.shared, ctx.topology, ctx.cluster_time(), request);
-    results.iter_mut().filter(|result| **result == ON_DISK).for_each(|result| *result = ReadResult::Later);
+    for result in &mut results {
+        if *result == ON_DISK {
+            *result = ReadResult::Later;
+        }
+    }
     if results.iter().any(|result| *result != ReadResult::Later) {
         return ctx.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Read(results))));
     }
-    // Load as many keys as fit into one reply, and at least one. The rest stay `Later`.
-    let mut bytes = 0;
-    let fits = |key: &&Key| {
-        let before = bytes;
-        bytes += ctx.shared.store.version_on_disk(ctx.cluster_time(), key).map_or(0, |(_, len)| len);
-        before < READ_REPLY_BYTES
-    };
-    let loads_left = request.keys.iter().take_while(fits).count();
+
+    // The keys beyond these stay `Later`.
+    let loads_left = keys_in_one_reply(ctx, &request.keys);
     let options = ReadOptions { epoch: request.epoch, want: request.mode, noticed: request.is_access };
     let read_id = ctx.loads.peer_reads.last_key_value().map_or(0, |(last, _)| last + 1);
     ctx.loads.peer_reads.insert(read_id, PeerRead { link, id, options, results, loads_left });
+
     for (index, key) in request.keys[..loads_left].iter().enumerate() {
         if !ctx.load(key, Waiter::Peer { read: read_id, index }) {
             on_loaded(ctx, read_id, index, key, None);
         }
     }
+}
+
+/// Returns how many of the first keys to load for one reply. The last of them may exceed its size, so the first key
+/// always counts.
+fn keys_in_one_reply(ctx: &Context<'_>, keys: &[Key]) -> usize {
+    let mut bytes = 0;
+    for (index, key) in keys.iter().enumerate() {
+        let value_len = ctx.shared.store.version_on_disk(ctx.cluster_time(), key).map_or(0, |(_, len)| len);
+        if bytes >= READ_REPLY_BYTES {
+            return index;
+        }
+        bytes += value_len;
+    }
+
+    keys.len()
 }
 
 /// Fills in result `index` of a peer's read when its disk read ends, and replies after the last one. The value is taken
@@ -67,9 +86,12 @@ pub(super) fn on_loaded(
     from_disk: Option<&(Entry, AccessInfo)>,
 ) {
     let Some(pending) = ctx.loads.peer_reads.get_mut(&read_id) else { return };
+    debug_assert!(pending.loads_left > 0, "each load of a peer's read ends once");
+
     let result = replica::read_key(ctx.shared, ctx.topology, ctx.now.cluster, pending.options, key);
     pending.results[index] = replica::or_from_disk(result, from_disk);
     pending.loads_left -= 1;
+
     if pending.loads_left == 0
         && let Some(PeerRead { link, id, results, .. }) = ctx.loads.peer_reads.remove(&read_id)
     {
@@ -90,6 +112,7 @@ impl Worker {
         if trace::is_on() {
             self.tracer().keyed(link, id, "replicate", [replicate.key.as_bytes()].into_iter());
         }
+
         let before = effects.len();
         let acknowledgement = if is_plausible_replicate(now.cluster, replicate) {
             let view = self.topology.get_or_insert_with(|| self.shared.follow_topology());
@@ -98,6 +121,7 @@ impl Worker {
             Acknowledgement::Refused(Refusal::Busy)
         };
         effects.push(Effect::Acknowledge(link, id, acknowledgement));
+
         if trace::is_on() {
             self.tracer().effects(&effects[before..]);
         }
@@ -120,6 +144,7 @@ impl Worker {
         let reply =
             compare_versions(&self.shared, view.load(), now.cluster, epoch, is_access, since, compare.versions());
         effects.push(Effect::Answer(link, Message::Reply(id, reply)));
+
         if trace::is_on() {
             self.tracer().effects(&effects[effects.len() - 1..]);
         }
