@@ -94,7 +94,7 @@ mutant reads_one_short sim engine/src/worker/read/gather.rs \
 mutant entries_not_fenced sim engine/src/store/shard/write.rs \
   'return ApplyOutcome::Fenced(promised);' \
   'let _ = promised;'
-mutant outbid_looks_go_on rules/a_deposed_leader_that_has_to_look engine/src/worker/write/leader.rs \
+mutant outbid_looks_go_on rules/a_deposed_leader_that_has_to_look engine/src/worker/write/lookup.rs \
   'Some(ReadResult::Refused(Refusal::Fenced(later))) if later > ballot => {' \
   'Some(ReadResult::Refused(Refusal::Fenced(later))) if later < ballot => {'
 mutant confirmations_not_fenced rules/a_deposed_leader engine/src/replica/mod.rs \
@@ -104,11 +104,11 @@ mutant own_deposition_ignored sim engine/src/worker/write/apply.rs \
   'if held.promised() != term.ballot {' \
   'if held.promised() < term.ballot {'
 mutant unchanged_not_confirmed sim engine/src/worker/write/replication.rs \
-  'let (entry, newest_at) = newest.unzip();' \
-  'let (entry, newest_at) = newest.unzip(); let me = ctx.topology.me().expect("a home"); let mut alone = Quorum::for_writes(&[me], None, 1); alone.yes(me, true); let quorum = alone;'
+  'Replication::new(quorum, Some(ballot), outcome, Payload::Unchanged(newest))' \
+  'Replication::new(Quorum::for_writes(&[ctx.topology.me().expect("a member")], None, 1), Some(ballot), outcome, Payload::Unchanged(newest))'
 
 # A new term that does not look.
-mutant never_looks rules/a_new_leader engine/src/worker/write/apply.rs \
+mutant never_looks rules/a_new_leader engine/src/worker/write/certainty.rs \
   '(term.digests_match || version.ballot == term.ballot)' \
   '(version.ballot <= term.ballot)'
 mutant always_whole sim engine/src/worker/write/takeover.rs \
@@ -119,7 +119,7 @@ mutant looks_without_promise rules/a_replica_that_is_looked_at engine/src/replic
   'let _ = ballot;'
 
 # A leader that takes "evicted here" for "does not exist".
-mutant evicted_is_absent evictions/a_quorum_read_finds engine/src/worker/write/apply.rs \
+mutant evicted_is_absent evictions/a_quorum_read_finds engine/src/worker/write/certainty.rs \
   'held.eviction_mark() == EvictionMark::NONE ||' \
   'true ||'
 mutant not_found_without_tombstone evictions/a_write_finds engine/src/worker/write/apply.rs \
@@ -170,7 +170,7 @@ mutant isolated_copy_hides_its_rebuild planned_stops/an_isolated_replica engine/
 mutant witnessed_version_ignored cold_replicas/an_outdated_value engine/src/cluster/lookup.rs \
   'if with_value < own.version.max(self.witnessed) {' \
   'if with_value < own.version.max(self.witnessed) && false {'
-mutant leader_trusts_its_witness_record cold_replicas/writes_that_need engine/src/worker/write/apply.rs \
+mutant leader_trusts_its_witness_record cold_replicas/writes_that_need engine/src/worker/write/certainty.rs \
   ' && !held.is_witness(),' \
   ','
 mutant evicted_witness_leaves_no_mark cold_replicas/an_outdated_value engine/src/store/shard/eviction/valueless.rs \
@@ -183,8 +183,8 @@ mutant popularity_not_reported evictions/what_is_read engine/src/control/popular
   '.filter(|_| !popular.is_empty())' \
   '.filter(|_| popular.is_empty())'
 mutant writes_in_flight_ignored evictions/an_append engine/src/cluster/lookup.rs \
-  '(leader_is_witness || own.was_idle)' \
-  '(true || own.was_idle)'
+  'if !leader_vouches && !own.was_idle {' \
+  'if false {'
 
 # Recovering homes that count.
 mutant recovering_acknowledges rules/a_recovering_replica_acknowledges engine/src/replica/mod.rs \
@@ -197,8 +197,8 @@ mutant recovering_reads rules/a_recovering_replica_does_not engine/src/replica/m
   'if !shared.counts_in_quorum(topology, key.partition()) {' \
   'if false {'
 mutant recovering_orders rules/a_recovering_replica_orders engine/src/worker/write/leader.rs \
-  '} else if !ctx.shared.counts_in_quorum(ctx.topology, request.key.partition()) {' \
-  '} else if false {' \
+  'if !ctx.shared.counts_in_quorum(ctx.topology, request.key.partition()) {' \
+  'if false {' \
   'if !ctx.shared.counts_in_quorum(ctx.topology, partition) {' \
   'if false {'
 mutant recovery_from_one_source one_dead_and_one_restarting engine/src/control/copies.rs \
@@ -230,7 +230,7 @@ mutant all_holders_send repair/copies_that_differ engine/src/replica/anti_entrop
   'if false && !is_made_here && others.iter().any(|other| authors.contains(&Some(*other))) {'
 mutant missed_is_not_offered repair/an_entry_older engine/src/worker/write/replay.rs \
   'Some(slot) if Some(slot) != ctx.topology.me() => self.send_missed(ctx, missed, entry, slot, promised),' \
-  'Some(slot) if Some(slot) != ctx.topology.me() => { let _ = entry; self.confirm(missed) }'
+  'Some(slot) if Some(slot) != ctx.topology.me() => { let _ = entry; self.request_read_repair(missed) }'
 mutant fenced_is_not_offered repair/an_entry_older engine/src/worker/write/replay.rs \
   'Some(entry) if entry.version == missed.version => self.offer(ctx, missed, entry, ballot),' \
   'Some(entry) if entry.version == missed.version && ballot.holder().is_none() => self.offer(ctx, missed, entry, ballot),'
@@ -254,7 +254,7 @@ mutant lease_not_marked rules/of_many_readers engine/src/cluster/mutation.rs \
   'let marks = item.marks;'
 mutant lease_answered_at_once leases engine/src/worker/write/replication.rs \
   'let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));' \
-  'let me = ctx.topology.me().expect("a home"); let mut alone = Quorum::for_writes(&[me], None, 1); alone.yes(me, true); let quorum = if matches!(outcome, MutationOutcome::Item(_)) { alone } else { quorum }; let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));'
+  'let me = ctx.topology.me().expect("a home"); let mut alone = Quorum::for_writes(&[me], None, 1); alone.yes(me); let quorum = if matches!(outcome, MutationOutcome::Item(_)) { alone } else { quorum }; let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));'
 mutant stale_lost_on_copy leases engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
   'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::ItemMarks::STALE); } let entry = &entry; let applied = match replicate.resend {'
@@ -274,8 +274,8 @@ mutant loser_waits_for_itself leases engine/src/worker/write/operation.rs \
   'if fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>' \
   'if false && fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>'
 mutant deposed_lease_not_in_doubt leases engine/src/worker/write/replication.rs \
-  '*changed, new_leader, quorum)' \
-  '*changed && !matches!(outcome, MutationOutcome::Item(_)), new_leader, quorum)'
+  'if matches!(self.payload, Payload::Unchanged(_)) =>' \
+  'if matches!(self.payload, Payload::Unchanged(_)) || matches!(self.outcome, MutationOutcome::Item(_)) =>'
 mutant invalidation_tried_again leases engine/src/cluster/mutation.rs \
   'Mutation::Remove(remove) => *remove == RemoveMutation::default(),' \
   'Mutation::Remove(_) => true,'
@@ -385,7 +385,7 @@ mutant disk_hints_not_read hint_disk/a_holder_that_was_stopped engine/src/cluste
 # A hint is no copy, and who has another ring config has no say.
 mutant hints_count_as_copies rules/a_hint engine/src/worker/write/replication.rs \
   'ctx.shared.repair.keep_hint(from, &write.request.key, version);' \
-  'ctx.shared.repair.keep_hint(from, &write.request.key, version); replication.quorum.yes(from, true);'
+  'ctx.shared.repair.keep_hint(from, &write.request.key, version); replication.quorum.yes(from);'
 
 mutant shares_change_at_once a_node_that_comes_back_with_another_weight engine/src/cluster/ring/change.rs \
   'member.standing = MemberStatus::Changing(share.clone());' \
@@ -465,12 +465,12 @@ mutant replica_confirms_any_version sim engine/src/replica/compare.rs \
   'is_access) == *version;' \
   'is_access).is_some() == version.is_some();'
 mutant restore_not_in_flight evictions/what_a_write_did_not_find_does_not_return_with_copies engine/src/worker/write/apply.rs \
-  'if entry.is_some() {' \
-  'if entry.is_some() { shared.roles.end_change(partition);'
+  'let newest_at = self.ctx.shared.clock.latest();' \
+  'self.ctx.shared.roles.end_change(self.request.key.partition()); let newest_at = self.ctx.shared.clock.latest();'
 
 mutant short_write_not_checked short_writes/a_late_version_does_not_count_after_a_new engine/src/worker/write/short.rs \
-  'let (fence, entry) = (Some(version.ballot),' \
-  'let (fence, entry) = (None,'
+  'fence: Some(version.ballot),' \
+  'fence: None,'
 
 mutant short_write_ignores_lookup short_writes/a_late_version_does_not_count_after_the_leader_has_looked engine/src/replica/mod.rs \
   'shared.roles.note_consultation(key.partition());' \

@@ -1,13 +1,11 @@
 //! A leader's quorum lookup of one key: collects what the other replicas hold, and decides what that proves.
 //!
-//! Replicas evict, so a missing key does not prove that it was never written. A replica's *eviction mark* covers all
-//! versions that it has evicted or flushed from the partition. The replica is a *witness* for a version if it cannot
-//! have stored a newer one: it holds that version or an older one, or it lacks the key and its mark does not cover the
-//! version. Every acknowledged write was stored on a majority. So if the witnesses overlap every majority, no newer
-//! write was acknowledged.
+//! Replicas evict, so a missing key does not prove that it was never written. A version is *proven* if its
+//! [vouchers](super::voucher) overlap every majority: every acknowledged write was stored on a majority, so none is
+//! newer then. A replica vouches for a version if it holds that version or an older one, or if it lacks the key and its
+//! [`EvictionMark`], which includes its flushes, does not cover the version.
 //!
-//! A replica with a *witness record* holds a version without its value. That version is of use only if another replica
-//! has the value.
+//! The version of a witness record is of use only if another replica has the value.
 
 use memring_protocol::entry::Entry;
 use memring_protocol::version::{EvictionMark, Slot, Version};
@@ -41,6 +39,7 @@ pub struct QuorumLookup {
     marks: SmallVec<[EvictionMark; 4]>,
     /// The replicas that have refused, or will not answer.
     failed: Slots,
+    /// The newest entry that another replica holds.
     newest: Option<Entry>,
     /// The newest version of which another replica has a witness record.
     witnessed: Option<Version>,
@@ -50,7 +49,8 @@ impl QuorumLookup {
     /// Starts a lookup in which only the leader has answered.
     pub fn new(replicas: &[Slot], leader: Slot) -> Self {
         let mut quorum = Quorum::for_promises(replicas, None);
-        quorum.yes(leader, true);
+        quorum.yes(leader);
+
         Self {
             quorum,
             pending: replicas.iter().copied().filter(|slot| *slot != leader).collect(),
@@ -64,9 +64,8 @@ impl QuorumLookup {
 
     /// Records that a replica holds this entry.
     pub fn on_found(&mut self, from: Slot, entry: Entry) {
-        if self.count_answer(from, EvictionMark::NONE)
-            && self.newest.as_ref().is_none_or(|newest| newest.version < entry.version)
-        {
+        let is_first = self.count_answer(from, EvictionMark::NONE);
+        if is_first && self.newest.as_ref().is_none_or(|newest| newest.version < entry.version) {
             self.newest = Some(entry);
         }
     }
@@ -124,30 +123,43 @@ impl QuorumLookup {
     /// Whether no acknowledged write is newer than the newest entry found, the leader's own included. If none was
     /// found: whether no write was acknowledged at all.
     pub fn proves_newest(&self, own: LeaderCopy) -> bool {
-        let with_value = own.version.filter(|_| !own.is_witness).max(self.newest.as_ref().map(|entry| entry.version));
+        // A witness record above all values shows that they are outdated.
+        let own_with_value = if own.is_witness { None } else { own.version };
+        let with_value = own_with_value.max(self.newest.as_ref().map(|entry| entry.version));
         if with_value < own.version.max(self.witnessed) {
             return false;
         }
+
         let newest = with_value.unwrap_or_default();
-        let is_witness = |mark: EvictionMark| !mark.covers(newest);
-        let leader_is_witness = own.version.is_some() || is_witness(own.eviction_mark);
-        let others = self.marks.iter().filter(|mark| is_witness(**mark)).count();
-        // If the leader is no witness, it may have evicted a newer write that is still on its way to the others.
-        others + usize::from(leader_is_witness) >= self.vouchers_needed && (leader_is_witness || own.was_idle)
-    }
+        let vouches = |mark: EvictionMark| !mark.covers(newest);
+        let leader_vouches = own.version.is_some() || vouches(own.eviction_mark);
 
-    fn count_answer(&mut self, from: Slot, mark: EvictionMark) -> bool {
-        let is_first = self.take_pending(from);
-        if is_first {
-            self.quorum.yes(from, true);
-            self.marks.push(mark);
+        // The leader may have evicted a newer write that is still on its way to the others.
+        if !leader_vouches && !own.was_idle {
+            return false;
         }
-        is_first
+
+        let other_vouchers = self.marks.iter().filter(|mark| vouches(**mark)).count();
+        other_vouchers + usize::from(leader_vouches) >= self.vouchers_needed
     }
 
+    /// Counts a replica's first answer. Returns false for any later one.
+    fn count_answer(&mut self, from: Slot, mark: EvictionMark) -> bool {
+        if !self.take_pending(from) {
+            return false;
+        }
+        debug_assert!(!self.quorum.is_held_by(from), "a replica vouches once");
+
+        self.quorum.yes(from);
+        self.marks.push(mark);
+        true
+    }
+
+    /// Stops waiting for a replica. Returns false if it was not awaited.
     fn take_pending(&mut self, from: Slot) -> bool {
-        let index = self.pending.iter().position(|slot| *slot == from);
-        index.map(|index| self.pending.swap_remove(index)).is_some()
+        let Some(index) = self.pending.iter().position(|slot| *slot == from) else { return false };
+        self.pending.swap_remove(index);
+        true
     }
 }
 

@@ -2,9 +2,9 @@
 //!
 //! Above level one a write needs a majority of the replicas, even if its level is a lower number. Otherwise a new
 //! leader, which queries only a majority, could overwrite an acknowledged write without seeing it. A new leader
-//! likewise needs a majority to *promise* that they refuse earlier leaders. While a member *moves* (joins, leaves or
-//! changes its share), votes are needed in the current *and* in the next replica set (joint consensus: Ongaro,
-//! "Consensus: Bridging Theory and Practice", 2014, section 4.3).
+//! likewise needs the promises of a majority. While a member moves (joins, leaves or changes its share), votes are
+//! needed in the current *and* in the next replica set (joint consensus: Ongaro, "Consensus: Bridging Theory and
+//! Practice", 2014, section 4.3).
 
 use memring_protocol::level::majority;
 use memring_protocol::message::COPIES_ALL;
@@ -45,18 +45,21 @@ impl ReplicaSet {
         Self { replicas: Slots::from_slice(replicas), needed, yes: 0, no: 0, held: 0 }
     }
 
+    /// The replica's bit in the masks, or 0 if it is not in this set, so that its vote changes nothing.
     fn bit(&self, slot: Slot) -> u64 {
         self.replicas.iter().position(|replica| *replica == slot).map_or(0, |index| 1 << index)
     }
 
     fn state(&self) -> QuorumState {
+        debug_assert!(self.yes & !self.held == 0, "only a replica that holds the write counts");
+
         if self.yes.count_ones() as usize >= self.needed {
-            QuorumState::Reached
-        } else if self.replicas.len() - ((self.no & !self.yes).count_ones() as usize) < self.needed {
-            QuorumState::Impossible
-        } else {
-            QuorumState::Pending
+            return QuorumState::Reached;
         }
+
+        // A yes overrides a no of the same replica.
+        let refused = (self.no & !self.yes).count_ones() as usize;
+        if self.replicas.len() - refused < self.needed { QuorumState::Impossible } else { QuorumState::Pending }
     }
 }
 
@@ -78,6 +81,7 @@ impl Quorum {
             let needed = requested(replicas).min(replicas.len()).max(majority(replicas.len()));
             Box::new(ReplicaSet::new(replicas, needed))
         });
+
         Self { current: ReplicaSet::new(current, needed), next }
     }
 
@@ -86,9 +90,15 @@ impl Quorum {
         Self::for_writes(current, next, 0)
     }
 
+    /// Records the yes vote of a replica whose copy is complete.
+    #[inline]
+    pub fn yes(&mut self, slot: Slot) {
+        self.yes_if_synced(slot, true);
+    }
+
     /// Records a yes vote. If the replica's copy is not `synced` (complete), the vote counts only in the next set: the
     /// replica may have lost a promise or an entry that others have counted in the current one.
-    pub fn yes(&mut self, slot: Slot, synced: bool) {
+    pub fn yes_if_synced(&mut self, slot: Slot, synced: bool) {
         let bit = self.current.bit(slot);
         self.current.held |= bit;
         if synced {
@@ -96,6 +106,7 @@ impl Quorum {
         } else {
             self.current.no |= bit;
         }
+
         if let Some(next) = &mut self.next {
             let bit = next.bit(slot);
             next.yes |= bit;
@@ -180,8 +191,8 @@ mod tests {
         for pair in answers.as_bytes().chunks(2) {
             let slot = Slot::new(u16::from(pair[0] - b'0')).unwrap();
             match pair[1] {
-                b'+' => quorum.yes(slot, true),
-                b'~' => quorum.yes(slot, false),
+                b'+' => quorum.yes(slot),
+                b'~' => quorum.yes_if_synced(slot, false),
                 _ => quorum.no(slot),
             }
         }

@@ -1,7 +1,7 @@
 //! Routes replies, timers and disk reads to a worker's operations, and their results to those that wait for them.
 //!
 //! An operation never calls the one that waits for it. It queues its result, and the dispatcher passes that on before
-//! the worker takes its next input. `Mutation::Confirm` has a key's leader bring the replicas to the newest version.
+//! the worker takes its next input.
 
 use std::time::Duration;
 
@@ -16,13 +16,13 @@ use super::read::READ_TIMEOUT;
 use super::replica_requests;
 use super::runtime::calls::PeerCall;
 use super::runtime::context::Context;
-use super::runtime::loads::Waiter;
+use super::runtime::loads::{PendingLoad, Waiter};
 use super::runtime::ops::OpId;
 use super::runtime::purpose::{Purpose, WriteAttempt};
 use super::runtime::timers::Timer;
 use super::write::leader::WriteOrigin;
 use super::write::replay::Replays;
-use super::write::{WriteResult, WriteTarget};
+use super::write::{Delivery, WriteTarget};
 use crate::effect::Effect;
 use crate::store::{DiskRead, LoadOutcome};
 
@@ -42,10 +42,11 @@ impl Dispatcher {
     /// Passes queued results on until no operation can make progress without a new input.
     pub(super) fn drain_results(&mut self, ctx: &mut Context<'_>) {
         let Self { commands, replays } = self;
+
         loop {
             if let Some((write, end)) = commands.writes.ended.pop_front() {
                 match &write.parent.requester {
-                    Requester::Replay(missed) => replays.on_repaired(ctx, missed, matches!(end, WriteResult::Done(_))),
+                    Requester::Replay(missed) => replays.on_read_repair_ended(ctx, missed, &end),
                     _ => commands.end_write(ctx, write, end),
                 }
             } else if commands.writes.take_local_reply(ctx) {
@@ -53,9 +54,10 @@ impl Dispatcher {
             } else if let Some((key, call, found)) = commands.reads.ended.pop_front() {
                 commands.end_meta_read(ctx, key, call, found);
             } else if let Some(disputed) = commands.reads.disputed.pop_front() {
-                let (requester, deadline) = (Requester::Read(disputed.read_id), Some(disputed.deadline));
-                commands.start_write(ctx, disputed.target, Mutation::Confirm, requester, deadline);
-            } else if let Some(missed) = replays.to_repair.pop_front() {
+                // A read repair has the key's leader bring the replicas to the newest version.
+                let requester = Requester::Read(disputed.read_id);
+                commands.start_write(ctx, disputed.target, Mutation::Confirm, requester, Some(disputed.deadline));
+            } else if let Some(missed) = replays.read_repairs.pop_front() {
                 let target = WriteTarget { is_background: true, ..WriteTarget::of(missed.key.clone()) };
                 commands.start_write(ctx, target, Mutation::Confirm, Requester::Replay(Box::new(missed)), None);
             } else if commands.reads.are_queries_due() {
@@ -65,6 +67,7 @@ impl Dispatcher {
                 break;
             }
         }
+
         if ctx.timers.is_crowded() {
             ctx.timers.sweep(|at, timer| commands.is_timer_live(timer, at));
         }
@@ -73,13 +76,18 @@ impl Dispatcher {
     /// Resumes the operations that wait for a disk read, whether it succeeded or not. The value goes back into memory,
     /// unless only background work wants it.
     pub(super) fn on_disk_read(&mut self, ctx: &mut Context<'_>, read: DiskRead, loaded: &LoadOutcome) {
-        let Some((key, waiters)) = ctx.loads.end(read) else { return };
+        let Some(PendingLoad { key, waiters }) = ctx.loads.end(read) else { return };
+
         if let LoadOutcome::Value(value) = loaded
             && waiters.iter().all(|waiter| self.is_background(ctx, waiter))
             && let Some(found) = ctx.shared.store.entry_from_disk(ctx.cluster_time(), &key, read, value)
         {
-            return waiters.into_iter().for_each(|waiter| self.resume(ctx, waiter, &key, Some(&found)));
+            for waiter in waiters {
+                self.resume(ctx, waiter, &key, Some(&found));
+            }
+            return;
         }
+
         // After a timeout, a read can use another replica. A write cannot, so it treats the item as evicted.
         let stays_on_disk = matches!(loaded, LoadOutcome::TimedOut)
             && !waiters.iter().any(|waiter| matches!(waiter, Waiter::LeaderWrite(_)));
@@ -87,6 +95,7 @@ impl Dispatcher {
             let value = if let LoadOutcome::Value(value) = loaded { Some(value) } else { None };
             ctx.shared.store.load_value(ctx.cluster_time(), &key, read, value);
         }
+
         for waiter in waiters {
             // Load again if needed: the value may have moved on disk, or a newer value may have been written there.
             if stays_on_disk || !ctx.load(&key, waiter.clone()) {
@@ -117,12 +126,14 @@ impl Dispatcher {
         }
     }
 
+    /// Fires the timers that are due, and fails the calls that will get no reply.
     pub(super) fn run_timers(&mut self, ctx: &mut Context<'_>) {
         while let Some((_, timer)) =
             ctx.timers.pop_due(ctx.now.mono, |at, timer| self.commands.is_timer_live(timer, at))
         {
             self.on_due(ctx, timer);
         }
+
         // If a peer has become silent or has failed since it was called, its calls are retried elsewhere.
         for (slot, peer) in ctx.calls.overdue(ctx.now.mono) {
             if ctx.shared.may_query(ctx.topology, slot) {
@@ -133,6 +144,7 @@ impl Dispatcher {
                 self.on_answer(ctx, call, None);
             }
         }
+
         for call in ctx.calls.expired(ctx.now.mono) {
             self.on_answer(ctx, call, None);
         }
@@ -141,6 +153,7 @@ impl Dispatcher {
     fn on_due(&mut self, ctx: &mut Context<'_>, timer: Timer) {
         let Self { commands, replays } = self;
         commands.on_timer_fired(timer);
+
         match timer {
             Timer::Gather(id) => commands.reads.on_timer(ctx, id),
             Timer::Compare(id) => commands.reads.on_compare_timer(ctx, id),
@@ -164,15 +177,21 @@ impl Dispatcher {
     /// write counts as a refusal (`Busy`).
     pub(super) fn on_answer(&mut self, ctx: &mut Context<'_>, call: PeerCall, reply: Option<Reply>) {
         let Self { commands, replays } = self;
-        let (reads, writes, from) = (&mut commands.reads, &mut commands.writes, call.slot);
+        let Commands { reads, writes, .. } = commands;
+        let from = call.slot;
+
         match (call.purpose, reply) {
             (Purpose::Read(read_ids), Some(reply)) => reads.on_reply(ctx, &read_ids, from, reply),
-            (Purpose::Read(read_ids), None) => read_ids.into_iter().for_each(|id| reads.on_lost(ctx, id, from)),
+            (Purpose::Read(read_ids), None) => {
+                for read_id in read_ids {
+                    reads.on_lost(ctx, read_id, from);
+                }
+            }
             (Purpose::Compare(op, index), reply) => reads.on_compared(ctx, op, index, reply),
             (Purpose::GetBatch(op), reply) => reads.on_batch_reply(ctx, op, reply),
             (Purpose::Lookup(op, ballot), reply) => writes.leader.on_lookup_reply(ctx, op, ballot, from, reply),
             (Purpose::Write(attempt), Some(Reply::Write(reply))) => writes.on_reply(ctx, attempt, from, reply),
-            (Purpose::Write(attempt), _) => writes.on_lost(ctx, attempt, from, true), // true: it may have arrived
+            (Purpose::Write(attempt), _) => writes.on_lost(ctx, attempt, from, Delivery::MayHaveArrived),
             (Purpose::Fetch(op), reply) => writes.on_fetched(ctx, op, reply),
             (Purpose::Replicate(op), reply) => match reply {
                 Some(Reply::Replicate(ack)) => writes.leader.on_acknowledgement(ctx, op, from, ack),
@@ -197,7 +216,9 @@ impl Dispatcher {
     pub(super) fn on_progress(&mut self, ctx: &mut Context<'_>, slot: Slot, purpose: Purpose) {
         match purpose {
             Purpose::Read(read_ids) => {
-                read_ids.into_iter().for_each(|id| self.commands.reads.on_progress(ctx, id, HEDGE_STALLED_AFTER));
+                for read_id in read_ids {
+                    self.commands.reads.on_progress(ctx, read_id, HEDGE_STALLED_AFTER);
+                }
             }
             Purpose::Write(attempt) => self.on_write_progress(ctx, attempt, slot),
             Purpose::Replicate(op) | Purpose::Lookup(op, _) => self.on_leader_progress(ctx, op),
@@ -208,30 +229,31 @@ impl Dispatcher {
         }
     }
 
+    /// Extends the coordinator's deadline, and for a read repair also that of the read.
     fn on_write_progress(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot) {
-        if let Some(parent) = self.commands.writes.on_progress(ctx, attempt, from)
-            && let Requester::Read(read_id) = parent.requester
-        {
+        let Some(parent) = self.commands.writes.on_progress(ctx, attempt, from) else { return };
+        if let Requester::Read(read_id) = parent.requester {
             self.commands.reads.on_progress(ctx, read_id, READ_TIMEOUT);
         }
     }
 
     /// Extends the leader's deadline for a large write, and notifies the coordinator, which cannot see this progress.
     fn on_leader_progress(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        match self.commands.writes.leader.on_progress(ctx, id) {
-            Some((WriteOrigin::Local(attempt), _)) => {
+        let Some(progress) = self.commands.writes.leader.on_progress(ctx, id) else { return };
+
+        match progress.origin {
+            WriteOrigin::Local(attempt) => {
                 if let Some(me) = ctx.topology.me() {
                     self.on_write_progress(ctx, attempt, me);
                 }
             }
-            // Peers of an earlier release know neither this message nor items of such a size.
-            Some((WriteOrigin::Remote(link, request), true))
-                if ctx.shared.settings().store.item_bytes_max > FRAME_BYTES_MAX =>
-            {
-                let working = Message::Reply(request, Reply::Control(ControlReply::Working));
-                ctx.effects.push(Effect::Answer(link, working));
+            WriteOrigin::Remote(link, request) => {
+                // Peers of an earlier release know neither this message nor items of such a size.
+                if progress.must_notify && ctx.shared.settings().store.item_bytes_max > FRAME_BYTES_MAX {
+                    let working = Message::Reply(request, Reply::Control(ControlReply::Working));
+                    ctx.effects.push(Effect::Answer(link, working));
+                }
             }
-            _ => {}
         }
     }
 }

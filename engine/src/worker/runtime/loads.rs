@@ -17,6 +17,7 @@ use crate::store::DiskRead;
 /// The most waiters on one thread. Further operations proceed as if their disk read had timed out.
 const WAITERS_MAX: usize = 16_384;
 
+/// An operation that waits for a value from disk.
 #[derive(Clone, Debug)]
 pub(crate) enum Waiter {
     /// A client's read.
@@ -41,10 +42,18 @@ pub(crate) struct PeerRead {
     pub(crate) loads_left: usize,
 }
 
+/// One disk read in flight.
+#[derive(Debug)]
+pub(crate) struct PendingLoad {
+    pub(crate) key: Key,
+    pub(crate) waiters: Vec<Waiter>,
+}
+
 /// A thread's disk reads in flight, with their waiters.
 #[derive(Debug, Default)]
 pub(crate) struct DiskLoads {
-    reads: BTreeMap<DiskRead, (Key, Vec<Waiter>)>,
+    reads: BTreeMap<DiskRead, PendingLoad>,
+    /// The number of waiters of all reads.
     waiters: usize,
     pub(crate) peer_reads: BTreeMap<u64, PeerRead>,
 }
@@ -55,17 +64,23 @@ impl DiskLoads {
         if self.waiters >= WAITERS_MAX {
             return false;
         }
-        self.waiters += 1;
-        let (_, waiters) = self.reads.entry(read).or_insert_with(|| {
+
+        let load = self.reads.entry(read).or_insert_with(|| PendingLoad { key: key.clone(), waiters: Vec::new() });
+        if load.waiters.is_empty() {
             effects.push(Effect::ReadDisk(read));
-            (key.clone(), Vec::new())
-        });
-        waiters.push(waiter);
+        }
+
+        load.waiters.push(waiter);
+        self.waiters += 1;
         true
     }
 
-    /// Removes a finished read, and returns its key and waiters.
-    pub(crate) fn end(&mut self, read: DiskRead) -> Option<(Key, Vec<Waiter>)> {
-        self.reads.remove(&read).inspect(|(_, waiters)| self.waiters -= waiters.len())
+    /// Removes a finished read.
+    pub(crate) fn end(&mut self, read: DiskRead) -> Option<PendingLoad> {
+        let load = self.reads.remove(&read)?;
+        self.waiters -= load.waiters.len();
+        debug_assert_eq!(self.waiters == 0, self.reads.is_empty(), "each read has a waiter, and each waiter a read");
+
+        Some(load)
     }
 }

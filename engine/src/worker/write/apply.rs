@@ -1,32 +1,27 @@
-//! Applies a write to the leader's store, under the shard's lock.
+//! Applies a write to this node's store, under the shard's lock, and gives the change its [`Version`].
 //!
-//! The leader orders a partition's writes for a *term*, numbered by a *ballot*. Each change gets a *version*: that
-//! ballot and a *stamp* from the clock. A command such as `incr` needs the key's newest version, which the leader may
-//! lack: it may have missed a write of an earlier term, or evicted the key. It then first makes a *lookup* on other
-//! replicas.
+//! | function | runs at | for |
+//! |---|---|---|
+//! | [`apply_ordered`] | the leader | every write that needs a [`Term`] |
+//! | [`apply_unordered`] | any replica | a plain set or delete at level one |
+//! | [`apply_stamped`] | the coordinator | its own copy of such a set |
 //!
-//! Those replicas evict too, so each reports its *eviction mark*, a bound on the versions that it has evicted. A
-//! version is *proven* if enough replicas cannot have stored a newer one (`cluster::lookup`). Without a proof the key
-//! counts as absent, and a write stores a *tombstone* (a deletion with a version) so that the unproven copy cannot
-//! return. A key that no replica holds needs no tombstone. A plain set or delete at level one, which waits for a single
-//! copy, is *unordered*: any replica applies it, without a leader. In this file `held` is the key's entry in the local
-//! store.
+//! In this file `held` is the key's entry in the local store.
 
 use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Mutation, MutationOutcome, WriteRequest};
-use memring_protocol::ring::Epoch;
-use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
+use memring_protocol::version::{EvictionMark, Slot, Stamp, Version};
 
-use super::leader::LeaderWrite;
-use crate::cluster::lookup::{LeaderCopy, QuorumLookup};
+use super::certainty::{Certainty, Findings, LeaderLookup, knows_newest};
 use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, mutate, with_token};
 use crate::state::copies::Term;
-use crate::store::EntryChange::Keep;
-use crate::store::{self, CurrentEntry, HeldVersion, UpdateOutcome};
+use crate::store::EntryChange::{self, Keep};
+use crate::store::{CurrentEntry, UpdateOutcome};
 use crate::worker::runtime::context::Context;
 
-pub(crate) enum ApplyResult {
+/// What the leader must do next with a write.
+pub(super) enum ApplyResult {
     /// The term is over: this node has promised to follow a leader with a later ballot.
     Deposed,
     /// A quorum lookup is needed first: this term has not seen the key, or the leader may have evicted it.
@@ -36,210 +31,182 @@ pub(crate) enum ApplyResult {
     /// The key has this new entry, which the other replicas must hold. Even a touch is a change, because a client may
     /// see its effect although a retry then finds no item.
     Changed(MutationOutcome, Entry),
-    /// The other replicas must confirm the term and hold the entry, which was the key's newest at this stamp.
-    Unchanged(MutationOutcome, Option<(Entry, Stamp)>),
+    /// The other replicas must acknowledge the term, and hold the key's entry if it has one.
+    Unchanged(MutationOutcome, Option<UnchangedEntry>),
     /// A read has found no provable version, although one may exist on a replica that has not answered.
     Undecided(MutationOutcome),
-    /// No replica has the key. All have just confirmed the term, so the outcome is final.
+    /// No replica has the key. All have just acknowledged the term, so the outcome is final.
     Absent(MutationOutcome),
 }
 
-/// A quorum lookup, with the leader's state when it began.
-#[derive(Debug)]
-pub(crate) struct LeaderLookup {
-    pub(super) ballot: Ballot,
-    pub(super) epoch: Epoch,
-    pub(super) look: QuorumLookup,
-    /// How many changes of the partition had finished replicating when the lookup began. If the number of changes ever
-    /// begun still equals this, no write was in flight during the lookup (`was_idle`).
-    pub(super) changes_ended: u32,
+/// An entry that a write has found and left as it was.
+#[derive(Clone, Debug)]
+pub(super) struct UnchangedEntry {
+    pub(super) entry: Entry,
+    /// The time at which it was the newest of its key.
+    pub(super) newest_at: Stamp,
 }
 
-impl LeaderLookup {
-    /// Whether a further answer could prove what the present ones do not.
-    pub(super) fn can_learn_more(&self, ctx: &Context<'_>, key: &Key) -> bool {
-        let store = &ctx.shared.store;
-        let held = store.held_version(ctx.cluster_time(), key, false);
-        let own = self.own_copy(ctx, key, held, store.eviction_mark(key.partition()));
-        self.look.is_waiting() && !self.look.proves_newest(own)
+/// Applies a write as the leader of `term`. If the store has no space, nothing changes.
+///
+/// A result with an entry counts as a change in flight (`begin_change`), which its replication must end.
+pub(super) fn apply_ordered(
+    ctx: &Context<'_>,
+    request: &WriteRequest,
+    lookup: Option<&LeaderLookup>,
+    term: Term,
+) -> ApplyResult {
+    debug_assert!(term.ballot > request.above, "a lost attempt could still be ordered in this term");
+    debug_assert!(term.ballot <= request.upto, "a later attempt could already be ordered in this term");
+
+    let write = OrderedWrite { ctx, request, lookup, term, me: own_slot(ctx) };
+    let (updated, applied) = ctx.shared.store.update(ctx.cluster_time(), &request.key, |held| write.decide(held));
+    let failure = match updated {
+        UpdateOutcome::Kept | UpdateOutcome::Put => return applied,
+        UpdateOutcome::TooLarge => MutationOutcome::TooLarge,
+        UpdateOutcome::OutOfMemory => MutationOutcome::OutOfMemory,
+    };
+
+    // The entry was not stored, so no replication will end its change.
+    if matches!(applied, ApplyResult::Changed(..) | ApplyResult::Unchanged(_, Some(_))) {
+        ctx.shared.roles.end_change(request.key.partition());
     }
-
-    fn own_copy(&self, ctx: &Context<'_>, key: &Key, held: Option<HeldVersion>, mark: EvictionMark) -> LeaderCopy {
-        let was_idle = ctx.shared.roles.changes_begun(key.partition()) == self.changes_ended;
-
-        LeaderCopy {
-            version: held.map(|held| held.version),
-            is_witness: held.is_some_and(|held| held.is_witness),
-            eviction_mark: mark,
-            was_idle,
-        }
-    }
+    ApplyResult::Unchanged(failure, None)
 }
 
-/// How certain a leader is about a key's newest version.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Certainty {
-    /// The newest version found is proven.
-    Newest,
-    /// No replica holds the key.
-    NoCopy,
-    /// All replicas have answered, and a newer version than their values has or may have been evicted.
-    Unprovable,
-    /// A replica has not answered, or a write was in flight: a later lookup may prove a version.
-    Incomplete,
+/// The part of [`apply_ordered`] that runs under the shard's lock.
+struct OrderedWrite<'a, 'ctx> {
+    ctx: &'a Context<'ctx>,
+    request: &'a WriteRequest,
+    /// The write's last lookup, which may be of an earlier term.
+    lookup: Option<&'a LeaderLookup>,
+    term: Term,
+    me: Slot,
 }
 
-impl Certainty {
-    /// Whether a mutation that finds no item must delete the key, so that an unproven copy cannot return.
-    fn must_stay_absent(self, mutation: &Mutation) -> bool {
-        match self {
-            Certainty::Newest | Certainty::NoCopy => false,
-            Certainty::Unprovable => true,
-            // `Confirm` comes from a read, which may miss now and hit later. A write's answer must be final.
-            Certainty::Incomplete => *mutation != Mutation::Confirm,
-        }
-    }
-}
+impl<'a> OrderedWrite<'a, '_> {
+    /// Finds the entry that the write builds on, and runs the command on it.
+    #[inline]
+    fn decide(&self, held: &CurrentEntry<'_>) -> (EntryChange<'a>, ApplyResult) {
+        let Self { ctx, request, term, .. } = *self;
 
-/// Applies a write as the leader of `term`: finds the key's newest entry (`base`), computes the mutation's outcome and
-/// change from it, and stores the change under a new version. If the store has no space, nothing changes.
-pub(crate) fn apply_ordered(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> ApplyResult {
-    let (shared, request, now) = (ctx.shared, &write.request, ctx.cluster_time());
-    let (me, partition, ignores_old) = (own_slot(ctx), request.key.partition(), is_blind(&request.mutation));
-    let decide = |held: &CurrentEntry<'_>| -> (store::EntryChange<'_>, ApplyResult) {
         // Checked under the lock, so no write is stored after this node has promised a later ballot.
         if held.promised() != term.ballot {
             return (Keep, ApplyResult::Deposed);
         }
-        let (certainty, found, newest_elsewhere) = if ignores_old || knows_newest(ctx, request, held, term) {
-            (Certainty::Newest, None, None)
-        } else if let Some(lookup) = write.lookup.as_deref().filter(|lookup| lookup.ballot == term.ballot) {
-            let found = lookup.look.newest().filter(|entry| adds_to(held, entry));
-            (assess_lookup(ctx, request, lookup, held), found, lookup.look.newest_version())
+
+        let ignores_old = is_blind(&request.mutation);
+        let findings = if ignores_old || knows_newest(ctx, &request.key, held, term) {
+            Findings::LOCAL
+        } else if let Some(lookup) = self.lookup
+            && lookup.ballot == term.ballot
+        {
+            lookup.findings(ctx, &request.key, held)
         } else {
             return (Keep, ApplyResult::NeedsLookup);
         };
-        let uses_old = certainty == Certainty::Newest && !ignores_old;
+
+        let uses_old = findings.certainty == Certainty::Newest && !ignores_old;
         // A plain delete, the only unordered mutation that gets here, does not need the old value.
         if uses_old && held.is_on_disk_only() && !is_unordered_at_one(&request.mutation) {
             return (Keep, ApplyResult::OnDisk);
         }
-        let base = if uses_old { newest(held.entry(), found.cloned()) } else { None };
+
+        let base = if uses_old { newer_of(held.entry(), findings.better_entry.cloned()) } else { None };
+        self.run_mutation(held, base, &findings)
+    }
+
+    /// Runs the command on `base`, and gives the change, if there is one, a version of this term.
+    #[inline]
+    fn run_mutation(
+        &self,
+        held: &CurrentEntry<'_>,
+        base: Option<Entry>,
+        findings: &Findings<'_>,
+    ) -> (EntryChange<'a>, ApplyResult) {
+        let Self { ctx, request, term, me, .. } = *self;
+        let certainty = findings.certainty;
+        debug_assert!(base.is_none() || certainty == Certainty::Newest, "a write builds only on a proven version");
+
+        let now = ctx.cluster_time();
         let item = base.as_ref().and_then(|entry| entry.live_item(now));
         let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request));
         ctx.tally.count_ordered(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
+
         let drops_unproven = change == KeyChange::Keep && certainty.must_stay_absent(&request.mutation);
         let change = if drops_unproven { KeyChange::Delete } else { change };
-        // The new stamp must be above every version that was found, even an unproven one.
-        let floor = held.version().max(newest_elsewhere).unwrap_or_default().stamp;
-        if matches!(change, KeyChange::Put(_) | KeyChange::Delete) {
-            shared.roles.begin_change(partition);
-        }
         let counts_as_read = change == KeyChange::MarkRead;
-        let version = |stamp| Version { ballot: term.ballot, stamp };
-        match build_update(&request.mutation, outcome, change, || version(shared.clock.stamp(now, me, floor))) {
-            KeyUpdate::New(outcome, change, entry) => {
+        if matches!(change, KeyChange::Put(_) | KeyChange::Delete) {
+            ctx.shared.roles.begin_change(request.key.partition());
+        }
+
+        // The new stamp must be above every version that was found, even an unproven one.
+        let floor = held.version().max(findings.newest_elsewhere).unwrap_or_default().stamp;
+        let next_version = || Version { ballot: term.ballot, stamp: ctx.shared.clock.stamp(now, me, floor) };
+
+        match build_update(&request.mutation, outcome, change, next_version) {
+            KeyUpdate::New { outcome, change, entry } => {
+                debug_assert!(entry.version.stamp > floor, "a change gets a later stamp than the version before it");
                 if drops_unproven {
-                    shared.telemetry.dropped_keys.note(&request.key, entry.version.stamp);
+                    ctx.shared.telemetry.dropped_keys.note(&request.key, entry.version.stamp);
                 }
                 (change, ApplyResult::Changed(outcome, entry))
             }
             KeyUpdate::Same(outcome) if certainty == Certainty::NoCopy => (Keep, ApplyResult::Absent(outcome)),
-            KeyUpdate::Same(outcome) if certainty == Certainty::Incomplete => (Keep, ApplyResult::Undecided(outcome)),
+            KeyUpdate::Same(outcome) if certainty == Certainty::Incomplete => {
+                debug_assert!(request.mutation == Mutation::Confirm, "only a read repair may stay undecided");
+                (Keep, ApplyResult::Undecided(outcome))
+            }
             KeyUpdate::Same(outcome) => {
-                // Give the entry this term's ballot, so that later writes need no lookup. Background work does not
-                // store it here if that might undo an eviction.
-                let entry = base.map(|entry| Entry { version: version(entry.version.stamp), ..entry });
-                let kept = entry.as_ref().filter(|new| !request.is_background || !held.may_have_evicted(new.version));
-                let change = keep_or_amend(held, kept, counts_as_read);
-                if entry.is_some() {
-                    // Until it arrives, a lookup could find no copy of a key that the replicas are about to hold again.
-                    shared.roles.begin_change(partition);
-                }
-                (change, ApplyResult::Unchanged(outcome, entry.map(|entry| (entry, shared.clock.latest()))))
+                debug_assert!(certainty == Certainty::Newest, "an unprovable key gets a tombstone");
+                self.adopt_in_term(held, base, outcome, counts_as_read)
             }
         }
-    };
-    let (outcome, applied) = match shared.store.update(now, &request.key, decide) {
-        (UpdateOutcome::Kept | UpdateOutcome::Put, applied) => return applied,
-        (UpdateOutcome::TooLarge, applied) => (MutationOutcome::TooLarge, applied),
-        (UpdateOutcome::OutOfMemory, applied) => (MutationOutcome::OutOfMemory, applied),
-    };
-    if matches!(applied, ApplyResult::Changed(..) | ApplyResult::Unchanged(_, Some(_))) {
-        shared.roles.end_change(partition);
     }
-    ApplyResult::Unchanged(outcome, None)
-}
 
-/// Whether another replica's entry is newer than the local one, or has the value that a local witness record lacks.
-/// Versions decide, because a local entry that has expired may still be the newer one.
-fn adds_to(held: &CurrentEntry<'_>, entry: &Entry) -> bool {
-    held.version() < Some(entry.version) || (held.is_witness() && held.version() == Some(entry.version))
-}
+    /// Gives an unchanged entry this term's ballot. It then replaces older entries on the other replicas, and later
+    /// writes need no lookup.
+    #[inline]
+    fn adopt_in_term(
+        &self,
+        held: &CurrentEntry<'_>,
+        base: Option<Entry>,
+        outcome: MutationOutcome,
+        counts_as_read: bool,
+    ) -> (EntryChange<'a>, ApplyResult) {
+        let Some(mut entry) = base else {
+            debug_assert!(!counts_as_read, "only an item can count as read");
+            return (Keep, ApplyResult::Unchanged(outcome, None));
+        };
+        entry.version.ballot = self.term.ballot;
 
-/// Returns the store's change for a write without a new stamp. `Amend` updates in place, and `Bump` records a read.
-fn keep_or_amend<'a>(held: &CurrentEntry<'_>, entry: Option<&Entry>, counts_as_read: bool) -> store::EntryChange<'a> {
-    match entry {
-        // Store the entry under this term's ballot, so that it replaces older entries on the other replicas.
-        Some(entry) if held.version() < Some(entry.version) => {
-            store::EntryChange::Amend { entry: entry.clone(), bump: counts_as_read }
-        }
-        _ if counts_as_read => store::EntryChange::Bump,
-        _ => Keep,
+        // Background work must not undo an eviction.
+        let may_store = !self.request.is_background || !held.may_have_evicted(entry.version);
+        let change = if may_store && held.version() < Some(entry.version) {
+            EntryChange::Amend { entry: entry.clone(), bump: counts_as_read }
+        } else if counts_as_read {
+            EntryChange::Bump
+        } else {
+            Keep
+        };
+
+        // Until the entry arrives, a lookup could find no copy of a key that the replicas are about to hold again.
+        self.ctx.shared.roles.begin_change(self.request.key.partition());
+
+        let newest_at = self.ctx.shared.clock.latest();
+        (change, ApplyResult::Unchanged(outcome, Some(UnchangedEntry { entry, newest_at })))
     }
-}
-
-/// Whether the leader knows the newest entry of a key without a lookup. Every write of its term has passed through
-/// its store, and `digests_match` means that it had missed no earlier write when it took over. For a key that it lacks,
-/// it must also have evicted nothing that another replica could still hold.
-fn knows_newest(ctx: &Context<'_>, request: &WriteRequest, held: &CurrentEntry<'_>, term: Term) -> bool {
-    match held.version() {
-        Some(version) => (term.digests_match || version.ballot == term.ballot) && !held.is_witness(),
-        None => term.digests_match && (held.eviction_mark() == EvictionMark::NONE || !has_other_replicas(ctx, request)),
-    }
-}
-
-#[cold]
-fn assess_lookup(
-    ctx: &Context<'_>,
-    request: &WriteRequest,
-    lookup: &LeaderLookup,
-    held: &CurrentEntry<'_>,
-) -> Certainty {
-    let version = held.version().map(|version| HeldVersion { version, is_witness: held.is_witness() });
-    let (look, own) = (&lookup.look, lookup.own_copy(ctx, &request.key, version, held.eviction_mark()));
-    // If the ring has changed or is changing, a new replica may have copied the key, and was not queried.
-    let is_stable = ctx.topology.epoch() == lookup.epoch
-        && ctx.topology.layout().is_some_and(|layout| layout.next_replicas(request.key.partition()).is_none());
-    let has_seen_all = look.is_complete() && is_stable && own.was_idle;
-    if has_seen_all && own.version.is_none() && look.newest_version().is_none() {
-        Certainty::NoCopy
-    } else if look.proves_newest(own) {
-        Certainty::Newest
-    } else if has_seen_all {
-        Certainty::Unprovable
-    } else {
-        Certainty::Incomplete
-    }
-}
-
-/// Schedules another `Confirm` (a write that only makes the replicas agree) after an undecided background one, whose
-/// sender will not retry although a replica may still be outdated. Each silent replica gets a hint (a note to send it
-/// the key later) with a ballot just below this term's, because replaying such a hint always ends in a `Confirm`.
-#[cold]
-pub(super) fn confirm_again_later(ctx: &Context<'_>, write: &LeaderWrite, ballot: Ballot) {
-    let (Some(lookup), Some(me), true) = (&write.lookup, ctx.topology.me(), write.request.is_background) else {
-        return;
-    };
-    let version =
-        Version { ballot: Ballot(ballot.0 - 1), stamp: ctx.shared.clock.stamp(ctx.cluster_time(), me, Stamp::ZERO) };
-    lookup.look.unanswered().for_each(|slot| ctx.shared.repair.keep_hint(slot, &write.request.key, version));
 }
 
 /// Applies a set or delete at level one. This replica makes the stamp, and versions alone decide between writes.
 /// Returns the entry that the others must hold, if anything changed.
-pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (MutationOutcome, Option<Entry>) {
-    let (shared, now, me) = (ctx.shared, ctx.cluster_time(), own_slot(ctx));
+pub(super) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (MutationOutcome, Option<Entry>) {
+    debug_assert!(is_unordered_at_one(&request.mutation), "any other write needs the leader");
+
+    let shared = ctx.shared;
+    let now = ctx.cluster_time();
+    let me = own_slot(ctx);
+
     let decide = |held: &CurrentEntry<'_>| {
         let entry = if is_blind(&request.mutation) { None } else { held.entry() };
         let item = entry.as_ref().and_then(|entry| entry.live_item(now));
@@ -249,16 +216,19 @@ pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Mut
             result => result,
         };
         ctx.tally.count_ordered(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
+
         let needs_tombstone = outcome == MutationOutcome::NotFound && may_be_on_new_replica(ctx, request, held);
         let change = if needs_tombstone { KeyChange::Delete } else { change };
-        let version = held.version().unwrap_or_default();
-        let ballot = held.promised().max(version.ballot);
-        let next = || Version { ballot, stamp: shared.clock.stamp(now, me, version.stamp) };
-        match build_update(&request.mutation, outcome, change, next) {
-            KeyUpdate::New(outcome, change, entry) => (change, (outcome, Some(entry))),
+
+        let before = held.version().unwrap_or_default();
+        let ballot = held.promised().max(before.ballot);
+        let next_version = || Version { ballot, stamp: shared.clock.stamp(now, me, before.stamp) };
+        match build_update(&request.mutation, outcome, change, next_version) {
+            KeyUpdate::New { outcome, change, entry } => (change, (outcome, Some(entry))),
             KeyUpdate::Same(outcome) => (Keep, (outcome, None)),
         }
     };
+
     match shared.store.update(now, &request.key, decide) {
         (UpdateOutcome::Kept | UpdateOutcome::Put, applied) => applied,
         (UpdateOutcome::TooLarge, _) => (MutationOutcome::TooLarge, None),
@@ -268,33 +238,36 @@ pub(crate) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Mut
 
 /// Stores a set at level one that another replica has applied, with the stamp that it chose. The entry also arrives
 /// from there. Returns false if the store cannot hold it.
-pub(crate) fn apply_stamped(ctx: &Context<'_>, key: &Key, mutation: &Mutation, stamp: Stamp) -> bool {
+pub(super) fn apply_stamped(ctx: &Context<'_>, key: &Key, mutation: &Mutation, stamp: Stamp) -> bool {
+    debug_assert!(is_blind(mutation), "only a plain set has the same result on every replica");
+
     ctx.shared.clock.observe(stamp);
+
     let decide = |held: &CurrentEntry<'_>| {
         let before = held.version().unwrap_or_default();
         let version = Version { ballot: held.promised().max(before.ballot), stamp };
         if version <= before {
             return (Keep, ());
         }
+
         let (outcome, change) = mutate(mutation, None, held.seen(), ctx.shared.settings().store.item_bytes_max);
         match build_update(mutation, outcome, change, || version) {
-            KeyUpdate::New(_, change, _) => (change, ()),
+            KeyUpdate::New { change, .. } => (change, ()),
             KeyUpdate::Same(_) => (Keep, ()),
         }
     };
+
     let (updated, ()) = ctx.shared.store.update(ctx.cluster_time(), key, decide);
     matches!(updated, UpdateOutcome::Kept | UpdateOutcome::Put)
 }
 
 /// Returns the outcome and the entry that the leader has made of a plain set with this version.
 pub(super) fn entry_of_set(mutation: &Mutation, version: Version) -> Option<(MutationOutcome, Entry)> {
-    let (outcome, KeyChange::Put(put)) = mutate(mutation, None, AccessInfo::default(), usize::MAX) else { return None };
+    let (outcome, change) = mutate(mutation, None, AccessInfo::default(), usize::MAX);
+    let KeyChange::Put(put) = change else { return None };
+
     let (outcome, item) = with_stamp_as_cas(outcome, put, version.stamp);
     Some((outcome, Entry { version, body: Body::Item(item) }))
-}
-
-fn has_other_replicas(ctx: &Context<'_>, request: &WriteRequest) -> bool {
-    ctx.topology.layout().is_some_and(|layout| layout.all_replicas(request.key.partition()).len() > 1)
 }
 
 /// Whether a key that this node lacks may be on a replica to which its partition is moving.
@@ -317,11 +290,15 @@ fn own_slot(ctx: &Context<'_>) -> Slot {
     ctx.topology.me().expect("only members order writes")
 }
 
+/// A [`KeyChange`] with its version.
 enum KeyUpdate<'a> {
-    New(MutationOutcome, store::EntryChange<'a>, Entry),
+    /// `change` is for the local store, and `entry` for the other replicas.
+    New { outcome: MutationOutcome, change: EntryChange<'a>, entry: Entry },
+    /// The key needs no new version.
     Same(MutationOutcome),
 }
 
+/// Gives a change its version. `next_version` advances the clock, so it is called only if the key changes.
 fn build_update(
     mutation: &Mutation,
     outcome: MutationOutcome,
@@ -332,41 +309,47 @@ fn build_update(
         KeyChange::Keep | KeyChange::MarkRead => KeyUpdate::Same(outcome),
         KeyChange::Delete => {
             let entry = Entry { version: next_version(), body: Body::Tombstone };
-            KeyUpdate::New(outcome, store::EntryChange::Put(entry.clone()), entry)
+            KeyUpdate::New { outcome, change: EntryChange::Put(entry.clone()), entry }
         }
         KeyChange::Put(put) => {
             let version = next_version();
-            let (amends, counts_as_read) = (put.is_update, put.counts_as_read);
+            let NewItem { is_update, counts_as_read, .. } = put;
             let (outcome, item) = with_stamp_as_cas(outcome, put, version.stamp);
             let entry = Entry { version, body: Body::Item(item) };
-            let change = if amends || counts_as_read {
-                store::EntryChange::Amend { entry: entry.clone(), bump: counts_as_read }
+
+            let change = if is_update || counts_as_read {
+                EntryChange::Amend { entry: entry.clone(), bump: counts_as_read }
             } else {
                 borrowing_change(mutation, &entry)
             };
-            KeyUpdate::New(outcome, change, entry)
+            KeyUpdate::New { outcome, change, entry }
         }
     }
 }
 
 /// Returns the change that stores the entry. If possible it borrows the value from the mutation, so that a plain set
 /// needs no shared reference to it.
-fn borrowing_change<'a>(mutation: &'a Mutation, entry: &Entry) -> store::EntryChange<'a> {
+fn borrowing_change<'a>(mutation: &'a Mutation, entry: &Entry) -> EntryChange<'a> {
     match (mutation, &entry.body) {
         (Mutation::Store(store), Body::Item(item)) if item.value.as_ptr_range() == store.new.value.as_ptr_range() => {
             let Item { flags, cas, expiry, marks, .. } = *item;
             let item = ItemRef { value: ValueRef::Shared(&store.new.value), flags, cas, expiry, marks };
-            store::EntryChange::Write(EntryRef { version: entry.version, body: BodyRef::Item(item) })
+            EntryChange::Write(EntryRef { version: entry.version, body: BodyRef::Item(item) })
         }
-        _ => store::EntryChange::Put(entry.clone()),
+        _ => EntryChange::Put(entry.clone()),
     }
 }
 
 fn with_stamp_as_cas(outcome: MutationOutcome, put: NewItem, stamp: Stamp) -> (MutationOutcome, Item) {
-    if put.stamped { (with_token(outcome, stamp.0), Item { cas: stamp.0, ..put.item }) } else { (outcome, put.item) }
+    if !put.stamped {
+        return (outcome, put.item);
+    }
+
+    let cas = stamp.0;
+    (with_token(outcome, cas), Item { cas, ..put.item })
 }
 
-fn newest(one: Option<Entry>, other: Option<Entry>) -> Option<Entry> {
+fn newer_of(one: Option<Entry>, other: Option<Entry>) -> Option<Entry> {
     let version = |entry: &Option<Entry>| entry.as_ref().map(|entry| entry.version);
     if version(&other) > version(&one) { other } else { one }
 }

@@ -1,10 +1,10 @@
 //! Holds writes at the leader until it knows the recent flushes of a majority of the partition's replicas.
 //!
 //! A leader that was cut off may have missed a `flush_all`, and would then build on flushed data, as in an `incr`. So
-//! it orders writes only while the partition is *synced*: the *flush state* (the known flushes) of a majority is
-//! *fresh*, which means queried within the last second. A flush that has missed a replica waits longer than that before
-//! it is acknowledged, so the leader has either learned of it or stopped. Pings normally keep the state fresh. After an
-//! idle period, the first write sends an empty fetch, which every release answers with its flush state, on any link.
+//! it orders writes only while the flush state of a majority is fresh, which means queried within the last second. A
+//! flush that has missed a replica waits longer than that before it is acknowledged, so the leader has either learned
+//! of it or stopped. Pings normally keep the state fresh. After an idle period, the first write sends an empty fetch,
+//! which every release answers with its flush state, on any link.
 
 use std::time::Duration;
 
@@ -22,11 +22,18 @@ use crate::worker::runtime::purpose::Purpose;
 /// A replica that has not answered after this time is queried again, because the query may be lost.
 const QUERY_RETRY_AFTER: Duration = Duration::from_millis(50);
 
-/// The waiting writes in order of arrival, and the replicas that this thread has queried, with the time.
+/// The writes that wait for flush states, and this thread's queries for them.
 #[derive(Debug, Default)]
 pub(super) struct FlushSyncQueue {
+    /// In order of arrival.
     waiting: Vec<OpId>,
-    queried: Vec<(Slot, Mono)>,
+    queries: Vec<FlushQuery>,
+}
+
+#[derive(Debug)]
+struct FlushQuery {
+    replica: Slot,
+    sent_at: Mono,
 }
 
 impl Leader {
@@ -36,6 +43,7 @@ impl Leader {
         if !self.can_sync_flushes(ctx, partition) {
             return self.refuse(ctx, id, Refusal::Recovering);
         }
+
         let Some(write) = self.writes.get_mut(id) else { return };
         let wake_at = ctx.mono().after(QUERY_RETRY_AFTER).min(write.deadline);
         if !matches!(write.phase, WritePhase::AwaitFlushState) {
@@ -47,46 +55,45 @@ impl Leader {
 
     fn query_flush_state(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let now = ctx.mono();
-        self.flush_sync.queried.retain(|(_, at)| now.since(*at) < QUERY_RETRY_AFTER);
-        for replica in ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition)) {
-            let is_known = Some(*replica) == ctx.topology.me() || ctx.shared.flush_sync.is_fresh(now, *replica);
-            if is_known || self.flush_sync.has_queried(*replica) || !ctx.shared.can_answer(ctx.topology, *replica) {
+        self.flush_sync.queries.retain(|query| now.since(query.sent_at) < QUERY_RETRY_AFTER);
+
+        for &replica in ctx.current_replicas(partition) {
+            if self.flush_sync.is_fresh_or_queried(ctx, replica) || !ctx.shared.can_answer(ctx.topology, replica) {
                 continue;
             }
+
             let empty_fetch = Request::Fetch(FetchRequest { epoch: ctx.topology.epoch(), ranges: Vec::new() });
-            if ctx.call(*replica, Purpose::FlushSync(now), empty_fetch) {
-                self.flush_sync.queried.push((*replica, now));
+            if ctx.call(replica, Purpose::FlushSync(now), empty_fetch) {
+                self.flush_sync.queries.push(FlushQuery { replica, sent_at: now });
             }
         }
     }
 
     /// Whether the flush state of a majority of the replicas is fresh, or will be once the queried ones answer.
     fn can_sync_flushes(&self, ctx: &Context<'_>, partition: Partition) -> bool {
-        let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
-        let counts = |replica: &&Slot| {
-            let is_known =
-                Some(**replica) == ctx.topology.me() || ctx.shared.flush_sync.is_fresh(ctx.mono(), **replica);
-            is_known || self.flush_sync.has_queried(**replica)
-        };
-        replicas.iter().filter(counts).count() >= majority(replicas.len())
+        let replicas = ctx.current_replicas(partition);
+        let expected = replicas.iter().filter(|replica| self.flush_sync.is_fresh_or_queried(ctx, **replica)).count();
+        expected >= majority(replicas.len())
     }
 
     /// Merges a replica's flush state, which was queried at `sent`. `reply` is `None` if it was lost.
     pub(crate) fn on_flush_state(&mut self, ctx: &mut Context<'_>, from: Slot, sent: Mono, reply: Option<Reply>) {
-        self.flush_sync.queried.retain(|(slot, _)| *slot != from);
+        self.flush_sync.queries.retain(|query| query.replica != from);
         if let Some(Reply::Fetch(page)) = reply {
             ctx.shared.merge_flushes_of(&page);
             ctx.shared.flush_sync.note(from, sent);
         }
+
         self.resume_flush_synced(ctx);
     }
 
-    /// Resumes the waiting writes whose partition is synced, before any write that arrives later. Refuses those for
-    /// which too few replicas can still answer.
+    /// Resumes the waiting writes whose flush state is fresh now, before any write that arrives later. Refuses those
+    /// for which too few replicas can still answer.
     pub(super) fn resume_flush_synced(&mut self, ctx: &mut Context<'_>) {
         for id in std::mem::take(&mut self.flush_sync.waiting) {
             let Some(write) = self.writes.get_mut(id) else { continue };
             let partition = write.request.key.partition();
+
             if ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {
                 write.phase = WritePhase::AwaitTerm;
                 self.advance(ctx, id);
@@ -98,7 +105,7 @@ impl Leader {
         }
     }
 
-    /// Checks a waiting write again: a ping may have synced the flush state, or a reply may be lost.
+    /// Checks a waiting write again: a ping may have refreshed the flush state, or a reply may be lost.
     pub(super) fn on_flush_sync_timer(&mut self, ctx: &mut Context<'_>, partition: Partition, id: OpId) {
         if ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {
             self.resume_flush_synced(ctx);
@@ -114,7 +121,8 @@ impl FlushSyncQueue {
         self.waiting.is_empty()
     }
 
-    fn has_queried(&self, slot: Slot) -> bool {
-        self.queried.iter().any(|(queried, _)| *queried == slot)
+    fn is_fresh_or_queried(&self, ctx: &Context<'_>, replica: Slot) -> bool {
+        let is_fresh = Some(replica) == ctx.topology.me() || ctx.shared.flush_sync.is_fresh(ctx.mono(), replica);
+        is_fresh || self.queries.iter().any(|query| query.replica == replica)
     }
 }

@@ -1,36 +1,41 @@
 //! The leader's side of a write: orders a partition's writes and has them replicated.
 //!
-//! One replica leads a partition for a *term*, which is numbered by a *ballot*. A term begins with a *takeover*, in
-//! which a majority of the replicas *promises* to refuse lower ballots (`Fenced`). That *deposes* the previous leader.
+//! [`Leader::advance`] tries to apply a write to the key's newest version. If something is missing, the write waits in
+//! a [`WritePhase`], and then passes all checks again:
 //!
-//! The leader applies a write to the key's newest version, after a *lookup* on the other replicas if its own copy may
-//! be outdated. It answers the *coordinator*, the node that the client talks to, when a majority holds the result, or
-//! more if the level requires it. If nothing changed, a majority must still confirm the term, so a deposed leader never
-//! gives a false answer. A write carries its coordinator's timeout; at that time the leader refuses it as `Busy`,
-//! unless it was applied. A plain set or delete that waits for one copy (level one) is *unordered*: it needs no leader.
+//! | the write needs | phase | file |
+//! |---|---|---|
+//! | the recent flushes | `AwaitFlushState` | `flush_sync.rs` |
+//! | a [`Term`](crate::state::copies::Term) of this node | `AwaitTerm` | `takeover.rs` |
+//! | the key's newest version | `Lookup` | `lookup.rs` |
+//! | the old value | `AwaitDisk` | `on_disk.rs` |
+//!
+//! A write that was applied is in its last phase, `Replicate`. The leader answers the coordinator when a majority holds
+//! the result, or more if the level requires it. If nothing changed, a majority must still acknowledge the term, so a
+//! deposed leader never gives a false answer. A write carries its coordinator's timeout; at that time the leader
+//! refuses it as `Busy`, unless it was applied.
+//!
+//! A plain set or delete at level one is *unordered*: it needs no leader, and skips the checks above.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use memring_protocol::entry::Entry;
 use memring_protocol::key::Partition;
-use memring_protocol::message::{
-    Message, ReadMode, ReadRequest, ReadResult, Refusal, Reply, Request, RequestId, WriteReply, WriteRequest,
-};
-use memring_protocol::version::{Ballot, EvictionMark, Slot};
+use memring_protocol::message::{Message, Refusal, Reply, RequestId, WriteReply, WriteRequest};
+use memring_protocol::version::Slot;
 
-use super::apply::{ApplyResult, LeaderLookup, apply_ordered, apply_unordered, confirm_again_later};
+use super::apply::{ApplyResult, apply_ordered, apply_unordered};
+use super::certainty::LeaderLookup;
 use super::flush_sync::FlushSyncQueue;
+use super::lookup::repair_again_later;
 use super::replication::Replication;
 use super::takeover::Takeover;
-use crate::cluster::lookup::QuorumLookup;
 use crate::cluster::mutation::is_unordered_at_one;
-use crate::cluster::quorum::QuorumState;
 use crate::effect::{Effect, LinkId};
 use crate::now::Mono;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::{OpId, Ops};
-use crate::worker::runtime::purpose::{Purpose, WriteAttempt};
+use crate::worker::runtime::purpose::WriteAttempt;
 use crate::worker::runtime::timers::Timer;
 
 /// How long a write is tried before it is given up as in doubt.
@@ -41,12 +46,6 @@ const WRITES_MAX: usize = 65_536;
 
 /// How long to wait for another thread of this process that is taking the partition over.
 const TAKEOVER_POLL: Duration = Duration::from_millis(2);
-
-/// The delay before a lookup is retried that reached too few replicas.
-const LOOKUP_RETRY_AFTER: Duration = Duration::from_millis(20);
-
-/// How long a leader waits for the other replicas after a majority has answered without proving a version.
-const LOOKUP_GRACE: Duration = Duration::from_millis(100);
 
 /// The longest timeout that a coordinator can request, which bounds what a hostile peer can pile up. A large value that
 /// makes progress extends it.
@@ -75,6 +74,7 @@ pub(crate) enum WritePhase {
     AwaitDisk,
     /// Looking the key up on the other replicas: this term has not seen it yet, or this node may have evicted it.
     Lookup(Box<LeaderLookup>),
+    /// Applied here, and waiting for the other replicas.
     Replicate(Replication),
 }
 
@@ -93,6 +93,14 @@ pub(crate) struct LeaderWrite {
     pub(crate) notified_at: Mono,
 }
 
+/// Who waits for a large write that has made progress.
+pub(crate) struct WriteProgress {
+    pub(crate) origin: WriteOrigin,
+    /// Whether [`PROGRESS_INTERVAL`] has passed since the coordinator was last notified.
+    pub(crate) must_notify: bool,
+}
+
+/// The writes that one thread orders, in all partitions.
 #[derive(Debug)]
 pub(crate) struct Leader {
     pub(super) writes: Ops<LeaderWrite>,
@@ -118,51 +126,69 @@ impl Leader {
 
     /// Orders a write, or redirects its coordinator to the leader.
     pub(crate) fn start(&mut self, ctx: &mut Context<'_>, origin: WriteOrigin, request: WriteRequest) {
-        let partition = request.key.partition();
-        let admitted = match (ctx.topology.layout(), ctx.topology.me()) {
-            (Some(layout), Some(me)) if layout.replicas(partition).contains(&me) => Ok(()),
-            (Some(_), Some(_)) => Err(Refusal::NotReplica),
-            _ => Err(Refusal::Epoch(ctx.topology.epoch())),
-        };
-        let refusal = if !ctx.topology.agrees(request.epoch, partition) {
-            Some(Refusal::Epoch(ctx.topology.epoch()))
-        } else if let Err(refusal) = admitted {
-            Some(refusal)
-        } else if !ctx.shared.counts_in_quorum(ctx.topology, request.key.partition()) {
-            Some(Refusal::Recovering)
-        } else if matches!(origin, WriteOrigin::Remote(..)) && self.writes.len() >= WRITES_MAX {
-            Some(Refusal::Busy)
-        } else {
-            None
-        };
-        if let Some(refusal) = refusal {
+        if let Err(refusal) = self.admit_write(ctx, origin, &request) {
             return self.answer(ctx, origin, WriteReply::Refused(refusal));
         }
+
         let timeout = Duration::from_millis(u64::from(request.timeout_ms)).min(WRITE_TIMEOUT_MAX);
         let deadline = ctx.mono().after(timeout);
+
         // Writes that wait for news of flushes came first, so they must be ordered first.
         if !self.flush_sync.is_empty() {
             self.resume_flush_synced(ctx);
         }
-        let unordered = request.copies == 1 && is_unordered_at_one(&request.mutation);
-        let (phase, notified_at) = (WritePhase::AwaitTerm, ctx.mono());
-        let write = LeaderWrite { origin, request, phase, lookup: None, deadline, progress_at: None, notified_at };
-        let id = self.writes.insert(write);
-        if unordered {
+
+        let is_unordered = request.copies == 1 && is_unordered_at_one(&request.mutation);
+        let id = self.writes.insert(LeaderWrite {
+            origin,
+            request,
+            phase: WritePhase::AwaitTerm,
+            lookup: None,
+            deadline,
+            progress_at: None,
+            notified_at: ctx.mono(),
+        });
+        if is_unordered {
             self.write_unordered(ctx, id)
         } else {
             self.advance(ctx, id)
         }
+
         // Most writes are being replicated by now, and have a timer for that.
         if self.writes.has_no_timer(id) {
             self.writes.set_timer(deadline, id, ctx);
         }
     }
 
+    /// Checks that this node is a replica in the coordinator's ring, that its copy counts, and that it has capacity.
+    #[inline]
+    fn admit_write(&self, ctx: &Context<'_>, origin: WriteOrigin, request: &WriteRequest) -> Result<(), Refusal> {
+        let partition = request.key.partition();
+        let other_ring = || Refusal::Epoch(ctx.topology.epoch());
+
+        if !ctx.topology.agrees(request.epoch, partition) {
+            return Err(other_ring());
+        }
+        let layout = ctx.topology.layout().ok_or_else(other_ring)?;
+        let me = ctx.topology.me().ok_or_else(other_ring)?;
+
+        if !layout.replicas(partition).contains(&me) {
+            return Err(Refusal::NotReplica);
+        }
+        if !ctx.shared.counts_in_quorum(ctx.topology, request.key.partition()) {
+            return Err(Refusal::Recovering);
+        }
+        if matches!(origin, WriteOrigin::Remote(..)) && self.writes.len() >= WRITES_MAX {
+            return Err(Refusal::Busy);
+        }
+        Ok(())
+    }
+
     /// Tries to apply a write, and moves it to the phase that it needs next.
     pub(crate) fn advance(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get(id) else { return };
         let partition = write.request.key.partition();
+
         // The copy must be complete, and this node must know of recent `flush_all`s, or it would build on flushed data.
         if !ctx.shared.counts_in_quorum(ctx.topology, partition) {
             return self.refuse(ctx, id, Refusal::Recovering);
@@ -170,10 +196,12 @@ impl Leader {
         if !ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {
             return self.await_flush_state(ctx, partition, id);
         }
+
         // If the term turns out to be over, try once more: another thread of this node may have begun a new one.
         for _ in 0..2 {
             let Some(term) = ctx.shared.roles.term(partition) else { break };
             let Some(write) = self.writes.get(id) else { return };
+
             // The coordinator allows ballots in `(above, upto]`. A lost attempt may still arrive in a term up to
             // `above`, so this retry needs a later term.
             if term.ballot <= write.request.above {
@@ -182,21 +210,25 @@ impl Leader {
             if term.ballot > write.request.upto {
                 return self.refuse(ctx, id, Refusal::Fenced(term.ballot));
             }
-            match apply_ordered(ctx, write, term) {
+
+            match apply_ordered(ctx, &write.request, write.lookup.as_deref(), term) {
                 ApplyResult::Deposed => ctx.shared.roles.end_term(partition, term.ballot),
                 ApplyResult::OnDisk => return self.on_value_on_disk(ctx, id, term),
                 ApplyResult::NeedsLookup => return self.start_lookup(ctx, id, term.ballot),
                 ApplyResult::Changed(outcome, entry) => {
                     return self.replicate_change(ctx, id, term.ballot, outcome, entry);
                 }
-                ApplyResult::Unchanged(outcome, newest) => return self.confirm(ctx, id, term.ballot, outcome, newest),
+                ApplyResult::Unchanged(outcome, newest) => {
+                    return self.replicate_unchanged(ctx, id, term.ballot, outcome, newest);
+                }
                 ApplyResult::Undecided(outcome) => {
-                    confirm_again_later(ctx, write, term.ballot);
-                    return self.confirm(ctx, id, term.ballot, outcome, None);
+                    repair_again_later(ctx, write, term.ballot);
+                    return self.replicate_unchanged(ctx, id, term.ballot, outcome, None);
                 }
                 ApplyResult::Absent(outcome) => return self.conclude(ctx, id, WriteReply::Done(outcome)),
             }
         }
+
         self.redirect_or_take_over(ctx, id);
     }
 
@@ -204,54 +236,54 @@ impl Leader {
         self.conclude(ctx, id, WriteReply::Refused(refusal));
     }
 
+    /// Ends a write that has nothing to replicate, and answers its coordinator.
     fn conclude(&mut self, ctx: &mut Context<'_>, id: OpId, reply: WriteReply) {
         if let Some(write) = self.writes.close(id, ctx) {
             self.answer(ctx, write.origin, reply);
         }
     }
 
-    /// Handles a write for a partition that this node does not lead. Redirects it to the `holder` of the highest known
-    /// ballot, or takes over if that node is unusable or the coordinator requests a `takeover`.
+    /// Handles a write for a partition that this node does not lead. Redirects it to the leader, or takes over if there
+    /// is no usable one or the coordinator requests a `takeover`.
     fn redirect_or_take_over(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let partition = write.request.key.partition();
         write.phase = WritePhase::AwaitTerm;
-        let replicas = ctx.topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
-        let holder = ctx.shared.store.promised(partition).holder();
-        let other = holder.filter(|slot| {
-            Some(*slot) != ctx.topology.me() && replicas.contains(slot) && ctx.shared.is_usable(ctx.topology, *slot)
-        });
-        match other {
-            Some(slot) if !write.request.takeover => {
-                let origin = write.origin;
-                self.writes.discard(id, ctx);
-                self.answer(ctx, origin, WriteReply::Redirect(slot));
-            }
-            _ => {
-                // Obey the request only once: if another node takes over later, redirect there instead of competing.
-                write.request.takeover = false;
-                let deadline = write.deadline;
-                let (above, upto) = (write.request.above, write.request.upto);
-                // Set first: a takeover that fails at once sets an earlier timer.
-                self.writes.set_timer(deadline, id, ctx);
-                if !self.take_over(ctx, partition, id, above, upto) {
-                    self.writes.set_timer(ctx.mono().after(TAKEOVER_POLL).min(deadline), id, ctx);
-                }
-            }
+
+        if let Some(leader) = other_leader(ctx, partition)
+            && !write.request.takeover
+        {
+            let origin = write.origin;
+            self.writes.discard(id, ctx);
+            return self.answer(ctx, origin, WriteReply::Redirect(leader));
+        }
+
+        // Obey the request only once: if another node takes over later, redirect there instead of competing.
+        write.request.takeover = false;
+        let deadline = write.deadline;
+        let WriteRequest { above, upto, .. } = write.request;
+
+        // Set first: a takeover that fails at once sets an earlier timer.
+        self.writes.set_timer(deadline, id, ctx);
+        if !self.take_over(ctx, partition, id, above, upto) {
+            self.writes.set_timer(ctx.mono().after(TAKEOVER_POLL).min(deadline), id, ctx);
         }
     }
 
     /// Applies a set or delete at level one, which needs no term.
     fn write_unordered(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get(id) else { return };
-        let (origin, partition) = (write.origin, write.request.key.partition());
+        let origin = write.origin;
+        let partition = write.request.key.partition();
         let Some(layout) = ctx.topology.layout() else { return self.refuse(ctx, id, Refusal::NotReplica) };
+
         // With a single replica, writes at quorum come here too. So a lookup must know when one is in flight.
         let is_only_copy = layout.replicas(partition).len() == 1;
         if is_only_copy {
             ctx.shared.roles.begin_change(partition);
         }
         let (outcome, entry) = apply_unordered(ctx, &write.request);
+
         // Level one answers before replicating, unless the partition is moving away from its only replica, or has just
         // done so. Then the new replica must hold the write first.
         let answers_now =
@@ -262,134 +294,26 @@ impl Leader {
             }
             self.answer(ctx, origin, WriteReply::Done(outcome.clone()));
         }
+
         match entry {
             Some(entry) => self.replicate_unordered(ctx, id, outcome, entry, answers_now),
             None => self.writes.discard(id, ctx),
         }
     }
 
-    /// Looks the key up on a majority of the replicas. Each of them promises this ballot first. Without that promise, a
-    /// delayed write of an earlier term could be acknowledged after the lookup.
-    fn start_lookup(&mut self, ctx: &mut Context<'_>, id: OpId, ballot: Ballot) {
-        let Some(write) = self.writes.get_mut(id) else { return };
-        let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return };
-        let key = write.request.key.clone();
-        let changes_ended = ctx.shared.roles.changes_ended(key.partition());
-        let look = QuorumLookup::new(layout.replicas(key.partition()), me);
-        let epoch = ctx.topology.epoch();
-        write.phase = WritePhase::Lookup(Box::new(LeaderLookup { ballot, epoch, look, changes_ended }));
-        for slot in layout.replicas(key.partition()).iter().copied().filter(|slot| *slot != me) {
-            let request = Request::Read(ReadRequest {
-                epoch,
-                mode: ReadMode::Lookup(ballot),
-                is_access: false,
-                keys: vec![key.clone()],
-            });
-            let is_sent =
-                ctx.shared.can_answer(ctx.topology, slot) && ctx.call(slot, Purpose::Lookup(id, ballot), request);
-            if !is_sent {
-                self.on_lookup_reply(ctx, id, ballot, slot, None);
-            }
-        }
-        self.check_lookup(ctx, id, false);
-    }
-
-    /// Records the entry that a replica holds. `reply` is `None` if it was lost. Only lookups of this term count,
-    /// because another leader may since have overwritten what a replica held in an earlier term.
-    pub(crate) fn on_lookup_reply(
-        &mut self,
-        ctx: &mut Context<'_>,
-        id: OpId,
-        ballot: Ballot,
-        from: Slot,
-        reply: Option<Reply>,
-    ) {
-        let now = ctx.cluster_time();
-        let Some(write) = self.writes.get_mut(id) else { return };
-        let partition = write.request.key.partition();
-        let look = match &mut write.phase {
-            WritePhase::Lookup(lookup) if lookup.ballot == ballot => &mut lookup.look,
-            _ => return,
-        };
-        let result = match reply {
-            Some(Reply::Read(results)) => results.into_iter().next(),
-            _ => None,
-        };
-        match result {
-            Some(ReadResult::Absent) => look.on_absent(from, EvictionMark::NONE),
-            Some(ReadResult::MaybeEvicted(mark))
-                if mark.ballot == Ballot::NONE && ctx.shared.store.is_flushed(now, &write.request.key, mark.stamp) =>
-            {
-                // The mark covers only versions that this node knows to be flushed too.
-                look.on_absent(from, EvictionMark::NONE);
-            }
-            Some(ReadResult::MaybeEvicted(mark)) => look.on_absent(from, mark),
-            Some(ReadResult::Found(Entry { version, .. }, _) | ReadResult::Witness(version))
-                if ctx.shared.store.is_flushed(now, &write.request.key, version.stamp) =>
-            {
-                // That replica does not know of a flush yet.
-                look.on_absent(from, EvictionMark::NONE);
-            }
-            Some(ReadResult::Found(entry, _)) => look.on_found(from, entry),
-            Some(ReadResult::Witness(version)) => look.on_witness(from, version),
-            Some(ReadResult::Refused(Refusal::Fenced(later))) if later > ballot => {
-                // This term is over, so the leader of the later term must order the write.
-                ctx.shared.store.raise_promised(partition, later);
-                write.phase = WritePhase::AwaitTerm;
-                return self.advance(ctx, id);
-            }
-            Some(ReadResult::Digest(_) | ReadResult::Refused(_) | ReadResult::Later) | None => look.on_failure(from),
-        }
-        self.check_lookup(ctx, id, false);
-    }
-
-    /// Ends a lookup that a majority has answered, unless more answers within [`LOOKUP_GRACE`] could prove a version.
-    fn check_lookup(&mut self, ctx: &mut Context<'_>, id: OpId, grace_is_over: bool) {
-        let Some(write) = self.writes.get_mut(id) else { return };
-        let WritePhase::Lookup(lookup) = &write.phase else { return };
-        match lookup.look.verdict() {
-            QuorumState::Pending => {}
-            QuorumState::Reached if !grace_is_over && lookup.can_learn_more(ctx, &write.request.key) => {
-                let at = ctx.mono().after(LOOKUP_GRACE).min(write.deadline);
-                self.writes.set_timer(at, id, ctx);
-            }
-            QuorumState::Reached => {
-                if let WritePhase::Lookup(lookup) = std::mem::replace(&mut write.phase, WritePhase::AwaitTerm) {
-                    write.lookup = Some(lookup);
-                }
-                self.advance(ctx, id);
-            }
-            QuorumState::Impossible => {
-                // Nothing has changed yet. A replica may be back in a moment.
-                write.phase = WritePhase::AwaitTerm;
-                let retry_at = ctx.mono().after(LOOKUP_RETRY_AFTER).min(write.deadline);
-                self.writes.set_timer(retry_at, id, ctx);
-            }
-        }
-    }
-
     pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(write) = self.writes.get_mut(id) else { return };
-        let overdue = ctx.mono() >= write.deadline;
-        let (origin, partition) = (write.origin, write.request.key.partition());
-        match &mut write.phase {
-            WritePhase::AwaitFlushState | WritePhase::AwaitTerm | WritePhase::AwaitDisk | WritePhase::Lookup(_)
-                if overdue =>
-            {
-                self.writes.discard(id, ctx);
-                self.answer(ctx, origin, WriteReply::Refused(Refusal::Busy));
-            }
+        let Some(write) = self.writes.get(id) else { return };
+        let is_overdue = ctx.mono() >= write.deadline;
+        let partition = write.request.key.partition();
+
+        match write.phase {
+            WritePhase::Replicate(_) => self.on_replication_timer(ctx, id),
+            // In all other phases nothing was applied, so the coordinator may try elsewhere.
+            _ if is_overdue => self.refuse(ctx, id, Refusal::Busy),
             WritePhase::AwaitFlushState => self.on_flush_sync_timer(ctx, partition, id),
             WritePhase::AwaitTerm => self.advance(ctx, id),
             WritePhase::AwaitDisk => {}
-            WritePhase::Lookup(lookup) => {
-                // A write drops a key whose version is not proven, so a replica that is only busy gets more time.
-                let now = ctx.mono();
-                let has_time = now.after(2 * LOOKUP_GRACE) < write.deadline;
-                let is_busy = lookup.look.unanswered().any(|slot| ctx.calls.peers.is_busy(now, slot));
-                self.check_lookup(ctx, id, !(has_time && is_busy));
-            }
-            WritePhase::Replicate(_) => self.on_replication_timer(ctx, id, overdue),
+            WritePhase::Lookup(_) => self.on_lookup_timer(ctx, id),
         }
     }
 
@@ -402,20 +326,31 @@ impl Leader {
         }
     }
 
-    /// Extends the deadline of a large transfer. Returns the coordinator, and whether to notify it now.
-    pub(crate) fn on_progress(&mut self, ctx: &mut Context<'_>, id: OpId) -> Option<(WriteOrigin, bool)> {
+    /// Extends the deadline of a write whose large value has made progress.
+    pub(crate) fn on_progress(&mut self, ctx: &mut Context<'_>, id: OpId) -> Option<WriteProgress> {
         let write = self.writes.get_mut(id)?;
         let now = ctx.mono();
         write.progress_at = Some(now);
         write.deadline = write.deadline.max(now.after(WRITE_TIMEOUT));
+
         let must_notify = now.since(write.notified_at) >= PROGRESS_INTERVAL;
         if must_notify {
             write.notified_at = now;
         }
-        let (origin, deadline) = (write.origin, write.deadline);
+
+        let LeaderWrite { origin, deadline, .. } = *write;
         if matches!(write.phase, WritePhase::Lookup(_)) {
             self.writes.set_timer(deadline, id, ctx);
         }
-        Some((origin, must_notify))
+
+        Some(WriteProgress { origin, must_notify })
     }
+}
+
+/// Returns the holder of the highest ballot that this node has promised, if that is another replica and usable.
+fn other_leader(ctx: &Context<'_>, partition: Partition) -> Option<Slot> {
+    let holder = ctx.shared.store.promised(partition).holder()?;
+    let is_other_replica = Some(holder) != ctx.topology.me() && ctx.current_replicas(partition).contains(&holder);
+
+    (is_other_replica && ctx.shared.is_usable(ctx.topology, holder)).then_some(holder)
 }

@@ -1,17 +1,18 @@
 //! The coordinator's side of a write: find the leader, send it the write, and try the next replica if that is safe.
 //!
-//! The *coordinator* is the node that the client talks to. The *leader* is the replica that orders a partition's
-//! writes, for a *term* that is numbered by a *ballot*. A write counts only once the leader has ordered it, even if the
-//! coordinator has a copy. An attempt without a clear answer is *in doubt*: it may or may not have been applied.
+//! A write counts only once the leader (`leader.rs`) has ordered it, even if the coordinator has a copy. An attempt
+//! without a clear answer is *in doubt*: it may or may not have been applied.
 //!
 //! A set or delete is then retried. An increment must not run twice, so it stays in doubt (`Unmet`). A lost attempt may
-//! still arrive, and must not overwrite a newer write. So each attempt may be ordered only under a ballot in the range
-//! `(above, upto]`, and the retry of a lost attempt gets a range above that. Ordering the retry therefore takes a new
-//! term, which ends all terms in which the lost attempt could be ordered.
+//! still arrive, and must not overwrite a newer write. So each attempt may be ordered only under a [`Ballot`] in the
+//! range `(above, upto]`, and the retry of a lost attempt gets a range above that. Ordering the retry therefore takes a
+//! new term, which ends all terms in which the lost attempt could be ordered.
 
 mod apply;
+mod certainty;
 mod flush_sync;
 pub(crate) mod leader;
+mod lookup;
 mod on_disk;
 mod operation;
 mod own_copy;
@@ -34,6 +35,7 @@ use self::operation::{after_doubt, extra_timeout, is_unordered};
 use self::own_copy::OwnCopyFetch;
 use self::short::ShortWrite;
 use self::takeover::round_at;
+use self::target::{Destination, choose_destination, redirect_delete};
 use super::runtime::context::Context;
 use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::{Purpose, WriteAttempt};
@@ -65,9 +67,18 @@ const DOUBTS_MAX: u8 = 3;
 /// of this node's clock, which covers the duration of a takeover and the difference between clocks.
 const ROUNDS_AHEAD: u64 = 500;
 
+/// How far an attempt got that will have no reply.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Delivery {
+    NotSent,
+    MayHaveArrived,
+}
+
+/// One thread's writes: those that it coordinates, and in `leader` those that it orders.
 #[derive(Debug)]
 pub(crate) struct Writes<P> {
     pub(super) writes: Ops<WriteOp<P>>,
+    /// Successful writes whose answer waits for this node's own copy.
     pub(super) fetches: Ops<Box<OwnCopyFetch<P>>>,
     pub(crate) leader: Leader,
     retries: RetryBudget,
@@ -77,10 +88,9 @@ pub(crate) struct Writes<P> {
 
 impl<P> Writes<P> {
     pub(crate) fn new() -> Self {
-        let (writes, fetches) = (Ops::new(Timer::Write), Ops::new(Timer::Fetch));
         Self {
-            writes,
-            fetches,
+            writes: Ops::new(Timer::Write),
+            fetches: Ops::new(Timer::Fetch),
             leader: Leader::new(),
             retries: RetryBudget::new(SAVED_RETRIES_MAX),
             ended: VecDeque::new(),
@@ -121,10 +131,11 @@ impl<P> Writes<P> {
         deadline: Option<Mono>,
     ) {
         let WriteTarget { key, level, is_background } = target;
-        let replicas = ctx.topology.layout().map_or(0, |layout| layout.replicas(key.partition()).len());
+        let replicas = ctx.current_replicas(key.partition()).len();
         let level = level.unwrap_or_else(|| ctx.shared.write_level(ctx.topology, key.as_bytes()));
         let copies = ctx.shared.copies_needed(ctx.topology, &key, level, &mutation);
         let deadline = deadline.unwrap_or_else(|| ctx.mono().after(WRITE_TIMEOUT + extra_timeout(&mutation)));
+
         let write = WriteOp {
             key,
             mutation,
@@ -151,6 +162,7 @@ impl<P> Writes<P> {
         if replicas == 0 || copies > replicas {
             return self.end(write, WriteResult::Unmet(0, copies));
         }
+
         self.retries.earn(1);
         let id = self.writes.insert(write);
         self.attempt(ctx, id);
@@ -158,48 +170,27 @@ impl<P> Writes<P> {
 
     /// Sends the write to the replica that is most likely the leader. If none is usable, retries after a short delay.
     fn attempt(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(write) = self.writes.get(id) else { return };
+        let Some(write) = self.writes.get_mut(id) else { return };
         if ctx.mono() >= write.deadline || ctx.shared.is_partition_unreachable(ctx.topology, write.key.partition()) {
             return self.give_up(ctx, id);
         }
-        let redirect = write.redirect.filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
-        // `takeover` asks the replica to make itself the leader. The target of a redirect is not asked by default.
-        let target = redirect.map(|slot| (slot, false)).or_else(|| self.leader_for(ctx, write));
-        let Some(write) = self.writes.get_mut(id) else { return };
-        write.redirect = None;
-        let Some((slot, takeover)) = target else {
+
+        let Some(destination) = choose_destination(ctx, write) else {
             write.tried.clear();
             write.sent_to = None;
             return self.retry_later(ctx, id);
         };
-        write.sent_to = Some(slot);
-        write.attempt = write.attempt.wrapping_add(1);
-        // Rounds follow the clock, so this covers all current terms. If it does not, the leader refuses with `Fenced`.
-        let round = round_at(ctx.cluster_time()).max(write.above.round()) + ROUNDS_AHEAD;
-        write.upto = write.upto.max(Ballot::end_of(round));
+
+        let request = begin_attempt(ctx, write, destination);
         let attempt = WriteAttempt { write: id, number: write.attempt };
-        let takeover = takeover || write.takeover;
-        let timeout = write.deadline.since(ctx.mono());
-        let may_offer = Some(slot) != ctx.topology.me() && !write.in_doubt;
-        write.short =
-            if may_offer { ShortWrite::offer(ctx, &write.key, &write.mutation, write.copies_requested) } else { None };
-        let request = WriteRequest {
-            epoch: ctx.topology.epoch(),
-            key: write.key.clone(),
-            mutation: write.mutation.clone(),
-            copies: write.copies_requested,
-            takeover,
-            above: write.above,
-            is_background: write.is_background,
-            offered_by: write.short.and(ctx.topology.me()),
-            upto: write.upto,
-            timeout_ms: timeout.as_millis() as u32,
-        };
-        self.writes.set_timer(ctx.mono().after(ATTEMPT_TIMEOUT.min(timeout)), id, ctx);
+        let check_at = ctx.mono().after(ATTEMPT_TIMEOUT).min(write.deadline);
+        self.writes.set_timer(check_at, id, ctx);
+
+        let slot = destination.slot;
         if Some(slot) == ctx.topology.me() {
             self.leader.start(ctx, WriteOrigin::Local(attempt), request);
         } else if !ctx.call(slot, Purpose::Write(attempt), Request::Write(request)) {
-            self.on_lost(ctx, attempt, slot, false);
+            self.on_lost(ctx, attempt, slot, Delivery::NotSent);
         }
     }
 
@@ -207,24 +198,17 @@ impl<P> Writes<P> {
     /// is on its way, and would be ordered after the client's next write.
     pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, reply: WriteReply) {
         let id = attempt.write;
-        let Some(write) = self.writes.get(id) else { return };
-        let awaited = write.sent_to == Some(from) && write.attempt == attempt.number;
-        if !awaited {
+        let Some(write) = self.writes.get_mut(id) else { return };
+        if !write.awaits_attempt(attempt, from) {
             return;
         }
-        if matches!(reply, WriteReply::Done(MutationOutcome::NotFound)) && self.deletes_elsewhere(ctx, id, from) {
+
+        if matches!(reply, WriteReply::Done(MutationOutcome::NotFound)) && redirect_delete(ctx, write, from) {
             return self.attempt(ctx, id);
         }
-        let Some(write) = self.writes.get_mut(id) else { return };
+
         match reply {
-            WriteReply::Done(outcome) => {
-                let Some(write) = self.writes.close(id, ctx) else { return };
-                if Some(from) == ctx.topology.me() {
-                    return self.end(write, WriteResult::Done(outcome));
-                }
-                ctx.shared.roles.note_written(write.key.partition(), from, ctx.mono());
-                self.end_remote(ctx, write, from, outcome);
-            }
+            WriteReply::Done(outcome) => self.on_write_done(ctx, id, from, outcome),
             WriteReply::Ordered(version) => self.on_ordered(ctx, id, from, version),
             WriteReply::Redirect(slot) => self.on_redirect(ctx, id, from, slot),
             // `from` applied the write, but was replaced as the leader before enough replicas had it.
@@ -232,15 +216,13 @@ impl<P> Writes<P> {
                 write.in_doubt = true;
                 self.on_redirect(ctx, id, from, slot);
             }
-            WriteReply::Refused(refusal) => {
-                match refusal {
-                    Refusal::Epoch(_) => {
-                        write.sent_to = None;
-                        return self.retry_later(ctx, id);
-                    }
-                    Refusal::Fenced(ballot) => return self.on_later_term(ctx, id, from, ballot),
-                    _ => {}
-                }
+            // One of the two nodes is about to learn the other's ring.
+            WriteReply::Refused(Refusal::Epoch(_)) => {
+                write.sent_to = None;
+                self.retry_later(ctx, id);
+            }
+            WriteReply::Refused(Refusal::Fenced(ballot)) => self.on_later_term(ctx, id, from, ballot),
+            WriteReply::Refused(_) => {
                 write.tried.push(from);
                 self.attempt(ctx, id);
             }
@@ -258,13 +240,30 @@ impl<P> Writes<P> {
         }
     }
 
+    #[inline]
+    fn on_write_done(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, outcome: MutationOutcome) {
+        let Some(write) = self.writes.close(id, ctx) else { return };
+        if Some(from) == ctx.topology.me() {
+            return self.end(write, WriteResult::Done(outcome));
+        }
+
+        ctx.shared.roles.note_written(write.key.partition(), from, ctx.mono());
+        self.end_remote(ctx, write, from, outcome);
+    }
+
     /// Completes a short write with this node's copy. If that does not count, retries it as an ordinary write.
     fn on_ordered(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, version: Version) {
         let Some(write) = self.writes.get_mut(id) else { return };
-        let Some(outcome) = write.short.and_then(|short| short.store(ctx, &write.key, &write.mutation, version)) else {
+
+        let stored = match write.short {
+            Some(short) => short.store(ctx, &write.key, &write.mutation, version),
+            None => None,
+        };
+        let Some(outcome) = stored else {
             write.in_doubt = true;
             return self.attempt(ctx, id);
         };
+
         let Some(write) = self.writes.close(id, ctx) else { return };
         ctx.shared.roles.note_written(write.key.partition(), from, ctx.mono());
         self.end(write, WriteResult::Done(outcome));
@@ -275,6 +274,7 @@ impl<P> Writes<P> {
         let Some(write) = self.writes.get_mut(id) else { return };
         ctx.shared.roles.set_writer(write.key.partition(), holder);
         write.sent_to = None;
+
         if ctx.shared.is_usable(ctx.topology, holder) && !write.tried.contains(&holder) {
             write.takeover = false;
             write.redirect = Some(holder);
@@ -282,6 +282,7 @@ impl<P> Writes<P> {
             write.takeover = true;
             write.redirect = Some(from);
         }
+
         self.retry_redirected(ctx, id);
     }
 
@@ -300,6 +301,7 @@ impl<P> Writes<P> {
         let Some(write) = self.writes.get_mut(id) else { return };
         // A counter that saturates would never reach another multiple, and the write would never wait again.
         write.redirects = write.redirects.wrapping_add(1);
+
         if write.redirects.is_multiple_of(REDIRECTS_AT_ONCE) {
             self.retry_later(ctx, id);
         } else {
@@ -308,6 +310,11 @@ impl<P> Writes<P> {
     }
 
     fn retry_later(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        debug_assert!(
+            self.writes.get(id).is_none_or(|write| write.sent_to.is_none()),
+            "the timer starts an attempt only if none is awaited"
+        );
+
         let wait = if self.retries.spend() {
             RETRY_AFTER
         } else {
@@ -317,45 +324,49 @@ impl<P> Writes<P> {
         self.writes.set_timer(ctx.mono().after(wait), id, ctx);
     }
 
-    /// Handles an attempt that will get no reply. `sent` means that the replica may have received the write.
-    pub(crate) fn on_lost(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, sent: bool) {
+    /// Handles an attempt that will get no reply.
+    pub(crate) fn on_lost(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, delivery: Delivery) {
         let id = attempt.write;
         let Some(write) = self.writes.get_mut(id) else { return };
-        if write.sent_to != Some(from) || write.attempt != attempt.number {
+        if !write.awaits_attempt(attempt, from) {
             return;
         }
-        if sent && !is_idempotent(&write.mutation) {
-            return self.give_up(ctx, id);
-        }
-        if sent {
+
+        if delivery == Delivery::MayHaveArrived {
+            if !is_idempotent(&write.mutation) {
+                return self.give_up(ctx, id);
+            }
+            // The retry needs a term in which the lost attempt cannot be ordered.
             write.in_doubt = true;
             write.above = write.upto;
         }
+
         write.takeover = true;
         write.sent_to = None;
         write.tried.push(from);
         self.attempt(ctx, id);
     }
 
+    /// Starts a delayed retry, or decides whether to keep waiting for the present attempt.
     pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
-        match write.sent_to {
-            None => {
-                follow_replica_count(ctx, write);
-                self.attempt(ctx, id);
-            }
-            Some(slot) if ctx.mono() < write.deadline => {
-                let silent = Some(slot) != ctx.topology.me() && !ctx.shared.is_usable(ctx.topology, slot);
-                if silent && is_idempotent(&write.mutation) {
-                    let attempt = WriteAttempt { write: id, number: write.attempt };
-                    self.on_lost(ctx, attempt, slot, true);
-                } else {
-                    let retry_at = ctx.mono().after(ATTEMPT_TIMEOUT).min(write.deadline);
-                    self.writes.set_timer(retry_at, id, ctx);
-                }
-            }
-            Some(_) => self.give_up(ctx, id),
+        let Some(slot) = write.sent_to else {
+            follow_replica_count(ctx, write);
+            return self.attempt(ctx, id);
+        };
+
+        if ctx.mono() >= write.deadline {
+            return self.give_up(ctx, id);
         }
+
+        let is_silent = Some(slot) != ctx.topology.me() && !ctx.shared.is_usable(ctx.topology, slot);
+        if is_silent && is_idempotent(&write.mutation) {
+            let attempt = WriteAttempt { write: id, number: write.attempt };
+            return self.on_lost(ctx, attempt, slot, Delivery::MayHaveArrived);
+        }
+
+        let check_at = ctx.mono().after(ATTEMPT_TIMEOUT).min(write.deadline);
+        self.writes.set_timer(check_at, id, ctx);
     }
 
     fn give_up(&mut self, ctx: &mut Context<'_>, id: OpId) {
@@ -367,7 +378,8 @@ impl<P> Writes<P> {
     /// Handles one queued reply from this thread's own leader side. Returns false if there is none.
     pub(crate) fn take_local_reply(&mut self, ctx: &mut Context<'_>) -> bool {
         let Some((attempt, reply)) = self.leader.local_replies.pop_front() else { return false };
-        // Use the slot (member number) that this node had when it sent the attempt: it may have left the ring since.
+
+        // Use the slot that this node had when it sent the attempt: it may have left the ring since.
         if let Some(me) = self.writes.get(attempt.write).and_then(|write| write.sent_to) {
             self.on_reply(ctx, attempt, me, reply);
         }
@@ -377,13 +389,15 @@ impl<P> Writes<P> {
     /// Extends the deadline because a large request or reply has made progress. Returns the write's parent.
     pub(crate) fn on_progress(&mut self, ctx: &Context<'_>, attempt: WriteAttempt, from: Slot) -> Option<&P> {
         let write = self.writes.get_mut(attempt.write)?;
-        if write.sent_to != Some(from) || write.attempt != attempt.number {
+        if !write.awaits_attempt(attempt, from) {
             return None;
         }
+
         write.deadline = write.deadline.max(ctx.mono().after(WRITE_TIMEOUT));
         Some(&write.parent)
     }
 
+    /// Queues a write's result for its parent.
     pub(super) fn end(&mut self, write: WriteOp<P>, end: WriteResult) {
         let end = match end {
             WriteResult::Done(outcome) if write.in_doubt => after_doubt(&write, outcome),
@@ -393,9 +407,43 @@ impl<P> Writes<P> {
     }
 }
 
+/// Records a new attempt in the write, and returns its request.
+#[inline]
+fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destination: Destination) -> WriteRequest {
+    debug_assert!(write.above <= write.upto, "the range of ballots only moves up");
+    debug_assert!(
+        write.above == Ballot::NONE || (write.in_doubt && is_idempotent(&write.mutation)),
+        "only a repeatable write goes on after a lost attempt, and it is then in doubt"
+    );
+
+    write.sent_to = Some(destination.slot);
+    write.attempt = write.attempt.wrapping_add(1);
+
+    // Rounds follow the clock, so this covers all current terms. If it does not, the leader refuses with `Fenced`.
+    let round = round_at(ctx.cluster_time()).max(write.above.round()) + ROUNDS_AHEAD;
+    write.upto = write.upto.max(Ballot::end_of(round));
+
+    let may_offer = Some(destination.slot) != ctx.topology.me() && !write.in_doubt;
+    write.short =
+        if may_offer { ShortWrite::offer(ctx, &write.key, &write.mutation, write.copies_requested) } else { None };
+
+    WriteRequest {
+        epoch: ctx.topology.epoch(),
+        key: write.key.clone(),
+        mutation: write.mutation.clone(),
+        copies: write.copies_requested,
+        takeover: destination.must_take_over || write.takeover,
+        above: write.above,
+        is_background: write.is_background,
+        offered_by: write.short.and(ctx.topology.me()),
+        upto: write.upto,
+        timeout_ms: write.deadline.since(ctx.mono()).as_millis() as u32,
+    }
+}
+
 /// Recomputes the copies that a retry needs if the number of replicas has changed: one replica cannot make two copies.
 fn follow_replica_count<P>(ctx: &Context<'_>, write: &mut WriteOp<P>) {
-    let replicas = ctx.topology.layout().map_or(0, |layout| layout.replicas(write.key.partition()).len());
+    let replicas = ctx.current_replicas(write.key.partition()).len();
     if replicas != 0 && replicas != usize::from(write.replica_count) {
         write.replica_count = replicas as u8;
         write.copies = ctx.shared.copies_needed(ctx.topology, &write.key, write.level, &write.mutation);

@@ -1,4 +1,4 @@
-//! Handles writes at the leader whose old value is only on disk, while a *stub* with its metadata stays in memory.
+//! Handles writes at the leader whose old value is only on disk.
 //!
 //! Most wait for the value. A touch changes only the stub, and is replicated as the old and the new version. A replica
 //! that cannot apply it that way gets the complete entry.
@@ -9,6 +9,7 @@ use memring_protocol::message::{Acknowledgement, Mutation, MutationOutcome, Refu
 use memring_protocol::version::{Slot, Version};
 
 use super::leader::{Leader, LeaderWrite, WritePhase};
+use super::replication::TouchVersions;
 use crate::state::copies::Term;
 use crate::store::ApplyOutcome;
 use crate::worker::runtime::context::Context;
@@ -21,21 +22,29 @@ use crate::worker::runtime::purpose::Purpose;
 const RETRY_AFTER: Duration = Duration::from_millis(1);
 
 impl Leader {
+    /// Applies a touch at once, and makes any other write wait for the value.
     #[cold]
     pub(super) fn on_value_on_disk(&mut self, ctx: &mut Context<'_>, id: OpId, term: Term) {
         let Some(write) = self.writes.get_mut(id) else { return };
-        if let Some((from, version)) = touch(ctx, write, term) {
-            return self.replicate_touch(ctx, id, from, version);
+        if let Some(versions) = touch(ctx, write, term) {
+            return self.replicate_touch(ctx, id, versions);
         }
-        let is_loading = ctx.load(&write.request.key, Waiter::LeaderWrite(id));
-        write.phase = if is_loading { WritePhase::AwaitDisk } else { WritePhase::AwaitTerm };
-        let at = if is_loading { write.deadline } else { ctx.mono().after(RETRY_AFTER) };
-        self.writes.set_timer(at, id, ctx);
+
+        let wake_at = if ctx.load(&write.request.key, Waiter::LeaderWrite(id)) {
+            write.phase = WritePhase::AwaitDisk;
+            write.deadline
+        } else {
+            write.phase = WritePhase::AwaitTerm;
+            ctx.mono().after(RETRY_AFTER)
+        };
+        self.writes.set_timer(wake_at, id, ctx);
     }
 
+    /// Resumes a write whose disk read has ended.
     pub(crate) fn on_loaded(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        if let Some(LeaderWrite { phase: phase @ WritePhase::AwaitDisk, .. }) = self.writes.get_mut(id) {
-            *phase = WritePhase::AwaitTerm;
+        let Some(write) = self.writes.get_mut(id) else { return };
+        if matches!(write.phase, WritePhase::AwaitDisk) {
+            write.phase = WritePhase::AwaitTerm;
             self.advance(ctx, id);
         }
     }
@@ -44,25 +53,34 @@ impl Leader {
     #[cold]
     pub(crate) fn on_touch_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         let Some(write) = self.writes.get(id) else { return };
+
         match reply {
             None => self.on_replicate_lost(ctx, id, from),
             Some(Reply::Replicate(ack)) if ack != Acknowledgement::Refused(Refusal::Busy) => {
                 self.on_acknowledgement(ctx, id, from, ack);
             }
             // The replica lacks the value, or runs an earlier release. It needs the complete entry, so load the value.
-            Some(_) if ctx.load(&write.request.key, Waiter::Touch(id, from)) => {}
-            Some(_) => self.send_touched(ctx, id, from),
+            Some(_) => {
+                let is_loading = ctx.load(&write.request.key, Waiter::Touch(id, from));
+                if !is_loading {
+                    self.send_touched(ctx, id, from);
+                }
+            }
         }
     }
 
     /// Sends a replica the complete entry that a touch has produced, or a later one of the same term.
     pub(crate) fn send_touched(&mut self, ctx: &mut Context<'_>, id: OpId, to: Slot) {
-        let Some(LeaderWrite { request, phase: WritePhase::Replicate(replication), .. }) = self.writes.get(id) else {
-            return;
-        };
+        let Some(LeaderWrite { request, phase, .. }) = self.writes.get(id) else { return };
+        let WritePhase::Replicate(replication) = phase else { return };
         let Some(touched) = replication.version() else { return };
+
         let held = ctx.shared.store.peek(ctx.cluster_time(), &request.key);
         let entry = held.filter(|entry| entry.version >= touched && entry.version.ballot == touched.ballot);
+        if entry.is_none() {
+            return self.on_replicate_lost(ctx, id, to);
+        }
+
         let replicate = Replicate {
             epoch: ctx.topology.epoch(),
             fence: Some(touched.ballot),
@@ -70,26 +88,32 @@ impl Leader {
             entry,
             resend: None,
         };
-        if replicate.entry.is_none() || !ctx.call(to, Purpose::Replicate(id), Request::Replicate(replicate)) {
+        if !ctx.call(to, Purpose::Replicate(id), Request::Replicate(replicate)) {
             self.on_replicate_lost(ctx, id, to);
         }
     }
 }
 
-/// Applies a touch to the stub, unless a lookup has found a newer entry. Returns the old and the new version.
-fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<(Version, Version)> {
-    let (shared, request, now) = (ctx.shared, &write.request, ctx.cluster_time());
+/// Applies a touch to the stub. Returns `None` for any other write, or if a newer entry has turned up.
+fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<TouchVersions> {
+    let request = &write.request;
     let Mutation::Touch(expiry) = request.mutation else { return None };
+    let shared = ctx.shared;
+    let now = ctx.cluster_time();
+
     let (from, value_len) = shared.store.version_on_disk(now, &request.key)?;
-    if write.lookup.as_deref().and_then(|lookup| lookup.look.newest()).is_some_and(|found| found.version > from) {
+    let found_elsewhere = write.lookup.as_deref().and_then(|lookup| lookup.replies.newest());
+    if found_elsewhere.is_some_and(|found| found.version > from) {
         return None;
     }
+
     let to = Version { ballot: term.ballot, stamp: shared.clock.stamp(now, ctx.topology.me()?, from.stamp) };
     shared.roles.begin_change(request.key.partition());
     if shared.store.touch(now, &request.key, from, to, expiry) != Some(ApplyOutcome::Stored) {
         shared.roles.end_change(request.key.partition());
         return None;
     }
+
     ctx.tally.count_ordered(request.key.len(), &request.mutation, Some(value_len), &MutationOutcome::Touched);
-    Some((from, to))
+    Some(TouchVersions { from, to })
 }

@@ -1,7 +1,4 @@
-//! The state of a write at its coordinator, the node that the client talks to, and the write's result.
-//!
-//! Each *attempt* goes to the partition's leader, whose term is numbered by a *ballot*. An attempt is *in doubt* if it
-//! may or may not have been applied.
+//! The state of a write at its coordinator, across all its attempts, and the write's result.
 
 use std::time::Duration;
 
@@ -15,13 +12,16 @@ use super::short::ShortWrite;
 use crate::cluster::mutation::is_unordered_at_one;
 use crate::cluster::quorum::Slots;
 use crate::now::Mono;
+use crate::worker::runtime::purpose::WriteAttempt;
 
 /// The lowest rate at which a busy machine copies a large value before any of it is transferred.
 const COPY_BYTES_PER_SECOND: u64 = 32 * 1024 * 1024;
 
+/// The key of a write, and how to write it.
 #[derive(Clone, Debug)]
 pub(crate) struct WriteTarget {
     pub(crate) key: Key,
+    /// The level that the request names, if any.
     pub(crate) level: Option<Level>,
     /// Whether the write is for an export or a replay, and so must not restore evicted copies.
     pub(crate) is_background: bool,
@@ -38,6 +38,7 @@ impl WriteTarget {
     }
 }
 
+/// A write that this thread coordinates.
 #[derive(Debug)]
 pub(crate) struct WriteOp<P> {
     pub(crate) key: Key,
@@ -51,7 +52,8 @@ pub(crate) struct WriteOp<P> {
     /// The level and the number of replicas that `copies` follows from.
     pub(super) level: Level,
     pub(super) replica_count: u8,
-    pub(crate) sent_to: Option<Slot>, // `None` between attempts
+    /// The replica whose reply is awaited. `None` between attempts.
+    pub(crate) sent_to: Option<Slot>,
     /// Replicas that could not take the write. They are retried only when no other replica is left.
     pub(super) tried: Slots,
     /// The replica to try next, such as the leader that a redirect has named.
@@ -59,11 +61,14 @@ pub(crate) struct WriteOp<P> {
     /// The replicas at which a delete has found nothing: a bit for each, by its position among the key's replicas.
     pub(super) not_found_at: u64,
     pub(super) is_background: bool,
+    /// Counts the redirects, and wraps around.
     pub(super) redirects: u8,
     /// Whether the next replica must make itself the leader, because the present one seems unreachable.
     pub(super) takeover: bool,
+    /// The number of the last attempt.
     pub(crate) attempt: u32,
-    pub(super) doubts: u8, // retries after a reply that was in doubt
+    /// The retries after a reply that was in doubt.
+    pub(super) doubts: u8,
     /// Every earlier attempt is ordered in a term up to this one, or never.
     pub(super) above: Ballot,
     /// The highest term that may order the present attempt.
@@ -73,6 +78,14 @@ pub(crate) struct WriteOp<P> {
     /// Set if the present attempt offers to store the entry on this node.
     pub(super) short: Option<ShortWrite>,
     pub(crate) deadline: Mono,
+}
+
+impl<P> WriteOp<P> {
+    /// Whether `attempt` is the present one, and went to `replica`.
+    #[inline]
+    pub(super) fn awaits_attempt(&self, attempt: WriteAttempt, replica: Slot) -> bool {
+        self.sent_to == Some(replica) && self.attempt == attempt.number
+    }
 }
 
 #[derive(Debug)]

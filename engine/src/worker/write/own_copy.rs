@@ -1,14 +1,14 @@
 //! Lets a client read its own writes when reads need only one copy (level `one`).
 //!
-//! This node, the *coordinator* that the client talks to, then answers reads from its own copy. If another replica has
-//! applied a write, its reply may arrive here before the replicated entry, and the client's next read would see the old
-//! value. So this node updates its copy before it answers the write. It stores a set at level one itself, with the same
-//! timestamp, which the reply carries as the cas token. For any other write it fetches the entry from that replica,
-//! unless it has already arrived. Querying a replica before every get, or waiting for both copies on every set, would
-//! cost more.
+//! The coordinator then answers reads from its own copy. If another replica has applied a write, its reply may arrive
+//! here before the replicated entry, and the client's next read would see the old value. So this node updates its copy
+//! before it answers the write. It stores a set at level one itself, with the same [`Stamp`], which the reply carries
+//! as the cas token. For any other write it fetches the entry from that replica, unless it has already arrived.
+//! Querying a replica before every get, or waiting for both copies on every set, would cost more.
 
 use std::time::Duration;
 
+use memring_protocol::entry::{Expiry, ItemMarks};
 use memring_protocol::level::majority;
 use memring_protocol::message::{
     ArithmeticResult, ItemResult, Mutation, MutationOutcome, ReadMode, ReadRequest, ReadResult, Reply, Request,
@@ -35,6 +35,13 @@ pub(crate) struct OwnCopyFetch<P> {
     from: Slot,
 }
 
+/// What shows whether the local item is the result of a write.
+struct OwnItem {
+    cas: u64,
+    expiry: Expiry,
+    marks: ItemMarks,
+}
+
 impl<P> Writes<P> {
     /// Finishes a write that another replica has applied, after updating the local copy if clients read it.
     pub(crate) fn end_remote(
@@ -44,12 +51,18 @@ impl<P> Writes<P> {
         from: Slot,
         outcome: MutationOutcome,
     ) {
-        if !self.is_read_here(ctx, &write) || self.ensure_visible(ctx, &write, &outcome) {
+        if !is_read_here(ctx, &write) || ensure_visible(ctx, &write, &outcome) {
             return self.end(write, WriteResult::Done(outcome));
         }
-        let (epoch, keys) = (ctx.topology.epoch(), vec![write.key.clone()]);
+
+        let request = Request::Read(ReadRequest {
+            epoch: ctx.topology.epoch(),
+            mode: ReadMode::Value,
+            is_access: false,
+            keys: vec![write.key.clone()],
+        });
         let id = self.fetches.insert(Box::new(OwnCopyFetch { write, outcome, from }));
-        let request = Request::Read(ReadRequest { epoch, mode: ReadMode::Value, is_access: false, keys });
+
         if ctx.call(from, Purpose::Fetch(id), request) {
             self.fetches.set_timer(ctx.mono().after(FETCH_TIMEOUT), id, ctx);
         } else {
@@ -60,15 +73,17 @@ impl<P> Writes<P> {
     /// Stores the entry that the other replica holds now. `reply` is `None` if it was lost.
     pub(crate) fn on_fetched(&mut self, ctx: &mut Context<'_>, id: OpId, reply: Option<Reply>) {
         let Some(fetch) = self.fetches.get(id) else { return };
+
         if let Some(Reply::Read(results)) = reply
             && let Some(ReadResult::Found(entry, _)) = results.first()
         {
-            // The store refuses an entry whose `fence` (the term number of its leader) is outdated. Replication sends
-            // the same entry with the same fence, so this has the effect of that message arriving early.
+            // The store refuses an entry whose fence is outdated. Replication sends the same entry with the same fence,
+            // so this has the effect of that message arriving early.
             let fence = Some(entry.version.ballot);
             ctx.shared.clock.observe(entry.version.stamp);
             ctx.shared.store.apply(ctx.cluster_time(), &fetch.write.key, fence, entry);
         }
+
         self.end_fetch(ctx, id);
     }
 
@@ -87,51 +102,62 @@ impl<P> Writes<P> {
         let OwnCopyFetch { write, outcome, .. } = *fetch;
         self.end(write, WriteResult::Done(outcome));
     }
+}
 
-    /// Whether this node answers reads of the key from its own copy, and that copy may still lack the write.
-    fn is_read_here(&self, ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
-        let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return false };
-        let replicas = layout.replicas(write.key.partition());
-        // A set or delete at level one is acknowledged by one replica, and any other write by at least a majority.
-        let sure_copies = if is_unordered(write) { 1 } else { write.copies.max(majority(replicas.len())) };
-        let is_everywhere = sure_copies >= replicas.len();
-        !is_everywhere
-            && replicas.contains(&me)
-            && ctx.shared.read_level(ctx.topology, write.key.as_bytes()).needed(replicas.len()) == 1
+/// Whether this node answers reads of the key from its own copy, and that copy may still lack the write.
+#[inline]
+fn is_read_here<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
+    let Some(layout) = ctx.topology.layout() else { return false };
+    let Some(me) = ctx.topology.me() else { return false };
+    let replicas = layout.replicas(write.key.partition());
+
+    // A set or delete at level one is acknowledged by one replica, and any other write by at least a majority.
+    let sure_copies = if is_unordered(write) { 1 } else { write.copies.max(majority(replicas.len())) };
+    let is_everywhere = sure_copies >= replicas.len();
+
+    !is_everywhere
+        && replicas.contains(&me)
+        && ctx.shared.read_level(ctx.topology, write.key.as_bytes()).needed(replicas.len()) == 1
+}
+
+/// Returns whether a read through this node would see the write, after storing it here if it is a set at level one.
+/// If the local copy has no item, reads go to the replica that applied the write.
+fn ensure_visible<P>(ctx: &Context<'_>, write: &WriteOp<P>, outcome: &MutationOutcome) -> bool {
+    // Unless the client has chosen the cas token, it is the write's stamp.
+    if let MutationOutcome::Stored { token, .. } = outcome
+        && let Mutation::Store(StoreMutation { token: None, .. }) = &write.mutation
+        && is_unordered(write)
+        && is_plausible_stamp(ctx.cluster_time(), Stamp(*token))
+    {
+        return apply_stamped(ctx, &write.key, &write.mutation, Stamp(*token));
     }
 
-    /// Returns whether a read through this node would see the write, after storing it here if it is a set at level one.
-    /// If the local copy has no item, reads go to the replica that applied the write.
-    fn ensure_visible(&self, ctx: &Context<'_>, write: &WriteOp<P>, outcome: &MutationOutcome) -> bool {
-        if let (MutationOutcome::Stored { token, .. }, Mutation::Store(StoreMutation { token: None, .. })) =
-            (outcome, &write.mutation)
-            && is_unordered(write)
-            && is_plausible_stamp(ctx.cluster_time(), Stamp(*token))
-        {
-            return apply_stamped(ctx, &write.key, &write.mutation, Stamp(*token));
+    let metadata = |item: &ItemView<'_>| Some(OwnItem { cas: item.cas(), expiry: item.expiry(), marks: item.marks() });
+    let (_, lookup) = ctx.shared.store.lookup_with_version(ctx.cluster_time(), &write.key, false, metadata);
+    match lookup {
+        ItemLookup::Found(own) => shows_outcome(&own, &write.mutation, outcome),
+        ItemLookup::Absent => true,
+        // The local value is on disk, and may be the one from before the write.
+        ItemLookup::Declined => false,
+    }
+}
+
+/// Whether the local item agrees with the answer that the client is about to get.
+#[inline]
+fn shows_outcome(own: &OwnItem, mutation: &Mutation, outcome: &MutationOutcome) -> bool {
+    match (outcome, mutation) {
+        (_, Mutation::Confirm) => true, // part of a read: the client has written nothing
+        (MutationOutcome::Stored { token, .. } | MutationOutcome::Number(ArithmeticResult { token, .. }), _) => {
+            own.cas == *token
         }
-        let metadata = |item: &ItemView<'_>| Some((item.cas(), item.expiry(), item.marks()));
-        let (cas, expiry, marks) =
-            match ctx.shared.store.lookup_with_version(ctx.cluster_time(), &write.key, false, metadata).1 {
-                ItemLookup::Found(held) => held,
-                ItemLookup::Absent => return true,
-                // The local value is on disk, and may be the one from before the write.
-                ItemLookup::Declined => return false,
-            };
-        match (outcome, &write.mutation) {
-            (_, Mutation::Confirm) => true, // part of a read: the client has written nothing
-            (MutationOutcome::Stored { token, .. } | MutationOutcome::Number(ArithmeticResult { token, .. }), _) => {
-                cas == *token
-            }
-            (MutationOutcome::Item(ItemResult { item, .. }), _) => {
-                (cas, expiry, marks) == (item.cas, item.expiry, item.marks)
-            }
-            (MutationOutcome::Touched, Mutation::Touch(new_expiry)) => expiry == *new_expiry,
-            (MutationOutcome::Deleted, _) => false, // the deleted item is still here
-            // These outcomes name no state that the local copy could lack.
-            (MutationOutcome::Touched | MutationOutcome::NotStored | MutationOutcome::Exists, _) => true,
-            (MutationOutcome::NotFound | MutationOutcome::Miss | MutationOutcome::NonNumeric, _) => true,
-            (MutationOutcome::TooLarge | MutationOutcome::OutOfMemory, _) => true,
+        (MutationOutcome::Item(ItemResult { item, .. }), _) => {
+            own.cas == item.cas && own.expiry == item.expiry && own.marks == item.marks
         }
+        (MutationOutcome::Touched, Mutation::Touch(new_expiry)) => own.expiry == *new_expiry,
+        (MutationOutcome::Deleted, _) => false, // the deleted item is still here
+        // These outcomes name no state that the local copy could lack.
+        (MutationOutcome::Touched | MutationOutcome::NotStored | MutationOutcome::Exists, _) => true,
+        (MutationOutcome::NotFound | MutationOutcome::Miss | MutationOutcome::NonNumeric, _) => true,
+        (MutationOutcome::TooLarge | MutationOutcome::OutOfMemory, _) => true,
     }
 }

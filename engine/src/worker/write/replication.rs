@@ -1,13 +1,12 @@
 //! Replicates a write from the leader to the other replicas, and counts their acknowledgements.
 //!
-//! The message carries a *fence*: the ballot that numbers the leader's term. A replica that knows a higher ballot
-//! answers `Fenced`, so a replaced leader cannot reach a quorum. For a replica that does not acknowledge, the leader
-//! keeps a *hint*: a note to send it the key later.
+//! The message carries the [`Ballot`] of the leader's term as its *fence*. A replica that knows a higher ballot answers
+//! `Fenced`, so a replaced leader cannot reach a quorum. For a replica that does not acknowledge, the leader keeps a
+//! [`Hint`](crate::cluster::hints::Hint).
 //!
-//! While a partition moves to other replicas, the write needs a quorum of both the old and the new set. The *ring* (the
-//! placement of partitions, numbered by an *epoch*) is checked after the entry was stored. If it is unchanged, a
-//! replica that joins later will copy the entry. Otherwise one may have copied the partition too early, so the write is
-//! resent with the new ring. The *coordinator* is the node that sent the write to the leader and waits for the answer.
+//! While a partition moves to other replicas, the write needs a quorum of both the old and the new set. The ring is
+//! checked after the entry was stored. If it is unchanged, a replica that joins later will copy the entry. Otherwise
+//! one may have copied the partition too early, so the write is resent with the new ring.
 
 use std::time::Duration;
 
@@ -18,12 +17,14 @@ use memring_protocol::message::{
     Acknowledgement, Mutation, MutationOutcome, Refusal, Replicate, Request, Resend, TouchRequest, WriteReply,
     WriteRequest,
 };
-use memring_protocol::version::{Ballot, Slot, Stamp, Version};
+use memring_protocol::version::{Ballot, Slot, Version};
 
-use super::leader::{Leader, LeaderWrite, WritePhase};
+use super::apply::UnchangedEntry;
+use super::leader::{Leader, WritePhase};
 use crate::cluster::mutation::is_idempotent;
 use crate::cluster::quorum::{Quorum, QuorumState, Slots};
 use crate::effect::{Effect, Receivers};
+use crate::now::Mono;
 use crate::state::Topology;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
@@ -41,19 +42,32 @@ const RESEND_AFTER: Duration = Duration::from_millis(15);
 /// alone is worth little if this node is about to drop its copy.
 const RESENDS_MAX: u8 = 60;
 
+/// What the other replicas get.
+#[derive(Clone, Debug)]
+enum Payload {
+    /// The key's new entry.
+    Changed(Entry),
+    /// A touch whose value is on disk.
+    Touched(Box<TouchVersions>),
+    /// The write changed nothing. The replicas acknowledge the term, and restore their copies if there is an entry.
+    Unchanged(Option<UnchangedEntry>),
+}
+
+/// An item's version before and after a touch.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct TouchVersions {
+    pub(super) from: Version,
+    pub(super) to: Version,
+}
+
+/// A write that this node has applied, until each other replica holds it or has a hint.
 #[derive(Clone, Debug)]
 pub(crate) struct Replication {
     quorum: Quorum,
     /// `None` for a write at level one, which needs no leader.
     fence: Option<Ballot>,
     outcome: MutationOutcome,
-    entry: Option<Entry>,
-    /// Replaces the entry for a touch whose value is on disk: the old and the new version.
-    touched: Option<Box<(Version, Version)>>,
-    /// Set if the entry is not new: the stamp at which it was the newest of its key.
-    newest_at: Option<Stamp>,
-    /// False if the write changed nothing, so that the replicas only confirm the term.
-    changed: bool,
+    payload: Payload,
     /// Whether the coordinator has its answer. Replication to the remaining replicas goes on after that.
     answered: bool,
     /// A replica has another ring config, or this node's has changed: send again when both have the same.
@@ -66,15 +80,12 @@ pub(crate) struct Replication {
 }
 
 impl Replication {
-    fn new(quorum: Quorum, fence: Option<Ballot>, outcome: MutationOutcome, entry: Option<Entry>) -> Self {
+    fn new(quorum: Quorum, fence: Option<Ballot>, outcome: MutationOutcome, payload: Payload) -> Self {
         Self {
             quorum,
             fence,
             outcome,
-            entry,
-            touched: None,
-            newest_at: None,
-            changed: true,
+            payload,
             answered: false,
             outdated: false,
             fenced: false,
@@ -85,11 +96,122 @@ impl Replication {
 
     /// The version that the other replicas must hold.
     pub(super) fn version(&self) -> Option<Version> {
-        self.entry.as_ref().map(|entry| entry.version).or(self.touched.as_deref().map(|(_, to)| *to))
+        match &self.payload {
+            Payload::Touched(versions) => Some(versions.to),
+            _ => self.entry().map(|entry| entry.version),
+        }
+    }
+
+    #[inline]
+    fn entry(&self) -> Option<&Entry> {
+        match &self.payload {
+            Payload::Changed(entry) | Payload::Unchanged(Some(UnchangedEntry { entry, .. })) => Some(entry),
+            Payload::Touched(_) | Payload::Unchanged(None) => None,
+        }
+    }
+
+    #[inline]
+    fn build_replicate(&self, topology: &Topology, request: &WriteRequest) -> Replicate {
+        // Only a client's request restores copies that were evicted.
+        let resend = match &self.payload {
+            Payload::Unchanged(Some(unchanged)) if !request.is_background => Some(Resend::Restore(unchanged.newest_at)),
+            _ => None,
+        };
+
+        Replicate {
+            epoch: topology.epoch(),
+            fence: self.fence,
+            key: request.key.clone(),
+            entry: self.entry().cloned(),
+            resend,
+        }
+    }
+
+    /// When to resend or to keep hints. A coordinator that waits needs its answer by `deadline`.
+    #[inline]
+    fn next_timer_at(&self, now: Mono, deadline: Mono) -> Mono {
+        let wait = if self.outdated { RESEND_AFTER } else { HINT_AFTER };
+        let at = now.after(wait);
+        if self.answered { at } else { at.min(deadline) }
+    }
+
+    /// Records that the coordinator gets its answer, and ends the change that began when the write was applied.
+    #[inline]
+    fn mark_answered(&mut self, ctx: &Context<'_>, partition: Partition) {
+        debug_assert!(!self.answered, "a coordinator gets one answer, and a change ends once");
+
+        self.answered = true;
+        if self.version().is_some() {
+            ctx.shared.roles.end_change(partition);
+        }
+    }
+
+    /// Returns the coordinator's answer once: as soon as the quorum is reached or impossible.
+    #[inline]
+    fn take_write_reply(&mut self, ctx: &Context<'_>, request: &WriteRequest) -> Option<WriteReply> {
+        if self.answered {
+            return None;
+        }
+
+        let partition = request.key.partition();
+        match self.quorum.state() {
+            QuorumState::Pending => None,
+            QuorumState::Reached => {
+                self.mark_answered(ctx, partition);
+                Some(self.success_reply())
+            }
+            QuorumState::Impossible => {
+                self.mark_answered(ctx, partition);
+                let holder = ctx.shared.store.promised(partition).holder();
+                let new_leader = holder.filter(|slot| Some(*slot) != ctx.topology.me());
+                Some(self.failure_reply(&request.mutation, new_leader))
+            }
+        }
+    }
+
+    #[inline]
+    fn success_reply(&self) -> WriteReply {
+        // The coordinator of a short write needs only the version.
+        if self.stored_by.is_some()
+            && let Some(version) = self.version()
+        {
+            return WriteReply::Ordered(version);
+        }
+        WriteReply::Done(self.outcome.clone())
+    }
+
+    /// Returns the reply to a write that cannot reach its quorum. If another node leads now, a write that changed
+    /// nothing or is repeatable can be retried there.
+    fn failure_reply(&self, mutation: &Mutation, new_leader: Option<Slot>) -> WriteReply {
+        match new_leader {
+            Some(slot) if matches!(self.payload, Payload::Unchanged(_)) => WriteReply::Redirect(slot),
+            Some(slot) if is_idempotent(mutation) => WriteReply::Deposed(slot),
+            _ => in_doubt(&self.quorum),
+        }
+    }
+
+    /// Whether all replicas have voted, and the timer has nothing left to do: no answer, hint or resend.
+    #[inline]
+    fn has_nothing_left(&self) -> bool {
+        let needs_timer = !self.answered || self.fenced || self.outdated;
+        self.quorum.has_all_votes() && (!needs_timer || self.quorum.is_held_by_all())
+    }
+
+    fn keep_missing_hints(&self, ctx: &Context<'_>, request: &WriteRequest) {
+        let Some(version) = self.version() else { return };
+
+        for slot in self.quorum.replicas() {
+            // Lost replicas have a hint already. A second one would take disk space.
+            let has_hint = !self.fenced && self.quorum.is_refused_by(slot);
+            if !has_hint && !self.quorum.is_held_by(slot) {
+                ctx.shared.repair.keep_hint(slot, &request.key, version);
+            }
+        }
     }
 }
 
 impl Leader {
+    /// Sends the new entry of a write that was ordered in the term `ballot`.
     pub(super) fn replicate_change(
         &mut self,
         ctx: &mut Context<'_>,
@@ -100,23 +222,22 @@ impl Leader {
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
         let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));
-        let replication = Replication { stored_by, ..Replication::new(quorum, Some(ballot), outcome, Some(entry)) };
-        self.send_replication(ctx, id, replication);
+
+        let replication = Replication::new(quorum, Some(ballot), outcome, Payload::Changed(entry));
+        self.send_replication(ctx, id, Replication { stored_by, ..replication });
     }
 
-    /// Has the other replicas confirm the term of a write that changed nothing, and restores their copies of the entry.
-    pub(super) fn confirm(
+    /// Has the other replicas acknowledge the term of a write that changed nothing, and restores their copies.
+    pub(super) fn replicate_unchanged(
         &mut self,
         ctx: &mut Context<'_>,
         id: OpId,
         ballot: Ballot,
         outcome: MutationOutcome,
-        newest: Option<(Entry, Stamp)>,
+        newest: Option<UnchangedEntry>,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
-        let (entry, newest_at) = newest.unzip();
-        let replication =
-            Replication { newest_at, changed: false, ..Replication::new(quorum, Some(ballot), outcome, entry) };
+        let replication = Replication::new(quorum, Some(ballot), outcome, Payload::Unchanged(newest));
         self.send_replication(ctx, id, replication);
     }
 
@@ -130,71 +251,102 @@ impl Leader {
         answered: bool,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
-        let replication = Replication::new(quorum, None, outcome, Some(entry));
+        let replication = Replication::new(quorum, None, outcome, Payload::Changed(entry));
         self.send_replication(ctx, id, Replication { answered, ..replication });
     }
 
-    pub(super) fn replicate_touch(&mut self, ctx: &mut Context<'_>, id: OpId, from: Version, to: Version) {
+    /// Sends a touch without its value, which is on disk.
+    pub(super) fn replicate_touch(&mut self, ctx: &mut Context<'_>, id: OpId, versions: TouchVersions) {
+        debug_assert!(versions.to.stamp > versions.from.stamp, "a touch gets a later stamp");
+
         let Some(quorum) = self.quorum(ctx, id) else { return };
-        let touched = Some(Box::new((from, to)));
-        let replication = Replication::new(quorum, Some(to.ballot), MutationOutcome::Touched, None);
-        self.send_replication(ctx, id, Replication { touched, ..replication });
+        let payload = Payload::Touched(Box::new(versions));
+        let replication = Replication::new(quorum, Some(versions.to.ballot), MutationOutcome::Touched, payload);
+        self.send_replication(ctx, id, replication);
     }
 
     fn quorum(&self, ctx: &Context<'_>, id: OpId) -> Option<Quorum> {
         quorum_of(ctx.topology, &self.writes.get(id)?.request)
     }
 
+    /// Sends the write to all other replicas in the current topology. This node may no longer be a replica.
+    fn send_replication(&mut self, ctx: &mut Context<'_>, id: OpId, mut replication: Replication) {
+        debug_assert!(
+            replication.fence.zip(replication.version()).is_none_or(|(fence, version)| version.ballot == fence),
+            "a leader sends only versions of its own term"
+        );
+        debug_assert!(replication.stored_by.is_none() || replication.resends == 0, "a resent write is not short");
+        let Some(write) = self.writes.get_mut(id) else { return };
+
+        // A short write needs a stable ring.
+        replication.outdated = !ctx.shared.is_current(ctx.topology);
+        if replication.outdated {
+            replication.stored_by = None;
+        }
+        let Replication { outdated, stored_by, .. } = replication;
+
+        // These votes need no message.
+        if let Some(me) = ctx.topology.me() {
+            replication.quorum.yes(me);
+        }
+        if let Some(coordinator) = stored_by {
+            replication.quorum.yes(coordinator);
+        }
+
+        let replicas = replication.quorum.replicas();
+        let is_touch = matches!(replication.payload, Payload::Touched(_));
+        let replicate = replication.build_replicate(ctx.topology, &write.request);
+        let wake_at = replication.next_timer_at(ctx.mono(), write.deadline);
+
+        // The phase is set before anything is sent, because a replica that cannot be called votes at once.
+        write.phase = WritePhase::Replicate(replication);
+        self.writes.set_timer(wake_at, id, ctx);
+
+        if outdated {
+            // The timer sends the write with the new ring.
+            return;
+        }
+        if is_touch {
+            return self.send_touch(ctx, id, &replicas);
+        }
+        self.send_replicate(ctx, id, &replicas, stored_by, replicate);
+    }
+
     #[cold]
     fn send_touch(&mut self, ctx: &mut Context<'_>, id: OpId, replicas: &[Slot]) {
-        let Some(LeaderWrite { request, phase: WritePhase::Replicate(replication), .. }) = self.writes.get(id) else {
-            return;
-        };
-        let (&Mutation::Touch(expiry), Some(&(from, to))) = (&request.mutation, replication.touched.as_deref()) else {
-            return;
-        };
-        let touch = Box::new(TouchRequest { epoch: ctx.topology.epoch(), key: request.key.clone(), from, to, expiry });
+        let Some(write) = self.writes.get(id) else { return };
+        let WritePhase::Replicate(replication) = &write.phase else { return };
+        let Payload::Touched(versions) = &replication.payload else { return };
+        let Mutation::Touch(expiry) = write.request.mutation else { return };
+
+        let TouchVersions { from, to } = **versions;
+        let key = write.request.key.clone();
+        let touch = Box::new(TouchRequest { epoch: ctx.topology.epoch(), key, from, to, expiry });
         for &slot in replicas.iter().filter(|slot| Some(**slot) != ctx.topology.me()) {
             let can_answer = ctx.shared.can_answer(ctx.topology, slot);
             if !can_answer || !ctx.call(slot, Purpose::Touch(id), Request::Touch(touch.clone())) {
                 self.on_replicate_lost(ctx, id, slot);
             }
         }
+
         self.check_quorum(ctx, id);
     }
 
-    /// Sends the write to all other replicas in the current topology. This node may no longer be a replica.
-    fn send_replication(&mut self, ctx: &mut Context<'_>, id: OpId, mut replication: Replication) {
-        let Some(write) = self.writes.get_mut(id) else { return };
-        let key = write.request.key.clone();
-        let resend = replication.newest_at.filter(|_| !write.request.is_background).map(Resend::Restore);
+    /// Sends one message to all `replicas` but this node and the coordinator of a short write.
+    #[inline]
+    fn send_replicate(
+        &mut self,
+        ctx: &mut Context<'_>,
+        id: OpId,
+        replicas: &[Slot],
+        stored_by: Option<Slot>,
+        replicate: Replicate,
+    ) {
         let me = ctx.topology.me();
-        if let Some(me) = me {
-            replication.quorum.yes(me, true); // true: this node's copy is complete
-        }
-        replication.outdated = !ctx.shared.is_current(ctx.topology);
-        let stored_by = replication.stored_by.filter(|_| !replication.outdated);
-        replication.stored_by = stored_by;
-        if let Some(coordinator) = stored_by {
-            replication.quorum.yes(coordinator, true);
-        }
-        let (replicas, answered, outdated) =
-            (replication.quorum.replicas(), replication.answered, replication.outdated);
-        let (epoch, is_touch) = (ctx.topology.epoch(), replication.touched.is_some());
-        let replicate = Replicate { epoch, fence: replication.fence, key, entry: replication.entry.clone(), resend };
-        write.phase = WritePhase::Replicate(replication);
-        let wait = if outdated { RESEND_AFTER } else { HINT_AFTER };
-        let at = ctx.mono().after(wait);
-        let timer = if answered { at } else { at.min(write.deadline) };
-        self.writes.set_timer(timer, id, ctx);
-        if outdated {
-            return;
-        }
-        if is_touch {
-            return self.send_touch(ctx, id, &replicas);
-        }
         let bytes = write_bytes(replicate.entry.as_ref().map_or(0, Entry::value_len));
-        let (mut receivers, mut avoided) = (Receivers::new(), Slots::new());
+
+        let mut receivers = Receivers::new();
+        let mut avoided = Slots::new();
         for &slot in replicas.iter().filter(|slot| Some(**slot) != me && Some(**slot) != stored_by) {
             if ctx.shared.is_usable(ctx.topology, slot) && !ctx.calls.peers.is_lagging(slot) {
                 self.replicate_to(ctx, id, slot, bytes, &mut receivers);
@@ -205,14 +357,15 @@ impl Leader {
         if !avoided.is_empty() {
             self.replicate_to_avoided(ctx, id, avoided, bytes, &mut receivers);
         }
+
         if !receivers.is_empty() {
             ctx.effects.push(Effect::Replicate(receivers, replicate));
         }
         self.check_quorum(ctx, id);
     }
 
-    /// Handles replicas that are `avoided` because they are down, have failed recently or lag. One that may still answer
-    /// gets the write if the quorum cannot do without it. All others get a hint at once.
+    /// Handles replicas that are `avoided` because they are down, have failed recently or lag. One that may still
+    /// answer gets the write if the quorum cannot do without it. All others get a hint at once.
     fn replicate_to_avoided(
         &mut self,
         ctx: &mut Context<'_>,
@@ -223,9 +376,12 @@ impl Leader {
     ) {
         let (may_answer, lost): (Slots, Slots) =
             avoided.into_iter().partition(|slot| ctx.shared.can_answer(ctx.topology, *slot));
+
+        // These vote first, because they decide whether the quorum needs the others.
         for slot in lost {
             self.on_replicate_lost(ctx, id, slot);
         }
+
         for slot in may_answer {
             if self.is_dispensable(id, slot) {
                 self.on_replicate_lost(ctx, id, slot);
@@ -235,6 +391,7 @@ impl Leader {
         }
     }
 
+    /// Opens the call to one replica, and adds it to the receivers of the message.
     fn replicate_to(&mut self, ctx: &mut Context<'_>, id: OpId, slot: Slot, bytes: u32, receivers: &mut Receivers) {
         match ctx.open_call(slot, Purpose::Replicate(id), bytes) {
             Ok(receiver) => receivers.push(receiver),
@@ -242,24 +399,25 @@ impl Leader {
         }
     }
 
+    /// Whether the coordinator's answer can do without this replica.
     fn is_dispensable(&self, id: OpId, slot: Slot) -> bool {
-        match self.writes.get(id) {
-            Some(LeaderWrite { phase: WritePhase::Replicate(Replication { quorum, answered, .. }), .. }) => {
-                let mut without = quorum.clone();
-                without.no(slot);
-                *answered || without.state() != QuorumState::Impossible
-            }
-            _ => true,
-        }
+        let Some(write) = self.writes.get(id) else { return true };
+        let WritePhase::Replicate(replication) = &write.phase else { return true };
+
+        let mut without = replication.quorum.clone();
+        without.no(slot);
+        replication.answered || without.state() != QuorumState::Impossible
     }
 
+    /// Counts a replica's vote.
     pub(crate) fn on_acknowledgement(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, ack: Acknowledgement) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let partition = write.request.key.partition();
         let WritePhase::Replicate(replication) = &mut write.phase else { return };
+
         match ack {
             Acknowledgement::Held { synced } => {
-                replication.quorum.yes(from, synced);
+                replication.quorum.yes_if_synced(from, synced);
                 if ctx.shared.has_spares()
                     && let Some(version) = replication.version()
                 {
@@ -271,8 +429,7 @@ impl Leader {
                 if !replication.answered || replication.resends < RESENDS_MAX =>
             {
                 replication.outdated = true;
-                let retry_at = ctx.mono().after(RESEND_AFTER);
-                let retry_at = if replication.answered { retry_at } else { retry_at.min(write.deadline) };
+                let retry_at = replication.next_timer_at(ctx.mono(), write.deadline);
                 return self.writes.set_timer(retry_at, id, ctx);
             }
             Acknowledgement::Refused(_) => return self.on_replicate_lost(ctx, id, from),
@@ -283,6 +440,7 @@ impl Leader {
                 ctx.shared.store.raise_promised(partition, ballot);
             }
         }
+
         self.check_quorum(ctx, id);
     }
 
@@ -293,10 +451,12 @@ impl Leader {
         if replication.quorum.is_held_by(from) {
             return;
         }
+
         replication.quorum.no(from);
         if let Some(version) = replication.version() {
             ctx.shared.repair.keep_hint(from, &write.request.key, version);
         }
+
         self.check_quorum(ctx, id);
     }
 
@@ -304,33 +464,14 @@ impl Leader {
     /// have a hint.
     fn check_quorum(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
-        let partition = write.request.key.partition();
         let WritePhase::Replicate(replication) = &mut write.phase else { return };
-        let version = replication.version();
-        let Replication { quorum, outcome, changed, answered, stored_by, fenced, outdated, .. } = replication;
         let origin = write.origin;
-        let mut reply = None;
-        if !*answered && let verdict @ (QuorumState::Reached | QuorumState::Impossible) = quorum.state() {
-            *answered = true;
-            if version.is_some() {
-                ctx.shared.roles.end_change(partition); // pairs with `begin_change` when the write was applied
-            }
-            reply = Some(match verdict {
-                QuorumState::Reached => match stored_by.and(version) {
-                    Some(version) => WriteReply::Ordered(version),
-                    None => WriteReply::Done(outcome.clone()),
-                },
-                _ => {
-                    let holder = ctx.shared.store.promised(partition).holder();
-                    let new_leader = holder.filter(|slot| Some(*slot) != ctx.topology.me());
-                    failure_reply(&write.request.mutation, *changed, new_leader, quorum)
-                }
-            });
-        }
-        let needs_timer = !*answered || *fenced || *outdated;
-        if quorum.has_all_votes() && (!needs_timer || quorum.is_held_by_all()) {
+
+        let reply = replication.take_write_reply(ctx, &write.request);
+        if replication.has_nothing_left() {
             self.writes.discard(id, ctx);
         }
+
         if let Some(reply) = reply {
             self.answer(ctx, origin, reply);
         }
@@ -338,73 +479,82 @@ impl Leader {
 
     /// Resends after a change of the ring, and keeps hints for silent replicas. A coordinator that still waits is
     /// answered at its deadline.
-    pub(crate) fn on_replication_timer(&mut self, ctx: &mut Context<'_>, id: OpId, overdue: bool) {
-        let Some(write) = self.writes.get_mut(id) else { return };
+    pub(super) fn on_replication_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(write) = self.writes.get(id) else { return };
+        let WritePhase::Replicate(replication) = &write.phase else { return };
         let deadline = write.deadline;
-        let hint_at = write.progress_at.map(|at| at.after(HINT_AFTER)).filter(|at| *at > ctx.mono());
-        let WritePhase::Replicate(replication) = &mut write.phase else { return };
-        let may_resend = if replication.answered { replication.resends < RESENDS_MAX } else { !overdue };
-        if replication.outdated && may_resend {
-            // A single replica stores sets and deletes without a term, so it would not refuse an outdated result.
-            let successor = only_replica_elsewhere(ctx.topology, write.request.key.partition());
-            if successor.is_some() && !replication.answered {
-                return self.abandon_replication(ctx, id, successor);
-            }
+        let is_overdue = ctx.mono() >= deadline;
 
-            let Some(quorum) = quorum_of(ctx.topology, &write.request) else { return };
-            let resends = replication.resends.saturating_add(1);
-            let replication = Replication { quorum, resends, stored_by: None, ..replication.clone() };
-            return self.send_replication(ctx, id, replication);
+        let may_resend = if replication.answered { replication.resends < RESENDS_MAX } else { !is_overdue };
+        if replication.outdated && may_resend {
+            return self.resend_in_new_ring(ctx, id);
         }
-        if let Some(hint_at) = hint_at {
-            return self.writes.set_timer(hint_at, id, ctx);
-        }
-        if let Some(version) = replication.version() {
-            let Replication { quorum, fenced, .. } = replication;
-            // Lost replicas have a hint already. A second one would take disk space.
-            let needs_hint = |slot: &Slot| !quorum.is_held_by(*slot) && (*fenced || !quorum.is_refused_by(*slot));
-            for slot in quorum.replicas().into_iter().filter(needs_hint) {
-                ctx.shared.repair.keep_hint(slot, &write.request.key, version);
+
+        // A replica that is still receiving a large value is not silent.
+        if let Some(progress_at) = write.progress_at {
+            let hint_at = progress_at.after(HINT_AFTER);
+            if hint_at > ctx.mono() {
+                return self.writes.set_timer(hint_at, id, ctx);
             }
         }
+        replication.keep_missing_hints(ctx, &write.request);
+
         if replication.answered {
             self.writes.discard(id, ctx);
-        } else if overdue {
+        } else if is_overdue {
             self.abandon_replication(ctx, id, None);
         } else {
             self.writes.set_timer(deadline, id, ctx);
         }
     }
 
+    /// Starts the vote again, among the replicas of this node's present ring.
+    fn resend_in_new_ring(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(write) = self.writes.get(id) else { return };
+        let WritePhase::Replicate(replication) = &write.phase else { return };
+
+        // A single replica stores sets and deletes without a term, so it would not refuse an outdated result.
+        let successor = only_replica_elsewhere(ctx.topology, write.request.key.partition());
+        if successor.is_some() && !replication.answered {
+            return self.abandon_replication(ctx, id, successor);
+        }
+
+        let Some(quorum) = quorum_of(ctx.topology, &write.request) else { return };
+        let resends = replication.resends.saturating_add(1);
+        let replication = Replication { quorum, resends, stored_by: None, ..replication.clone() };
+        self.send_replication(ctx, id, replication);
+    }
+
     /// Ends a write that has not reached its quorum, and answers its coordinator.
     #[cold]
     fn abandon_replication(&mut self, ctx: &mut Context<'_>, id: OpId, new_leader: Option<Slot>) {
-        let Some(write) = self.writes.get(id) else { return };
-        let WritePhase::Replicate(replication) = &write.phase else { return };
-        debug_assert!(!replication.answered, "a coordinator gets one answer");
-
-        if replication.version().is_some() {
-            ctx.shared.roles.end_change(write.request.key.partition());
-        }
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let WritePhase::Replicate(replication) = &mut write.phase else { return };
+        replication.mark_answered(ctx, write.request.key.partition());
 
         let origin = write.origin;
-        let reply = failure_reply(&write.request.mutation, replication.changed, new_leader, &replication.quorum);
+        let reply = replication.failure_reply(&write.request.mutation, new_leader);
         self.writes.discard(id, ctx);
         self.answer(ctx, origin, reply);
     }
 }
 
 fn quorum_of(topology: &Topology, request: &WriteRequest) -> Option<Quorum> {
-    let (layout, partition) = (topology.layout()?, request.key.partition());
+    let layout = topology.layout()?;
+    let partition = request.key.partition();
     Some(Quorum::for_writes(layout.replicas(partition), layout.next_replicas(partition), request.copies))
 }
 
-/// Returns the coordinator if it has offered to store the entry, and its copy and this node's meet the level in a stable
-/// ring. With spare copies, the leader must know who really holds the entry.
+/// Returns the coordinator if it has offered to store the entry, and its copy and this node's meet the level in a
+/// stable ring. With spare copies, the leader must know who really holds the entry.
 fn accepted_offer(ctx: &Context<'_>, request: &WriteRequest) -> Option<Slot> {
-    let (coordinator, topology, partition) = (request.offered_by?, ctx.topology, request.key.partition());
-    let (layout, me) = (topology.layout()?, topology.me()?);
+    let coordinator = request.offered_by?;
+    let topology = ctx.topology;
+    let layout = topology.layout()?;
+    let me = topology.me()?;
+    let partition = request.key.partition();
     let replicas = layout.replicas(partition);
+
     let is_enough = request.copies == 2 && majority(replicas.len()) == 2 && coordinator != me;
     let is_stable = layout.next_replicas(partition).is_none() && topology.agrees(request.epoch, partition);
     let are_replicas = replicas.contains(&me) && replicas.contains(&coordinator);
@@ -415,16 +565,6 @@ fn accepted_offer(ctx: &Context<'_>, request: &WriteRequest) -> Option<Slot> {
 fn only_replica_elsewhere(topology: &Topology, partition: Partition) -> Option<Slot> {
     let [replica] = *topology.layout()?.replicas(partition) else { return None };
     (Some(replica) != topology.me()).then_some(replica)
-}
-
-/// Returns the reply to a write that cannot reach its quorum. If another node leads now, a write that changed nothing
-/// or is repeatable can be retried there.
-fn failure_reply(mutation: &Mutation, changed: bool, new_leader: Option<Slot>, quorum: &Quorum) -> WriteReply {
-    match new_leader {
-        Some(slot) if !changed => WriteReply::Redirect(slot),
-        Some(slot) if is_idempotent(mutation) => WriteReply::Deposed(slot),
-        _ => in_doubt(quorum),
-    }
 }
 
 fn in_doubt(quorum: &Quorum) -> WriteReply {

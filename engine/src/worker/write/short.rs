@@ -1,7 +1,7 @@
 //! Short writes: a set whose coordinator is a replica takes one round trip.
 //!
-//! The *coordinator*, the node that the client talks to, has the value already. Where its copy and the leader's meet the
-//! level, the leader answers at once with the version alone, and the coordinator stores the entry as any replica would.
+//! The coordinator has the value already. Where its copy and the leader's meet the level, the leader answers at once
+//! with the version alone, and the coordinator stores the entry as any replica would.
 //!
 //! The leader does not learn when that happens. Meanwhile it may evict the entry or restart, and then take the
 //! coordinator's older copy for the newest. So the coordinator's copy counts only if no peer has *consulted* it since
@@ -25,17 +25,25 @@ pub(super) struct ShortWrite {
 }
 
 impl ShortWrite {
-    /// Returns `None` unless this is a plain set of two copies, and this node's copy counts. The leader decides the rest.
+    /// Returns `None` unless this is a plain set of two copies, and this node's copy counts. The leader decides the
+    /// rest.
     pub(super) fn offer(ctx: &Context<'_>, key: &Key, mutation: &Mutation, copies: u8) -> Option<Self> {
-        let (shared, topology, partition) = (ctx.shared, ctx.topology, key.partition());
-        let is_possible = copies == 2
-            && is_blind(mutation)
-            && topology.layout()?.replicas(partition).contains(&topology.me()?)
-            && shared.counts_in_quorum(topology, partition);
-        is_possible.then(|| Self { epoch: topology.epoch(), consultations: shared.roles.consultations(partition) })
+        if copies != 2 || !is_blind(mutation) {
+            return None;
+        }
+
+        let partition = key.partition();
+        let me = ctx.topology.me()?;
+        let is_replica = ctx.current_replicas(partition).contains(&me);
+        if !is_replica || !ctx.shared.counts_in_quorum(ctx.topology, partition) {
+            return None;
+        }
+
+        Some(Self { epoch: ctx.topology.epoch(), consultations: ctx.shared.roles.consultations(partition) })
     }
 
-    /// Stores the set under the leader's version. Returns `None` if the copy does not count, so that the write is in doubt.
+    /// Stores the set under the leader's version. Returns `None` if the copy does not count, so that the write is in
+    /// doubt.
     pub(super) fn store(
         self,
         ctx: &Context<'_>,
@@ -43,12 +51,26 @@ impl ShortWrite {
         mutation: &Mutation,
         version: Version,
     ) -> Option<MutationOutcome> {
+        debug_assert!(is_blind(mutation), "only a plain set is offered");
+
         let (outcome, entry) = entry_of_set(mutation, version)?;
-        let (fence, entry) = (Some(version.ballot), Some((&entry).into()));
-        let replicate = ReplicateRef { epoch: self.epoch, fence, key: key.into(), entry, resend: None };
+        let replicate = ReplicateRef {
+            epoch: self.epoch,
+            fence: Some(version.ballot),
+            key: key.into(),
+            entry: Some((&entry).into()),
+            resend: None,
+        };
         let stored = accept_replicate(ctx.shared, ctx.topology, ctx.cluster_time(), &replicate);
-        // Read after the entry is stored: a later consultation finds it.
-        let was_consulted = ctx.shared.roles.consultations(key.partition()) != self.consultations;
-        (stored == Acknowledgement::Held { synced: true } && !was_consulted).then_some(outcome)
+        if !matches!(stored, Acknowledgement::Held { synced: true }) {
+            return None;
+        }
+
+        // A peer that looked before the entry was stored may rely on the older one. A later consultation finds it.
+        if ctx.shared.roles.consultations(key.partition()) != self.consultations {
+            return None;
+        }
+
+        Some(outcome)
     }
 }

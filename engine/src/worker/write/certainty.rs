@@ -1,0 +1,141 @@
+//! Decides what the leader knows about a key's newest version.
+//!
+//! A command such as `incr` needs that version, and the leader may lack it: it may have missed a write of an earlier
+//! term, or evicted the key. It then first makes a [`QuorumLookup`] on the other replicas. Those evict too, so the
+//! lookup may prove no version. The key then counts as absent, and a write stores a tombstone so that the unproven copy
+//! cannot return. A key that no replica holds needs no tombstone.
+
+use memring_protocol::entry::Entry;
+use memring_protocol::key::Key;
+use memring_protocol::message::Mutation;
+use memring_protocol::ring::Epoch;
+use memring_protocol::version::{Ballot, EvictionMark, Version};
+
+use crate::cluster::lookup::{LeaderCopy, QuorumLookup};
+use crate::state::copies::Term;
+use crate::store::{CurrentEntry, HeldVersion};
+use crate::worker::runtime::context::Context;
+
+/// How certain a leader is about a key's newest version.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Certainty {
+    /// The newest version found is proven.
+    Newest,
+    /// No replica holds the key.
+    NoCopy,
+    /// All replicas have answered, and a newer version than their values has or may have been evicted.
+    Unprovable,
+    /// A replica has not answered, or a write was in flight: a later lookup may prove a version.
+    Incomplete,
+}
+
+impl Certainty {
+    /// Whether a mutation that finds no item must delete the key, so that an unproven copy cannot return.
+    #[inline]
+    pub(super) fn must_stay_absent(self, mutation: &Mutation) -> bool {
+        match self {
+            Certainty::Newest | Certainty::NoCopy => false,
+            Certainty::Unprovable => true,
+            // A read may miss now and hit later, and so may its repair. A write's answer must be final.
+            Certainty::Incomplete => *mutation != Mutation::Confirm,
+        }
+    }
+}
+
+/// What the leader knows about a key, besides its own entry.
+pub(super) struct Findings<'a> {
+    pub(super) certainty: Certainty,
+    /// Another replica's entry, if it is newer than the leader's or has the value that the leader lacks.
+    pub(super) better_entry: Option<&'a Entry>,
+    /// The newest version on another replica, proven or not.
+    pub(super) newest_elsewhere: Option<Version>,
+}
+
+impl Findings<'_> {
+    /// The leader's own entry is all that the write needs.
+    pub(super) const LOCAL: Self = Self { certainty: Certainty::Newest, better_entry: None, newest_elsewhere: None };
+}
+
+/// A quorum lookup, with the leader's state when it began.
+#[derive(Debug)]
+pub(crate) struct LeaderLookup {
+    pub(super) ballot: Ballot,
+    pub(super) epoch: Epoch,
+    pub(super) replies: QuorumLookup,
+    /// How many changes of the partition had finished replicating when the lookup began. If the number of changes ever
+    /// begun still equals this, no write was in flight during the lookup (`was_idle`).
+    pub(super) changes_ended: u32,
+}
+
+impl LeaderLookup {
+    /// Whether a further answer could prove what the present ones do not.
+    pub(super) fn can_learn_more(&self, ctx: &Context<'_>, key: &Key) -> bool {
+        let store = &ctx.shared.store;
+        let held = store.held_version(ctx.cluster_time(), key, false);
+        let own = self.own_copy(ctx, key, held, store.eviction_mark(key.partition()));
+
+        self.replies.is_waiting() && !self.replies.proves_newest(own)
+    }
+
+    /// Compares the replies with `held`, the leader's own entry.
+    #[cold]
+    pub(super) fn findings(&self, ctx: &Context<'_>, key: &Key, held: &CurrentEntry<'_>) -> Findings<'_> {
+        Findings {
+            better_entry: self.replies.newest().filter(|entry| adds_to(held, entry)),
+            certainty: self.certainty(ctx, key, held),
+            newest_elsewhere: self.replies.newest_version(),
+        }
+    }
+
+    fn certainty(&self, ctx: &Context<'_>, key: &Key, held: &CurrentEntry<'_>) -> Certainty {
+        let version = held.version().map(|version| HeldVersion { version, is_witness: held.is_witness() });
+        let own = self.own_copy(ctx, key, version, held.eviction_mark());
+
+        // If the ring has changed or is changing, a new replica may have copied the key, and was not queried.
+        let is_stable = ctx.topology.epoch() == self.epoch
+            && ctx.topology.layout().is_some_and(|layout| layout.next_replicas(key.partition()).is_none());
+        let has_seen_all = self.replies.is_complete() && is_stable && own.was_idle;
+
+        if has_seen_all && own.version.is_none() && self.replies.newest_version().is_none() {
+            Certainty::NoCopy
+        } else if self.replies.proves_newest(own) {
+            Certainty::Newest
+        } else if has_seen_all {
+            Certainty::Unprovable
+        } else {
+            Certainty::Incomplete
+        }
+    }
+
+    fn own_copy(&self, ctx: &Context<'_>, key: &Key, held: Option<HeldVersion>, mark: EvictionMark) -> LeaderCopy {
+        let was_idle = ctx.shared.roles.changes_begun(key.partition()) == self.changes_ended;
+
+        LeaderCopy {
+            version: held.map(|held| held.version),
+            is_witness: held.is_some_and(|held| held.is_witness),
+            eviction_mark: mark,
+            was_idle,
+        }
+    }
+}
+
+/// Whether the leader knows the newest entry of a key without a lookup. Every write of its term has passed through
+/// its store, and `digests_match` means that it had missed no earlier write when it took over. For a key that it lacks,
+/// it must also have evicted nothing that another replica could still hold.
+#[inline]
+pub(super) fn knows_newest(ctx: &Context<'_>, key: &Key, held: &CurrentEntry<'_>, term: Term) -> bool {
+    match held.version() {
+        Some(version) => (term.digests_match || version.ballot == term.ballot) && !held.is_witness(),
+        None => term.digests_match && (held.eviction_mark() == EvictionMark::NONE || !has_other_replicas(ctx, key)),
+    }
+}
+
+fn has_other_replicas(ctx: &Context<'_>, key: &Key) -> bool {
+    ctx.topology.layout().is_some_and(|layout| layout.all_replicas(key.partition()).len() > 1)
+}
+
+/// Whether another replica's entry is newer than the local one, or has the value that a local witness record lacks.
+/// Versions decide, because a local entry that has expired may still be the newer one.
+fn adds_to(held: &CurrentEntry<'_>, entry: &Entry) -> bool {
+    held.version() < Some(entry.version) || (held.is_witness() && held.version() == Some(entry.version))
+}
