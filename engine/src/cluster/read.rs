@@ -8,11 +8,10 @@
 //! If the level needs one copy, its item is the answer. A miss is not final, because another copy may have a write that
 //! this one has not received or has evicted. So one more replica is queried, and the newer reply counts.
 //!
-//! A replica with a *witness record* knows an item's version but not its value. It counts like any other, and the read
-//! goes on until a replica has sent the value. If none has it, the read is a miss.
+//! A replica with a witness record counts like any other, and the read goes on until a replica has sent the value. If
+//! none has it, the read is a miss.
 //!
-//! A *tombstone* is the entry of a deleted key. A *move* is a change of the ring's members, during which the key has
-//! current and next replicas. The worker sends the queries, passes in the replies, and handles timeouts.
+//! The worker sends the queries, passes in the replies, and handles timeouts.
 
 use memring_protocol::entry::{AccessInfo, Body, Entry};
 use memring_protocol::level::majority;
@@ -38,6 +37,7 @@ pub enum ReadStep {
 /// The newest reply of the replicas that were queried for the value.
 #[derive(Clone, Debug)]
 enum NewestValue {
+    /// No such reply has arrived.
     Unknown,
     Absent,
     /// Only witness records have this version so far.
@@ -70,28 +70,34 @@ enum MissRetry {
 #[derive(Clone, Debug)]
 pub struct ReadOp {
     candidates: Slots,
-    /// How many of the candidates, from the first, have been queried, and how many answers the level needs.
+    /// How many of the candidates, from the first, have been queried.
     queried: usize,
+    /// How many answers the read needs.
     needed: u32,
-    /// The replicas that have not answered, and those of them that were queried for the value.
+    /// The replicas that were queried and have not replied.
     waiting: u64,
+    /// Those of `waiting` that were queried for the value.
     waiting_for_value: u64,
+    /// The replicas that have answered. A refusal is no answer.
     answered: u64,
     /// Those of `answered` that hold an item or a tombstone.
     holders: u64,
-    /// The numbers of bits in `answered` and in `waiting`. A refusal is no answer.
+    /// The number of bits in `answered`.
     answers: u32,
+    /// The number of bits in `waiting`.
     pending: u32,
-    /// The first answer's version, and whether another answer differs.
+    /// The first answer's version; `None` if that replica has no entry.
     first_version: Option<Version>,
+    /// Whether another answer has another version.
     differs: bool,
     newest: NewestValue,
     miss_retry: MissRetry,
     finished: bool,
     /// The replica that is queried last, even if it is preferred.
     avoided: Option<Slot>,
-    /// While a member moves: the candidates that stay replicas, and how many of them must answer.
+    /// While a member moves: the candidates that stay replicas.
     staying: u64,
+    /// How many of `staying` must answer.
     staying_needed: u32,
     /// Whether a replica has another placement for the key: it or this node has an old ring config.
     is_disputed: bool,
@@ -147,7 +153,9 @@ impl ReadOp {
     pub fn during_move(mut self, next: &[Slot]) -> Self {
         let stays = (0..self.candidates.len()).filter(|index| next.contains(&self.candidates[*index]));
         self.staying = stays.fold(0, |stay, index| stay | 1 << index);
-        self.staying_needed = self.needed.min((next.len() + 1 - majority(next.len())) as u32);
+
+        let to_meet_any_majority = next.len() + 1 - majority(next.len());
+        self.staying_needed = self.needed.min(to_meet_any_majority as u32);
         self
     }
 
@@ -165,6 +173,8 @@ impl ReadOp {
 
     /// Queries this replica last, unless a member moves. Call it before the first step.
     pub fn avoid(&mut self, slot: Slot) {
+        debug_assert_eq!(self.queried, 0, "the bit masks depend on the order of the queried candidates");
+
         if self.staying == 0 {
             self.avoided = Some(slot);
             self.candidates.sort_by_key(|candidate| *candidate == slot);
@@ -176,14 +186,19 @@ impl ReadOp {
         if self.finished {
             return None;
         }
+
         debug_assert_eq!(self.answers, self.answered.count_ones(), "each replica counts once");
         debug_assert_eq!(self.pending, self.waiting.count_ones(), "each replica has one query in flight");
+        debug_assert_eq!(self.waiting_for_value & !self.waiting, 0, "a value is awaited only from a queried replica");
+        debug_assert_eq!(self.holders & !self.answered, 0, "a holder has answered");
+
         if self.answers >= self.needed && !self.start_miss_retry() {
             return if self.lacks_holder() { self.find_holder() } else { self.conclude() };
         }
         if self.answers + self.pending >= self.needed {
             return None;
         }
+
         // Too few answers can still arrive, so query one more replica. If none is left, the read ends here.
         let Some(index) = self.next_candidate().or_else(|| self.next_successor()) else {
             if self.has_missed() && !self.is_disputed {
@@ -193,6 +208,7 @@ impl ReadOp {
             let step = if self.is_disputed { ReadStep::Repair } else { ReadStep::Unmet };
             return Some(self.finish(step));
         };
+
         // One value is enough, so the other replicas send only their version, the "digest".
         let has_value = matches!(self.newest, NewestValue::Absent | NewestValue::Found(..));
         let value_is_coming = !self.has_missed() && (self.waiting_for_value != 0 || has_value);
@@ -206,10 +222,12 @@ impl ReadOp {
         if self.waiting & bit == 0 {
             return;
         }
+
         let wanted_value = self.waiting_for_value & bit != 0;
         self.waiting &= !bit;
         self.pending -= 1;
         self.waiting_for_value &= !bit;
+
         let version = match result {
             ReadResult::Refused(refusal) => {
                 self.is_disputed |= matches!(refusal, Refusal::Epoch(_) | Refusal::NotReplica);
@@ -240,8 +258,10 @@ impl ReadOp {
         if wanted_value && matches!(self.newest, NewestValue::Unknown) {
             self.newest = NewestValue::Absent;
         }
+
         if self.answers == 0 {
-            (self.first_version, self.differs) = (version, false);
+            self.first_version = version;
+            self.differs = false;
         } else {
             self.differs |= self.first_version != version;
         }
@@ -300,20 +320,28 @@ impl ReadOp {
 
     /// Starts the retry if the only replica that has answered has no item. Returns whether it did.
     fn start_miss_retry(&mut self) -> bool {
-        if self.miss_retry != MissRetry::IfMissing || (self.answered & self.staying).count_ones() < self.staying_needed
-        {
+        if self.miss_retry != MissRetry::IfMissing || self.lacks_staying_answers() {
             return false;
         }
+
         let has_item = match &self.newest {
             NewestValue::Found(entry, _) => matches!(entry.body, Body::Item(_)),
             NewestValue::Witnessed(_) => false,
             NewestValue::Unknown | NewestValue::Absent => self.first_version.is_some(),
         };
-        if !has_item {
-            self.miss_retry = MissRetry::Taken;
-            self.needed = self.answers + 1;
+        if has_item {
+            return false;
         }
-        !has_item
+
+        self.miss_retry = MissRetry::Taken;
+        self.needed = self.answers + 1;
+        true
+    }
+
+    /// Whether the answers could miss a write after the end of a move: see [`ReadOp::during_move`].
+    #[inline]
+    fn lacks_staying_answers(&self) -> bool {
+        (self.answered & self.staying).count_ones() < self.staying_needed
     }
 
     /// Queries the remaining replicas for the value, one after the other.
@@ -322,6 +350,7 @@ impl ReadOp {
         if self.pending > 0 {
             return None;
         }
+
         Some(match self.next_candidate() {
             Some(index) => self.query(index, ReadMode::Value),
             None if self.is_disputed => self.finish(ReadStep::Repair),
@@ -329,41 +358,59 @@ impl ReadOp {
         })
     }
 
+    /// Takes the next candidate that has not been queried, and returns its index.
     fn next_candidate(&mut self) -> Option<usize> {
         let index = self.queried;
-        self.queried += usize::from(index < self.candidates.len());
-        (index < self.candidates.len()).then_some(index)
+        if index >= self.candidates.len() {
+            return None;
+        }
+
+        self.queried += 1;
+        Some(index)
     }
 
+    /// Makes a successor the next candidate. Its copy is enough, so no staying replica has to answer.
     fn next_successor(&mut self) -> Option<usize> {
-        let successor = self.successors.pop().filter(|_| !self.is_disputed)?;
+        let successor = self.successors.pop()?;
+        if self.is_disputed {
+            return None;
+        }
+
         self.candidates.push(successor);
-        (self.staying, self.staying_needed) = (0, 0);
+        self.staying = 0;
+        self.staying_needed = 0;
         self.next_candidate()
     }
 
     fn query(&mut self, index: usize, want: ReadMode) -> ReadStep {
-        self.waiting |= 1 << index;
+        let bit = 1 << index;
+        debug_assert_eq!((self.waiting | self.answered) & bit, 0, "a replica must not count twice");
+
+        self.waiting |= bit;
         self.pending += 1;
         if want == ReadMode::Value {
-            self.waiting_for_value |= 1 << index;
+            self.waiting_for_value |= bit;
         }
         ReadStep::Query(self.candidates[index], want)
     }
 
     /// Ends the read once it has enough answers, unless the value that they agree on has not arrived yet.
     fn conclude(&mut self) -> Option<ReadStep> {
+        // One copy was enough, so the replicas need not agree.
         if self.has_missed() {
             let newest = std::mem::replace(&mut self.newest, NewestValue::Unknown);
             let found = if let NewestValue::Found(entry, access) = newest { Some((entry, access)) } else { None };
             return Some(self.finish(ReadStep::Answer(found)));
         }
-        if self.differs || (self.answered & self.staying).count_ones() < self.staying_needed {
+
+        if self.differs || self.lacks_staying_answers() {
             return Some(self.finish(ReadStep::Repair));
         }
         if self.first_version.is_none() {
             return Some(self.finish(ReadStep::Answer(None)));
         }
+
+        // All have the same version. It remains to get its value.
         if self.newest.version() == self.first_version
             && let NewestValue::Found(entry, access) = std::mem::replace(&mut self.newest, NewestValue::Unknown)
         {
@@ -372,11 +419,12 @@ impl ReadOp {
         if self.waiting_for_value != 0 {
             return None;
         }
-        // The replica that was queried for the value has failed or lacks it. Query the first that holds it, this time for
-        // the value, and take its answer back until then.
         if self.holders == 0 {
             return Some(self.finish(ReadStep::Repair));
         }
+
+        // The replica that was queried for the value has failed or lacks it. Query the first that holds it, this time
+        // for the value, and take its answer back until then.
         let index = self.holders.trailing_zeros() as usize;
         self.answered &= !(1 << index);
         self.holders &= !(1 << index);
@@ -385,6 +433,7 @@ impl ReadOp {
     }
 
     fn finish(&mut self, step: ReadStep) -> ReadStep {
+        debug_assert!(!self.finished, "a read ends once");
         self.finished = true;
         step
     }
