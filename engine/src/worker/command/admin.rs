@@ -15,7 +15,7 @@ use crate::state::DrainState;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 
-/// The index slots that one step of a crawl visits: well under a millisecond of work.
+/// The index entries that one step of a crawl visits: well under a millisecond of work.
 const CRAWL_STEP: usize = 4096;
 
 /// The pause between two steps, in which clients are served.
@@ -23,8 +23,9 @@ const STEP_AFTER: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
 pub(crate) enum StoreTask {
-    /// A crawl, with the number of index slots left.
-    Crawl(usize),
+    /// Reclaims dead items in one pass over the index.
+    Crawl { entries_left: usize },
+    /// Evicts items until the store fits its new limit.
     Shrink,
 }
 
@@ -42,6 +43,7 @@ impl Commands {
         if !ctx.shared.set_memory_limit(bytes) {
             return respond(ctx, ticket, Response::Failed(ErrorReply::MemoryLimitFailed));
         }
+
         self.start_task(ctx, StoreTask::Shrink);
         respond(ctx, ticket, Response::Ok);
     }
@@ -56,8 +58,8 @@ impl Commands {
             Crawler::Crawl => {
                 // If a crawl is already running, it serves this request too.
                 if crawler.start_crawl() {
-                    let slots = ctx.shared.store.sweep_len();
-                    self.start_task(ctx, StoreTask::Crawl(slots));
+                    let entries_left = ctx.shared.store.sweep_len();
+                    self.start_task(ctx, StoreTask::Crawl { entries_left });
                 }
                 Response::Ok
             }
@@ -74,21 +76,24 @@ impl Commands {
 
     /// Runs the next step of a task, and closes the task after its last step.
     pub(crate) fn step_task(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let (store, now) = (&ctx.shared.store, ctx.cluster_time());
-        let done = match self.tasks.get_mut(id) {
-            Some(StoreTask::Crawl(left)) => {
-                let step = CRAWL_STEP.min(*left);
-                store.sweep(now, step);
-                *left -= step;
-                let done = *left == 0 || !ctx.shared.crawler.is_enabled();
+        let Some(task) = self.tasks.get_mut(id) else { return };
+        let now = ctx.cluster_time();
+
+        let done = match task {
+            StoreTask::Crawl { entries_left } => {
+                let step = CRAWL_STEP.min(*entries_left);
+                ctx.shared.store.sweep(now, step);
+                *entries_left -= step;
+
+                let done = *entries_left == 0 || !ctx.shared.crawler.is_enabled();
                 if done {
                     ctx.shared.crawler.end_crawl();
                 }
                 done
             }
-            Some(StoreTask::Shrink) => ctx.shared.shrink(now),
-            _ => return,
+            StoreTask::Shrink => ctx.shared.shrink(now),
         };
+
         if done {
             self.tasks.close(id, ctx);
         } else {
@@ -105,6 +110,7 @@ pub(super) fn request_drain(ctx: &Context<'_>) -> Response {
     if let Some(refusal) = ctx.shared.drain_refusal() {
         return Response::ServerError(refusal);
     }
+
     // The control thread begins at its next tick.
     if ctx.shared.drain_view().state == DrainState::None {
         ctx.shared.lifecycle.drain_requested.store(true, Ordering::Relaxed);

@@ -19,19 +19,25 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &WriteOp<WriteParent>, en
     if ctx.shared.watched() == WatchKinds::NONE {
         return;
     }
-    let (Some(ticket), WriteResult::Done(outcome)) = (write.parent.requester.ticket(), end) else { return };
-    let (key, before) = (&write.key, &write.parent.before);
+    let Some(ticket) = write.parent.requester.ticket() else { return };
+    let WriteResult::Done(outcome) = end else { return };
+
+    let key = &write.key;
+    let before = &write.parent.before;
     if let Requester::Refused(_, reason) = write.parent.requester {
         emit_rejected(ctx, ticket, key.clone(), reason, StoreCommand::Set);
         ctx.emit_lookup(ticket, key, before);
         return;
     }
+
     match (&write.mutation, outcome) {
         (Mutation::Store(store), _) => {
             ctx.emit_lookup(ticket, key, before);
-            if let Some((status, size)) = stored_size(store, outcome) {
+            if let Some(status) = store_status(outcome) {
+                let size = stored_size(store, outcome);
+                let verb = event_verb(&write.mutation, store.mode);
                 let ttl_s = ttl_s(stored_expiry(store, outcome, before), ctx.cluster_time());
-                ctx.emit_store(ticket, key, (status, event_verb(&write.mutation, store.mode)), (size, ttl_s));
+                ctx.emit_store(ticket, key, (status, verb), (size, ttl_s));
             }
         }
         (Mutation::Arithmetic(_), MutationOutcome::Stored { bytes, .. }) => {
@@ -60,9 +66,12 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &WriteOp<WriteParent>, en
     }
 }
 
+/// Emits the events for a delete. An `md` that empties the value also shows as a store.
 fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &WriteOp<WriteParent>, remove: &RemoveMutation) {
-    let (key, before) = (&write.key, &write.parent.before);
+    let key = &write.key;
+    let before = &write.parent.before;
     ctx.emit_lookup(ticket, key, before);
+
     let invalidate = remove.invalidate.unwrap_or_default();
     let empties = invalidate.empty.is_some();
     if empties {
@@ -70,6 +79,7 @@ fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &WriteOp<WritePare
         let ttl_s = ttl_s(invalidate.expiry.unwrap_or(Expiry::NEVER), ctx.cluster_time());
         ctx.emit_store(ticket, key, (StoreStatus::Stored, StoreCommand::Set), (0, ttl_s));
     }
+
     if !invalidate.stale && ctx.shared.watched().has(WatchKinds::DELETIONS) {
         let size = if empties { Some(0) } else { before.size() };
         let deleted = Event::Deleted {
@@ -84,21 +94,23 @@ fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &WriteOp<WritePare
 
 /// Emits the event for a storage command whose value was discarded.
 pub(crate) fn emit_rejected(ctx: &mut Context<'_>, ticket: Ticket, key: Key, reason: RejectReason, verb: StoreCommand) {
-    if ctx.shared.watched().has(WatchKinds::MUTATIONS) {
-        let stored = Event::Stored {
-            connection: ticket.connection,
-            key: key.to_bytes(),
-            status: match reason {
-                RejectReason::TooLarge => StoreStatus::TooLarge,
-                RejectReason::NoMemory => StoreStatus::NoMemory,
-            },
-            verb,
-            ttl_s: 0,
-            class: 0,
-            size: 0,
-        };
-        ctx.effects.push(Effect::Event(stored));
+    if !ctx.shared.watched().has(WatchKinds::MUTATIONS) {
+        return;
     }
+
+    let stored = Event::Stored {
+        connection: ticket.connection,
+        key: key.to_bytes(),
+        status: match reason {
+            RejectReason::TooLarge => StoreStatus::TooLarge,
+            RejectReason::NoMemory => StoreStatus::NoMemory,
+        },
+        verb,
+        ttl_s: 0,
+        class: 0,
+        size: 0,
+    };
+    ctx.effects.push(Effect::Event(stored));
 }
 
 /// Whole seconds left; 0 for ever. Past times wrap around in 32 bits, as in memcached.
@@ -117,18 +129,25 @@ fn event_verb(mutation: &Mutation, mode: StoreMode) -> StoreCommand {
     }
 }
 
-/// The result of a store command, and the size of its item.
-fn stored_size(store: &StoreMutation, outcome: &MutationOutcome) -> Option<(StoreStatus, usize)> {
-    let sent = store.new.value.len();
-    Some(match outcome {
-        MutationOutcome::Stored { bytes, .. } => (StoreStatus::Stored, *bytes as usize),
-        MutationOutcome::NotStored => (StoreStatus::NotStored, sent),
-        MutationOutcome::Exists => (StoreStatus::Exists, sent),
-        MutationOutcome::NotFound => (StoreStatus::NotFound, sent),
-        MutationOutcome::TooLarge => (StoreStatus::TooLarge, sent),
-        MutationOutcome::OutOfMemory => (StoreStatus::NoMemory, sent),
-        _ => return None,
-    })
+/// The result of a storage command; `None` for the outcomes of other commands.
+fn store_status(outcome: &MutationOutcome) -> Option<StoreStatus> {
+    match outcome {
+        MutationOutcome::Stored { .. } => Some(StoreStatus::Stored),
+        MutationOutcome::NotStored => Some(StoreStatus::NotStored),
+        MutationOutcome::Exists => Some(StoreStatus::Exists),
+        MutationOutcome::NotFound => Some(StoreStatus::NotFound),
+        MutationOutcome::TooLarge => Some(StoreStatus::TooLarge),
+        MutationOutcome::OutOfMemory => Some(StoreStatus::NoMemory),
+        _ => None,
+    }
+}
+
+/// The length of the value that was stored, or else of the one that was sent.
+fn stored_size(store: &StoreMutation, outcome: &MutationOutcome) -> usize {
+    match outcome {
+        MutationOutcome::Stored { bytes, .. } => *bytes as usize,
+        _ => store.new.value.len(),
+    }
 }
 
 /// The expiry of a stored item. An append, a prepend, or an `ms` with `I` and an older cas token keeps the old expiry.

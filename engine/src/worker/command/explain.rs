@@ -39,6 +39,7 @@ impl ExplainOps {
     #[cold]
     pub(super) fn start(&mut self, ctx: &mut Context<'_>, ticket: Ticket, key: Key) {
         let id = self.ops.insert(ExplainOp { ticket, key: key.clone(), waiting: Vec::new(), answers: Vec::new() });
+
         let topology = ctx.topology;
         let mut waiting = Vec::new();
         for member in topology.layout().iter().flat_map(|layout| &layout.config.members) {
@@ -47,6 +48,7 @@ impl ExplainOps {
                 waiting.push((member.slot, member.name.to_string()));
             }
         }
+
         match self.ops.get_mut(id) {
             Some(op) if !waiting.is_empty() => {
                 op.waiting = waiting;
@@ -61,13 +63,17 @@ impl ExplainOps {
     pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         let Some(op) = self.ops.get_mut(id) else { return };
         let Some(index) = op.waiting.iter().position(|(slot, _)| *slot == from) else { return };
+
         let answer = match reply {
             Some(Reply::Explain(report)) => MemberAnswer::Report(*report),
             // A node refuses every kind of request that it does not know.
             Some(Reply::Control(ControlReply::Refused(_))) => MemberAnswer::Unsupported,
             _ => MemberAnswer::Silent,
         };
-        op.answers.push((op.waiting.swap_remove(index).1, answer));
+
+        let (_, name) = op.waiting.swap_remove(index);
+        op.answers.push((name, answer));
+
         if op.waiting.is_empty() {
             self.finish(ctx, id);
         }
