@@ -262,8 +262,8 @@ mutant won_lost_on_copy leases engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
   'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::ItemMarks::WON); } let entry = &entry; let applied = match replicate.resend {'
 mutant stale_read_does_not_ask leases engine/src/worker/command/meta.rs \
-  'call.takes_lease && marked(&item)' \
-  'false && marked(&item)'
+  'call.takes_lease && involves_lease(item.marks)' \
+  'false && involves_lease(item.marks)'
 mutant invalidated_stays_won leases engine/src/cluster/mutation.rs \
   'next.marks = next.marks.with(ItemMarks::STALE).without(ItemMarks::WON);' \
   'next.marks = next.marks.with(ItemMarks::STALE);'
@@ -497,8 +497,8 @@ mutant missing_log_confirms invalidations/an_earlier engine/src/worker/read/conf
   'invalidated.as_ref().is_some_and(' \
   'invalidated.as_ref().is_none_or('
 mutant overtaken_reply_remembered invalidations/an_overtaken engine/src/worker/read/confirmed.rs \
-  'return None;' \
-  'return Some(cursor.salt);'
+  'if is_overtaken {' \
+  'if is_overtaken { return Some(cursor.salt); } else if false {'
 mutant log_ignores_new_flush invalidations/a_flush engine/src/worker/read/confirmed.rs \
   'log.flushed <= self.cursor.flushed && ' \
   ''
@@ -570,8 +570,8 @@ mutant multi_get_trusts_a_refusal sim engine/src/worker/read/compare.rs \
   'if unconfirmed.is_none_or(|indexes| !indexes.is_empty()) {' \
   'if unconfirmed.is_some_and(|indexes| !indexes.is_empty()) {'
 mutant long_get_omits_cas_tokens entry_points/all_forms_of_a_get_agree_at_quorum engine/src/worker/mod.rs \
-  'start_comparing(ctx, ticket, keys, *with_cas);' \
-  'start_comparing(ctx, ticket, keys, false);'
+  'start_long_get(ctx, ticket, keys, *with_cas);' \
+  'start_long_get(ctx, ticket, keys, false);'
 mutant declined_batch_is_dropped entry_points/all_forms_of_a_get_agree_at_level_one engine/src/worker/request/long_get.rs \
   'return Ok(false);' \
   'let _ = ();'

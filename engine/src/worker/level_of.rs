@@ -11,6 +11,7 @@ impl Worker {
         if let Some(level) = command.meta_request().and_then(MetaRequest::level) {
             return Some(level);
         }
+
         let writes = match command {
             // An `mg` is labelled with the read level, even if its flags change the item.
             Command::MetaGet(_) => false,
@@ -23,12 +24,10 @@ impl Worker {
                 }
             },
         };
-        let mut view = self.topology.take().unwrap_or_else(|| self.shared.follow_topology());
-        let topology = view.load();
-        let level = command.keys().map_first(|key| {
+
+        let topology = self.topology.get_or_insert_with(|| self.shared.follow_topology()).load();
+        command.keys().map_first(|key| {
             if writes { self.shared.write_level(topology, key) } else { self.shared.read_level(topology, key) }
-        });
-        self.topology = Some(view);
-        level
+        })
     }
 }

@@ -18,6 +18,8 @@
 //! runtime/  operation tables, calls to peers, timers, counters
 //! ```
 //!
+//! `read/get.rs` shows which path a get takes, and why.
+//!
 //! Imports go down only. Results go up through `dispatcher`, which passes them to the operations that wait for them.
 
 mod causes;
@@ -38,13 +40,14 @@ use bytes::{Bytes, BytesMut};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::key::KeyRef;
 use memring_protocol::limits::READ_KEYS_MAX;
-use memring_protocol::text::{Command, MetaKey, WatchKinds};
+use memring_protocol::text::{Command, MetaKey};
 
 pub use self::causes::{Cause, Causes};
 pub use self::command::RejectReason;
 use self::dispatcher::Dispatcher;
 pub use self::fast_path::{AnswerStatus, FastAnswer};
 use self::fast_path::{FastPath, is_available};
+use self::read::is_observed;
 pub use self::request::{
     GetLimit, LongGet, LongGetBatch, OUTPUT_BYTES_MAX, RequestSource, RequestWindow, WindowShare, WorkerRequest,
     needs_large_block, value_bytes,
@@ -84,6 +87,7 @@ impl Worker {
         if number == 0 {
             timers.insert(Mono(0), Timer::Replay);
         }
+
         Self {
             counters: shared.telemetry.counters.of_worker(number),
             namespace_reads: shared.telemetry.namespace_reads.of_worker(number),
@@ -118,17 +122,20 @@ impl Worker {
         if !self.shared.has_run_recently(now.mono) {
             self.shared.note_pause();
         }
-        let before = effects.len();
+
+        let earlier_effects = effects.len();
         let Self { shared, counters, namespace_reads, topology, number, timers, calls, loads, dispatcher } = self;
         let topology = topology.get_or_insert_with(|| shared.follow_topology()).load();
         let tally = CommandCounters { shared, counters, namespace_reads };
         let worker = *number;
         let mut ctx = Context { now, topology, shared, worker, counters, tally, timers, calls, loads, effects, frame };
+
         step(dispatcher, &mut ctx);
         dispatcher.drain_results(&mut ctx);
         ctx.emit_evictions();
+
         if trace::is_on() {
-            self.tracer().effects(&effects[before..]);
+            self.tracer().effects(&effects[earlier_effects..]);
         }
     }
 
@@ -237,17 +244,20 @@ impl Worker {
     /// false if nothing was started.
     fn on_long_get(&mut self, now: Now, ticket: Ticket, command: &Command<'_>, effects: &mut Vec<Effect>) -> bool {
         let Command::Get { keys, with_cas } = command else { return false };
-        let mut started = false;
-        if keys.count() <= READ_KEYS_MAX {
-            self.run_step(now, effects, |dispatcher, ctx| {
-                started = dispatcher.commands.reads.start_comparing(ctx, ticket, keys, *with_cas);
-            });
+        if keys.count() > READ_KEYS_MAX {
+            return false;
         }
+
+        let mut started = false;
+        self.run_step(now, effects, |dispatcher, ctx| {
+            started = dispatcher.commands.reads.start_long_get(ctx, ticket, keys, *with_cas);
+        });
         started
     }
 
-    /// Holds back gets of one key and read queries to peers, so that they share messages. Call [`Worker::release_queries`] before the
-    /// thread blocks. A step sends the queries anyway once 4096 are held, and [`Worker::on_timer`] also releases them.
+    /// Holds back gets of one key and read queries to peers, so that they share messages. Call
+    /// [`Worker::release_queries`] before the thread blocks. A step sends the queries anyway once 4096 are held, and
+    /// [`Worker::on_timer`] also releases them.
     pub fn hold_queries(&mut self) {
         self.dispatcher.commands.reads.hold_queries(true);
     }
@@ -256,6 +266,7 @@ impl Worker {
     pub fn release_queries(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.dispatcher.commands.reads.hold_queries(false);
         if self.dispatcher.commands.reads.are_queries_due() {
+            // Each step ends by sending what is due.
             self.run_step(now, effects, |_, _| {});
         }
     }
@@ -289,12 +300,13 @@ impl Worker {
     #[inline(always)]
     fn fast_path(&mut self, now: Now, reply_bytes_max: usize) -> Option<FastPath<'_>> {
         // A trace must show each request.
-        if self.shared.watched() != WatchKinds::NONE || self.shared.telemetry.details.is_on() || trace::is_on() {
+        if is_observed(&self.shared) || trace::is_on() {
             return None;
         }
         if !self.shared.has_run_recently(now.mono) {
             self.shared.note_pause();
         }
+
         let Self { shared, counters, namespace_reads, topology: view, .. } = self;
         let topology = view.get_or_insert_with(|| shared.follow_topology()).load();
         let tally = CommandCounters { shared, counters, namespace_reads };

@@ -12,7 +12,9 @@ use crate::store::MissReason;
 pub(crate) struct MetaCall {
     pub(super) ticket: Ticket,
     pub(super) kind: MetaKind,
+    /// The flags that the response repeats or fills in.
     pub(super) echo: EchoFlags,
+    /// Flag `q`: send no response for the usual outcome.
     pub(super) quiet: bool,
     /// Flag `v`: return the value.
     pub(super) wants_value: bool,
@@ -37,11 +39,8 @@ pub(crate) struct MetaCall {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum MetaKind {
     Get,
-    /// `ms`, with the length of the value.
-    Set(usize),
-    Delete {
-        marks_stale: bool,
-    },
+    Set { value_len: usize },
+    Delete { marks_stale: bool },
     Arithmetic,
     Debug,
 }

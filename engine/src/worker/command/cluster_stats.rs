@@ -11,6 +11,7 @@ use memring_protocol::text::{ErrorReply, Response};
 use memring_protocol::version::Slot;
 
 use super::Commands;
+use super::members::others_up;
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::report::discovery::config_text;
@@ -45,27 +46,26 @@ pub(crate) struct SumOp {
 }
 
 impl Commands {
+    /// Begins the sum with this node's counts, and queries the other members for theirs.
     pub(crate) fn start_sum(&mut self, ctx: &mut Context<'_>, ticket: Ticket, format: SumFormat) {
         let own_counts = stats::summable(ctx.shared, ctx.cluster_time());
         let me = ctx.topology.me();
-        let members: Slots = ctx
-            .topology
-            .layout()
-            .map_or_else(Slots::new, |layout| layout.config.members.iter().map(|member| member.slot).collect());
-        let others = members.iter().copied().filter(|slot| Some(*slot) != me && ctx.topology.is_up(*slot));
-        let waiting: Slots = others.collect();
+        let members = ctx.topology.layout().map_or(0, |layout| layout.config.members.len());
+        let waiting = others_up(ctx.topology);
+
         let sum = SumOp {
             ticket,
             format,
             loads: me.map(|me| (me, MemberLoad::of(&own_counts))).into_iter().collect(),
             names: own_counts.iter().map(|(name, _)| name.clone()).collect(),
             counts: own_counts.into_iter().chain(stats::namespaces::counts(ctx.shared)).collect(),
-            nodes: members.len() + usize::from(me.is_none()),
+            nodes: members + usize::from(me.is_none()),
             answered: 1,
             waiting: waiting.clone(),
         };
         let id = self.sums.insert(sum);
         self.sums.set_timer(ctx.mono().after(SUM_TIMEOUT), id, ctx);
+
         for slot in waiting {
             if !ctx.call(slot, Purpose::Sum(id), Request::Control(ControlRequest::Stats)) {
                 self.on_stats_reply(ctx, id, slot, None);
@@ -80,6 +80,7 @@ impl Commands {
         if !sum.waiting.contains(&from) {
             return;
         }
+
         sum.waiting.retain(|slot| *slot != from);
         if let Some(Reply::Control(ControlReply::Stats(counts))) = reply {
             sum.answered += 1;
@@ -90,6 +91,7 @@ impl Commands {
                 }
             }
         }
+
         self.check_sum(ctx, id);
     }
 
@@ -108,6 +110,7 @@ impl Commands {
             let status = self.status(ctx, &sum);
             return ctx.effects.push(Effect::Respond(sum.ticket, status));
         }
+
         let mut lines = vec![
             (Cow::Borrowed("nodes"), sum.nodes.to_string()),
             (Cow::Borrowed("nodes_answered"), sum.answered.to_string()),
@@ -122,13 +125,14 @@ impl Commands {
     fn status(&self, ctx: &Context<'_>, sum: &SumOp) -> Response {
         let mut cluster = cluster_view(ctx.shared);
         for (slot, load) in &sum.loads {
-            let member = ctx.topology.layout().and_then(|layout| layout.config.member(*slot));
-            let row =
-                member.and_then(|member| cluster.members.iter_mut().find(|row| row.name == *member.name.as_str()));
-            if let Some(row) = row {
+            if let Some(layout) = ctx.topology.layout()
+                && let Some(member) = layout.config.member(*slot)
+                && let Some(row) = cluster.members.iter_mut().find(|row| row.name == *member.name.as_str())
+            {
                 row.load = Some(*load);
             }
         }
+
         let namespaces = stats::namespaces::rows(&sum.counts);
         let view = StatusView { cluster, namespaces, drain: ctx.shared.drain_view() };
         let text = self.status_formatter.as_ref().and_then(|write| write(ctx.shared, view));

@@ -1,9 +1,9 @@
 //! Flushes all keys, or those with a prefix, on the whole cluster, in two rounds.
 //!
-//! Every write has a *stamp* from a logical clock, and a flush removes the items with stamps up to its own. The *probe*
-//! round finds the highest stamp on a majority of the ring's members. The *commit* round sends everyone the flush, with
-//! a stamp above that. OK means that every member that is up has the flush or has been silent for over a second, and
-//! that a majority of the replicas of every partition has it. A member that is down learns of it when it returns.
+//! A flush removes the items with a [`Stamp`] up to its own. The *probe* round finds the highest stamp on a majority of
+//! the ring's members. The *commit* round sends everyone the flush, with a stamp above that. OK means that every member
+//! that is up has the flush or has been silent for over a second, and that a majority of the replicas of every
+//! partition has it. A member that is down learns of it when it returns.
 //!
 //! The probe of a prefix flush also collects the members' pending prefix flushes, and checks that all support them.
 
@@ -21,6 +21,7 @@ use memring_protocol::version::{SLOTS_MAX, Slot, Stamp};
 
 use super::Commands;
 use super::flush_support::SupportCheck;
+use super::members::others_up;
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::state::flush::FLUSH_SYNC_TTL;
@@ -59,26 +60,31 @@ pub(crate) struct FlushOp {
     /// Members that have answered in this round, this node included.
     acked: Slots,
     waiting: Slots,
+    /// Whether the probe round is over and the commit round runs.
     committing: bool,
     support: SupportCheck,
 }
 
 impl Commands {
+    /// Starts the probe round.
     pub(crate) fn start_flush(&mut self, ctx: &mut Context<'_>, ticket: Ticket, schedule: FlushSchedule) {
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else {
             return ctx.effects.push(Effect::Respond(ticket, Response::Unmet(ctx.shared.no_ring_text())));
         };
-        if matches!(schedule, FlushSchedule::Over(_)) && ctx.shared.store.flush().running(ctx.cluster_time()).is_some()
-        {
+
+        let is_paced = matches!(schedule, FlushSchedule::Over(_));
+        if is_paced && ctx.shared.store.flush().running(ctx.cluster_time()).is_some() {
             // Only one gradual (paced) flush can run. A second would force the rest of the first to happen at once.
             let refusal = Response::ServerError("a paced flush goes on already".to_owned());
             return ctx.effects.push(Effect::Respond(ticket, refusal));
         }
+
         let members = layout.config.members.len();
         let needed = majority(members);
-        let waiting = others_up(ctx, layout, me);
+        let waiting = others_up(ctx.topology);
         let highest = ctx.shared.clock.latest();
         let acked = Slots::from_slice(&[me]);
+
         let mut support = SupportCheck::default();
         let probe = if matches!(schedule, FlushSchedule::Prefix(..)) {
             support.on_report(&ctx.shared.cluster.prefix_support.of_members(&layout.config));
@@ -86,6 +92,7 @@ impl Commands {
         } else {
             Request::Control(ControlRequest::FlushProbe)
         };
+
         let flush = FlushOp { ticket, schedule, highest, needed, members, acked, waiting, committing: false, support };
         let id = self.flushes.insert(flush);
         self.flushes.set_timer(ctx.mono().after(PROBE_TIMEOUT), id, ctx);
@@ -94,13 +101,15 @@ impl Commands {
 
     fn send_flush_round(&mut self, ctx: &mut Context<'_>, id: OpId, request: &Request) {
         let Some(flush) = self.flushes.get(id) else { return };
-        let (committing, slots) = (flush.committing, flush.waiting.clone());
-        for slot in slots {
+        let committing = flush.committing;
+
+        for slot in flush.waiting.clone() {
             let purpose = if committing { Purpose::FlushCommit(id) } else { Purpose::FlushProbe(id) };
             if !ctx.call(slot, purpose, request.clone()) {
                 self.on_flush_reply(ctx, id, slot, committing, None);
             }
         }
+
         self.check_flush(ctx, id);
     }
 
@@ -117,6 +126,7 @@ impl Commands {
         if flush.committing != committing || !flush.waiting.contains(&from) {
             return;
         }
+
         flush.waiting.retain(|slot| *slot != from);
         match reply {
             Some(Reply::Control(ControlReply::FlushStamp(stamp))) => {
@@ -136,6 +146,7 @@ impl Commands {
             }
             _ => {}
         }
+
         self.check_flush(ctx, id);
     }
 
@@ -152,28 +163,41 @@ impl Commands {
 
     /// Ends the current round, after all replies or at its timeout: starts the commit round, or answers the client.
     pub(crate) fn end_flush_round(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(flush) = self.flushes.get_mut(id) else { return };
+        let Some(flush) = self.flushes.get(id) else { return };
         if let Some(refusal) = ctx.topology.layout().and_then(|layout| flush.unsupported(layout)) {
             return self.refuse_flush(ctx, id, refusal);
         }
+
         if flush.acked.len() < flush.needed || flush.committing {
-            return self.finish_flush(ctx, id);
+            self.finish_flush(ctx, id);
+        } else {
+            self.start_commit_round(ctx, id);
         }
-        let (highest, schedule) = (flush.highest, flush.schedule.clone());
-        let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else { return };
+    }
+
+    /// Applies the flush on this node, with a stamp above all that the probe has found, and sends it to the others.
+    fn start_commit_round(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(flush) = self.flushes.get_mut(id) else { return };
+        let Some(layout) = ctx.topology.layout() else { return };
+        let Some(me) = ctx.topology.me() else { return };
+        debug_assert!(!flush.committing, "a flush gets one stamp");
+        debug_assert!(flush.acked.len() >= flush.needed, "the stamp must be above those of a majority");
+
         flush.committing = true;
         flush.members = layout.config.members.len();
         flush.acked = Slots::from_slice(&[me]);
-        flush.waiting = others_up(ctx, layout, me);
-        ctx.shared.clock.observe(highest);
-        let stamp = ctx.shared.clock.stamp(ctx.cluster_time(), me, highest);
-        let Some(request) = commit(ctx.shared, ctx.cluster_time(), schedule, stamp) else {
+        flush.waiting = others_up(ctx.topology);
+
+        ctx.shared.clock.observe(flush.highest);
+        let stamp = ctx.shared.clock.stamp(ctx.cluster_time(), me, flush.highest);
+        let Some(request) = commit(ctx.shared, ctx.cluster_time(), flush.schedule.clone(), stamp) else {
             let refusal = format!(
                 "too many prefix flushes are pending ({PREFIXES_MAX}): they end 10 to 20 minutes after every node has them; \
                  try again later, or flush a shorter prefix that covers some of them"
             );
             return self.refuse_flush(ctx, id, refusal);
         };
+
         self.flushes.set_timer(ctx.mono().after(COMMIT_TIMEOUT), id, ctx);
         self.send_flush_round(ctx, id, &request);
     }
@@ -189,6 +213,7 @@ impl Commands {
     fn finish_flush(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(flush) = self.flushes.close(id, ctx) else { return };
         let FlushOp { acked, needed, committing, ticket, .. } = flush;
+
         let response = match ctx.topology.layout() {
             Some(layout) if committing && acked.len() >= needed => {
                 if is_on_each_majority(layout, &acked) {
@@ -211,17 +236,22 @@ impl FlushOp {
         if self.committing || !matches!(self.schedule, FlushSchedule::Prefix(..)) {
             return None;
         }
+        if let Some(refusal) = self.support.earlier_release(&layout.config, &self.acked) {
+            return Some(refusal);
+        }
+
         // Without a majority, the missing quorum is the better explanation.
-        let unknown =
-            || self.support.unknown_release(&layout.config, &self.acked).filter(|_| self.acked.len() >= self.needed);
-        self.support.earlier_release(&layout.config, &self.acked).or_else(unknown)
+        if self.acked.len() < self.needed {
+            return None;
+        }
+        self.support.unknown_release(&layout.config, &self.acked)
     }
 }
 
 /// Applies a flush on this node, and returns the request of the commit round. `None` if the table of prefixes is full.
 fn commit(shared: &Shared, now: UnixMillis, schedule: FlushSchedule, stamp: Stamp) -> Option<Request> {
     let none = FlushState::default();
-    shared.merge_flush(match schedule {
+    let flush = match schedule {
         // `floor` flushes at once. A pending flush with a time in the past cancels any earlier delayed flush.
         FlushSchedule::Now => FlushState { floor: stamp, pending: Some((stamp, UnixMillis(0))), ..none },
         FlushSchedule::At(at) => FlushState { pending: Some((stamp, at)), ..none },
@@ -231,22 +261,25 @@ fn commit(shared: &Shared, now: UnixMillis, schedule: FlushSchedule, stamp: Stam
                 Some(at) => PrefixTable::single_delayed(&prefix, stamp, at),
                 None => PrefixTable::single(&prefix, stamp),
             };
-            return shared.store.add_prefix(&flush).then(|| shared.prefix_request(flush));
+            if !shared.store.add_prefix(&flush) {
+                return None;
+            }
+            return Some(shared.prefix_request(flush));
         }
-    });
-    Some(Request::Control(ControlRequest::FlushCommit(shared.store.flush())))
-}
+    };
 
-fn others_up(ctx: &Context<'_>, layout: &Layout, me: Slot) -> Slots {
-    let members = layout.config.members.iter().map(|member| member.slot);
-    members.filter(|slot| *slot != me && ctx.topology.is_up(*slot)).collect()
+    shared.merge_flush(flush);
+    Some(Request::Control(ControlRequest::FlushCommit(shared.store.flush())))
 }
 
 /// Whether these nodes include a majority of the replicas of every partition. A majority of the ring is not enough: in
 /// a larger cluster a partition's replicas may all be among the others.
 fn is_on_each_majority(layout: &Layout, acked: &[Slot]) -> bool {
     let mut has_acked = vec![false; usize::from(SLOTS_MAX)];
-    acked.iter().for_each(|slot| has_acked[slot.index()] = true);
+    for slot in acked {
+        has_acked[slot.index()] = true;
+    }
+
     let is_majority = |replicas: &[Slot]| {
         replicas.iter().filter(|replica| has_acked[replica.index()]).count() >= majority(replicas.len())
     };

@@ -2,11 +2,10 @@
 //! mutations, and counts and answers their results. One-letter flags modify a command. A `token` is always a cas value:
 //! `compare` (flag `C`) is the one that the item must have, and `token` (`E`) the one that it gets.
 //!
-//! An `mg` that cannot change the item is an ordinary read. Any other `mg` is a mutation and runs at the key's
-//! *leader*, the replica that orders its writes. So exactly one client in the cluster wins the *lease*: the right to
-//! recompute a missing or stale value. A command is *unmet* if too few replicas answer for its consistency level.
+//! An `mg` that cannot change the item is an ordinary read. Any other `mg` is a mutation and runs at the key's leader.
+//! So exactly one client in the cluster wins the [lease](MetaCall::takes_lease).
 
-use memring_protocol::entry::{AccessInfo, Expiry, Item, ItemMarks};
+use memring_protocol::entry::Expiry;
 use memring_protocol::key::Key;
 use memring_protocol::message::{
     ArithmeticMutation, GetMutation, Invalidate, ItemResult, Mutation, MutationOutcome, NewValue, RemoveMutation,
@@ -17,13 +16,13 @@ use memring_protocol::text::{
 };
 
 use super::call::{MetaCall, MetaKind};
-use super::meta_answers::{debug_response, hit_response, respond};
+use super::meta_answers::{debug_response, hit_response, involves_lease, mutation_response};
 use super::{Commands, Requester, step_of};
 use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
 use crate::state::UnmetPolicy;
 use crate::store::MissReason;
-use crate::worker::read::{KeyRead, KeyReads, ReplyShape};
+use crate::worker::read::{KeyRead, KeyReads, ReadHit, ReadUnmet, ReplyShape};
 use crate::worker::runtime::context::Context;
 use crate::worker::write::{WriteResult, WriteTarget};
 
@@ -32,22 +31,23 @@ impl Commands {
         let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
         let call = MetaCall::new(ticket, MetaKind::Get, request, to_expiry);
         let target = WriteTarget::at(request.key().to_key(), request.level());
+
         // `N` (vivify) creates a missing item, `R` (recache) requests a lease before the expiry, `T` (touch) sets it.
-        if request.has_any(b"NRT") {
-            let new_expiry = request.exptime().map(to_expiry);
-            let get = GetMutation {
-                expiry: new_expiry,
-                // The lease is won if the item expires before this time. No live item does so if the time is past.
-                recache: request.recache().map(to_expiry).filter(|recache| !recache.is_past(ctx.cluster_time())),
-                recache_after_touch: request.recaches_after_touch(),
-                create: request.vivify().map(|exptime| created_expiry(request, to_expiry(exptime), new_expiry)),
-                token: request.token(),
-                is_peek: request.is_peek(),
-            };
-            self.start_write(ctx, target, Mutation::MetaGet(get), Requester::Meta(call), None);
-        } else {
-            self.start_meta_read(ctx, target.key, call);
+        if !request.has_any(b"NRT") {
+            return self.start_meta_read(ctx, target.key, call);
         }
+
+        let new_expiry = request.exptime().map(to_expiry);
+        let get = GetMutation {
+            expiry: new_expiry,
+            // The lease is won if the item expires before this time. No live item does so if the time is past.
+            recache: request.recache().map(to_expiry).filter(|recache| !recache.is_past(ctx.cluster_time())),
+            recache_after_touch: request.recaches_after_touch(),
+            create: request.vivify().map(|exptime| created_expiry(request, to_expiry(exptime), new_expiry)),
+            token: request.token(),
+            is_peek: request.is_peek(),
+        };
+        self.start_write(ctx, target, Mutation::MetaGet(get), Requester::Meta(call), None);
     }
 
     pub(crate) fn start_meta_debug(&mut self, ctx: &mut Context<'_>, ticket: Ticket, key: MetaKey<'_>) {
@@ -66,6 +66,7 @@ impl Commands {
             miss_reason: MissReason::Absent,
             first_access: None,
         };
+
         ctx.counters.cmd_meta.increment();
         self.start_meta_read(ctx, key.to_key(), call);
     }
@@ -73,7 +74,9 @@ impl Commands {
     /// Starts an ordinary read: from this node's copy if that is enough, and otherwise from the replicas.
     fn start_meta_read(&mut self, ctx: &mut Context<'_>, key: Key, mut call: MetaCall) {
         call.miss_reason = ctx.miss_reason(&key);
-        let (is_access, target) = (call.is_access(), WriteTarget::at(key, call.level));
+        let is_access = call.is_access();
+        let target = WriteTarget::at(key, call.level);
+
         match self.reads.read_at_once(ctx, &target, is_access) {
             Some(found) => self.end_meta_read(ctx, target.key, call, Ok(Some(found))),
             None => {
@@ -83,19 +86,18 @@ impl Commands {
         }
     }
 
-    /// Continues a meta command after its read. `found` is `Err` if too few replicas answered.
+    /// Continues a meta command after its read.
     pub(crate) fn end_meta_read(
         &mut self,
         ctx: &mut Context<'_>,
         key: Key,
         mut call: MetaCall,
-        found: Result<Option<(Item, AccessInfo)>, ()>,
+        found: Result<ReadHit, ReadUnmet>,
     ) {
-        let marked = |item: &Item| item.marks.has(ItemMarks::STALE) || item.marks.has(ItemMarks::WON);
         match found {
-            // The item is stale, or a client has `WON` its lease. Only the leader can say who holds the lease, so the
-            // `mg` runs again there. Keep the access statistics from before this read changed them, for the response.
-            Ok(Some((item, access))) if call.takes_lease && marked(&item) => {
+            // The `mg` runs again at the leader. Keep the access statistics from before this read changed them, for the
+            // response.
+            Ok(Some((item, access))) if call.takes_lease && involves_lease(item.marks) => {
                 call.first_access = Some(access);
                 let get = GetMutation { is_peek: call.is_peek, ..GetMutation::default() };
                 let target = WriteTarget::at(key, call.level);
@@ -104,13 +106,14 @@ impl Commands {
             Ok(found) => {
                 let size = found.as_ref().map(|(item, _)| item.value.len());
                 ctx.emit_fetch(call.ticket, &key, size.ok_or(call.miss_reason));
+
                 let fetched = found.map(|(item, access)| {
                     let old_expiry = item.expiry;
                     ItemResult { item, access, old_expiry, won: false, created: false }
                 });
                 self.answer_fetched(ctx, &key, &call, fetched);
             }
-            Err(()) => self.answer_meta_unmet(ctx, &key, &call, None),
+            Err(ReadUnmet) => self.answer_meta_unmet(ctx, &key, &call, None),
         }
     }
 
@@ -125,7 +128,8 @@ impl Commands {
         let target = WriteTarget::at(request.key().to_key(), request.level());
         ctx.tally.count_store(target.key.len(), value.len());
         let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
-        let call = MetaCall::new(ticket, MetaKind::Set(value.len()), request, to_expiry);
+        let call = MetaCall::new(ticket, MetaKind::Set { value_len: value.len() }, request, to_expiry);
+
         let concatenates = matches!(mode, StoreMode::Append | StoreMode::Prepend);
         // An append or prepend keeps the item's expiry. It needs one only for an item that `N` creates.
         let exptime = if concatenates { request.vivify() } else { request.exptime() };
@@ -135,6 +139,7 @@ impl Commands {
             expiry: exptime.map_or(Expiry::NEVER, to_expiry),
             binary_key: request.key().needs_base64(),
         };
+
         let store = StoreMutation {
             mode,
             new,
@@ -149,6 +154,7 @@ impl Commands {
 
     pub(crate) fn start_meta_delete(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
         let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
+
         // With `I` the item is marked stale, and with `x` its value is emptied. Neither removes it.
         let keeps_item = request.invalidates() || request.empties();
         let invalidate = keeps_item.then(|| Invalidate {
@@ -158,6 +164,7 @@ impl Commands {
             token: request.token(),
         });
         let remove = RemoveMutation { compare: request.compare(), invalidate };
+
         let call = MetaCall::new(ticket, MetaKind::Delete { marks_stale: request.invalidates() }, request, to_expiry);
         let target = WriteTarget::at(request.key().to_key(), request.level());
         self.start_write(ctx, target, Mutation::Remove(remove), Requester::Meta(call), None);
@@ -180,6 +187,7 @@ impl Commands {
             expiry: new_expiry,
             create: request.vivify().map(|exptime| (request.initial(), created(exptime))),
         };
+
         let call = MetaCall::new(ticket, MetaKind::Arithmetic, request, to_expiry);
         let target = WriteTarget::at(request.key().to_key(), request.level());
         self.start_write(ctx, target, Mutation::Arithmetic(arithmetic), Requester::Meta(call), None);
@@ -203,12 +211,13 @@ impl Commands {
                 return self.answer_meta_unmet(ctx, key, call, Some((acknowledged, needed)));
             }
         };
+
         match outcome {
             MutationOutcome::Item(fetched) => self.answer_fetched(ctx, key, call, Some(fetched)),
             MutationOutcome::Miss => self.answer_fetched(ctx, key, call, None),
             outcome => {
                 count_meta(ctx, mutation, call.kind, &outcome);
-                let response = respond(ctx.cluster_time(), key, call, mutation, &outcome);
+                let response = mutation_response(ctx.cluster_time(), key, call, mutation, &outcome);
                 ctx.effects.push(Effect::Respond(call.ticket, response));
             }
         }
@@ -221,6 +230,7 @@ impl Commands {
         if is_read && ctx.shared.levels.unmet() == UnmetPolicy::Miss {
             return self.answer_fetched(ctx, key, call, None);
         }
+
         if !is_read {
             ctx.counters.writes_unmet.increment();
         }
@@ -245,12 +255,14 @@ impl Commands {
                 }
                 ctx.tally.count_reads(is_touch, 1, 0); // one hit, no miss
                 ctx.tally.count_hit(is_touch, key.len(), fetched.item.value.len());
+
                 hit_response(ctx.cluster_time(), key, call, fetched)
             }
             (_, None) => {
                 ctx.tally.count_reads(false, 0, 1); // a miss counts as a get, even with `T`
                 ctx.tally.count_in_namespace(key.as_bytes(), false);
                 ctx.shared.sample_read(key.digest().token(), key.as_bytes(), None);
+
                 if call.quiet {
                     Response::Hidden
                 } else {
@@ -259,6 +271,7 @@ impl Commands {
                 }
             }
         };
+
         ctx.effects.push(Effect::Respond(call.ticket, response));
     }
 }
@@ -271,12 +284,16 @@ fn count_meta(ctx: &Context<'_>, mutation: &Mutation, kind: MetaKind, outcome: &
         (MetaKind::Delete { marks_stale: true }, MutationOutcome::Deleted) => {}
         (MetaKind::Delete { .. }, MutationOutcome::Exists) => ctx.counters.delete_misses.increment(),
         (MetaKind::Arithmetic, MutationOutcome::Exists) => {}
-        (MetaKind::Set(_), _) if !counts_as_cas(mutation) => {} // already counted when it started
+        // It was counted when it started.
+        (MetaKind::Set { .. }, _) if !counts_as_cas(mutation) => {}
         _ => ctx.tally.count_write(mutation, outcome),
     }
 }
 
 /// Returns the expiry of an item that `N` creates. If the request has `T` too, the later of the two flags decides.
 fn created_expiry(request: &MetaRequest<'_>, expiry_if_created: Expiry, new_expiry: Option<Expiry>) -> Expiry {
-    new_expiry.filter(|_| request.touches_after_vivify()).unwrap_or(expiry_if_created)
+    match new_expiry {
+        Some(new_expiry) if request.touches_after_vivify() => new_expiry,
+        _ => expiry_if_created,
+    }
 }

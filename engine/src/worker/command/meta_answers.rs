@@ -1,5 +1,5 @@
 //! Formats the responses to meta commands. Each function fills in all fields that it knows, and `meta_line` prints
-//! those that the request's flags request. `token` is the item's cas value.
+//! those that the request's flags ask for. `token` is the item's cas value.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Expiry, ItemMarks, UnixMillis};
@@ -14,15 +14,21 @@ pub(crate) fn ttl(expiry: Expiry, now: UnixMillis) -> i64 {
     expiry.seconds_left(now).map_or(-1, |left| left.max(0))
 }
 
+/// Whether the item is stale, or a client has won its lease. Only the key's leader can then say who may recompute it.
+#[inline(always)]
+pub(crate) fn involves_lease(marks: ItemMarks) -> bool {
+    marks.has(ItemMarks::STALE) || marks.has(ItemMarks::WON)
+}
+
 /// The answer to an `mg` that found an item. `won` and `lost` say who has the right to recompute its value.
 pub(super) fn hit_response(now: UnixMillis, key: &Key, call: &MetaCall, fetched: ItemResult) -> Response {
-    let ItemResult { item, access: seen, old_expiry: before, won, created } = fetched;
-    let seen = call.first_access.unwrap_or(seen);
+    let ItemResult { item, access, old_expiry, won, created } = fetched;
+    let seen = call.first_access.unwrap_or(access);
     let fields = MetaReplyFields {
         key: key.as_bytes(),
         binary_key: Some(item.marks.has(ItemMarks::BINARY_KEY)),
         size: Some(item.value.len()),
-        ttl: Some(ttl(before, now)),
+        ttl: Some(ttl(old_expiry, now)),
         ttl_touched: call.new_expiry.map(|expiry| ttl(expiry, now)),
         ttl_created: call.expiry_if_created.filter(|_| created).map(|expiry| ttl(expiry, now)),
         token: Some(item.cas),
@@ -33,6 +39,7 @@ pub(super) fn hit_response(now: UnixMillis, key: &Key, call: &MetaCall, fetched:
         stale: item.marks.has(ItemMarks::STALE),
         won,
     };
+
     let sends_value = call.wants_value && call.known_token != Some(item.cas);
     if sends_value {
         Response::Meta(meta_line(MetaCode::Value(item.value.len()), &call.echo, &fields), Some(item.value))
@@ -42,7 +49,7 @@ pub(super) fn hit_response(now: UnixMillis, key: &Key, call: &MetaCall, fetched:
 }
 
 /// The answer to ms, md and ma.
-pub(super) fn respond(
+pub(super) fn mutation_response(
     now: UnixMillis,
     key: &Key,
     call: &MetaCall,
@@ -50,18 +57,23 @@ pub(super) fn respond(
     outcome: &MutationOutcome,
 ) -> Response {
     let mut fields = MetaReplyFields { key: key.as_bytes(), ..MetaReplyFields::default() };
-    if let MetaKind::Set(bytes) = call.kind {
-        fields.size = Some(bytes);
+    if let MetaKind::Set { value_len } = call.kind {
+        fields.size = Some(value_len);
         fields.token = Some(0);
     }
+
     let code_and_value = |number: u64| {
-        let value = call.wants_value.then(|| Bytes::from(number.to_string()));
-        (value.as_ref().map_or(MetaCode::Done, |value| MetaCode::Value(value.len())), value)
+        if !call.wants_value {
+            return (MetaCode::Done, None);
+        }
+        let value = Bytes::from(number.to_string());
+        (MetaCode::Value(value.len()), Some(value))
     };
     let created = match mutation {
-        Mutation::Arithmetic(count) => count.create,
+        Mutation::Arithmetic(arithmetic) => arithmetic.create,
         _ => None,
     };
+
     let (code, value) = match outcome {
         // An `ma` has created the missing item with its initial number.
         MutationOutcome::Stored { token, .. } if let Some((number, _)) = created => {
@@ -92,6 +104,7 @@ pub(super) fn respond(
         MutationOutcome::TooLarge => return Response::Failed(ErrorReply::ObjectTooLarge),
         MutationOutcome::OutOfMemory => return Response::Failed(ErrorReply::OutOfMemoryStoring),
     };
+
     if call.quiet && matches!(code, MetaCode::Done | MetaCode::Value(_)) {
         return Response::Hidden;
     }
@@ -103,6 +116,7 @@ pub(super) fn debug_response(now: UnixMillis, key: &Key, fetched: &ItemResult) -
     let ItemResult { item, access: seen, .. } = fetched;
     let mut shown = Vec::with_capacity(KEY_BYTES_MAX);
     put_key_as_sent(key.as_bytes(), item.marks.has(ItemMarks::BINARY_KEY), &mut shown);
+
     let size = crate::store::item_size(key.len(), item.value.len());
     let fields = format!(
         " exp={} la={} cas={} fetch={} cls={} size={size}\r\n",

@@ -9,6 +9,7 @@ mod events;
 mod explain;
 mod flush;
 mod flush_support;
+mod members;
 mod meta;
 pub(crate) mod meta_answers;
 mod node_list;
@@ -31,7 +32,7 @@ use self::flush::{FlushOp, FlushSchedule};
 use self::node_list::NodeListOp;
 pub use self::parent::RejectReason;
 pub(crate) use self::parent::{Requester, WriteParent};
-use super::read::{KeyRead, Reads, ReplyShape, key_of};
+use super::read::{KeyRead, ReadUnmet, Reads, ReplyShape, key_of};
 use super::runtime::context::Context;
 use super::runtime::ops::Ops;
 use super::runtime::purpose::KeyReadId;
@@ -71,6 +72,7 @@ impl Commands {
         }
     }
 
+    /// Returns the number of operations in flight.
     pub(crate) fn len(&self) -> usize {
         let own = self.flushes.len() + self.sums.len() + self.lists.len() + self.tasks.len();
         own + self.reads.len() + self.writes.len() + self.explains.ops.len()
@@ -119,18 +121,9 @@ impl Commands {
 
     /// Passes the result of a write to its requester: a client, or a read that needed the leader.
     pub(crate) fn end_write(&mut self, ctx: &mut Context<'_>, write: WriteOp<WriteParent>, end: WriteResult) {
-        if let (Requester::Client(_) | Requester::Meta(_), WriteResult::Done(outcome)) = (&write.parent.requester, &end)
-        {
-            ctx.tally.count_cas(write.key.len(), &write.mutation, outcome);
-        } else if let (Requester::Client(_) | Requester::Meta(_), Mutation::Store(_)) =
-            (&write.parent.requester, &write.mutation)
-        {
-            ctx.shared.telemetry.failed_writes.note_unmet(&write.key, ctx.cluster_time());
-        }
-        if let WriteResult::Done(outcome) = &end {
-            ctx.shared.sample_write(write.key.digest().token(), write.key.as_bytes(), &write.mutation, outcome);
-        }
+        count_ended_write(ctx, &write, &end);
         emit_write(ctx, &write, &end);
+
         let WriteOp { key, mutation, parent, .. } = write;
         match parent.requester {
             Requester::Client(ticket) => answer_write(ctx, ticket, &mutation, end),
@@ -147,7 +140,7 @@ impl Commands {
                 let result = match end {
                     WriteResult::Done(MutationOutcome::Item(fetched)) => Ok(Some((fetched.item, fetched.access))),
                     WriteResult::Done(_) => Ok(None),
-                    WriteResult::Unmet(..) => Err(()),
+                    WriteResult::Unmet(..) => Err(ReadUnmet),
                 };
                 self.reads.set_result(ctx, read_id, result);
             }
@@ -159,6 +152,7 @@ impl Commands {
     pub(crate) fn start(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
         let expiry = ctx.shared.exptimes(ctx.cluster_time());
         let client = Requester::Client(ticket);
+
         match command {
             Command::Get { keys, with_cas } => self.reads.start_get(ctx, ticket, keys, *with_cas),
             Command::GetAndTouch { exptime, keys, with_cas } => {
@@ -167,6 +161,7 @@ impl Commands {
             Command::Store { verb, key, flags, exptime, value, .. } => {
                 ctx.tally.count_store(key.len(), value.len());
                 ctx.shared.telemetry.details.note_store(key);
+
                 let expiry = expiry(*exptime);
                 let (key, value) = ctx.owned_with_key(key, value);
                 let store = store_of(*verb, *flags, expiry, value);
@@ -244,6 +239,7 @@ impl Commands {
         }
     }
 
+    /// Starts a `gat` or `gats`. Each key is a write, and a gather collects their results.
     fn start_touching_reads(
         &mut self,
         ctx: &mut Context<'_>,
@@ -254,8 +250,10 @@ impl Commands {
     ) {
         let keys: Vec<Key> = keys.iter().map(key_of).collect();
         ctx.counters.cmd_touch.add(keys.len() as u64);
+
         let reads = keys.iter().cloned().map(KeyRead::of).collect();
         let gather = self.reads.open(ctx, ReplyShape::Values { ticket, with_cas, touching: true }, reads);
+
         for (index, key) in keys.into_iter().enumerate() {
             let parent = Requester::Gather(KeyReadId { gather, index: index as u32 });
             self.start_write(ctx, WriteTarget::of(key), Mutation::GetAndTouch(expiry), parent, None);
@@ -280,14 +278,36 @@ impl Commands {
             }
             RejectReason::NoMemory => ctx.counters.store_no_memory.increment(),
         }
+
         let key = key.to_key();
         ctx.shared.telemetry.details.note_store(key.as_bytes());
+
         if removes {
             let mutation = Mutation::Remove(RemoveMutation::default());
             self.start_write(ctx, WriteTarget::of(key), mutation, Requester::Refused(ticket, reason), None);
         } else {
             emit_rejected(ctx, ticket, key, reason, StoreCommand::Unknown);
             answer_rejected(ctx, ticket, reason);
+        }
+    }
+}
+
+/// Records a finished write in the counters of cas, the list of failed writes, and the sample.
+#[inline(always)]
+fn count_ended_write(ctx: &Context<'_>, write: &WriteOp<WriteParent>, end: &WriteResult) {
+    let is_from_client = matches!(write.parent.requester, Requester::Client(_) | Requester::Meta(_));
+
+    match end {
+        WriteResult::Done(outcome) => {
+            if is_from_client {
+                ctx.tally.count_cas(write.key.len(), &write.mutation, outcome);
+            }
+            ctx.shared.sample_write(write.key.digest().token(), write.key.as_bytes(), &write.mutation, outcome);
+        }
+        WriteResult::Unmet(..) => {
+            if is_from_client && matches!(write.mutation, Mutation::Store(_)) {
+                ctx.shared.telemetry.failed_writes.note_unmet(&write.key, ctx.cluster_time());
+            }
         }
     }
 }
@@ -332,15 +352,16 @@ fn answer_write(ctx: &mut Context<'_>, ticket: Ticket, mutation: &Mutation, end:
 }
 
 fn store_of(verb: StoreVerb, flags: u32, expiry: Expiry, value: Bytes) -> StoreMutation {
-    let new = NewValue { value, flags, expiry, binary_key: false };
-    let (mode, compare) = match verb {
-        StoreVerb::Set => (StoreMode::Set, None),
-        StoreVerb::Add => (StoreMode::Add, None),
-        StoreVerb::Replace => (StoreMode::Replace, None),
-        StoreVerb::Append => (StoreMode::Append, None),
-        StoreVerb::Prepend => (StoreMode::Prepend, None),
-        StoreVerb::Cas(token) => (StoreMode::Set, Some(token)),
+    let mode = match verb {
+        StoreVerb::Set | StoreVerb::Cas(_) => StoreMode::Set,
+        StoreVerb::Add => StoreMode::Add,
+        StoreVerb::Replace => StoreMode::Replace,
+        StoreVerb::Append => StoreMode::Append,
+        StoreVerb::Prepend => StoreMode::Prepend,
     };
+    let compare = if let StoreVerb::Cas(token) = verb { Some(token) } else { None };
+
+    let new = NewValue { value, flags, expiry, binary_key: false };
     StoreMutation { compare, ..StoreMutation::plain(mode, new) }
 }
 

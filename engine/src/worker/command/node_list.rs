@@ -14,6 +14,7 @@ use memring_protocol::text::{ErrorReply, Response};
 use memring_protocol::version::{STAMP_EPOCH_UNIX_MS, Slot};
 
 use super::Commands;
+use super::members::others_up;
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
@@ -35,16 +36,19 @@ pub(crate) struct NodeListOp {
     ticket: Ticket,
     list: String,
     min_version: u32,
+    /// What the members that have replied advertise.
     others: Vec<ListVersion>,
     waiting: Slots,
 }
 
 impl Commands {
+    /// Answers at once if the list is unchanged and its version was verified recently. Otherwise queries the others.
     pub(crate) fn start_node_list(&mut self, ctx: &mut Context<'_>, ticket: Ticket) {
         let Some((list, newest_start)) = node_list(ctx.shared, ctx.topology) else {
             // memcached gives the same answer. Clients then keep the address that they have.
             return ctx.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::Unknown)));
         };
+
         let AdvertisedList { list: advertised, queried_at } = *ctx.shared.cluster.advertised_list.lock();
         if advertised.version > 0
             && advertised.digest == digest_of(&list)
@@ -52,14 +56,13 @@ impl Commands {
         {
             return ctx.effects.push(Effect::Respond(ticket, list_response(advertised.version, &list)));
         }
-        let members = ctx.topology.layout().map_or(&[][..], |layout| &layout.config.members[..]);
-        let slots = members.iter().map(|member| member.slot);
-        let waiting: Slots =
-            slots.filter(|slot| Some(*slot) != ctx.topology.me() && ctx.topology.is_up(*slot)).collect();
+
+        let waiting = others_up(ctx.topology);
         let min_version = seconds_of(newest_start.min(ctx.cluster_time().0));
-        let id =
-            self.lists.insert(NodeListOp { ticket, list, min_version, others: Vec::new(), waiting: waiting.clone() });
+        let op = NodeListOp { ticket, list, min_version, others: Vec::new(), waiting: waiting.clone() };
+        let id = self.lists.insert(op);
         self.lists.set_timer(ctx.mono().after(QUERY_TIMEOUT), id, ctx);
+
         for slot in waiting {
             if !ctx.call(slot, Purpose::List(id), Request::Control(ControlRequest::Stats)) {
                 self.on_list_version(ctx, id, slot, None);
@@ -87,12 +90,14 @@ impl Commands {
     /// Answers with the versions that have arrived.
     pub(crate) fn finish_node_list(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(NodeListOp { ticket, list, min_version, others, waiting }) = self.lists.close(id, ctx) else { return };
+
         let mut last = ctx.shared.cluster.advertised_list.lock();
         let advertised = next_version(digest_of(&list), min_version, last.list, &others);
         // If a reply is missing, query again next time.
         let queried_at = if waiting.is_empty() { ctx.mono() } else { Mono(0) };
         *last = AdvertisedList { list: advertised, queried_at };
         drop(last);
+
         ctx.effects.push(Effect::Respond(ticket, list_response(advertised.version, &list)));
     }
 }
@@ -103,7 +108,9 @@ fn next_version(digest: u64, min_version: u32, own: ListVersion, others: &[ListV
     let highest = all().map(|advertised| advertised.version).max().unwrap_or_default();
     let is_this_list =
         highest > 0 && all().all(|advertised| advertised.version < highest || advertised.digest == digest);
-    ListVersion { version: if is_this_list { highest } else { (highest + 1).max(min_version) }, digest }
+
+    let version = if is_this_list { highest } else { (highest + 1).max(min_version) };
+    ListVersion { version, digest }
 }
 
 /// Returns the lowest version for a list whose newest member started at `unix_ms`: the seconds since 2025. If all nodes

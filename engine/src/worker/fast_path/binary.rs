@@ -5,8 +5,9 @@ use memring_protocol::binary::{FastGet, FastRequest, FastSet};
 use memring_protocol::key::KeyRef;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 
-use super::{AnswerStatus, BorrowedValue, FastAnswer, FastPath, is_only_copy};
+use super::{AnswerStatus, BorrowedValue, FastAnswer, FastPath};
 use crate::store::{ItemLookup, ItemView};
+use crate::worker::read::is_only_copy;
 
 impl FastPath<'_> {
     /// Appends the answer to `out`. Returns `None` if the request needs the general path.
@@ -23,6 +24,7 @@ impl FastPath<'_> {
         if !self.shared.can_read_locally(self.topology, key, Some(level)) {
             return None;
         }
+
         let put = |item: &ItemView<'_>| {
             let value_len = item.value_len();
             if value_len > COPIED_VALUE_BYTES_MAX {
@@ -32,22 +34,19 @@ impl FastPath<'_> {
             item.copy_value(out);
             Some(value_len)
         };
+
         let status = match self.shared.store.lookup(self.now, key, true, put) {
             ItemLookup::Found(value_len) => {
-                self.tally.count_reads(false, 1, 0);
-                self.shared.sample_read(key.digest().token(), key.as_bytes(), Some(value_len));
-                self.tally.count_hit(false, key.len(), value_len);
+                self.count_single_get(key, Some(value_len));
                 AnswerStatus::Hit
             }
             ItemLookup::Absent if is_only_copy(self.topology, key.partition()) => {
-                self.tally.count_reads(false, 0, 1);
-                self.shared.sample_read(key.digest().token(), key.as_bytes(), None);
+                self.count_single_get(key, None);
                 get.put_miss(out);
                 AnswerStatus::Miss
             }
             ItemLookup::Absent | ItemLookup::Declined => return None,
         };
-        self.tally.count_in_namespace(get.key, status == AnswerStatus::Hit);
         Some(FastAnswer { status, level: Some(level) })
     }
 
@@ -56,6 +55,7 @@ impl FastPath<'_> {
         let level = self.shared.write_level(self.topology, set.key);
         let expiry = self.shared.exptimes(self.now)(set.exptime);
         let new = BorrowedValue { value: set.value, flags: set.flags, expiry };
+
         // Errors take the general path too, which runs into them again and reports them.
         let cas = self.store_value(key, level, &new).ok()?;
         set.put_stored(cas, out);

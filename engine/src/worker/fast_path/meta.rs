@@ -6,9 +6,10 @@ use memring_protocol::key::KeyRef;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::text::{MetaCode, MetaReplyFields, MetaRequest, Response, VALUE_OVERHEAD, put_meta_line};
 
-use super::{AnswerStatus, BorrowedValue, FastAnswer, FastPath, SetError, is_only_copy};
+use super::{AnswerStatus, BorrowedValue, FastAnswer, FastPath, SetError};
 use crate::store::{ItemLookup, ItemView};
-use crate::worker::command::meta_answers::ttl;
+use crate::worker::command::meta_answers::{involves_lease, ttl};
+use crate::worker::read::is_only_copy;
 
 /// Flags of `mg` that need the general path: create on a miss (`N`), recache (`R`), touch (`T`), cas (`C`), level
 /// (`L`).
@@ -24,7 +25,6 @@ impl FastPath<'_> {
         key: KeyRef<'_>,
         out: &mut BytesMut,
     ) -> Option<FastAnswer> {
-        let now = self.now;
         if request.has_any(RARE_GET_FLAGS) {
             return None;
         }
@@ -32,49 +32,17 @@ impl FastPath<'_> {
         if !self.shared.can_read_locally(self.topology, key, Some(level)) {
             return None;
         }
-        let put = |item: &ItemView<'_>| {
-            let (value_len, marks) = (item.value_len(), item.marks());
-            // Only the key's leader can say which client may recompute a stale item, or has `WON` that right.
-            let is_plain = !marks.has(ItemMarks::STALE) && !marks.has(ItemMarks::WON);
-            if value_len > COPIED_VALUE_BYTES_MAX || !is_plain {
-                return None;
-            }
-            let seen = item.seen();
-            let fields = MetaReplyFields {
-                key: key.as_bytes(),
-                binary_key: Some(marks.has(ItemMarks::BINARY_KEY)),
-                size: Some(value_len),
-                ttl: Some(ttl(item.expiry(), now)),
-                token: Some(item.cas()),
-                flags: Some(item.flags()),
-                idle: Some(seen.idle_s),
-                fetched: Some(seen.fetched),
-                ..MetaReplyFields::default()
-            };
-            if request.wants_value() {
-                out.reserve(VALUE_OVERHEAD + 2 * key.len() + value_len);
-                put_meta_line(MetaCode::Value(value_len), request, &fields, out);
-                item.copy_value(out);
-                out.put_slice(b"\r\n");
-            } else {
-                put_meta_line(MetaCode::Done, request, &fields, out);
-            }
-            Some(value_len)
-        };
-        match self.shared.store.lookup(now, key, !request.is_peek(), put) {
+
+        let put = |item: &ItemView<'_>| self.put_meta_hit(request, key, item, out);
+        match self.shared.store.lookup(self.now, key, !request.is_peek(), put) {
             ItemLookup::Declined => None,
             ItemLookup::Absent if !is_only_copy(self.topology, key.partition()) => None,
             ItemLookup::Found(value_len) => {
-                self.tally.count_reads(false, 1, 0);
-                self.shared.sample_read(key.digest().token(), key.as_bytes(), Some(value_len));
-                self.tally.count_hit(false, key.len(), value_len);
-                self.tally.count_in_namespace(key.as_bytes(), true);
+                self.count_single_get(key, Some(value_len));
                 Some(FastAnswer { status: AnswerStatus::Hit, level: Some(level) })
             }
             ItemLookup::Absent => {
-                self.tally.count_reads(false, 0, 1);
-                self.shared.sample_read(key.digest().token(), key.as_bytes(), None);
-                self.tally.count_in_namespace(key.as_bytes(), false);
+                self.count_single_get(key, None);
                 if !request.is_quiet() {
                     let fields = MetaReplyFields { key: key.as_bytes(), ..MetaReplyFields::default() };
                     put_meta_line(MetaCode::Miss, request, &fields, out);
@@ -82,6 +50,45 @@ impl FastPath<'_> {
                 Some(FastAnswer { status: AnswerStatus::Miss, level: Some(level) })
             }
         }
+    }
+
+    /// Appends the answer to an `mg` that found `item`. Returns the value's length, or `None` to decline.
+    #[inline(always)]
+    fn put_meta_hit(
+        &self,
+        request: &MetaRequest<'_>,
+        key: KeyRef<'_>,
+        item: &ItemView<'_>,
+        out: &mut BytesMut,
+    ) -> Option<usize> {
+        let value_len = item.value_len();
+        let marks = item.marks();
+        if value_len > COPIED_VALUE_BYTES_MAX || involves_lease(marks) {
+            return None;
+        }
+
+        let seen = item.seen();
+        let fields = MetaReplyFields {
+            key: key.as_bytes(),
+            binary_key: Some(marks.has(ItemMarks::BINARY_KEY)),
+            size: Some(value_len),
+            ttl: Some(ttl(item.expiry(), self.now)),
+            token: Some(item.cas()),
+            flags: Some(item.flags()),
+            idle: Some(seen.idle_s),
+            fetched: Some(seen.fetched),
+            ..MetaReplyFields::default()
+        };
+
+        if request.wants_value() {
+            out.reserve(VALUE_OVERHEAD + 2 * key.len() + value_len);
+            put_meta_line(MetaCode::Value(value_len), request, &fields, out);
+            item.copy_value(out);
+            out.put_slice(b"\r\n");
+        } else {
+            put_meta_line(MetaCode::Done, request, &fields, out);
+        }
+        Some(value_len)
     }
 
     pub(super) fn meta_set(
@@ -94,14 +101,20 @@ impl FastPath<'_> {
         if request.has_any(RARE_SET_FLAGS) {
             return None;
         }
+
         let level = self.shared.write_level(self.topology, key.as_bytes());
         let expiry = request.exptime().map_or(Expiry::NEVER, self.shared.exptimes(self.now));
         let new = BorrowedValue { value, flags: request.flags(), expiry };
+
         match self.store_value(key, level, &new) {
             Ok(_) if request.is_quiet() => {}
-            Ok(token) => {
-                let (size, token) = (Some(value.len()), Some(token));
-                let fields = MetaReplyFields { key: key.as_bytes(), size, token, ..MetaReplyFields::default() };
+            Ok(cas) => {
+                let fields = MetaReplyFields {
+                    key: key.as_bytes(),
+                    size: Some(value.len()),
+                    token: Some(cas),
+                    ..MetaReplyFields::default()
+                };
                 put_meta_line(MetaCode::Done, request, &fields, out);
             }
             Err(SetError::Declined) => return None,

@@ -1,10 +1,9 @@
 //! The fast path: commands that need no other node are answered from the store straight into the reply buffer.
 //!
 //! It serves reads for which this node's copy is enough, and plain sets of keys that have no other replica. That is
-//! nearly all traffic of a single node or of a cluster at level `one` (a *level* is the number of copies that a command
-//! waits for, and may differ by *namespace*, a key prefix). The fast path creates no operation, no owned key or value,
-//! and no response to encode later. It *declines* other commands by returning `None`: they then take the general path,
-//! and get the same answers there.
+//! nearly all traffic of a single node or of a cluster at [`Level`] `one`. The fast path creates no operation, no owned
+//! key or value, and no response to encode later. It *declines* other commands by returning `None`: they then take the
+//! general path, and get the same answers there. `worker/read/get.rs` shows all paths of a get.
 
 mod binary;
 mod meta;
@@ -19,11 +18,13 @@ use memring_protocol::text::{Command, ErrorReply, Keys, Response, StoreVerb, put
 use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;
 
+use super::read::is_only_copy;
 use super::runtime::block::put_block;
 use super::runtime::tally::CommandCounters;
 use crate::state::{Layout, Shared, Topology};
 use crate::store::{self, ItemLookup, ItemView, PREFETCH_KEYS_MAX, UpdateOutcome};
 
+/// What the fast path uses while it answers one batch of commands.
 pub(crate) struct FastPath<'a> {
     pub(crate) topology: &'a Topology,
     pub(crate) shared: &'a Shared,
@@ -61,12 +62,26 @@ struct PartialGet {
     level: Option<Level>,
     hits: u64,
     misses: u64,
-    /// Each key's namespace index and whether it was found; empty without namespaces.
-    namespace_hits: Vec<(usize, bool)>,
+    /// One for each key; empty without namespaces.
+    namespace_hits: Vec<NamespaceHit>,
 }
 
-/// Key and value lengths that a get of several keys has found. They are counted once the get is answered.
-type HitSizes = SmallVec<[(usize, usize); 128]>;
+struct NamespaceHit {
+    namespace: usize,
+    is_hit: bool,
+}
+
+/// The size of an item that a multi-get has found.
+struct HitSize {
+    key_len: usize,
+    value_len: usize,
+}
+
+/// A key that the fast path has not declined.
+struct AnsweredKey {
+    /// `None` for a miss.
+    value_len: Option<usize>,
+}
 
 struct BorrowedValue<'a> {
     value: &'a [u8],
@@ -103,13 +118,18 @@ impl FastPath<'_> {
                 Some(key) if std::ptr::eq(key.as_bytes(), bytes) => key,
                 _ => key_of(bytes),
             };
-            return usize::from(self.answer_next(command, single_key(command).map(hashed), out, &mut on_answered));
+            let key = single_key(command).map(hashed);
+            let is_answered = self.answer_next(command, key, out, &mut on_answered);
+            return usize::from(is_answered);
         }
+
         let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = KeyRef::each_of(commands.iter().filter_map(single_key));
         self.shared.store.prefetch(&keys);
-        let (mut keys, mut answered) = (keys.into_iter(), 0);
+
+        let mut keys = keys.into_iter();
+        let mut answered = 0;
         for command in commands {
-            let key = single_key(command).and_then(|_| keys.next());
+            let key = if single_key(command).is_some() { keys.next() } else { None };
             if !self.answer_next(command, key, out, &mut on_answered) {
                 break;
             }
@@ -131,6 +151,7 @@ impl FastPath<'_> {
         if start > self.reply_bytes_max {
             return false;
         }
+
         let Some(answer) = self.answer_one(command, key, out) else { return false };
         on_answered(command, answer);
         if command.is_quiet() {
@@ -162,13 +183,19 @@ impl FastPath<'_> {
         let level = self.shared.read_level(self.topology, keys.iter().next().unwrap_or_default());
         // Without namespaces (`namespace_reads` is then empty), all keys have the level of the first.
         let has_one_level = sole.is_some() || self.tally.namespace_reads.is_empty();
-        let (hits, misses, namespace_hits) = (0, 0, Vec::new());
-        let mut get =
-            PartialGet { with_cas, start, level: has_one_level.then_some(level), hits, misses, namespace_hits };
+        let mut get = PartialGet {
+            with_cas,
+            start,
+            level: has_one_level.then_some(level),
+            hits: 0,
+            misses: 0,
+            namespace_hits: Vec::new(),
+        };
+
         if let Some(key) = sole {
-            let found = self.put_value(&mut get, key, out)?;
-            self.shared.sample_read(key.digest().token(), key.as_bytes(), found);
-            if let Some(value_len) = found {
+            let AnsweredKey { value_len } = self.put_value(&mut get, key, out)?;
+            self.shared.sample_read(key.digest().token(), key.as_bytes(), value_len);
+            if let Some(value_len) = value_len {
                 self.tally.count_hit(false, key.len(), value_len);
             }
         } else if !self.put_values(&mut get, keys, out) {
@@ -177,51 +204,61 @@ impl FastPath<'_> {
             return None;
         }
         put_end(out);
+
         self.tally.count_reads(false, get.hits, get.misses);
-        for (index, is_hit) in get.namespace_hits {
-            self.tally.namespace_reads.count(index, is_hit);
+        for NamespaceHit { namespace, is_hit } in get.namespace_hits {
+            self.tally.namespace_reads.count(namespace, is_hit);
         }
-        Some(FastAnswer {
-            status: if get.hits > 0 { AnswerStatus::Hit } else { AnswerStatus::Miss },
-            level: Some(level),
-        })
+
+        let status = if get.hits > 0 { AnswerStatus::Hit } else { AnswerStatus::Miss };
+        Some(FastAnswer { status, level: Some(level) })
     }
 
     /// Appends the values of a multi-get. Returns false if any key needs the general path.
     #[inline(never)]
     fn put_values(&self, get: &mut PartialGet, keys: &Keys<'_>, out: &mut BytesMut) -> bool {
-        let (mut rest, mut found) = (keys.iter(), HitSizes::new());
-        // Like the counts, samples wait for the end: the general path would take them again.
+        // Counts and samples wait for the end: if a key is declined, the general path takes them.
+        let mut hit_sizes = SmallVec::<[HitSize; 128]>::new();
         let mut sampled = SmallVec::<[_; 16]>::new();
+
+        let mut rest = keys.iter();
         loop {
             let batch: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> =
                 KeyRef::each_of(rest.by_ref().take(PREFETCH_KEYS_MAX));
             if batch.is_empty() {
                 break;
             }
+
             self.shared.store.prefetch(&batch);
             for key in batch {
-                let Some(value_len) = self.put_value(get, key, out) else { return false };
-                found.extend(value_len.map(|value_len| (key.len(), value_len)));
+                let Some(AnsweredKey { value_len }) = self.put_value(get, key, out) else { return false };
+                if let Some(value_len) = value_len {
+                    hit_sizes.push(HitSize { key_len: key.len(), value_len });
+                }
                 if self.shared.sampler.selects(key.digest().token(), value_len.unwrap_or(0)) {
                     sampled.push((key, value_len));
                 }
             }
         }
+
         for (key, value_len) in sampled {
             self.shared.sample_read(key.digest().token(), key.as_bytes(), value_len);
         }
-        found.iter().for_each(|(key_len, value_len)| self.tally.count_hit(false, *key_len, *value_len));
+        for hit in &hit_sizes {
+            self.tally.count_hit(false, hit.key_len, hit.value_len);
+        }
         true
     }
 
-    /// Appends one key's value. Returns `Some(Some(value_len))` for a hit, `Some(None)` for a miss, `None` to decline.
-    fn put_value(&self, get: &mut PartialGet, key: KeyRef<'_>, out: &mut BytesMut) -> Option<Option<usize>> {
+    /// Appends one key's value, if it has one. Returns `None` to decline the get.
+    fn put_value(&self, get: &mut PartialGet, key: KeyRef<'_>, out: &mut BytesMut) -> Option<AnsweredKey> {
         if !self.shared.can_read_locally(self.topology, key, get.level) {
             return None;
         }
+
         let put = |item: &ItemView<'_>| {
-            let (value_len, written) = (item.value_len(), out.len() - get.start);
+            let value_len = item.value_len();
+            let written = out.len() - get.start;
             let exceeds_reply = written > 0 && written + value_len > self.reply_bytes_max;
             if value_len > COPIED_VALUE_BYTES_MAX || exceeds_reply {
                 return None;
@@ -229,7 +266,8 @@ impl FastPath<'_> {
             put_block(item, value_len, key, get.with_cas, out);
             Some(value_len)
         };
-        let found = match self.shared.store.lookup(self.now, key, true, put) {
+
+        let value_len = match self.shared.store.lookup(self.now, key, true, put) {
             ItemLookup::Found(value_len) => {
                 get.hits += 1;
                 Some(value_len)
@@ -240,10 +278,24 @@ impl FastPath<'_> {
             }
             ItemLookup::Absent | ItemLookup::Declined => return None,
         };
+
         if !self.tally.namespace_reads.is_empty() {
-            get.namespace_hits.push((self.shared.namespace_number(key.as_bytes()), found.is_some()));
+            let namespace = self.shared.namespace_number(key.as_bytes());
+            get.namespace_hits.push(NamespaceHit { namespace, is_hit: value_len.is_some() });
         }
-        Some(found)
+        Some(AnsweredKey { value_len })
+    }
+
+    /// Counts a binary get or an `mg`. `value_len` is `None` for a miss.
+    #[inline(always)]
+    fn count_single_get(&self, key: KeyRef<'_>, value_len: Option<usize>) {
+        let is_hit = value_len.is_some();
+        self.tally.count_reads(false, u64::from(is_hit), u64::from(!is_hit));
+        self.shared.sample_read(key.digest().token(), key.as_bytes(), value_len);
+        if let Some(value_len) = value_len {
+            self.tally.count_hit(false, key.len(), value_len);
+        }
+        self.tally.count_in_namespace(key.as_bytes(), is_hit);
     }
 
     fn set(&self, key: KeyRef<'_>, new: &BorrowedValue<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
@@ -263,33 +315,38 @@ impl FastPath<'_> {
     fn store_value(&self, key: KeyRef<'_>, level: Level, new: &BorrowedValue<'_>) -> Result<u64, SetError> {
         let Self { topology, now, .. } = *self;
         let partition = key.partition();
-        let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return Err(SetError::Declined) };
+        let Some(layout) = topology.layout() else { return Err(SetError::Declined) };
+        let Some(me) = topology.me() else { return Err(SetError::Declined) };
+
         let can_write_alone = is_only_replica(layout, me, partition)
             && level.needed(1) == 1
             && self.shared.counts_in_quorum(topology, partition);
         if !can_write_alone || key.len() + new.value.len() > self.shared.settings().store.item_bytes_max {
             return Err(SetError::Declined);
         }
-        let (updated, token) = self.shared.store.update(now, key, |held| {
-            // Versions order a key's writes by ballot (a leader's term number), then by stamp (a logical clock). The
-            // new version must be above the old one. Its stamp is also the item's cas token.
+
+        let (updated, cas) = self.shared.store.update(now, key, |held| {
+            // The new version must be above the old one. Its stamp is also the item's cas token.
             let before = held.version().unwrap_or_default();
             let stamp = self.shared.clock.stamp(now, me, before.stamp);
             let version = Version { ballot: held.promised().max(before.ballot), stamp };
+
             let BorrowedValue { value, flags, expiry } = *new;
             let item =
                 ItemRef { value: ValueRef::Borrowed(value), flags, cas: stamp.0, expiry, marks: ItemMarks::NONE };
             (store::EntryChange::Write(EntryRef { version, body: BodyRef::Item(item) }), stamp.0)
         });
+
         if !self.shared.is_current(topology) {
             // The ring has changed, and a new replica may lack this set. The general path repeats and replicates it.
             return Err(SetError::Declined);
         }
+
         self.tally.count_store(key.len(), new.value.len());
         match updated {
             UpdateOutcome::Put | UpdateOutcome::Kept => {
                 self.shared.sample_store(key.digest().token(), key.as_bytes(), new.value.len(), new.expiry);
-                Ok(token)
+                Ok(cas)
             }
             UpdateOutcome::TooLarge => Err(SetError::Refused(ErrorReply::ObjectTooLarge)),
             UpdateOutcome::OutOfMemory => {
@@ -298,11 +355,6 @@ impl FastPath<'_> {
             }
         }
     }
-}
-
-/// Whether no other replica has a copy of the partition. If so, a key that is missing here exists nowhere.
-fn is_only_copy(topology: &Topology, partition: Partition) -> bool {
-    topology.layout().is_some_and(|layout| layout.replicas(partition).len() == 1)
 }
 
 /// Whether this node is the partition's only replica, now and after any move under way.

@@ -1,7 +1,7 @@
 //! Batches read queries: those to the same peer with the same options share a message.
 //!
-//! Queries are sent when the worker has processed its current input (a *step*). A caller that runs many commands at
-//! once holds them back until the last one (`Worker::hold_queries`), so that each peer gets one message.
+//! Queries are sent at the end of the worker's step. A caller that runs many commands at once holds them back until the
+//! last one (`Worker::hold_queries`), so that each peer gets one message.
 
 use memring_protocol::key::Key;
 use memring_protocol::limits::READ_KEYS_MAX;
@@ -16,10 +16,12 @@ use crate::worker::runtime::purpose::{KeyReadId, KeyReadIds, Purpose};
 /// The most queries that are held back: a few messages' worth, and far more than one read of a socket brings.
 const HELD_MAX: usize = 4 * READ_KEYS_MAX;
 
+/// The queries of one message.
 #[derive(Debug)]
 struct QueryBatch {
     slot: Slot,
     options: ReadOptions,
+    /// Whether the replica has deferred these keys before.
     is_retry: bool,
     keys: Vec<Key>,
     read_ids: KeyReadIds,
@@ -28,6 +30,7 @@ struct QueryBatch {
 #[derive(Debug)]
 pub(crate) struct QueryBatches {
     batches: Vec<QueryBatch>,
+    /// The number of keys in all batches.
     waiting: usize,
     held: bool,
 }
@@ -60,6 +63,7 @@ impl QueryBatches {
     #[inline(always)]
     fn add(&mut self, slot: Slot, options: ReadOptions, is_retry: bool, read_id: KeyReadId, key: &Key) {
         self.waiting += 1;
+
         // The last batch of its kind: the batches before it are full.
         let batch = self
             .batches
@@ -84,15 +88,20 @@ impl<M> Reads<M> {
         self.queries.held = held;
     }
 
+    /// Whether held gets must start, or queries be sent, at the end of this step.
     pub(crate) fn are_queries_due(&self) -> bool {
         self.queries.are_due() || self.held_gets.are_due(self.queries.held)
     }
 
+    /// Sends all batches. One that cannot be sent counts as lost, which may queue queries to other replicas.
     pub(crate) fn send_queries(&mut self, ctx: &mut Context<'_>) {
         self.queries.waiting = 0;
         let mut batches = std::mem::take(&mut self.queries.batches);
-        for QueryBatch { slot, options: ReadOptions { epoch, want, noticed }, keys, read_ids, .. } in batches.drain(..)
-        {
+
+        for QueryBatch { slot, options, keys, read_ids, .. } in batches.drain(..) {
+            debug_assert_eq!(keys.len(), read_ids.len(), "results are matched to reads by position");
+
+            let ReadOptions { epoch, want, noticed } = options;
             let request = Request::Read(ReadRequest { epoch, mode: want, is_access: noticed, keys });
             if let Err(Purpose::Read(read_ids)) = ctx.try_call(slot, Purpose::Read(read_ids), request) {
                 for read_id in read_ids {
@@ -100,6 +109,7 @@ impl<M> Reads<M> {
                 }
             }
         }
+
         if self.queries.batches.is_empty() {
             // Reuse the allocation for the next queries.
             self.queries.batches = batches;

@@ -9,22 +9,22 @@
 use bytes::{Bytes, BytesMut};
 use memring_protocol::key::{Key, KeyRef, Token};
 use memring_protocol::limits::{COMPARED_KEYS_MAX, COPIED_VALUE_BYTES_MAX};
-use memring_protocol::message::{KeyVersion, KeyVersions, Reply};
+use memring_protocol::message::{KeyVersions, Reply};
 use memring_protocol::text::{Keys, Response};
 use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;
 
-use super::confirmation::{Confirmation, is_observed};
+use super::Reads;
+use super::confirmation::{Confirmation, LocalCopy};
 use super::confirmed::{Comparison, EarliestExpiry};
 use super::gather::KeyRead;
 use super::hedging::{BUSY_WAIT_MAX, HEDGE_AFTER_MAX};
 use super::key_group::KeyGroup;
-use super::{Reads, ReplyShape};
+use super::rules::count_answered_key;
+use super::values::concatenated;
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
-use crate::state::Shared;
-use crate::store::ItemLookup;
 use crate::worker::runtime::block::put_block;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
@@ -42,6 +42,7 @@ pub(crate) struct ComparedGet {
     blocks: BytesMut,
     /// All keys, one after the other.
     keys: Bytes,
+    /// One for each key, in the same order.
     rows: Vec<ComparedKey>,
     requests: SmallVec<[Comparison; 1]>,
     /// The number of compare requests without a reply so far.
@@ -57,45 +58,46 @@ struct ComparedKey {
     value_len: Option<u32>,
 }
 
-/// The compare requests to send: one or more for each replica.
-type CompareBatches = SmallVec<[(Slot, KeyVersions); 2]>;
+/// The keys of one compare request. A replica gets several requests if its keys do not fit into one.
+struct CompareBatch {
+    replica: Slot,
+    versions: KeyVersions,
+}
+
+type CompareBatches = SmallVec<[CompareBatch; 2]>;
 
 impl<M> Reads<M> {
     /// Starts a compared get, if this node has complete copies of all keys and enough other replicas are usable.
     /// Otherwise returns false and has no effect.
-    pub(crate) fn start_comparing(
+    pub(super) fn start_comparing(
         &mut self,
         ctx: &mut Context<'_>,
         ticket: Ticket,
         keys: &Keys<'_>,
         with_cas: bool,
     ) -> bool {
-        let count = keys.count();
-        if count < 2 || is_observed(ctx) {
-            return false;
-        }
-        let mut bytes = Vec::with_capacity(keys.iter().map(<[u8]>::len).sum());
-        keys.iter().for_each(|key| bytes.extend_from_slice(key));
-        let keys_bytes = Bytes::from(bytes);
+        let keys_bytes = concatenated(keys);
         let mut reader = LocalReader {
-            shared: ctx.shared,
             ctx,
             with_cas,
-            blocks: self.spare.take(),
-            rows: Vec::with_capacity(count),
+            blocks: self.reply_buffers.take(),
+            rows: Vec::with_capacity(keys.count()),
             batches: CompareBatches::new(),
             queried: Slots::new(),
             keys_bytes: &keys_bytes,
-            at: 0,
+            key_offset: 0,
             expiry: EarliestExpiry::NEVER,
         };
+
         let succeeded = reader.read_all(keys);
         let LocalReader { blocks, rows, batches, expiry, .. } = reader;
         if !succeeded {
-            self.spare.put_back(blocks);
+            self.reply_buffers.put_back(blocks);
             return false;
         }
+
         let waiting = batches.len();
+        debug_assert!(waiting > 0, "a compared get needs at least one other replica");
         let get = ComparedGet {
             ticket,
             with_cas,
@@ -108,10 +110,13 @@ impl<M> Reads<M> {
         };
         let id = self.comparisons.insert(get);
         self.comparisons.set_timer(ctx.mono().after(HEDGE_AFTER_MAX), id, ctx);
-        for (index, (slot, versions)) in (0..).zip(batches) {
-            let (comparison, request) = self.confirmed.request(ctx, slot, versions, expiry);
-            self.comparisons.get_mut(id).expect("the get is open until it falls back").requests.push(comparison);
-            if !ctx.call(slot, Purpose::Compare(id, index), request) {
+
+        for (index, CompareBatch { replica, versions }) in (0..).zip(batches) {
+            let (comparison, request) = self.confirmed.request(ctx, replica, versions, expiry);
+            let get = self.comparisons.get_mut(id).expect("the get is open until it falls back");
+            get.requests.push(comparison);
+
+            if !ctx.call(replica, Purpose::Compare(id, index), request) {
                 self.fall_back(ctx, id);
                 break;
             }
@@ -126,28 +131,32 @@ impl<M> Reads<M> {
         if unconfirmed.is_none_or(|indexes| !indexes.is_empty()) {
             return self.fall_back(ctx, id);
         }
+
         get.waiting -= 1;
         if get.waiting == 0 {
             self.finish_comparing(ctx, id);
         }
     }
 
+    /// Counts the keys and sends the prepared reply.
     fn finish_comparing(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(get) = self.comparisons.close(id, ctx) else { return };
-        let (mut hits, mut at) = (0, 0);
+
+        debug_assert_eq!(get.waiting, 0, "the reply is sent only when all requests are confirmed");
+
+        let mut hits = 0;
+        let mut at = 0;
         for row in &get.rows {
             let end = at + usize::from(row.key_len);
-            let key = &get.keys[at..end];
-            ctx.tally.count_in_namespace(key, row.value_len.is_some());
-            ctx.shared.sample_read(row.token, key, row.value_len.map(|len| len as usize));
-            at = end;
-            if let Some(value_len) = row.value_len {
+            count_answered_key(ctx, row.token, &get.keys[at..end], row.value_len.map(|len| len as usize));
+            if row.value_len.is_some() {
                 hits += 1;
-                ctx.tally.count_hit(false, row.key_len.into(), value_len as usize);
             }
+            at = end;
         }
         ctx.tally.count_reads(false, hits, get.rows.len() as u64 - hits);
-        let response = Response::Blocks(self.spare.freeze(get.blocks));
+
+        let response = Response::Blocks(self.reply_buffers.freeze(get.blocks));
         ctx.effects.push(Effect::Respond(get.ticket, response));
     }
 
@@ -168,7 +177,8 @@ impl<M> Reads<M> {
         let Some(ComparedGet { ticket, with_cas, blocks, keys, rows, .. }) = self.comparisons.close(id, ctx) else {
             return;
         };
-        self.spare.put_back(blocks);
+        self.reply_buffers.put_back(blocks);
+
         let mut at = 0;
         let read = |row: &ComparedKey| {
             let bytes = keys.slice(at..at + usize::from(row.key_len));
@@ -176,14 +186,12 @@ impl<M> Reads<M> {
             KeyRead::of(Key::new(bytes).expect("the key was valid when the get started"))
         };
         let reads = rows.iter().map(read).collect();
-        let shape = ReplyShape::Values { ticket, with_cas, touching: false };
-        self.start(ctx, shape, reads, None, true);
+        self.start_key_by_key(ctx, ticket, reads, with_cas);
     }
 }
 
 /// Reads the keys of a get from the local store, and chooses the replicas that must confirm each.
 struct LocalReader<'a, 't> {
-    shared: &'a Shared,
     ctx: &'a Context<'t>,
     with_cas: bool,
     blocks: BytesMut,
@@ -193,23 +201,24 @@ struct LocalReader<'a, 't> {
     queried: Slots,
     keys_bytes: &'a Bytes,
     /// The offset of the next key in `keys_bytes`.
-    at: usize,
+    key_offset: usize,
     expiry: EarliestExpiry,
 }
 
 impl LocalReader<'_, '_> {
     /// False if any key cannot be answered this way.
     fn read_all(&mut self, keys: &Keys<'_>) -> bool {
-        let (mut rest, mut group) = (keys.iter(), KeyGroup::default());
+        let mut rest = keys.iter();
+        let mut group = KeyGroup::default();
         while group.refill(self.ctx, &mut rest) {
             // In a large cluster most gets have a key with other replicas. Find that out before any work.
             if !group.is_local() {
                 return false;
             }
+
             for (key, confirmation) in group.prefetched(self.ctx) {
-                if !confirmation.is_some_and(|confirmation| self.read(key, confirmation))
-                    || self.blocks.len() > BLOCKS_BYTES_MAX
-                {
+                let Some(confirmation) = confirmation else { return false };
+                if !self.read(key, confirmation) || self.blocks.len() > BLOCKS_BYTES_MAX {
                     return false;
                 }
             }
@@ -219,44 +228,44 @@ impl LocalReader<'_, '_> {
 
     /// Appends one key to the reply and to the compare requests. Returns false if the get cannot be compared.
     fn read(&mut self, key: KeyRef<'_>, confirmation: &Confirmation<'_>) -> bool {
-        let Some((version, value_len)) = self.append_value(key) else { return false };
-        let Some(chosen) = confirmation.choose(self.ctx, (key, version), &self.queried) else { return false };
-        chosen.iter().for_each(|slot| self.add_to_request(*slot, (key, version)));
-        self.at += key.len();
+        let Some(LocalCopy { version, hit: value_len }) = self.append_value(key) else { return false };
+
+        let Some(chosen) = confirmation.choose(self.ctx, key, version, &self.queried) else { return false };
+        for replica in &chosen {
+            self.add_to_request(*replica, key, version);
+        }
+
+        self.key_offset += key.len();
         self.rows.push(ComparedKey { token: key.digest().token(), key_len: key.len() as u8, value_len });
         true
     }
 
     /// Returns the local version and the value's length; `None` if the value is too large to copy, or on disk.
-    fn append_value(&mut self, key: KeyRef<'_>) -> Option<(Option<Version>, Option<u32>)> {
-        let Self { blocks, with_cas, expiry, .. } = self;
-        let (version, look) = self.shared.store.lookup_with_version(self.ctx.cluster_time(), key, true, |item| {
+    fn append_value(&mut self, key: KeyRef<'_>) -> Option<LocalCopy<u32>> {
+        LocalCopy::read(self.ctx, key, &mut self.expiry, |item| {
             let value_len = item.value_len();
             if value_len > COPIED_VALUE_BYTES_MAX {
                 return None;
             }
-            expiry.include(item.expiry());
-            put_block(item, value_len, key, *with_cas, blocks);
+
+            put_block(item, value_len, key, self.with_cas, &mut self.blocks);
             Some(value_len as u32)
-        });
-        match look {
-            ItemLookup::Found(value_len) => Some((version, Some(value_len))),
-            ItemLookup::Absent => Some((version, None)),
-            ItemLookup::Declined => None,
-        }
+        })
     }
 
     /// Adds a key to the replica's last request. If there is none, or it is full, begins a new one.
-    fn add_to_request(&mut self, slot: Slot, key_version: KeyVersion<'_>) {
-        let request = self.batches.iter_mut().rev().find(|(queried, _)| *queried == slot);
-        if request.is_some_and(|(_, versions)| versions.push(self.at, key_version)) {
+    fn add_to_request(&mut self, replica: Slot, key: KeyRef<'_>, version: Option<Version>) {
+        if let Some(last) = self.batches.iter_mut().rev().find(|batch| batch.replica == replica)
+            && last.versions.push(self.key_offset, (key, version))
+        {
             return;
         }
+
         let mut versions = KeyVersions::with_key_buffer(self.keys_bytes.clone(), COMPARED_KEYS_MAX);
-        versions.push(self.at, key_version);
-        self.batches.push((slot, versions));
-        if !self.queried.contains(&slot) {
-            self.queried.push(slot);
+        versions.push(self.key_offset, (key, version));
+        self.batches.push(CompareBatch { replica, versions });
+        if !self.queried.contains(&replica) {
+            self.queried.push(replica);
         }
     }
 }

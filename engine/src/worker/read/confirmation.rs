@@ -1,15 +1,16 @@
-//! Decides whether a read can be answered from this node's copy once other replicas confirm its version, and chooses
-//! those replicas.
+//! The steps that batched and compared gets share: to decide whether this node's copy can answer a read once other
+//! replicas confirm its version, to read that copy, and to choose those replicas.
 
 use memring_protocol::key::KeyRef;
-use memring_protocol::message::KeyVersion;
-use memring_protocol::text::WatchKinds;
-use memring_protocol::version::Slot;
+use memring_protocol::version::{Slot, Version};
 
+use super::confirmed::EarliestExpiry;
 use crate::cluster::quorum::Slots;
+use crate::store::{ItemLookup, ItemView};
 use crate::worker::runtime::context::Context;
 
-/// What a read of one key needs besides the local copy.
+/// What a read of one key needs besides the local copy. A replica *confirms* a key by saying that it has the same
+/// version.
 pub(super) struct Confirmation<'a> {
     replicas: &'a [Slot],
     me: Slot,
@@ -17,9 +18,36 @@ pub(super) struct Confirmation<'a> {
     pub(super) others: usize,
 }
 
-/// Whether a client watches requests or counts them by prefix. Only reads that run key by key report to those.
-pub(super) fn is_observed(ctx: &Context<'_>) -> bool {
-    ctx.shared.watched() != WatchKinds::NONE || ctx.shared.telemetry.details.is_on()
+/// What this node holds of a key, for other replicas to confirm.
+pub(super) struct LocalCopy<T> {
+    /// The version of the item or tombstone, if there is one.
+    pub(super) version: Option<Version>,
+    /// What the reader has copied of the item; `None` for a miss.
+    pub(super) hit: Option<T>,
+}
+
+impl<T> LocalCopy<T> {
+    /// Passes the key's live item to `copy`, and includes it in `expiry`. Returns `None` if `copy` declines the item,
+    /// or its value is not in memory.
+    #[inline(always)]
+    pub(super) fn read(
+        ctx: &Context<'_>,
+        key: KeyRef<'_>,
+        expiry: &mut EarliestExpiry,
+        copy: impl FnOnce(&ItemView<'_>) -> Option<T>,
+    ) -> Option<Self> {
+        let (version, lookup) = ctx.shared.store.lookup_with_version(ctx.cluster_time(), key, true, |item| {
+            let hit = copy(item)?;
+            expiry.include(item.expiry());
+            Some(hit)
+        });
+
+        match lookup {
+            ItemLookup::Found(hit) => Some(Self { version, hit: Some(hit) }),
+            ItemLookup::Absent => Some(Self { version, hit: None }),
+            ItemLookup::Declined => None,
+        }
+    }
 }
 
 impl<'a> Confirmation<'a> {
@@ -27,10 +55,13 @@ impl<'a> Confirmation<'a> {
     /// replicas.
     #[inline(always)]
     pub(super) fn of(ctx: &Context<'a>, key: KeyRef<'_>) -> Option<Self> {
-        let (topology, partition) = (ctx.topology, key.partition());
-        let (layout, me) = (topology.layout()?, topology.me()?);
+        let topology = ctx.topology;
+        let partition = key.partition();
+        let layout = topology.layout()?;
+        let me = topology.me()?;
         let replicas = layout.replicas(partition);
         let needed = ctx.shared.read_level(topology, key.as_bytes()).needed(replicas.len());
+
         let is_comparable = needed > 1
             && replicas.contains(&me)
             && layout.next_replicas(partition).is_none()
@@ -41,7 +72,13 @@ impl<'a> Confirmation<'a> {
     /// Chooses the replicas, or returns `None` if too few are usable. Those that are `queried` anyway come first, which
     /// keeps the number of messages low.
     #[inline]
-    pub(super) fn choose(&self, ctx: &Context<'_>, (key, version): KeyVersion<'_>, queried: &[Slot]) -> Option<Slots> {
+    pub(super) fn choose(
+        &self,
+        ctx: &Context<'_>,
+        key: KeyRef<'_>,
+        version: Option<Version>,
+        queried: &[Slot],
+    ) -> Option<Slots> {
         let mut chosen = Slots::new();
         for slot in queried.iter().filter(|slot| self.replicas.contains(slot)).take(self.others) {
             chosen.push(*slot);
@@ -49,23 +86,29 @@ impl<'a> Confirmation<'a> {
         if chosen.len() < self.others {
             self.add_best(ctx, &mut chosen)?;
         }
+
         if version.is_none()
             && let Some(holder) = self.likely_holder(ctx, key)
             && !chosen.contains(&holder)
         {
             chosen[self.others - 1] = holder;
         }
+
+        debug_assert_eq!(chosen.len(), self.others, "this node and the chosen replicas meet the level");
         Some(chosen)
     }
 
+    /// Adds the cheapest replicas until `chosen` has enough. Returns `None` if too few are usable.
     fn add_best(&self, ctx: &Context<'_>, chosen: &mut Slots) -> Option<()> {
-        let (shared, topology) = (ctx.shared, ctx.topology);
+        let Context { shared, topology, .. } = *ctx;
         while chosen.len() < self.others {
             let is_free = |slot: &Slot| *slot != self.me && !chosen.contains(slot) && shared.is_usable(topology, *slot);
             // Always preferring the next member spreads the load, and lets one replica's confirmations be reused.
             let distance = |slot: &Slot| slot.number().wrapping_sub(self.me.number());
             let cost = |slot: &Slot| (shared.is_slow(topology, *slot), topology.is_far(*slot), distance(slot));
-            chosen.push(self.replicas.iter().copied().filter(is_free).min_by_key(cost)?);
+
+            let best = self.replicas.iter().copied().filter(is_free).min_by_key(cost)?;
+            chosen.push(best);
         }
         Some(())
     }
@@ -73,9 +116,14 @@ impl<'a> Confirmation<'a> {
     /// Returns the replica that most likely has a key that this node lacks. Another one might have evicted it too, and
     /// would confirm a miss.
     fn likely_holder(&self, ctx: &Context<'_>, key: KeyRef<'_>) -> Option<Slot> {
-        let (shared, topology) = (ctx.shared, ctx.topology);
-        let keeper = || shared.has_spares().then(|| shared.first_other_keeper(topology, key)).flatten();
-        let leader = shared.preferred_leader(topology, key.partition());
-        leader.filter(|slot| *slot != self.me && self.replicas.contains(slot)).or_else(keeper)
+        let Context { shared, topology, .. } = *ctx;
+        if let Some(leader) = shared.preferred_leader(topology, key.partition())
+            && leader != self.me
+            && self.replicas.contains(&leader)
+        {
+            return Some(leader);
+        }
+
+        if shared.has_spares() { shared.first_other_keeper(topology, key) } else { None }
     }
 }

@@ -49,6 +49,7 @@ struct LogCursor {
     salt: u64,
     /// The replica's highest flushed stamp. The log cannot confirm entries up to it.
     flushed: Stamp,
+    /// Until when requests may omit keys: see [`OMIT_FOR`].
     omits_until: Mono,
 }
 
@@ -70,6 +71,7 @@ pub(super) struct Comparison {
 struct ComparedEntry {
     /// `None` if the key is absent or may be flushed. The log cannot confirm such a key.
     digest: Option<u64>,
+    /// Whether the request left the key out, so that only the log can confirm it.
     is_omitted: bool,
 }
 
@@ -78,7 +80,9 @@ impl EarliestExpiry {
 
     #[inline]
     pub(super) fn include(&mut self, expiry: Expiry) {
-        self.0 = expiry.unix_millis().map_or(self.0, |at| self.0.min(UnixMillis(at)));
+        if let Some(at) = expiry.unix_millis() {
+            self.0 = self.0.min(UnixMillis(at));
+        }
     }
 }
 
@@ -97,6 +101,7 @@ impl ConfirmedVersions {
             ComparedEntry { digest: version.map(|version| entry_digest(token.0, version)), is_omitted: false }
         };
         let mut keys: Vec<ComparedEntry> = versions.tokens().map(entry).collect();
+
         if ctx.mono() < cursor.omits_until {
             // The first key stays, because the request may reach an earlier release, which accepts no empty one.
             for key in keys.iter_mut().skip(1) {
@@ -104,6 +109,7 @@ impl ConfirmedVersions {
             }
             versions.retain(keys.iter().map(|key| !key.is_omitted));
         }
+
         let request =
             CompareRequest { epoch: ctx.topology.epoch(), is_access: true, since: Some(cursor.position), versions };
         (Comparison { replica, cursor, expiry, keys }, Request::Compare(request))
@@ -119,28 +125,35 @@ impl ConfirmedVersions {
             Reply::Invalidations(differences, log) => (differences, Some(log)),
             _ => return None,
         };
+
         self.resize(ctx);
         let salt = log.as_ref().and_then(|log| self.advance(ctx.mono(), comparison, log));
-        let mut invalidated = log.filter(|log| comparison.is_covered_by(log)).and_then(|log| log.digests);
-        if let Some(digests) = invalidated.as_mut().filter(|_| comparison.keys.iter().any(|key| key.is_omitted)) {
-            digests.sort_unstable();
-        }
-        let (mut unconfirmed, mut sent, mut by_log) = (Vec::new(), 0, 0);
+        let invalidated = log.and_then(|log| comparison.invalidated_digests(*log));
+
+        let mut unconfirmed = Vec::new();
+        let mut confirmed_by_log = 0;
+        // The replica numbers its differences among the keys that were sent.
+        let mut index_in_request = 0;
         for (index, key) in (0..).zip(&comparison.keys) {
+            debug_assert!(!key.is_omitted || key.digest.is_some(), "only a key that the log can name is omitted");
             let is_confirmed = match key.digest.filter(|_| key.is_omitted) {
                 Some(digest) => invalidated.as_ref().is_some_and(|digests| digests.binary_search(&digest).is_err()),
-                None => !differences.contains(&sent),
+                None => !differences.contains(&index_in_request),
             };
-            sent += u16::from(!key.is_omitted);
+            index_in_request += u16::from(!key.is_omitted);
+
             if !is_confirmed {
                 unconfirmed.push(index);
             } else if key.is_omitted {
-                by_log += 1;
-            } else if let Some((digest, salt)) = key.digest.zip(salt) {
+                confirmed_by_log += 1;
+            } else if let Some(digest) = key.digest
+                && let Some(salt) = salt
+            {
                 self.digests.insert(digest ^ salt);
             }
         }
-        ctx.counters.reads_confirmed_by_log.add(by_log);
+
+        ctx.counters.reads_confirmed_by_log.add(confirmed_by_log);
         Some(unconfirmed)
     }
 
@@ -150,29 +163,39 @@ impl ConfirmedVersions {
         let since = comparison.cursor.position;
         let cursor = self.cursors.entry(comparison.replica).or_default();
         let is_same_log = cursor.position.log_id == log.end.log_id;
-        if is_same_log && log.end.offset < cursor.position.offset {
+        let is_overtaken = is_same_log && log.end.offset < cursor.position.offset;
+        if is_overtaken {
             return None;
         }
+
         match &log.digests {
             Some(digests) if is_same_log && since.offset <= cursor.position.offset => {
                 // Requests that are in flight together get overlapping parts.
                 let applied = (cursor.position.offset - since.offset) as usize;
-                digests.iter().skip(applied).for_each(|digest| self.digests.remove(digest ^ cursor.salt));
+                for digest in digests.iter().skip(applied) {
+                    self.digests.remove(digest ^ cursor.salt);
+                }
                 cursor.omits_until = now.after(OMIT_FOR);
             }
             _ => {
+                // After a gap, or in a new log, any of the replica's entries may have gone.
                 self.last_salt = self.last_salt.wrapping_add(SALT_STEP);
-                (cursor.salt, cursor.omits_until) = (self.last_salt, now);
+                cursor.salt = self.last_salt;
+                cursor.omits_until = now;
             }
         }
-        (cursor.position, cursor.flushed) = (log.end, log.flushed);
+
+        cursor.position = log.end;
+        cursor.flushed = log.flushed;
         Some(cursor.salt)
     }
 
     /// Allocates the set at its first use, and again when the memory limit has changed.
     fn resize(&mut self, ctx: &Context<'_>) {
-        let (store, workers) = (&ctx.shared.store, usize::from(ctx.shared.settings().workers.max(1)));
+        let store = &ctx.shared.store;
+        let workers = usize::from(ctx.shared.settings().workers.max(1));
         let bytes = (store.limit_bytes() / MEMORY_DIVISOR / workers).min(SET_BYTES_MAX);
+
         if bytes != self.digests.limit_bytes() {
             store.reserve_external(ctx.cluster_time(), self.digests.limit_bytes(), bytes);
             self.digests = DigestSet::new(bytes);
@@ -181,7 +204,23 @@ impl ConfirmedVersions {
 }
 
 impl Comparison {
-    /// Whether the log can speak for the omitted keys. Flushed and expired entries enter it only when they are reclaimed.
+    /// Returns the digests that have left the replica, sorted if an omitted key will be searched in them. `None` if the
+    /// log confirms no key.
+    #[inline]
+    fn invalidated_digests(&self, log: Invalidations) -> Option<Vec<u64>> {
+        if !self.is_covered_by(&log) {
+            return None;
+        }
+
+        let mut digests = log.digests?;
+        if self.keys.iter().any(|key| key.is_omitted) {
+            digests.sort_unstable();
+        }
+        Some(digests)
+    }
+
+    /// Whether the log can speak for the omitted keys. Flushed and expired entries enter it only when they are
+    /// reclaimed.
     fn is_covered_by(&self, log: &Invalidations) -> bool {
         log.flushed <= self.cursor.flushed && log.now < self.expiry.0
     }

@@ -45,6 +45,7 @@ impl DigestSet {
         }
     }
 
+    /// Scales the upper half of the digest to the number of buckets, which needs no division.
     #[inline]
     fn index_of(&self, digest: u64) -> usize {
         (((digest >> 32) * self.buckets.len() as u64) >> 32) as usize

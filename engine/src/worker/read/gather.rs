@@ -1,21 +1,19 @@
-//! Reads each key of a client's request from its replicas. A *gather* collects the results of one request.
+//! Reads each key of a client's request from its replicas.
 //!
-//! For each key a `ReadOp` decides which replica to query next and what the answers mean; this file orders the
-//! candidates and runs the queries. A key ends with a result, as *unmet* if too few replicas answer, or needs the
-//! partition's *leader* (the replica that orders its writes) to *confirm* the newest version because the replicas
-//! differ. To *hedge* is to query one more replica when a read is slow. A read is `noticed` if it counts as an access
-//! of the item. A read `has_missed` if one copy was enough but lacked the item, so that a second replica is queried.
+//! For each key a [`ReadOp`] decides which replica to query next and what the answers mean. This file orders the
+//! candidates and runs the queries.
 
 use memring_protocol::entry::{AccessInfo, Entry, Item};
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
 use memring_protocol::message::{ReadMode, ReadResult};
-use memring_protocol::version::{Slot, Version};
+use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
 use super::ReplyShape;
 use super::batches::QueryBatches;
 use super::hedging::{HEDGE_AFTER_MAX, Hedging};
+use super::rules::is_only_copy;
 use crate::cluster::quorum::Slots;
 use crate::cluster::read::{ReadOp, ReadStep};
 use crate::now::{Mono, Now};
@@ -23,23 +21,29 @@ use crate::replica::{self, ReadOptions};
 use crate::state::copies::LastWriter;
 use crate::state::{Counters, Shared, Topology};
 use crate::store::MissReason;
+use crate::worker::runtime::context::Context;
 use crate::worker::runtime::purpose::KeyReadId;
 
+/// The time of a hedge that is not planned.
 pub(super) const NEVER: Mono = Mono(u64::MAX);
 
 /// A key's live item, if any, with its access state on the replica that answered.
 pub(crate) type ReadHit = Option<(Item, AccessInfo)>;
 
+/// The operation that collects the results for the keys of one request.
 #[derive(Debug)]
 pub(crate) struct Gather<M> {
     pub(super) shape: ReplyShape<M>,
     /// The level that the request specifies, if any.
     pub(super) level: Option<Level>,
+    /// Whether the read counts as an access of the items. That of an export does not.
     pub(super) noticed: bool,
     pub(super) reads: KeyReads,
     /// Why each key would be missing. Empty unless a client watches fetches.
     pub(super) miss_reasons: Vec<MissReason>,
-    pub(super) waiting: usize, // keys without a result
+    /// The number of keys without a result.
+    pub(super) waiting: usize,
+    /// Whether too few replicas have answered for any key.
     pub(super) unmet: bool,
     /// When other replicas were first queried.
     pub(super) started_at: Option<Mono>,
@@ -72,10 +76,15 @@ pub(crate) enum KeyReadState {
     Done(ReadHit),
 }
 
+/// What the gather must do about a key whose read has advanced.
 pub(super) enum NextStep {
+    /// Wait for a replica's reply.
     Wait,
+    /// Count the key, which has its result.
     Done,
+    /// Have the leader make a read repair.
     Repair,
+    /// Give up, because too few replicas can answer.
     Unmet,
 }
 
@@ -90,7 +99,27 @@ pub(super) struct KeyReader<'a> {
     pub(super) from_disk: Option<&'a (Entry, AccessInfo)>,
 }
 
-impl KeyReader<'_> {
+impl<M> Gather<M> {
+    #[inline]
+    pub(super) fn count_key_done(&mut self) {
+        debug_assert!(self.waiting > 0, "each key ends once");
+        self.waiting -= 1;
+    }
+
+    #[inline]
+    pub(super) fn count_key_unmet(&mut self, counters: &Counters) {
+        self.count_key_done();
+        self.unmet = true;
+        counters.reads_unmet.increment();
+    }
+}
+
+impl<'a> KeyReader<'a> {
+    #[inline(always)]
+    pub(super) fn new(ctx: &Context<'a>, noticed: bool, queries: &'a mut QueryBatches) -> Self {
+        Self { shared: ctx.shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None }
+    }
+
     /// The first steps of a key's read, at the level of the request or of the key.
     pub(super) fn begin(
         &mut self,
@@ -99,33 +128,46 @@ impl KeyReader<'_> {
         level: Option<Level>,
         counters: &Counters,
     ) -> NextStep {
+        debug_assert!(
+            matches!(read.state, KeyReadState::Idle | KeyReadState::Avoiding(_) | KeyReadState::Loading),
+            "the read of a key begins once"
+        );
+
         let Self { shared, topology, now, .. } = *self;
-        let (layout, partition) = (topology.layout(), read.key.partition());
+        let layout = topology.layout();
+        let partition = read.key.partition();
         let replicas = layout.map_or(&[][..], |layout| layout.replicas(partition));
         let level = level.unwrap_or_else(|| shared.read_level(topology, read.key.as_bytes()));
         let needed = level.needed(replicas.len());
-        let is_local = shared.can_read_locally(topology, (&read.key).into(), Some(level));
+
         // If this node's copy is enough, a hit is final. A miss is final only if there is no other replica.
-        let found = if is_local { self.local_item(&read.key) } else { None };
-        if found.is_some() || (is_local && replicas.len() == 1) {
-            read.state = KeyReadState::Done(found);
-            return NextStep::Done;
+        if shared.can_read_locally(topology, (&read.key).into(), Some(level)) {
+            let found = self.local_item(&read.key);
+            if found.is_some() || is_only_copy(topology, partition) {
+                read.state = KeyReadState::Done(found);
+                return NextStep::Done;
+            }
         }
+
         if replicas.is_empty() || needed > replicas.len() {
             read.state = KeyReadState::Done(None);
             return NextStep::Unmet;
         }
-        shared.demand.note(partition); // recovery copies the partitions in demand first
+
+        // Recovery copies the partitions in demand first.
+        shared.demand.note(partition);
         if topology.me().is_none_or(|me| !replicas.contains(&me)) {
             counters.reads_forwarded.increment();
         }
-        let next = layout.and_then(|layout| layout.next_replicas(partition));
+
         // If one copy is enough, prefer the replica that took the last write, so that clients read what they wrote.
         let writer = if needed == 1 { shared.roles.writer(partition) } else { None };
         if writer.is_some_and(|writer| writer.is_ahead(now.mono)) {
             // Another replica may answer sooner, but may lack the last write.
             read.hedge_at = now.mono.after(HEDGE_AFTER_MAX);
         }
+
+        let next = layout.and_then(|layout| layout.next_replicas(partition));
         let mut op = self.read_op(&read.key, replicas, next, needed, writer);
         if let KeyReadState::Avoiding(slot) = read.state {
             op.avoid(slot);
@@ -155,13 +197,7 @@ impl KeyReader<'_> {
                 }
                 Some(ReadStep::Query(slot, want)) => self.query(read_id, &read.key, op, slot, want),
                 Some(ReadStep::Answer(found)) => {
-                    // The first replica may lack the item because of a flush that the second does not know of yet.
-                    let is_flushed = |version: Version| {
-                        op.has_missed() && self.shared.store.is_flushed(self.now.cluster, &read.key, version.stamp)
-                    };
-                    let found = found.filter(|(entry, _)| !is_flushed(entry.version));
-                    let live = found.and_then(|(entry, seen)| Some((entry.into_live_item(self.now.cluster)?, seen)));
-                    read.state = KeyReadState::Done(live);
+                    read.state = KeyReadState::Done(self.live_hit(&read.key, op, found));
                     return NextStep::Done;
                 }
                 Some(ReadStep::Repair) => {
@@ -176,6 +212,21 @@ impl KeyReader<'_> {
         }
     }
 
+    /// Returns the item of the entry that the replicas have answered with, unless it is deleted, expired or flushed.
+    #[inline(always)]
+    fn live_hit(&self, key: &Key, op: &ReadOp, found: Option<(Entry, AccessInfo)>) -> ReadHit {
+        let (entry, access) = found?;
+
+        // The first replica may lack the item because of a flush that the second does not know of yet.
+        if op.has_missed() && self.shared.store.is_flushed(self.now.cluster, key, entry.version.stamp) {
+            return None;
+        }
+
+        let item = entry.into_live_item(self.now.cluster)?;
+        Some((item, access))
+    }
+
+    /// Queues a query to a peer, or answers it at once if the replica is this node.
     fn query(&mut self, read_id: KeyReadId, key: &Key, op: &mut ReadOp, slot: Slot, want: ReadMode) {
         let options = ReadOptions { epoch: self.topology.epoch(), want, noticed: self.noticed };
         if !self.topology.is_up(slot) {
@@ -183,6 +234,7 @@ impl KeyReader<'_> {
             op.on_lost(slot);
         } else if Some(slot) == self.topology.me() {
             let result = replica::read_key(self.shared, self.topology, self.now.cluster, options, key);
+            // This node may have evicted the item. The leader most likely still has it.
             if result == ReadResult::Absent
                 && let Some(leader) = self.shared.preferred_leader(self.topology, key.partition())
             {
@@ -204,6 +256,7 @@ impl KeyReader<'_> {
     ) -> NextStep {
         read.hedge_at = NEVER;
         let KeyReadState::Querying(op) = &mut read.state else { return NextStep::Wait };
+
         if op.has_missed() && !op.lacks_holder() {
             op.stop_waiting();
         } else if op.spare().is_some_and(|slot| self.shared.is_usable(self.topology, slot)) {
@@ -215,6 +268,7 @@ impl KeyReader<'_> {
                 self.query(read_id, &read.key, op, slot, want);
             }
         }
+
         self.advance(read_id, read)
     }
 
@@ -236,10 +290,12 @@ impl KeyReader<'_> {
         {
             self.move_forward(&mut candidates, keeper);
         }
-        if let Some(writer) = writer.filter(|writer| self.shared.prefers_writer(self.topology, *writer, self.now.mono))
+        if let Some(writer) = writer
+            && self.shared.prefers_writer(self.topology, writer, self.now.mono)
         {
             self.move_forward(&mut candidates, writer.slot);
         }
+
         let Some(next) = next else { return ReadOp::new(candidates, needed) };
         candidates.sort_by_key(|slot| (!self.shared.is_usable(self.topology, *slot), !next.contains(slot)));
         let op = ReadOp::new(candidates, needed).during_move(next);
@@ -264,6 +320,7 @@ impl KeyReader<'_> {
                 candidates.swap(at, at + 1);
             }
         }
+
         let topology = self.topology;
         let all_usable = candidates.iter().all(|slot| self.shared.is_usable(topology, *slot));
         if topology.has_far() || !all_usable || !self.shared.peers.none_is_slow() {
@@ -275,10 +332,22 @@ impl KeyReader<'_> {
                 (!is_me, !usable, !topology.is_up(*slot), slow, topology.is_far(*slot))
             });
         }
+
         if !all_usable {
             candidates.retain(|slot| !self.shared.is_unreachable(topology, *slot));
         }
         candidates
+    }
+}
+
+impl KeyReadState {
+    /// Returns the item that the read has found. A read that has not ended has none.
+    #[inline(always)]
+    pub(super) fn into_hit(self) -> ReadHit {
+        match self {
+            Self::Done(found) => found,
+            _ => None,
+        }
     }
 }
 

@@ -12,19 +12,21 @@ use memring_protocol::entry::Item;
 use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::limits::COMPARED_KEYS_MAX;
 use memring_protocol::message::{KeyVersions, Reply};
-use memring_protocol::text::{Keys, Response};
+use memring_protocol::text::Response;
+use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
-use super::confirmation::{Confirmation, is_observed};
+use super::Reads;
+use super::confirmation::{Confirmation, LocalCopy};
 use super::confirmed::{Comparison, EarliestExpiry};
 use super::gather::{KeyRead, KeyReadState, KeyReads};
 use super::hedging::{BUSY_WAIT_MAX, HEDGE_AFTER_MAX};
 use super::key_group::KeyGroup;
-use super::{Reads, ReplyShape};
+use super::rules::count_answered_key;
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
-use crate::store::{ItemLookup, ItemView};
+use crate::store::ItemView;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
@@ -47,6 +49,7 @@ pub(super) struct HeldGets {
 struct HeldGet {
     ticket: Ticket,
     with_cas: bool,
+    /// Where the key is in the buffer of all keys.
     key: Range<usize>,
 }
 
@@ -55,8 +58,15 @@ struct HeldGet {
 struct PreparedGet {
     get: HeldGet,
     token: Token,
-    /// The item without its value, and where the value is in the batch's buffer.
-    hit: Option<(Item, Range<usize>)>,
+    hit: Option<CopiedItem>,
+}
+
+#[derive(Debug)]
+struct CopiedItem {
+    /// The item with an empty value.
+    item: Item,
+    /// Where the value is in the batch's buffer.
+    value: Range<usize>,
 }
 
 /// The gets that wait for one replica's confirmation, in the order of the keys in the request.
@@ -77,8 +87,14 @@ struct BatchBuilder<'k> {
     remaining: usize,
     expiry: EarliestExpiry,
     replicas: Slots,
-    /// The request and the gets of each of `replicas`.
-    requests: SmallVec<[(KeyVersions, Vec<PreparedGet>); 2]>,
+    /// One for each of `replicas`.
+    requests: SmallVec<[BatchRequest; 2]>,
+}
+
+/// The versions that one replica is to confirm, and the get of each.
+struct BatchRequest {
+    versions: KeyVersions,
+    gets: Vec<PreparedGet>,
 }
 
 impl HeldGets {
@@ -93,26 +109,22 @@ impl HeldGets {
 }
 
 impl<M> Reads<M> {
-    /// Holds a get back for a batch, and returns whether it did. That needs one key, a level of two copies, and a caller
-    /// that holds queries.
-    pub(super) fn hold_get(&mut self, ctx: &Context<'_>, ticket: Ticket, keys: &Keys<'_>, with_cas: bool) -> bool {
-        if !self.queries.is_held() || keys.count() != 1 || is_observed(ctx) {
-            return false;
-        }
-        let (Some(key), Some(layout)) = (keys.iter().next(), ctx.topology.layout()) else { return false };
-        if ctx.shared.read_level(ctx.topology, key).needed(layout.replica_count()) != 2 {
-            return false;
-        }
+    /// Holds a get back until [`Reads::start_held_gets`].
+    #[inline]
+    pub(super) fn hold_get(&mut self, ticket: Ticket, key: &[u8], with_cas: bool) {
         let HeldGets { keys, gets } = &mut self.held_gets;
+        debug_assert!(gets.len() < COMPARED_KEYS_MAX, "the step that fills a batch also starts it");
+
         gets.push(HeldGet { ticket, with_cas, key: keys.len()..keys.len() + key.len() });
         keys.extend_from_slice(key);
-        true
     }
 
+    /// Starts the held gets in batches. A single one has nothing to share, and is read key by key.
     pub(crate) fn start_held_gets(&mut self, ctx: &mut Context<'_>) {
         if self.held_gets.gets.is_empty() {
             return;
         }
+
         let mut held = std::mem::take(&mut self.held_gets);
         let keys = Bytes::copy_from_slice(&held.keys);
         match &held.gets[..] {
@@ -122,6 +134,7 @@ impl<M> Reads<M> {
             }
             gets => self.start_batches(ctx, gets, &keys),
         }
+
         // Reuse the allocations.
         held.keys.clear();
         held.gets.clear();
@@ -129,28 +142,36 @@ impl<M> Reads<M> {
     }
 
     fn start_batches(&mut self, ctx: &mut Context<'_>, gets: &[HeldGet], keys: &Bytes) {
-        let mut builder = BatchBuilder::new(keys, self.spare.take(), gets.len());
-        let (mut rest, mut group) = (gets.iter().map(|get| &keys[get.key.clone()]), KeyGroup::default());
+        let mut builder = BatchBuilder::new(keys, self.reply_buffers.take(), gets.len());
+        let mut rest = gets.iter().map(|get| &keys[get.key.clone()]);
+        let mut group = KeyGroup::default();
+
         let mut gets = gets.iter();
         while group.refill(ctx, &mut rest) {
             for ((key, confirmation), get) in group.prefetched(ctx).zip(&mut gets) {
                 if builder.values.len() >= BUFFER_BYTES_MAX {
-                    let next = BatchBuilder::new(keys, self.spare.take(), builder.remaining);
-                    self.send_batches(ctx, std::mem::replace(&mut builder, next));
+                    let next = BatchBuilder::new(keys, self.reply_buffers.take(), builder.remaining);
+                    let full = std::mem::replace(&mut builder, next);
+                    self.send_batches(ctx, full);
                 }
+
                 if builder.prepare(ctx, get, key, confirmation).is_none() {
                     self.start_alone(ctx, get, KeyRead::of(key.to_key_in(keys)));
                 }
                 builder.remaining -= 1;
             }
         }
+
         self.send_batches(ctx, builder);
     }
 
     fn send_batches(&mut self, ctx: &mut Context<'_>, builder: BatchBuilder<'_>) {
         let BatchBuilder { keys, values, expiry, replicas, requests, .. } = builder;
-        let (values, sent_at) = (self.spare.freeze(values), ctx.mono());
-        for (replica, (versions, gets)) in replicas.into_iter().zip(requests) {
+        debug_assert_eq!(replicas.len(), requests.len(), "each replica has one request");
+        let values = self.reply_buffers.freeze(values);
+        let sent_at = ctx.mono();
+
+        for (replica, BatchRequest { versions, gets }) in replicas.into_iter().zip(requests) {
             self.hedging.on_begun(gets.len());
             let (comparison, request) = self.confirmed.request(ctx, replica, versions, expiry);
             let id = self.get_batches.insert(GetBatch {
@@ -161,6 +182,7 @@ impl<M> Reads<M> {
                 gets,
             });
             self.get_batches.set_timer(sent_at.after(self.hedging.after()), id, ctx);
+
             if !ctx.call(replica, Purpose::GetBatch(id), request) {
                 self.on_batch_reply(ctx, id, None);
             }
@@ -171,12 +193,13 @@ impl<M> Reads<M> {
     pub(crate) fn on_batch_reply(&mut self, ctx: &mut Context<'_>, id: OpId, reply: Option<Reply>) {
         let Some(mut batch) = self.get_batches.close(id, ctx) else { return };
         self.hedging.on_ended(ctx.mono().since(batch.sent_at));
+
         let unconfirmed = reply.and_then(|reply| self.confirmed.on_reply(ctx, &batch.comparison, reply));
         for (index, prepared) in (0..).zip(std::mem::take(&mut batch.gets)) {
-            if unconfirmed.as_ref().is_some_and(|indexes| !indexes.contains(&index)) {
-                batch.respond(ctx, prepared);
-            } else {
-                self.start_alone(ctx, &prepared.get, batch.read_of(&prepared, unconfirmed.is_none()));
+            match &unconfirmed {
+                Some(indexes) if !indexes.contains(&index) => batch.respond(ctx, prepared),
+                Some(_) => self.start_alone(ctx, &prepared.get, batch.read_of(&prepared)),
+                None => self.start_alone(ctx, &prepared.get, batch.read_avoiding_replica(&prepared)),
             }
         }
     }
@@ -192,17 +215,25 @@ impl<M> Reads<M> {
             }
             return self.on_batch_reply(ctx, id, None);
         }
+
         let has_third_replica = ctx.topology.layout().is_some_and(|layout| layout.replica_count() > 2);
         let wanted = if has_third_replica { batch.gets.len() } else { 0 };
-        let allowed = (0..wanted).take_while(|_| self.hedging.spend()).count();
+        let mut allowed = 0;
+        while allowed < wanted && self.hedging.spend() {
+            allowed += 1;
+        }
         ctx.counters.hedged_reads.add(allowed as u64);
         ctx.counters.hedges_refused.add((wanted - allowed) as u64);
+
         // The last ones go, so that the indexes in a reply still fit the others.
         let hedged = batch.gets.split_off(batch.gets.len() - allowed);
-        let reads: Vec<KeyRead> = hedged.iter().map(|prepared| batch.read_of(prepared, true)).collect();
+        let reads: Vec<KeyRead> = hedged.iter().map(|prepared| batch.read_avoiding_replica(prepared)).collect();
         let give_up_at = batch.sent_at.after(2 * HEDGE_AFTER_MAX);
         self.get_batches.set_timer(give_up_at, id, ctx);
-        hedged.iter().zip(reads).for_each(|(prepared, read)| self.start_alone(ctx, &prepared.get, read));
+
+        for (prepared, read) in hedged.iter().zip(reads) {
+            self.start_alone(ctx, &prepared.get, read);
+        }
     }
 
     /// Returns the tickets of the clients that wait for a batch.
@@ -211,8 +242,7 @@ impl<M> Reads<M> {
     }
 
     fn start_alone(&mut self, ctx: &mut Context<'_>, get: &HeldGet, read: KeyRead) {
-        let shape = ReplyShape::Values { ticket: get.ticket, with_cas: get.with_cas, touching: false };
-        self.start(ctx, shape, KeyReads::from_buf([read]), None, true);
+        self.start_key_by_key(ctx, get.ticket, KeyReads::from_buf([read]), get.with_cas);
     }
 }
 
@@ -238,55 +268,72 @@ impl<'k> BatchBuilder<'k> {
     ) -> Option<()> {
         let confirmation = confirmation.filter(|confirmation| confirmation.others == 1)?;
         let copy = |item: &ItemView<'_>| copy_item(item, &mut self.values);
-        let (version, hit) = match ctx.shared.store.lookup_with_version(ctx.cluster_time(), key, true, copy) {
-            (version, ItemLookup::Found(hit)) => (version, Some(hit)),
-            (version, ItemLookup::Absent) => (version, None),
-            (_, ItemLookup::Declined) => return None,
-        };
-        if let Some((item, _)) = &hit {
-            self.expiry.include(item.expiry);
-        }
-        let replica = confirmation.choose(ctx, (key, version), &self.replicas)?[0];
-        let position = self.replicas.iter().position(|slot| *slot == replica).unwrap_or_else(|| {
-            self.replicas.push(replica);
-            let versions = KeyVersions::with_key_buffer(self.keys.clone(), self.remaining);
-            self.requests.push((versions, Vec::with_capacity(self.remaining)));
-            self.requests.len() - 1
-        });
-        let (versions, gets) = &mut self.requests[position];
-        assert!(versions.push(get.key.start, (key, version)), "no more gets are held than fit into a request");
+        let LocalCopy { version, hit } = LocalCopy::read(ctx, key, &mut self.expiry, copy)?;
+        let replica = confirmation.choose(ctx, key, version, &self.replicas)?[0];
+
+        let BatchRequest { versions, gets } = self.request_of_replica(replica);
+        let fits = versions.push(get.key.start, (key, version));
+        assert!(fits, "no more gets are held than fit into a request");
         gets.push(PreparedGet { get: get.clone(), token: key.digest().token(), hit });
         Some(())
+    }
+
+    /// Returns the request to a replica, which begins with its first get.
+    #[inline(always)]
+    fn request_of_replica(&mut self, replica: Slot) -> &mut BatchRequest {
+        if let Some(index) = self.replicas.iter().position(|slot| *slot == replica) {
+            return &mut self.requests[index];
+        }
+
+        let index = self.requests.len();
+        self.replicas.push(replica);
+        let versions = KeyVersions::with_key_buffer(self.keys.clone(), self.remaining);
+        self.requests.push(BatchRequest { versions, gets: Vec::with_capacity(self.remaining) });
+        &mut self.requests[index]
     }
 }
 
 /// Appends an item's value to `values`, unless it is too large.
 #[inline(always)]
-fn copy_item(item: &ItemView<'_>, values: &mut BytesMut) -> Option<(Item, Range<usize>)> {
-    let (start, len) = (values.len(), Some(item.value_len()).filter(|len| *len <= VALUE_BYTES_MAX)?);
+fn copy_item(item: &ItemView<'_>, values: &mut BytesMut) -> Option<CopiedItem> {
+    let len = item.value_len();
+    if len > VALUE_BYTES_MAX {
+        return None;
+    }
+
+    let start = values.len();
     values.reserve(len);
     item.copy_value(values);
-    let (flags, cas, expiry, marks) = (item.flags(), item.cas(), item.expiry(), item.marks());
-    Some((Item { value: Bytes::new(), flags, cas, expiry, marks }, start..start + len))
+
+    let item =
+        Item { value: Bytes::new(), flags: item.flags(), cas: item.cas(), expiry: item.expiry(), marks: item.marks() };
+    Some(CopiedItem { item, value: start..start + len })
 }
 
 impl GetBatch {
     fn respond(&self, ctx: &mut Context<'_>, PreparedGet { get, token, hit }: PreparedGet) {
-        let (key, value_len) = (&self.keys[get.key.clone()], hit.as_ref().map(|(_, value)| value.len()));
+        let key = &self.keys[get.key.clone()];
+        let value_len = hit.as_ref().map(|hit| hit.value.len());
         ctx.tally.count_reads(false, hit.is_some().into(), hit.is_none().into());
-        ctx.tally.count_in_namespace(key, hit.is_some());
-        ctx.shared.sample_read(token, key, value_len);
-        let values = hit.map_or_else(Vec::new, |(item, value)| {
-            ctx.tally.count_hit(false, key.len(), value.len());
-            vec![(self.keys.slice(get.key), Item { value: self.values.slice(value), ..item })]
-        });
+        count_answered_key(ctx, token, key, value_len);
+
+        let values = match hit {
+            Some(CopiedItem { item, value }) => {
+                vec![(self.keys.slice(get.key), Item { value: self.values.slice(value), ..item })]
+            }
+            None => Vec::new(),
+        };
         ctx.effects.push(Effect::Respond(get.ticket, Response::Values { with_cas: get.with_cas, values }));
     }
 
-    /// Returns the read with which a get starts again. If the batch's replica `is_late`, that is queried last.
-    fn read_of(&self, prepared: &PreparedGet, is_late: bool) -> KeyRead {
+    /// Returns the read with which a get starts again.
+    fn read_of(&self, prepared: &PreparedGet) -> KeyRead {
         let key = KeyRef::of_token(&self.keys[prepared.get.key.clone()], prepared.token);
-        let read = KeyRead::of(key.expect("the key was valid when the get started").to_key_in(&self.keys));
-        if is_late { KeyRead { state: KeyReadState::Avoiding(self.comparison.replica), ..read } } else { read }
+        KeyRead::of(key.expect("the key was valid when the get started").to_key_in(&self.keys))
+    }
+
+    /// Like [`GetBatch::read_of`], if the batch's replica is late or has refused. The read queries it last.
+    fn read_avoiding_replica(&self, prepared: &PreparedGet) -> KeyRead {
+        KeyRead { state: KeyReadState::Avoiding(self.comparison.replica), ..self.read_of(prepared) }
     }
 }

@@ -29,7 +29,8 @@ const STEP_SHIFT: u32 = 4;
 /// The estimate counts in 256ths of a microsecond.
 const FRACTION_BITS: u32 = 8;
 
-/// One thread's estimate of the 95th percentile of read latency, and its budget of hedges.
+/// To *hedge* a slow read is to query one more replica than it needs. This is one thread's estimate of the 95th
+/// percentile of read latency, and its budget of hedges.
 #[derive(Debug)]
 pub(crate) struct Hedging {
     /// The estimate, in 256ths of a microsecond (stochastic approximation of a quantile: Robbins and Monro, 1951).
@@ -39,10 +40,7 @@ pub(crate) struct Hedging {
 
 impl Hedging {
     pub(super) fn new() -> Self {
-        Self {
-            after: (HEDGE_AFTER_MAX.as_micros() as u64) << FRACTION_BITS,
-            budget: RetryBudget::new(SAVED_HEDGES_MAX),
-        }
+        Self { after: fixed_point(HEDGE_AFTER_MAX), budget: RetryBudget::new(SAVED_HEDGES_MAX) }
     }
 
     /// How long a read waits before it is hedged.
@@ -57,18 +55,25 @@ impl Hedging {
         self.budget.earn(keys);
     }
 
+    /// Moves the estimate by one step towards the time that a read took.
     #[inline]
     pub(super) fn on_ended(&mut self, took: Duration) {
-        let took = (took.as_micros() as u64) << FRACTION_BITS;
+        let took = fixed_point(took);
         let step = self.after >> STEP_SHIFT;
         let after = if took > self.after { self.after + step } else { self.after - step / (EXCEEDED_BY_ONE_IN - 1) };
-        let bounds = [HEDGE_AFTER_MIN, HEDGE_AFTER_MAX].map(|bound| (bound.as_micros() as u64) << FRACTION_BITS);
-        self.after = after.clamp(bounds[0], bounds[1]);
+        self.after = after.clamp(fixed_point(HEDGE_AFTER_MIN), fixed_point(HEDGE_AFTER_MAX));
     }
 
+    /// Takes one hedge from the budget, and returns whether there was one.
     pub(super) fn spend(&mut self) -> bool {
         self.budget.spend()
     }
+}
+
+/// Converts a time to the unit of the estimate.
+#[inline]
+fn fixed_point(time: Duration) -> u64 {
+    (time.as_micros() as u64) << FRACTION_BITS
 }
 
 #[cfg(test)]

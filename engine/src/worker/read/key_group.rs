@@ -13,6 +13,7 @@ const GROUP_KEYS_MAX: usize = 128;
 #[derive(Default)]
 pub(super) struct KeyGroup<'k, 'c> {
     keys: SmallVec<[KeyRef<'k>; GROUP_KEYS_MAX]>,
+    /// For each key; `None` if its local copy cannot be compared.
     confirmations: SmallVec<[Option<Confirmation<'c>>; GROUP_KEYS_MAX]>,
 }
 
@@ -22,11 +23,16 @@ impl<'k, 'c> KeyGroup<'k, 'c> {
     pub(super) fn refill(&mut self, ctx: &Context<'c>, rest: &mut impl Iterator<Item = &'k [u8]>) -> bool {
         self.keys.clear();
         self.confirmations.clear();
+
         loop {
             let hashed: SmallVec<[KeyRef<'k>; PREFETCH_KEYS_MAX]> = KeyRef::each_of(rest.take(PREFETCH_KEYS_MAX));
             self.keys.extend_from_slice(&hashed);
             self.confirmations.extend(hashed.iter().map(|key| Confirmation::of(ctx, *key)));
-            if hashed.len() < PREFETCH_KEYS_MAX || self.keys.len() == GROUP_KEYS_MAX || !self.is_local() {
+
+            debug_assert!(self.keys.len() <= GROUP_KEYS_MAX, "a group holds a whole number of hashed batches");
+
+            let is_last = hashed.len() < PREFETCH_KEYS_MAX;
+            if is_last || self.keys.len() == GROUP_KEYS_MAX || !self.is_local() {
                 return !self.keys.is_empty();
             }
         }

@@ -1,9 +1,9 @@
-//! Coordinates client reads: one operation, a *gather*, for each request, and one message for each peer.
+//! Coordinates client reads. `get.rs` shows the paths that a get can take. This file runs the one that reads key by
+//! key, with one [`Gather`] for each request, and one message for each peer.
 //!
-//! A key is read from as many replicas as its level needs, and is *unmet* if too few answer. A slow read is *hedged*:
-//! it queries one more replica. If the replicas differ, the key is *disputed*, and the partition's leader *confirms*
-//! it: it brings the newest version to a majority and returns it. Readers never write back, so copies change in only
-//! one way. A read is `noticed` if it counts as an access of the item, which an export's does not.
+//! A key is read from as many replicas as its [`Level`] needs. If they differ, the partition's leader makes a read
+//! repair: it brings the newest version to a majority and returns it. Readers never write back, so copies change in
+//! only one way.
 
 mod batches;
 mod compare;
@@ -11,9 +11,11 @@ mod confirmation;
 mod confirmed;
 mod digest_set;
 mod gather;
+mod get;
 mod get_batch;
 mod hedging;
 mod key_group;
+mod rules;
 mod values;
 mod waits;
 
@@ -24,7 +26,7 @@ use memring_protocol::entry::AccessInfo;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
 use memring_protocol::message::{MutationOutcome, ReadMode, ReadResult, Refusal, Reply};
-use memring_protocol::text::{Keys, Response, WatchKinds};
+use memring_protocol::text::{Response, WatchKinds};
 use memring_protocol::version::Slot;
 
 use self::batches::QueryBatches;
@@ -34,8 +36,9 @@ use self::gather::{Gather, KeyReadState, KeyReader, NextStep};
 pub(crate) use self::gather::{KeyRead, KeyReads, ReadHit};
 use self::get_batch::{GetBatch, HeldGets};
 use self::hedging::{HEDGE_AFTER_MAX, Hedging};
+pub(crate) use self::rules::{is_observed, is_only_copy};
 pub(crate) use self::values::key_of;
-use self::values::{reads_of, values_response};
+use self::values::values_response;
 use super::runtime::context::Context;
 use super::runtime::loads::Waiter;
 use super::runtime::ops::{OpId, Ops};
@@ -56,6 +59,7 @@ pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(1500);
 /// limit because the values stay in memory until the request is answered.
 const LOADED_BYTES_MIN: usize = 64 << 20;
 
+/// What becomes of a gather's results. `M` is the state of a meta command, which this module only passes back.
 #[derive(Clone, Debug)]
 pub(crate) enum ReplyShape<M> {
     /// `get` and `gets`, or `gat` and `gats` if `touching` is set.
@@ -72,9 +76,14 @@ pub(crate) struct DisputedRead {
     pub(crate) deadline: Mono,
 }
 
-/// The result of a meta command's read; `Err` when too few replicas could answer.
-pub(crate) type MetaReadResult<M> = (Key, M, Result<ReadHit, ()>);
+/// Too few replicas have answered for the level of a read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ReadUnmet;
 
+/// The key of a meta command, its state, and the result of its read.
+pub(crate) type MetaReadResult<M> = (Key, M, Result<ReadHit, ReadUnmet>);
+
+/// The reads in flight on one worker.
 #[derive(Debug)]
 pub(crate) struct Reads<M> {
     gathers: Ops<Gather<M>>,
@@ -84,8 +93,10 @@ pub(crate) struct Reads<M> {
     confirmed: ConfirmedVersions,
     hedging: Hedging,
     queries: QueryBatches,
-    spare: ReplyBuffers,
+    reply_buffers: ReplyBuffers,
+    /// The keys for which the dispatcher is to start a read repair.
     pub(crate) disputed: VecDeque<DisputedRead>,
+    /// The results that the dispatcher is to pass to meta commands.
     pub(crate) ended: VecDeque<MetaReadResult<M>>,
 }
 
@@ -99,7 +110,7 @@ impl<M> Reads<M> {
             confirmed: ConfirmedVersions::default(),
             hedging: Hedging::new(),
             queries: QueryBatches::new(),
-            spare: ReplyBuffers::default(),
+            reply_buffers: ReplyBuffers::default(),
             disputed: VecDeque::new(),
             ended: VecDeque::new(),
         }
@@ -137,15 +148,15 @@ impl<M> Reads<M> {
         }
     }
 
-    pub(crate) fn start_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, keys: &Keys<'_>, with_cas: bool) {
-        if self.hold_get(ctx, ticket, keys, with_cas) || self.start_comparing(ctx, ticket, keys, with_cas) {
-            return;
-        }
+    /// Starts a get on the path that the shortcuts fall back to.
+    #[inline(always)]
+    fn start_key_by_key(&mut self, ctx: &mut Context<'_>, ticket: Ticket, reads: KeyReads, with_cas: bool) {
         let shape = ReplyShape::Values { ticket, with_cas, touching: false };
-        self.start(ctx, shape, reads_of(keys), None, true);
+        let noticed = true;
+        self.start(ctx, shape, reads, None, noticed);
     }
 
-    /// Reads keys at the level of the request, or at their own.
+    /// Reads keys at the level of the request, or at their own. For `noticed`, see [`Gather::noticed`].
     pub(crate) fn start(
         &mut self,
         ctx: &mut Context<'_>,
@@ -157,10 +168,10 @@ impl<M> Reads<M> {
         let gather = self.new_gather(ctx, shape, reads, level, noticed);
         let id = self.gathers.insert(gather);
         let hedge_at = ctx.mono().after(self.hedging.after());
-        let Self { gathers, queries, .. } = self;
-        let (shared, counters) = (ctx.shared, ctx.counters);
-        let Some(gather) = gathers.get_mut(id) else { return };
-        let mut reader = KeyReader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
+        let Some(gather) = self.gathers.get_mut(id) else { return };
+
+        let Context { shared, counters, .. } = *ctx;
+        let mut reader = KeyReader::new(ctx, noticed, &mut self.queries);
         let mut disputed = Vec::new();
         let mut load_budget =
             if shared.store.has_disks() { LOADED_BYTES_MIN.max(shared.store.limit_bytes() / 8) } else { 0 };
@@ -168,34 +179,39 @@ impl<M> Reads<M> {
             if index % PREFETCH_KEYS_MAX == 0 {
                 prefetch(&shared.store, gather.reads[index..].iter().map(|read| &read.key));
             }
-            let (read_id, read) = (KeyReadId { gather: id, index: index as u32 }, &mut gather.reads[index]);
+
+            let read_id = KeyReadId { gather: id, index: index as u32 };
+            let read = &mut gather.reads[index];
             read.hedge_at = hedge_at;
+
+            // A key whose value is on this node's disk begins later, in `on_loaded`.
             if load_budget > 0
                 && let Some(disk_read) = shared.store.required_read(ctx.now.cluster, &read.key)
                 && ctx.loads.start(disk_read, &read.key, Waiter::Read(read_id), ctx.effects)
             {
-                (read.state, load_budget) = (KeyReadState::Loading, load_budget.saturating_sub(disk_read.value_len()));
+                read.state = KeyReadState::Loading;
+                load_budget = load_budget.saturating_sub(disk_read.value_len());
                 continue;
             }
+
             match reader.begin(read_id, read, level, counters) {
                 NextStep::Wait => {}
                 // No peer was queried yet, but the key is moving away from this node, its only replica. The local copy
                 // may be outdated if that move has ended, which only the leader knows.
                 NextStep::Repair => disputed.push(read_id),
-                NextStep::Done => gather.waiting -= 1,
-                NextStep::Unmet => {
-                    gather.waiting -= 1;
-                    gather.unmet = true;
-                    counters.reads_unmet.increment();
-                }
+                NextStep::Done => gather.count_key_done(),
+                NextStep::Unmet => gather.count_key_unmet(counters),
             }
         }
+
         if gather.waiting == 0 {
             return self.finish_gather(ctx, id);
         }
+
         gather.started_at = Some(ctx.mono());
         self.hedging.on_begun(gather.waiting);
         self.gathers.set_timer(hedge_at, id, ctx);
+
         for read_id in disputed {
             self.act_on(ctx, read_id, NextStep::Repair);
         }
@@ -218,7 +234,9 @@ impl<M> Reads<M> {
         let watched = ctx.shared.watched().has(WatchKinds::FETCHERS);
         let watched_reads = if watched { &reads[..] } else { &[] };
         let miss_reasons = watched_reads.iter().map(|read| ctx.miss_reason(&read.key)).collect();
-        let (waiting, deadline) = (reads.len(), ctx.mono().after(READ_TIMEOUT));
+
+        let waiting = reads.len();
+        let deadline = ctx.mono().after(READ_TIMEOUT);
         Gather { shape, level, noticed, reads, miss_reasons, waiting, unmet: false, started_at: None, deadline }
     }
 
@@ -254,22 +272,21 @@ impl<M> Reads<M> {
     }
 
     fn on_read_result(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, from: Slot, result: ReadResult) {
-        let Self { gathers, queries, .. } = self;
-        let shared = ctx.shared;
-        let Some(gather) = gathers.get_mut(read_id.gather) else { return };
+        let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
         let noticed = gather.noticed;
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
         let KeyReadState::Querying(op) = &mut read.state else { return };
+
         if result == ReadResult::Later {
             // The replica is not slow: it deferred this key because the reply was full, or the value is on disk.
             gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
             read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
             let options = ReadOptions { epoch: ctx.topology.epoch(), want: ReadMode::Value, noticed };
-            return queries.push_retry(from, options, read_id, &read.key);
+            return self.queries.push_retry(from, options, read_id, &read.key);
         }
+
         op.on_result(from, result);
-        let mut reader = KeyReader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
-        let next = reader.advance(read_id, read);
+        let next = KeyReader::new(ctx, noticed, &mut self.queries).advance(read_id, read);
         let wake_at = read.hedge_at;
         self.reschedule_and_act(ctx, read_id, next, wake_at);
     }
@@ -286,27 +303,26 @@ impl<M> Reads<M> {
     fn act_on(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, next: NextStep) {
         match next {
             NextStep::Wait => {}
-            NextStep::Done => self.end_read(ctx, read_id.gather, false),
-            NextStep::Unmet => self.end_read(ctx, read_id.gather, true),
+            NextStep::Done => self.end_read(ctx, read_id.gather, Ok(())),
+            NextStep::Unmet => self.end_read(ctx, read_id.gather, Err(ReadUnmet)),
             NextStep::Repair => {
                 let Some(gather) = self.gathers.get(read_id.gather) else { return };
                 // The keys of one request share their bytes. A written key lives longer and needs its own.
                 let key = key_of(gather.reads[read_id.index as usize].key.as_bytes());
-                let (target, deadline) =
-                    (WriteTarget { key, level: gather.level, is_background: !gather.noticed }, gather.deadline);
+                let target = WriteTarget { key, level: gather.level, is_background: !gather.noticed };
+
                 ctx.counters.read_repairs.increment();
-                self.disputed.push_back(DisputedRead { read_id, target, deadline });
+                self.disputed.push_back(DisputedRead { read_id, target, deadline: gather.deadline });
             }
         }
     }
 
-    /// Completes a disputed key with the leader's result. `outcome` is `None` if the confirmation failed.
+    /// Completes a disputed key with the leader's result. `outcome` is `None` if the read repair failed.
     pub(crate) fn on_repaired(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, outcome: Option<MutationOutcome>) {
         let Some(gather) = self.gathers.get(read_id.gather) else { return };
-        let before = match gather.reads.get(read_id.index as usize).map(|read| &read.state) {
-            Some(KeyReadState::Repairing(before)) => *before,
-            _ => return,
-        };
+        let Some(read) = gather.reads.get(read_id.index as usize) else { return };
+        let KeyReadState::Repairing(before) = read.state else { return };
+
         let result = match outcome {
             Some(MutationOutcome::Item(fetched)) => {
                 // Report the access state from before this read, which the replicas have already counted. If the leader
@@ -318,48 +334,58 @@ impl<M> Reads<M> {
                 Ok(Some((fetched.item, seen)))
             }
             Some(_) => Ok(None),
-            None => Err(()),
+            None => Err(ReadUnmet),
         };
         self.set_result(ctx, read_id, result);
     }
 
-    /// Sets the result of a key that was read through the leader; `Err` when too few replicas could answer.
-    pub(crate) fn set_result(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, result: Result<ReadHit, ()>) {
+    /// Sets the result of a key that was read through the leader.
+    pub(crate) fn set_result(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, result: Result<ReadHit, ReadUnmet>) {
         let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
         if matches!(read.state, KeyReadState::Done(_)) {
             return;
         }
-        let is_unmet = result.is_err();
+
+        debug_assert!(
+            matches!(read.state, KeyReadState::Idle | KeyReadState::Repairing(_)),
+            "only a gat or a read repair waits for the leader"
+        );
+
+        let end = if result.is_ok() { Ok(()) } else { Err(ReadUnmet) };
         read.state = KeyReadState::Done(result.unwrap_or_default());
-        self.end_read(ctx, read_id.gather, is_unmet);
+        self.end_read(ctx, read_id.gather, end);
     }
 
     /// Counts one key as finished, and answers the client after the last key.
-    fn end_read(&mut self, ctx: &mut Context<'_>, id: OpId, is_unmet: bool) {
+    fn end_read(&mut self, ctx: &mut Context<'_>, id: OpId, end: Result<(), ReadUnmet>) {
         let Some(gather) = self.gathers.get_mut(id) else { return };
-        gather.waiting -= 1;
-        if is_unmet {
-            gather.unmet = true;
-            ctx.counters.reads_unmet.increment();
+
+        match end {
+            Ok(()) => gather.count_key_done(),
+            Err(ReadUnmet) => gather.count_key_unmet(ctx.counters),
         }
+
         if gather.waiting == 0 {
             self.finish_gather(ctx, id);
         }
     }
 
+    /// Answers the client, or queues the result for its meta command. A key without a result is a miss.
     fn finish_gather(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(gather) = self.gathers.close(id, ctx) else { return };
         let Gather { shape, mut reads, miss_reasons, unmet, started_at, .. } = gather;
         if let Some(started_at) = started_at {
             self.hedging.on_ended(ctx.mono().since(started_at));
         }
+
         match shape {
             ReplyShape::Values { ticket, with_cas, touching } => {
                 for (read, why) in reads.iter().zip(&miss_reasons) {
                     let size = read.found().map(|(item, _)| item.value.len());
                     ctx.emit_fetch(ticket, &read.key, size.ok_or(*why));
                 }
+
                 let response = if unmet && ctx.shared.levels.unmet() == UnmetPolicy::Error {
                     Response::Unmet(ctx.shared.unmet_text(ctx.topology, None))
                 } else {
@@ -369,8 +395,8 @@ impl<M> Reads<M> {
             }
             ReplyShape::Meta(call) => {
                 if let Some(KeyRead { key, state, .. }) = reads.pop() {
-                    let found = if let KeyReadState::Done(found) = state { found } else { None };
-                    self.ended.push_back((key, call, if unmet { Err(()) } else { Ok(found) }));
+                    let result = if unmet { Err(ReadUnmet) } else { Ok(state.into_hit()) };
+                    self.ended.push_back((key, call, result));
                 }
             }
         }

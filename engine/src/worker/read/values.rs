@@ -5,25 +5,32 @@ use memring_protocol::entry::Item;
 use memring_protocol::key::Key;
 use memring_protocol::text::{Keys, Response};
 
-use super::gather::{KeyRead, KeyReadState, KeyReads};
+use super::gather::{KeyRead, KeyReads};
+use super::rules::count_answered_key;
 use crate::worker::runtime::context::Context;
 
+const KEY_IS_LEGAL: &str = "the grammar lets only keys of 1 to 250 bytes pass";
+
+/// Counts the results of a get, or of a gat if `touching` is set, and returns its response.
 pub(super) fn values_response(ctx: &Context<'_>, reads: KeyReads, with_cas: bool, touching: bool) -> Response {
     ctx.shared.telemetry.details.note_reads(reads.iter().map(|read| (&read.key, read.found().is_some())));
+
     let count = reads.len() as u64;
     let mut values: Vec<(Bytes, Item)> = Vec::with_capacity(reads.len());
     for KeyRead { key, state, .. } in reads {
-        let found = if let KeyReadState::Done(found) = state { found } else { None };
+        let found = state.into_hit();
+        let value_len = found.as_ref().map(|(item, _)| item.value.len());
         if !touching {
-            ctx.tally.count_in_namespace(key.as_bytes(), found.is_some());
-            let value_len = found.as_ref().map(|(item, _)| item.value.len());
-            ctx.shared.sample_read(key.digest().token(), key.as_bytes(), value_len);
+            count_answered_key(ctx, key.digest().token(), key.as_bytes(), value_len);
+        } else if let Some(value_len) = value_len {
+            ctx.tally.count_hit(touching, key.len(), value_len);
         }
+
         if let Some((item, _)) = found {
-            ctx.tally.count_hit(touching, key.len(), item.value.len());
             values.push((key.into_bytes(), item));
         }
     }
+
     let hits = values.len() as u64;
     ctx.tally.count_reads(touching, hits, count - hits);
     Response::Values { with_cas, values }
@@ -31,25 +38,34 @@ pub(super) fn values_response(ctx: &Context<'_>, reads: KeyReads, with_cas: bool
 
 /// The keys of a request in owned form. They share one copy of their bytes, which lives as long as the last of them.
 pub(super) fn reads_of(keys: &Keys<'_>) -> KeyReads {
-    let legal = "the grammar lets only keys of 1 to 250 bytes pass";
     if keys.count() == 1
         && let Some(key) = keys.iter().next()
     {
-        return KeyReads::from_buf([KeyRead::of(Key::share_copy_of(key).expect(legal))]);
+        return KeyReads::from_buf([KeyRead::of(Key::share_copy_of(key).expect(KEY_IS_LEGAL))]);
     }
+
     let mut reads = KeyReads::with_capacity(keys.count());
-    let mut all = Vec::with_capacity(keys.iter().map(<[u8]>::len).sum());
-    keys.iter().for_each(|key| all.extend_from_slice(key));
-    let all = Bytes::from(all);
+    let all = concatenated(keys);
     let mut at = 0;
     for key in keys.iter() {
         let bytes = all.slice(at..at + key.len());
         at += key.len();
-        reads.push(KeyRead::of(Key::new(bytes).expect(legal)));
+        reads.push(KeyRead::of(Key::new(bytes).expect(KEY_IS_LEGAL)));
     }
     reads
 }
 
+/// Copies the keys into one buffer, without separators.
+#[inline(always)]
+pub(super) fn concatenated(keys: &Keys<'_>) -> Bytes {
+    let mut all = Vec::with_capacity(keys.iter().map(<[u8]>::len).sum());
+    for key in keys.iter() {
+        all.extend_from_slice(key);
+    }
+    Bytes::from(all)
+}
+
+/// Copies a key that the parser has accepted.
 pub(crate) fn key_of(bytes: &[u8]) -> Key {
-    Key::copy_from(bytes).expect("the grammar lets only keys of 1 to 250 bytes pass")
+    Key::copy_from(bytes).expect(KEY_IS_LEGAL)
 }

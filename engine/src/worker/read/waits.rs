@@ -1,6 +1,4 @@
 //! Resumes reads that wait: when their timer fires, a large reply makes progress, or a disk read finishes.
-//!
-//! A *gather* holds the keys of one request. To *hedge* a slow key is to query one more replica than it needs.
 
 use std::time::Duration;
 
@@ -16,42 +14,36 @@ use crate::worker::runtime::purpose::KeyReadId;
 impl<M> Reads<M> {
     /// Hedges the keys that are slow, or fails the remaining keys at the deadline.
     pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Self { gathers, queries, hedging, .. } = self;
-        let (shared, counters) = (ctx.shared, ctx.counters);
-        let Some(gather) = gathers.get_mut(id) else { return };
+        let Some(gather) = self.gathers.get_mut(id) else { return };
         let now = ctx.mono();
         if now >= gather.deadline {
             gather.unmet = true;
-            counters.reads_unmet.add(gather.waiting as u64);
+            ctx.counters.reads_unmet.add(gather.waiting as u64);
             return self.finish_gather(ctx, id);
         }
-        let (noticed, mut wake_at) = (gather.noticed, gather.deadline);
-        let mut reader = KeyReader { shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None };
+
+        let mut reader = KeyReader::new(ctx, gather.noticed, &mut self.queries);
         let has_time = now.after(2 * HEDGE_AFTER_MAX) < gather.deadline;
         let is_busy = |slot| ctx.calls.peers.is_busy(now, slot);
+        let mut wake_at = gather.deadline;
         let mut decided = Vec::new();
         for (index, read) in gather.reads.iter_mut().enumerate() {
-            match &read.state {
+            let KeyReadState::Querying(op) = &read.state else { continue };
+
+            let is_slow = read.hedge_at <= now;
+            if is_slow && has_time && op.has_missed() && op.awaited().any(is_busy) {
                 // To stop waiting for a replica that is only busy would report a stored item as a miss.
-                KeyReadState::Querying(op)
-                    if read.hedge_at <= now && has_time && op.has_missed() && op.awaited().any(is_busy) =>
-                {
-                    read.hedge_at = now.after(HEDGE_AFTER_MAX);
-                    wake_at = wake_at.min(read.hedge_at);
+                read.hedge_at = now.after(HEDGE_AFTER_MAX);
+            } else if is_slow {
+                let read_id = KeyReadId { gather: id, index: index as u32 };
+                match reader.hedge(read_id, read, &mut self.hedging, ctx.counters) {
+                    NextStep::Wait => {}
+                    next => decided.push((read_id, next)),
                 }
-                KeyReadState::Querying(_) if read.hedge_at <= now => {
-                    let read_id = KeyReadId { gather: id, index: index as u32 };
-                    match reader.hedge(read_id, read, hedging, counters) {
-                        NextStep::Wait => {}
-                        next => decided.push((read_id, next)),
-                    }
-                    wake_at = wake_at.min(read.hedge_at);
-                }
-                KeyReadState::Querying(_) => wake_at = wake_at.min(read.hedge_at),
-                KeyReadState::Idle | KeyReadState::Avoiding(_) | KeyReadState::Loading => {}
-                KeyReadState::Repairing(_) | KeyReadState::Done(_) => {}
             }
+            wake_at = wake_at.min(read.hedge_at);
         }
+
         self.gathers.set_timer(wake_at, id, ctx);
         for (read_id, next) in decided {
             self.act_on(ctx, read_id, next);
@@ -62,6 +54,7 @@ impl<M> Reads<M> {
     pub(crate) fn on_progress(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, hedge_after: Duration) {
         let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
         gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
+
         if let Some(read) = gather.reads.get_mut(read_id.index as usize)
             && read.hedge_at != NEVER
         {
@@ -81,17 +74,15 @@ impl<M> Reads<M> {
         read_id: KeyReadId,
         from_disk: Option<&(Entry, AccessInfo)>,
     ) {
-        let Self { gathers, queries, .. } = self;
-        let Some(gather) = gathers.get_mut(read_id.gather) else { return };
-        let (level, noticed) = (gather.level, gather.noticed);
+        let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
         if !matches!(read.state, KeyReadState::Loading) {
             return;
         }
+
         read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
-        let mut reader =
-            KeyReader { shared: ctx.shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk };
-        let next = reader.begin(read_id, read, level, ctx.counters);
+        let mut reader = KeyReader { from_disk, ..KeyReader::new(ctx, gather.noticed, &mut self.queries) };
+        let next = reader.begin(read_id, read, gather.level, ctx.counters);
         let wake_at = read.hedge_at;
         self.reschedule_and_act(ctx, read_id, next, wake_at);
     }

@@ -50,7 +50,11 @@ impl GetLimit {
         }
 
         let is_started = WorkerRequest::LongGet(command).submit(source)?;
-        Ok((!is_started).then(|| self.reduced_batch_keys(keys)))
+        if is_started {
+            return Ok(None);
+        }
+
+        Ok(Some(self.reduced_batch_keys(keys)))
     }
 
     /// Returns a smaller batch size for a get whose `keys` values were too large to return at once.
@@ -66,8 +70,9 @@ pub struct LongGet {
     name: Bytes,
     /// Keys separated by spaces. No piece is empty.
     pieces: VecDeque<Bytes>,
-    /// The most keys in one batch, and in all batches of one time slice.
+    /// The most keys in one batch. It shrinks when the worker declines a batch.
     batch_keys: usize,
+    /// The most keys in all batches of one time slice.
     slice_keys: usize,
 }
 
@@ -88,6 +93,7 @@ impl LongGet {
         for _ in 0..words_before {
             start += word_len(&line[start..end]);
         }
+
         Self {
             name: line.slice(..start),
             pieces: [line.slice(start..end)].into(),
@@ -113,8 +119,10 @@ impl LongGet {
         for _ in 0..self.batch_keys.max(1) {
             covered_bytes += word_len(&keys[covered_bytes..]);
         }
+
         let line = [&self.name, &keys[..covered_bytes], b"\r\n"].concat();
-        LongGetBatch { line, covered_bytes, is_last: covered_bytes == keys.len() && self.pieces.len() <= 1 }
+        let is_last = covered_bytes == keys.len() && self.pieces.len() <= 1;
+        LongGetBatch { line, covered_bytes, is_last }
     }
 
     /// Submits `command`, which is `batch` as the connection has parsed it. Returns false if the worker has declined

@@ -11,8 +11,8 @@
 //! value that the node has discarded     Worker::on_rejected_value
 //! ```
 //!
-//! A connection may also offer its next commands to the fast path before it submits them. Must not know how it reads
-//! requests or orders replies.
+//! A connection may also offer its next commands to the fast path before it submits them. This module must not know how
+//! a connection reads requests or orders replies. `worker/read/get.rs` follows a get from here.
 
 mod long_get;
 mod window;

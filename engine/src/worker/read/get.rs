@@ -1,0 +1,122 @@
+//! Chooses the path of a `get` or `gets`. Start here to follow one.
+//!
+//! Reading key by key can answer every get. The other three paths are shortcuts for keys that this node holds. They
+//! give the same answers for less work, and pass on what they cannot decide.
+//!
+//! ```text
+//! WorkerRequest::submit
+//!   └─► 1 fast path
+//!         └─ declined ─► start_get ─┬─► 2 batched single gets ─ not confirmed ─┐
+//!                                   ├─► 3 compared multi-get ── not confirmed ─┤
+//!                                   └─► 4 key by key ◄─────────────────────────┘
+//!                                         └─ replicas differ ─► read repair by the leader
+//! ```
+//!
+//! # The four paths
+//!
+//! 1. **Fast path** (`worker/fast_path/`). The connection tries it before an operation exists, so it is no [`GetPath`].
+//!    - *Condition:* this node's copy is enough for each key, no earlier reply is pending, and tracing is off.
+//!    - *Reason:* the value goes from the store into the reply buffer, without an operation or an owned key or value.
+//!    - *Falls back* to [`Reads::start_get`] with all keys, if a miss is not final, a value is large or not in memory,
+//!      or the reply grows too long.
+//! 2. **Batched single gets** (`get_batch.rs`).
+//!    - *Condition:* one key, whose level needs two copies, while the caller holds queries back.
+//!    - *Reason:* the gets of one loop iteration share an operation, a timer, a message and a buffer.
+//!    - *Falls back* to path 4, each get by itself: if no other get joins it, its local copy cannot be compared, its
+//!      value is large or not in memory, or no replica confirms it in time.
+//! 3. **Compared multi-get** (`compare.rs`).
+//!    - *Condition:* several keys, whose local copies can all be compared.
+//!    - *Reason:* the reply is encoded at once, and a replica confirms a hundred keys with one short message.
+//!    - *Falls back* to path 4 with all keys, if a value is large or not in memory, the reply grows too long, or any
+//!      key is not confirmed in time. A long get that cannot start here is split (`worker/request/long_get.rs`).
+//! 4. **Key by key** ([`Reads::start`], `gather.rs`, `cluster/read.rs`).
+//!    - *Condition:* none.
+//!    - *Reason:* only this path fetches values from peers or disks, resolves differences, and reports to observers.
+//!    - *Falls back* to a read repair for a key whose replicas differ. If too few replicas answer, the key is unmet.
+//!
+//! # The rules that they share
+//!
+//! | rule | function | paths |
+//! |---|---|---|
+//! | An observed get takes no shortcut. | [`is_observed`] | 1, 2, 3 |
+//! | A copy counts if it is complete and the process was not paused. | `Shared::counts_in_quorum` | all |
+//! | Such a copy is enough if the level needs one and the key stays here. | `Shared::can_read_locally` | 1, 4 |
+//! | It can be compared if the level needs more and the key is not moving. | `Confirmation::of` | 2, 3 |
+//! | A local miss is final only if there is no other replica. | `rules::is_only_copy` | 1, 4 |
+//! | The store returns no expired or flushed item. | `AccessContext::is_dead` | all |
+//! | A comparison knows the earliest expiry of its items. | `LocalCopy::read` | 2, 3 |
+//! | A replica's log confirms nothing after that expiry, or a new flush. | `Comparison::is_covered_by` | 2, 3 |
+//! | A peer's item may be expired or flushed on this node. | `KeyReader::live_hit` | 4 |
+
+use memring_protocol::text::Keys;
+
+use super::Reads;
+use super::rules::is_observed;
+use super::values::reads_of;
+use crate::effect::Ticket;
+use crate::worker::runtime::context::Context;
+
+/// The path that a get tries after the fast path. It is chosen before any key is hashed, so a shortcut finds out by
+/// itself whether this node has the keys.
+enum GetPath<'k> {
+    Batched { key: &'k [u8] },
+    Compared,
+    KeyByKey,
+}
+
+impl<M> Reads<M> {
+    /// Starts a get that the fast path has not answered.
+    pub(crate) fn start_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, keys: &Keys<'_>, with_cas: bool) {
+        match self.path_of_get(ctx, keys) {
+            GetPath::Batched { key } => return self.hold_get(ticket, key, with_cas),
+            GetPath::Compared => {
+                if self.start_comparing(ctx, ticket, keys, with_cas) {
+                    return;
+                }
+            }
+            GetPath::KeyByKey => {}
+        }
+
+        self.start_key_by_key(ctx, ticket, reads_of(keys), with_cas);
+    }
+
+    /// Starts a get whose reply could exceed the output limit, and returns whether it did. Only a compared get knows
+    /// the size of its reply at the start.
+    #[inline]
+    pub(crate) fn start_long_get(
+        &mut self,
+        ctx: &mut Context<'_>,
+        ticket: Ticket,
+        keys: &Keys<'_>,
+        with_cas: bool,
+    ) -> bool {
+        match self.path_of_get(ctx, keys) {
+            GetPath::Compared => self.start_comparing(ctx, ticket, keys, with_cas),
+            GetPath::Batched { .. } | GetPath::KeyByKey => false,
+        }
+    }
+
+    #[inline(always)]
+    fn path_of_get<'k>(&self, ctx: &Context<'_>, keys: &Keys<'k>) -> GetPath<'k> {
+        let is_multi_get = keys.count() > 1;
+        let can_share_message = is_multi_get || self.queries.is_held();
+        if !can_share_message || is_observed(ctx.shared) {
+            return GetPath::KeyByKey;
+        }
+        if is_multi_get {
+            return GetPath::Compared;
+        }
+
+        match keys.iter().next() {
+            Some(key) if needs_two_copies(ctx, key) => GetPath::Batched { key },
+            _ => GetPath::KeyByKey,
+        }
+    }
+}
+
+/// Whether the key's level is met by this node and the one replica that a batch waits for.
+#[inline(always)]
+fn needs_two_copies(ctx: &Context<'_>, key: &[u8]) -> bool {
+    let Some(layout) = ctx.topology.layout() else { return false };
+    ctx.shared.read_level(ctx.topology, key).needed(layout.replica_count()) == 2
+}
