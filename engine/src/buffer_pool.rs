@@ -48,6 +48,7 @@ impl Drop for PooledBuffer {
             // Free it outside the lock, because that takes a system call.
             return drop(oldest);
         }
+
         // A thread that is exiting has no pool any more.
         let _ =
             THREAD_POOL.try_with(|pool| recycle(&mut pool.borrow_mut(), std::mem::take(&mut self.0), THREAD_BYTES_MAX));
@@ -67,7 +68,7 @@ pub fn buffer(bytes: usize) -> Option<Vec<u8>> {
             let nearest = take_nearest(&mut shared.lock(), bytes);
             nearest.map(|buffer| shrunk(buffer, bytes))
         }
-        None if POOLED_BYTES.contains(&bytes) => THREAD_POOL.with_borrow_mut(|pool| take(pool, bytes)),
+        None if POOLED_BYTES.contains(&bytes) => THREAD_POOL.with_borrow_mut(|pool| take_newest(pool, bytes)),
         None if THREAD_POOLED_BYTES.contains(&bytes) => {
             THREAD_POOL.with_borrow_mut(|pool| take_nearest(pool, bytes)).map(|buffer| shrunk(buffer, bytes))
         }
@@ -76,6 +77,7 @@ pub fn buffer(bytes: usize) -> Option<Vec<u8>> {
     if reused.is_some() {
         return reused;
     }
+
     let mut buffer = Vec::new();
     buffer.try_reserve_exact(bytes).ok()?;
     Some(buffer)
@@ -102,6 +104,7 @@ fn shrunk(mut buffer: Vec<u8>, bytes: usize) -> Vec<u8> {
     buffer
 }
 
+/// The shared pool, if there is one and it keeps buffers of this size.
 fn shared_for(bytes: usize) -> Option<&'static Mutex<Vec<Vec<u8>>>> {
     SHARED.get().filter(|_| (POOLED_BYTES.start..SHARED_BYTES_MAX / 4).contains(&bytes))
 }
@@ -109,11 +112,12 @@ fn shared_for(bytes: usize) -> Option<&'static Mutex<Vec<Vec<u8>>>> {
 /// Takes the smallest buffer with a capacity of at least `bytes` and less than twice that.
 fn take_nearest(pool: &mut Vec<Vec<u8>>, bytes: usize) -> Option<Vec<u8>> {
     let fitting = (0..pool.len()).filter(|at| (bytes..2 * bytes).contains(&pool[*at].capacity()));
-    fitting.min_by_key(|at| pool[*at].capacity()).map(|at| pool.remove(at))
+    let nearest = fitting.min_by_key(|at| pool[*at].capacity())?;
+    Some(pool.remove(nearest))
 }
 
 /// Takes the most recently used buffer with a capacity of at least `bytes` and less than twice that.
-fn take(pool: &mut Vec<Vec<u8>>, bytes: usize) -> Option<Vec<u8>> {
+fn take_newest(pool: &mut Vec<Vec<u8>>, bytes: usize) -> Option<Vec<u8>> {
     let at = pool.iter().rposition(|buffer| (bytes..2 * bytes).contains(&buffer.capacity()))?;
     Some(pool.remove(at))
 }
@@ -122,13 +126,18 @@ fn take(pool: &mut Vec<Vec<u8>>, bytes: usize) -> Option<Vec<u8>> {
 fn recycle(pool: &mut Vec<Vec<u8>>, mut buffer: Vec<u8>, bytes_max: usize) -> Vec<Vec<u8>> {
     buffer.clear();
     pool.push(buffer);
+
     let mut bytes = 0;
-    let mut fits = |buffer: &Vec<u8>| {
+    let mut kept = 0;
+    for buffer in pool.iter().rev() {
         bytes += buffer.capacity();
-        bytes <= bytes_max
-    };
-    let newest = pool.iter().rev().take_while(|buffer| fits(buffer)).count();
-    pool.drain(..pool.len() - newest).collect()
+        if bytes > bytes_max {
+            break;
+        }
+        kept += 1;
+    }
+
+    pool.drain(..pool.len() - kept).collect()
 }
 
 #[cfg(test)]
@@ -175,9 +184,9 @@ mod tests {
             recycle(&mut pool, Vec::with_capacity(kilobytes << 10), 1 << 20);
         }
         assert_eq!(pool.iter().map(Vec::capacity).collect::<Vec<_>>(), [400 << 10, 500 << 10, 64 << 10]);
-        assert_eq!(take(&mut pool, 450 << 10).map(|buffer| buffer.capacity()), Some(500 << 10));
-        assert_eq!((take(&mut pool, 450 << 10), take(&mut pool, 100 << 10)), (None, None));
-        assert!(take(&mut pool, 33 << 10).is_some() && pool.len() == 1);
+        assert_eq!(take_newest(&mut pool, 450 << 10).map(|buffer| buffer.capacity()), Some(500 << 10));
+        assert_eq!((take_newest(&mut pool, 450 << 10), take_newest(&mut pool, 100 << 10)), (None, None));
+        assert!(take_newest(&mut pool, 33 << 10).is_some() && pool.len() == 1);
         recycle(&mut pool, Vec::with_capacity(THREAD_BYTES_MAX), THREAD_BYTES_MAX);
         assert_eq!(pool.len(), 1);
     }

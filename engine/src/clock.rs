@@ -1,4 +1,4 @@
-//! The hybrid logical clock of a process. Its *stamps* order writes: milliseconds, a counter, and the node's number.
+//! The hybrid logical clock of a process. Its [`Stamp`]s order writes.
 //!
 //! It follows Kulkarni et al., "Logical Physical Clocks" (2014): a stamp is never below cluster time or below any stamp
 //! seen, and is never issued twice. Callers pass the cluster time in.

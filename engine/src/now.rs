@@ -70,14 +70,14 @@ impl ClusterTime {
     /// Returns the cluster time at a monotonic time.
     pub fn at(self, now: Mono) -> UnixMillis {
         let steady = self.base_ms.saturating_add(millis(now));
-        UnixMillis(match self.slowed {
-            None => steady,
-            Some(slowed) if now < slowed.since => slowed.base_ms.saturating_add(millis(now)),
-            Some(slowed) => {
-                let since = millis(slowed.since);
-                steady.max(slowed.base_ms.saturating_add(since + (millis(now) - since) / 2))
-            }
-        })
+        let Some(slowed) = self.slowed else { return UnixMillis(steady) };
+        if now < slowed.since {
+            return UnixMillis(slowed.base_ms.saturating_add(millis(now)));
+        }
+
+        let since = millis(slowed.since);
+        let at_half_speed = slowed.base_ms.saturating_add(since + (millis(now) - since) / 2);
+        UnixMillis(steady.max(at_half_speed))
     }
 
     /// Returns the base that is in effect at `now`.
@@ -93,11 +93,14 @@ impl ClusterTime {
     /// Moves to another base: at once if that is later, and otherwise by slowing down.
     pub fn moved_to(self, base_ms: u64, now: Mono) -> Self {
         let shown = self.base(now);
-        match self.caught_up(now) {
-            _ if base_ms >= shown => Self::of_base(base_ms),
-            Self { slowed: Some(slowed), .. } => Self { base_ms, slowed: Some(slowed) },
-            _ => Self { base_ms, slowed: Some(Slowdown { since: now.after(SLOWED_AFTER), base_ms: shown }) },
+        if base_ms >= shown {
+            return Self::of_base(base_ms);
         }
+
+        // A slowdown that is under way continues, towards the new base.
+        let under_way = self.caught_up(now).slowed;
+        let slowdown = under_way.unwrap_or_else(|| Slowdown { since: now.after(SLOWED_AFTER), base_ms: shown });
+        Self { base_ms, slowed: Some(slowdown) }
     }
 
     /// Returns to full speed if the slowdown has reached its target.

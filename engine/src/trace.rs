@@ -1,6 +1,6 @@
 //! Trace logging of requests: one line for each input and each effect of a node.
 //!
-//! A line names a key by its token (hash), which is the same on all nodes, so one search follows a request through the
+//! A line names a key by its [`Token`], which is the same on all nodes, so one search follows a request through the
 //! cluster. While tracing is off, it costs one comparison. Lines never show values, and keys only if enabled.
 
 use std::fmt::{self, Display, Formatter};
@@ -62,6 +62,7 @@ impl<'a> Tracer<'a> {
             keys => keys.map_first(|key| format!(" {}", self.keys([key].into_iter()))),
         };
         let size = command.value().map(|value| format!(" of {} bytes", value.len()));
+
         let what = format!("{}{}{}", command.name().as_str(), keys.unwrap_or_default(), size.unwrap_or_default());
         self.log(format_args!("client {}/{} requests: {what}", ticket.connection, ticket.sequence));
     }
@@ -159,6 +160,7 @@ impl<'a> Tracer<'a> {
 
 struct TracedKeys<'k> {
     keys: Vec<&'k [u8]>,
+    /// Whether each key follows its token.
     shown: bool,
 }
 
@@ -171,13 +173,15 @@ impl Display for TracedKeys<'_> {
                 write!(f, "=\"{}\"", key.escape_ascii())?;
             }
         }
-        match self.keys.len().checked_sub(KEYS_MAX) {
-            Some(more) if more > 0 => write!(f, " and {more} more"),
-            _ => Ok(()),
+
+        if self.keys.len() > KEYS_MAX {
+            write!(f, " and {} more", self.keys.len() - KEYS_MAX)?;
         }
+        Ok(())
     }
 }
 
+/// A writer that keeps the first word, and then fails.
 struct FirstWord(String);
 
 impl fmt::Write for FirstWord {
