@@ -23,54 +23,78 @@ const DISCOVERY_TIME: Duration = Duration::from_secs(3);
 #[derive(Debug, Default)]
 pub(super) struct AvailabilityTracker {
     due_at: Mono,
-    /// The ring config and the write level for which the availability was last computed.
-    config: Option<(RingId, Epoch, Level)>,
+    /// With `presence`, what the availability was last computed from.
+    inputs: Option<Inputs>,
     presence: LiteMap<Slot, Presence>,
     /// When this node first saw each member in the ring.
     listed_at: LiteMap<NodeName, Mono>,
-    /// The last logged state of each other member (`Ready`, `Stopped` or `Down`), with its generation.
-    logged: LiteMap<NodeName, (Presence, u64)>,
+    /// The last logged state of each other member.
+    logged: LiteMap<NodeName, LoggedState>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Inputs {
+    ring: RingId,
+    epoch: Epoch,
+    write_level: Level,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum LoggedState {
+    Up {
+        generation: u64,
+    },
+    /// `Stopped` or `Down`.
+    Absent(Presence),
 }
 
 impl AvailabilityTracker {
     pub(super) fn on_tick(&mut self, now: Mono, shared: &Shared, membership: &Membership) {
-        // While all are ready, changes usually come by gossip or with a ring config, and those call `update`.
-        let is_stable = || shared.is_synced() && self.presence.values().all(|presence| *presence == Presence::Ready);
-        if self.due_at <= now {
-            self.due_at = now.after(if is_stable() { UPDATE_EVERY * 4 } else { UPDATE_EVERY });
-            self.update(now, shared, membership);
+        if now < self.due_at {
+            return;
         }
+
+        // While all are ready, changes usually come by gossip or with a ring config, and those call `update`.
+        let is_stable = shared.is_synced() && self.presence.values().all(|presence| *presence == Presence::Ready);
+        self.due_at = now.after(if is_stable { UPDATE_EVERY * 4 } else { UPDATE_EVERY });
+        self.update(now, shared, membership);
     }
 
     /// Recomputes the cluster's health. Call it when the members or the ring config have changed.
     pub(super) fn update(&mut self, now: Mono, shared: &Shared, membership: &Membership) {
         let topology = Arc::clone(&shared.topology());
         let Some(layout) = topology.layout() else {
-            if self.config.take().is_some() {
+            if self.inputs.take().is_some() {
                 shared.set_availability(Availability::default());
             }
             return;
         };
+
         let config = &*layout.config;
         let known: LiteMap<NodeName, MemberView> =
             membership.members().map(|view| (view.id.name.clone(), view)).collect();
         self.listed_at.retain(|name, _| config.member_named(name).is_some());
         self.logged.retain(|name, _| config.member_named(name).is_some());
+
         let presence_of = |member: &RingMember| {
-            let is_new = now.since(*self.listed_at.entry(member.name.clone()).or_insert(now)) < DISCOVERY_TIME;
+            let listed_at = *self.listed_at.entry(member.name.clone()).or_insert(now);
+            let is_new = now.since(listed_at) < DISCOVERY_TIME;
             (member.slot, presence(shared, layout, member, known.get(&member.name), is_new))
         };
         let presence: LiteMap<Slot, Presence> = config.members.iter().map(presence_of).collect();
         if presence.values().any(|presence| *presence != Presence::Ready) {
             self.due_at = self.due_at.min(now.after(UPDATE_EVERY));
         }
+
         let level = shared.write_level(&topology, b"");
-        let inputs = Some((config.ring_id, config.epoch, level));
-        if (inputs, &presence) != (self.config, &self.presence) {
+        let inputs = Some(Inputs { ring: config.ring_id, epoch: config.epoch, write_level: level });
+        if inputs != self.inputs || presence != self.presence {
             let replicas = &|partition| layout.replicas(partition);
             shared.set_availability(RingSnapshot { config, replicas, presence: &presence, level }.availability());
-            (self.config, self.presence) = (inputs, presence);
+            self.inputs = inputs;
+            self.presence = presence;
         }
+
         let availability = shared.availability();
         for member in config.members.iter().filter(|member| Some(member.slot) != topology.me()) {
             self.log_change(member, known.get(&member.name), &availability);
@@ -78,22 +102,28 @@ impl AvailabilityTracker {
     }
 
     fn log_change(&mut self, member: &RingMember, view: Option<&MemberView>, availability: &Availability) {
-        let (name, summary) = (&member.name, &availability.summary);
-        let state = match (self.presence[&member.slot], view) {
-            (presence, Some(view)) if presence.is_up() => (Presence::Ready, view.id.generation),
-            (presence, None) if presence.is_up() => return,
-            (presence, _) => (presence, 0),
+        let name = &member.name;
+        let presence = self.presence[&member.slot];
+        let state = if presence.is_up() {
+            let Some(view) = view else { return };
+            LoggedState::Up { generation: view.id.generation }
+        } else {
+            LoggedState::Absent(presence)
         };
+
         let before = self.logged.insert(name.clone(), state);
+        if before == Some(state) {
+            return;
+        }
+
+        let summary = &availability.summary;
+        let is_serving = availability.level != Severity::Down && availability.has_majority;
         match (state, view) {
-            _ if before == Some(state) => {}
-            ((Presence::Ready, generation), Some(view)) => {
+            (LoggedState::Up { generation }, Some(view)) => {
                 let again = if before.is_some() { " again" } else { "" };
                 tracing::info!(generation, address = %view.id.peer, "{name} is up{again}; {summary}");
             }
-            ((Presence::Stopped, _), _) if availability.level != Severity::Down && availability.has_majority => {
-                tracing::info!("{summary}");
-            }
+            (LoggedState::Absent(Presence::Stopped), _) if is_serving => tracing::info!("{summary}"),
             _ => tracing::warn!("{summary}"),
         }
     }
@@ -103,12 +133,13 @@ impl AvailabilityTracker {
 fn presence(shared: &Shared, ring: &Layout, member: &RingMember, view: Option<&MemberView>, is_new: bool) -> Presence {
     let is_me = member.name == shared.settings().name;
     let is_synced = if is_me { shared.is_synced() } else { shared.has_synced(member, ring) };
-    match view.map(|view| (view.state, view.is_stopping)) {
-        Some((MemberState::Restarting, _)) => Presence::Stopped,
-        Some((MemberState::Failed, _)) => Presence::Down,
-        Some((MemberState::Suspect, _)) if shared.is_down(&shared.topology(), member.slot) => Presence::Down,
+
+    match view.map(|view| view.state) {
+        Some(MemberState::Restarting) => Presence::Stopped,
+        Some(MemberState::Failed) => Presence::Down,
+        Some(MemberState::Suspect) if shared.is_down(&shared.topology(), member.slot) => Presence::Down,
         None if !is_me && !is_new => Presence::Down,
-        Some((_, true)) => Presence::Stopping,
+        _ if view.is_some_and(|view| view.is_stopping) => Presence::Stopping,
         _ if member.standing == MemberStatus::Leaving => Presence::Stopping,
         _ if is_synced => Presence::Ready,
         _ => Presence::Copying,

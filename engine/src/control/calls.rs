@@ -25,6 +25,7 @@ pub(super) struct PendingFetch {
     pub(super) attempts: Vec<(Partition, Option<u64>)>,
     /// For each query of a delta request, the tokens that it stands for.
     pub(super) listed: Vec<Vec<Token>>,
+    /// The ranges of a plain fetch or a refetch, with this node's digests at that time.
     pub(super) ranges: Vec<FetchRange>,
     /// Token and version of the entries that come without their values.
     pub(super) known: Vec<(u64, Version)>,
@@ -82,14 +83,17 @@ impl ControlCalls {
         if self.open.len() >= CALLS_MAX {
             return;
         }
+
         self.sent += 1;
         let id = RequestId(CALLS_FROM + self.sent);
         self.open.insert(id, OpenCall { peer, kind, expires: now.mono.after(CALL_TIMEOUT) });
         effects.push(Effect::Send(peer, Message::Request(id, request)));
     }
 
+    /// Ends a call and returns its purpose. `None` if it has timed out, or went to another peer.
     pub(super) fn close(&mut self, peer: SocketAddr, id: RequestId) -> Option<CallKind> {
-        self.open.extract_if(id..=id, |_, call| call.peer == peer).next().map(|(_, call)| call.kind)
+        let (_, call) = self.open.extract_if(id..=id, |_, call| call.peer == peer).next()?;
+        Some(call.kind)
     }
 
     pub(super) fn count(&self, is_counted: impl Fn(&CallKind) -> bool) -> usize {

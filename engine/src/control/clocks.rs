@@ -1,4 +1,4 @@
-//! Keeps this node on *cluster time*, the time that all nodes agree on for stamps (times of writes), expiry and flush.
+//! Keeps this node's [`ClusterTime`] equal to that of the other nodes. Stamps, expiry and flushes depend on it.
 //!
 //! Each clock is represented by its *base*: the unix milliseconds that it would have shown when this process's
 //! monotonic clock was zero. A base is constant while its clock runs evenly, so samples from different moments are
@@ -43,16 +43,32 @@ pub(super) struct TimeSync {
     /// Whether the node has neither `--join` nor saved copies, and so no other clocks to wait for.
     is_standalone: bool,
     clocks: PeerClocks,
-    /// The base of this machine's wall clock (called `own` below), and the time in use. `None` before the first timer.
-    own: Option<(u64, ClusterTime)>,
+    /// `None` before the first timer.
+    own: Option<OwnClocks>,
     /// The machine's suspensions that the node's time has already made up for.
     suspended: Duration,
     /// Whether the node uses the cluster's time.
     is_synchronized: bool,
-    /// A config that arrived before the node knew the time, and when the first such config came.
-    held_config: Option<(Arc<RingConfig>, Mono)>,
+    held_config: Option<HeldConfig>,
     skew_logged_at: Option<Mono>,
+    /// Whether the log shows that this machine's wall clock differs from the others'.
     has_warned: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct OwnClocks {
+    /// The base of this machine's wall clock.
+    wall_base: u64,
+    /// The time in use.
+    time: ClusterTime,
+}
+
+/// A config that arrived before the node knew the time.
+#[derive(Debug)]
+struct HeldConfig {
+    config: Arc<RingConfig>,
+    /// When the first such config came.
+    since: Mono,
 }
 
 impl TimeSync {
@@ -66,12 +82,16 @@ impl TimeSync {
 
     /// Keeps a ring config for [`TimeSync::take_config`], replacing any earlier one.
     pub(super) fn hold_config(&mut self, now: Now, config: Arc<RingConfig>) {
-        let since = self.held_config.take().map_or(now.mono, |(_, since)| since);
-        self.held_config = Some((config, since));
+        let since = self.held_config.as_ref().map_or(now.mono, |held| held.since);
+        self.held_config = Some(HeldConfig { config, since });
     }
 
+    /// Releases the held config, once the node knows the time.
     pub(super) fn take_config(&mut self) -> Option<Arc<RingConfig>> {
-        self.held_config.take_if(|_| self.is_synchronized).map(|(config, _)| config)
+        if !self.is_synchronized {
+            return None;
+        }
+        self.held_config.take().map(|held| held.config)
     }
 
     pub(super) fn drop_config(&mut self) {
@@ -86,47 +106,63 @@ impl TimeSync {
         consensus: &mut RingConsensus,
         effects: &mut Vec<Effect>,
     ) {
-        // Before the first tick, `now.cluster` is this machine's wall clock. `Mono` counts microseconds.
-        let reading = now.cluster.0.saturating_sub(now.mono.0 / 1000);
-        let (own, time) = *self.own.get_or_insert((reading, ClusterTime::of_base(reading)));
+        // Before the first tick, `now.cluster` is this machine's wall clock.
+        let reading = base_of(now.cluster, now.mono);
+        let initial = OwnClocks { wall_base: reading, time: ClusterTime::of_base(reading) };
+        let OwnClocks { wall_base, time } = *self.own.get_or_insert(initial);
+
         if self.is_synchronized {
-            // Time never steps back: it runs slower until it meets its target. End such a slowdown if it has, and then
-            // move towards the peers' time if that differs.
-            let time = time.caught_up(now.mono);
-            let base = self.clocks.follow(now.mono, time.base(now.mono));
-            self.set_time(base.map_or(time, |base| time.moved_to(base, now.mono)), effects);
+            self.follow_peers(now, time, effects);
             return self.update_wall_offset(now, shared);
         }
         if self.is_standalone {
-            return self.synchronize(now, shared, own, effects);
+            return self.synchronize(now, shared, wall_base, effects);
         }
-        match self.decide_startup(now, own, consensus) {
+
+        match self.decide_startup(now, wall_base, consensus) {
             // The node that sent the ring config has a clock: wait for it.
             _ if self.awaits_ring_clock(now) => {}
             StartupDecision::Synchronize(base) if self.clocks.has_ring_time() || self.held_config.is_some() => {
                 self.synchronize(now, shared, base, effects);
             }
             // A ring exists, so it is too late to refuse founding. No clock is known to be right: use our own.
-            StartupDecision::Skewed(_) if self.held_config.is_some() => self.synchronize(now, shared, own, effects),
-            StartupDecision::Skewed(reason)
-                if self.skew_logged_at.is_none_or(|at| now.mono.since(at) >= SKEW_LOG_EVERY) =>
-            {
-                self.skew_logged_at = Some(now.mono);
-                tracing::error!("{reason}");
+            StartupDecision::Skewed(_) if self.held_config.is_some() => {
+                self.synchronize(now, shared, wall_base, effects);
             }
-            StartupDecision::Synchronize(_) | StartupDecision::Skewed(_) | StartupDecision::Wait => {}
+            StartupDecision::Skewed(reason) => self.log_skew(now, &reason),
+            StartupDecision::Synchronize(_) | StartupDecision::Wait => {}
+        }
+    }
+
+    /// Ends a slowdown that has met its target, and then moves towards the peers' time if that differs.
+    fn follow_peers(&mut self, now: Now, time: ClusterTime, effects: &mut Vec<Effect>) {
+        let mut time = time.caught_up(now.mono);
+        if let Some(base) = self.clocks.follow(now.mono, time.base(now.mono)) {
+            time = time.moved_to(base, now.mono);
+        }
+        self.set_time(time, effects);
+    }
+
+    fn log_skew(&mut self, now: Now, reason: &str) {
+        if self.skew_logged_at.is_none_or(|at| now.mono.since(at) >= SKEW_LOG_EVERY) {
+            self.skew_logged_at = Some(now.mono);
+            tracing::error!("{reason}");
         }
     }
 
     /// Accounts for a wall clock that was set, and for a suspension of this machine.
     pub(super) fn read_clock(&mut self, now: Now, shared: &Shared, clock: LocalClock, effects: &mut Vec<Effect>) {
-        let Some((before, mut time)) = self.own else { return };
-        let own = clock.wall.0.saturating_sub(now.mono.0 / 1000);
-        self.own = Some((own, time));
-        if own.abs_diff(before) > FOLLOW_ABOVE_MS {
-            let (by, way) = (own.abs_diff(before) as f64 / 1000.0, if own > before { "forward" } else { "back" });
+        let Some(own) = &mut self.own else { return };
+        let mut time = own.time;
+
+        let wall_base = base_of(clock.wall, now.mono);
+        let before = std::mem::replace(&mut own.wall_base, wall_base);
+        if wall_base.abs_diff(before) > FOLLOW_ABOVE_MS {
+            let by = wall_base.abs_diff(before) as f64 / 1000.0;
+            let way = if wall_base > before { "forward" } else { "back" };
             tracing::info!("this machine's wall clock was set {way} by {by:.1} s");
         }
+
         let suspended = clock.suspended.saturating_sub(self.suspended);
         if suspended >= SUSPENDED_MIN {
             self.suspended = clock.suspended;
@@ -135,17 +171,19 @@ impl TimeSync {
             time = time.moved_to(time.base(now.mono).saturating_add(millis), now.mono);
             tracing::info!("this machine was suspended for {:.1} s", suspended.as_secs_f64());
         }
-        if !self.is_synchronized && own.abs_diff(time.base(now.mono)) > FOLLOW_ABOVE_MS {
+
+        if !self.is_synchronized && wall_base.abs_diff(time.base(now.mono)) > FOLLOW_ABOVE_MS {
             // Nothing depends on this time yet, and a ring may be founded by it.
-            time = ClusterTime::of_base(own);
+            time = ClusterTime::of_base(wall_base);
         }
+
         self.set_time(time, effects);
         self.update_wall_offset(now, shared);
     }
 
     /// Whether this node knows of a ring of others, but has heard none of their clocks.
     fn awaits_ring_clock(&self, now: Now) -> bool {
-        self.held_config.as_ref().is_some_and(|(config, since)| {
+        self.held_config.as_ref().is_some_and(|HeldConfig { config, since }| {
             config.members.len() > 1
                 && self.clocks.has_no_samples(now.mono)
                 && now.mono.since(*since) < RING_CLOCK_TIMEOUT
@@ -153,16 +191,15 @@ impl TimeSync {
     }
 
     /// Decides which time a starting node uses, and lets it found a ring only if the sampled clocks agree.
-    fn decide_startup(&self, now: Now, own: u64, consensus: &mut RingConsensus) -> StartupDecision {
-        let start = self.clocks.decide_startup(now.mono, own);
-        consensus.hold_founding(!matches!(start, StartupDecision::Synchronize(_)));
-        start
+    fn decide_startup(&self, now: Now, wall_base: u64, consensus: &mut RingConsensus) -> StartupDecision {
+        let decision = self.clocks.decide_startup(now.mono, wall_base);
+        consensus.hold_founding(!matches!(decision, StartupDecision::Synchronize(_)));
+        decision
     }
 
     /// Why no ring is founded, if different clocks are the reason.
     pub(super) fn skew_reason(&self, now: Now) -> Option<String> {
-        let (own, _) = self.own?;
-        match self.clocks.decide_startup(now.mono, own) {
+        match self.clocks.decide_startup(now.mono, self.own?.wall_base) {
             StartupDecision::Skewed(reason) if !self.is_synchronized => Some(reason),
             _ => None,
         }
@@ -170,14 +207,16 @@ impl TimeSync {
 
     /// Switches to the cluster's time. The node has issued no stamp yet, so its time may move either way.
     fn synchronize(&mut self, now: Now, shared: &Shared, base: u64, effects: &mut Vec<Effect>) {
+        debug_assert!(!self.is_synchronized, "time may step back only before the first stamp");
         self.is_synchronized = true;
         self.set_time(ClusterTime::of_base(base), effects);
         self.update_wall_offset(now, shared);
     }
 
     fn set_time(&mut self, time: ClusterTime, effects: &mut Vec<Effect>) {
-        let Some((_, before)) = &mut self.own else { return };
-        if std::mem::replace(before, time) != time {
+        let Some(own) = &mut self.own else { return };
+        if own.time != time {
+            own.time = time;
             effects.push(Effect::Time(time));
         }
     }
@@ -185,15 +224,18 @@ impl TimeSync {
     /// Publishes two offsets: `ahead`, by which the members' median wall clock (which clients' Unix times refer to) is
     /// ahead of cluster time, and `offset`, by which that median is ahead of this machine's wall clock.
     fn update_wall_offset(&mut self, now: Now, shared: &Shared) {
-        let Some((own, time)) = self.own else { return };
+        let Some(OwnClocks { wall_base, time }) = self.own else { return };
         let base = time.base(now.mono);
         let members = shared.topology().layout().map_or(1, |layout| layout.config.members.len());
+
         let before = shared.wall_ahead().0;
-        let agreed = self.clocks.wall_ahead(now.mono, base, own, members);
+        let agreed = self.clocks.wall_ahead(now.mono, base, wall_base, members);
         let ahead = agreed.filter(|ahead| ahead.abs_diff(before) > FOLLOW_ABOVE_MS).unwrap_or(before);
         shared.cluster.wall_ahead_ms.store(ahead, Ordering::Relaxed);
-        let offset = (base as i64).saturating_add(ahead).saturating_sub(own as i64);
+
+        let offset = (base as i64).saturating_add(ahead).saturating_sub(wall_base as i64);
         shared.cluster.clock_offset_ms.store(offset, Ordering::Relaxed);
+
         let is_off = offset.unsigned_abs() > SKEW_MAX_MS;
         if is_off && !self.has_warned {
             tracing::warn!(
@@ -206,7 +248,7 @@ impl TimeSync {
     }
 
     pub(super) fn own_wall(&self, now: Now) -> Option<UnixMillis> {
-        self.own.map(|(own, _)| UnixMillis(own.saturating_add(now.mono.0 / 1000)))
+        self.own.map(|own| UnixMillis(own.wall_base.saturating_add(now.mono.0 / 1000)))
     }
 
     pub(super) fn record_clock(&mut self, now: Now, sent: Mono, status: &NodeStatus) {
@@ -224,8 +266,10 @@ impl TimeSync {
     ) -> Vec<SocketAddr> {
         let sources = self.clock_sources(membership);
         self.clocks.set_visible(now.mono, sources.iter().map(|(name, _)| name));
-        if let (false, Some((own, _))) = (self.is_synchronized, self.own) {
-            self.decide_startup(now, own, consensus);
+        if !self.is_synchronized
+            && let Some(own) = self.own
+        {
+            self.decide_startup(now, own.wall_base, consensus);
         }
         sources.into_iter().map(|(_, peer)| peer).collect()
     }
@@ -241,12 +285,14 @@ impl TimeSync {
         if self.is_synchronized {
             return seen;
         }
-        if let Some((config, _)) = &self.held_config {
+
+        if let Some(HeldConfig { config, .. }) = &self.held_config {
             let is_member = |(name, _): &(NodeName, SocketAddr)| config.member_named(name).is_some();
             if seen.iter().any(is_member) {
                 seen.retain(is_member);
             }
         }
+
         let next = seen.partition_point(|(name, _)| name < own);
         seen.rotate_left(next);
         seen.truncate(SOURCES_MAX);
@@ -260,4 +306,9 @@ impl TimeSync {
             _ => now.cluster,
         }
     }
+}
+
+/// The base of a clock that shows `reading` at `now`.
+fn base_of(reading: UnixMillis, now: Mono) -> u64 {
+    reading.0.saturating_sub(now.0 / 1000)
 }

@@ -1,5 +1,7 @@
 //! Logs when a node begins to copy partitions, and what that has cost when it ends.
 
+use std::time::Duration;
+
 use crate::now::Mono;
 
 #[derive(Debug, Default)]
@@ -21,18 +23,24 @@ impl CopyLog {
                 tracing::info!("copying {pending} partitions from the other nodes");
             }
             Some(began) if pending == 0 => {
-                let Self { entries, bytes, kept, dropped, .. } = std::mem::take(self);
-                let (megabytes, seconds) = (bytes as f64 / 1e6, now.since(began).as_secs_f64());
-                let saved =
-                    if kept > 0 { format!("; kept the saved items of {kept} partitions") } else { String::new() };
-                tracing::info!("copied {entries} items ({megabytes:.1} MB) in {seconds:.1} s{saved}");
-                if dropped > 0 {
-                    tracing::warn!(
-                        "dropped the saved items of {dropped} partitions: the other replicas could not prove that they are current"
-                    );
-                }
+                self.log_totals(now.since(began));
+                *self = Self::default();
             }
             None | Some(_) => {}
+        }
+    }
+
+    fn log_totals(&self, took: Duration) {
+        let Self { entries, bytes, kept, dropped, .. } = *self;
+        let megabytes = bytes as f64 / 1e6;
+        let seconds = took.as_secs_f64();
+        let saved = if kept > 0 { format!("; kept the saved items of {kept} partitions") } else { String::new() };
+        tracing::info!("copied {entries} items ({megabytes:.1} MB) in {seconds:.1} s{saved}");
+
+        if dropped > 0 {
+            tracing::warn!(
+                "dropped the saved items of {dropped} partitions: the other replicas could not prove that they are current"
+            );
         }
     }
 

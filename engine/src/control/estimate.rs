@@ -51,7 +51,7 @@ pub(super) struct Estimator {
     namespaces: Vec<Token>,
     /// This node's reads at its last batch, by namespace number.
     reported_reads: Vec<ReadCounts>,
-    /// The members that have refused, each with the start of its process.
+    /// The members that have refused, each with the generation of its process.
     refused: LiteMap<Slot, u64>,
     simulating: Option<Simulating>,
     /// The memory limit that the buffer and the miniatures are sized for; 0 before the first tick.
@@ -65,8 +65,11 @@ pub(super) struct Estimator {
 /// The state of the simulating member.
 struct Simulating {
     simulation: Simulation,
+    /// The flush that the simulation has last applied.
     flushed_upto: Stamp,
+    /// When the last samples came.
     fed_at: Mono,
+    /// Whether samples have come since the last estimate.
     has_changed: bool,
 }
 
@@ -91,11 +94,13 @@ impl Estimator {
         if !self.is_enabled() {
             return false;
         }
+
         let topology = Arc::clone(&self.shared.topology());
         let is_due = now.mono >= self.next_interval;
         if self.limit_bytes != self.shared.memory_limit_bytes() {
             self.follow_memory_limit(now);
         }
+
         let batch = self.take_batch(if is_due { 1 } else { BATCH_SAMPLES_MIN });
         let is_busy = batch.as_ref().is_some_and(|batch| batch.samples.len() >= BATCH_SAMPLES_MIN);
         if let Some(batch) = batch {
@@ -106,6 +111,7 @@ impl Estimator {
             }
             self.reserve_memory(now);
         }
+
         if is_due {
             self.next_interval = now.mono.after(INTERVAL);
             self.expire(now, &topology);
@@ -118,6 +124,7 @@ impl Estimator {
         if !self.is_enabled() {
             return Reply::Control(ControlReply::Refused(Refusal::Busy));
         }
+
         let topology = Arc::clone(&self.shared.topology());
         match message {
             EstimateMessage::Samples(batch) if self.limit_bytes > 0 => self.simulate(now, &topology, batch),
@@ -149,8 +156,9 @@ impl Estimator {
     /// The members that are up and have not refused, in the order of the ring config.
     fn participants<'a>(&'a self, topology: &'a Topology) -> impl Iterator<Item = Slot> + 'a {
         let members = topology.me().and(topology.layout()).map_or(&[][..], |layout| &layout.config.members[..]);
-        let has_refused =
-            |member: &RingMember| self.refused.get(&member.slot).is_some_and(|at| *at == self.generation_of(member));
+        let has_refused = |member: &RingMember| {
+            self.refused.get(&member.slot).is_some_and(|generation| *generation == self.generation_of(member))
+        };
         members
             .iter()
             .filter(move |member| topology.is_up(member.slot) && !has_refused(member))
@@ -171,6 +179,7 @@ impl Estimator {
         let is_first = self.limit_bytes == 0;
         self.limit_bytes = self.shared.memory_limit_bytes();
         self.simulating = None;
+
         let rate = if self.renewed_at.is_some() { self.shared.sampler.estimate.load().rate } else { INITIAL_RATE };
         self.shared.sampler.configure(rate, self.samples_max());
         if !is_first {
@@ -179,14 +188,17 @@ impl Estimator {
         }
     }
 
+    /// Has the store leave free what the miniatures and the two buffers take.
     fn reserve_memory(&mut self, now: Now) {
         let simulation = self.simulating.as_ref().map_or(0, |simulating| simulating.simulation.bytes());
         let bytes = simulation + 2 * self.samples_max() * size_of::<Sample>();
         if bytes != self.reserved_bytes {
-            self.shared.store.reserve_external(now.cluster, std::mem::replace(&mut self.reserved_bytes, bytes), bytes);
+            self.shared.store.reserve_external(now.cluster, self.reserved_bytes, bytes);
+            self.reserved_bytes = bytes;
         }
     }
 
+    /// Takes the buffered samples, and adds each namespace's reads since the last batch.
     fn take_batch(&mut self, samples_min: usize) -> Option<SampleBatch> {
         let mut batch = self.shared.sampler.take(samples_min)?;
         for (number, (token, reported)) in self.namespaces.iter().zip(&mut self.reported_reads).enumerate() {
@@ -199,26 +211,26 @@ impl Estimator {
 
     fn simulate(&mut self, now: Now, topology: &Topology, batch: SampleBatch) {
         let Some(layout) = topology.layout() else { return };
-        let (now_s, flushed_upto) = (seconds(now), self.shared.store.flushed_upto(now.cluster));
+        let now_s = seconds(now);
+        let flushed_upto = self.shared.store.flushed_upto(now.cluster);
+
         let state = self.simulating.get_or_insert_with(|| {
             let model = cache_model(&self.shared, &layout.config);
             let simulation = Simulation::new(now_s, model, self.limit_bytes / SIMULATION_DIVISOR);
             Simulating { simulation, flushed_upto, fed_at: now.mono, has_changed: true }
         });
-        (state.fed_at, state.has_changed) = (now.mono, true);
+
+        state.fed_at = now.mono;
+        state.has_changed = true;
+
         let simulation = &mut state.simulation;
-        if std::mem::replace(&mut state.flushed_upto, flushed_upto) != flushed_upto {
+        if state.flushed_upto != flushed_upto {
+            state.flushed_upto = flushed_upto;
             simulation.flush();
         }
         simulation.advance(now_s);
-        // A namespace that this node does not have counts among the other keys.
-        let number_of = |token: &Token| self.namespaces.iter().position(|own| own == token).unwrap_or(0);
-        let numbers: Vec<usize> = batch.reads.iter().map(|(token, _)| number_of(token)).collect();
-        numbers.iter().zip(&batch.reads).for_each(|(number, (_, reads))| simulation.count_reads(*number, *reads));
-        for sample in &batch.samples {
-            let namespace = numbers.get(usize::from(sample.namespace)).map_or(0, |number| *number as u16);
-            simulation.on_sample(now_s, &Sample { namespace, ..*sample });
-        }
+        feed(simulation, now_s, &self.namespaces, &batch);
+
         // A node that has not heard of a lower rate yet must not lower it further.
         if batch.has_overflowed && batch.rate.base <= simulation.rate().base {
             simulation.on_overflow();
@@ -226,6 +238,7 @@ impl Estimator {
         if batch.is_reset {
             simulation.forget_reads();
         }
+
         // The others learn at once of a new rate, so that their buffers do not overflow.
         if batch.is_reset || simulation.rate() != self.shared.sampler.estimate.load().rate {
             self.next_interval = now.mono;
@@ -237,10 +250,13 @@ impl Estimator {
     fn expire(&mut self, now: Now, topology: &Topology) {
         let is_replaced = self.simulating_member(topology) != topology.me();
         let timeout = if is_replaced { HANDOVER_TIMEOUT } else { ESTIMATE_TIMEOUT };
-        if self.simulating.take_if(|simulating| now.mono.since(simulating.fed_at) >= timeout).is_some() {
+        if self.simulating.as_ref().is_some_and(|simulating| now.mono.since(simulating.fed_at) >= timeout) {
+            self.simulating = None;
             self.reserve_memory(now);
         }
-        if self.renewed_at.take_if(|at| now.mono.since(*at) >= ESTIMATE_TIMEOUT).is_some() {
+
+        if self.renewed_at.is_some_and(|at| now.mono.since(at) >= ESTIMATE_TIMEOUT) {
+            self.renewed_at = None;
             self.shared.sampler.estimate.store(Arc::default());
             self.shared.sampler.configure(INITIAL_RATE, self.samples_max());
         }
@@ -248,14 +264,18 @@ impl Estimator {
 
     /// Follows changes of the ring and of the shares, and sends a changed estimate to the other members.
     fn renew(&mut self, now: Now, topology: &Topology, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
-        let (Some(state), Some(layout)) = (&mut self.simulating, topology.layout()) else { return };
-        let (simulation, model) = (&mut state.simulation, cache_model(&self.shared, &layout.config));
+        let Some(state) = &mut self.simulating else { return };
+        let Some(layout) = topology.layout() else { return };
+
+        let simulation = &mut state.simulation;
+        let model = cache_model(&self.shared, &layout.config);
         if model != *simulation.model() {
             simulation.set_model(model);
         } else if !state.has_changed {
             return;
         }
         state.has_changed = false;
+
         let namespaces = self.namespaces.iter().enumerate().filter(|_| self.namespaces.len() > 1);
         let estimate = Estimate {
             rate: simulation.rate(),
@@ -265,6 +285,7 @@ impl Estimator {
             with_one_cold_replica: simulation.with_one_cold_replica(),
             namespaces: namespaces.filter_map(|(number, token)| Some((*token, simulation.curve_of(number)?))).collect(),
         };
+
         for slot in self.participants(topology).filter(|slot| Some(*slot) != topology.me()) {
             send(now, topology, slot, EstimateMessage::Estimate(estimate.clone()), calls, effects);
         }
@@ -275,6 +296,21 @@ impl Estimator {
         self.shared.sampler.configure(estimate.rate, self.samples_max());
         self.shared.sampler.estimate.store(Arc::new(estimate));
         self.renewed_at = Some(now.mono);
+    }
+}
+
+/// Passes a batch to the simulation, with the sender's namespace numbers translated to those of `namespaces`.
+fn feed(simulation: &mut Simulation, now_s: u32, namespaces: &[Token], batch: &SampleBatch) {
+    // A namespace that this node does not have counts among the other keys.
+    let number_of = |token: &Token| namespaces.iter().position(|own| own == token).unwrap_or(0);
+    let numbers: Vec<usize> = batch.reads.iter().map(|(token, _)| number_of(token)).collect();
+
+    for (number, (_, reads)) in numbers.iter().zip(&batch.reads) {
+        simulation.count_reads(*number, *reads);
+    }
+    for sample in &batch.samples {
+        let namespace = numbers.get(usize::from(sample.namespace)).map_or(0, |number| *number as u16);
+        simulation.on_sample(now_s, &Sample { namespace, ..*sample });
     }
 }
 
@@ -298,8 +334,10 @@ fn seconds(now: Now) -> u32 {
 /// Describes the cluster on the assumption that the other members are set up like this node, in proportion to their
 /// weights.
 fn cache_model(shared: &Shared, config: &RingConfig) -> CacheModel {
-    let (settings, limit) = (shared.settings(), shared.memory_limit_bytes() as u64);
+    let settings = shared.settings();
+    let limit = shared.memory_limit_bytes() as u64;
     let own_bytes = limit + shared.store.disk_stats().map_or(0, |disks| disks.capacity_bytes);
+
     let holders = || config.members.iter().filter(|member| member.standing != MemberStatus::Joining);
     let replicas = usize::from(config.replicas).min(holders().count()).max(1) as u8;
     let capacity_bytes = if holders().count() <= replicas.into() {
@@ -307,8 +345,10 @@ fn cache_model(shared: &Shared, config: &RingConfig) -> CacheModel {
         own_bytes * u64::from(replicas)
     } else {
         let own_weight = config.member_named(&settings.name).map_or(settings.weight, |member| member.share.weight);
-        own_bytes / u64::from(own_weight.max(1)) * holders().map(|member| u64::from(member.share.weight)).sum::<u64>()
+        let total_weight: u64 = holders().map(|member| u64::from(member.share.weight)).sum();
+        own_bytes / u64::from(own_weight.max(1)) * total_weight
     };
+
     let namespace = |(number, share): (usize, MemoryShare)| NamespaceModel {
         cold_replicas: shared.keepers.by_namespace().get(number).map_or(replicas, |count| replicas.min(*count)),
         share_min: share.min as f64 / limit as f64,

@@ -32,14 +32,20 @@ const SEARCH_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
 pub(super) struct Keepers {
-    /// The placement and the members for which the store has its ranks.
-    published: Option<(Arc<Layout>, OtherMembers)>,
+    published: Option<RankInputs>,
     /// The processes, by their generations, that have reported complete copies and have been up ever since. A change of
     /// the ring gives them new copies to fetch, but leaves them what they keep.
     were_complete: LiteMap<Slot, u64>,
     /// Whether the search under way has left a spare copy in an ordinary queue.
     has_left_spares: bool,
     search_at: Option<Mono>,
+}
+
+/// The placement and the members for which the store has its ranks.
+#[derive(Debug)]
+struct RankInputs {
+    layout: Arc<Layout>,
+    others: OtherMembers,
 }
 
 /// The other members that this node can leave values to, sorted.
@@ -63,33 +69,34 @@ impl Keepers {
         if !shared.has_spares() {
             return;
         }
+
         let topology = Arc::clone(&shared.topology());
-        let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return };
+        let Some(layout) = topology.layout() else { return };
+        let Some(me) = topology.me() else { return };
+
         let others = self.other_members(shared, &topology, layout, membership);
-        if !self.published.as_ref().is_some_and(|(old, members)| Arc::ptr_eq(old, layout) && *members == others) {
-            let rank = |partition| Rank {
-                among_up: rank_among(layout, partition, me, &others.up),
-                among_complete: rank_among(layout, partition, me, &others.complete),
-            };
-            shared.store.set_keeper_ranks(KeeperRanks {
-                ranks: Partition::all().map(rank).collect(),
-                keepers: shared.keepers.by_namespace().into(),
-                complete: others.complete.as_slice().into(),
-                replicas: layout.replica_count(),
-            });
-            (self.published, self.search_at) = (Some((Arc::clone(layout), others)), Some(now.mono));
+        let is_current = |inputs: &RankInputs| Arc::ptr_eq(&inputs.layout, layout) && inputs.others == others;
+        if !self.published.as_ref().is_some_and(is_current) {
+            publish_ranks(shared, layout, me, &others);
+            self.published = Some(RankInputs { layout: Arc::clone(layout), others });
+            self.search_at = Some(now.mono);
         }
+
         self.gather_spares(now, shared);
         request_wanted(now, shared, &topology, calls, effects);
     }
 
+    /// Advances the store's search for spare copies, and schedules another if this one has left some.
     fn gather_spares(&mut self, now: Now, shared: &Shared) {
-        if self.search_at.take_if(|at| *at <= now.mono).is_some() {
+        if self.search_at.is_some_and(|at| at <= now.mono) {
+            self.search_at = None;
             shared.store.search_for_spares();
         }
+
         match shared.store.gather_spares(now.cluster, SEARCH_BYTES_PER_TICK) {
             Some(left) => self.has_left_spares |= left > 0,
-            None if std::mem::take(&mut self.has_left_spares) => {
+            None if self.has_left_spares => {
+                self.has_left_spares = false;
                 self.search_at = Some(now.mono.after(SEARCH_AGAIN_AFTER));
             }
             None => {}
@@ -105,48 +112,72 @@ impl Keepers {
         layout: &Layout,
         membership: &Membership,
     ) -> OtherMembers {
-        let (mut others, were_complete) = (OtherMembers::default(), std::mem::take(&mut self.were_complete));
+        let mut others = OtherMembers::default();
+        let were_complete = std::mem::take(&mut self.were_complete);
         if shared.cluster.prefix_support.of_members(&layout.config).iter().any(|(_, is_current)| !is_current) {
             return others;
         }
+
         let stopping: Vec<_> =
             membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
         for member in layout.config.members.iter().filter(|member| Some(member.slot) != topology.me()) {
-            if topology.is_up(member.slot) && !stopping.contains(&member.name) {
-                others.up.push(member.slot);
-                let generation = shared.cluster.ping_reports.get(member.name.as_str()).map(|report| report.generation);
-                if let Some(generation) = generation
-                    && (shared.has_synced(member, layout) || were_complete.get(&member.slot) == Some(&generation))
-                {
-                    self.were_complete.insert(member.slot, generation);
-                    others.complete.extend(shared.is_usable(topology, member.slot).then_some(member.slot));
+            if !topology.is_up(member.slot) || stopping.contains(&member.name) {
+                continue;
+            }
+            others.up.push(member.slot);
+
+            let generation = shared.cluster.ping_reports.get(member.name.as_str()).map(|report| report.generation);
+            let Some(generation) = generation else { continue };
+            if shared.has_synced(member, layout) || were_complete.get(&member.slot) == Some(&generation) {
+                self.were_complete.insert(member.slot, generation);
+                if shared.is_usable(topology, member.slot) {
+                    others.complete.push(member.slot);
                 }
             }
         }
+
         others.up.sort_unstable();
         others.complete.sort_unstable();
         others
     }
 }
 
-/// Counts the replicas among `members` that come before this node. During a move the lower rank counts, so that the node
-/// keeps what it must keep before the move or after it.
+fn publish_ranks(shared: &Shared, layout: &Layout, me: Slot, others: &OtherMembers) {
+    let rank = |partition| Rank {
+        among_up: rank_among(layout, partition, me, &others.up),
+        among_complete: rank_among(layout, partition, me, &others.complete),
+    };
+
+    shared.store.set_keeper_ranks(KeeperRanks {
+        ranks: Partition::all().map(rank).collect(),
+        keepers: shared.keepers.by_namespace().into(),
+        complete: others.complete.as_slice().into(),
+        replicas: layout.replica_count(),
+    });
+}
+
+/// Counts the replicas among `members` that come before this node. During a move the lower rank counts, so that the
+/// node keeps what it must keep before the move or after it.
 fn rank_among(layout: &Layout, partition: Partition, me: Slot, members: &[Slot]) -> u8 {
     let rank_in = |replicas: &[Slot]| {
-        let ahead = &replicas[..replicas.iter().position(|slot| *slot == me)?];
+        let position = replicas.iter().position(|slot| *slot == me)?;
+        let ahead = &replicas[..position];
         Some(ahead.iter().filter(|slot| members.binary_search(slot).is_ok()).count() as u8)
     };
     let sets = [Some(layout.replicas(partition)), layout.next_replicas(partition)];
     sets.into_iter().flatten().filter_map(rank_in).min().unwrap_or(0)
 }
 
+/// Reads from other replicas the values that the store wants back. Those beyond this tick's limits are forgotten.
 fn request_wanted(now: Now, shared: &Shared, topology: &Topology, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
     let wanted = shared.store.take_wanted();
-    let Some(layout) = topology.layout().filter(|_| !wanted.is_empty()) else { return };
-    if calls.count(|kind| matches!(kind, CallKind::Wanted(_))) >= WANTED_CALLS_MAX {
+    let Some(layout) = topology.layout() else { return };
+    if wanted.is_empty() || calls.count(|kind| matches!(kind, CallKind::Wanted(_))) >= WANTED_CALLS_MAX {
         return;
     }
-    let (mut by_source, mut bytes) = (LiteMap::<Slot, Vec<Key>>::new(), 0);
+
+    let mut by_source = LiteMap::<Slot, Vec<Key>>::new();
+    let mut bytes = 0;
     for (key, value_len) in wanted {
         let usable = layout.replicas(key.partition()).iter().copied().filter(|slot| shared.is_usable(topology, *slot));
         // If this node is the first replica itself, any of the others may have the value.
@@ -159,6 +190,7 @@ fn request_wanted(now: Now, shared: &Shared, topology: &Topology, calls: &mut Co
             break;
         }
     }
+
     for (source, keys) in by_source {
         let Some(peer) = topology.peer(source) else { continue };
         for keys in keys.chunks(READ_KEYS_MAX) {

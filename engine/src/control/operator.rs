@@ -51,7 +51,11 @@ impl Control {
     /// What removing these members would do. A node that is down and has been removed already is no error.
     pub fn plan_removal(&self, names: &[NodeName]) -> Result<RemovalPlan, RemovalError> {
         let topology = self.shared.topology();
-        let (Some(layout), Some(_)) = (topology.layout(), topology.me()) else { return Err(RemovalError::NoRing) };
+        let Some(layout) = topology.layout() else { return Err(RemovalError::NoRing) };
+        if topology.me().is_none() {
+            return Err(RemovalError::NoRing);
+        }
+
         let is_down = |slot: Slot| self.shared.is_down(&topology, slot);
         let has_failed = |name: &NodeName| {
             self.membership.members().any(|member| member.id.name == *name && member.state != MemberState::Alive)
@@ -63,6 +67,7 @@ impl Control {
                 _ => {}
             }
         }
+
         let has_work = names.iter().any(|name| layout.config.member_named(name).is_some());
         // A suspect may only be slow. Unless it is named, it counts as a voter until proposals fail.
         let is_missing = |slot: Slot| {
@@ -70,14 +75,20 @@ impl Control {
         };
         let up = layout.config.voters().filter(|member| !is_missing(member.slot)).count();
         let quorum = !has_work || (up >= majority(layout.config.voters().count()) && !self.consensus.cannot_agree());
-        let (mut remove, mut remain) = (Vec::new(), Vec::new());
+
+        let mut remove = Vec::new();
+        let mut remain = Vec::new();
         for member in &layout.config.members {
             let goes = if quorum { names.contains(&member.name) } else { is_down(member.slot) };
-            if goes { &mut remove } else { &mut remain }.push(member.name.clone());
+            if goes {
+                remove.push(member.name.clone());
+            } else {
+                remain.push(member.name.clone());
+            }
         }
-        let (partitions_lost, partitions_at_risk) =
-            if quorum { losses(layout, is_missing) } else { losses(layout, is_down) };
-        Ok(RemovalPlan { remove, remain, quorum, partitions_lost, partitions_at_risk })
+
+        let losses = if quorum { count_losses(layout, is_missing) } else { count_losses(layout, is_down) };
+        Ok(RemovalPlan { remove, remain, quorum, partitions_lost: losses.lost, partitions_at_risk: losses.at_risk })
     }
 
     /// Starts to remove members that are down. With `force` and without a quorum, the members that are up continue as a
@@ -104,6 +115,7 @@ impl Control {
         } else {
             return Err(RemovalError::NoQuorum(plan));
         }
+
         self.finish_input(now, effects);
         Ok(plan)
     }
@@ -135,9 +147,11 @@ impl Control {
         if !self.departure.is_active() {
             return;
         }
+
         if self.departure.take_announcement(now) {
             self.with_membership(effects, |membership, out| membership.announce_stopping(out));
         }
+
         let topology = Arc::clone(&self.shared.topology());
         if let Some(plan) = self.departure.plan(now, &self.shared, &topology, &self.membership) {
             if plan.starts_leave {
@@ -153,6 +167,7 @@ impl Control {
         if self.departure.is_stopping() {
             return Err("the node is stopping: start it again, and it joins the ring");
         }
+
         self.shared.lifecycle.drain_requested.store(false, Ordering::Relaxed);
         if self.departure.is_active() {
             tracing::info!("the drain is cancelled, as requested on the admin port");
@@ -164,13 +179,23 @@ impl Control {
     }
 }
 
-/// How many partitions have no replica that is up, and how many others have a majority that is down.
-fn losses(layout: &Layout, is_down: impl Fn(Slot) -> bool) -> (usize, usize) {
-    let (mut lost, mut at_risk) = (0, 0);
+#[derive(Default)]
+struct Losses {
+    /// How many partitions have no replica that is up.
+    lost: usize,
+    /// How many others have a majority that is down.
+    at_risk: usize,
+}
+
+fn count_losses(layout: &Layout, is_down: impl Fn(Slot) -> bool) -> Losses {
+    let mut losses = Losses::default();
     for replicas in Partition::all().map(|partition| layout.replicas(partition)) {
         let down = replicas.iter().filter(|slot| is_down(**slot)).count();
-        lost += usize::from(down == replicas.len());
-        at_risk += usize::from((majority(replicas.len())..replicas.len()).contains(&down));
+        if down == replicas.len() {
+            losses.lost += 1;
+        } else if down >= majority(replicas.len()) {
+            losses.at_risk += 1;
+        }
     }
-    (lost, at_risk)
+    losses
 }

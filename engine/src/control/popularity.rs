@@ -16,23 +16,33 @@ use crate::state::Shared;
 pub(super) fn report(now: Now, shared: &Shared, calls: &mut ControlCalls, effects: &mut Vec<Effect>) -> bool {
     let popular = shared.store.take_popular();
     let topology = Arc::clone(&shared.topology());
-    let Some(layout) = topology.layout().filter(|_| !popular.is_empty()) else { return false };
-    let mut reports: Vec<(Slot, PopularItems)> = Vec::new();
+    let Some(layout) = topology.layout() else { return false };
+    if popular.is_empty() {
+        return false;
+    }
+
     // With more than two replicas, an item's last copy is usually a miss, so all should evict the same items. With two,
     // items that were read only once are not reported: different choices let the cache hold more keys.
     let is_reported = |(_, popularity): &(Token, Popularity)| {
         layout.replica_count() > 2 || popularity.is_promoted || popularity.frequency > 1
     };
+
+    let mut reports: Vec<(Slot, PopularItems)> = Vec::new();
     for item in popular.into_iter().filter(is_reported) {
-        for replica in layout.all_replicas(item.0.partition()).into_iter().filter(|slot| Some(*slot) != topology.me()) {
+        let (token, _) = item;
+        let replicas = layout.all_replicas(token.partition());
+        for replica in replicas.into_iter().filter(|slot| Some(*slot) != topology.me()) {
             match reports.iter_mut().find(|(slot, _)| *slot == replica) {
                 Some((_, items)) => items.push(item),
                 None => reports.push((replica, vec![item])),
             }
         }
     }
+
     for (slot, items) in reports {
-        if let Some(peer) = topology.peer(slot).filter(|_| shared.is_usable(&topology, slot)) {
+        if let Some(peer) = topology.peer(slot)
+            && shared.is_usable(&topology, slot)
+        {
             calls.send(now, peer.address, CallKind::Notification, Request::Popular(items), effects);
         }
     }

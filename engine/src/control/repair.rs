@@ -1,9 +1,9 @@
 //! Anti-entropy: compares this node's copies with other replicas', in the background and after a possibly missed write.
 //!
-//! In each *pair* of replicas, the one with the lower slot (member number) sends the queries. They narrow a difference
-//! down in three steps: digests of partitions, digests of a partition's *buckets* (ranges of key hashes), and lists of
-//! the versions in differing buckets. The result is an *agreement*: a stamp (logical time) up to which both have been
-//! offered every entry. The lowest agreement of a partition is its *settled* stamp, below which tombstones may go.
+//! In each [`ReplicaPair`], the replica with the lower slot sends the queries. They narrow a difference down in three
+//! steps: digests of partitions, digests of a partition's buckets, and lists of the versions in differing buckets. The
+//! result is an agreement: a stamp up to which both have been offered every entry. The lowest agreement of a partition
+//! is its settled stamp, below which tombstones may go.
 //!
 //! `cluster::repair` decides what to compare next; this module sends the queries and passes the replies on. Missing
 //! entries go into a queue that a worker sends. A release without anti-entropy refuses queries, and is retried later.
@@ -25,6 +25,7 @@ use crate::now::Now;
 use crate::replica::anti_entropy::{SentList, can_queue_repairs, lists, queue_repairs};
 use crate::state::{Layout, Shared, Topology};
 
+/// What an open query has asked about. The reply has one result for each element, and does not repeat it.
 #[derive(Debug)]
 enum PendingQuery {
     Digests(Vec<Partition>),
@@ -50,8 +51,15 @@ pub(super) struct AntiEntropy {
 
 impl AntiEntropy {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        let (scheduler, queries, comparable, members_up, moving, to_notify_on_return) = Default::default();
-        Self { shared, scheduler, queries, comparable, members_up, moving, to_notify_on_return }
+        Self {
+            shared,
+            scheduler: RepairScheduler::default(),
+            queries: LiteMap::new(),
+            comparable: BTreeSet::new(),
+            members_up: Vec::new(),
+            moving: Vec::new(),
+            to_notify_on_return: BTreeSet::new(),
+        }
     }
 
     /// Forgets all agreements on a partition, because this node's copy was rebuilt.
@@ -64,15 +72,19 @@ impl AntiEntropy {
         self.mark_hint_gaps(now, calls, effects);
         let topology = Arc::clone(&self.shared.topology());
         self.mark_partitions_of_failed(&topology);
+
         let usable: BTreeSet<Slot> =
             self.scheduler.peers().into_iter().filter(|slot| self.shared.is_usable(&topology, *slot)).collect();
         for slot in &usable {
             // A replica that was unusable at the last tick may have missed any write.
-            if let (false, Some(pair)) = (self.comparable.contains(slot), self.scheduler.pair(*slot)) {
+            if !self.comparable.contains(slot)
+                && let Some(pair) = self.scheduler.pair(*slot)
+            {
                 pair.mark_all();
             }
         }
         self.comparable = usable.clone();
+
         for slot in usable {
             self.send_query(now, slot, calls, effects);
         }
@@ -87,7 +99,9 @@ impl AntiEntropy {
             // Agreements are needed with the replicas both before and after a ring change. Queries go to current ones.
             let all = layout.all_replicas(partition);
             let others = all.iter().copied().filter(|slot| me.is_some_and(|me| *slot != me && all.contains(&me)));
-            self.shared.store.set_settled(partition, agreements.set_replicas(partition, others));
+            let settled = agreements.set_replicas(partition, others);
+            self.shared.store.set_settled(partition, settled);
+
             let replicas = layout.replicas(partition);
             let Some(me) = me.filter(|me| replicas.contains(me)) else { continue };
             for other in replicas.iter().filter(|other| **other > me) {
@@ -95,22 +109,28 @@ impl AntiEntropy {
             }
         }
         drop(agreements);
+
         self.queries.retain(|slot, _| by_replica.contains_key(slot));
         self.scheduler.set_shared(now.mono, by_replica);
+
         // A former replica may have left a failed write on only some of the others, and no longer compares its copy.
         let moving = Partition::all().filter(|partition| layout.next_replicas(*partition).is_some()).collect();
-        for partition in std::mem::replace(&mut self.moving, moving) {
+        let moved = std::mem::replace(&mut self.moving, moving);
+        for partition in moved {
             self.mark(partition, layout.replicas(partition).iter().copied());
         }
     }
 
     fn send_query(&mut self, now: Now, slot: Slot, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
         let topology = Arc::clone(&self.shared.topology());
-        let (Some(peer), Some(me)) = (topology.peer(slot), topology.me()) else { return };
+        let Some(peer) = topology.peer(slot) else { return };
+        let Some(me) = topology.me() else { return };
+
         let shared = Arc::clone(&self.shared);
         let is_ready = |partition| shared.roles.is_synced(partition) && !shared.repair.has_queued_for(slot, partition);
         let Some(pair) = self.scheduler.pair(slot) else { return };
         let Some(query) = pair.next_query(now.mono, can_queue_repairs(&shared), is_ready) else { return };
+
         let (query, pending) = match query {
             RepairQuery::Digests(agreed) => {
                 let partitions = agreed.iter().map(|agreed| agreed.partition).collect();
@@ -125,6 +145,7 @@ impl AntiEntropy {
                 (AntiEntropyQuery::Lists(lists), PendingQuery::Lists(listed))
             }
         };
+
         self.queries.insert(slot, pending);
         let request = AntiEntropyRequest { epoch: topology.epoch(), sender: me, latest: shared.clock.latest(), query };
         calls.send(now, peer.address, CallKind::AntiEntropy(slot), Request::AntiEntropy(request), effects);
@@ -139,17 +160,18 @@ impl AntiEntropy {
         calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
     ) {
-        let (Some(pair), Some(pending)) = (self.scheduler.pair(from), self.queries.remove(&from)) else {
-            return;
-        };
+        let Some(pending) = self.queries.remove(&from) else { return };
+        let Some(pair) = self.scheduler.pair(from) else { return };
         let Some(AntiEntropyReply { latest, result }) = reply else { return pair.on_refused(now.mono) };
         self.shared.clock.observe(latest);
         pair.on_reply(now.mono, latest);
+
         let store = &self.shared.store;
         let counters = &self.shared.telemetry.counters.control;
         let publish_agreement = |pair: &ReplicaPair, partition| {
             self.shared.agree(partition, from, pair.agreed(partition).unwrap_or_default());
         };
+
         match (pending, result) {
             (PendingQuery::Digests(partitions), AntiEntropyResult::Digests(digests)) => {
                 counters.partitions_compared.add(digests.iter().flatten().count() as u64);
@@ -170,7 +192,7 @@ impl AntiEntropy {
             (PendingQuery::Lists(listed), AntiEntropyResult::Lists(differences)) => {
                 let topology = self.shared.topology();
                 for (SentList { partition, next, all }, difference) in listed.into_iter().zip(differences) {
-                    // Queue what the replica lacks. `next` is the key hash at which the next list begins. Unless `all`
+                    // Queue what the replica lacks. `next` is the token at which the next list begins. Unless `all`
                     // is set, entries that a third replica wrote are left for that one to send.
                     let lacks = difference.as_ref().map_or(&[][..], |difference| &difference.missing);
                     let queued = queue_repairs(&self.shared, &topology, from, partition, lacks, all);
@@ -180,6 +202,7 @@ impl AntiEntropy {
             }
             _ => {}
         }
+
         self.send_query(now, from, calls, effects);
     }
 
@@ -190,12 +213,14 @@ impl AntiEntropy {
         }
     }
 
-    /// Has the partitions of members that just failed compared among the other replicas. Such a member's last writes may
-    /// have reached only some of them, and its hints are out of reach.
+    /// Has the partitions of members that just failed compared among the other replicas. Such a member's last writes
+    /// may have reached only some of them, and its hints are out of reach.
     fn mark_partitions_of_failed(&mut self, topology: &Topology) {
         let Some(layout) = topology.layout() else { return };
         let up = layout.config.members.iter().map(|member| member.slot).filter(|slot| topology.is_up(*slot)).collect();
-        for failed in std::mem::replace(&mut self.members_up, up).into_iter().filter(|slot| !topology.is_up(*slot)) {
+        let were_up = std::mem::replace(&mut self.members_up, up);
+
+        for failed in were_up.into_iter().filter(|slot| !topology.is_up(*slot)) {
             for partition in Partition::all().filter(|partition| layout.replicas(*partition).contains(&failed)) {
                 self.mark(partition, layout.replicas(partition).iter().copied().filter(|slot| topology.is_up(*slot)));
             }
@@ -211,8 +236,8 @@ impl AntiEntropy {
         }
     }
 
-    /// Has the partitions compared for which a hint (a note of a missed write) was dropped. If the other replica sends
-    /// the queries of the pair, it is asked to start.
+    /// Has the partitions compared for which a hint was dropped. If the other replica sends the queries of the pair, it
+    /// is asked to start.
     fn mark_hint_gaps(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
         let gaps = std::mem::take(&mut *self.shared.repair.hint_gaps.lock());
         let mut to_notify: LiteMap<Slot, Vec<Partition>> = LiteMap::new();
@@ -222,13 +247,28 @@ impl AntiEntropy {
                 None => to_notify.entry(slot).or_default().push(partition),
             }
         }
+
+        self.request_comparisons(now, to_notify, calls, effects);
+    }
+
+    /// Asks replicas to compare these partitions with this node, and those that have returned to compare all.
+    fn request_comparisons(
+        &mut self,
+        now: Now,
+        mut to_notify: LiteMap<Slot, Vec<Partition>>,
+        calls: &mut ControlCalls,
+        effects: &mut Vec<Effect>,
+    ) {
         let topology = Arc::clone(&self.shared.topology());
-        let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return };
+        let Some(layout) = topology.layout() else { return };
+        let Some(me) = topology.me() else { return };
+
         for slot in self.to_notify_on_return.extract_if(.., |slot| self.shared.is_usable(&topology, *slot)) {
             let is_shared =
                 |partition: &Partition| [slot, me].iter().all(|replica| layout.replicas(*partition).contains(replica));
             to_notify.insert(slot, Partition::all().filter(is_shared).collect());
         }
+
         for (slot, partitions) in to_notify {
             let Some(peer) = topology.peer(slot).filter(|_| self.shared.is_usable(&topology, slot)) else {
                 // Notify it later: a process that was only frozen does not know that it has missed anything.
@@ -237,8 +277,10 @@ impl AntiEntropy {
                 }
                 continue;
             };
+
             for partitions in partitions.chunks(DIGEST_PARTITIONS_MAX) {
-                let (epoch, latest) = (topology.epoch(), self.shared.clock.latest());
+                let epoch = topology.epoch();
+                let latest = self.shared.clock.latest();
                 let query = AntiEntropyQuery::Start(partitions.to_vec());
                 let request = Request::AntiEntropy(AntiEntropyRequest { epoch, sender: me, latest, query });
                 calls.send(now, peer.address, CallKind::Notification, request, effects);

@@ -7,9 +7,11 @@ use memring_protocol::ring::{MemberStatus, NodeName, RingConfig, RingMember};
 /// What `new` changes. `old` is the config that this node had before, which may be several epochs older.
 pub(super) fn describe(old: Option<&RingConfig>, new: &RingConfig, me: &NodeName) -> String {
     let Some(old) = old.filter(|old| old.ring_id == new.ring_id) else {
-        let (nodes, copies) = (new.members.len(), new.replicas);
-        return format!("the ring has {nodes} {} and --replicas {copies}", if nodes == 1 { "node" } else { "nodes" });
+        let nodes = new.members.len();
+        let noun = if nodes == 1 { "node" } else { "nodes" };
+        return format!("the ring has {nodes} {noun} and --replicas {}", new.replicas);
     };
+
     let subject =
         |member: &RingMember| if member.name == *me { "this node".to_owned() } else { member.name.to_string() };
     let gone = old.members.iter().filter(|member| new.member_named(&member.name).is_none());
@@ -17,29 +19,35 @@ pub(super) fn describe(old: Option<&RingConfig>, new: &RingConfig, me: &NodeName
         MemberStatus::Joining => format!("{} went away before it had joined the ring", subject(member)),
         _ => format!("{} has left the ring", subject(member)),
     });
-    let changed = new.members.iter().filter_map(|member| {
-        let (before, who, replicas) = (old.member_named(&member.name), subject(member), new.replicas);
-        Some(match (before.map(|before| &before.standing), &member.standing) {
-            (Some(before), now) if before == now => return None,
-            (_, MemberStatus::Joining) => format!("{who} is joining the ring, and copies its share"),
-            (_, MemberStatus::Leaving) => format!("{who} is leaving the ring, and the others copy its share"),
-            (_, MemberStatus::Changing(_)) => format!("{who} is changing its weight or zone"),
-            (_, MemberStatus::ChangingReplicas(next)) => {
-                format!("changing the number of copies from {replicas} to {next}")
-            }
-            (None | Some(MemberStatus::Joining), _) => format!("{who} has joined the ring"),
-            (Some(MemberStatus::Leaving), _) => format!("{who} stays in the ring"),
-            (Some(MemberStatus::Changing(share)), _) if *share == member.share => {
-                format!("{who} has its new weight or zone")
-            }
-            (Some(MemberStatus::ChangingReplicas(next)), _) if *next == replicas => {
-                format!("the number of copies is now {next}")
-            }
-            (Some(_), _) => "the change is postponed, because a member is away".to_owned(),
-        })
-    });
+    let changed = new.members.iter().filter_map(|member| describe_status(old, new, member, &subject(member)));
+
     let changes: Vec<String> = gone.chain(changed).collect();
     if changes.is_empty() { "the ring config has changed".to_owned() } else { changes.join("; ") }
+}
+
+/// How the status of a member of `new`, called `who`, has changed; `None` if it has not.
+fn describe_status(old: &RingConfig, new: &RingConfig, member: &RingMember, who: &str) -> Option<String> {
+    let before = old.member_named(&member.name).map(|before| &before.standing);
+    let replicas = new.replicas;
+
+    Some(match (before, &member.standing) {
+        (Some(before), now) if before == now => return None,
+        (_, MemberStatus::Joining) => format!("{who} is joining the ring, and copies its share"),
+        (_, MemberStatus::Leaving) => format!("{who} is leaving the ring, and the others copy its share"),
+        (_, MemberStatus::Changing(_)) => format!("{who} is changing its weight or zone"),
+        (_, MemberStatus::ChangingReplicas(next)) => {
+            format!("changing the number of copies from {replicas} to {next}")
+        }
+        (None | Some(MemberStatus::Joining), _) => format!("{who} has joined the ring"),
+        (Some(MemberStatus::Leaving), _) => format!("{who} stays in the ring"),
+        (Some(MemberStatus::Changing(share)), _) if *share == member.share => {
+            format!("{who} has its new weight or zone")
+        }
+        (Some(MemberStatus::ChangingReplicas(next)), _) if *next == replicas => {
+            format!("the number of copies is now {next}")
+        }
+        (Some(_), _) => "the change is postponed, because a member is away".to_owned(),
+    })
 }
 
 /// Describes zones of different size or without a name. Copies go to different zones first in any case.
@@ -49,18 +57,24 @@ pub(super) fn uneven_zones(config: &RingConfig) -> Option<String> {
     for member in config.members.iter().filter(|member| is_full(&member.standing)) {
         *zones.entry(&member.share.zone).or_default() += member.share.weight;
     }
-    let without = zones.remove("");
+
+    let has_unnamed = zones.remove("").is_some();
     if zones.is_empty() {
         return None;
     }
-    if without.is_some() {
+    if has_unnamed {
         return Some("some nodes have no zone: each of them counts as a zone of its own".to_owned());
     }
-    let (least, most) = (zones.values().min()?, zones.values().max()?);
+
+    let least = zones.values().min()?;
+    let most = zones.values().max()?;
+    if least == most {
+        return None;
+    }
+
     let shares: Vec<String> =
         zones.iter().map(|(zone, weight)| format!("{zone} {}", f64::from(*weight) / 100.0)).collect();
-    (least < most && zones.len() > 1)
-        .then(|| format!("zones differ in size ({}): nodes in smaller zones hold more copies", shares.join(", ")))
+    Some(format!("zones differ in size ({}): nodes in smaller zones hold more copies", shares.join(", ")))
 }
 
 #[cfg(test)]
