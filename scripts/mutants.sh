@@ -154,15 +154,15 @@ mutant saved_copy_needs_no_witness planned_stops/a_member_keeps engine/src/clust
 mutant saved_copies_ignore_level_one planned_stops/two_of_three engine/src/cluster/saved_copies.rs \
   'if single_copies {' \
   'if false && single_copies {'
-mutant contested_write_kept planned_stops/a_sloppy_write engine/src/control/copies.rs \
+mutant contested_write_kept planned_stops/a_sloppy_write engine/src/control/copies/receive.rs \
   'if self.saved.knows_single_copies() && ' \
   'if false && self.saved.knows_single_copies() && '
 mutant saved_copy_trusts_a_remade_one planned_stops/a_saved_copy_is_dropped engine/src/control/saved_copies.rs \
   'return if is_rebuilt {' \
   'return if false && is_rebuilt {'
 mutant isolated_copy_confirms_nothing planned_stops/a_node_that_outlasts engine/src/control/saved_copies.rs \
-  '(self.isolated.get(&partition), requester)' \
-  '(self.isolated.get(&partition).filter(|_| false), requester)'
+  'self.isolated.get(&partition)' \
+  'self.isolated.get(&partition).filter(|_| false)'
 mutant isolated_copy_hides_its_rebuild planned_stops/an_isolated_replica engine/src/control/saved_copies.rs \
   'let complete_since = self.complete_since(partition);' \
   'let complete_since = UnixMillis(0);'
@@ -180,8 +180,8 @@ mutant witness_takes_any_value cold_replicas/a_stopping_keeper engine/src/store/
   '.filter(|addr| self.version(*addr) == version) else' \
   ' else'
 mutant popularity_not_reported evictions/what_is_read engine/src/control/popularity.rs \
-  '.filter(|_| !popular.is_empty())' \
-  '.filter(|_| popular.is_empty())'
+  'if popular.is_empty() {' \
+  'if !popular.is_empty() {'
 mutant writes_in_flight_ignored evictions/an_append engine/src/cluster/lookup.rs \
   'if !leader_vouches && !own.was_idle {' \
   'if false {'
@@ -201,10 +201,10 @@ mutant recovering_orders rules/a_recovering_replica_orders engine/src/worker/wri
   'if false {' \
   'if !ctx.shared.counts_in_quorum(ctx.topology, partition) {' \
   'if false {'
-mutant recovery_from_one_source one_dead_and_one_restarting engine/src/control/copies.rs \
+mutant recovery_from_one_source one_dead_and_one_restarting engine/src/control/copies/mod.rs \
   '(vouchers_needed(replicas.len()) - usize::from(is_complete)).max(1)' \
   '1'
-mutant recovery_forgets_promises rules/recovery_brings_back engine/src/control/copies.rs \
+mutant recovery_forgets_promises rules/recovery_brings_back engine/src/control/copies/receive.rs \
   'self.shared.store.raise_promised(fetched.partition, state.promised);' \
   'let _ = state;'
 
@@ -292,7 +292,7 @@ mutant links_cross_rings sim/clusters_that engine/src/state/members/addresses.rs
 mutant stale_names_are_trusted sim/clusters_that engine/src/cluster/membership/discovery.rs \
   'Some(_) => self.reached_for(answer) >= NAME_STALE_MAX,' \
   'Some(_) => true,'
-mutant a_merge_flushes_nothing sim/split_rings engine/src/control/ring.rs \
+mutant a_merge_flushes_nothing sim/split_rings engine/src/control/merge.rs \
   'if merge.flush == MergeFlush::Always {' \
   'if false {'
 mutant an_empty_ring_remains sim/split_rings engine/src/cluster/membership/split.rs \
@@ -331,10 +331,10 @@ mutant reads_pass_over_new_homes rules/no_read engine/src/worker/read/gather.rs 
 mutant gone_at_once rules/a_member_that_is engine/src/cluster/ring/state.rs \
   'ring.absent.insert(member.name.clone(), since);' \
   'ring.absent.insert(member.name.clone(), since); ring.removals.insert(member.name.clone());'
-mutant leavers_copy_lost what_a_leaver_held engine/src/control/copies.rs \
+mutant leavers_copy_lost what_a_leaver_held engine/src/control/copies/mod.rs \
   'next.len() < replicas.len()' \
   'false'
-mutant dead_leaver_waited_for a_leaver_that_dies engine/src/control/copies.rs \
+mutant dead_leaver_waited_for a_leaver_that_dies engine/src/control/copies/mod.rs \
   'vouchers_needed(replicas.len()) - usize::from(is_complete)' \
   'vouchers_needed(replicas.len())'
 
@@ -362,13 +362,13 @@ mutant tombstones_for_a_moment rules/what_was_deleted_does_not engine/src/store/
 mutant expired_forgotten rules/what_has_expired engine/src/store/shard/removal.rs \
   'if !record.is_tombstone() && !is_flushed && !self.watermarks.is_settled(record)' \
   'if false && !is_flushed'
-mutant outdated_copy_kept rules/who_returns engine/src/control/copies.rs \
+mutant outdated_copy_kept rules/who_returns engine/src/control/copies/receive.rs \
   'if has_dropped && self.recovery.must_empty(partition)' \
   'if false && has_dropped && self.recovery.must_empty(partition)'
-mutant sleeper_counts rules/who_returns engine/src/control/peers.rs \
+mutant sleeper_counts rules/who_returns engine/src/control/peers/isolation.rs \
   'alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after' \
   'false && alone >= FLUSH_SYNC_TTL'
-mutant flush_not_told rules/what_was_flushed engine/src/control/peers.rs \
+mutant flush_not_told rules/what_was_flushed engine/src/control/peers/mod.rs \
   'self.shared.merge_flush(status.flush);' \
   ''
 mutant forgotten_hint_agrees evictions/a_hint_of_an_evicted engine/src/worker/write/replay.rs \
@@ -403,7 +403,7 @@ mutant stamps_from_the_wall_clock rules/writes_of_one_millisecond engine/src/clo
   'Stamp::at(now.0, slot).max(Stamp(latest.min(floor.0).min(0)))'
 
 # Flushes: what they reach, and what must not come back.
-mutant flush_not_told_in_pings flush/a_flush_spreads engine/src/control/peers.rs \
+mutant flush_not_told_in_pings flush/a_flush_spreads engine/src/control/peers/mod.rs \
   'self.shared.merge_flush(status.flush);' \
   'self.shared.clock.observe(status.flush.floor);'
 mutant orders_out_of_touch flush/a_counter_that_was_flushed engine/src/worker/write/leader.rs \
@@ -437,10 +437,10 @@ mutant absent_earlier_release_ignored prefix_flush/a_ring_with_a_node engine/src
 # Time: whose clock it is, and how it is followed.
 mutant own_clock_kept clocks/an_expiry_comes engine/src/control/clocks.rs \
   'self.synchronize(now, shared, base, effects);' \
-  'self.synchronize(now, shared, own, effects);'
+  'self.synchronize(now, shared, wall_base, effects);'
 mutant time_set_back clocks/a_nodes_time_never_runs_backwards engine/src/now.rs \
-  '_ if base_ms >= shown => Self::of_base(base_ms),' \
-  '_ if base_ms > 0 => Self::of_base(base_ms),'
+  'if base_ms >= shown {' \
+  'if base_ms > 0 {'
 mutant clocks_apart_found_a_ring clocks/two_nodes_with_clocks engine/src/cluster/clocks.rs \
   'if near * 2 > count {' \
   'if near > 0 {'
@@ -600,7 +600,7 @@ mutant confirming_leader_is_no_author repair/a_version_that_another engine/src/r
 mutant retried_touch_reports_a_miss a_touch_that_took_effect engine/src/worker/write/operation.rs \
   'Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_),' \
   'Mutation::GetAndTouch(_) | Mutation::MetaGet(_),'
-mutant stopped_keeper_waited_for reconfiguration/a_removal_does_not engine/src/control/copies.rs \
+mutant stopped_keeper_waited_for reconfiguration/a_removal_does_not engine/src/control/copies/mod.rs \
   '(becomes_keeper && has_source())' \
   'becomes_keeper'
 mutant redirect_counter_saturates reconfiguration/a_write_that_is_redirected engine/src/worker/write/mod.rs \

@@ -1,17 +1,17 @@
 //! This node's own departure: the process must stop, or the node leaves the ring for good (a *drain*).
 //!
 //! A node that stops waits until the others have a quorum for everything that it holds, and a majority of the ring's
-//! votes. If a member is absent, that takes its return or its removal, which this node proposes to the *keeper* (the
-//! agreement on the ring's members). Nodes that stop at the same time exit in the order of their names, and each relies
-//! only on the members that *outlast* it: those that stay, or exit later. If all stop, none waits.
+//! votes. If a member is absent, that takes its return or its removal, which this node proposes through
+//! [`RingConsensus`]. Nodes that stop at the same time exit in the order of their names, and each relies only on the
+//! members that *outlast* it: those that stay, or exit later. If all stop, none waits.
 //!
 //! If it has the only copy of its keys, or the other member of a ring of two would be left without a majority, it
 //! *hands over*: it leaves the ring, serves while the others copy its share (a *move*), and joins again at its next
 //! start. That costs four ring configs, but needs no mechanism besides moves. If `--stop-wait` ends first, the move
 //! continues without this node, and what was not copied is lost.
 //!
-//! To learn whether another replica's copy is complete, it sends an empty anti-entropy (copy comparison) query: only a
-//! complete copy answers that, and every release supports it. `cluster::departure` decides which copies are needed.
+//! To learn whether another replica's copy is complete, it sends an empty anti-entropy query: only a complete copy
+//! answers that, and every release supports it. `cluster::departure` decides which copies are needed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -52,7 +52,7 @@ const LINGER: Duration = Duration::from_millis(300);
 
 /// What one check has found out about the ring, and whether this node hands its share over.
 pub(super) struct DeparturePlan<'a> {
-    /// Whether the keeper must request this node's removal now.
+    /// Whether this node must now request to leave the ring.
     pub(super) starts_leave: bool,
     topology: &'a Topology,
     layout: &'a Layout,
@@ -72,11 +72,18 @@ struct OtherMembers {
     is_shutdown: bool,
 }
 
+/// A question to a replica: which of its copies of these partitions are complete?
+#[derive(Debug)]
+struct CopyQuery {
+    epoch: Epoch,
+    partitions: Vec<Partition>,
+}
+
 /// The state of a stop or a drain. The default is a node that stays.
 #[derive(Debug, Default)]
 pub(super) struct Departure {
-    /// The partitions of the open query to each replica, with the epoch of the query.
-    queries: LiteMap<Slot, (Epoch, Vec<Partition>)>,
+    /// The open query to each replica.
+    queries: LiteMap<Slot, CopyQuery>,
     /// When it stops in any case. `None`: it leaves the ring, and runs until it is stopped.
     give_up_at: Option<Mono>,
     copies: OtherCopies,
@@ -110,7 +117,8 @@ impl Departure {
 
     /// Begins a stop that waits for the others for at most `wait`.
     pub(super) fn begin_stop(&mut self, now: Now, wait: Duration) {
-        (self.stop_began, self.give_up_at) = (now.mono, Some(now.mono.after(wait)));
+        self.stop_began = now.mono;
+        self.give_up_at = Some(now.mono.after(wait));
     }
 
     pub(super) fn begin_drain(&mut self) {
@@ -131,11 +139,13 @@ impl Departure {
 
     /// Returns whether to announce the stop now, and schedules the next announcement.
     pub(super) fn take_announcement(&mut self, now: Now) -> bool {
-        let is_due = self.is_stopping() && self.announce_at <= now.mono;
-        if is_due {
-            self.announce_at = now.mono.after(if self.is_announcing(now) { ANNOUNCE_FOR / 6 } else { ANNOUNCE_EVERY });
+        if !self.is_stopping() || now.mono < self.announce_at {
+            return false;
         }
-        is_due
+
+        let interval = if self.is_announcing(now) { ANNOUNCE_FOR / 6 } else { ANNOUNCE_EVERY };
+        self.announce_at = now.mono.after(interval);
+        true
     }
 
     fn is_announcing(&self, now: Now) -> bool {
@@ -150,7 +160,9 @@ impl Departure {
         topology: &'a Topology,
         membership: &Membership,
     ) -> Option<DeparturePlan<'a>> {
+        debug_assert!(self.is_active(), "only a node that stops or drains plans its departure");
         self.check_at = now.mono.after(CHECK_EVERY);
+
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else {
             let since = *self.out_since.get_or_insert(now.mono);
             self.partitions_left = 0;
@@ -158,10 +170,12 @@ impl Departure {
             return None;
         };
         self.out_since = None;
+
         let others = self.others(shared, topology, membership, layout, me);
         let must_leave =
             layout.replica_count() == 1 || (!self.is_announcing(now) && leaves_ring_of_two(shared, layout, me));
         let hands_over = self.is_leaving || (must_leave && !others.staying.is_empty());
+
         // The ring makes one move at a time, so wait for another member's move to end.
         let moves_itself = layout.config.member(me).is_some_and(|member| member.standing != MemberStatus::Active);
         let starts_leave = hands_over && !self.is_leaving && (moves_itself || !layout.config.is_in_transition());
@@ -173,6 +187,7 @@ impl Departure {
             };
             tracing::info!("{reason}: this node leaves the ring until its next start");
         }
+
         Some(DeparturePlan { starts_leave, topology, layout, me, others, hands_over })
     }
 
@@ -182,34 +197,47 @@ impl Departure {
         now: Now,
         shared: &Shared,
         plan: &DeparturePlan<'_>,
-        keeper: &mut RingConsensus,
+        consensus: &mut RingConsensus,
         calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
     ) {
         let DeparturePlan { topology, layout, me, ref others, hands_over, .. } = *plan;
         let requirements = requirements(shared, layout, me, hands_over, &others.outlasting);
-        self.copies.set_epoch(layout.config.epoch);
-        self.copies.retain(|slot| topology.is_up(slot));
-        for slot in &others.outlasting {
-            let holds_all = layout.config.member(*slot).is_some_and(|member| shared.has_synced(member, layout));
-            self.copies.set_all_complete(*slot, holds_all);
-        }
-        (self.partitions_total, self.partitions_left) = (requirements.len(), self.copies.unmet(&requirements));
+        self.update_progress(shared, plan, &requirements);
+
         // A node that hands its share over does not stop here: `plan` lets it once it is no member.
         let others_suffice = !hands_over && self.partitions_left == 0 && keeps_majority(layout, me, &others.outlasting);
         let is_safe = others.is_shutdown || (others_suffice && !self.is_announcing(now) && layout.replica_count() > 1);
         // A node that is still joining has no vote, and nobody depends on its copies.
         let is_joiner = layout.config.voters().all(|voter| voter.slot != me);
+
         // Values go once the others have heard of the stop. They may take half of the wait, which leaves time to save.
         let has_time = self.give_up_at.is_some_and(|at| now.mono.since(self.stop_began) < at.since(now.mono));
-        let is_handing_over = has_time
-            && !hands_over
-            && !self.is_announcing(now)
-            && !self.values.advance(now, shared, (topology, layout), &others.staying, calls, effects);
-        if !is_safe || !is_handing_over {
-            self.decide_stop(now, shared, is_safe || is_joiner, plan, keeper);
+        let mut are_values_done = true;
+        if has_time && !hands_over && !self.is_announcing(now) {
+            are_values_done = self.values.advance(now, shared, topology, &others.staying, calls, effects);
         }
+
+        let waits_only_for_values = is_safe && !are_values_done;
+        if !waits_only_for_values {
+            self.decide_stop(now, shared, is_safe || is_joiner, plan, consensus);
+        }
+
         self.query_copies(now, shared, topology, &requirements, calls, effects);
+    }
+
+    /// Counts the partitions that still lack copies, by what the other members have reported.
+    fn update_progress(&mut self, shared: &Shared, plan: &DeparturePlan<'_>, requirements: &[CopyRequirement]) {
+        let layout = plan.layout;
+        self.copies.set_epoch(layout.config.epoch);
+        self.copies.retain(|slot| plan.topology.is_up(slot));
+        for slot in &plan.others.outlasting {
+            let holds_all = layout.config.member(*slot).is_some_and(|member| shared.has_synced(member, layout));
+            self.copies.set_all_complete(*slot, holds_all);
+        }
+
+        self.partitions_total = requirements.len();
+        self.partitions_left = self.copies.unmet(requirements);
     }
 
     /// Lets a stopping node exit if that is safe or `--stop-wait` is over. Until then it has absent members removed.
@@ -219,29 +247,40 @@ impl Departure {
         shared: &Shared,
         is_safe: bool,
         plan: &DeparturePlan<'_>,
-        keeper: &mut RingConsensus,
+        consensus: &mut RingConsensus,
     ) {
         let Some(give_up_at) = self.give_up_at else { return };
-        let (waited, time_left) = (now.mono.since(self.stop_began), give_up_at.since(now.mono));
-        let Self { partitions_left: left, partitions_total: total, .. } = *self;
-        let reason = || match left {
-            0 => "the other nodes are not enough for a majority of the ring".to_owned(),
-            _ => format!("{left} of {total} partitions have too few copies on other nodes"),
-        };
-        let is_late = time_left.is_zero();
-        if !is_safe && is_late && !self.may_stop {
-            tracing::warn!("{}: stopping anyway", reason());
-        } else if !is_safe && waited >= ANNOUNCE_EVERY && !std::mem::replace(&mut self.has_logged_wait, true) {
-            let seconds = time_left.as_secs();
-            tracing::info!("{}: waiting for up to {seconds} s (--stop-wait); a second signal stops at once", reason());
+        let waited = now.mono.since(self.stop_began);
+        let time_left = give_up_at.since(now.mono);
+
+        if !is_safe {
+            self.log_wait(waited, time_left);
         }
-        self.may_stop |= is_late || is_safe;
+        self.may_stop |= is_safe || time_left.is_zero();
+
         let remaining = 1 + plan.others.outlasting.len();
         let are_enough = remaining >= usize::from(plan.layout.config.replicas).max(FAULT_TOLERANT_MEMBERS);
         // Absent members are removed if enough members remain. After half of the wait they are removed anyway, since
         // fewer copies are better than no majority, unless nodes keep their items on disk and so are expected back.
         let is_last_resort = waited >= time_left && !shared.settings().keeps_items;
-        keeper.replace_absent(!self.may_stop && waited >= ANNOUNCE_FOR && (are_enough || is_last_resort));
+        consensus.replace_absent(!self.may_stop && waited >= ANNOUNCE_FOR && (are_enough || is_last_resort));
+    }
+
+    /// Logs why the stop is not safe: once while the node waits, and once when it gives up.
+    fn log_wait(&mut self, waited: Duration, time_left: Duration) {
+        let Self { partitions_left: left, partitions_total: total, .. } = *self;
+        let reason = || match left {
+            0 => "the other nodes are not enough for a majority of the ring".to_owned(),
+            _ => format!("{left} of {total} partitions have too few copies on other nodes"),
+        };
+
+        if time_left.is_zero() && !self.may_stop {
+            tracing::warn!("{}: stopping anyway", reason());
+        } else if waited >= ANNOUNCE_EVERY && !self.has_logged_wait {
+            self.has_logged_wait = true;
+            let seconds = time_left.as_secs();
+            tracing::info!("{}: waiting for up to {seconds} s (--stop-wait); a second signal stops at once", reason());
+        }
     }
 
     /// Publishes the progress, and whether the process may exit.
@@ -268,27 +307,38 @@ impl Departure {
         // A member that has been silent since this stop began may be stopping too, and be counting on this node.
         let is_silent = |member: &MemberView| self.is_stopping() && member.heard_at < Some(self.stop_began);
         let silent: BTreeSet<_> = membership.members().filter(is_silent).map(|member| member.id.name).collect();
-        let (mut staying, mut outlasting) = (BTreeSet::new(), BTreeSet::new());
-        let (mut departing, mut has_failed) = (1, false); // The 1 is this node.
+
+        let mut staying = BTreeSet::new();
+        let mut outlasting = BTreeSet::new();
+        let mut departing = 1; // This node.
+        let mut has_failed = false;
         let other_members = layout.config.members.iter().filter(|member| member.slot != me);
         for RingMember { name, slot, standing: status, .. } in other_members {
             if shared.is_down(topology, *slot) {
-                let has_stopped = topology.has_stopped(*slot);
-                has_failed |= !has_stopped;
-                departing += usize::from(has_stopped && self.seen_up.contains(slot));
+                if !topology.has_stopped(*slot) {
+                    has_failed = true;
+                } else if self.seen_up.contains(slot) {
+                    departing += 1;
+                }
                 continue;
             }
+
             self.seen_up.insert(*slot);
             if *status == MemberStatus::Leaving {
                 departing += 1;
             } else if stopping.contains(name) {
                 departing += 1;
-                outlasting.extend(Some(*slot).filter(|_| *name > shared.settings().name));
+                if *name > shared.settings().name {
+                    outlasting.insert(*slot);
+                }
             } else {
                 staying.insert(*slot);
-                outlasting.extend(Some(*slot).filter(|_| !silent.contains(name)));
+                if !silent.contains(name) {
+                    outlasting.insert(*slot);
+                }
             }
         }
+
         let is_shutdown = staying.is_empty() && (!has_failed || departing >= majority(layout.config.members.len()));
         OtherMembers { staying, outlasting, is_shutdown }
     }
@@ -308,29 +358,34 @@ impl Departure {
                 self.copies.on_lost(now.mono, slot);
                 continue;
             };
-            let (epoch, latest) = (topology.epoch(), shared.clock.latest());
+
+            let epoch = topology.epoch();
+            let latest = shared.clock.latest();
             let query = AntiEntropyQuery::Lists(partitions.iter().map(|partition| empty_list(*partition)).collect());
             let request = AntiEntropyRequest { epoch, sender: me, latest, query };
-            self.queries.insert(slot, (epoch, partitions));
+            self.queries.insert(slot, CopyQuery { epoch, partitions });
             calls.send(now, peer.address, CallKind::Copies(slot), Request::AntiEntropy(request), effects);
         }
     }
 
-    /// Records a replica's reply to handed values.
-    pub(super) fn on_values_reply(&mut self, from: Slot, is_taken: bool) {
-        if !is_taken {
-            self.values.on_refused(from);
-        }
+    /// Records that a replica has not taken the values that were handed to it.
+    pub(super) fn on_values_refused(&mut self, from: Slot) {
+        self.values.on_refused(from);
     }
 
     /// Records a replica's reply (`None` if lost or of the wrong kind). Returns whether to check the departure again.
     pub(super) fn on_reply(&mut self, now: Now, shared: &Shared, from: Slot, reply: Option<AntiEntropyReply>) -> bool {
-        let Some((epoch, partitions)) = self.queries.remove(&from).filter(|_| self.is_active()) else { return false };
+        let Some(CopyQuery { epoch, partitions }) = self.queries.remove(&from) else { return false };
+        if !self.is_active() {
+            return false;
+        }
+
         let Some(AntiEntropyReply { latest, result: AntiEntropyResult::Lists(found) }) = reply else {
             self.copies.on_lost(now.mono, from);
             return false;
         };
         shared.clock.observe(latest);
+
         // A replica checks that its copy is complete before it can answer `Busy`, so that answer proves it too.
         let holds = |result: &Result<_, Refusal>| matches!(result, Ok(_) | Err(Refusal::Busy));
         let answers: Vec<(Partition, bool)> = partitions.into_iter().zip(found.iter().map(holds)).collect();
@@ -353,18 +408,20 @@ fn requirements(
     layout: &Layout,
     me: Slot,
     hands_over: bool,
-    staying: &BTreeSet<Slot>,
+    outlasting: &BTreeSet<Slot>,
 ) -> Vec<CopyRequirement> {
     let requirement = |partition: Partition| {
         let replicas = layout.replicas(partition);
         if !replicas.contains(&me) {
             return None;
         }
+
         if !hands_over {
-            let others: Slots = replicas.iter().copied().filter(|slot| staying.contains(slot)).collect();
+            let others: Slots = replicas.iter().copied().filter(|slot| outlasting.contains(slot)).collect();
             let is_held = shared.roles.is_synced(partition);
             return is_held.then(|| CopyRequirement::for_stop(partition, replicas.len(), others));
         }
+
         match layout.next_replicas(partition) {
             Some(next) => {
                 let successors = next.iter().copied().filter(|slot| !replicas.contains(slot)).collect();
@@ -384,6 +441,15 @@ fn keeps_majority(layout: &Layout, me: Slot, outlasting: &BTreeSet<Slot>) -> boo
 }
 
 fn empty_list(partition: Partition) -> VersionList {
-    let (agreed, evicted, upto) = (Stamp::ZERO, Stamp::ZERO, Stamp::ZERO);
-    VersionList { partition, buckets: 0, first: 0, last: 0, agreed, evicted, upto, all: false, entries: Vec::new() }
+    VersionList {
+        partition,
+        buckets: 0,
+        first: 0,
+        last: 0,
+        agreed: Stamp::ZERO,
+        evicted: Stamp::ZERO,
+        upto: Stamp::ZERO,
+        all: false,
+        entries: Vec::new(),
+    }
 }

@@ -1,7 +1,7 @@
-//! Builds and sends the requests by which a recovering replica copies partitions from other replicas, its *sources*.
+//! Builds and sends the requests by which a recovering replica copies partitions from its sources.
 //!
-//! A source replies with a *page*: entries in the order of their *tokens* (key hashes), from the request's *cursor* on.
-//! Each kind of request states what this node holds already, so that the source can leave it out:
+//! A source replies with a page of entries in the order of their [`Token`]s, from the request's cursor on. Each kind of
+//! request states what this node holds already, so that the source can leave it out:
 //!
 //! - A *delta request*, the usual kind, has digests or fingerprints of the local entries. Only the others are sent.
 //! - A *refetch* lists tokens and versions, and these entries come without their values. It is for *unverified* values,
@@ -52,10 +52,17 @@ pub(super) struct Fetcher {
 
 impl Fetcher {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        let (no_refetches_until, no_deltas_until) = Default::default();
-        Self { shared, budget: 0, refilled_at: Mono(0), sort_at: Mono(0), no_refetches_until, no_deltas_until }
+        Self {
+            shared,
+            budget: 0,
+            refilled_at: Mono(0),
+            sort_at: Mono(0),
+            no_refetches_until: LiteMap::new(),
+            no_deltas_until: LiteMap::new(),
+        }
     }
 
+    /// Sends each reachable source its next request, if the rate limit allows it.
     pub(super) fn send(
         &mut self,
         now: Now,
@@ -67,14 +74,18 @@ impl Fetcher {
         if recovery.is_empty() || saved.is_querying() {
             return;
         }
-        self.refill_and_prioritize(now, recovery);
+
+        self.refill(now.mono);
+        self.prioritize(now.mono, recovery);
         if self.budget <= 0 {
             return;
         }
+
         let topology = Arc::clone(&self.shared.topology());
         let members = topology.layout().into_iter().flat_map(|layout| &layout.config.members);
         let reachable = members.map(|member| member.slot).filter(|slot| self.shared.is_usable(&topology, *slot));
         let fetches = recovery.next_fetches(now.mono, reachable);
+
         for (slot, cursors) in fetches {
             let Some(peer) = topology.peer(slot) else { continue };
             let (request, fetch) = self.request_for(now, recovery, saved, slot, cursors);
@@ -96,15 +107,19 @@ impl Fetcher {
         }
     }
 
-    /// Adds the bytes that the passed time allows, and moves the partitions that clients want most to the front.
-    fn refill_and_prioritize(&mut self, now: Now, recovery: &mut Recovery) {
-        let Self { budget, refilled_at, sort_at, .. } = self;
-        let elapsed = now.mono.since(*refilled_at).min(FETCH_BURST);
-        *refilled_at = now.mono;
+    /// Adds the bytes that the passed time allows.
+    fn refill(&mut self, now: Mono) {
+        let elapsed = now.since(self.refilled_at).min(FETCH_BURST);
+        self.refilled_at = now;
+
         let allowed = |time: Duration| (u128::from(FETCH_BYTES_PER_SECOND) * time.as_micros() / 1_000_000) as i64;
-        *budget = (*budget + allowed(elapsed)).min(allowed(FETCH_BURST));
-        if *sort_at <= now.mono {
-            *sort_at = now.mono.after(SORT_EVERY);
+        self.budget = (self.budget + allowed(elapsed)).min(allowed(FETCH_BURST));
+    }
+
+    /// Moves the partitions that clients want most to the front.
+    fn prioritize(&mut self, now: Mono, recovery: &mut Recovery) {
+        if self.sort_at <= now {
+            self.sort_at = now.after(SORT_EVERY);
             recovery.set_demand(self.shared.demand.sample());
         }
     }
@@ -118,20 +133,24 @@ impl Fetcher {
         to: Slot,
         mut cursors: Vec<(Partition, u64)>,
     ) -> (Request, PendingFetch) {
-        let (store, epoch) = (&self.shared.store, self.shared.topology().epoch());
+        let store = &self.shared.store;
+        let epoch = self.shared.topology().epoch();
+
         // A delta request states once whether its copies were saved at a planned stop, so it cannot mix the two sorts.
-        let is_saved = cursors.first().is_some_and(|(partition, _)| saved.quorum(*partition).is_some());
-        cursors.retain(|(partition, _)| saved.quorum(*partition).is_some() == is_saved);
+        let is_saved = cursors.first().is_some_and(|(partition, _)| saved.is_candidate(*partition));
+        cursors.retain(|(partition, _)| saved.is_candidate(*partition) == is_saved);
         let attempts = cursors.iter().map(|(partition, _)| (*partition, recovery.attempt(*partition))).collect();
+
         let has_unverified = |(partition, _): &(Partition, u64)| !store.unverified(*partition, Token(0), 1).is_empty();
         let source_lacks_deltas = self.no_deltas_until.get(&to).is_some_and(|until| *until > now.mono);
-        // A delta request cannot name unverified values. Those of a saved copy were confirmed when it was loaded.
+        // A delta request cannot name unverified values. Those of a saved copy were verified when it was loaded.
         if source_lacks_deltas || (!is_saved && cursors.iter().any(has_unverified)) {
             let range = |(partition, cursor)| FetchRange { partition, digest: store.digest(partition), cursor };
             let ranges: Vec<FetchRange> = cursors.into_iter().map(range).collect();
             let (request, known) = self.refetch_or_plain(now, to, FetchRequest { epoch, ranges: ranges.clone() });
             return (request, PendingFetch { attempts, ranges, known, ..PendingFetch::default() });
         }
+
         let position =
             |(partition, cursor)| DeltaPosition { partition, cursor, differing: recovery.differing(partition, to) };
         let (queries, listed) = delta::build_queries(store, now.cluster, cursors.into_iter().map(position));
@@ -147,26 +166,38 @@ impl Fetcher {
         if !store.has_disks() || self.no_refetches_until.get(&to).is_some_and(|until| *until > now.mono) {
             return (Request::Fetch(fetch), Vec::new());
         }
-        let (mut known, mut until, mut ranges_listed) = (Vec::new(), None, 0);
-        while let (Some(range), None) = (fetch.ranges.get(ranges_listed), until) {
-            let (first, capacity) = (Token(range.cursor), KNOWN_ENTRIES_MAX - known.len());
+
+        let mut known = Vec::new();
+        let mut until = None;
+        let mut ranges_listed = 0;
+        while until.is_none()
+            && let Some(range) = fetch.ranges.get(ranges_listed)
+        {
+            let first = Token(range.cursor);
+            let capacity = KNOWN_ENTRIES_MAX - known.len();
+            // One more than fits shows where the list ends.
             let mut held = store.versions(now.cluster, range.partition, u64::MAX, first, capacity + 1).entries;
             held.extend(store.unverified(range.partition, first, capacity + 1));
             held.sort_unstable();
+
             until = held.get(capacity).map(|(token, _)| token.0);
             // No space is left for any version of this partition, so leave it for the next request.
             if until == Some(range.cursor) && ranges_listed > 0 {
                 break;
             }
+
             known.extend(held.iter().take(capacity).map(|(token, version)| (token.0, *version)));
             ranges_listed += 1;
         }
+
         if known.is_empty() {
             return (Request::Fetch(fetch), known);
         }
+
         fetch.ranges.truncate(ranges_listed);
         known.sort_unstable();
         known.dedup();
+        debug_assert!(known.len() <= KNOWN_ENTRIES_MAX, "the list fits into a request");
         (Request::Refetch(Box::new(RefetchRequest { fetch, known: known.clone(), until })), known)
     }
 }

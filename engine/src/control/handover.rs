@@ -1,7 +1,7 @@
 //! Hands the values that a stopping node keeps to the replicas that become their keepers (`--cold-replicas`).
 //!
 //! The most read items go first. A receiver evicts its least useful items for them, so the cluster loses what a smaller
-//! cache would not hold, and not one node's share of the cold items. A lost message costs only hits, and is not repeated.
+//! cache would not hold, and not one node's share of the cold items. A lost message costs only hits, and is not resent.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ use memring_protocol::version::Slot;
 use super::calls::{CallKind, ControlCalls};
 use crate::effect::Effect;
 use crate::now::Now;
-use crate::state::{Layout, Shared, Topology};
+use crate::state::{Shared, Topology};
 use crate::store::{Handover, HandoverItem};
 
 /// The most messages without a reply. Two keep a link busy, and little waits in memory.
@@ -26,6 +26,7 @@ const SEGMENTS_PER_STEP: usize = 256;
 #[derive(Debug, Default)]
 pub(super) struct ValueHandover {
     cursor: Handover,
+    /// Whether the cursor has passed the whole store.
     is_read: bool,
     /// Members that need no values: they have no witness records, or run an earlier release.
     refusing: BTreeSet<Slot>,
@@ -37,16 +38,19 @@ impl ValueHandover {
         &mut self,
         now: Now,
         shared: &Shared,
-        (topology, layout): (&Topology, &Layout),
+        topology: &Topology,
         staying: &BTreeSet<Slot>,
         calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
     ) -> bool {
+        let Some(layout) = topology.layout() else { return true };
         if !shared.has_spares() || staying.is_subset(&self.refusing) {
             return true;
         }
+
         let open = |calls: &ControlCalls| calls.count(|kind| matches!(kind, CallKind::Handover(_)));
         if !self.is_read && open(calls) < CALLS_MAX {
+            // If this node is a keeper of the item, the first remaining replica after the keepers takes its place.
             let successor = |exported: &HandoverItem<'_>| {
                 let remains = |slot: &&Slot| staying.contains(slot) || Some(**slot) == topology.me();
                 let replicas = layout.replicas(exported.partition).iter().filter(remains);
@@ -54,6 +58,7 @@ impl ValueHandover {
                 let is_keeper = replicas.clone().take(count).any(|slot| Some(*slot) == topology.me());
                 replicas.copied().nth(count).filter(|_| is_keeper)
             };
+
             for (slot, values) in self.read(now, shared, successor) {
                 let Some(peer) = topology.peer(slot).filter(|_| !self.refusing.contains(&slot)) else { continue };
                 for values in values.chunks(HANDED_VALUES_MAX) {
@@ -61,6 +66,7 @@ impl ValueHandover {
                 }
             }
         }
+
         self.is_read && open(calls) == 0
     }
 
@@ -75,7 +81,8 @@ impl ValueHandover {
         shared: &Shared,
         successor: impl Fn(&HandoverItem<'_>) -> Option<Slot>,
     ) -> LiteMap<Slot, Vec<HandedValue>> {
-        let (mut found, mut bytes) = (Vec::new(), 0);
+        let mut found = Vec::new();
+        let mut bytes = 0;
         for _ in 0..SEGMENTS_PER_STEP {
             let collect = |exported: &HandoverItem<'_>| {
                 let Some(slot) = successor(exported) else { return };
@@ -87,6 +94,7 @@ impl ValueHandover {
                 break;
             }
         }
+
         // Keys are hashed here, outside the shard's lock.
         let mut by_receiver = LiteMap::<Slot, Vec<HandedValue>>::new();
         for (slot, key, version, value) in found {

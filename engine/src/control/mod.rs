@@ -1,15 +1,15 @@
 //! The control thread's state machine: membership, the ring, liveness, recovery and repair.
 //!
-//! It turns gossip (who is alive) and ring configs (the agreed list of members) into the topology that all threads use,
-//! pings its peers, fetches the partitions that this node lacks (*recovery*), and compares the others with their
-//! replicas (*repair*). It also moves *hints*, the notes of writes that a replica has missed, to and from disk.
+//! It turns gossip and ring configs into the topology that all threads use, pings its peers, fetches the partitions
+//! that this node lacks (recovery), and compares the others with their replicas (repair). It also moves hints to and
+//! from disk.
 //!
 //! [`Control`] passes each input to the part that it concerns. It never handles a client's request.
 //!
 //! ```text
-//! gossip, --join ── Membership ──┐                ┌── LocalCopies   recovery, saved copies
+//! gossip, --join ── Membership ─────┐                ┌── LocalCopies   recovery, saved copies
 //! ring messages ─── RingConsensus ──┼── topology ────┼── AntiEntropy   repair
-//! pings ─┬───────── PeerMonitor ─┘                └── Departure     stop and drain
+//! pings ─┬───────── PeerMonitor ────┘                └── Departure     stop and drain
 //!        └── TimeSync, PrefixSync, Keepers, LeaderTransfer
 //! ```
 
@@ -22,8 +22,11 @@ mod departure;
 mod estimate;
 mod fetcher;
 mod handover;
+mod hint_disk;
 mod keepers;
 mod leader_transfer;
+mod merge;
+mod messages;
 mod operator;
 mod peers;
 mod popularity;
@@ -33,19 +36,14 @@ mod ring;
 mod ring_log;
 mod saved_copies;
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use memring_protocol::gossip::NodeId;
-use memring_protocol::message::{
-    AntiEntropyReply, ControlReply, ControlRequest, LastStop, Message, RecoveryRequest, Refusal, Reply, Request,
-    RequestId,
-};
+use memring_protocol::message::{RecoveryRequest, Request};
 use memring_protocol::ring::Share;
-use memring_protocol::version::Slot;
 
 use self::availability::AvailabilityTracker;
 use self::calls::{CallKind, ControlCalls};
@@ -54,23 +52,19 @@ use self::copies::LocalCopies;
 use self::departure::Departure;
 use self::estimate::Estimator;
 use self::keepers::Keepers;
-use self::leader_transfer::{LeaderTransfer, is_offer};
+use self::leader_transfer::LeaderTransfer;
+use self::merge::RingChanges;
 pub use self::operator::{RemovalError, RemovalPlan};
 use self::peers::PeerMonitor;
 use self::prefixes::PrefixSync;
 use self::repair::AntiEntropy;
-use self::ring::RingChanges;
-use crate::cluster::hints::{DiskContext, HintDiskResult};
 use crate::cluster::membership::{JoinKind, JoinList, Membership, MembershipConfig};
 use crate::cluster::ring::{ConsensusConfig, RingConsensus};
-use crate::effect::{Effect, LinkId};
+use crate::effect::Effect;
 use crate::now::{LocalClock, Mono, Now};
-use crate::replica;
-use crate::replica::plausible::{is_plausible_reply, is_plausible_request};
-use crate::report::stats;
 use crate::state::saved::SavedCopies;
 use crate::state::{Settings, Shared};
-use crate::store::{DiskRead, KnownEntries, LoadOutcome};
+use crate::store::{DiskRead, LoadOutcome};
 use crate::trace::{self, Tracer};
 
 /// The interval of the periodic work while there is something to do.
@@ -107,6 +101,7 @@ pub struct Control {
     last_tick: Option<Mono>,
     /// Whether the last tick found no work, so that the next is due after [`RESTING_TICK`].
     is_resting: bool,
+    /// Whether [`Control::finish_input`] must pass a change of gossip's members or of the ring on.
     members_changed: bool,
     /// Whether all input is ignored, because the node's copies are being saved: see [`Control::seal`].
     is_sealed: bool,
@@ -119,6 +114,7 @@ impl Control {
     pub fn new(shared: Arc<Shared>) -> Self {
         let settings = shared.settings();
         let saved = shared.lifecycle.saved.lock().take();
+
         let id = NodeId {
             name: settings.name.clone(),
             generation: settings.generation,
@@ -126,6 +122,7 @@ impl Control {
             client_port: settings.advertised_client_port,
             admin_port: settings.advertised_admin_port,
         };
+
         let consensus = new_consensus(settings, saved.is_some());
         let mut membership = Membership::new(id, &settings.cluster, MembershipConfig::default(), settings.seed);
         membership.set_rejoin_empty(settings.rejoin_empty);
@@ -133,12 +130,14 @@ impl Control {
         if settings.joining {
             membership.set_join_list(Mono(0), &JoinList::default(), &mut Vec::new());
         }
+
+        let is_standalone = !settings.joining && saved.is_none();
         Self {
             membership,
             consensus,
             rings: RingChanges::default(),
             calls: ControlCalls::default(),
-            time: TimeSync::new(!settings.joining && saved.is_none()),
+            time: TimeSync::new(is_standalone),
             peers: PeerMonitor::new(Arc::clone(&shared)),
             copies: LocalCopies::new(Arc::clone(&shared), saved),
             repair: AntiEntropy::new(Arc::clone(&shared)),
@@ -190,173 +189,9 @@ impl Control {
         self.finish_input(now, effects);
     }
 
-    /// Handles a request on a control link that the peer has opened.
-    pub fn on_peer_request(
-        &mut self,
-        now: Now,
-        link: LinkId,
-        id: RequestId,
-        request: Request,
-        effects: &mut Vec<Effect>,
-    ) {
-        if self.is_sealed {
-            return;
-        }
-        if trace::is_on() {
-            self.tracer().request(link, id, &request);
-        }
-        let reply = match request {
-            // The request has a time that is far in the future. `Busy` is the general "not now" refusal.
-            request if !is_plausible_request(now.cluster, &request) => {
-                Reply::Control(ControlReply::Refused(Refusal::Busy))
-            }
-            Request::Control(ControlRequest::Ping(status)) => {
-                self.peers.on_ping(&status, &self.time);
-                Reply::Control(ControlReply::Pong(self.peers.status(now, &self.time)))
-            }
-            Request::Control(ControlRequest::Ring { from, message }) => {
-                self.with_consensus(now, effects, |consensus, out| consensus.on_message(now.mono, &from, message, out));
-                Reply::Control(ControlReply::Done)
-            }
-            Request::Control(ControlRequest::Stats) => {
-                Reply::Control(ControlReply::Stats(stats::counts(&self.shared, now.cluster)))
-            }
-            Request::Control(ControlRequest::Prepare { proposals, .. }) if is_offer(&proposals) => {
-                self.leader_transfer.on_offer(now, &proposals);
-                Reply::Control(ControlReply::Done)
-            }
-            Request::Estimate(message) => self.estimator.on_message(now, *message),
-            Request::Fetch(fetch) => {
-                self.copies.send_page(now, (link, id), &fetch, KnownEntries::default(), effects);
-                return self.finish_input(now, effects);
-            }
-            Request::Refetch(refetch) => {
-                let known = KnownEntries { versions: &refetch.known, until: refetch.until, omits: None };
-                self.copies.send_page(now, (link, id), &refetch.fetch, known, effects);
-                return self.finish_input(now, effects);
-            }
-            Request::Recovery(request) => match *request {
-                RecoveryRequest::Delta(request) => return self.copies.send_delta(now, (link, id), &request, effects),
-                RecoveryRequest::LastStop => {
-                    Reply::Control(ControlReply::LastStop(Box::new(self.copies.last_stop().clone())))
-                }
-            },
-            request => {
-                let topology = self.shared.topology();
-                replica::answer(&self.shared, &topology, now.cluster, request)
-                    .unwrap_or(Reply::Control(ControlReply::Refused(Refusal::Busy)))
-            }
-        };
-        effects.push(Effect::Answer(link, Message::Reply(id, reply)));
-        self.finish_input(now, effects);
-    }
-
     /// Handles the result of reading a value from disk.
     pub fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &LoadOutcome, effects: &mut Vec<Effect>) {
         self.copies.on_disk_read(now, read, loaded, effects);
-    }
-
-    /// Handles a reply on the control link to `from`.
-    pub fn on_peer_reply(
-        &mut self,
-        now: Now,
-        from: SocketAddr,
-        id: RequestId,
-        reply: Reply,
-        effects: &mut Vec<Effect>,
-    ) {
-        if self.is_sealed {
-            return;
-        }
-        if trace::is_on() {
-            self.tracer().reply(from, id, &reply);
-        }
-        // A reply with a time far in the future becomes `None`, like a lost one.
-        let Some(call) = self.calls.close(from, id) else { return };
-        let reply = Some(reply).filter(|reply| is_plausible_reply(self.time.reference_time(now, reply), reply));
-        match (call, reply) {
-            (CallKind::Ping { sent, status_version }, Some(Reply::Control(ControlReply::Pong(status)))) => {
-                self.peers.note_exchange(from, status_version);
-                self.time.record_clock(now, sent, &status);
-                self.peers.record_status(&status, &self.time);
-                self.peers.on_pong(now, from, sent);
-                self.prefix_sync.on_pong(now, &self.shared, (from, sent), &status, &mut self.calls, effects);
-            }
-            (CallKind::Prefixes { sent }, Some(Reply::Prefixes(reply))) => {
-                self.prefix_sync.on_reply(&self.shared, from, sent, &reply);
-            }
-            (CallKind::Fetch(slot, fetch), Some(Reply::Fetch(page))) => {
-                self.copies.on_page(now, slot, page, &fetch);
-                self.copies.send_fetches(now, &mut self.calls, effects);
-            }
-            (CallKind::Fetch(slot, fetch), _) => self.copies.on_fetch_refused(now, slot, &fetch),
-            (CallKind::LastStop(name), Some(Reply::Control(ControlReply::LastStop(stop)))) => {
-                self.copies.on_last_stop(name, *stop);
-            }
-            (CallKind::LastStop(name), _) => self.copies.on_last_stop(name, LastStop::Unknown),
-            (CallKind::Copies(slot), Some(Reply::AntiEntropy(reply))) => {
-                self.on_departure_reply(now, slot, Some(reply), effects);
-            }
-            (CallKind::Copies(slot), _) => self.on_departure_reply(now, slot, None, effects),
-            (CallKind::AntiEntropy(slot), Some(Reply::AntiEntropy(reply))) => {
-                self.repair.on_reply(now, slot, Some(reply), &mut self.calls, effects);
-            }
-            (CallKind::AntiEntropy(slot), Some(_)) => self.repair.on_reply(now, slot, None, &mut self.calls, effects),
-            (CallKind::AntiEntropy(slot), None) => self.repair.on_lost(now, slot),
-            (CallKind::Wanted(keys), Some(Reply::Read(results))) => {
-                keepers::on_values(now, &self.shared, &keys, &results)
-            }
-            (CallKind::Handover(slot), reply) => {
-                self.departure.on_values_reply(slot, reply == Some(Reply::Control(ControlReply::Done)));
-                self.advance_departure(now, effects);
-            }
-            (CallKind::LeaderTransfer(proposals), reply) => {
-                self.leader_transfer.on_reply(now, &proposals, reply, &mut self.calls, effects);
-            }
-            (CallKind::Estimate(slot), Some(Reply::Control(ControlReply::Refused(_)))) => {
-                self.estimator.on_refused(slot)
-            }
-            (CallKind::Estimate(_), _) => {}
-            (CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::Wanted(_) | CallKind::Notification, _) => {}
-        }
-        self.finish_input(now, effects);
-    }
-
-    fn on_departure_reply(&mut self, now: Now, from: Slot, reply: Option<AntiEntropyReply>, effects: &mut Vec<Effect>) {
-        if self.departure.on_reply(now, &self.shared, from, reply) {
-            self.advance_departure(now, effects);
-        }
-    }
-
-    /// Extends the timeout of a request, because a part of a large reply has arrived from `from`.
-    pub fn on_peer_progress(&mut self, now: Now, from: SocketAddr, id: RequestId, _effects: &mut Vec<Effect>) {
-        if let Some(CallKind::Fetch(slot, _)) = self.calls.extend(now.mono, from, id) {
-            self.copies.on_fetch_progress(now, *slot);
-        }
-    }
-
-    /// Handles a control link to `peer` that was refused, reset or closed.
-    pub fn on_peer_lost(&mut self, now: Now, peer: SocketAddr, effects: &mut Vec<Effect>) {
-        for call in self.calls.close_all_to(peer) {
-            match call {
-                CallKind::Fetch(slot, _) => self.copies.on_fetch_lost(now, slot),
-                CallKind::AntiEntropy(slot) => self.repair.on_lost(now, slot),
-                CallKind::Copies(slot) => self.on_departure_reply(now, slot, None, effects),
-                CallKind::Ping { .. }
-                | CallKind::Prefixes { .. }
-                | CallKind::LastStop(_)
-                | CallKind::Wanted(_)
-                | CallKind::Handover(_)
-                | CallKind::LeaderTransfer(_)
-                | CallKind::Estimate(_)
-                | CallKind::Notification => {}
-            }
-        }
-        if self.peers.is_responsive(peer) {
-            self.with_membership(effects, |membership, out| membership.on_link_lost(now.mono, peer, out));
-        }
-        self.peers.on_link_lost(now, peer);
-        self.finish_input(now, effects);
     }
 
     /// Accounts for what this machine's own clocks show. Call it about once a second.
@@ -369,12 +204,14 @@ impl Control {
         if self.is_sealed {
             return;
         }
+
         if self.last_tick.is_none() {
             self.sync_time(now, effects);
             if let Some(config) = self.consensus.config().cloned() {
                 self.adopt_when_synchronized(now, config);
             }
         }
+
         self.with_membership(effects, |membership, out| membership.on_timer(now.mono, out));
         self.with_consensus(now, effects, |consensus, out| consensus.on_timer(now.mono, out));
         self.tick(now, effects);
@@ -383,9 +220,14 @@ impl Control {
 
     /// When [`Control::on_timer`] wants the next call.
     pub fn next_deadline(&self) -> Option<Mono> {
-        let tick = self.last_tick.map_or(Mono(0), |last| last.after(if self.is_resting { RESTING_TICK } else { TICK }));
-        let others = [self.membership.next_deadline(), self.consensus.next_deadline()];
-        others.into_iter().flatten().chain([tick]).min().filter(|_| !self.is_sealed)
+        if self.is_sealed {
+            return None;
+        }
+
+        let interval = if self.is_resting { RESTING_TICK } else { TICK };
+        let tick = self.last_tick.map_or(Mono(0), |last| last.after(interval));
+        let deadlines = [self.membership.next_deadline(), self.consensus.next_deadline(), Some(tick)];
+        deadlines.into_iter().flatten().min()
     }
 
     fn tick(&mut self, now: Now, effects: &mut Vec<Effect>) {
@@ -394,39 +236,53 @@ impl Control {
             return;
         }
         self.last_tick = Some(now.mono);
+
         self.sync_time(now, effects);
         self.watch_rings(now);
         self.publish_wait_reason(now);
+
         self.peers.check_pause(now);
         let clock_sources = match self.shared.topology().layout() {
             Some(_) => Vec::new(),
             None => self.time.update_sources(now, &self.membership, &mut self.consensus),
         };
         let is_pinging = self.peers.ping(now, &self.time, clock_sources, &mut self.calls, effects);
-        self.peers.evaluate_health(now, since >= PAUSE_MIN);
+        if since >= PAUSE_MIN {
+            self.peers.on_late_tick(now);
+        }
+        self.peers.evaluate_health(now);
         self.peers.publish_flush_sync();
+
         self.leader_transfer.on_tick(now, &mut self.calls, effects);
         // Recovery must know of which keys it needs the values.
         self.keepers.on_tick(now, &self.shared, &self.membership, &mut self.calls, effects);
         self.recover(now, effects);
         self.repair.on_tick(now, &mut self.calls, effects);
+
         let has_reported_reads = popularity::report(now, &self.shared, &mut self.calls, effects);
         let is_sampling = self.estimator.on_tick(now, &mut self.calls, effects);
         self.poll_hint_disk(now, effects);
         if self.departure.is_check_due(now) {
             self.advance_departure(now, effects);
         }
+
         self.availability.on_tick(now.mono, &self.shared, &self.membership);
         self.calls.expire(now.mono);
-        // Remove expired items, but only on cluster time: a wrong local clock would expire items restored from disk.
-        if self.time.is_synchronized() && self.shared.crawler.is_enabled() {
-            let ticks = if since >= RESTING_TICK { 2 } else { 1 };
-            self.shared.store.maintain(now.cluster, ticks * SWEEP_BYTES);
-        }
+
+        self.sweep_expired(now, since);
         let is_reclaiming = self.prefix_sync.on_tick(now, &self.shared);
+
         let repairs = self.shared.repair.pending.load(Ordering::Relaxed);
         let has_work = self.copies.is_recovering() || repairs > 0 || self.departure.is_active();
         self.is_resting = !(has_work || is_pinging || has_reported_reads || is_sampling || is_reclaiming);
+    }
+
+    /// Removes expired items, but only on cluster time: a wrong local clock would expire items restored from disk.
+    fn sweep_expired(&self, now: Now, since_last_tick: Duration) {
+        if self.time.is_synchronized() && self.shared.crawler.is_enabled() {
+            let ticks = if since_last_tick >= RESTING_TICK { 2 } else { 1 };
+            self.shared.store.maintain(now.cluster, ticks * SWEEP_BYTES);
+        }
     }
 
     fn sync_time(&mut self, now: Now, effects: &mut Vec<Effect>) {
@@ -434,67 +290,25 @@ impl Control {
         self.adopt_held(now);
     }
 
-    /// Advances the recovery of this node's copies, and notifies the consensus when all are complete.
+    /// Advances the recovery of this node's copies, and reports to [`RingConsensus`] when all are complete.
     fn recover(&mut self, now: Now, effects: &mut Vec<Effect>) {
         if let Some(majority_seen_at) = self.peers.poll_long_isolation(now) {
             tracing::warn!("this node was cut off from the ring for too long: comparing all copies");
             self.copies.recover_after_isolation(now, majority_seen_at);
         }
+
         for name in self.copies.poll_last_stops(now) {
             if let Some(peer) = self.address_of(&name) {
                 let request = Request::Recovery(Box::new(RecoveryRequest::LastStop));
                 self.calls.send(now, peer, CallKind::LastStop(name), request, effects);
             }
         }
+
         self.copies.send_fetches(now, &mut self.calls, effects);
         if let Some(epoch) = self.copies.poll_synced(now, &mut self.peers, &mut self.repair) {
             self.with_consensus(now, effects, |consensus, out| consensus.on_synced(now.mono, epoch, out));
         }
         self.copies.drop_unverified();
-    }
-
-    /// Handles the result of an [`Effect::HintDisk`].
-    pub fn on_hint_disk(&mut self, now: Now, result: HintDiskResult, effects: &mut Vec<Effect>) {
-        let damage = self.shared.repair.hints.lock().on_disk(result);
-        if let Some((segment, error)) = damage {
-            tracing::warn!("hint file {}: {error}; repair finds the writes that it held", segment.file_name());
-        }
-        self.poll_hint_disk(now, effects);
-    }
-
-    /// Moves all hints to the disk, if there is one. Call it when this node stops and its workers have ended.
-    /// [`Shared::has_unsaved_hints`](crate::state::Shared::has_unsaved_hints) says when it is done.
-    pub fn save_hints(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.saves_hints = true;
-        self.poll_hint_disk(now, effects);
-    }
-
-    /// Starts the disk operations of the hint log. Only this thread does, and nobody waits for them: the worker that
-    /// replays hints finds those that were read among the hints in memory.
-    fn poll_hint_disk(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if self.shared.settings().hint_disk_bytes == 0 {
-            return;
-        }
-        let topology = Arc::clone(&self.shared.topology());
-        let config = topology.layout().map(|layout| &*layout.config);
-        let readable: BTreeSet<Slot> = match config {
-            // A node with incomplete copies cannot replay yet, and one that stops no longer can.
-            Some(config) if self.shared.is_synced() && !self.saves_hints => {
-                let slots = config.members.iter().map(|member| member.slot);
-                slots.filter(|slot| Some(*slot) != topology.me() && self.shared.is_usable(&topology, *slot)).collect()
-            }
-            _ => BTreeSet::new(),
-        };
-        let age_max = self.shared.settings().remove_after;
-        let ctx = DiskContext { config, me: topology.me(), now: now.cluster, age_max, readable: &readable };
-        let mut hints = self.shared.repair.hints.lock();
-        if self.saves_hints {
-            hints.save();
-        }
-        let (calls, lost) = (hints.poll_disk(&ctx), hints.take_lost());
-        drop(hints);
-        self.shared.repair.hint_gaps.lock().extend(lost);
-        effects.extend(calls.into_iter().map(Effect::HintDisk));
     }
 
     /// Notifies the others that this process is exiting and will be back soon.
@@ -530,7 +344,7 @@ impl Control {
 fn new_consensus(settings: &Settings, has_saved_copies: bool) -> RingConsensus {
     // A node without `--join` would found a ring alone at once, and lose its saved copies. So it listens first.
     let awaits_others = has_saved_copies && !settings.joining;
-    let consensus = ConsensusConfig {
+    let config = ConsensusConfig {
         name: settings.name.clone(),
         generation: settings.generation,
         cluster: settings.cluster.clone(),
@@ -543,7 +357,8 @@ fn new_consensus(settings: &Settings, has_saved_copies: bool) -> RingConsensus {
         rejoin_empty: settings.rejoin_empty,
         remove_after: settings.remove_after,
     };
-    let mut consensus = RingConsensus::new(consensus, Mono(0), settings.seed ^ 0x5eed);
+
+    let mut consensus = RingConsensus::new(config, Mono(0), settings.seed ^ 0x5eed);
     // The node founds no ring until it knows the cluster time.
     consensus.hold_founding(true);
     consensus.want_replicas(settings.is_replicas_given.then_some(settings.replicas));

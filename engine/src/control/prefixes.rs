@@ -1,8 +1,8 @@
 //! Spreads prefix flushes among the members, retires old ones, and reclaims the memory of flushed items.
 //!
-//! A *prefix flush* invalidates all older items whose keys begin with a prefix. It is a row in a table that each node
-//! keeps. A pong carries the digest of its sender's table. If that differs from this node's, the two exchange and merge
-//! their tables. Equal digests or a finished exchange mean that the two are *in sync*, which has two uses:
+//! Each prefix flush is a row in a node's [`PrefixTable`]. A pong carries the digest of its sender's table. If that
+//! differs from this node's, the two exchange and merge their tables. Equal digests or a finished exchange mean that
+//! the two are *in sync*, which has two uses:
 //!
 //! - A leader orders writes only while it was recently in sync with a majority of the replicas (`Shared::flush_sync`).
 //!   One of those knows each acknowledged flush, so the leader never applies a write to a flushed value.
@@ -25,6 +25,14 @@ use crate::state::{Shared, Topology};
 /// Entries that one tick searches for flushed prefixes: a few milliseconds of this thread.
 const SEARCHED_ENTRIES_PER_TICK: usize = 16_384;
 
+/// A peer's answer to a ping.
+pub(super) struct Pong<'a> {
+    pub(super) peer: SocketAddr,
+    /// When the ping was sent.
+    pub(super) sent: Mono,
+    pub(super) status: &'a NodeStatus,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct PrefixSync {
     /// By member: when this node sent the last ping or table exchange that left the two in sync.
@@ -42,39 +50,49 @@ impl PrefixSync {
             // Merging this empty table removes the rows up to the stamp. Exchanges carry the removal to the others.
             shared.merge_prefixes(&PrefixTable::ended_at(ended));
         }
+
         shared.store.reclaim_prefixes(now.cluster, SEARCHED_ENTRIES_PER_TICK)
     }
 
     fn record_in_sync(&mut self, shared: &Shared, peer: SocketAddr, sent: Mono) {
         let topology = shared.topology();
-        let Some((layout, slot)) = topology.layout().zip(topology.slot_at(peer)) else { return };
+        let Some(layout) = topology.layout() else { return };
+        let Some(slot) = topology.slot_at(peer) else { return };
         let Some(member) = layout.config.member(slot) else { return };
+
         shared.flush_sync.note(slot, sent);
-        if self.in_sync_at.insert(member.name.clone(), sent).is_none() {
+        let is_new = self.in_sync_at.insert(member.name.clone(), sent).is_none();
+        if is_new {
             self.in_sync_at.retain(|name, _| layout.config.member_named(name).is_some());
         }
     }
 
     /// The oldest time in `in_sync_at` among the other members; `None` if one of them has never been in sync.
     fn oldest_sync(&self, now: Mono, topology: &Topology) -> Option<Mono> {
-        let (layout, me) = (topology.layout()?, topology.me()?);
-        let mut others = layout.config.members.iter().filter(|member| member.slot != me);
-        others.try_fold(now, |oldest, member| Some(oldest.min(*self.in_sync_at.get(&member.name)?)))
+        let layout = topology.layout()?;
+        let me = topology.me()?;
+
+        let mut oldest = now;
+        for member in layout.config.members.iter().filter(|member| member.slot != me) {
+            oldest = oldest.min(*self.in_sync_at.get(&member.name)?);
+        }
+        Some(oldest)
     }
 
-    /// Handles the digest in the answer to a ping that was sent at `sent`.
+    /// Compares the digest in a pong with this node's, and starts an exchange of the tables if they differ.
     pub(super) fn on_pong(
         &mut self,
         now: Now,
         shared: &Shared,
-        (peer, sent): (SocketAddr, Mono),
-        status: &NodeStatus,
+        pong: Pong<'_>,
         calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
     ) {
+        let Pong { peer, sent, status } = pong;
         let topology = shared.topology();
         let Some(layout) = topology.layout() else { return };
         shared.cluster.prefix_support.note(&layout.config, &status.name, status.prefix_digest.is_some());
+
         let own = shared.store.prefixes();
         match status.prefix_digest {
             Some(digest) if digest == own.digest() => self.record_in_sync(shared, peer, sent),
@@ -83,7 +101,11 @@ impl PrefixSync {
                 calls.send(now, peer, CallKind::Prefixes { sent: now.mono }, request, effects);
             }
             // A node of an earlier release has no prefix flushes to send.
-            None => topology.slot_at(peer).into_iter().for_each(|slot| shared.flush_sync.note(slot, sent)),
+            None => {
+                if let Some(slot) = topology.slot_at(peer) {
+                    shared.flush_sync.note(slot, sent);
+                }
+            }
         }
     }
 

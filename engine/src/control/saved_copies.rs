@@ -1,6 +1,6 @@
 //! Tracks the copies that a member saved at a planned stop, from its next start until each counts or is dropped.
 //!
-//! A *saved copy* has missed the writes since the stop, so no client sees its items until it is *synced* (complete):
+//! A *saved copy* has missed the writes since the stop, so no client sees its items until it is synced:
 //!
 //! 1. The first ring config gives the *verdict*: saved copies of partitions that this node still holds are
 //!    *candidates*. If the whole cluster had stopped, the new ring's members (its *founders*) first report how they
@@ -8,11 +8,11 @@
 //! 2. Recovery compares a candidate with the other replicas, saved or running. It counts once it has its
 //!    [`SavedCopyQuorum`]: copies that together hold every acknowledged write. Otherwise it is emptied and refetched.
 //!
-//! A copy's *provenance* says since when it was complete, and until when the others cannot have given it up as lost. If
-//! another copy was rebuilt after that, it may lack the tombstones of items that the saved copy would bring back.
+//! A copy's [`Provenance`] says until when the others cannot have given it up as lost. If another copy was rebuilt
+//! after that, it may lack the tombstones of items that the saved copy would bring back.
 //!
 //! A node that was long without a majority must recover its own copies too. These *isolated* copies are as good as if
-//! it had saved them when it lost the majority, so they have a provenance and can confirm a saved copy.
+//! it had saved them when it lost the majority, so they have a provenance and count in the quorum of a saved copy.
 //!
 //! While a replica has a candidate, it answers ordinary fetches with "busy" (retry) instead of "recovering". So no
 //! other replica starts the partition empty, and no item returns after a client has seen a miss.
@@ -41,6 +41,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// A new ring starts at wall-clock time. If that is further behind the old ring's, saved items would expire too late.
 const WALL_BEHIND_MAX_MS: i64 = 1000;
 
+/// The open question to the founders of a new ring: how did each of them last stop?
 struct LastStopQuery {
     founders: Vec<NodeName>,
     stops: LiteMap<NodeName, LastStop>,
@@ -65,7 +66,7 @@ pub(super) struct SavedCopyTracker {
     candidates: BTreeMap<Partition, SavedCopyQuorum>,
     /// The copies that were synced before a long isolation, until each is synced again or emptied.
     isolated: BTreeMap<Partition, Provenance>,
-    /// Whether a member is known to have acknowledged writes that only one replica held.
+    /// Whether a member is known to have acknowledged *single copies*: writes that only one replica held.
     single_copies: bool,
     /// By partition: since when the copy has been complete without a break.
     complete_since: Vec<UnixMillis>,
@@ -81,6 +82,7 @@ impl SavedCopyTracker {
             None if was_alone => LastStop::Alone,
             None => LastStop::Unknown,
         };
+
         Self {
             last_stop,
             query: None,
@@ -103,20 +105,21 @@ impl SavedCopyTracker {
         let config = &*layout.config;
         if let Some((ring, epoch)) = self.first_config {
             // A later config. The candidates' quorums allow for one change of the ring (one epoch), and no more.
-            let reason = if ring != config.ring_id {
-                SavedCopyError::OtherRing
-            } else if config.epoch.0 > epoch.0 + 1 {
-                SavedCopyError::Moved
-            } else {
-                return None;
-            };
-            return self.drop_all(reason);
+            if ring != config.ring_id {
+                return self.drop_all(SavedCopyError::OtherRing);
+            }
+            if config.epoch.0 > epoch.0 + 1 {
+                return self.drop_all(SavedCopyError::Moved);
+            }
+            return None;
         }
+
         self.first_config = Some((config.ring_id, config.epoch));
         let saved = self.undecided.as_ref()?;
         if saved.config.ring_id == config.ring_id {
             return self.decide(SavedPlacement::in_same_ring(&saved.config, config), layout, me);
         }
+
         // Another ring inherits saved copies only if it was just founded (epoch 1), with this node as a founder.
         if config.epoch != Epoch(1) || config.member_named(me).is_none() {
             return self.drop_all(SavedCopyError::OtherRing);
@@ -124,6 +127,7 @@ impl SavedCopyTracker {
         if saved.wall_ahead_ms < -WALL_BEHIND_MAX_MS {
             return self.drop_all(SavedCopyError::ClockSetBack);
         }
+
         self.query = Some(LastStopQuery {
             founders: config.members.iter().map(|member| member.name.clone()).collect(),
             stops: LiteMap::from_iter([(me.clone(), self.last_stop.clone())]),
@@ -159,17 +163,23 @@ impl SavedCopyTracker {
         self.decide(SavedPlacement::in_new_ring(saved, &layout.config, &query.stops), layout, me)
     }
 
+    /// Makes candidates of the saved copies that this node still holds, and that can get a quorum.
     fn decide(
         &mut self,
         placement: Result<SavedPlacement, SavedCopyError>,
         layout: &Layout,
         me: &NodeName,
     ) -> Option<SavedCopyVerdict> {
-        let (placement, me) = match (placement, layout.config.member_named(me)) {
-            (Ok(placement), Some(member)) => (placement, member.slot),
-            (Ok(_), None) => return self.drop_all(SavedCopyError::Moved),
-            (Err(reason), _) => return self.drop_all(reason),
+        debug_assert!(!self.has_candidates() && !self.is_querying(), "candidates are chosen once, after any query");
+
+        let placement = match placement {
+            Ok(placement) => placement,
+            Err(reason) => return self.drop_all(reason),
         };
+        let Some(me) = layout.config.member_named(me).map(|member| member.slot) else {
+            return self.drop_all(SavedCopyError::Moved);
+        };
+
         let saved = self.undecided.take()?;
         let held = saved.partitions.iter().copied().filter(|partition| layout.replicas(*partition).contains(&me));
         self.candidates =
@@ -180,7 +190,10 @@ impl SavedCopyTracker {
     fn drop_all(&mut self, reason: SavedCopyError) -> Option<SavedCopyVerdict> {
         self.query = None;
         let mut dropped: BTreeSet<Partition> = std::mem::take(&mut self.candidates).into_keys().collect();
-        dropped.extend(self.undecided.take().into_iter().flat_map(|saved| saved.partitions));
+        if let Some(saved) = self.undecided.take() {
+            dropped.extend(saved.partitions);
+        }
+
         (!dropped.is_empty()).then(|| SavedCopyVerdict::Drop(dropped.into_iter().collect(), reason))
     }
 
@@ -195,7 +208,11 @@ impl SavedCopyTracker {
 
     /// Whether a copy that is not synced may still count without being fetched.
     pub(super) fn may_keep(&self, partition: Partition) -> bool {
-        self.is_querying() || self.candidates.contains_key(&partition)
+        self.is_querying() || self.is_candidate(partition)
+    }
+
+    pub(super) fn is_candidate(&self, partition: Partition) -> bool {
+        self.candidates.contains_key(&partition)
     }
 
     pub(super) fn has_candidates(&self) -> bool {
@@ -208,15 +225,15 @@ impl SavedCopyTracker {
         self.isolated.insert(partition, Provenance { ring, complete_since, counted_until });
     }
 
-    /// Records that the isolated copies can no longer confirm a saved copy.
+    /// Records that the isolated copies no longer count in the quorum of a saved copy.
     pub(super) fn forget_isolated(&mut self) {
         self.isolated.clear();
     }
 
-    /// Records that the copy of a partition was cleared. Returns whether it was a candidate.
-    pub(super) fn forget(&mut self, partition: Partition) -> bool {
+    /// Records that the copy of a partition was cleared.
+    pub(super) fn forget(&mut self, partition: Partition) {
         self.isolated.remove(&partition);
-        self.candidates.remove(&partition).is_some()
+        self.candidates.remove(&partition);
     }
 
     /// Records that a copy that did not count is complete from now on. Returns whether it is a saved one.
@@ -242,9 +259,13 @@ impl SavedCopyTracker {
             let is_rebuilt = requester.is_some_and(|theirs| self.complete_since(partition) > theirs.counted_until);
             return if is_rebuilt { Err(Denial::Rebuilt) } else { Ok(()) };
         }
-        if let (Some(own), Some(requester)) = (self.isolated.get(&partition), requester) {
+
+        if let Some(own) = self.isolated.get(&partition)
+            && let Some(requester) = requester
+        {
             return check_periods_overlap(*own, requester);
         }
+
         if !self.may_keep(partition) {
             return Err(Denial::Refused(Refusal::Recovering));
         }
@@ -263,7 +284,7 @@ impl SavedCopyTracker {
     }
 }
 
-/// A copy that does not count may confirm a saved one only if each was already complete while the other still counted.
+/// An incomplete copy may serve a saved one only if each was already complete while the other still counted.
 fn check_periods_overlap(own: Provenance, requester: Provenance) -> Result<(), Denial> {
     if own.ring != requester.ring || own.complete_since > requester.counted_until {
         Err(Denial::Rebuilt)

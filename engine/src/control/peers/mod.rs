@@ -5,9 +5,9 @@
 //! are. A node whose status has changed pings every peer once, so that no node must poll all others.
 //!
 //! The replies, and what the workers have seen, decide which peers this node avoids and which it queries last. Together
-//! with gossip they also show whether this node is in contact with a majority of the ring. That matters because after
-//! `--refound-after`, a majority gives an absent replica up as lost and continues without it. So only a node with a
-//! majority may give a replica up, and a node that was cut off for that long must recover its copies.
+//! with gossip they also show whether this node is in contact with a majority of the ring: see [`isolation`].
+
+mod isolation;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -18,21 +18,18 @@ use std::time::Duration;
 use litemap::LiteMap;
 use memring_protocol::flush::FlushState;
 use memring_protocol::gossip::NodeId;
-use memring_protocol::level::majority;
 use memring_protocol::message::{ControlRequest, NodeStatus, Request};
-use memring_protocol::ring::MemberState;
+use memring_protocol::ring::{MemberState, RingMember};
 use memring_protocol::version::Slot;
 
 use super::calls::{CallKind, ControlCalls};
 use super::clocks::TimeSync;
 use crate::cluster::health::{PING_EVERY, PeerHealth, Trust};
 use crate::cluster::membership::MemberView;
-use crate::cluster::ping_schedule::{FAST_PING_EVERY, PingCandidate, PingSchedule};
-use crate::cluster::recovery::SourceStatus;
+use crate::cluster::ping_schedule::{PingCandidate, PingSchedule};
 use crate::cluster::slow_peers::{SlowPeerDetector, WINDOW};
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
-use crate::state::flush::FLUSH_SYNC_TTL;
 use crate::state::members::{CALL_TIMEOUT, TopologyPeer};
 use crate::state::{PingReport, Shared, Topology};
 
@@ -44,9 +41,6 @@ const CLOCK_SAMPLE_EVERY: Duration = Duration::from_secs(1);
 
 /// If the workers got fewer replies from a peer in a measuring window, its latency is taken from pings instead.
 const REPLIES_MIN: u64 = 8;
-
-/// A process that resumes after a pause, and gets too few replies within this time, counts as cut off.
-const RESUME_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 struct PeerRecord {
@@ -64,6 +58,29 @@ struct PeerRecord {
     has_status: bool,
 }
 
+impl PeerRecord {
+    /// Returns the mean round-trip time of the pings in this latency window, if any, and begins the next window.
+    fn take_ping_latency(&mut self) -> Option<Duration> {
+        let count = std::mem::take(&mut self.pong_count);
+        let micros = std::mem::take(&mut self.pong_micros);
+        micros.checked_div(count).map(Duration::from_micros)
+    }
+}
+
+/// The part of this node's status that peers must learn soon.
+#[derive(PartialEq)]
+struct AdvertisedStatus {
+    synced_permille: u16,
+    flush: FlushState,
+    prefix_digest: u64,
+}
+
+struct DuePings {
+    peers: Vec<SocketAddr>,
+    /// Whether any peer needs more than the idle rate.
+    is_busy: bool,
+}
+
 pub(super) struct PeerMonitor {
     shared: Arc<Shared>,
     peers: LiteMap<SocketAddr, PeerRecord>,
@@ -74,8 +91,7 @@ pub(super) struct PeerMonitor {
     awake_since: Mono,
     /// When this process resumed after a long pause, until enough members have answered it.
     woke_at: Option<Mono>,
-    /// The part of this node's status that peers must learn soon: synced copies, flushes and prefix flushes.
-    advertised: Option<(u16, FlushState, u64)>,
+    advertised: Option<AdvertisedStatus>,
     /// Rises with each change of `advertised`.
     status_version: u64,
     /// Ring members that are not up, and since when.
@@ -130,15 +146,17 @@ impl PeerMonitor {
         effects: &mut Vec<Effect>,
     ) -> bool {
         let topology = Arc::clone(&self.shared.topology());
-        let (due, is_busy) = match topology.layout() {
+        let DuePings { peers, is_busy } = match topology.layout() {
             Some(_) => self.due_members(now, &topology),
-            None => (self.due_clocks(now, clock_sources), true),
+            None => DuePings { peers: self.due_clocks(now, clock_sources), is_busy: true },
         };
-        if due.is_empty() {
+        if peers.is_empty() {
             return is_busy;
         }
-        let (status, status_version) = (self.status(now, time), self.status_version);
-        for peer in due {
+
+        let status = self.status(now, time);
+        let status_version = self.status_version;
+        for peer in peers {
             self.peers.entry(peer).or_default().health.on_ping(now.mono);
             let request = Request::Control(ControlRequest::Ping(status.clone()));
             calls.send(now, peer, CallKind::Ping { sent: now.mono, status_version }, request, effects);
@@ -146,18 +164,19 @@ impl PeerMonitor {
         is_busy
     }
 
-    /// Returns the members to ping now, and whether any member needs more than the idle rate.
-    fn due_members(&mut self, now: Now, topology: &Topology) -> (Vec<SocketAddr>, bool) {
+    fn due_members(&mut self, now: Now, topology: &Topology) -> DuePings {
         self.update_status_version();
-        let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
+
+        let members = ring_members(topology);
         // Each node begins its list after itself, so that not all nodes ping the same peer at once.
         let own = members.iter().position(|member| Some(member.slot) == topology.me()).map_or(0, |index| index + 1);
         let others = members[own..].iter().chain(&members[..own]).map(|member| member.slot);
         let up = others.filter_map(|slot| Some((slot, topology.peer(slot)?)));
         let up = up.filter(|(_, peer)| !matches!(peer.state, MemberState::Failed | MemberState::Restarting));
+
         // A proof of a majority needs answers younger than a round. Renew each one when it is half as old.
         let fresh_since = Mono(now.mono.0.saturating_sub(self.round_time().as_micros() as u64 / 2));
-        let pinged = up.map(|(slot, peer)| {
+        let candidates = up.map(|(slot, peer)| {
             let peer = peer.address;
             let is_fresh = || !self.is_proving_majority || self.answered_at(peer).is_some_and(|at| at >= fresh_since);
             PingCandidate {
@@ -169,9 +188,10 @@ impl PeerMonitor {
                 is_urgent: !self.is_up_to_date(peer) || !is_fresh(),
             }
         });
-        let pinged: Vec<PingCandidate<SocketAddr>> = pinged.collect();
-        let is_busy = pinged.iter().any(|peer| peer.is_used || peer.is_doubted || peer.is_urgent);
-        (self.schedule.due(now.mono, &pinged), is_busy)
+        let candidates: Vec<PingCandidate<SocketAddr>> = candidates.collect();
+
+        let is_busy = candidates.iter().any(|peer| peer.is_used || peer.is_doubted || peer.is_urgent);
+        DuePings { peers: self.schedule.due(now.mono, &candidates), is_busy }
     }
 
     fn due_clocks(&self, now: Now, clock_sources: Vec<SocketAddr>) -> Vec<SocketAddr> {
@@ -183,9 +203,16 @@ impl PeerMonitor {
     }
 
     fn update_status_version(&mut self) {
-        let synced_permille = self.shared.cluster.synced_permille.load(Ordering::Relaxed);
-        let current = (synced_permille, self.shared.store.flush(), self.shared.store.prefixes().digest());
-        self.status_version += u64::from(self.advertised.replace(current) != Some(current));
+        let current = Some(AdvertisedStatus {
+            synced_permille: self.shared.cluster.synced_permille.load(Ordering::Relaxed),
+            flush: self.shared.store.flush(),
+            prefix_digest: self.shared.store.prefixes().digest(),
+        });
+
+        if current != self.advertised {
+            self.advertised = current;
+            self.status_version += 1;
+        }
     }
 
     /// Records a peer's ping. If gossip has not named the peer yet, its status is not stored, and it is pinged later.
@@ -212,8 +239,10 @@ impl PeerMonitor {
     /// Records the status in a peer's ping or pong, and applies its flushes.
     pub(super) fn record_status(&self, status: &NodeStatus, time: &TimeSync) {
         if let Some(mut report) = self.shared.cluster.ping_reports.get_mut(status.name.as_str()) {
-            (report.epoch, report.synced_permille) = (status.epoch, status.synced_permille);
+            report.epoch = status.epoch;
+            report.synced_permille = status.synced_permille;
         }
+
         // Without the cluster's time this node cannot schedule a flush.
         if time.is_synchronized() {
             self.shared.merge_flush(status.flush);
@@ -222,8 +251,10 @@ impl PeerMonitor {
 
     /// Records that a peer has sent its status, and has received this version of this node's.
     pub(super) fn note_exchange(&mut self, peer: SocketAddr, status_version: u64) {
+        debug_assert!(status_version <= self.status_version, "a peer has only a status that this node has sent");
         let record = self.peers.entry(peer).or_default();
-        (record.acked_version, record.has_status) = (status_version.max(record.acked_version), true);
+        record.acked_version = record.acked_version.max(status_version);
+        record.has_status = true;
     }
 
     pub(super) fn on_link_lost(&mut self, now: Now, peer: SocketAddr) {
@@ -236,13 +267,17 @@ impl PeerMonitor {
         }
     }
 
-    /// Updates every peer's circuit breaker and latency, once a tick. `was_paused` means that this tick came late.
-    pub(super) fn evaluate_health(&mut self, now: Now, was_paused: bool) {
-        if was_paused {
-            self.awake_since = now.mono;
-        }
+    /// Records that this node itself has not run for a while, so that no peer is blamed for that time.
+    pub(super) fn on_late_tick(&mut self, now: Now) {
+        self.awake_since = now.mono;
+    }
+
+    /// Updates every peer's circuit breaker and latency, once a tick.
+    pub(super) fn evaluate_health(&mut self, now: Now) {
         self.apply_lost_links();
-        let (slots, awake_since) = (self.slots(), self.awake_since);
+
+        let slots = self.slots();
+        let awake_since = self.awake_since;
         for peer in self.peers.keys().copied().collect::<Vec<_>>() {
             let slot = slots.get(&peer).copied();
             let unanswered_since = slot.and_then(|slot| self.shared.peers.waiting_since(now.mono, slot));
@@ -255,6 +290,7 @@ impl PeerMonitor {
                 record.health.evaluate(now.mono, unanswered_since, awake_since)
             });
         }
+
         if now.mono >= self.window_ends {
             self.window_ends = now.mono.after(WINDOW);
             self.evaluate_latency(&slots);
@@ -266,14 +302,14 @@ impl PeerMonitor {
         let Self { peers, slow_peers, .. } = self;
         for (peer, record) in peers.iter_mut() {
             let Some(slot) = slots.get(peer) else { continue };
-            let (took, sums) = self.shared.latency_since(*slot, record.replies_before, REPLIES_MIN);
+            let (request_latency, sums) = self.shared.latency_since(*slot, record.replies_before, REPLIES_MIN);
             record.replies_before = sums;
-            let (count, took_us) = (std::mem::take(&mut record.pong_count), std::mem::take(&mut record.pong_micros));
-            let pinged = (count > 0).then(|| Duration::from_micros(took_us / count.max(1)));
-            if let Some(took) = took.or(pinged) {
+            let ping_latency = record.take_ping_latency();
+            if let Some(took) = request_latency.or(ping_latency) {
                 slow_peers.record(*peer, took);
             }
         }
+
         slow_peers.evaluate();
         let slow: Vec<SocketAddr> = slow_peers.slow().collect();
         for peer in peers.keys() {
@@ -283,7 +319,7 @@ impl PeerMonitor {
 
     fn slots(&self) -> LiteMap<SocketAddr, Slot> {
         let topology = self.shared.topology();
-        let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
+        let members = ring_members(&topology);
         let address = |slot| Some((topology.peer(slot)?.address, slot));
         members.iter().filter_map(|member| address(member.slot)).collect()
     }
@@ -291,14 +327,18 @@ impl PeerMonitor {
     /// Changes a peer's record, and publishes its trust level and how often its circuit breaker has opened (`trips`).
     fn update<T>(&mut self, peer: SocketAddr, change: impl FnOnce(&mut PeerRecord) -> T) {
         let record = self.peers.entry(peer).or_default();
-        let before = (record.health.trips(), record.health.trust());
+        let trips_before = record.health.trips();
+        let trust_before = record.health.trust();
+
         change(record);
-        let (trips, trust) = (record.health.trips(), record.health.trust());
+        let trips = record.health.trips();
+        let trust = record.health.trust();
+
         // Publish only changes. A worker lowers the trust itself when it loses a link, and that must not be undone.
-        if (trips, trust) != before {
+        if trips != trips_before || trust != trust_before {
             tracing::debug!(%peer, ?trust, "peer judged by its answers");
             self.shared.peers.set_trust(peer, trust);
-            self.shared.peers.trips.fetch_add(trips - before.0, Ordering::Relaxed);
+            self.shared.peers.trips.fetch_add(trips - trips_before, Ordering::Relaxed);
         }
     }
 
@@ -328,26 +368,18 @@ impl PeerMonitor {
         let topology = self.shared.topology();
         let mut peers = Vec::new();
         for member in members {
-            if let Some(mut report) = self.shared.cluster.ping_reports.get_mut(member.id.name.as_str()) {
-                report.client_port = member.id.client_port;
-                report.admin_port = member.id.admin_port;
-                if std::mem::replace(&mut report.generation, member.id.generation) != member.id.generation {
-                    // Another process has yet to report its copies.
-                    report.synced_permille = 0;
-                }
-            } else {
-                let NodeId { generation, client_port, admin_port, .. } = member.id;
-                let report = PingReport { generation, client_port, admin_port, ..PingReport::default() };
-                self.shared.cluster.ping_reports.insert(member.id.name.to_string(), report);
+            self.update_report(&member.id);
+            if let Some(in_ring) = topology.layout().and_then(|layout| layout.config.member_named(&member.id.name)) {
+                let peer = TopologyPeer { name: member.id.name.clone(), address: member.id.peer, state: member.state };
+                peers.push((in_ring.slot, peer));
             }
-            let in_ring = topology.layout().and_then(|layout| layout.config.member_named(&member.id.name));
-            let peer = TopologyPeer { name: member.id.name.clone(), address: member.id.peer, state: member.state };
-            peers.extend(in_ring.map(|in_ring| (in_ring.slot, peer)));
         }
+
         let refreshed = topology.with_peers(&peers);
         drop(topology);
         self.shared.set_topology(refreshed);
         self.note_absent(now);
+
         let addresses: BTreeSet<_> = members.iter().map(|member| member.id.peer).collect();
         self.peers.retain(|address, _| addresses.contains(address));
         self.slow_peers.retain(|address| addresses.contains(address));
@@ -356,123 +388,36 @@ impl PeerMonitor {
         self.shared.cluster.ping_reports.retain(|name, _| names.contains(name.as_str()));
     }
 
-    fn note_absent(&mut self, now: Now) {
-        let topology = self.shared.topology();
-        let Some(layout) = topology.layout() else { return };
-        for member in &layout.config.members {
-            if topology.is_up(member.slot) {
-                self.absent_since.remove(&member.slot);
-            } else {
-                self.absent_since.entry(member.slot).or_insert(now.mono);
-            }
-        }
-        self.absent_since.retain(|slot, _| layout.config.member(*slot).is_some());
-    }
+    /// Records the process and the ports that gossip names for a member.
+    fn update_report(&self, id: &NodeId) {
+        let NodeId { generation, client_port, admin_port, .. } = *id;
+        let reports = &self.shared.cluster.ping_reports;
+        let Some(mut report) = reports.get_mut(id.name.as_str()) else {
+            let report = PingReport { generation, client_port, admin_port, ..PingReport::default() };
+            reports.insert(id.name.to_string(), report);
+            return;
+        };
 
-    /// Forgets which members are absent, because their slots belong to a ring that this node has left.
-    pub(super) fn forget_absent(&mut self) {
-        self.absent_since.clear();
+        report.client_port = client_port;
+        report.admin_port = admin_port;
+        if report.generation != generation {
+            report.generation = generation;
+            // Another process has yet to report its copies.
+            report.synced_permille = 0;
+        }
     }
 
     /// Publishes whether all members have recently reported their flushes. A leader must know of every acknowledged
     /// flush before it orders a write, and while this holds it need not check each partition's replicas.
     pub(super) fn publish_flush_sync(&self) {
         let topology = self.shared.topology();
-        let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
+        let members = ring_members(&topology);
         let others = members.iter().map(|member| member.slot).filter(|slot| Some(*slot) != topology.me());
         self.shared.flush_sync.update_all(others);
     }
+}
 
-    /// Detects a long pause of this process, at each tick. The others may have continued without it meanwhile, so its
-    /// copies do not count until a majority of the ring has answered it. If too few answer within [`RESUME_TIMEOUT`],
-    /// the pause ends anyway, and the node is treated like any that is cut off.
-    pub(super) fn check_pause(&mut self, now: Now) {
-        if !self.shared.has_run_recently(now.mono) {
-            self.shared.note_pause();
-        }
-        let topology = Arc::clone(&self.shared.topology());
-        let members = topology.layout().map_or(&[][..], |layout| &layout.config.members);
-        if topology.was_paused() {
-            let woke_at = *self.woke_at.get_or_insert(now.mono);
-            let majority_answered = self.is_majority(|peer| self.answered_at(peer).is_some_and(|at| at > woke_at));
-            if !majority_answered && now.mono.since(woke_at) < RESUME_TIMEOUT {
-                return;
-            }
-            self.woke_at = None;
-            self.shared.set_topology(topology.with_paused(false));
-        }
-        self.shared.note_running(now.mono, members.len() > 1);
-    }
-
-    fn has_recent_majority(&self, now: Now) -> bool {
-        let since = Mono(now.mono.0.saturating_sub(self.round_time().as_micros() as u64));
-        self.is_majority(|peer| self.answered_at(peer).is_some_and(|at| at >= since))
-    }
-
-    /// Whether this node and the members that are up and for which `holds` is true are a majority.
-    fn is_majority(&self, holds: impl Fn(SocketAddr) -> bool) -> bool {
-        let topology = self.shared.topology();
-        let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return true };
-        let members = &layout.config.members;
-        let others = members.iter().filter(|member| member.slot != me && topology.is_up(member.slot));
-        let count = others.filter_map(|member| topology.peer(member.slot)).filter(|peer| holds(peer.address)).count();
-        1 + count >= majority(members.len())
-    }
-
-    /// How long it may take to ping all members once: a fixed part, plus one ping interval for each member.
-    fn round_time(&self) -> Duration {
-        let members = self.shared.topology().layout().map_or(0, |layout| layout.config.members.len());
-        (FLUSH_SYNC_TTL + FAST_PING_EVERY * members as u32).min(self.shared.settings().refound_after / 2)
-    }
-
-    pub(super) fn majority_seen_at(&self) -> Mono {
-        self.majority_seen_at
-    }
-
-    pub(super) fn reset_isolation(&mut self, now: Now) {
-        self.majority_seen_at = now.mono;
-    }
-
-    /// Returns when this node last saw a majority, if it regains one now after as long as the others wait for a missing
-    /// replica. They may have continued without it, so it must recover all its copies.
-    pub(super) fn poll_long_isolation(&mut self, now: Now) -> Option<Mono> {
-        if !self.is_majority(|peer| self.is_responsive(peer)) {
-            return None;
-        }
-        // The time counts from the last contact, because a frozen process notices its absence only when it runs again.
-        // A node that is cut off needs a round to notice, so add that. Gaps below `FLUSH_SYNC_TTL` never count.
-        let seen_at = std::mem::replace(&mut self.majority_seen_at, now.mono);
-        let alone = now.mono.since(seen_at);
-        let is_long = alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after;
-        is_long.then_some(seen_at)
-    }
-
-    /// The status of each member as a source for recovery. If one has been absent for long, all members are pinged from
-    /// now on, because only a node with a majority may give that one up.
-    pub(super) fn source_statuses(&mut self, now: Now) -> LiteMap<Slot, SourceStatus> {
-        let topology = Arc::clone(&self.shared.topology());
-        let members = || topology.layout().into_iter().flat_map(|layout| &layout.config.members);
-        self.is_proving_majority = members().any(|member| self.is_long_absent(now, member.slot));
-        members().map(|member| (member.slot, self.source_status(now, member.slot))).collect()
-    }
-
-    /// Ends the additional pings that [`PeerMonitor::source_statuses`] has started.
-    pub(super) fn stop_counting_majority(&mut self) {
-        self.is_proving_majority = false;
-    }
-
-    /// Whether a member has been absent for as long as the others wait for a missing replica.
-    fn is_long_absent(&self, now: Now, slot: Slot) -> bool {
-        let refound_after = self.shared.settings().refound_after;
-        self.absent_since.get(&slot).is_some_and(|since| now.mono.since(*since) >= refound_after)
-    }
-
-    fn source_status(&self, now: Now, slot: Slot) -> SourceStatus {
-        let topology = self.shared.topology();
-        if self.shared.is_usable(&topology, slot) {
-            return SourceStatus::Reachable;
-        }
-        let is_lost = self.is_long_absent(now, slot) && self.has_recent_majority(now);
-        if is_lost { SourceStatus::Lost } else { SourceStatus::Down }
-    }
+/// The members of this node's ring; none without a ring.
+fn ring_members(topology: &Topology) -> &[RingMember] {
+    topology.layout().map_or(&[], |layout| &layout.config.members)
 }

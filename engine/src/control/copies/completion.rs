@@ -1,0 +1,112 @@
+//! The end of recovery: a copy that enough sources have sent loses its unproven entries, and then counts in quorums.
+
+use litemap::LiteMap;
+use memring_protocol::key::Token;
+use memring_protocol::ring::Epoch;
+use memring_protocol::version::{EvictionMark, Slot, Version};
+
+use super::LocalCopies;
+use crate::cluster::recovery::{RecoveredPartition, SourceStatus};
+use crate::control::peers::PeerMonitor;
+use crate::control::repair::AntiEntropy;
+use crate::now::Now;
+
+/// How many unverified values one tick drops: a few milliseconds of work.
+const DROPPED_PER_TICK: usize = 50_000;
+
+impl LocalCopies {
+    /// Marks recovered copies as synced, at each tick. Returns the current epoch, once, when all copies are synced.
+    pub(in crate::control) fn poll_synced(
+        &mut self,
+        now: Now,
+        peers: &mut PeerMonitor,
+        repair: &mut AntiEntropy,
+    ) -> Option<Epoch> {
+        let epoch = self.shared.topology().epoch();
+        if self.recovery.is_empty() {
+            peers.stop_counting_majority();
+        } else if !self.saved.is_querying() {
+            let statuses = peers.source_statuses(now);
+            // The check scans thousands of partitions, so it runs only if something has changed.
+            if std::mem::take(&mut self.has_progress) || statuses != self.last_statuses {
+                self.finish_recoveries(now, epoch, &statuses, repair);
+                self.last_statuses = statuses;
+            }
+        }
+        self.log.on_pending(now.mono, self.recovery.len());
+
+        if self.is_recovering() || epoch <= self.reported_epoch || self.shared.topology().me().is_none() {
+            return None;
+        }
+        self.reported_epoch = epoch;
+        Some(epoch)
+    }
+
+    /// Empties the saved copies that can no longer get their quorum, and lets the complete copies count.
+    fn finish_recoveries(
+        &mut self,
+        now: Now,
+        epoch: Epoch,
+        statuses: &LiteMap<Slot, SourceStatus>,
+        repair: &mut AntiEntropy,
+    ) {
+        // A source without a status has left the ring. Wait for the next config, which names other sources.
+        let status = |slot| statuses.get(&slot).copied().unwrap_or(SourceStatus::Down);
+        let single_copies = self.saved.knows_single_copies();
+
+        if self.saved.has_candidates() {
+            for partition in self.recovery.uncovered(single_copies, status) {
+                self.discard_saved(partition);
+            }
+        }
+
+        let recovered = self.recovery.take_recovered(single_copies, status);
+        for copy in &recovered {
+            self.mark_synced(now, epoch, copy, repair);
+        }
+        if !recovered.is_empty() {
+            self.publish_synced_share();
+        }
+    }
+
+    fn mark_synced(&mut self, now: Now, epoch: Epoch, recovered: &RecoveredPartition, repair: &mut AntiEntropy) {
+        let partition = recovered.partition;
+        debug_assert!(self.is_owned(partition), "only owned partitions are recovered");
+
+        let vouchers = &recovered.witnesses;
+        let mark = vouchers.eviction_mark();
+        if mark != EvictionMark::NONE {
+            // This also evicts the entries that have too few vouchers.
+            let is_proven = |token: Token, version: Version| vouchers.proves(token, version);
+            self.shared.store.inherit_eviction_mark(partition, mark, &is_proven);
+        }
+
+        self.states[partition.index()].was_synced = true;
+        if !self.shared.roles.is_synced(partition) {
+            let was_saved = self.saved.on_complete(now.cluster, partition);
+            if was_saved {
+                self.log.on_kept();
+            }
+        }
+
+        // What earlier comparisons with other replicas established does not hold for the new copy. Forget it before the
+        // copy gets its new id (the latest stamp), by which the others notice the change. `reset_settled` keeps
+        // tombstones until the replicas have compared again.
+        repair.on_copy_rebuilt(partition);
+        let latest = self.shared.clock.latest();
+        self.shared.roles.set_copied(partition, latest.0);
+        self.shared.store.reset_settled(partition, latest);
+        self.debug_assert_state(partition);
+
+        // A new ring (epoch 1) re-founds every partition without a source. That loses nothing, so it is not counted.
+        let may_have_lost_writes = recovered.refounded && (recovered.sources > 0 || epoch > Epoch(1));
+        self.shared.telemetry.counters.control.partitions_refounded.add(u64::from(may_have_lost_writes));
+    }
+
+    /// Drops the unverified values on disk that no source will name any more. Runs at each tick.
+    pub(in crate::control) fn drop_unverified(&self) {
+        if self.shared.topology().me().is_some() {
+            self.shared.store.drop_unverified(DROPPED_PER_TICK, |partition| self.recovery.is_pending(partition));
+        }
+    }
+}

@@ -1,0 +1,331 @@
+//! This node's copies: which partitions it owns, and the recovery of those that are incomplete.
+//!
+//! A copy is in one of these states. Only the control thread changes them.
+//!
+//! | state | owned | counts in quorums | being recovered |
+//! |---|---|---|---|
+//! | absent | no | no | no |
+//! | incomplete: it is new or saved, or may have missed writes | yes | no | yes |
+//! | synced | yes | yes | no |
+//! | synced, and compared before a move ends | yes | yes | yes |
+//!
+//! This file decides which copies are recovered. That takes three steps:
+//!
+//! 1. [`receive`] fetches pages of entries from the other replicas, the sources, which [`serve`] them. A page also has
+//!    the source's promise and its [`EvictionMark`](memring_protocol::version::EvictionMark). This copy inherits both.
+//! 2. [`Recovery`] waits for so many sources that one of them has stored each acknowledged write. If too few are left
+//!    for good, the partition is re-founded: what they hold becomes the truth, and writes may be lost.
+//! 3. That one source may have evicted the write, while another sends an older version. So [`completion`] keeps an
+//!    entry only if enough sources are its [`Vouchers`](crate::cluster::voucher::Vouchers). Then the copy is synced.
+//!
+//! [`planned_stop`] saves the copies, and keeps or empties them at the next start. No file here knows of clients, or of
+//! how the ring is agreed.
+
+mod completion;
+mod planned_stop;
+mod receive;
+mod serve;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use litemap::LiteMap;
+use memring_protocol::key::{PARTITIONS, Partition};
+use memring_protocol::ring::Epoch;
+use memring_protocol::version::Slot;
+
+pub(super) use self::serve::ReplyTo;
+use super::copy_log::CopyLog;
+use super::fetcher::Fetcher;
+use super::saved_copies::SavedCopyTracker;
+use crate::cluster::quorum::Slots;
+use crate::cluster::recovery::{Recovery, SourceStatus};
+use crate::cluster::voucher::{vouchers_needed, vouchers_to_copy};
+use crate::now::{Mono, Now};
+use crate::replica::pages::PendingPages;
+use crate::state::saved::SavedCopies;
+use crate::state::{Layout, Shared, Topology};
+
+/// Recovers this node's copies, and serves the fetches of other replicas that recover theirs.
+pub(super) struct LocalCopies {
+    shared: Arc<Shared>,
+    recovery: Recovery,
+    fetcher: Fetcher,
+    saved: SavedCopyTracker,
+    log: CopyLog,
+    /// Pages for other replicas that wait for values from this node's disk.
+    pages: PendingPages,
+    /// The state of each partition's copy, by the partition's index.
+    states: Vec<CopyState>,
+    /// Whether recovery has changed since the last check in `poll_synced`.
+    has_progress: bool,
+    /// The statuses of the sources (reachable, down or lost) at that check.
+    last_statuses: LiteMap<Slot, SourceStatus>,
+    /// The last epoch for which this node has reported that all its copies are synced.
+    reported_epoch: Epoch,
+}
+
+/// What only the control thread knows about a copy. Whether it is synced is in `Shared::roles`, for all threads.
+#[derive(Clone, Copy, Default)]
+struct CopyState {
+    /// Whether this node is a replica, in the current or the next placement.
+    is_owned: bool,
+    /// Whether the copy was synced at some time, and has not been emptied since.
+    was_synced: bool,
+}
+
+#[derive(Clone, Copy)]
+enum RecoveryCause {
+    /// The copy is not synced.
+    Incomplete,
+    /// The current move requires a comparison, whether the copy is synced or not.
+    Move,
+}
+
+impl LocalCopies {
+    pub(super) fn new(shared: Arc<Shared>, saved: Option<SavedCopies>) -> Self {
+        Self {
+            recovery: Recovery::default(),
+            fetcher: Fetcher::new(Arc::clone(&shared)),
+            saved: SavedCopyTracker::new(saved, shared.lifecycle.restored.load(Ordering::Relaxed)),
+            log: CopyLog::default(),
+            pages: PendingPages::default(),
+            states: vec![CopyState::default(); usize::from(PARTITIONS)],
+            has_progress: false,
+            last_statuses: LiteMap::new(),
+            reported_epoch: Epoch(0),
+            shared,
+        }
+    }
+
+    pub(super) fn is_recovering(&self) -> bool {
+        !self.recovery.is_empty()
+    }
+
+    fn is_owned(&self, partition: Partition) -> bool {
+        self.states[partition.index()].is_owned
+    }
+
+    /// Starts to recover the partitions that a new layout gives this node, and drops those that it takes away. `me` is
+    /// `None` if this node is no member.
+    pub(super) fn set_layout(&mut self, layout: &Layout, me: Option<Slot>) {
+        for partition in Partition::all() {
+            if me.is_some_and(|me| layout.all_replicas(partition).contains(&me)) {
+                self.own(layout, partition);
+            } else {
+                self.disown(partition);
+            }
+        }
+        self.has_progress = true;
+    }
+
+    /// Drops all copies, because this node has adopted the config of another ring.
+    pub(super) fn disown_all(&mut self) {
+        self.reported_epoch = Epoch(0);
+        for partition in Partition::all() {
+            self.disown(partition);
+        }
+    }
+
+    /// Empties all partitions and forgets their recovery, because this node leaves its ring in a merge.
+    pub(super) fn clear(&mut self) {
+        for partition in Partition::all() {
+            self.drop_copy(partition);
+        }
+
+        self.saved.forget_isolated();
+        self.last_statuses.clear();
+        self.recovery = Recovery::default();
+        self.reported_epoch = Epoch(0);
+    }
+
+    /// Makes a partition this node's, and recovers its copy if that is incomplete or a move requires it.
+    fn own(&mut self, layout: &Layout, partition: Partition) {
+        self.states[partition.index()].is_owned = true;
+
+        let topology = self.shared.topology();
+        if self.must_compare_for_move(&topology, layout, partition) {
+            self.begin_recovery(layout, partition, topology.me(), RecoveryCause::Move);
+        } else if !self.shared.roles.is_synced(partition) {
+            self.begin_recovery(layout, partition, topology.me(), RecoveryCause::Incomplete);
+        } else {
+            self.recovery.forget(partition);
+        }
+        self.debug_assert_state(partition);
+    }
+
+    /// Ends the recovery of a partition that is not this node's, and drops its copy.
+    fn disown(&mut self, partition: Partition) {
+        self.recovery.forget(partition);
+        self.saved.forget(partition);
+        if self.is_owned(partition) {
+            self.drop_copy(partition);
+        }
+        self.debug_assert_state(partition);
+    }
+
+    fn drop_copy(&mut self, partition: Partition) {
+        self.shared.roles.set_synced(partition, false);
+        // The promises go with the copy. If the partition comes back, its old term must not go on.
+        self.shared.roles.forget(partition);
+        self.shared.store.clear_partition(partition);
+        self.states[partition.index()] = CopyState::default();
+    }
+
+    /// Whether even a synced copy must fetch from the other replicas before the current move ends.
+    fn must_compare_for_move(&self, topology: &Topology, layout: &Layout, partition: Partition) -> bool {
+        let Some(next) = layout.next_replicas(partition) else { return false };
+        let replicas = layout.replicas(partition);
+
+        // If a member leaves without a successor, its copy may be one of the majority that holds a write.
+        let loses_replica = next.len() < replicas.len();
+
+        // A replica that becomes a keeper needs the values of the cold items. But if all others have stopped, they have
+        // handed their values over, and waiting for them would only delay the move.
+        let me = topology.me();
+        let rank = |replicas: &[Slot]| replicas.iter().position(|slot| Some(*slot) == me);
+        let becomes_keeper =
+            rank(replicas).zip(rank(next)).is_some_and(|(from, to)| self.shared.keepers.is_gained(from, to));
+        let has_source = || replicas.iter().any(|slot| Some(*slot) != me && !topology.has_stopped(*slot));
+
+        loses_replica || (becomes_keeper && has_source())
+    }
+
+    fn begin_recovery(&mut self, layout: &Layout, partition: Partition, me: Option<Slot>, cause: RecoveryCause) {
+        let replicas = layout.replicas(partition);
+        let sources: Slots = replicas.iter().copied().filter(|slot| Some(*slot) != me).collect();
+
+        // A synced local copy replaces one source. So recovery can end even if the leaving member dies meanwhile.
+        let is_complete = self.shared.roles.is_synced(partition);
+        let sources_needed = (vouchers_needed(replicas.len()) - usize::from(is_complete)).max(1);
+        // An incoming node becomes a replica only when the current ring change ends.
+        let is_incoming = !me.is_some_and(|me| replicas.contains(&me));
+        self.recovery.begin(partition, &sources, sources_needed, is_incoming);
+
+        // A copy that was synced once has vetted its entries. It needs vouchers only for a move.
+        let vouchers = if self.states[partition.index()].was_synced {
+            match cause {
+                RecoveryCause::Incomplete => 0,
+                RecoveryCause::Move => vouchers_needed(replicas.len()) - 1,
+            }
+        } else {
+            vouchers_to_copy(replicas.len())
+        };
+        self.recovery.require_witnesses(partition, vouchers);
+
+        if let Some(quorum) = self.saved.quorum(partition) {
+            self.recovery.require_cover(partition, quorum.clone());
+        }
+    }
+
+    /// Recovers all copies again, because the others may have continued without this node. The copies still hold every
+    /// write that it has acknowledged, so the saved copies of returning replicas can be compared with them.
+    pub(super) fn recover_after_isolation(&mut self, now: Now, majority_seen_at: Mono) {
+        let Some(ring) = self.shared.topology().layout().map(|layout| layout.config.ring_id) else { return };
+        let counted_until = self.counted_until(now, majority_seen_at);
+        for partition in Partition::all().filter(|partition| self.shared.roles.is_synced(*partition)) {
+            self.saved.on_isolated(partition, ring, counted_until);
+        }
+        self.recover_all();
+    }
+
+    /// Recovers all copies again, because they lack the writes that another process has acknowledged in this name.
+    pub(super) fn recover_after_name_conflict(&mut self) {
+        self.saved.forget_isolated();
+        self.recover_all();
+    }
+
+    /// Starts to recover all copies. They do not count meanwhile.
+    fn recover_all(&mut self) {
+        let Some(layout) = self.shared.topology().layout().cloned() else { return };
+
+        for partition in Partition::all() {
+            if self.is_owned(partition) {
+                self.shared.roles.set_synced(partition, false);
+                self.recovery.forget(partition);
+                self.own(&layout, partition);
+                self.recovery.mark_stale(partition);
+            }
+        }
+
+        self.publish_synced_share();
+        self.has_progress = true;
+    }
+
+    /// Empties a copy that is not synced, but keeps its promise. If it is being recovered, that starts over.
+    fn start_empty(&mut self, partition: Partition) {
+        debug_assert!(!self.shared.roles.is_synced(partition), "a copy that counts in quorums is never emptied");
+        let store = &self.shared.store;
+        let topology = self.shared.topology();
+
+        let promised = store.promised(partition);
+        store.clear_partition(partition);
+        if self.is_owned(partition) {
+            store.raise_promised(partition, promised);
+        }
+        self.states[partition.index()].was_synced = false;
+        self.saved.forget(partition);
+
+        let replicas = topology.layout().map_or(1, |layout| layout.replicas(partition).len());
+        self.recovery.restart(partition, vouchers_to_copy(replicas));
+    }
+
+    /// Publishes the share of copies that are synced. Until all are, reads are counted to prioritize recovery.
+    pub(super) fn publish_synced_share(&self) {
+        let owned = self.states.iter().filter(|copy| copy.is_owned).count();
+        debug_assert!(self.recovery.len() <= owned, "only owned partitions are recovered");
+        let synced = owned.saturating_sub(self.recovery.len());
+
+        self.shared.demand.set_counting(synced < owned);
+        let permille = (synced * 1000).checked_div(owned).unwrap_or(1000);
+        self.shared.cluster.synced_permille.store(permille as u16, Ordering::Relaxed);
+    }
+
+    /// Asserts that a copy is in one of the states in the table at the top of this file.
+    fn debug_assert_state(&self, partition: Partition) {
+        if !cfg!(debug_assertions) {
+            return;
+        }
+
+        let CopyState { is_owned, was_synced } = self.states[partition.index()];
+        let is_recovering = self.recovery.is_pending(partition);
+        if self.shared.roles.is_synced(partition) {
+            debug_assert!(is_owned && was_synced, "only an owned copy that has recovered counts");
+            debug_assert!(!self.saved.is_candidate(partition), "a saved copy does not count without its quorum");
+        } else if is_owned {
+            debug_assert!(is_recovering, "an incomplete copy is being recovered");
+        } else {
+            debug_assert!(!is_recovering && !was_synced, "nothing remains of an absent copy");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use memring_protocol::entry::UnixMillis;
+    use memring_protocol::message::{Provenance, Refusal};
+    use memring_protocol::ring::NodeName;
+
+    use super::*;
+    use crate::replica::delta::Denial;
+    use crate::state::Settings;
+    use crate::tests::found;
+
+    #[test]
+    fn isolated_copies_confirm_nothing_after_a_name_conflict_or_a_merge() {
+        for invalidate in [LocalCopies::recover_after_name_conflict, LocalCopies::clear] {
+            let settings = Settings::single_node(NodeName::new("n1").expect("a legal name"));
+            let (shared, mut control, now) = found(settings, UnixMillis(1_800_000_000_000));
+            let ring = shared.topology().layout().expect("it has a ring").config.ring_id;
+            let saved = Some(Provenance { ring, complete_since: now.cluster, counted_until: now.cluster });
+            let partition = Partition::all().next().expect("there are partitions");
+            let confirm = |copies: &LocalCopies| {
+                copies.saved.check_can_serve(partition, shared.roles.is_synced(partition), saved)
+            };
+            control.copies.recover_after_isolation(now, now.mono);
+            assert_eq!(confirm(&control.copies), Ok(()));
+            invalidate(&mut control.copies);
+            assert_eq!(confirm(&control.copies), Err(Denial::Refused(Refusal::Recovering)));
+        }
+    }
+}

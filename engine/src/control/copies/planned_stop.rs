@@ -1,0 +1,124 @@
+//! Carries copies across a planned stop: describes them for saving, and keeps or empties them at the next start.
+//!
+//! [`SavedCopyTracker`](super::SavedCopyTracker) decides. This file applies its verdicts to the store and to recovery.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use memring_protocol::entry::UnixMillis;
+use memring_protocol::key::Partition;
+use memring_protocol::message::{LastStop, Provenance};
+use memring_protocol::ring::NodeName;
+
+use super::LocalCopies;
+use crate::control::saved_copies::SavedCopyVerdict;
+use crate::now::{Mono, Now};
+use crate::state::Layout;
+use crate::state::saved::SavedCopies;
+
+/// The allowance for clock skew in the times of a saved copy. It must stay well below `--refound-after`.
+const CLOCK_MARGIN: Duration = Duration::from_secs(2);
+
+impl LocalCopies {
+    /// What to save beside the items at a planned stop; `None` unless this node shares a ring with other members.
+    pub(in crate::control) fn to_saved(&self, now: Now, majority_seen_at: Mono) -> Option<SavedCopies> {
+        let topology = Arc::clone(&self.shared.topology());
+        let layout = topology.layout().filter(|layout| topology.me().is_some() && layout.config.members.len() > 1)?;
+
+        let partitions: Vec<_> = Partition::all().filter(|owned| self.shared.roles.is_synced(*owned)).collect();
+        let counted_until = self.counted_until(now, majority_seen_at);
+        let complete_since = partitions.iter().map(|saved| self.saved.complete_since(*saved)).max().unwrap_or_default();
+
+        Some(SavedCopies {
+            name: self.shared.settings().name.clone(),
+            config: (*layout.config).clone(),
+            provenance: Provenance { ring: layout.config.ring_id, complete_since, counted_until },
+            single_copies: self.acknowledges_single_copies(),
+            at: now.cluster,
+            wall_ahead_ms: self.shared.wall_ahead().0,
+            latest: self.shared.clock.latest(),
+            flush: self.shared.store.flush(),
+            prefixes: (**self.shared.store.prefixes().table()).clone(),
+            partitions,
+        })
+    }
+
+    /// The others may give a cut-off node up, so its copies surely counted only until it last saw a majority.
+    pub(super) fn counted_until(&self, now: Now, majority_seen_at: Mono) -> UnixMillis {
+        let margin = CLOCK_MARGIN.min(self.shared.settings().refound_after / 4);
+        let cut_off_ms = now.mono.since(majority_seen_at).as_millis() as u64;
+        UnixMillis((now.cluster.0 + margin.as_millis() as u64).saturating_sub(cut_off_ms))
+    }
+
+    pub(in crate::control) fn last_stop(&self) -> &LastStop {
+        self.saved.last_stop()
+    }
+
+    pub(in crate::control) fn on_last_stop(&mut self, from: NodeName, stop: LastStop) {
+        self.saved.on_last_stop(from, stop);
+    }
+
+    /// Keeps or drops saved copies for a new layout. Call it before the node uses the layout.
+    pub(in crate::control) fn check_saved(&mut self, now: Now, layout: &Layout) {
+        if let Some(verdict) = self.saved.on_config(now.mono, layout, &self.shared.settings().name) {
+            self.apply_verdict(verdict);
+        }
+    }
+
+    /// After the whole cluster has stopped, its nodes found a new ring, and query each other for the config in which
+    /// they stopped. Decides on the saved copies once all have answered. Returns the nodes to query now.
+    pub(in crate::control) fn poll_last_stops(&mut self, now: Now) -> Vec<NodeName> {
+        if !self.saved.is_querying() {
+            return Vec::new();
+        }
+        let Some(layout) = self.shared.topology().layout().cloned() else { return Vec::new() };
+
+        if let Some(verdict) = self.saved.next_verdict(now.mono, &layout, &self.shared.settings().name) {
+            self.apply_verdict(verdict);
+            // Plan each recovery again, now with the quorums of the candidates.
+            for partition in Partition::all() {
+                if self.is_owned(partition) {
+                    self.own(&layout, partition);
+                } else {
+                    self.disown(partition);
+                }
+            }
+            self.has_progress = true;
+        }
+
+        self.saved.founders_to_query(now.mono)
+    }
+
+    /// Empties the saved copies that the ring gives this node no use for. The others stay until recovery decides.
+    fn apply_verdict(&mut self, verdict: SavedCopyVerdict) {
+        let dropped: Vec<Partition> = match verdict {
+            SavedCopyVerdict::Keep(saved) => {
+                // Saved flushes apply only now: they must not reach another ring, and delayed ones need cluster time.
+                self.shared.merge_flush(saved.flush);
+                self.shared.merge_prefixes(&saved.prefixes);
+                saved.partitions.into_iter().filter(|partition| !self.saved.is_candidate(*partition)).collect()
+            }
+            SavedCopyVerdict::Drop(partitions, reason) => {
+                tracing::warn!("dropping the saved items of {} partitions: {reason}", partitions.len());
+                partitions
+            }
+        };
+
+        for partition in dropped {
+            self.start_empty(partition);
+        }
+    }
+
+    /// Empties a copy if it is a candidate.
+    pub(super) fn discard_saved(&mut self, partition: Partition) {
+        if self.saved.is_candidate(partition) {
+            self.log.on_dropped();
+            self.start_empty(partition);
+        }
+    }
+
+    /// Whether this node's settings allow single copies, or did so before a stop whose saved copies are undecided.
+    pub(super) fn acknowledges_single_copies(&self) -> bool {
+        self.shared.has_allowed_single_copies() || (self.saved.has_candidates() && self.saved.knows_single_copies())
+    }
+}

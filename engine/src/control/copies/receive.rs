@@ -1,0 +1,225 @@
+//! The receiving side of recovery: stores the pages that the sources send, and notes which keys each source holds.
+//!
+//! A page leaves out what the request has stated, so it is read together with its [`PendingFetch`].
+
+use memring_protocol::entry::Body;
+use memring_protocol::key::Token;
+use memring_protocol::message::{DeltaResult, FetchRange, FetchReply, Refusal};
+use memring_protocol::popularity::Popularity;
+use memring_protocol::version::{EvictionMark, Slot, Stamp, Version};
+use memring_protocol::witness::WitnessedValue;
+
+use super::LocalCopies;
+use crate::control::calls::{ControlCalls, PendingFetch};
+use crate::effect::Effect;
+use crate::now::Now;
+use crate::replica::delta;
+use crate::store::WitnessState;
+
+impl LocalCopies {
+    pub(in crate::control) fn send_fetches(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
+        self.fetcher.send(now, &mut self.recovery, &self.saved, calls, effects);
+    }
+
+    /// Handles a reply to a fetch that is not a page.
+    pub(in crate::control) fn on_fetch_refused(&mut self, now: Now, from: Slot, fetch: &PendingFetch) {
+        self.fetcher.on_refused(now, from, fetch);
+        self.on_fetch_lost(now, from);
+    }
+
+    pub(in crate::control) fn on_fetch_lost(&mut self, now: Now, from: Slot) {
+        self.recovery.on_lost(now.mono, from);
+    }
+
+    pub(in crate::control) fn on_fetch_progress(&mut self, now: Now, from: Slot) {
+        self.recovery.on_progress(now.mono, from);
+    }
+
+    /// Stores a fetched page. An entry replaces a local one if its version is higher; promises are not checked. The
+    /// steps below set a partition's state to `Refusal::Busy` to make recovery ignore the result and request it again.
+    pub(in crate::control) fn on_page(&mut self, now: Now, from: Slot, mut page: FetchReply, fetch: &PendingFetch) {
+        // Apply the source's flushes first, so that flushed entries are not stored.
+        self.shared.merge_flushes_of(&page);
+
+        let bytes: usize = page.entries.iter().map(|(key, entry)| key.len() + entry.value_len()).sum();
+        self.fetcher.on_page(bytes);
+        self.shared.telemetry.counters.control.recovery_bytes.add(bytes as u64);
+        self.log.on_page(page.entries.len(), bytes);
+
+        self.refuse_restarted_partitions(&mut page, fetch);
+
+        // Collect the keys that the source holds, whether it sent them or not: it is a voucher of those.
+        let mut tokens = self.tokens_held_by_source(now, &mut page, &fetch.ranges);
+        tokens.extend(self.apply_delta(from, &page, &fetch.listed));
+        tokens.sort_unstable();
+
+        self.verify_known_values(now, &mut page, &fetch.known);
+        self.store_entries(now, &mut page);
+
+        self.inherit_promises(&page);
+        self.recovery.on_page(now.mono, from, &page.partitions, &tokens);
+        self.empty_outdated(&page);
+        self.has_progress = true;
+    }
+
+    fn inherit_promises(&self, page: &FetchReply) {
+        for fetched in &page.partitions {
+            if let Ok(state) = fetched.state
+                && self.is_owned(fetched.partition)
+            {
+                self.shared.store.raise_promised(fetched.partition, state.promised);
+            }
+        }
+    }
+
+    fn store_entries(&self, now: Now, page: &mut FetchReply) {
+        let store = &self.shared.store;
+        page.popular.sort_unstable_by_key(|(token, _)| *token);
+        page.witnesses.sort_unstable_by_key(|witnessed| witnessed.token);
+
+        for (key, entry) in page.entries.iter().filter(|(key, _)| self.is_owned(key.partition())) {
+            self.shared.clock.observe(entry.version.stamp);
+            let token = key.digest().token();
+            let index = page.popular.binary_search_by_key(&token, |(token, _)| *token);
+            let popularity = index.ok().map(|index| page.popular[index].1);
+
+            if let Some(WitnessedValue { value_len, .. }) = WitnessedValue::find(&page.witnesses, key, entry) {
+                let Popularity { frequency, is_promoted } = popularity.unwrap_or_default();
+                let state = WitnessState { value_len: value_len as usize, is_promoted, frequency };
+                store.apply_witness(now.cluster, &key.into(), &entry.into(), state);
+                continue;
+            }
+
+            // "Cold" means that no client has requested the value, so it may go straight to a disk.
+            store.apply_cold(now.cluster, key, None, entry);
+            // Raise the popularity now, because storing the rest of the page may evict the item.
+            if let Some(popularity) = popularity {
+                store.raise_popularity(token, popularity);
+            }
+        }
+    }
+
+    /// The tokens of the entries that a page shows its source to hold.
+    ///
+    /// A source sends no entries if its digest equals the one in the request. It then holds what this node held at that
+    /// time. If this copy has changed since, the partition is fetched again.
+    fn tokens_held_by_source(&self, now: Now, page: &mut FetchReply, ranges: &[FetchRange]) -> Vec<Token> {
+        let mut tokens: Vec<Token> = page.entries.iter().map(|(key, _)| key.digest().token()).collect();
+        for (fetched, range) in page.partitions.iter_mut().zip(ranges) {
+            let partition = fetched.partition;
+            let Ok(state) = fetched.state else { continue };
+
+            let was_skipped = range.cursor == 0 && range.digest == state.digest && state.digest != 0;
+            // A source that has evicted nothing is a voucher of every entry, so its tokens are not needed.
+            if !was_skipped || state.eviction_mark == EvictionMark::NONE {
+                continue;
+            }
+
+            let held = self.shared.store.versions(now.cluster, partition, u64::MAX, Token(0), usize::MAX).entries;
+            if self.shared.store.digest(partition) == state.digest {
+                tokens.extend(held.into_iter().map(|(token, _)| token));
+            } else {
+                fetched.state = Err(Refusal::Busy);
+            }
+        }
+        tokens
+    }
+
+    /// Ignores the partitions whose recovery has restarted since the request. The page leaves out entries that this
+    /// node held then and has dropped since. It may also come from a saved copy, which counted only together with ours.
+    fn refuse_restarted_partitions(&self, page: &mut FetchReply, fetch: &PendingFetch) {
+        for (index, fetched) in page.partitions.iter_mut().enumerate() {
+            let current = (fetched.partition, self.recovery.attempt(fetched.partition));
+            if fetch.attempts.get(index) != Some(&current) {
+                fetched.state = Err(Refusal::Busy);
+                page.entries.retain(|(key, _)| key.partition() != fetched.partition);
+            }
+        }
+    }
+
+    /// Applies the per-partition results of a delta request, which described the `listed` tokens of each partition.
+    /// Returns the tokens that the source holds but did not send.
+    fn apply_delta(&mut self, from: Slot, page: &FetchReply, listed: &[Vec<Token>]) -> Vec<Token> {
+        let Some(delta) = &page.delta else { return Vec::new() };
+        self.saved.note_single_copies(delta.acknowledges_single_copies);
+
+        let mut tokens = Vec::new();
+        for ((fetched, result), listed) in page.partitions.iter().zip(&delta.results).zip(listed) {
+            let partition = fetched.partition;
+            match result {
+                // The source's copy was made after this node was given up, so it may not know of all deletes since.
+                DeltaResult::Rebuilt => self.discard_saved(partition),
+                _ if fetched.state.is_err() => continue,
+                // Only these buckets differ. The next request lists their entries.
+                DeltaResult::Differing(buckets) => self.recovery.on_differing(partition, from, *buckets),
+                // For entries below our eviction mark only the version came. An older local entry is outdated.
+                DeltaResult::Compared { withheld, .. } => {
+                    for (token, version) in withheld.iter().map(|(token, version)| (Token(*token), *version)) {
+                        self.evict_if_contested(token, version);
+                        self.shared.store.evict_if(token, version, &|held| held < version);
+                    }
+                }
+                DeltaResult::Refused => {}
+            }
+            tokens.extend(delta::tokens_found(result, listed));
+        }
+
+        for (key, entry) in &page.entries {
+            self.evict_if_contested(key.digest().token(), entry.version);
+        }
+        tokens
+    }
+
+    /// Evicts an entry of a saved copy if it is unclear whether it or the source's version `other` was written later.
+    /// Versions are ordered by ballot, then by stamp. With single copies, a replica that missed a change of leader
+    /// gives a later write a lower ballot. If the two orders disagree, neither entry is kept.
+    fn evict_if_contested(&self, token: Token, other: Version) {
+        if self.saved.knows_single_copies() && self.saved.is_candidate(token.partition()) {
+            let is_contested =
+                |held: Version| held.stamp != other.stamp && (held < other) != (held.stamp < other.stamp);
+            self.shared.store.evict_if(token, other, &is_contested);
+        }
+    }
+
+    /// Takes the items out of a page that came without values, because the request listed them as `known` (token and
+    /// version), and verifies the local values instead. If such a value is gone by now, its partition is fetched again.
+    fn verify_known_values(&self, now: Now, page: &mut FetchReply, known: &[(u64, Version)]) {
+        let valueless = page.entries.extract_if(.., |(key, entry)| {
+            matches!(entry.body, Body::Item(_))
+                && entry.value_len() == 0
+                && known.binary_search(&(key.digest().token().0, entry.version)).is_ok()
+        });
+
+        let store = &self.shared.store;
+        for (key, entry) in valueless.filter(|(key, _)| self.is_owned(key.partition())) {
+            self.shared.clock.observe(entry.version.stamp);
+            let is_held = store.version(now.cluster, &key, false) >= Some(entry.version);
+            if is_held || store.confirm_unverified(now.cluster, &key, &entry) {
+                continue;
+            }
+
+            for fetched in page.partitions.iter_mut().filter(|fetched| fetched.partition == key.partition()) {
+                fetched.state = Err(Refusal::Busy);
+            }
+        }
+    }
+
+    /// Empties copies that might bring deleted items back. That is so if a source had to drop tombstones early, for
+    /// lack of memory, while this node was absent. A saved copy is also emptied if the reply is no delta, because only
+    /// a delta says whether the source's copy is old enough to know of all deletes.
+    fn empty_outdated(&mut self, page: &FetchReply) {
+        for fetched in &page.partitions {
+            let partition = fetched.partition;
+            let Ok(state) = fetched.state else { continue };
+            if page.delta.is_none() {
+                self.discard_saved(partition);
+            }
+
+            let has_dropped = state.dropped > Stamp::ZERO;
+            if has_dropped && self.recovery.must_empty(partition) {
+                self.start_empty(partition);
+                self.shared.telemetry.counters.control.partitions_emptied.increment();
+            }
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! Watches for other rings, and merges into one.
+//!
+//! If `--join` leads to a second ring, the nodes of one ring drop their items and join the other. If clients have
+//! written to the abandoned ring, the other may hold outdated values, so it is flushed.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use memring_protocol::flush::FlushState;
+use memring_protocol::frame::LinkRing;
+use memring_protocol::ring::NodeName;
+use memring_protocol::version::{Slot, Stamp};
+
+use super::Control;
+use super::repair::AntiEntropy;
+use crate::cluster::membership::{MergeFlush, RingMerge};
+use crate::cluster::repair::Agreements;
+use crate::effect::Effect;
+use crate::now::Now;
+use crate::replica::plausible::AHEAD_MAX_MS;
+use crate::state::Topology;
+
+/// How far the flush of a merge is ahead of the clocks that this node has seen. It covers the other members' clocks,
+/// and requests that are still in flight.
+const FLUSH_MARGIN: Duration = Duration::from_secs(1);
+
+/// What membership has requested while handling the current input, and what a merge must know.
+#[derive(Debug, Default)]
+pub(super) struct RingChanges {
+    pub(super) merge: Option<RingMerge>,
+    /// Nodes that are still in the ring that this one has replaced. They are offered the new config.
+    pub(super) in_old_ring: Vec<NodeName>,
+    /// The count of write commands when this node got its ring. Only later ones can have stored anything.
+    writes_before: u64,
+}
+
+impl Control {
+    /// Keeps gossip, links and the ring config in the same ring. Runs after every input, before its messages are sent.
+    pub(super) fn align_rings(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if let Some(merge) = self.rings.merge.take()
+            && !self.departure.is_active()
+        {
+            self.carry_out_merge(now, merge, effects);
+        }
+        for name in std::mem::take(&mut self.rings.in_old_ring) {
+            self.with_consensus(now, effects, |consensus, out| consensus.offer_config(&name, out));
+        }
+
+        self.membership.follow_ring(self.consensus.config());
+        let (ring, predecessor) = self.membership.ring_ids();
+        self.shared.addresses().set_ring(LinkRing { ring, predecessor });
+    }
+
+    /// Publishes and logs the other rings that `--join` leads to. Runs at each tick.
+    pub(super) fn watch_rings(&mut self, now: Now) {
+        self.note_activity(now);
+        self.consensus.note_join(now.mono, self.membership.joins_nobody(), self.membership.sees_another_ring());
+
+        let rings = self.membership.other_rings();
+        let mut shown = self.shared.cluster.other_rings.lock();
+        for ring in rings.iter().filter(|ring| shown.iter().all(|known| known.ring_id != ring.ring_id)) {
+            tracing::warn!("--join leads to another ring, {}, through {} at {}", ring.ring_id, ring.node, ring.peer);
+        }
+        *shown = rings;
+    }
+
+    /// Passes this node's time, and whether its ring has seen writes, to membership, which reports both to other rings.
+    fn note_activity(&mut self, now: Now) {
+        let has_ring = self.shared.topology().layout().is_some();
+        if !has_ring {
+            // A node without a ring refuses all writes.
+            self.rings.writes_before = self.shared.telemetry.counters.write_commands();
+        }
+
+        let has_writes = has_ring
+            && (self.membership.ring_has_writes()
+                || self.shared.telemetry.counters.write_commands() > self.rings.writes_before
+                || self.shared.store.stats().curr_items > 0);
+
+        let time_ms = self.latest_ms(now);
+        self.membership.set_activity(now.mono, time_ms, has_writes);
+    }
+
+    /// The cluster time, or the time of the latest stamp if that is ahead.
+    fn latest_ms(&self, now: Now) -> u64 {
+        now.cluster.0.max(self.shared.clock.latest().unix_ms())
+    }
+
+    /// Leaves this ring for another, and flushes that one if clients have written here.
+    fn carry_out_merge(&mut self, now: Now, mut merge: RingMerge, effects: &mut Vec<Effect>) {
+        self.note_activity(now);
+        if merge.flush == MergeFlush::IfWritten && self.membership.ring_has_writes() {
+            merge.flush = MergeFlush::Always;
+        }
+
+        self.drop_ring_state();
+        if merge.flush == MergeFlush::Always {
+            tracing::warn!(
+                "merging into ring {}: clients have written to both rings, so the cache is emptied",
+                merge.into
+            );
+            self.flush_both_rings(now, merge.time_ms);
+        } else {
+            tracing::warn!("merging into ring {}: this node drops its items and joins it", merge.into);
+        }
+
+        self.consensus.forget_ring(now.mono);
+        self.with_membership(effects, |membership, out| membership.merge_into(now.mono, merge, out));
+        self.members_changed = true;
+    }
+
+    /// Flushes everything up to the later of the two rings' times, but distrusts a time far ahead of ours. Pings spread
+    /// the flush before the other ring admits this node.
+    fn flush_both_rings(&self, now: Now, other_ms: u64) {
+        let own_ms = self.latest_ms(now);
+        let latest_ms = other_ms.clamp(own_ms, own_ms.saturating_add(AHEAD_MAX_MS));
+        let floor = Stamp::end_of(latest_ms.saturating_add(FLUSH_MARGIN.as_millis() as u64));
+        self.shared.merge_flush(FlushState { floor, ..FlushState::default() });
+    }
+
+    /// Forgets everything that refers to the slots, epochs or items of this ring.
+    fn drop_ring_state(&mut self) {
+        let shared = &self.shared;
+        let config = shared.topology().layout().map(|layout| layout.config.clone());
+        shared.set_topology(Topology::default());
+        shared.cluster.synced_permille.store(0, Ordering::Relaxed);
+        shared.flush_sync.forget();
+        self.copies.clear();
+
+        let slots: Vec<Slot> = config.iter().flat_map(|config| &config.members).map(|member| member.slot).collect();
+        for queue in [&shared.repair.hints, &shared.repair.queue] {
+            let mut queue = queue.lock();
+            for slot in &slots {
+                queue.forget(*slot);
+            }
+        }
+        shared.repair.hint_gaps.lock().clear();
+        *shared.repair.agreements.lock() = Agreements::default();
+        self.repair = AntiEntropy::new(Arc::clone(shared));
+
+        self.calls.clear();
+        self.peers.forget_absent();
+        self.time.drop_config();
+    }
+}

@@ -1,0 +1,210 @@
+//! Passes what arrives on the control links to the part that it concerns: requests, replies, and the loss of a link.
+
+use std::net::SocketAddr;
+
+use memring_protocol::message::{
+    AntiEntropyReply, ControlReply, ControlRequest, LastStop, Message, RecoveryRequest, Refusal, Reply, Request,
+    RequestId,
+};
+use memring_protocol::version::Slot;
+
+use super::calls::CallKind;
+use super::copies::ReplyTo;
+use super::leader_transfer::is_offer;
+use super::prefixes::Pong;
+use super::{Control, keepers};
+use crate::effect::{Effect, LinkId};
+use crate::now::Now;
+use crate::replica::plausible::{is_plausible_reply, is_plausible_request};
+use crate::report::stats;
+use crate::store::KnownEntries;
+use crate::{replica, trace};
+
+impl Control {
+    /// Handles a request on a control link that the peer has opened.
+    pub fn on_peer_request(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        id: RequestId,
+        request: Request,
+        effects: &mut Vec<Effect>,
+    ) {
+        if self.is_sealed {
+            return;
+        }
+        if trace::is_on() {
+            self.tracer().request(link, id, &request);
+        }
+
+        let reply_to = ReplyTo { link, id };
+        let reply = match request {
+            // The request has a time that is far in the future. `Busy` is the general "not now" refusal.
+            request if !is_plausible_request(now.cluster, &request) => {
+                Reply::Control(ControlReply::Refused(Refusal::Busy))
+            }
+            Request::Control(ControlRequest::Ping(status)) => {
+                self.peers.on_ping(&status, &self.time);
+                Reply::Control(ControlReply::Pong(self.peers.status(now, &self.time)))
+            }
+            Request::Control(ControlRequest::Ring { from, message }) => {
+                self.with_consensus(now, effects, |consensus, out| consensus.on_message(now.mono, &from, message, out));
+                Reply::Control(ControlReply::Done)
+            }
+            Request::Control(ControlRequest::Stats) => {
+                Reply::Control(ControlReply::Stats(stats::counts(&self.shared, now.cluster)))
+            }
+            Request::Control(ControlRequest::Prepare { proposals, .. }) if is_offer(&proposals) => {
+                self.leader_transfer.on_offer(now, &proposals);
+                Reply::Control(ControlReply::Done)
+            }
+            Request::Estimate(message) => self.estimator.on_message(now, *message),
+            Request::Fetch(fetch) => {
+                self.copies.send_page(now, reply_to, &fetch, KnownEntries::default(), effects);
+                return self.finish_input(now, effects);
+            }
+            Request::Refetch(refetch) => {
+                let known = KnownEntries { versions: &refetch.known, until: refetch.until, omits: None };
+                self.copies.send_page(now, reply_to, &refetch.fetch, known, effects);
+                return self.finish_input(now, effects);
+            }
+            Request::Recovery(request) => match *request {
+                RecoveryRequest::Delta(request) => return self.copies.send_delta(now, reply_to, &request, effects),
+                RecoveryRequest::LastStop => {
+                    Reply::Control(ControlReply::LastStop(Box::new(self.copies.last_stop().clone())))
+                }
+            },
+            request => {
+                let topology = self.shared.topology();
+                replica::answer(&self.shared, &topology, now.cluster, request)
+                    .unwrap_or(Reply::Control(ControlReply::Refused(Refusal::Busy)))
+            }
+        };
+
+        effects.push(Effect::Answer(link, Message::Reply(id, reply)));
+        self.finish_input(now, effects);
+    }
+
+    /// Handles a reply on the control link to `from`.
+    pub fn on_peer_reply(
+        &mut self,
+        now: Now,
+        from: SocketAddr,
+        id: RequestId,
+        reply: Reply,
+        effects: &mut Vec<Effect>,
+    ) {
+        if self.is_sealed {
+            return;
+        }
+        if trace::is_on() {
+            self.tracer().reply(from, id, &reply);
+        }
+
+        let Some(call) = self.calls.close(from, id) else { return };
+        let is_plausible = is_plausible_reply(self.time.reference_time(now, &reply), &reply);
+        self.finish_call(now, from, call, is_plausible.then_some(reply), effects);
+        self.finish_input(now, effects);
+    }
+
+    /// Passes a reply to the part that has made the call. `None` stands for a reply with a time far in the future.
+    fn finish_call(
+        &mut self,
+        now: Now,
+        from: SocketAddr,
+        call: CallKind,
+        reply: Option<Reply>,
+        effects: &mut Vec<Effect>,
+    ) {
+        match (call, reply) {
+            (CallKind::Ping { sent, status_version }, Some(Reply::Control(ControlReply::Pong(status)))) => {
+                self.peers.note_exchange(from, status_version);
+                self.time.record_clock(now, sent, &status);
+                self.peers.record_status(&status, &self.time);
+                self.peers.on_pong(now, from, sent);
+                let pong = Pong { peer: from, sent, status: &status };
+                self.prefix_sync.on_pong(now, &self.shared, pong, &mut self.calls, effects);
+            }
+            (CallKind::Prefixes { sent }, Some(Reply::Prefixes(reply))) => {
+                self.prefix_sync.on_reply(&self.shared, from, sent, &reply);
+            }
+
+            (CallKind::Fetch(slot, fetch), Some(Reply::Fetch(page))) => {
+                self.copies.on_page(now, slot, page, &fetch);
+                self.copies.send_fetches(now, &mut self.calls, effects);
+            }
+            (CallKind::Fetch(slot, fetch), _) => self.copies.on_fetch_refused(now, slot, &fetch),
+            (CallKind::LastStop(name), Some(Reply::Control(ControlReply::LastStop(stop)))) => {
+                self.copies.on_last_stop(name, *stop);
+            }
+            (CallKind::LastStop(name), _) => self.copies.on_last_stop(name, LastStop::Unknown),
+
+            (CallKind::Copies(slot), Some(Reply::AntiEntropy(reply))) => {
+                self.on_departure_reply(now, slot, Some(reply), effects);
+            }
+            (CallKind::Copies(slot), _) => self.on_departure_reply(now, slot, None, effects),
+
+            (CallKind::AntiEntropy(slot), Some(Reply::AntiEntropy(reply))) => {
+                self.repair.on_reply(now, slot, Some(reply), &mut self.calls, effects);
+            }
+            (CallKind::AntiEntropy(slot), Some(_)) => self.repair.on_reply(now, slot, None, &mut self.calls, effects),
+            (CallKind::AntiEntropy(slot), None) => self.repair.on_lost(now, slot),
+
+            (CallKind::Wanted(keys), Some(Reply::Read(results))) => {
+                keepers::on_values(now, &self.shared, &keys, &results)
+            }
+            (CallKind::Handover(slot), reply) => {
+                if reply != Some(Reply::Control(ControlReply::Done)) {
+                    self.departure.on_values_refused(slot);
+                }
+                self.advance_departure(now, effects);
+            }
+            (CallKind::LeaderTransfer(proposals), reply) => {
+                self.leader_transfer.on_reply(now, &proposals, reply, &mut self.calls, effects);
+            }
+            (CallKind::Estimate(slot), Some(Reply::Control(ControlReply::Refused(_)))) => {
+                self.estimator.on_refused(slot)
+            }
+            (CallKind::Estimate(_), _) => {}
+            (CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::Wanted(_) | CallKind::Notification, _) => {}
+        }
+    }
+
+    fn on_departure_reply(&mut self, now: Now, from: Slot, reply: Option<AntiEntropyReply>, effects: &mut Vec<Effect>) {
+        if self.departure.on_reply(now, &self.shared, from, reply) {
+            self.advance_departure(now, effects);
+        }
+    }
+
+    /// Extends the timeout of a request, because a part of a large reply has arrived from `from`.
+    pub fn on_peer_progress(&mut self, now: Now, from: SocketAddr, id: RequestId, _effects: &mut Vec<Effect>) {
+        if let Some(CallKind::Fetch(slot, _)) = self.calls.extend(now.mono, from, id) {
+            self.copies.on_fetch_progress(now, *slot);
+        }
+    }
+
+    /// Handles a control link to `peer` that was refused, reset or closed.
+    pub fn on_peer_lost(&mut self, now: Now, peer: SocketAddr, effects: &mut Vec<Effect>) {
+        for call in self.calls.close_all_to(peer) {
+            match call {
+                CallKind::Fetch(slot, _) => self.copies.on_fetch_lost(now, slot),
+                CallKind::AntiEntropy(slot) => self.repair.on_lost(now, slot),
+                CallKind::Copies(slot) => self.on_departure_reply(now, slot, None, effects),
+                CallKind::Ping { .. }
+                | CallKind::Prefixes { .. }
+                | CallKind::LastStop(_)
+                | CallKind::Wanted(_)
+                | CallKind::Handover(_)
+                | CallKind::LeaderTransfer(_)
+                | CallKind::Estimate(_)
+                | CallKind::Notification => {}
+            }
+        }
+
+        if self.peers.is_responsive(peer) {
+            self.with_membership(effects, |membership, out| membership.on_link_lost(now.mono, peer, out));
+        }
+        self.peers.on_link_lost(now, peer);
+        self.finish_input(now, effects);
+    }
+}

@@ -1,0 +1,142 @@
+//! Tracks whether this node is in contact with a majority of the ring, and for how long members have been absent.
+//!
+//! After `--refound-after`, a majority gives an absent replica up as lost and continues without it. So only a node with
+//! a majority may give a replica up, and a node that was cut off for that long must recover its copies.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use litemap::LiteMap;
+use memring_protocol::level::majority;
+use memring_protocol::version::Slot;
+
+use super::{PeerMonitor, ring_members};
+use crate::cluster::ping_schedule::FAST_PING_EVERY;
+use crate::cluster::recovery::SourceStatus;
+use crate::now::{Mono, Now};
+use crate::state::flush::FLUSH_SYNC_TTL;
+
+/// A process that resumes after a pause, and gets too few replies within this time, counts as cut off.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl PeerMonitor {
+    /// Records since when each member that is not up has been absent.
+    pub(super) fn note_absent(&mut self, now: Now) {
+        let topology = self.shared.topology();
+        let Some(layout) = topology.layout() else { return };
+
+        for member in &layout.config.members {
+            if topology.is_up(member.slot) {
+                self.absent_since.remove(&member.slot);
+            } else {
+                self.absent_since.entry(member.slot).or_insert(now.mono);
+            }
+        }
+        self.absent_since.retain(|slot, _| layout.config.member(*slot).is_some());
+    }
+
+    /// Forgets which members are absent, because their slots belong to a ring that this node has left.
+    pub(in crate::control) fn forget_absent(&mut self) {
+        self.absent_since.clear();
+    }
+
+    /// Detects a long pause of this process, at each tick. The others may have continued without it meanwhile, so its
+    /// copies do not count until a majority of the ring has answered it. If too few answer within [`RESUME_TIMEOUT`],
+    /// the pause ends anyway, and the node is treated like any that is cut off.
+    pub(in crate::control) fn check_pause(&mut self, now: Now) {
+        if !self.shared.has_run_recently(now.mono) {
+            self.shared.note_pause();
+        }
+
+        let topology = Arc::clone(&self.shared.topology());
+        if topology.was_paused() {
+            let woke_at = *self.woke_at.get_or_insert(now.mono);
+            let majority_answered = self.is_majority(|peer| self.answered_at(peer).is_some_and(|at| at > woke_at));
+            if !majority_answered && now.mono.since(woke_at) < RESUME_TIMEOUT {
+                return;
+            }
+            self.woke_at = None;
+            self.shared.set_topology(topology.with_paused(false));
+        }
+
+        let has_peers = ring_members(&topology).len() > 1;
+        self.shared.note_running(now.mono, has_peers);
+    }
+
+    fn has_recent_majority(&self, now: Now) -> bool {
+        let since = Mono(now.mono.0.saturating_sub(self.round_time().as_micros() as u64));
+        self.is_majority(|peer| self.answered_at(peer).is_some_and(|at| at >= since))
+    }
+
+    /// Whether this node and the members that are up and for which `holds` is true are a majority.
+    fn is_majority(&self, holds: impl Fn(SocketAddr) -> bool) -> bool {
+        let topology = self.shared.topology();
+        let Some(layout) = topology.layout() else { return true };
+        let Some(me) = topology.me() else { return true };
+
+        let members = &layout.config.members;
+        let others = members.iter().filter(|member| member.slot != me && topology.is_up(member.slot));
+        let count = others.filter_map(|member| topology.peer(member.slot)).filter(|peer| holds(peer.address)).count();
+        1 + count >= majority(members.len())
+    }
+
+    /// How long it may take to ping all members once: a fixed part, plus one ping interval for each member.
+    pub(super) fn round_time(&self) -> Duration {
+        let members = ring_members(&self.shared.topology()).len();
+        (FLUSH_SYNC_TTL + FAST_PING_EVERY * members as u32).min(self.shared.settings().refound_after / 2)
+    }
+
+    pub(in crate::control) fn majority_seen_at(&self) -> Mono {
+        self.majority_seen_at
+    }
+
+    pub(in crate::control) fn reset_isolation(&mut self, now: Now) {
+        self.majority_seen_at = now.mono;
+    }
+
+    /// Returns when this node last saw a majority, if it regains one now after as long as the others wait for a missing
+    /// replica. They may have continued without it, so it must recover all its copies.
+    pub(in crate::control) fn poll_long_isolation(&mut self, now: Now) -> Option<Mono> {
+        if !self.is_majority(|peer| self.is_responsive(peer)) {
+            return None;
+        }
+
+        // The time counts from the last contact, because a frozen process notices its absence only when it runs again.
+        // A node that is cut off needs a round to notice, so add that. Gaps below `FLUSH_SYNC_TTL` never count.
+        let seen_at = std::mem::replace(&mut self.majority_seen_at, now.mono);
+        let alone = now.mono.since(seen_at);
+        let is_long = alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after;
+        is_long.then_some(seen_at)
+    }
+
+    /// The status of each member as a source for recovery. If one has been absent for long, all members are pinged from
+    /// now on, because only a node with a majority may give that one up.
+    pub(in crate::control) fn source_statuses(&mut self, now: Now) -> LiteMap<Slot, SourceStatus> {
+        let topology = Arc::clone(&self.shared.topology());
+        let members = ring_members(&topology);
+        self.is_proving_majority = members.iter().any(|member| self.is_long_absent(now, member.slot));
+        members.iter().map(|member| (member.slot, self.source_status(now, member.slot))).collect()
+    }
+
+    /// Ends the additional pings that [`PeerMonitor::source_statuses`] has started.
+    pub(in crate::control) fn stop_counting_majority(&mut self) {
+        self.is_proving_majority = false;
+    }
+
+    /// Whether a member has been absent for as long as the others wait for a missing replica.
+    fn is_long_absent(&self, now: Now, slot: Slot) -> bool {
+        let refound_after = self.shared.settings().refound_after;
+        self.absent_since.get(&slot).is_some_and(|since| now.mono.since(*since) >= refound_after)
+    }
+
+    fn source_status(&self, now: Now, slot: Slot) -> SourceStatus {
+        let topology = self.shared.topology();
+        if self.shared.is_usable(&topology, slot) {
+            return SourceStatus::Reachable;
+        }
+
+        let is_lost = self.is_long_absent(now, slot) && self.has_recent_majority(now);
+        if is_lost { SourceStatus::Lost } else { SourceStatus::Down }
+    }
+}
