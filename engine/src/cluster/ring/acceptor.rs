@@ -1,9 +1,8 @@
 //! A voter's Paxos state: what it has promised and accepted for the next config.
 //!
-//! The members of a ring config (its *voters*) decide the next one by Paxos (Lamport, "Paxos Made Simple", 2001,
-//! section 2.2). The state is not on disk, so a restarted voter, which has a new *generation*, recovers it from the
-//! others. That recovery, and counting votes by generation, follow Michael et al., "Recovering Shared Objects Without
-//! Stable Storage" (2017).
+//! The [voters](RingConfig::voters) of a ring config decide the next one by Paxos (Lamport, "Paxos Made Simple", 2001,
+//! section 2.2). The state is not on disk, so a restarted voter recovers it from the others. That recovery, and
+//! counting votes by generation, follow Michael et al., "Recovering Shared Objects Without Stable Storage" (2017).
 
 use litemap::LiteMap;
 use memring_protocol::ring::{NodeName, RingConfig};
@@ -80,7 +79,7 @@ impl VoterRecovery {
 
     /// Whether this voter has given a valid answer.
     pub(super) fn has(&self, voter: &NodeName, generations: &LiteMap<NodeName, u64>) -> bool {
-        self.replies.get(voter).is_some_and(|reply| reply.acceptor.is_some() && is_current(reply, voter, generations))
+        self.current_reply(voter, generations).is_some_and(|reply| reply.acceptor.is_some())
     }
 
     /// The acceptor state to continue with, once it is certain to hold everything that an earlier generation's votes
@@ -96,22 +95,31 @@ impl VoterRecovery {
     ) -> Option<Acceptor> {
         let voters = others.len() + 1;
         let needed = voters - majority(voters) + 1;
-        let answers: Vec<&VoterReply> = others
-            .iter()
-            .filter_map(|voter| self.replies.get(voter).filter(|reply| is_current(reply, voter, generations)))
-            .collect();
-        let remembered = answers.iter().filter_map(|reply| reply.acceptor.as_ref());
-        if remembered.clone().count() < needed && answers.len() < others.len() {
+
+        let answers: Vec<&VoterReply> =
+            others.iter().filter_map(|voter| self.current_reply(voter, generations)).collect();
+        let states = answers.iter().filter_map(|reply| reply.acceptor.as_ref());
+        let have_all_answered = answers.len() == others.len();
+        if states.clone().count() < needed && !have_all_answered {
             return None;
         }
+
         let mut merged = Acceptor::default();
-        remembered.for_each(|acceptor| merged.merge(acceptor));
+        for state in states {
+            merged.merge(state);
+        }
         Some(merged)
+    }
+
+    /// A voter's reply, unless the voter has restarted since.
+    fn current_reply(&self, voter: &NodeName, generations: &LiteMap<NodeName, u64>) -> Option<&VoterReply> {
+        self.replies.get(voter).filter(|reply| is_latest_generation(voter, reply.generation, generations))
     }
 }
 
-fn is_current(reply: &VoterReply, voter: &NodeName, generations: &LiteMap<NodeName, u64>) -> bool {
-    generations.get(voter).is_none_or(|latest| reply.generation >= *latest)
+/// A voter forgets its votes when it restarts. So a vote counts only while no later generation of the voter is known.
+pub(super) fn is_latest_generation(voter: &NodeName, generation: u64, generations: &LiteMap<NodeName, u64>) -> bool {
+    generations.get(voter).is_none_or(|latest| generation >= *latest)
 }
 
 pub(super) fn majority(voters: usize) -> usize {

@@ -1,10 +1,9 @@
 //! Agreement on the next ring config: who proposes a move and when, and the vote on it.
 //!
-//! A *move* is one change of the ring, such as a join or a leave, and each config has a number, its *epoch*. The voters
-//! of a config decide the next one by single-decree Paxos (Lamport, "Paxos Made Simple", 2001). A proposer collects
-//! promises from a majority, and then proposes the accepted config with the highest ballot among them, or its own move
-//! if there is none. Any two majorities overlap, so each epoch has at most one config. A voter accepts only a config
-//! that is one move away from its own. A restart (a new *generation*) voids its votes until it has recovered them.
+//! The voters of a config decide the next one by single-decree Paxos (Lamport, "Paxos Made Simple", 2001). A proposer
+//! collects promises from a majority, and then proposes the accepted config with the highest ballot among them, or its
+//! own [`RingMove`] if there is none. Any two majorities overlap, so each [`Epoch`] has at most one config. A voter
+//! accepts only a config that is one move away from its own. A restart voids its votes until it has recovered them.
 
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, Share};
 use memring_protocol::ring_message::{Generations, RingBallot, RingMessage, VoteStep};
 use memring_protocol::version::SLOTS_MAX;
 
-use super::acceptor::{Acceptor, VotingRight};
+use super::acceptor::Acceptor;
 use super::cancel;
 use super::change::{self, RingMove};
 use super::proposal::Proposal;
@@ -23,7 +22,7 @@ use crate::now::Mono;
 /// How long to wait for votes before resending a request.
 pub(super) const RESEND_PERIOD: Duration = Duration::from_millis(250);
 
-/// How long one attempt may take before the next one with a higher number.
+/// How long one attempt may take before the next one with a higher ballot.
 const ATTEMPT_TIME: Duration = Duration::from_millis(2000);
 
 /// How long a proposer waits after a failed attempt. It doubles up to [`BACKOFF_DOUBLINGS`] times.
@@ -46,6 +45,7 @@ pub(super) struct JoinRequest {
 }
 
 impl RingConsensus {
+    /// Queues a newcomer's request to join. A node that is in the ring already gets the config.
     pub(super) fn on_join(
         &mut self,
         now: Mono,
@@ -58,6 +58,7 @@ impl RingConsensus {
             let cluster = self.own.cluster.clone();
             return out.push(send(from, RingMessage::OtherCluster { cluster }));
         }
+
         let is_member = self.is_member();
         let Some(ring) = &mut self.ring else { return };
         if ring.config.member_named(from).is_some() {
@@ -71,7 +72,9 @@ impl RingConsensus {
             }
             return;
         }
-        if share.is_legal() && (ring.joins.len() < JOIN_REQUESTS_MAX || ring.joins.contains_key(from)) {
+
+        let has_capacity = ring.joins.len() < JOIN_REQUESTS_MAX || ring.joins.contains_key(from);
+        if share.is_legal() && has_capacity {
             ring.joins.insert(from.clone(), JoinRequest { share, received_at: now });
         }
     }
@@ -82,11 +85,13 @@ impl RingConsensus {
         }
     }
 
+    /// The move that admits a waiting newcomer, if a slot is free.
     pub(super) fn next_join(&self, now: Mono) -> Option<RingMove> {
         let ring = self.ring.as_ref()?;
         if ring.config.members.len() + ring.freed.len() >= usize::from(SLOTS_MAX) {
             return None;
         }
+
         let (name, request) =
             ring.joins.iter().find(|(_, request)| now.since(request.received_at) < JOIN_REQUEST_TTL)?;
         Some(RingMove::Join(name.clone(), request.share.clone()))
@@ -101,25 +106,27 @@ impl RingConsensus {
     /// change the desired move. Changes by time alone are noticed at the next gossip.
     pub(super) fn schedule_proposal(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let desired = self.desired_move(now);
+
         let mover = self.ring.as_ref().and_then(|ring| change::mover(&ring.config));
         // A live member that is joining, leaving or changing gets time to propose first, so that proposals rarely
         // clash.
         let is_backup = mover.is_some_and(|mover| self.is_alive(&mover.name));
         let wait = self.jitter(if is_backup { PROPOSE_LATE } else { PROPOSE_SOON });
+
         let Some(ring) = &mut self.ring else { return };
-        match desired {
-            None => ring.propose_at = None,
-            Some(_) if ring.proposal.is_none() && ring.propose_at.is_none() => {
-                ring.propose_at = Some(now.after(wait));
-            }
-            Some(_) => {}
+        if desired.is_none() {
+            ring.propose_at = None;
+        } else if !ring.is_proposing() {
+            ring.propose_at = Some(now.after(wait));
         }
+
         self.advance(now, out);
     }
 
     /// Begins an attempt, repeats it, or gives it up, when it is time.
     pub(super) fn tick_proposal(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
+
         if let Some(proposal) = &mut ring.proposal {
             if proposal.give_up_at <= now {
                 self.back_off(now);
@@ -133,25 +140,31 @@ impl RingConsensus {
         }
     }
 
+    /// Begins phase 1 with a ballot above all that this node has seen.
     fn propose(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
+        debug_assert!(ring.proposal.is_none(), "a node makes one attempt at a time");
         let Some(slot) = ring.config.member_named(&self.own.name).map(|member| member.slot.number()) else { return };
+
         ring.round = ring.round.max(ring.acceptor.promised.round).saturating_add(1);
         let ballot = RingBallot { round: ring.round, slot, generation: self.generation };
+
         let mut proposal = Proposal::new(ballot, now.after(RESEND_PERIOD), now.after(ATTEMPT_TIME));
-        if let VotingRight::Voting { .. } = ring.voting_right {
+        if ring.may_vote() {
             let Ok(accepted) = ring.acceptor.prepare(ballot) else { return };
             proposal.promise(self.own.name.clone(), self.generation, accepted);
         }
         ring.proposal = Some(proposal);
+
         self.send_proposal(out);
         self.advance(now, out);
     }
 
     /// Abandons the attempt and schedules another. The wait grows with each failure.
     fn back_off(&mut self, now: Mono) {
-        let attempts = self.ring.as_ref().map_or(0, |ring| ring.attempts.min(BACKOFF_DOUBLINGS));
-        let wait = self.jitter(BACKOFF * (1 << attempts));
+        let doublings = self.ring.as_ref().map_or(0, |ring| ring.attempts.min(BACKOFF_DOUBLINGS));
+        let wait = self.jitter(BACKOFF * (1 << doublings));
+
         if let Some(ring) = &mut self.ring {
             ring.proposal = None;
             ring.attempts = ring.attempts.saturating_add(1);
@@ -161,66 +174,84 @@ impl RingConsensus {
 
     /// Sends the present phase to the voters whose vote is missing.
     fn send_proposal(&self, out: &mut Vec<RingEffect>) {
-        let Some((ring, proposal)) = self.ring.as_ref().and_then(|ring| Some((ring, ring.proposal.as_ref()?))) else {
-            return;
-        };
+        let Some(ring) = &self.ring else { return };
+        let Some(proposal) = &ring.proposal else { return };
+
         let ballot = proposal.ballot;
         let step = match &proposal.value {
             None => VoteStep::Prepare(ballot),
             Some(config) => VoteStep::Accept { ballot, config: config.clone() },
         };
-        let missing = ring.voters().into_iter().filter(|name| !proposal.has_voted(name, &ring.generations));
+
         let message = cancel::message(&ring.config, self.cancels(ring), step);
-        out.extend(missing.filter(|name| *name != self.own.name).map(|name| send(&name, message.clone())));
+        for voter in ring.voters() {
+            if voter != self.own.name && !proposal.has_voted(&voter, &ring.generations) {
+                out.push(send(&voter, message.clone()));
+            }
+        }
     }
 
     /// Proceeds to phase 2, or adopts the decided config, if there are enough votes.
     fn advance(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
-        let cancels = self.ring.as_ref().is_some_and(|ring| self.cancels(ring));
-        let with_majority = |ring: &RingState| {
-            let proposal = ring.proposal.as_ref()?;
-            let promises = || ring.voters().iter().filter(|voter| proposal.has_voted(voter, &ring.generations)).count();
-            // Taking a leave back may need a promise from every voter, not only from a majority: `cancel` explains why.
-            if cancels && proposal.value.is_none() && !cancel::is_allowed(&ring.config, promises()) {
-                return None;
+        // In a ring with one voter, its own vote completes both phases.
+        while let Some(proposal) = self.proposal_with_enough_votes().cloned() {
+            match proposal.value {
+                None => self.begin_phase_two(now, proposal, out),
+                // The new config may call for another move. The next call schedules it, which is soon enough.
+                Some(decided) => {
+                    self.adopt(now, decided.clone(), out);
+                    self.announce(now, RingMessage::Config(decided), out);
+                }
             }
-            proposal.has_majority(&ring.voters(), &ring.generations).then(|| proposal.clone())
-        };
-        while let Some(proposal) = self.ring.as_ref().and_then(with_majority) {
-            let Some(decided) = &proposal.value else {
-                self.begin_phase_two(now, proposal, out);
-                continue;
-            };
-            self.adopt(now, decided.clone(), out);
-            self.announce(now, RingMessage::Config(decided.clone()), out);
-            // The new config may call for another move. The next call schedules it, which is soon enough.
         }
     }
 
+    /// This node's proposal, if its present phase is complete.
+    fn proposal_with_enough_votes(&self) -> Option<&Proposal> {
+        let ring = self.ring.as_ref()?;
+        let proposal = ring.proposal.as_ref()?;
+        let voters = ring.voters();
+
+        // Taking a leave back may need a promise from every voter, not only from a majority: `cancel` explains why.
+        if self.cancels(ring) && proposal.is_in_phase_one() {
+            let promises = proposal.vote_count(&voters, &ring.generations);
+            if !cancel::is_allowed(&ring.config, promises) {
+                return None;
+            }
+        }
+
+        proposal.has_majority(&voters, &ring.generations).then_some(proposal)
+    }
+
+    /// Chooses the config to propose, and asks the voters to accept it.
     fn begin_phase_two(&mut self, now: Mono, mut proposal: Proposal, out: &mut Vec<RingEffect>) {
+        debug_assert!(proposal.is_in_phase_one(), "a ballot proposes only one config");
+
         let desired = self.desired_move(now);
         let warning = desired.as_ref().and_then(|desired| self.removal_warning(now, desired));
         let Some(ring) = &mut self.ring else { return };
-        let desired_config = || change::apply(&ring.config, desired.as_ref()?, &ring.freed);
+
         // A config that a voter has accepted may already be decided, so it takes precedence over this node's move.
+        let desired_config = || change::apply(&ring.config, desired.as_ref()?, &ring.freed);
         let Some(value) = proposal.required_value().cloned().or_else(desired_config) else {
             ring.proposal = None;
             return;
         };
         debug_assert!(change::is_step(&ring.config, &value), "a proposal is one move away from the config");
         out.extend(warning.map(RingEffect::Warn));
+
         proposal.value = Some(value.clone());
         proposal.resend_at = now.after(RESEND_PERIOD);
         proposal.give_up_at = now.after(ATTEMPT_TIME);
-        if let VotingRight::Voting { .. } = ring.voting_right
-            && ring.acceptor.accept(proposal.ballot, &value).is_ok()
-        {
+        if ring.may_vote() && ring.acceptor.accept(proposal.ballot, &value).is_ok() {
             proposal.accept(self.own.name.clone(), self.generation);
         }
+
         ring.proposal = Some(proposal);
         self.send_proposal(out);
     }
 
+    /// Handles a step of the vote, if it comes from a member that has the same config.
     pub(super) fn on_vote(
         &mut self,
         now: Mono,
@@ -231,28 +262,18 @@ impl RingConsensus {
         out: &mut Vec<RingEffect>,
     ) {
         let is_current = self.check_epoch(from, ring_id, epoch, out);
-        let is_member = |ring: &RingState| ring.config.member_named(from).is_some();
-        if !is_current || !self.ring.as_ref().is_some_and(is_member) {
+        let is_from_member = self.ring.as_ref().is_some_and(|ring| ring.config.member_named(from).is_some());
+        if !is_current || !is_from_member {
             return;
         }
+
         match step {
             VoteStep::Prepare(ballot) => self.on_prepare(from, ballot, out),
             VoteStep::Accept { ballot, config } => self.on_accept(from, ballot, &config, out),
             VoteStep::Promise { ballot, accepted, generations } => {
-                self.note_generations(&generations);
-                let accepted = accepted.filter(|(_, config)| self.is_next(config));
-                self.record_vote(ballot, from, &generations, |proposal, generation| {
-                    if proposal.value.is_none() {
-                        proposal.promise(from.clone(), generation, accepted);
-                    }
-                });
+                self.on_promise(from, ballot, accepted, &generations)
             }
-            VoteStep::Accepted { ballot, generations } => {
-                self.note_generations(&generations);
-                self.record_vote(ballot, from, &generations, |proposal, generation| {
-                    proposal.accept(from.clone(), generation)
-                });
-            }
+            VoteStep::Accepted { ballot, generations } => self.on_accepted(from, ballot, &generations),
             VoteStep::Rejected(promised) => self.on_outbid(now, promised),
             VoteStep::Recover { generation } => self.on_recover(from, generation, out),
             VoteStep::RecoverReply { generation: requester, may_vote, promised, accepted, generations } => {
@@ -272,9 +293,10 @@ impl RingConsensus {
     fn on_prepare(&mut self, from: &NodeName, ballot: RingBallot, out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
         ring.round = ring.round.max(ballot.round);
-        if !matches!(ring.voting_right, VotingRight::Voting { .. }) {
+        if !ring.may_vote() {
             return;
         }
+
         let step = match ring.acceptor.prepare(ballot) {
             Ok(accepted) => VoteStep::Promise { ballot, accepted, generations: ring.generations_by_slot() },
             Err(promised) => VoteStep::Rejected(promised),
@@ -282,12 +304,31 @@ impl RingConsensus {
         out.push(vote(ring, from, step));
     }
 
+    fn on_promise(
+        &mut self,
+        from: &NodeName,
+        ballot: RingBallot,
+        accepted: Option<(RingBallot, RingConfig)>,
+        generations: &Generations,
+    ) {
+        self.note_generations(generations);
+        let accepted = accepted.filter(|(_, config)| self.is_next(config));
+
+        let Some(ring) = &mut self.ring else { return };
+        let Some(generation) = ring.reported_generation(from, generations) else { return };
+        let Some(proposal) = &mut ring.proposal else { return };
+        if proposal.ballot == ballot && proposal.is_in_phase_one() {
+            proposal.promise(from.clone(), generation, accepted);
+        }
+    }
+
     fn on_accept(&mut self, from: &NodeName, ballot: RingBallot, config: &RingConfig, out: &mut Vec<RingEffect>) {
         let is_next = self.is_next(config);
         let Some(ring) = &mut self.ring else { return };
-        if !is_next || !matches!(ring.voting_right, VotingRight::Voting { .. }) {
+        if !is_next || !ring.may_vote() {
             return;
         }
+
         let step = match ring.acceptor.accept(ballot, config) {
             Ok(()) => VoteStep::Accepted { ballot, generations: ring.generations_by_slot() },
             Err(promised) => VoteStep::Rejected(promised),
@@ -295,28 +336,22 @@ impl RingConsensus {
         out.push(vote(ring, from, step));
     }
 
+    fn on_accepted(&mut self, from: &NodeName, ballot: RingBallot, generations: &Generations) {
+        self.note_generations(generations);
+
+        let Some(ring) = &mut self.ring else { return };
+        let Some(generation) = ring.reported_generation(from, generations) else { return };
+        let Some(proposal) = &mut ring.proposal else { return };
+        if proposal.ballot == ballot {
+            proposal.accept(from.clone(), generation);
+        }
+    }
+
     fn on_outbid(&mut self, now: Mono, promised: RingBallot) {
         let Some(ring) = &mut self.ring else { return };
         ring.round = ring.round.max(promised.round);
         if ring.proposal.as_ref().is_some_and(|proposal| proposal.ballot < promised) {
             self.back_off(now);
-        }
-    }
-
-    /// Calls `take` with the current proposal and the voter's generation, if the vote is for that proposal.
-    fn record_vote(
-        &mut self,
-        ballot: RingBallot,
-        from: &NodeName,
-        generations: &Generations,
-        take: impl FnOnce(&mut Proposal, u64),
-    ) {
-        let Some(ring) = &mut self.ring else { return };
-        let slot = ring.config.member_named(from).map(|member| member.slot);
-        let generation = generations.iter().find(|(voter, _)| Some(*voter) == slot).map(|(_, generation)| *generation);
-        let proposal = ring.proposal.as_mut().filter(|proposal| proposal.ballot == ballot);
-        if let (Some(proposal), Some(generation)) = (proposal, generation) {
-            take(proposal, generation);
         }
     }
 }

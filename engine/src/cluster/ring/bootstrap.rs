@@ -51,13 +51,19 @@ pub(super) struct RingSearch {
     quiet_since: Mono,
     /// Since when every entry of `--join` has resolved to this node alone.
     alone_since: Option<Mono>,
-    /// The founder that it has consented to, and until when.
-    consent: Option<(NodeName, Mono)>,
+    consent: Option<GivenConsent>,
     founding: Option<FoundingAttempt>,
     /// Nodes of other clusters, which take no part in founding.
     foreign_nodes: BTreeSet<NodeName>,
 }
 
+/// This node's promise to take part in no other node's founding for a while.
+struct GivenConsent {
+    founder: NodeName,
+    until: Mono,
+}
+
+/// This node's attempt to found a ring. It succeeds when all invited nodes have consented.
 struct FoundingAttempt {
     ring: RingId,
     give_up_at: Mono,
@@ -65,7 +71,7 @@ struct FoundingAttempt {
     consenters: LiteMap<NodeName, Consenter>,
 }
 
-/// A joiner's consent: its generation, which rises with each restart, and its share (weight and zone) of the ring.
+/// What a joiner sends with its consent.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Consenter {
     pub(super) generation: u64,
@@ -77,10 +83,8 @@ impl RingSearch {
         Self { tick_at, quiet_since: now, ..Self::default() }
     }
 
-    /// Abandons any attempt to found, because there is a ring to join.
-    pub(super) fn without_founding(mut self) -> Self {
+    pub(super) fn abandon_founding(&mut self) {
         self.founding = None;
-        self
     }
 
     pub(super) fn note_foreign_node(&mut self, name: &NodeName) {
@@ -100,7 +104,14 @@ impl RingSearch {
     }
 
     fn is_bound_to_another(&self, founder: &NodeName, now: Mono) -> bool {
-        self.consent.as_ref().is_some_and(|(other, until)| other != founder && now < *until)
+        self.consent.as_ref().is_some_and(|consent| consent.founder != *founder && now < consent.until)
+    }
+
+    /// Whether the `present` nodes, which include this one, are enough and have waited long enough to found a ring.
+    fn may_found(&self, now: Mono, own: &ConsensusConfig, present: usize) -> bool {
+        let is_alone = own.expect.is_none() && self.alone_for(now).is_some_and(|time| time >= RING_SILENCE);
+        let is_silent = self.quiet_for(now) >= RING_SILENCE;
+        own.are_all_present(present) || is_alone || (is_silent && present >= own.founders_min())
     }
 }
 
@@ -120,7 +131,11 @@ impl ConsensusConfig {
 impl RingConsensus {
     /// Notes whether `--join` names nobody but this node, and whether it leads to a ring that this node may still join.
     pub fn note_join(&mut self, now: Mono, resolves_only_to_self: bool, sees_ring: bool) {
-        let Some(search) = self.search.as_mut().filter(|_| self.ring.is_none()) else { return };
+        if self.ring.is_some() {
+            return;
+        }
+
+        let Some(search) = &mut self.search else { return };
         search.alone_since = resolves_only_to_self.then_some(search.alone_since.unwrap_or(now));
         if sees_ring {
             search.quiet_since = now;
@@ -129,7 +144,8 @@ impl RingConsensus {
 
     /// Leaves the ring without a vote, to join another one. This node forgets its votes, so it counts as restarted.
     pub fn forget_ring(&mut self, now: Mono) {
-        (self.ring, self.search) = (None, Some(RingSearch::new(now, now)));
+        self.ring = None;
+        self.search = Some(RingSearch::new(now, now));
         self.generation = self.generation.saturating_add(1);
         self.foreign_peers.clear();
     }
@@ -139,6 +155,7 @@ impl RingConsensus {
         if self.search.as_ref().is_none_or(|search| now < search.tick_at) {
             return;
         }
+
         let tick_at = now.after(self.jitter(SEARCH_PERIOD));
         if let Some(search) = &mut self.search {
             let late = now.since(search.tick_at);
@@ -147,9 +164,11 @@ impl RingConsensus {
             }
             search.tick_at = tick_at;
         }
+
         if self.ring.is_some() {
             return self.request_join(now, out);
         }
+
         let others = self.other_joiners();
         for name in self.pick(others, QUERY_FANOUT) {
             out.push(self.query(&name));
@@ -157,18 +176,21 @@ impl RingConsensus {
         self.try_to_found(now, out);
     }
 
+    /// Asks one live member to admit this node. A ring without any is forgotten after [`RING_SILENCE`].
     fn request_join(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let Some(ring) = &self.ring else { return };
-        let members: Vec<NodeName> = ring.config.members.iter().map(|member| member.name.clone()).collect();
-        let present: Vec<NodeName> = members.into_iter().filter(|name| self.is_alive(name)).collect();
+        let members = ring.config.members.iter().map(|member| &member.name);
+        let present: Vec<NodeName> = members.filter(|name| self.is_alive(name)).cloned().collect();
+
         let Some(search) = &mut self.search else { return };
         if !present.is_empty() {
             search.quiet_since = now;
-        } else if now.since(search.quiet_since) >= RING_SILENCE {
+        } else if search.quiet_for(now) >= RING_SILENCE {
             self.ring = None;
             search.quiet_since = now;
             return;
         }
+
         let message = RingMessage::Join { cluster: self.own.cluster.clone(), share: self.own.share.clone() };
         out.extend(self.pick(present, 1).iter().map(|member| send(member, message.clone())));
     }
@@ -180,37 +202,34 @@ impl RingConsensus {
         self.alive().filter(|name| !is_foreign(name)).cloned().collect()
     }
 
+    /// Begins or continues an attempt to found a ring, if that is up to this node.
     fn try_to_found(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         if self.founding_held {
             if let Some(search) = &mut self.search {
-                search.founding = None;
+                search.abandon_founding();
             }
             return;
         }
+
         let others = self.other_joiners();
         let new_ring = RingId(self.rng.next_u64());
         let Some(search) = &mut self.search else { return };
+
         let is_smallest = others.iter().all(|name| self.own.name < *name);
-        // Another node is to found the ring, and this one waits for its proposal.
         if !is_smallest || search.is_bound_to_another(&self.own.name, now) {
-            search.founding = None;
-            return;
+            // Another node is to found the ring, and this one waits for its proposal.
+            return search.abandon_founding();
         }
+
         if search.founding.as_ref().is_some_and(|founding| founding.give_up_at <= now) {
-            search.founding = None;
+            search.abandon_founding();
         }
-        if search.founding.is_none() {
-            let (present, is_silent) = (others.len() + 1, search.quiet_for(now) >= RING_SILENCE);
-            let is_alone = self.own.expect.is_none() && search.alone_for(now).is_some_and(|time| time >= RING_SILENCE);
-            let may_found =
-                self.own.are_all_present(present) || is_alone || (is_silent && present >= self.own.founders_min());
-            if !may_found {
-                return;
-            }
+        if search.founding.is_none() && search.may_found(now, &self.own, others.len() + 1) {
             let invited = others.into_iter().take(usize::from(SLOTS_MAX) - 1).collect();
             let give_up_at = now.after(FOUNDING_TIME);
             search.founding = Some(FoundingAttempt { ring: new_ring, give_up_at, invited, consenters: LiteMap::new() });
         }
+
         let Some(founding) = &search.founding else { return };
         let message = RingMessage::FoundProposal { cluster: self.own.cluster.clone(), ring: founding.ring };
         let silent = founding.invited.iter().filter(|name| !founding.consenters.contains_key(*name));
@@ -218,6 +237,7 @@ impl RingConsensus {
         self.found_if_all_consent(now, out);
     }
 
+    /// Consents to a founder, unless this node knows a ring or a smaller name, or has consented to another founder.
     pub(super) fn on_found_proposal(
         &mut self,
         now: Mono,
@@ -233,14 +253,16 @@ impl RingConsensus {
         if self.ring.is_some() {
             return self.send_config(from, out);
         }
+
         let smallest = self.other_joiners().into_iter().next();
         let knows_smaller = self.own.name < *from || smallest.is_some_and(|name| name < *from);
         let Some(search) = &mut self.search else { return };
         if self.founding_held || knows_smaller || search.is_bound_to_another(from, now) {
             return;
         }
-        search.founding = None;
-        search.consent = Some((from.clone(), now.after(CONSENT_TIME)));
+
+        search.abandon_founding();
+        search.consent = Some(GivenConsent { founder: from.clone(), until: now.after(CONSENT_TIME) });
         let share = self.own.share.clone();
         out.push(send(from, RingMessage::FoundConsent { ring, generation: self.generation, share }));
     }
@@ -256,10 +278,12 @@ impl RingConsensus {
         if self.founding_held {
             return;
         }
-        let founding = self.search.as_mut().and_then(|search| search.founding.as_mut());
-        let Some(founding) = founding.filter(|founding| founding.ring == ring && now < founding.give_up_at) else {
+
+        let Some(founding) = self.founding_mut() else { return };
+        if founding.ring != ring || founding.give_up_at <= now {
             return;
-        };
+        }
+
         if consenter.share.is_legal() && founding.invited.contains(from) {
             // The first consent counts. If a later generation answers too, the config keeps the first one's.
             founding.consenters.entry(from.clone()).or_insert(consenter);
@@ -267,11 +291,18 @@ impl RingConsensus {
         }
     }
 
+    fn founding_mut(&mut self) -> Option<&mut FoundingAttempt> {
+        self.search.as_mut()?.founding.as_mut()
+    }
+
     fn found_if_all_consent(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
-        let founding = self.search.as_mut().and_then(|search| search.founding.as_mut());
-        if let Some(founding) = founding.filter(|founding| founding.consenters.len() == founding.invited.len()) {
-            let founders = (Some(founding.ring), std::mem::take(&mut founding.consenters));
-            self.found_with(now, founders, out);
+        let Some(founding) = self.founding_mut() else { return };
+        debug_assert!(founding.invited.len() >= founding.consenters.len(), "only invited nodes consent");
+
+        if founding.consenters.len() == founding.invited.len() {
+            let ring_id = founding.ring;
+            let consenters = std::mem::take(&mut founding.consenters);
+            self.found_with(now, ring_id, consenters, out);
         }
     }
 
@@ -279,11 +310,15 @@ impl RingConsensus {
     pub(super) fn found_with(
         &mut self,
         now: Mono,
-        (ring_id, mut founders): (Option<RingId>, LiteMap<NodeName, Consenter>),
+        ring_id: RingId,
+        mut founders: LiteMap<NodeName, Consenter>,
         out: &mut Vec<RingEffect>,
     ) {
-        founders
-            .insert(self.own.name.clone(), Consenter { generation: self.generation, share: self.own.share.clone() });
+        debug_assert!(self.ring.is_none(), "a node that knows a ring founds no other");
+
+        let own = Consenter { generation: self.generation, share: self.own.share.clone() };
+        founders.insert(self.own.name.clone(), own);
+
         let numbered = (0..SLOTS_MAX).filter_map(Slot::new).zip(&founders);
         let members = numbered.map(|(slot, (name, founder))| RingMember {
             name: name.clone(),
@@ -292,14 +327,15 @@ impl RingConsensus {
             standing: MemberStatus::Active,
         });
         let config = RingConfig {
-            ring_id: ring_id.unwrap_or_else(|| RingId(self.rng.next_u64())),
+            ring_id,
             epoch: Epoch(1),
             cluster: self.own.cluster.clone(),
             replicas: self.own.replicas,
             vnodes: self.own.vnodes,
             members: members.collect(),
         };
-        debug_assert_eq!(config.check(), Ok(()));
+        debug_assert_eq!(config.check(), Ok(()), "the first config is valid");
+
         let generations: Generations =
             config.members.iter().map(|member| (member.slot, founders[&member.name].generation)).collect();
         self.adopt(now, config.clone(), out);
@@ -315,10 +351,11 @@ impl RingConsensus {
         generations: &Generations,
         out: &mut Vec<RingEffect>,
     ) {
-        let founded = (config.ring_id, config.epoch);
+        let RingConfig { ring_id, epoch, .. } = config;
         self.on_config(now, from, config, out);
-        let is_adopted = self.ring.as_ref().is_some_and(|ring| (ring.config.ring_id, ring.config.epoch) == founded);
-        if is_adopted && founded.1 == Epoch(1) {
+
+        let is_adopted = self.config().is_some_and(|own| own.ring_id == ring_id && own.epoch == epoch);
+        if is_adopted && epoch == Epoch(1) {
             self.vote_as_founder(generations);
         }
     }
@@ -333,6 +370,7 @@ impl RingConsensus {
             ring.voting_right = VotingRight::Voting { is_permanent: true };
             ring.recover_at = None;
         }
+
         self.note_generations(generations);
     }
 }

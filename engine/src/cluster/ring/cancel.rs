@@ -34,7 +34,8 @@ pub(super) fn message(config: &RingConfig, cancels: bool, step: VoteStep) -> Rin
         | VoteStep::RecoverReply { accepted: Some((_, next)), .. } => keeps_leaver(next),
         _ => false,
     };
-    let (ring, epoch) = (config.ring_id, config.epoch);
+
+    let RingConfig { ring_id: ring, epoch, .. } = *config;
     if is_cancellation {
         RingMessage::CancelVote { ring, epoch, step }
     } else {

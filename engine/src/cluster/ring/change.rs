@@ -1,7 +1,6 @@
 //! Pure functions on ring configs: the config after one move, and whether one config may follow another.
 //!
-//! A change takes two configs: one begins it, so that data is copied, and the next completes or aborts it. A member's
-//! *share* is its weight and zone, and its *slot* is its number, which is part of the stamps of its writes.
+//! A change takes two configs: one begins it, so that data is copied, and the next completes or aborts it.
 
 use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingMember, Share};
 use memring_protocol::version::{SLOTS_MAX, Slot};
@@ -23,7 +22,7 @@ pub(super) enum RingMove {
     Abort,
 }
 
-/// The member that is joining, changing or leaving.
+/// The member that the move in progress concerns: it is joining, changing or leaving.
 pub(super) fn mover(config: &RingConfig) -> Option<&RingMember> {
     config.members.iter().find(|member| member.standing != MemberStatus::Active)
 }
@@ -33,23 +32,24 @@ pub(super) fn mover(config: &RingConfig) -> Option<&RingMember> {
 pub(super) fn apply(config: &RingConfig, change: &RingMove, freed: &[Slot]) -> Option<RingConfig> {
     let mut next = RingConfig { epoch: Epoch(config.epoch.0 + 1), ..config.clone() };
     let moving = mover(config);
+
     match (change, moving.map(|member| &member.standing)) {
         (RingMove::Join(name, share), None) => {
             let index = config.members.binary_search_by(|member| member.name.cmp(name)).err()?;
             let slot = free_slot(config, freed)?;
-            let (name, share) = (name.clone(), share.clone());
-            next.members.insert(index, RingMember { name, slot, share, standing: MemberStatus::Joining });
+            let newcomer =
+                RingMember { name: name.clone(), slot, share: share.clone(), standing: MemberStatus::Joining };
+            next.members.insert(index, newcomer);
         }
         (RingMove::Change(name, share), None) => {
             let member = next.members.iter_mut().find(|member| member.name == *name && member.share != *share)?;
             member.standing = MemberStatus::Changing(share.clone());
         }
         (RingMove::Replicas(name, replicas), None) => {
-            next.members.iter_mut().find(|member| member.name == *name)?.standing =
-                MemberStatus::ChangingReplicas(*replicas);
+            member_mut(&mut next, name)?.standing = MemberStatus::ChangingReplicas(*replicas);
         }
         (RingMove::Leave(name), None) if config.members.len() > 1 => {
-            next.members.iter_mut().find(|member| member.name == *name)?.standing = MemberStatus::Leaving;
+            member_mut(&mut next, name)?.standing = MemberStatus::Leaving;
         }
         (RingMove::Complete, Some(MemberStatus::Leaving)) | (RingMove::Abort, Some(MemberStatus::Joining)) => {
             next.members.retain(|member| Some(&member.name) != moving.map(|moving| &moving.name));
@@ -65,30 +65,44 @@ pub(super) fn apply(config: &RingConfig, change: &RingMove, freed: &[Slot]) -> O
         }
         _ => return None,
     }
+
     next.check().is_ok().then_some(next)
 }
 
 /// Whether `next` is `config` after exactly one move. A voter accepts nothing else.
 pub(super) fn is_step(config: &RingConfig, next: &RingConfig) -> bool {
-    let newcomer = next.members.iter().find(|member| config.member_named(&member.name).is_none());
     let mut moves = vec![RingMove::Complete, RingMove::Abort];
-    moves.extend(mover(next).and_then(|RingMember { name, share, standing: status, .. }| match status {
-        MemberStatus::Joining => Some(RingMove::Join(name.clone(), share.clone())),
-        MemberStatus::Changing(share) => Some(RingMove::Change(name.clone(), share.clone())),
-        MemberStatus::Leaving => Some(RingMove::Leave(name.clone())),
-        MemberStatus::ChangingReplicas(replicas) => Some(RingMove::Replicas(name.clone(), *replicas)),
-        MemberStatus::Active => None,
-    }));
+    moves.extend(move_in_progress(next));
+
     // The newcomer's slot depends on the proposer's `freed`, so any slot is accepted.
+    let newcomer = next.members.iter().find(|member| config.member_named(&member.name).is_none());
     let same_but_for_slot = |mut candidate: RingConfig| {
         if let Some(newcomer) = newcomer
-            && let Some(member) = candidate.members.iter_mut().find(|member| member.name == newcomer.name)
+            && let Some(member) = member_mut(&mut candidate, &newcomer.name)
         {
             member.slot = newcomer.slot;
         }
         candidate == *next
     };
-    next.check().is_ok() && moves.iter().filter_map(|change| apply(config, change, &[])).any(same_but_for_slot)
+
+    let mut candidates = moves.iter().filter_map(|change| apply(config, change, &[]));
+    next.check().is_ok() && candidates.any(same_but_for_slot)
+}
+
+/// The move that this config has begun.
+fn move_in_progress(config: &RingConfig) -> Option<RingMove> {
+    let RingMember { name, share, standing, .. } = mover(config)?;
+    match standing {
+        MemberStatus::Joining => Some(RingMove::Join(name.clone(), share.clone())),
+        MemberStatus::Changing(share) => Some(RingMove::Change(name.clone(), share.clone())),
+        MemberStatus::Leaving => Some(RingMove::Leave(name.clone())),
+        MemberStatus::ChangingReplicas(replicas) => Some(RingMove::Replicas(name.clone(), *replicas)),
+        MemberStatus::Active => None,
+    }
+}
+
+fn member_mut<'a>(config: &'a mut RingConfig, name: &NodeName) -> Option<&'a mut RingMember> {
+    config.members.iter_mut().find(|member| member.name == *name)
 }
 
 fn free_slot(config: &RingConfig, freed: &[Slot]) -> Option<Slot> {

@@ -1,8 +1,8 @@
-//! The ring consensus: founds, joins or leaves a ring, and agrees with the other members on each next ring config.
+//! Consensus on the ring: founds, joins or leaves a ring, and agrees with the other members on each next ring config.
 //!
-//! It is a pure state machine: members, messages and time come in, [`RingEffect`]s go out, and one seed determines all
-//! its choices. Configs are numbered by *epoch*. The ring makes one *move* at a time, such as a join or a leave. A move
-//! is complete when the members hold their new *shares* of the data, which the consensus's owner reports.
+//! [`RingConsensus`] is a pure state machine: members, messages and time come in, [`RingEffect`]s go out, and one seed
+//! determines all its choices. Each config has the next [`Epoch`]. The ring makes one move at a time, such as a join or
+//! a leave. It is complete when the members have copied their new data: see [`RingConsensus::on_synced`].
 //!
 //! ```text
 //! bootstrap       a node that is no member searches for a ring, founds one, or requests to join
@@ -38,7 +38,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
-use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingMember, Share, WEIGHT_MAX};
+use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId, RingMember, Share, WEIGHT_MAX};
 use memring_protocol::ring_message::RingMessage;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -70,7 +70,7 @@ const NAMES_MAX: usize = 1024;
 pub struct ConsensusConfig {
     /// Its name: its identity on the ring.
     pub name: NodeName,
-    /// Its generation: the wall clock's milliseconds at its start. A later start with the same name has a higher one.
+    /// The [generation](memring_protocol::gossip::NodeId::generation) with which its process started.
     pub generation: u64,
     /// Its cluster. Nodes of others are refused.
     pub cluster: String,
@@ -123,6 +123,7 @@ pub enum RingEffect {
     Warn(String),
 }
 
+/// What gossip knows of another node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct GossipState {
     generation: u64,
@@ -132,8 +133,8 @@ struct GossipState {
 /// The state machine that founds or joins a ring, and agrees with the other members on its configs.
 pub struct RingConsensus {
     own: ConsensusConfig,
-    /// The generation that this node votes with. [`RingConsensus::note_generations`] explains when it differs from that of
-    /// the process.
+    /// The generation that this node votes with. [`RingConsensus::note_generations`] explains when it differs from that
+    /// of the process.
     generation: u64,
     rng: StdRng,
     /// Whether it must not found a ring, nor consent to one.
@@ -161,11 +162,12 @@ pub struct RingConsensus {
 }
 
 impl RingConsensus {
-    /// Creates the consensus of a starting node. Without `joining` it founds a ring at once: see [`RingConsensus::config`].
-    pub fn new(config: ConsensusConfig, now: Mono, seed: u64) -> Self {
-        let share = Share { weight: config.share.weight.clamp(1, WEIGHT_MAX), ..config.share };
-        let (replicas, vnodes) = (config.replicas.max(1), config.vnodes.max(1));
-        let config = ConsensusConfig { share, replicas, vnodes, ..config };
+    /// Creates the state of a starting node. Without `joining` it founds a ring at once: see [`RingConsensus::config`].
+    pub fn new(mut config: ConsensusConfig, now: Mono, seed: u64) -> Self {
+        config.share.weight = config.share.weight.clamp(1, WEIGHT_MAX);
+        config.replicas = config.replicas.max(1);
+        config.vnodes = config.vnodes.max(1);
+
         let mut consensus = Self {
             generation: config.generation,
             rng: StdRng::seed_from_u64(seed),
@@ -184,11 +186,14 @@ impl RingConsensus {
             watched_at: now,
             own: config,
         };
+
         if consensus.own.joining {
-            consensus.search = Some(RingSearch::new(now, now.after(consensus.jitter(Duration::from_millis(20)))));
+            let first_tick = now.after(consensus.jitter(Duration::from_millis(20)));
+            consensus.search = Some(RingSearch::new(now, first_tick));
         } else {
-            // The caller learns the same from `config`, and no other node is there.
-            consensus.found_with(now, Default::default(), &mut Vec::new());
+            // The effects are dropped: the caller finds the ring in `config`, and no other node is there.
+            let ring_id = RingId(consensus.rng.next_u64());
+            consensus.found_with(now, ring_id, LiteMap::new(), &mut Vec::new());
         }
         consensus
     }
@@ -208,6 +213,7 @@ impl RingConsensus {
         let seen = |node: &VisibleNode| GossipState { generation: node.generation, alive: node.alive };
         let others = visible.iter().filter(|node| node.name != self.own.name).take(VISIBLE_MAX);
         let visible: LiteMap<NodeName, GossipState> = others.map(|node| (node.name.clone(), seen(node))).collect();
+
         if let Some(ring) = &mut self.ring {
             // A member that has restarted has lost its copies.
             ring.synced.retain(|name| match (self.visible.get(name), visible.get(name)) {
@@ -215,7 +221,9 @@ impl RingConsensus {
                 _ => true,
             });
         }
-        self.replica_count.retain(|name| visible.get(name).is_some_and(|seen| Some(seen) == self.visible.get(name)));
+        let is_unchanged = |name: &NodeName| visible.get(name).is_some_and(|seen| Some(seen) == self.visible.get(name));
+        self.replica_count.retain(is_unchanged);
+
         self.visible = visible;
         self.note_absent(now);
         self.schedule_proposal(now, out);
@@ -226,6 +234,7 @@ impl RingConsensus {
         if *from == self.own.name {
             return;
         }
+
         match message {
             RingMessage::Query { cluster } => self.on_query(from, &cluster, out),
             RingMessage::Config(config) => self.on_config(now, from, config, out),
@@ -242,12 +251,14 @@ impl RingConsensus {
             }
             RingMessage::WantsReplicas { ring, replicas } => self.on_wants_replicas(now, from, ring, replicas),
         }
+
         self.schedule_proposal(now, out);
     }
 
     /// Does what is due. An early call does no harm.
     pub fn on_timer(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         self.tick_search(now, out);
+
         if self.is_member() && self.gossip_at <= now {
             self.gossip_at = now.after(self.jitter(GOSSIP_PERIOD));
             self.note_absent(now);
@@ -255,6 +266,7 @@ impl RingConsensus {
             self.report_replicas(out);
             self.forget_old_joins(now);
         }
+
         self.tick_announcement(now, out);
         self.tick_voter_recovery(now, out);
         self.tick_proposal(now, out);
@@ -284,6 +296,7 @@ impl RingConsensus {
     pub fn leave(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         self.leaving = true;
         self.search = None;
+
         let alone = self.ring.as_ref().is_none_or(|ring| ring.config.members.len() == 1);
         if alone {
             out.push(RingEffect::Warn("this node cannot leave: no other member can take its data".to_owned()));
@@ -298,7 +311,7 @@ impl RingConsensus {
         {
             ring.removals.insert(name);
             // Failures of earlier proposals do not count against this one.
-            if ring.proposal.is_none() && ring.propose_at.is_none() {
+            if !ring.is_proposing() {
                 ring.attempts = 0;
             }
         }
@@ -326,6 +339,7 @@ impl RingConsensus {
             let other = index + self.rng.next_u64() as usize % (names.len() - index);
             names.swap(index, other);
         }
+
         names.truncate(count);
         names
     }

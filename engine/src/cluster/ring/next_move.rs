@@ -1,8 +1,7 @@
 //! Chooses the move that this node proposes next.
 //!
-//! A *move* is one change of the ring, for which members copy data; the *mover* is the member that it concerns. There
-//! is one move at a time, so ending the one in progress comes first. Then come removals, a change of this node's share,
-//! newcomers, and a change of the number of replicas.
+//! There is one [`RingMove`] at a time, so ending the one in progress comes first. Then come removals, a change of this
+//! node's share, newcomers, and a change of the number of replicas.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -52,25 +51,43 @@ impl RingConsensus {
         if let Some(mover) = change::mover(&ring.config) {
             return if self.cancels(ring) { Some(RingMove::Abort) } else { self.end_of_move(now, ring, mover) };
         }
-        if ring.config.members.len() > 1 {
-            let removed = ring.removals.iter().find(|name| ring.config.member_named(name).is_some());
-            let leaver = removed.or(self.leaving.then_some(&self.own.name));
-            if let Some(name) = leaver.or_else(|| self.overdue_member(now)).or_else(|| self.member_to_replace(now)) {
-                return Some(RingMove::Leave(name.clone()));
-            }
+
+        if let Some(name) = self.next_leaver(now, ring) {
+            return Some(RingMove::Leave(name.clone()));
         }
+
         if self.own.share.is_legal() && self.own_member().is_some_and(|member| member.share != self.own.share) {
             return Some(RingMove::Change(self.own.name.clone(), self.own.share.clone()));
         }
-        self.next_join(now).or_else(|| {
-            let replicas = self.replica_count.next_step(now, &ring.config, &self.own.name)?;
-            Some(RingMove::Replicas(self.own.name.clone(), replicas))
-        })
+
+        if let Some(join) = self.next_join(now) {
+            return Some(join);
+        }
+
+        let replicas = self.replica_count.next_step(now, &ring.config, &self.own.name)?;
+        Some(RingMove::Replicas(self.own.name.clone(), replicas))
+    }
+
+    /// The member to remove next. An operator's requests come first, and the last member always stays.
+    fn next_leaver<'a>(&'a self, now: Mono, ring: &'a RingState) -> Option<&'a NodeName> {
+        if ring.config.members.len() <= 1 {
+            return None;
+        }
+
+        if let Some(requested) = ring.removals.iter().find(|name| ring.config.member_named(name).is_some()) {
+            return Some(requested);
+        }
+        if self.leaving {
+            return Some(&self.own.name);
+        }
+
+        self.overdue_member(now).or_else(|| self.member_to_replace(now))
     }
 
     /// The move that completes or aborts the one in progress, if it is time for either.
     fn end_of_move(&self, now: Mono, ring: &RingState, mover: &RingMember) -> Option<RingMove> {
         let is_absent = |name: &NodeName, time| ring.absent.get(name).is_some_and(|since| now.since(*since) >= time);
+
         // A move is aborted if it loses a member that it needs: the mover, or any member if the number of replicas
         // changes. A leave is never aborted here, because the others can complete it without the leaving member.
         let needs_all = matches!(mover.standing, MemberStatus::ChangingReplicas(_));
@@ -82,16 +99,17 @@ impl RingConsensus {
         if mover.standing != MemberStatus::Leaving && names.any(|name| is_needed(name) && is_gone_or_going(name)) {
             return Some(RingMove::Abort);
         }
-        // The move is complete once all members that stay are `synced` (have copied their new data) or skipped. A
-        // member that stopped as planned catches up when it returns, so it is skipped unless a live mover is about to
-        // drop data.
+
+        // The move is complete once all members that stay are synced or skipped. A member that stopped as planned
+        // catches up when it returns, so it is skipped unless a live mover is about to drop data.
         let skips_stopped = mover.standing == MemberStatus::Joining || ring.absent.contains_key(&mover.name);
         let is_skipped = |name: &NodeName| {
             !is_needed(name) && (is_absent(name, UNSYNCED_AFTER) || (skips_stopped && self.stopped.contains(name)))
         };
         let mut staying = ring.config.members.iter().filter(|member| member.standing != MemberStatus::Leaving);
         let is_done = staying.all(|member| ring.synced.contains(&member.name) || is_skipped(&member.name));
-        // Members report that they are synced to a few *collectors*, so only those propose the completion.
+
+        // Only the collectors get all reports, so only they propose the completion.
         (is_done && self.collectors().contains(&self.own.name)).then_some(RingMove::Complete)
     }
 
@@ -103,19 +121,29 @@ impl RingConsensus {
 
     /// An absent member that must be removed before this node stops.
     fn member_to_replace(&self, now: Mono) -> Option<&NodeName> {
+        if !self.replaces_absent {
+            return None;
+        }
+
         let time = |name: &NodeName| match self.stopped.contains(name) {
             true => REPLACE_STOPPED_AFTER,
             false => REPLACE_FAILED_AFTER,
         };
-        self.absent_for(now, time).filter(|_| self.replaces_absent)
+        self.absent_for(now, time)
     }
 
     /// A member that has been absent for at least `time`. After a pause, or without a majority in sight, this node may
     /// have missed a member's return, so it starts counting again.
     fn absent_for(&self, now: Mono, time: impl Fn(&NodeName) -> Duration) -> Option<&NodeName> {
-        let ring = self.ring.as_ref().filter(|_| now.since(self.watched_at) <= WATCH_GAP_MAX)?;
-        let mut absent = ring.absent.iter();
-        absent.find(|(name, since)| now.since((**since).max(self.watching_since)) >= time(name)).map(|(name, _)| name)
+        let ring = self.ring.as_ref()?;
+        let was_paused = now.since(self.watched_at) > WATCH_GAP_MAX;
+        if was_paused {
+            return None;
+        }
+
+        let observed_absence = |since: Mono| now.since(since.max(self.watching_since));
+        let (name, _) = ring.absent.iter().find(|(name, since)| observed_absence(**since) >= time(name))?;
+        Some(name)
     }
 
     /// The log line for a removal that no operator has requested.
@@ -133,12 +161,13 @@ impl RingConsensus {
 
     /// Warns of options that the ring does not follow.
     pub(super) fn warn_of_differences(&self, config: &RingConfig, out: &mut Vec<RingEffect>) {
-        let (replicas, vnodes) = (config.replicas, config.vnodes);
+        let RingConfig { replicas, vnodes, .. } = *config;
         if let Some(own) = self.replica_count.wanted(config) {
             out.push(RingEffect::Warn(format!(
                 "the ring keeps {replicas} copies of each item until all members are started with --replicas {own}"
             )));
         }
+
         if self.own.vnodes != vnodes {
             out.push(RingEffect::Warn(format!("vnodes {} is ignored: the ring has {vnodes}", self.own.vnodes)));
         }
@@ -147,14 +176,17 @@ impl RingConsensus {
     /// Sends this node's number of replicas to the first member, if the ring has another one.
     pub(super) fn report_replicas(&self, out: &mut Vec<RingEffect>) {
         let Some(RingState { config, .. }) = &self.ring else { return };
-        let first = config.members.first().filter(|first| self.is_alive(&first.name));
-        if let (Some(first), Some(replicas)) = (first, self.replica_count.wanted(config)) {
+        let Some(replicas) = self.replica_count.wanted(config) else { return };
+        let Some(first) = config.members.first() else { return };
+
+        if self.is_alive(&first.name) {
             out.push(send(&first.name, RingMessage::WantsReplicas { ring: config.ring_id, replicas }));
         }
     }
 
     pub(super) fn on_wants_replicas(&mut self, now: Mono, from: &NodeName, ring_id: RingId, replicas: u8) {
-        if let Some(ring) = self.ring.as_ref().filter(|ring| ring.config.ring_id == ring_id && self.is_alive(from)) {
+        let Some(ring) = &self.ring else { return };
+        if ring.config.ring_id == ring_id && self.is_alive(from) {
             self.replica_count.on_report(now, &ring.config, from, replicas);
         }
     }

@@ -1,4 +1,4 @@
-//! The consensus's operations for an operator: cancelling a leave, and continuing without a majority.
+//! What an operator can ask of the ring: to cancel a leave, and to continue without a majority.
 //!
 //! The control thread checks beforehand whether they are appropriate.
 
@@ -24,30 +24,38 @@ impl RingConsensus {
             // Promises that were given for another purpose do not prove that their voters know this move.
             ring.proposal = None;
         }
+
         self.schedule_proposal(now, out);
     }
 
     /// Whether this node's proposals keep failing. That happens with a majority up, too: a member that has restarted
     /// votes only after it has heard enough of the others.
     pub fn cannot_agree(&self) -> bool {
-        self.ring.as_ref().is_some_and(|ring| {
-            let is_proposing = ring.proposal.is_some() || ring.propose_at.is_some();
-            is_proposing && !self.cancels(ring) && ring.attempts >= FAILED_PROPOSALS_MAX
-        })
+        let Some(ring) = &self.ring else { return false };
+        ring.is_proposing() && !self.cancels(ring) && ring.attempts >= FAILED_PROPOSALS_MAX
     }
 
     /// Continues without these members, under a new ring id and without a vote. The other members follow.
     pub fn continue_without(&mut self, now: Mono, removed: &[NodeName], out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
-        let config = successor::first_config(&ring.config, |name| match self.visible.get(name) {
-            _ if *name == self.own.name => Some(self.own.generation),
-            seen => (!removed.contains(name)).then(|| seen.map_or(0, |seen| seen.generation)),
-        });
-        if config.member_named(&self.own.name).is_some() {
-            // An earlier generation may have voted in the successor, so the right to vote does not carry over.
-            ring.voting_right = VotingRight::None;
-            self.adopt(now, config.clone(), out);
-            self.announce(now, RingMessage::Config(config), out);
+        let survivor_generation = |name: &NodeName| {
+            if *name == self.own.name {
+                Some(self.own.generation)
+            } else if removed.contains(name) {
+                None
+            } else {
+                Some(self.visible.get(name).map_or(0, |seen| seen.generation))
+            }
+        };
+
+        let config = successor::first_config(&ring.config, survivor_generation);
+        if config.member_named(&self.own.name).is_none() {
+            return;
         }
+
+        // An earlier generation may have voted in the successor, so the right to vote does not carry over.
+        ring.voting_right = VotingRight::None;
+        self.adopt(now, config.clone(), out);
+        self.announce(now, RingMessage::Config(config), out);
     }
 }

@@ -1,13 +1,12 @@
 //! A Paxos proposer's attempt to get the next config decided: the votes so far, and whether they are a majority.
 //!
-//! See Lamport, "Paxos Made Simple" (2001), section 2.2. A voter forgets its votes when it restarts, which raises its
-//! *generation*. So a vote counts only while the generation that cast it is the latest known.
+//! See Lamport, "Paxos Made Simple" (2001), section 2.2.
 
 use litemap::LiteMap;
 use memring_protocol::ring::{NodeName, RingConfig};
 use memring_protocol::ring_message::RingBallot;
 
-use super::acceptor::majority;
+use super::acceptor::{is_latest_generation, majority};
 use crate::now::Mono;
 
 /// One attempt to decide the next config, with one ballot.
@@ -18,7 +17,7 @@ pub(super) struct Proposal {
     pub(super) value: Option<RingConfig>,
     /// When to send again to voters without an answer.
     pub(super) resend_at: Mono,
-    /// When to try again with a higher number.
+    /// When to try again with a higher ballot.
     pub(super) give_up_at: Mono,
     promises: LiteMap<NodeName, Vote>,
     accepts: LiteMap<NodeName, Vote>,
@@ -30,16 +29,14 @@ struct Vote {
     accepted: Option<(RingBallot, RingConfig)>,
 }
 
-impl Vote {
-    fn counts(&self, voter: &NodeName, generations: &LiteMap<NodeName, u64>) -> bool {
-        generations.get(voter).is_none_or(|latest| self.generation >= *latest)
-    }
-}
-
 impl Proposal {
     pub(super) fn new(ballot: RingBallot, resend_at: Mono, give_up_at: Mono) -> Self {
-        let (promises, accepts) = (LiteMap::new(), LiteMap::new());
-        Self { ballot, value: None, resend_at, give_up_at, promises, accepts }
+        Self { ballot, value: None, resend_at, give_up_at, promises: LiteMap::new(), accepts: LiteMap::new() }
+    }
+
+    /// Whether it still collects promises.
+    pub(super) fn is_in_phase_one(&self) -> bool {
+        self.value.is_none()
     }
 
     /// Records a voter's promise, with the last proposal that it accepted.
@@ -53,11 +50,16 @@ impl Proposal {
 
     /// Whether a voter's vote in this phase has arrived.
     pub(super) fn has_voted(&self, voter: &NodeName, generations: &LiteMap<NodeName, u64>) -> bool {
-        self.votes().get(voter).is_some_and(|vote| vote.counts(voter, generations))
+        self.votes().get(voter).is_some_and(|vote| is_latest_generation(voter, vote.generation, generations))
+    }
+
+    /// How many of `voters` have voted in this phase.
+    pub(super) fn vote_count(&self, voters: &[NodeName], generations: &LiteMap<NodeName, u64>) -> usize {
+        voters.iter().filter(|voter| self.has_voted(voter, generations)).count()
     }
 
     pub(super) fn has_majority(&self, voters: &[NodeName], generations: &LiteMap<NodeName, u64>) -> bool {
-        voters.iter().filter(|voter| self.has_voted(voter, generations)).count() >= majority(voters.len())
+        self.vote_count(voters, generations) >= majority(voters.len())
     }
 
     /// The value that the promises oblige the proposer to propose.
@@ -67,6 +69,6 @@ impl Proposal {
     }
 
     fn votes(&self) -> &LiteMap<NodeName, Vote> {
-        if self.value.is_none() { &self.promises } else { &self.accepts }
+        if self.is_in_phase_one() { &self.promises } else { &self.accepts }
     }
 }

@@ -22,8 +22,14 @@ const REPORT_LIFETIME: Duration = Duration::from_secs(5);
 pub(super) struct ReplicaCount {
     /// This node's `--replicas`, unless that is the default.
     own: Option<u8>,
-    /// The number of replicas that each member last reported, and when that report came.
-    reports: LiteMap<NodeName, (u8, Mono)>,
+    /// The last report of each member.
+    reports: LiteMap<NodeName, WantedReplicas>,
+}
+
+#[derive(Debug)]
+struct WantedReplicas {
+    replicas: u8,
+    received_at: Mono,
 }
 
 impl ReplicaCount {
@@ -38,7 +44,7 @@ impl ReplicaCount {
 
     pub(super) fn on_report(&mut self, now: Mono, config: &RingConfig, from: &NodeName, replicas: u8) {
         if config.member_named(from).is_some() {
-            self.reports.insert(from.clone(), (replicas, now));
+            self.reports.insert(from.clone(), WantedReplicas { replicas, received_at: now });
         }
     }
 
@@ -51,9 +57,10 @@ impl ReplicaCount {
     pub(super) fn next_step(&self, now: Mono, config: &RingConfig, me: &NodeName) -> Option<u8> {
         let wanted = self.wanted(config)?;
         let agrees = |name: &NodeName| {
-            let report = self.reports.get(name).filter(|(_, at)| now.since(*at) < REPORT_LIFETIME);
-            name == me || report.is_some_and(|(replicas, _)| *replicas == wanted)
+            let report = self.reports.get(name).filter(|report| now.since(report.received_at) < REPORT_LIFETIME);
+            name == me || report.is_some_and(|report| report.replicas == wanted)
         };
+
         let step = wanted.clamp(config.replicas - 1, config.replicas.saturating_add(1));
         config.members.iter().all(|member| agrees(&member.name)).then_some(step)
     }

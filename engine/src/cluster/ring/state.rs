@@ -1,18 +1,15 @@
 //! What a node knows of its ring, and how decided configs spread.
 //!
-//! A decided config is sent to all members, and again to those that do not confirm it. Members also advertise their
-//! *epoch* (the config's number) to a few others, and a node with an older one gets the newer config. During a *move*,
-//! such as a join, that message also says whether the sender is *synced*: it has copied its new share of the data.
-//!
-//! Configs are decided by Paxos among the *voters*: all members but a joining one. A node's *generation* rises with
-//! each restart, which loses its votes. A minority that an operator forces to go on is a *successor* ring, with a new
-//! id.
+//! A decided config is sent to all members, and again to those that do not acknowledge it. Members also advertise their
+//! [`Epoch`] to a few others, and a node with an older one gets the newer config. During a move, that message also says
+//! whether the sender is [synced](RingState::synced).
 //!
 //! Membership keeps rings apart and merges them, so messages of another ring arrive here only from or through earlier
 //! releases. A member then logs an error. With `--rejoin-empty` a node that is alone in its ring *yields*: it leaves
 //! for the other one. A node without `--join` founds a ring at every start, and returns to its old ring if it hears of
 //! that within a minute.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,7 +27,7 @@ use super::proposal::Proposal;
 use super::{GOSSIP_FANOUT, NAMES_MAX, RETURN_TIME, RingConsensus, RingEffect, cancel, change, send, successor};
 use crate::now::Mono;
 
-/// How long to wait before resending a new config to the members that have not confirmed it.
+/// How long to wait before resending a new config to the members that have not acknowledged it.
 const ANNOUNCE_PERIOD: Duration = Duration::from_millis(250);
 
 /// How often it is sent again. After that, gossip must reach the missing nodes.
@@ -43,9 +40,10 @@ pub(super) const WATCH_GAP_MAX: Duration = Duration::from_secs(5);
 /// How many members, besides the moving one, collect the reports that copies are complete: two, so that one may fail.
 const COLLECTORS: usize = 2;
 
+/// The newest decided config, and the vote on the next one. Each new config replaces it.
 pub(super) struct RingState {
     pub(super) config: Arc<RingConfig>,
-    /// The slots (member numbers) that this config has removed. The next newcomer must not reuse them.
+    /// The slots that this config has removed. The next newcomer must not reuse them.
     pub(super) freed: Vec<Slot>,
     /// The latest known generation of each member that has reported one.
     pub(super) generations: LiteMap<NodeName, u64>,
@@ -61,6 +59,7 @@ pub(super) struct RingState {
     /// The highest Paxos round that this node has seen. Its next proposal uses a higher one.
     pub(super) round: u64,
     pub(super) joins: LiteMap<NodeName, JoinRequest>,
+    /// Members whose removal was requested at this node.
     pub(super) removals: BTreeSet<NodeName>,
     /// Members that have reported that they have copied all the data that they hold after the current move.
     pub(super) synced: BTreeSet<NodeName>,
@@ -71,11 +70,11 @@ pub(super) struct RingState {
     announcement: Option<Announcement>,
 }
 
-/// A config that is resent until all members have confirmed it.
+/// A config that is resent until all members have acknowledged it.
 struct Announcement {
     message: RingMessage,
     waiting: BTreeSet<NodeName>,
-    tries: u32,
+    tries_left: u32,
     resend_at: Mono,
 }
 
@@ -101,6 +100,29 @@ impl RingState {
         }
     }
 
+    /// Takes over the open requests and what is known about the members. Votes and `synced` apply to one epoch only.
+    fn inherit(&mut self, old: Self, me: &NodeName) {
+        let is_removed = |slot: &Slot| self.config.member(*slot).is_none();
+        self.freed = old.config.members.iter().map(|member| member.slot).filter(is_removed).collect();
+
+        let is_member = |name: &NodeName| self.config.member_named(name).is_some();
+        self.generations = old.generations.into_iter().filter(|(name, _)| is_member(name)).collect();
+        self.joins = old.joins.into_iter().filter(|(name, _)| !is_member(name)).collect();
+        self.removals = old.removals.into_iter().filter(is_member).collect();
+
+        self.absent = old.absent;
+        self.stays = old.stays && !cancel::is_leaving(&old.config, me);
+    }
+
+    pub(super) fn may_vote(&self) -> bool {
+        matches!(self.voting_right, VotingRight::Voting { .. })
+    }
+
+    /// Whether a proposal is in progress or scheduled.
+    pub(super) fn is_proposing(&self) -> bool {
+        self.proposal.is_some() || self.propose_at.is_some()
+    }
+
     pub(super) fn next_deadline(&self) -> Option<Mono> {
         let proposal = self.proposal.as_ref().map(|proposal| proposal.resend_at.min(proposal.give_up_at));
         let announcement = self.announcement.as_ref().map(|announcement| announcement.resend_at);
@@ -110,6 +132,12 @@ impl RingState {
     pub(super) fn generations_by_slot(&self) -> Generations {
         let slot = |(name, generation): (&NodeName, &u64)| Some((self.config.member_named(name)?.slot, *generation));
         self.generations.iter().filter_map(slot).collect()
+    }
+
+    /// A member's entry in the generations that a message carries.
+    pub(super) fn reported_generation(&self, name: &NodeName, reported: &Generations) -> Option<u64> {
+        let member = self.config.member_named(name)?;
+        reported.iter().find(|(slot, _)| *slot == member.slot).map(|(_, generation)| *generation)
     }
 
     /// The members that decide the next config.
@@ -131,6 +159,7 @@ impl RingConsensus {
         out.push(send(from, message));
     }
 
+    /// Adopts a config if it is newer than this node's, or of a ring to which this node changes.
     pub(super) fn on_config(&mut self, now: Mono, from: &NodeName, config: RingConfig, out: &mut Vec<RingEffect>) {
         if config.check().is_err() {
             return;
@@ -138,31 +167,27 @@ impl RingConsensus {
         if config.cluster != self.own.cluster {
             return self.on_other_cluster(from, &config.cluster, out);
         }
+
         match &self.ring {
-            Some(ring) if ring.config.ring_id == config.ring_id => {
-                if config.epoch < ring.config.epoch {
-                    return self.send_config(from, out);
-                }
-                if config.epoch > ring.config.epoch {
-                    self.adopt(now, config, out);
-                }
-                self.send_epoch(from, out);
-            }
-            Some(ring)
-                if !self.yields()
-                    && !self.returns_to(&config)
-                    && !successor::follows(&self.own.name, &ring.config, &config) =>
-            {
-                self.report_foreign_ring(from, config.ring_id, out);
+            Some(ring) if ring.config.ring_id == config.ring_id => match config.epoch.cmp(&ring.config.epoch) {
+                Ordering::Less => return self.send_config(from, out),
+                Ordering::Equal => {}
+                Ordering::Greater => self.adopt(now, config, out),
+            },
+            Some(ring) if !self.changes_ring(&ring.config, &config) => {
+                return self.report_foreign_ring(from, config.ring_id, out);
             }
             _ => {
+                // Nothing carries over from another ring.
                 self.ring = None;
                 self.adopt(now, config, out);
-                self.send_epoch(from, out);
             }
         }
+
+        self.send_epoch(from, out);
     }
 
+    /// Handles another node's epoch, which also acknowledges the config with that epoch.
     pub(super) fn on_position(
         &mut self,
         from: &NodeName,
@@ -174,10 +199,12 @@ impl RingConsensus {
         if !self.check_epoch(from, ring_id, epoch, out) {
             return;
         }
+
         let Some(ring) = &mut self.ring else { return };
         if let Some(announcement) = &mut ring.announcement {
             announcement.waiting.remove(from);
         }
+
         if !synced {
             ring.synced.remove(from);
         } else if ring.config.member_named(from).is_some() {
@@ -197,25 +224,17 @@ impl RingConsensus {
             out.push(self.query(from));
             return false;
         };
-        let own = ring.config.epoch;
         if ring.config.ring_id != ring_id {
-            let was_forced = successor::is_successor(ring.config.ring_id, ring_id);
-            if self.yields() || self.has_just_founded_alone() || was_forced {
-                out.push(self.query(from));
-            } else if ring.config.member_named(from).is_some() {
-                // That node does not know yet that it belongs here. If it stays in its ring, it reports that.
-                self.send_config(from, out);
-            } else {
-                self.report_foreign_ring(from, ring_id, out);
-            }
+            self.on_foreign_ring(from, ring_id, out);
             return false;
         }
-        if epoch < own {
-            self.send_config(from, out);
-        } else if epoch > own {
-            out.push(self.query(from));
+
+        match epoch.cmp(&ring.config.epoch) {
+            Ordering::Less => self.send_config(from, out),
+            Ordering::Equal => return true,
+            Ordering::Greater => out.push(self.query(from)),
         }
-        epoch == own
+        false
     }
 
     /// Adopts a config of the same ring with a higher epoch, or the first config of a ring.
@@ -226,70 +245,67 @@ impl RingConsensus {
             old.as_ref().is_none_or(|old| old.config.ring_id != config.ring_id || old.config.epoch < config.epoch),
             "the epochs of a ring only rise"
         );
-        if old.is_none() {
-            self.warn_of_differences(&config, out);
-        }
+        let was_permanent_voter =
+            old.as_ref().is_some_and(|old| old.voting_right == VotingRight::Voting { is_permanent: true });
+
         let mut ring = RingState::new(Arc::clone(&config));
-        // Votes and `synced` apply to one epoch. Open requests and what is known about the members carry over.
-        let was_permanent_voter = match old {
-            None => false,
-            Some(old) => {
-                let is_removed = |slot: &Slot| config.member(*slot).is_none();
-                ring.freed = old.config.members.iter().map(|member| member.slot).filter(is_removed).collect();
-                let stays = |name: &NodeName| config.member_named(name).is_some();
-                ring.generations = old.generations.into_iter().filter(|(name, _)| stays(name)).collect();
-                ring.joins = old.joins.into_iter().filter(|(name, _)| !stays(name)).collect();
-                ring.removals = old.removals.into_iter().filter(stays).collect();
-                ring.absent = old.absent;
-                ring.stays = old.stays && !cancel::is_leaving(&old.config, &self.own.name);
-                old.voting_right == VotingRight::Voting { is_permanent: true }
-            }
-        };
+        match old {
+            Some(old) => ring.inherit(old, &self.own.name),
+            None => self.warn_of_differences(&config, out),
+        }
+
         let status = config.member_named(&self.own.name).map(|member| &member.standing);
         if status.is_some() {
             ring.generations.insert(self.own.name.clone(), self.generation);
         }
-        // Unless no earlier generation can have voted here, first query the other voters for what one may have promised.
         ring.voting_right = match status {
             None | Some(MemberStatus::Joining) => VotingRight::None,
             Some(_) if was_permanent_voter => VotingRight::Voting { is_permanent: true },
             Some(_) => {
+                // An earlier generation may have voted on this config, so first ask the others what it has promised.
                 ring.recover_at = Some(now);
                 VotingRight::Recovering(VoterRecovery::default())
             }
         };
         self.ring = Some(ring);
-        self.search = match (status, self.leaving) {
-            (None, false) => {
-                self.search.take().or_else(|| Some(RingSearch::new(now, now))).map(RingSearch::without_founding)
-            }
-            _ => None,
-        };
+
+        let wants_to_join = status.is_none() && !self.leaving;
+        if wants_to_join {
+            let search = self.search.get_or_insert_with(|| RingSearch::new(now, now));
+            search.abandon_founding();
+        } else {
+            self.search = None;
+        }
+
         self.note_absent(now);
         out.push(RingEffect::Adopted(config));
     }
 
-    /// Sends a config that this node has made or decided to all nodes, and schedules resends until members confirm it.
+    /// Sends a config that this node has made or decided to all nodes, and resends it until the members acknowledge it.
     pub(super) fn announce(&mut self, now: Mono, message: RingMessage, out: &mut Vec<RingEffect>) {
-        let waiting: BTreeSet<NodeName> = self.visible.keys().cloned().chain(self.other_members()).collect();
-        out.extend(waiting.iter().map(|name| send(name, message.clone())));
-        let members: BTreeSet<NodeName> = self.other_members().collect();
+        let receivers: BTreeSet<NodeName> = self.visible.keys().cloned().chain(self.other_members()).collect();
+        out.extend(receivers.iter().map(|name| send(name, message.clone())));
+
+        let waiting = self.other_members().collect();
         if let Some(ring) = &mut self.ring {
             let resend_at = now.after(ANNOUNCE_PERIOD);
-            ring.announcement = Some(Announcement { message, waiting: members, tries: ANNOUNCE_TRIES, resend_at });
+            ring.announcement = Some(Announcement { message, waiting, tries_left: ANNOUNCE_TRIES, resend_at });
         }
     }
 
     pub(super) fn tick_announcement(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
-        let Some(announcement) = ring.announcement.as_mut().filter(|announcement| announcement.resend_at <= now) else {
+        let Some(announcement) = &mut ring.announcement else { return };
+        if now < announcement.resend_at {
             return;
-        };
-        if announcement.tries == 0 || announcement.waiting.is_empty() {
+        }
+
+        if announcement.tries_left == 0 || announcement.waiting.is_empty() {
             ring.announcement = None;
             return;
         }
-        announcement.tries -= 1;
+
+        announcement.tries_left -= 1;
         announcement.resend_at = now.after(ANNOUNCE_PERIOD);
         out.extend(announcement.waiting.iter().map(|name| send(name, announcement.message.clone())));
     }
@@ -306,9 +322,14 @@ impl RingConsensus {
     /// Reports to the collectors that this node's copies are complete, if a move is in progress.
     pub(super) fn notify_collectors(&self, out: &mut Vec<RingEffect>) {
         let Some(ring) = &self.ring else { return };
-        if ring.config.is_in_transition() && ring.synced.contains(&self.own.name) {
-            let others = self.collectors().into_iter().filter(|name| *name != self.own.name);
-            others.for_each(|name| self.send_epoch(&name, out));
+        if !ring.config.is_in_transition() || !ring.synced.contains(&self.own.name) {
+            return;
+        }
+
+        for collector in self.collectors() {
+            if collector != self.own.name {
+                self.send_epoch(&collector, out);
+            }
         }
     }
 
@@ -325,8 +346,7 @@ impl RingConsensus {
     pub(super) fn send_epoch(&self, to: &NodeName, out: &mut Vec<RingEffect>) {
         if let Some(ring) = &self.ring {
             let synced = ring.synced.contains(&self.own.name);
-            let (ring, epoch) = (ring.config.ring_id, ring.config.epoch);
-            out.push(send(to, RingMessage::Position { ring, epoch, synced }));
+            out.push(send(to, RingMessage::Position { ring: ring.config.ring_id, epoch: ring.config.epoch, synced }));
         }
     }
 
@@ -350,12 +370,16 @@ impl RingConsensus {
         let Some(ring) = &mut self.ring else { return };
         let is_present =
             |name: &NodeName| *name == self.own.name || self.visible.get(name).is_some_and(|seen| seen.alive);
-        let present = ring.config.members.iter().filter(|member| is_present(&member.name)).count();
+
         // While it is paused or in a minority, this node may miss a return, so that time must not lead to a removal.
-        if present < majority(ring.config.members.len()) || now.since(self.watched_at) > WATCH_GAP_MAX {
+        let present = ring.config.members.iter().filter(|member| is_present(&member.name)).count();
+        let is_in_minority = present < majority(ring.config.members.len());
+        let was_paused = now.since(self.watched_at) > WATCH_GAP_MAX;
+        if is_in_minority || was_paused {
             self.watching_since = now;
         }
         self.watched_at = now;
+
         let before = std::mem::take(&mut ring.absent);
         for member in ring.config.members.iter().filter(|member| !is_present(&member.name)) {
             let since = before.get(&member.name).copied().unwrap_or(now);
@@ -366,6 +390,27 @@ impl RingConsensus {
     fn other_members(&self) -> impl Iterator<Item = NodeName> {
         let members = self.ring.iter().flat_map(|ring| &ring.config.members);
         members.map(|member| member.name.clone()).filter(|name| *name != self.own.name)
+    }
+
+    /// Handles a message that names another ring, whose config this node does not know.
+    fn on_foreign_ring(&mut self, from: &NodeName, theirs: RingId, out: &mut Vec<RingEffect>) {
+        let Some(ring) = &self.ring else { return };
+
+        let is_successor = successor::is_successor(ring.config.ring_id, theirs);
+        let may_change_ring = self.yields() || self.has_just_founded_alone() || is_successor;
+        if may_change_ring {
+            out.push(self.query(from));
+        } else if ring.config.member_named(from).is_some() {
+            // That node does not know yet that it belongs here. If it stays in its ring, it reports that.
+            self.send_config(from, out);
+        } else {
+            self.report_foreign_ring(from, theirs, out);
+        }
+    }
+
+    /// Whether this node gives up the ring of `own` for that of `other`.
+    fn changes_ring(&self, own: &RingConfig, other: &RingConfig) -> bool {
+        self.yields() || self.returns_to(other) || successor::follows(&self.own.name, own, other)
     }
 
     /// Whether this node leaves its ring for another one that it hears of: if it is not a member and sees none, or if
@@ -385,15 +430,17 @@ impl RingConsensus {
     }
 
     fn has_just_founded_alone(&self) -> bool {
-        let is_alone = self.ring.as_ref().is_some_and(|ring| ring.config.members.len() == 1);
-        let was_forced = self.ring.as_ref().is_some_and(|ring| successor::is_established(&ring.config));
-        is_alone && !was_forced && self.is_member() && self.watched_at.since(self.started_at) < RETURN_TIME
+        let Some(ring) = &self.ring else { return false };
+        let is_alone = ring.config.members.len() == 1 && self.is_member();
+        let has_just_started = self.watched_at.since(self.started_at) < RETURN_TIME;
+        is_alone && has_just_started && !successor::is_established(&ring.config)
     }
 
     fn report_foreign_ring(&mut self, from: &NodeName, theirs: RingId, out: &mut Vec<RingEffect>) {
         let Some(ring) = self.ring.as_ref().filter(|_| self.is_member()) else { return };
-        if self.foreign_peers.len() < NAMES_MAX && self.foreign_peers.insert(from.clone()) {
-            let ours = ring.config.ring_id;
+        let ours = ring.config.ring_id;
+
+        if self.note_foreign_peer(from) {
             out.push(RingEffect::Error(format!(
                 "{from} is in ring {theirs}, this node in ring {ours}, and rings never merge unless both run this release \
                  and reach each other through --join. Otherwise stop all nodes of one ring, then start them again"
@@ -405,10 +452,16 @@ impl RingConsensus {
         if let Some(search) = &mut self.search {
             search.note_foreign_node(from);
         }
-        if self.foreign_peers.len() < NAMES_MAX && self.foreign_peers.insert(from.clone()) {
+
+        if self.note_foreign_peer(from) {
             let theirs: String = cluster.chars().take(LABEL_BYTES_MAX).collect();
             let ours = &self.own.cluster;
             out.push(RingEffect::Error(format!("{from} belongs to cluster {theirs:?}, this node to {ours:?}")));
         }
+    }
+
+    /// Remembers a peer of another ring or cluster. Returns true only the first time, so that it is logged once.
+    fn note_foreign_peer(&mut self, name: &NodeName) -> bool {
+        self.foreign_peers.len() < NAMES_MAX && self.foreign_peers.insert(name.clone())
     }
 }

@@ -25,9 +25,11 @@ pub(super) fn first_config(config: &RingConfig, generation: impl Fn(&NodeName) -
         salt.extend(generation.to_le_bytes());
         members.push(RingMember { standing: MemberStatus::Active, ..member.clone() });
     }
+
     // The next multiple of the gap could be only one epoch away, so take the one after it.
     let epoch = Epoch((config.epoch.0 / EPOCH_GAP + 2).saturating_mul(EPOCH_GAP));
-    RingConfig { ring_id: successor_id(config.ring_id, Token::of(&salt).0 as u32), epoch, members, ..config.clone() }
+    let ring_id = successor_id(config.ring_id, Token::of(&salt).0 as u32);
+    RingConfig { ring_id, epoch, members, ..config.clone() }
 }
 
 /// Whether `later` was forced from `earlier`.
@@ -38,7 +40,9 @@ pub(super) fn is_successor(earlier: RingId, later: RingId) -> bool {
 /// Whether a node with config `own` changes to `other`: it is a survivor, or it was no member. A removed member does
 /// not, because its ring may have acknowledged writes since.
 pub(super) fn follows(name: &NodeName, own: &RingConfig, other: &RingConfig) -> bool {
-    is_successor(own.ring_id, other.ring_id) && (other.member_named(name).is_some() || own.member_named(name).is_none())
+    let is_survivor = other.member_named(name).is_some();
+    let was_member = own.member_named(name).is_some();
+    is_successor(own.ring_id, other.ring_id) && (is_survivor || !was_member)
 }
 
 /// Whether the epoch is so high that the ring is a successor or an old ring, and was not just founded.

@@ -1,4 +1,4 @@
-//! The ring consensus in a world of its own: virtual time, lossy links, partitions, restarts that forget everything.
+//! `RingConsensus` in a world of its own: virtual time, lossy links, partitions, restarts that forget everything.
 //!
 //! Every config that anyone adopts goes through one check: per ring and epoch there is one config.
 

@@ -1,7 +1,7 @@
 //! Recovers a restarted voter's acceptor state from the other voters, before it votes again.
 //!
-//! Paxos on ring configs keeps promises in memory only, so a restart loses them. Each start has a higher *generation*,
-//! and members track each other's generations, so that no vote from before a restart counts.
+//! Paxos on ring configs keeps promises in memory only, so a restart loses them. Members track each other's
+//! [`Generations`], so that no vote from before a restart counts.
 
 use memring_protocol::ring::NodeName;
 use memring_protocol::ring_message::{Generations, VoteStep};
@@ -20,6 +20,7 @@ impl RingConsensus {
             let Some(name) = ring.config.member(*slot).map(|member| member.name.clone()) else { continue };
             let known = ring.generations.entry(name.clone()).or_insert(*generation);
             *known = (*known).max(*generation);
+
             if name == self.own.name && *known > self.generation {
                 self.generation = known.saturating_add(1);
                 *known = self.generation;
@@ -30,57 +31,71 @@ impl RingConsensus {
 
     /// Requests from the other voters what an earlier generation of this node may have promised.
     pub(super) fn tick_voter_recovery(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
-        let Some(ring) = self.ring.as_mut().filter(|ring| ring.recover_at.is_some_and(|at| at <= now)) else { return };
+        let Some(ring) = &mut self.ring else { return };
+        if ring.recover_at.is_none_or(|at| now < at) {
+            return;
+        }
         let VotingRight::Recovering(recovery) = &ring.voting_right else {
             ring.recover_at = None;
             return;
         };
+
         let step = VoteStep::Recover { generation: self.generation };
-        let others = ring.voters().into_iter().filter(|name| *name != self.own.name);
-        let missing: Vec<NodeName> = others.filter(|name| !recovery.has(name, &ring.generations)).collect();
-        out.extend(missing.iter().map(|name| vote(ring, name, step.clone())));
+        for voter in ring.voters() {
+            if voter != self.own.name && !recovery.has(&voter, &ring.generations) {
+                out.push(vote(ring, &voter, step.clone()));
+            }
+        }
+
         ring.recover_at = Some(now.after(RESEND_PERIOD));
         self.finish_voter_recovery();
     }
 
+    /// Sends this node's acceptor state to a voter that has restarted.
     pub(super) fn on_recover(&mut self, from: &NodeName, generation: u64, out: &mut Vec<RingEffect>) {
         let Some(ring) = &mut self.ring else { return };
+
         // Record the generation before replying: from now on, nodes that count this node's votes learn that the
         // sender's earlier votes are void.
         let known = ring.generations.entry(from.clone()).or_insert(generation);
         *known = (*known).max(generation);
+
         let Acceptor { promised, accepted } = ring.acceptor.clone();
-        let may_vote = matches!(ring.voting_right, VotingRight::Voting { .. });
+        let may_vote = ring.may_vote();
         let generations = ring.generations_by_slot();
         out.push(vote(ring, from, VoteStep::RecoverReply { generation, may_vote, promised, accepted, generations }));
     }
 
+    /// Records another voter's acceptor state, unless an earlier generation of this node has requested it.
     pub(super) fn on_voter_reply(
         &mut self,
         from: &NodeName,
-        requester: u64,
+        requester_generation: u64,
         acceptor: Option<Acceptor>,
         generations: &Generations,
     ) {
-        let Some(ring) = &mut self.ring else { return };
-        let slot = ring.config.member_named(from).map(|member| member.slot);
-        let generation = generations.iter().find(|(voter, _)| Some(*voter) == slot).map(|(_, generation)| *generation);
-        if let (VotingRight::Recovering(recovery), Some(generation)) = (&mut ring.voting_right, generation)
-            && requester == self.generation
-        {
-            recovery.record(from.clone(), VoterReply { generation, acceptor });
-            self.finish_voter_recovery();
+        if requester_generation != self.generation {
+            return;
         }
+
+        let Some(ring) = &mut self.ring else { return };
+        let Some(generation) = ring.reported_generation(from, generations) else { return };
+        let VotingRight::Recovering(recovery) = &mut ring.voting_right else { return };
+
+        recovery.record(from.clone(), VoterReply { generation, acceptor });
+        self.finish_voter_recovery();
     }
 
+    /// Lets this node vote again, if enough voters have replied.
     fn finish_voter_recovery(&mut self) {
         let Some(ring) = &mut self.ring else { return };
         let others: Vec<NodeName> = ring.voters().into_iter().filter(|name| *name != self.own.name).collect();
         let VotingRight::Recovering(recovery) = &ring.voting_right else { return };
-        if let Some(acceptor) = recovery.recovered_state(&others, &ring.generations) {
-            ring.voting_right = VotingRight::Voting { is_permanent: acceptor.accepted.is_none() };
-            ring.acceptor = acceptor;
-            ring.recover_at = None;
-        }
+        let Some(acceptor) = recovery.recovered_state(&others, &ring.generations) else { return };
+        debug_assert_eq!(ring.acceptor, Acceptor::default(), "a voter promises nothing before it has recovered");
+
+        ring.voting_right = VotingRight::Voting { is_permanent: acceptor.accepted.is_none() };
+        ring.acceptor = acceptor;
+        ring.recover_at = None;
     }
 }

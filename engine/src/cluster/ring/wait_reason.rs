@@ -5,10 +5,10 @@
 use std::fmt;
 
 use memring_protocol::level::majority;
-use memring_protocol::ring::NodeName;
+use memring_protocol::ring::{NodeName, RingConfig};
 
 use super::RingConsensus;
-use super::bootstrap::RING_SILENCE;
+use super::bootstrap::{RING_SILENCE, RingSearch};
 use crate::now::Mono;
 
 /// The most names in a sentence.
@@ -37,40 +37,69 @@ impl RingConsensus {
     /// What this node waits for; `None` if it is a member, or has left on purpose.
     pub fn waiting(&self, now: Mono) -> Option<WaitReason> {
         let search = self.search.as_ref()?;
-        if let Some(ring) = &self.ring {
-            let members = ring.config.members.iter().map(|member| &member.name);
-            let (all, present) = (members.clone().count(), members.filter(|name| self.is_alive(name)).count());
-            let everybody = self.alive().chain([&self.own.name]).cloned().collect();
-            let (reason, details) = if present < majority(all) {
-                let reason = format!("{present} of the ring's {all} members {} here", are(present));
-                (reason, "; only a majority can admit a node")
-            } else {
-                ("the ring has not admitted this node yet".to_owned(), "; it changes by one node at a time")
+        Some(match &self.ring {
+            Some(ring) => self.waiting_to_join(&ring.config),
+            None => self.waiting_to_found(now, search),
+        })
+    }
+
+    fn waiting_to_join(&self, config: &RingConfig) -> WaitReason {
+        let all = config.members.len();
+        let alive = config.members.iter().filter(|member| self.is_alive(&member.name)).count();
+        let present = self.alive().chain([&self.own.name]).cloned().collect();
+
+        if alive < majority(all) {
+            return WaitReason {
+                knows_ring: true,
+                present,
+                reason: format!("{alive} of the ring's {all} members {} here", are(alive)),
+                details: "; only a majority can admit a node".to_owned(),
             };
-            return Some(WaitReason { knows_ring: true, present: everybody, reason, details: details.to_owned() });
         }
+
+        WaitReason {
+            knows_ring: true,
+            present,
+            reason: "the ring has not admitted this node yet".to_owned(),
+            details: "; it changes by one node at a time".to_owned(),
+        }
+    }
+
+    fn waiting_to_found(&self, now: Mono, search: &RingSearch) -> WaitReason {
         let mut names = self.other_joiners();
         names.push(self.own.name.clone());
         names.sort_unstable();
         let present = names.len();
-        let reason = match self.own.expect {
-            Some(expected) if expected > 1 => format!("{present} of {expected} expected nodes {} here", are(present)),
-            _ if present == 1 => "no other node is here".to_owned(),
-            _ => format!("{present} nodes are here"),
+
+        let expected = self.own.expect.filter(|expected| *expected > 1);
+        let reason = match expected {
+            Some(expected) => format!("{present} of {expected} expected nodes {} here", are(present)),
+            None if present == 1 => "no other node is here".to_owned(),
+            None => format!("{present} nodes are here"),
         };
-        let alone_for = search.alone_for(now).filter(|_| present == 1 && self.own.expect.is_none());
-        let silence_left =
-            RING_SILENCE.saturating_sub(alone_for.unwrap_or(search.quiet_for(now))).as_millis().div_ceil(1000);
-        let next = match (present >= self.own.founders_min() || alone_for.is_some(), self.own.expect) {
-            (true, _) if silence_left > 0 => {
-                format!("a ring is founded in {silence_left} s, unless this node finds one")
-            }
-            (true, _) => "a ring is being founded".to_owned(),
-            (false, Some(_)) => format!("it takes {} to found a ring", self.own.founders_min()),
-            (false, None) => "a node with --join founds no ring alone (--expect 1 allows it)".to_owned(),
-        };
-        let named = if reason.starts_with("no ") { String::new() } else { format!(": {}", listed(&names)) };
-        Some(WaitReason { knows_ring: false, present: names, reason, details: format!("{named}; {next}") })
+
+        let next = self.describe_founding(now, search, present);
+        let counts_nodes = expected.is_some() || present > 1;
+        let details = if counts_nodes { format!(": {}; {next}", listed(&names)) } else { format!("; {next}") };
+        WaitReason { knows_ring: false, present: names, reason, details }
+    }
+
+    /// Says when the `present` nodes will found a ring, or why they will not.
+    fn describe_founding(&self, now: Mono, search: &RingSearch, present: usize) -> String {
+        let may_found_alone = present == 1 && self.own.expect.is_none();
+        let alone_for = if may_found_alone { search.alone_for(now) } else { None };
+        if present < self.own.founders_min() && alone_for.is_none() {
+            return match self.own.expect {
+                Some(_) => format!("it takes {} to found a ring", self.own.founders_min()),
+                None => "a node with --join founds no ring alone (--expect 1 allows it)".to_owned(),
+            };
+        }
+
+        let waited = alone_for.unwrap_or(search.quiet_for(now));
+        match RING_SILENCE.saturating_sub(waited).as_millis().div_ceil(1000) {
+            0 => "a ring is being founded".to_owned(),
+            seconds => format!("a ring is founded in {seconds} s, unless this node finds one"),
+        }
     }
 }
 

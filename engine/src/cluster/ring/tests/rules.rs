@@ -216,7 +216,7 @@ fn a_config_makes_exactly_one_move() {
     assert!(!change::is_step(&first, &RingConfig { ring_id: RingId(1), ..coming.clone() }));
 }
 
-/// Nothing a peer can send makes a consensus panic or adopt a config that does not hold together.
+/// Nothing a peer can send makes a node panic or adopt a config that does not hold together.
 #[test]
 fn malformed_configs_are_ignored() {
     let (first, generations) = three();
