@@ -5,10 +5,9 @@
 //! the name with a later generation, and the others refuse the earlier process from then on. When that process wakes,
 //! it is notified, queries the later one, and yields by the same rule.
 //!
-//! A *generation* numbers the identities that have used a name, and `a.win_addr_conflict(b)` means that `a` is the
-//! later one. A *rival* has the same name at another address. The same address means an earlier run of this node,
-//! because an address has one process at a time. A query is an ordinary `Hello`, so earlier releases answer it too. A
-//! *host* is a node that has answered, and its *remarks* are the flags on its `Welcome`.
+//! Of two identities with one name, `a.win_addr_conflict(b)` means that `a` is the later one. The other identity is
+//! either a [rival](NodeId::is_rival_of) or an earlier run of this node. A query is an ordinary `Hello`, so earlier
+//! releases answer it too. A *host* is a node that has answered.
 //!
 //! ```text
 //! claiming ── others know no holder, or an earlier generation at this address ──► held
@@ -75,10 +74,10 @@ impl NameClaim {
         self.held_since.is_some()
     }
 
-    /// Adds the flags about this node itself to the remarks of a `Welcome`.
-    pub(super) fn remarks(&self, now: Mono, of_others: PacketFlags, joins_others: bool) -> PacketFlags {
+    /// The flags of a `Welcome`: those about the holder of the greeter's name, and those about this node.
+    pub(super) fn welcome_flags(&self, now: Mono, holder_flags: PacketFlags, joins_others: bool) -> PacketFlags {
         let is_new = self.held_since.is_none_or(|since| now.since(since) < NEW_FOR);
-        of_others
+        holder_flags
             .with(PacketFlags::RECENTLY_STARTED, is_new)
             .with(PacketFlags::CHECKING_NAME, !self.is_held() && joins_others)
     }
@@ -109,61 +108,69 @@ impl Membership {
     /// Handles the return of this node's own query, which proves that no other process has its address.
     pub(super) fn on_echo(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         self.claim.owns_address = true;
-        let earlier = self.claim.conflict.as_ref().map(|conflict| conflict.holder.clone());
-        if let Some(earlier) = earlier.filter(|holder| !holder.is_rival_of(&self.me)) {
+
+        let Some(conflict) = &self.claim.conflict else { return };
+        if !conflict.holder.is_rival_of(&self.me) {
+            let earlier = conflict.holder.clone();
             self.take_over_name(now, &earlier, out);
         }
     }
 
-    /// Handles the reply of `host`, which names the holder of this node's name if it knows one. Returns whether the
-    /// name was already held and this node may join `host`.
+    /// Handles the reply of a `host` that knows `holder` by the name that this node already holds.
+    pub(super) fn defend_name(
+        &mut self,
+        now: Mono,
+        host: &NodeId,
+        holder: &NodeId,
+        flags: PacketFlags,
+        out: &mut Vec<MembershipEffect>,
+    ) {
+        if !holder.is_rival_of(&self.me) {
+            // The host may know an earlier run of this node: take a generation above that run's.
+            self.supersede(now, holder, out);
+        } else if holder.win_addr_conflict(&self.me) {
+            self.claim.remember(host.clone());
+            self.check_holder(now, holder, flags, out);
+        }
+    }
+
+    /// Handles the reply of `host` while this node claims its name. `holder` has that name, as far as the host knows.
     pub(super) fn on_claim_reply(
         &mut self,
         now: Mono,
         host: &NodeId,
         holder: Option<&NodeId>,
-        remarks: PacketFlags,
+        flags: PacketFlags,
         out: &mut Vec<MembershipEffect>,
-    ) -> bool {
-        if self.claim.is_held() {
-            match holder {
-                // The host knows an earlier run of this node: take a generation above that run's.
-                Some(holder) if !holder.is_rival_of(&self.me) => self.supersede(now, holder, out),
-                Some(holder) if holder.win_addr_conflict(&self.me) => {
-                    self.claim.remember(host.clone());
-                    self.check_holder(now, holder, remarks, out);
-                }
-                _ => {}
-            }
-            return self.goodbye.is_none();
-        }
+    ) {
         let is_first = self.claim.hosts.is_empty();
         self.claim.remember(host.clone());
+
         match holder {
-            Some(holder) => self.check_holder(now, holder, remarks, out),
+            Some(holder) => self.check_holder(now, holder, flags, out),
             None if self.claim.conflict.is_some() => {}
             // An established host would know a holder. A newcomer may not, so more hosts get time to answer.
-            None if !remarks.has(PacketFlags::RECENTLY_STARTED) => self.acquire_name(now, out),
+            None if !flags.has(PacketFlags::RECENTLY_STARTED) => self.acquire_name(now, out),
             None if is_first => {
                 self.timers.arm(TimerKind::Claim, now.after(NEWCOMERS_WAIT), None);
                 self.greet(now, out);
             }
             None => {}
         }
-        false
     }
 
     /// Takes the name at once from an earlier run or a stopped process, and otherwise finds out if the holder is alive.
-    fn check_holder(&mut self, now: Mono, holder: &NodeId, remarks: PacketFlags, out: &mut Vec<MembershipEffect>) {
+    fn check_holder(&mut self, now: Mono, holder: &NodeId, flags: PacketFlags, out: &mut Vec<MembershipEffect>) {
         let is_earlier_generation = !holder.is_rival_of(&self.me) && self.claim.owns_address;
-        if is_earlier_generation || remarks.has(PacketFlags::STOPPED_CLEANLY) {
+        if is_earlier_generation || flags.has(PacketFlags::STOPPED_CLEANLY) {
             return self.take_over_name(now, holder, out);
         }
+
         self.start_conflict(now, holder, out);
         let answers_others = self.claim.conflict.as_ref().is_some_and(|conflict| {
             conflict.holder.peer == holder.peer
                 && conflict.queries >= INDIRECT_REPORTS_FROM
-                && remarks.has(PacketFlags::RECENTLY_HEARD)
+                && flags.has(PacketFlags::RECENTLY_HEARD)
         });
         if answers_others {
             self.yield_name(holder, out);
@@ -172,6 +179,7 @@ impl Membership {
 
     /// Starts to query a process that may have this node's name. If this node held the name, its data may be outdated.
     pub(super) fn start_conflict(&mut self, now: Mono, holder: &NodeId, out: &mut Vec<MembershipEffect>) {
+        // An open conflict continues if it is with a later process than `holder`, or with one at the same address.
         match &mut self.claim.conflict {
             Some(conflict) if conflict.holder.win_addr_conflict(holder) => return,
             Some(conflict) if conflict.holder.peer == holder.peer => {
@@ -180,6 +188,7 @@ impl Membership {
             }
             conflict => *conflict = Some(NameConflict { holder: holder.clone(), queries: 0 }),
         }
+
         if self.claim.is_held() {
             out.push(MembershipEffect::NameContested(holder.clone()));
         }
@@ -189,11 +198,13 @@ impl Membership {
     fn query_holder(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         let Some(conflict) = &mut self.claim.conflict else { return };
         conflict.queries += 1;
+
         let hosts = self.claim.hosts.iter().map(|host| host.peer);
         let peers: Vec<SocketAddr> = hosts.chain([conflict.holder.peer]).collect();
         for peer in peers {
             self.send(peer, &Packet::Hello(self.me.clone()), out);
         }
+
         self.timers.arm(TimerKind::Claim, now.after(QUERY_PERIOD), None);
     }
 
@@ -215,15 +226,16 @@ impl Membership {
         &mut self,
         now: Mono,
         other: &NodeId,
-        remarks: PacketFlags,
+        flags: PacketFlags,
         out: &mut Vec<MembershipEffect>,
     ) {
         if *other == self.me {
             return;
         }
+
         let is_later = other.win_addr_conflict(&self.me);
         // A process that holds the name beats one that only claims it. Of two that hold it, the later one wins.
-        let other_wins = match (self.claim.is_held(), remarks.has(PacketFlags::CHECKING_NAME)) {
+        let other_wins = match (self.claim.is_held(), flags.has(PacketFlags::CHECKING_NAME)) {
             (true, is_claiming) => !is_claiming && is_later,
             // If two processes claim the name at the same time, the one that started first wins.
             (false, true) => !is_later,
@@ -232,6 +244,7 @@ impl Membership {
         if !other_wins {
             return;
         }
+
         // Yield only to an address that this node has queried, because anybody can send a packet. Otherwise query it.
         let was_queried = self.claim.conflict.as_ref().is_some_and(|conflict| conflict.holder.peer == other.peer)
             || other.peer == self.me.peer
@@ -243,12 +256,16 @@ impl Membership {
     fn take_over_name(&mut self, now: Mono, previous: &NodeId, out: &mut Vec<MembershipEffect>) {
         self.claim.conflict = None;
         self.timers.disarm(&TimerKind::Claim);
+
         let is_rival = previous.is_rival_of(&self.me);
-        let generation_min = previous.generation.checked_add(if is_rival { TAKEOVER_GENERATIONS } else { 1 });
-        let outranks = self.me.win_addr_conflict(previous) && (!is_rival || Some(self.me.generation) >= generation_min);
-        if let Some(generation) = generation_min.filter(|_| !outranks) {
-            self.set_generation(now, generation, out);
+        let margin = if is_rival { TAKEOVER_GENERATIONS } else { 1 };
+        if let Some(generation) = previous.generation.checked_add(margin) {
+            let outranks = self.me.win_addr_conflict(previous) && (!is_rival || self.me.generation >= generation);
+            if !outranks {
+                self.set_generation(now, generation, out);
+            }
         }
+
         if self.claim.is_held() {
             self.claim.hosts.clear();
             out.push(MembershipEffect::NameContested(previous.clone()));
@@ -259,6 +276,9 @@ impl Membership {
 
     /// Marks the name as held, and joins the nodes that have answered.
     fn acquire_name(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
+        debug_assert!(!self.claim.is_held(), "a claim succeeds only once");
+        debug_assert!(self.claim.conflict.is_none(), "a name is acquired only without an open conflict");
+
         self.claim.held_since = Some(now);
         for host in std::mem::take(&mut self.claim.hosts) {
             self.join_host(now, host, out);
@@ -276,12 +296,13 @@ impl Membership {
     /// Returns whether the sender's name belongs to a later process. If so, notifies the sender, whose packet must be
     /// ignored.
     pub(super) fn refuse_replaced(&self, now: Mono, sender: &NodeId, out: &mut Vec<MembershipEffect>) -> bool {
-        let (known, remarks) = self.roster.lock().describe_holder(now, &sender.name);
+        let (known, flags) = self.roster.lock().describe_holder(now, &sender.name);
         let Some(later) = known.filter(|known| known.is_rival_of(sender) && known.win_addr_conflict(sender)) else {
             return false;
         };
+
         let welcome = Packet::Welcome { from: self.me.clone(), known_as: Some(later) };
-        self.send_with(sender.peer, &welcome, remarks, out);
+        self.send_with(sender.peer, &welcome, flags, out);
         true
     }
 }

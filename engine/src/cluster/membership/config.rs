@@ -71,6 +71,7 @@ impl MembershipConfig {
     pub(super) fn to_foca(&self) -> foca::Config {
         let every = |frequency, members| Some(foca::PeriodicParams { frequency, num_members: members });
         let two = NonZeroUsize::MIN.saturating_add(1);
+
         foca::Config {
             probe_period: self.probe_period,
             probe_rtt: self.probe_rtt,
@@ -105,6 +106,7 @@ impl MembershipConfig {
             self.greet_period,
             self.greet_period_with_peers,
         ];
+
         self.probe_rtt < self.probe_period
             && self.reporters_needed > 0
             && waits.iter().all(|wait| *wait >= Duration::from_millis(1))

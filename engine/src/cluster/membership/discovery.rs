@@ -53,7 +53,7 @@ pub struct JoinList {
     pub digest: u64,
 }
 
-/// The latest reply to a *probe*, which asks which ring is at the address `probe.via`. `tag` names that ring.
+/// The latest reply to a [`Probe`] of the address `probe.via`. `tag` names the ring there.
 #[derive(Clone, Debug)]
 pub(super) struct ProbeAnswer {
     pub(super) probe: Probe,
@@ -68,6 +68,19 @@ impl ProbeAnswer {
     pub(super) fn ring(&self) -> Option<RingId> {
         self.probe.report.and(self.tag.ring)
     }
+
+    fn has_same_process_and_ring(&self, other: &Self) -> bool {
+        self.probe.from.name == other.probe.from.name
+            && self.probe.started == other.probe.started
+            && self.tag.ring == other.tag.ring
+    }
+}
+
+/// A probe from a ring whose `--join` has led to this node.
+#[derive(Clone, Copy, Debug)]
+struct ReceivedProbe {
+    ring: RingId,
+    at: Mono,
 }
 
 #[derive(Debug, Default)]
@@ -81,8 +94,7 @@ pub(super) struct Discovery {
     own: BTreeSet<SocketAddr>,
     /// By address. Those that are not in `addresses` are invitations: rings that list this node.
     answers: LiteMap<SocketAddr, ProbeAnswer>,
-    /// The last ring whose `--join` has led to this node, and when.
-    probed_by: Option<(RingId, Mono)>,
+    last_probe: Option<ReceivedProbe>,
 }
 
 impl Discovery {
@@ -90,11 +102,17 @@ impl Discovery {
     pub(super) fn set_list(&mut self, now: Mono, list: &JoinList, own: SocketAddr) {
         let before = std::mem::take(&mut self.addresses);
         for (address, kind) in list.addresses.iter().take(ADDRESSES_MAX) {
-            self.addresses.entry(*address).and_modify(|known| *known = (*known).min(*kind)).or_insert(*kind);
+            // Of several entries with one address, the one that is least likely to be stale counts.
+            let known = self.addresses.entry(*address).or_insert(*kind);
+            *known = (*known).min(*kind);
         }
-        (self.digest, self.all_resolved, self.resolved_at) = (Some(list.digest), list.is_complete, now);
+        self.digest = Some(list.digest);
+        self.all_resolved = list.is_complete;
+        self.resolved_at = now;
+
         // Answers through `--join` and invitations are trusted by different rules, so drop those that change sides.
         self.answers.retain(|address, _| before.contains_key(address) == self.addresses.contains_key(address));
+
         self.own.insert(own);
         self.own.retain(|address| self.addresses.contains_key(address));
     }
@@ -132,7 +150,7 @@ impl Discovery {
 
     /// Records that the `--join` of a member of this ring has led to this node.
     pub(super) fn note_probed_by(&mut self, now: Mono, ring: RingId) {
-        self.probed_by = Some((ring, now));
+        self.last_probe = Some(ReceivedProbe { ring, at: now });
     }
 
     /// Keeps an answer, if it comes through `--join` or is an invitation.
@@ -143,8 +161,10 @@ impl Discovery {
         if !self.addresses.contains_key(&via) && !self.is_invitation(&answer) {
             return;
         }
-        let process = |answer: &ProbeAnswer| (answer.probe.from.name.clone(), answer.probe.started, answer.tag.ring);
-        if let Some(before) = before.filter(|old| process(old) == process(&answer) && now.since(old.last) < ANSWER_TTL)
+
+        if let Some(before) = before
+            && before.has_same_process_and_ring(&answer)
+            && now.since(before.last) < ANSWER_TTL
         {
             answer.since = before.since;
         }
@@ -154,14 +174,16 @@ impl Discovery {
     /// Whether an answer from outside `--join` counts. A node whose `--join` leads nowhere relies on its ring to find
     /// it.
     fn is_invitation(&self, answer: &ProbeAnswer) -> bool {
-        let is_probed =
-            self.probed_by.is_some_and(|(ring, at)| Some(ring) == answer.ring() && answer.last.since(at) < ANSWER_TTL);
+        let recent_probe = self.last_probe.filter(|probe| answer.last.since(probe.at) < ANSWER_TTL);
+        let is_probed = recent_probe.is_some_and(|probe| Some(probe.ring) == answer.ring());
+
         // A ring that lists only this node's name may mean another node, unless its `--join` has led here too.
         let is_invited = match answer.probe.report.map_or(RingListing::No, |report| report.listed) {
             RingListing::No => false,
             RingListing::Name => is_probed,
             RingListing::NameAndAddress => is_probed || self.digest.is_none() || self.has_same_join(answer),
         };
+
         is_invited && self.resolves_only_to_self() && self.answers.len() < ADDRESSES_MAX
     }
 
@@ -197,8 +219,8 @@ impl Discovery {
             // An invitation. It may have come through a stale name in the other node's `--join`.
             None => self.digest.is_none() || is_same_join || self.reached_for(answer) >= REMOTE_NAME_STALE_MAX,
             Some(kind) if (is_same_join || kind == JoinKind::Host) && !self.is_contradicted(answer) => {
-                answer.last.since(answer.since) >= ANSWERS_WAIT
-                    || self.others().all(|address| self.answers.contains_key(&address))
+                let has_waited = answer.last.since(answer.since) >= ANSWERS_WAIT;
+                has_waited || self.others().all(|address| self.answers.contains_key(&address))
             }
             Some(_) => self.reached_for(answer) >= NAME_STALE_MAX,
         }

@@ -1,5 +1,4 @@
-//! Callbacks of the gossip library foca: they collect its packets and timers, and pass *rumours* (failure reports and
-//! goodbyes, which travel in its packets) to the roster of members.
+//! Callbacks of foca: they collect its packets and timers, and pass each [`Rumour`] to the roster of members.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +18,8 @@ impl BroadcastHandler<NodeId> for RumourHandler {
 
     fn receive_item(&mut self, bytes: &[u8], sender: Option<&NodeId>) -> Result<Option<Rumour>, GossipError> {
         let rumour = Rumour::from_bytes(bytes)?;
-        let is_new = self.0.lock().on_rumour(&rumour, sender.is_none());
+        let is_own = sender.is_none();
+        let is_new = self.0.lock().on_rumour(&rumour, is_own);
         Ok(is_new.then_some(rumour))
     }
 }

@@ -1,9 +1,8 @@
 //! The handshake by which nodes that know only addresses meet, and how a node supersedes an earlier run of itself.
 //!
-//! foca, the gossip library, can announce itself only to an identity: a name, an address and a *generation*, which
-//! rises with each restart. So a node greets an address with a `Hello`, and the process there (the *host*) replies with
-//! its identity in a `Welcome`. That also names the known holder of the greeter's name, to detect a *rival*: a process
-//! with the same name at another address. Its *remarks* are flags, such as whether that holder was heard recently.
+//! foca can announce itself only to a whole [`NodeId`]. So a node greets an address with a `Hello`, and the process
+//! there replies with its identity in a `Welcome`. That also names the known holder of the greeter's name, to detect a
+//! [rival](NodeId::is_rival_of). Its [`PacketFlags`] say, for example, whether that holder was heard recently.
 
 use std::net::SocketAddr;
 
@@ -19,9 +18,10 @@ use crate::now::Mono;
 impl Membership {
     /// Replaces the addresses of `--join`, and greets them now and later whenever no known node is there.
     pub fn set_join_list(&mut self, now: Mono, list: &JoinList, out: &mut Vec<MembershipEffect>) {
-        if self.goodbye.is_some() {
+        if self.has_left() {
             return;
         }
+
         self.discovery.set_list(now, list, self.me.peer);
         if !list.addresses.is_empty() {
             self.greet(now, out);
@@ -36,26 +36,16 @@ impl Membership {
 
     /// Sends a `Hello` to find out which process is at an address.
     pub fn greet_address(&self, address: SocketAddr, out: &mut Vec<MembershipEffect>) {
-        if self.goodbye.is_none() {
+        if !self.has_left() {
             self.send_hello(address, out);
         }
     }
 
-    /// Greets the join addresses without a live peer, where a node of this ring may have started. While foca is
-    /// inactive it sends nothing, so the node then greets every address that it has ever known.
+    /// Greets the addresses at which a node of this ring may have started, and sets the timer to do so again.
     pub(super) fn greet(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
-        let mut addresses: Vec<SocketAddr> = self.discovery.others().chain(self.identity.chosen_member()).collect();
-        {
-            let roster = self.roster.lock();
-            if self.is_active {
-                addresses.retain(|address| roster.active().all(|id| id.peer != *address));
-            } else {
-                addresses.extend(roster.active().chain(roster.down().map(|(id, _)| id)).map(|id| id.peer));
-            }
-        }
-        addresses.sort_unstable();
-        addresses.dedup();
+        let addresses = self.addresses_to_greet();
         self.query_own_address(out);
+
         let has_ring = self.identity.ring_tag().ring.is_some();
         for address in addresses {
             if has_ring || self.discovery.kind_of(address).is_none_or(|kind| kind == JoinKind::Address) {
@@ -68,8 +58,28 @@ impl Membership {
                 out.push(MembershipEffect::Send { to: address, packet });
             }
         }
+
         let period = if self.is_active { self.config.greet_period_with_peers } else { self.config.greet_period };
         self.timers.arm(TimerKind::Greet, now.after(period), None);
+    }
+
+    /// The join addresses without a live peer. While foca is inactive it sends nothing, so the node then greets every
+    /// address that it has ever known.
+    fn addresses_to_greet(&self) -> Vec<SocketAddr> {
+        let mut addresses: Vec<SocketAddr> = self.discovery.others().chain(self.identity.chosen_member()).collect();
+
+        let roster = self.roster.lock();
+        if self.is_active {
+            addresses.retain(|address| roster.active().all(|id| id.peer != *address));
+        } else {
+            addresses.extend(roster.active().map(|id| id.peer));
+            addresses.extend(roster.down().map(|(id, _)| id.peer));
+        }
+        drop(roster);
+
+        addresses.sort_unstable();
+        addresses.dedup();
+        addresses
     }
 
     /// Records whether foca is active. If it no longer is, greetings reactivate it.
@@ -86,7 +96,7 @@ impl Membership {
         }
     }
 
-    /// Like the other packet handlers, this returns false if the packet counts as refused.
+    /// Answers with a `Welcome`. Like the other packet handlers, this returns false if the packet counts as refused.
     pub(super) fn on_hello(
         &mut self,
         now: Mono,
@@ -98,7 +108,8 @@ impl Membership {
             self.on_echo(now, out);
             return true;
         }
-        let (known_as, remarks) = if greeter.name == self.me.name {
+
+        let (known_as, holder_flags) = if greeter.name == self.me.name {
             // Two processes with one name meet. This is one of them.
             (Some(self.me.clone()), PacketFlags::default())
         } else {
@@ -110,34 +121,50 @@ impl Membership {
             // Query the holder, so that the sender gets newer information with its next query.
             self.send_hello(holder.peer, out);
         }
+
         let welcome = Packet::Welcome { from: self.me.clone(), known_as };
-        self.send_with(from, &welcome, self.claim.remarks(now, remarks, !self.discovery.resolves_only_to_self()), out);
+        let joins_others = !self.discovery.resolves_only_to_self();
+        let flags = self.claim.welcome_flags(now, holder_flags, joins_others);
+        self.send_with(from, &welcome, flags, out);
+
         if !self.claim.is_held() && greeter.name != self.me.name {
             self.on_contact_before_claim(greeter.peer, out);
         }
         true
     }
 
+    /// Checks who has this node's name according to `host`, and joins the host if this node holds the name.
     pub(super) fn on_welcome(
         &mut self,
         now: Mono,
         host: NodeId,
         known_as: Option<NodeId>,
-        remarks: PacketFlags,
+        flags: PacketFlags,
         out: &mut Vec<MembershipEffect>,
     ) -> bool {
         if host.name == self.me.name {
-            self.on_duplicate_name(now, &host, remarks, out);
+            self.on_duplicate_name(now, &host, flags, out);
             return true;
         }
         if self.refuse_replaced(now, &host, out) {
             return true;
         }
+
         self.roster.lock().note_heard(now, &host);
         let holder = known_as.filter(|holder| holder.name == self.me.name);
-        if !self.on_claim_reply(now, &host, holder.as_ref(), remarks, out) {
+        if !self.claim.is_held() {
+            self.on_claim_reply(now, &host, holder.as_ref(), flags, out);
             return true;
         }
+
+        if let Some(holder) = &holder {
+            self.defend_name(now, &host, holder, flags, out);
+        }
+        if self.has_left() {
+            // This node has just lost its name.
+            return true;
+        }
+
         self.join_host(now, host, out)
     }
 
@@ -150,6 +177,7 @@ impl Membership {
         if is_known && self.is_active {
             return true;
         }
+
         let mut output = FocaOutput::default();
         let is_accepted = self.foca.announce(host, &mut output).is_ok();
         self.apply_foca_output(now, output, out);
@@ -159,19 +187,24 @@ impl Membership {
     /// Takes a later generation than `earlier`, a previous process at this address. If its clock was ahead, its
     /// generation is higher, and this node could otherwise never join.
     pub(super) fn supersede(&mut self, now: Mono, earlier: &NodeId, out: &mut Vec<MembershipEffect>) {
-        if self.has_just_renewed(now) {
+        if self.has_just_renewed(now) || !earlier.win_addr_conflict(&self.me) {
             return;
         }
-        if let Some(generation) = earlier.generation.checked_add(1).filter(|_| earlier.win_addr_conflict(&self.me)) {
+
+        if let Some(generation) = earlier.generation.checked_add(1) {
             self.set_generation(now, generation, out);
         }
     }
 
     pub(super) fn set_generation(&mut self, now: Mono, generation: u64, out: &mut Vec<MembershipEffect>) {
+        debug_assert!(generation > self.me.generation, "the generations of a process only rise");
+
         let mut output = FocaOutput::default();
         let later = NodeId { generation, ..self.me.clone() };
         // This fails only if the identity stays the same.
         let _ = self.foca.change_identity(later, &mut output);
+
+        // No peer knows the new identity yet.
         output.is_active = Some(false);
         self.apply_foca_output(now, output, out);
     }

@@ -1,8 +1,8 @@
 //! The ring that this node's packets are tagged with, and which tags it accepts.
 //!
-//! A gossip packet's *tag* names the sender's ring, and says whether clients have written to it. Tags let rings ignore
-//! each other. Earlier releases of memring refuse tagged packets. So an address whose release is unknown gets each
-//! packet both with and without a tag, and a receiver that knows tags ignores the untagged one.
+//! The [`RingTag`] lets rings ignore each other. Earlier releases of memring refuse tagged packets. So an address whose
+//! release is unknown gets each packet both with and without a tag, and a receiver that knows tags ignores the untagged
+//! one.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -31,9 +31,17 @@ pub(super) struct RingIdentity {
     /// The ring's earlier id, if it has continued under a new one after a forced removal.
     predecessor: Option<RingId>,
     config: Option<Arc<RingConfig>>,
-    /// The member through which this node has chosen the ring, and when, until the config arrives.
-    chosen: Option<(SocketAddr, Mono)>,
+    /// Set until the config arrives.
+    chosen: Option<RingChoice>,
+    /// The other rings whose first packet has been logged.
     logged: BTreeSet<RingId>,
+}
+
+/// Through which member this node has chosen its ring, and when.
+#[derive(Clone, Copy, Debug)]
+struct RingChoice {
+    member: SocketAddr,
+    at: Mono,
 }
 
 impl RingIdentity {
@@ -51,7 +59,7 @@ impl RingIdentity {
 
     /// The member to greet until the config arrives.
     pub(super) fn chosen_member(&self) -> Option<SocketAddr> {
-        self.chosen.map(|(member, _)| member)
+        self.chosen.map(|choice| choice.member)
     }
 
     /// Tags packets with the ring of the config that this node has adopted. `None` ends that, but keeps a chosen ring.
@@ -62,7 +70,8 @@ impl RingIdentity {
                 if self.tag.ring != Some(config.ring_id) {
                     self.predecessor = self.tag.ring.replace(config.ring_id);
                 }
-                (self.config, self.chosen) = (Some(Arc::clone(config)), None);
+                self.config = Some(Arc::clone(config));
+                self.chosen = None;
             }
             None if self.config.is_some() => self.reset_ring(None),
             None => {}
@@ -72,19 +81,22 @@ impl RingIdentity {
     /// Chooses a ring whose config this node does not have yet.
     pub(super) fn choose_ring(&mut self, now: Mono, ring: RingId, member: SocketAddr) {
         self.reset_ring(Some(ring));
-        self.chosen = Some((member, now));
+        self.chosen = Some(RingChoice { member, at: now });
     }
 
     /// Gives up a chosen ring whose config has not arrived.
     pub(super) fn expire_choice(&mut self, now: Mono) {
-        if self.chosen.is_some_and(|(_, at)| now.since(at) >= CONFIG_TIMEOUT) {
+        if self.chosen.is_some_and(|choice| now.since(choice.at) >= CONFIG_TIMEOUT) {
+            debug_assert!(self.config.is_none(), "a ring whose config has arrived does not expire");
             self.reset_ring(None);
         }
     }
 
     fn reset_ring(&mut self, ring: Option<RingId>) {
         self.tag = RingTag { ring, has_writes: false };
-        (self.predecessor, self.config, self.chosen) = (None, None, None);
+        self.predecessor = None;
+        self.config = None;
+        self.chosen = None;
     }
 
     pub(super) fn note_writes(&mut self, has_writes: bool) {
@@ -102,16 +114,23 @@ impl RingIdentity {
     }
 }
 
-/// For each address, whether the process there supports ring tags.
+/// Whether a peer's release knows ring tags.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum PeerRelease {
+    WithoutTags,
+    WithTags,
+}
+
+/// The release of the process at each address, as far as it is known.
 #[derive(Debug, Default)]
-pub(super) struct TagSupport(LiteMap<SocketAddr, bool>);
+pub(super) struct TagSupport(LiteMap<SocketAddr, PeerRelease>);
 
 impl TagSupport {
-    pub(super) fn note_release(&mut self, address: SocketAddr, knows_tags: bool) {
+    pub(super) fn note_release(&mut self, address: SocketAddr, release: PeerRelease) {
         if self.0.len() >= RELEASES_MAX && !self.0.contains_key(&address) {
             self.0.clear();
         }
-        self.0.insert(address, knows_tags);
+        self.0.insert(address, release);
     }
 
     /// Forgets an address, because the next process there may be of another release.
@@ -119,7 +138,7 @@ impl TagSupport {
         self.0.remove(&address);
     }
 
-    pub(super) fn knows_tags(&self, address: SocketAddr) -> Option<bool> {
+    pub(super) fn release_at(&self, address: SocketAddr) -> Option<PeerRelease> {
         self.0.get(&address).copied()
     }
 }

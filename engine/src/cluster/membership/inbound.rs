@@ -1,6 +1,6 @@
-//! Handles incoming gossip packets: checks the ring in their *tag*, and filters what reaches foca, the SWIM library.
+//! Handles incoming gossip packets: checks their [`RingTag`], and filters what reaches foca.
 //!
-//! A *rival* is another process with this node's name. The handlers return false if the packet counts as refused.
+//! The handlers return false if the packet counts as refused.
 
 use std::net::SocketAddr;
 
@@ -9,6 +9,7 @@ use memring_protocol::gossip::{Envelope, GossipSummary, NodeId, Packet, PacketFl
 
 use super::claim::later_rival;
 use super::foca_hooks::FocaOutput;
+use super::identity::PeerRelease;
 use super::oversize::truncate;
 use super::timers::TimerKind;
 use super::{MEMBERS_MAX, Membership, MembershipEffect};
@@ -17,29 +18,39 @@ use crate::now::Mono;
 impl Membership {
     /// Handles a gossip packet.
     pub fn on_packet(&mut self, now: Mono, from: SocketAddr, bytes: &[u8], out: &mut Vec<MembershipEffect>) {
-        if self.goodbye.is_some() {
+        if self.has_left() {
             return;
         }
         let Ok(packet) = self.envelope.open(bytes) else {
             self.packets_refused += 1;
             return;
         };
+
         let sender = match &packet {
             Packet::Gossip(body) => GossipSummary::sender_of(body).ok(),
             Packet::Hello(from) | Packet::Welcome { from, .. } => Some(from.clone()),
             _ => None,
         };
-        let knows_tags = match Envelope::origin(bytes) {
+        let release = match Envelope::origin(bytes) {
+            // It is meant for earlier releases only.
             PacketOrigin::Fallback => return,
-            PacketOrigin::Tagged(tag) if !self.filter_by_ring(now, from, tag, &packet, sender.as_ref(), out) => return,
-            PacketOrigin::Tagged(_) => true,
-            PacketOrigin::EarlierRelease => false,
+            PacketOrigin::Tagged(tag) => {
+                if !self.filter_by_ring(now, from, tag, &packet, sender.as_ref(), out) {
+                    return;
+                }
+                PeerRelease::WithTags
+            }
+            PacketOrigin::EarlierRelease => PeerRelease::WithoutTags,
         };
-        self.releases.note_release(from, knows_tags);
-        if let Some(sender) = sender.as_ref().filter(|_| Envelope::is_from_stopping(bytes)) {
+        self.releases.note_release(from, release);
+
+        if let Some(sender) = &sender
+            && Envelope::is_from_stopping(bytes)
+        {
             let changed = self.roster.lock().note_stopping(sender);
             out.extend(changed.map(|(id, state)| MembershipEffect::Changed(id, state)));
         }
+
         let is_accepted = match packet {
             Packet::Gossip(body) => self.on_gossip(now, body, out),
             Packet::Hello(greeter) => self.on_hello(now, from, &greeter, out),
@@ -51,8 +62,9 @@ impl Membership {
             // These are valid only with a tag.
             Packet::Probe(_) | Packet::ProbeReply(_) | Packet::Reaches(_) | Packet::Dissolved(_) => false,
         };
+
         // This comes last, because an update about a member resets what is known of its release.
-        self.releases.note_release(sender.map_or(from, |sender| sender.peer), knows_tags);
+        self.releases.note_release(sender.map_or(from, |sender| sender.peer), release);
         self.packets_refused += u64::from(!is_accepted);
     }
 
@@ -68,6 +80,7 @@ impl Membership {
     ) -> bool {
         let is_own_ring = self.identity.accepts_tag(tag);
         self.identity.note_writes(is_own_ring && tag.has_writes);
+
         match (packet, sender) {
             (Packet::Probe(probe), _) => {
                 self.on_probe(now, from, tag, probe, out);
@@ -84,8 +97,11 @@ impl Membership {
         false
     }
 
+    /// Passes one of foca's own packets to it, unless this node's name or the sender's is in doubt.
     fn on_gossip(&mut self, now: Mono, body: &[u8], out: &mut Vec<MembershipEffect>) -> bool {
-        let (Ok(summary), Ok(body)) = (GossipSummary::parse(body), truncate(body)) else { return false };
+        let Ok(summary) = GossipSummary::parse(body) else { return false };
+        let Ok(body) = truncate(body) else { return false };
+
         if !self.claim.is_held() {
             self.on_contact_before_claim(summary.sender.peer, out);
             return true;
@@ -98,6 +114,7 @@ impl Membership {
             self.start_conflict(now, rival, out);
             return true;
         }
+
         if !self.has_capacity_for(&summary) {
             return false;
         }
@@ -108,23 +125,28 @@ impl Membership {
             // An earlier release does not name the process that replaced this one, so query it.
             self.send_hello(summary.sender.peer, out);
         }
+
         let mut output = FocaOutput::default();
         let is_accepted = self.foca.handle_data(&body, &mut output).is_ok();
         self.repeat_missed_failures(now, &mut output);
         self.apply_foca_output(now, output, out);
 
-        let GossipSummary { sender, incarnation, .. } = summary;
+        self.note_sender_alive(now, summary.sender, summary.incarnation, out);
+        is_accepted
+    }
+
+    fn note_sender_alive(&mut self, now: Mono, sender: NodeId, incarnation: u16, out: &mut Vec<MembershipEffect>) {
         let is_suspect = {
             let mut roster = self.roster.lock();
             roster.note_heard(now, &sender);
             roster.is_suspect(&sender, incarnation)
         };
+
         if is_suspect {
             // A node that sends has not failed. Cancel the verdict, and let it refute the suspicion.
             self.timers.disarm(&TimerKind::Verdict(sender.name.clone()));
             self.send(sender.peer, &Packet::Suspicion { of: sender, incarnation }, out);
         }
-        is_accepted
     }
 
     /// Whether foca's list stays within [`MEMBERS_MAX`] with this packet.
@@ -133,16 +155,20 @@ impl Membership {
         if known + 1 + summary.mentioned.len() <= MEMBERS_MAX {
             return true;
         }
+
         let roster = self.roster.lock();
         let named = summary.mentioned.iter().chain([&summary.sender]).map(|id| &id.name);
-        known + named.filter(|name| roster.id_of(name).is_none()).count() <= MEMBERS_MAX
+        let unknown = named.filter(|name| roster.id_of(name).is_none()).count();
+        known + unknown <= MEMBERS_MAX
     }
 
+    /// Lets foca know that this node is suspected, so that it refutes that.
     fn on_suspicion(&mut self, now: Mono, of: NodeId, incarnation: u16, out: &mut Vec<MembershipEffect>) -> bool {
         if of != *self.me() {
             // The suspicion may be about an earlier generation.
             return true;
         }
+
         let mut output = FocaOutput::default();
         let suspected = Member::new(of, incarnation, State::Suspect);
         let is_accepted = self.foca.apply_many([suspected].into_iter(), true, &mut output).is_ok();

@@ -6,13 +6,22 @@
 //! suspicion, so that it can refute it. A node that stops announces it. Packets are tagged with their ring, and those
 //! of other rings are ignored.
 //!
-//! Packets and time come in, and effects go out. A failed member stays in the ring until the ring removes it. A node's
-//! *generation* rises when it restarts or has been declared as failed; the later generation of a name wins.
+//! Packets and time come in, and effects go out. A failed member stays in the ring until the ring removes it. Of two
+//! identities with one name, the later [generation](NodeId::generation) wins.
 //!
 //! ```text
 //! on_packet, on_timer ──► foca ──► FocaOutput ──► apply_foca_output ──► MembershipEffect
 //!                          │                          │
 //!                    RumourHandler ──► Roster ◄───────┘ (mirror of foca's list, failure reports, goodbyes)
+//! ```
+//!
+//! ```text
+//! inbound, oversize   which packets reach foca
+//! handshake, claim    how nodes meet, and which process has a name
+//! roster, verdict     the other members, and when a suspect counts as failed
+//! discovery           where `--join` leads, and which answers are trusted
+//! identity            the ring that this node's packets name
+//! rings, split        how a node finds its ring, and when two rings merge
 //! ```
 
 mod claim;
@@ -48,7 +57,7 @@ pub use self::config::MembershipConfig;
 use self::discovery::Discovery;
 pub use self::discovery::{JoinKind, JoinList};
 use self::foca_hooks::{FocaOutput, RumourHandler};
-use self::identity::{RingIdentity, TagSupport};
+use self::identity::{PeerRelease, RingIdentity, TagSupport};
 use self::rings::MergeState;
 pub use self::roster::MemberView;
 use self::roster::{Liveness, Roster};
@@ -140,11 +149,13 @@ impl Membership {
     /// If the periods of `config` contradict each other.
     pub fn new(mut id: NodeId, cluster: &str, config: MembershipConfig, seed: u64) -> Self {
         assert!(config.is_valid(), "contradicting periods: {config:?}");
+
         if let SocketAddr::V6(peer) = &mut id.peer {
             // These mean something only on this host. Peers would see another identity.
             peer.set_flowinfo(0);
             peer.set_scope_id(0);
         }
+
         let roster = Arc::new(Mutex::new(Roster::new(id.name.clone())));
         Self {
             foca: new_foca(&id, &config, seed, &roster),
@@ -210,12 +221,12 @@ impl Membership {
     /// its copies. This is one feature bit, which earlier releases ignore. Call it again to resend the packet, which
     /// may get lost.
     pub fn announce_stopping(&mut self, out: &mut Vec<MembershipEffect>) {
-        if self.goodbye.is_some() {
+        if self.has_left() {
             return;
         }
+
         self.envelope.set_stopping();
-        let others: Vec<SocketAddr> = self.roster.lock().active().map(|id| id.peer).collect();
-        for other in others {
+        for other in self.active_peers() {
             self.send(other, &Packet::Hello(self.me.clone()), out);
         }
     }
@@ -223,28 +234,38 @@ impl Membership {
     /// Sends a goodbye to all members, so that they see a restart and not a failure. Afterwards the state machine no
     /// longer receives or sends. Call it again to resend the last packets, which may get lost.
     pub fn leave(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
-        if self.goodbye.is_none() {
-            let me = self.me().clone();
-            let rumour = Rumour::Restarting { subject: me.name, generation: me.generation };
-            let mut output = FocaOutput::default();
-            // None of these fails: the periods stay, the rumour is legal, and identities fit into packets.
-            let _ = self.foca.set_config(self.config.to_foca_for_leave());
-            let _ = self.foca.add_broadcast(&rumour.to_bytes());
-            let _ = self.foca.leave_cluster(&mut output);
-            let mut last_packets = Vec::new();
-            self.apply_foca_output(now, output, &mut last_packets);
-            last_packets.retain(|effect| matches!(effect, MembershipEffect::Send { .. }));
-            self.goodbye = Some(last_packets);
+        if !self.has_left() {
+            self.goodbye = Some(self.leave_foca(now));
             self.timers.clear();
         }
         out.extend(self.goodbye.iter().flatten().cloned());
     }
 
+    /// Has foca leave the cluster, and returns its last packets, which carry the goodbye.
+    fn leave_foca(&mut self, now: Mono) -> Vec<MembershipEffect> {
+        let me = self.me().clone();
+        let rumour = Rumour::Restarting { subject: me.name, generation: me.generation };
+
+        // None of these fails: the periods stay, the rumour is legal, and identities fit into packets.
+        let mut output = FocaOutput::default();
+        let _ = self.foca.set_config(self.config.to_foca_for_leave());
+        let _ = self.foca.add_broadcast(&rumour.to_bytes());
+        let _ = self.foca.leave_cluster(&mut output);
+
+        let mut last_packets = Vec::new();
+        self.apply_foca_output(now, output, &mut last_packets);
+        last_packets.retain(|effect| matches!(effect, MembershipEffect::Send { .. }));
+        last_packets
+    }
+
     /// Forgets a member that is not alive, for example when the ring has removed it. If it is alive, this node hears of
     /// it again.
     pub fn forget(&mut self, now: Mono, name: &NodeName, out: &mut Vec<MembershipEffect>) {
-        let known = self.roster.lock().id_of(name).cloned();
-        let Some(id) = known.filter(|id| !self.roster.lock().is_active(&id.name)) else { return };
+        let Some(id) = self.roster.lock().id_of(name).cloned() else { return };
+        if self.roster.lock().is_active(&id.name) {
+            return;
+        }
+
         let mut output = FocaOutput::default();
         let _ = self.foca.handle_timer(foca::Timer::RemoveDown(id.clone()), &mut output);
         self.roster.lock().remove(&id.name);
@@ -256,8 +277,19 @@ impl Membership {
         self.me.generation = self.me.generation.saturating_add(1);
         *self.roster.lock() = Roster::new(self.me.name.clone());
         self.foca = new_foca(&self.me, &self.config, self.seed ^ self.me.generation, &self.roster);
-        (self.claim, self.is_active) = (NameClaim::default(), false);
+        self.claim = NameClaim::default();
+        self.is_active = false;
         self.timers.clear();
+    }
+
+    /// Whether this node has said goodbye or lost its name.
+    fn has_left(&self) -> bool {
+        self.goodbye.is_some()
+    }
+
+    /// The addresses of the members that are alive or merely suspected.
+    fn active_peers(&self) -> Vec<SocketAddr> {
+        self.roster.lock().active().map(|id| id.peer).collect()
     }
 
     fn has_just_renewed(&self, now: Mono) -> bool {
@@ -278,6 +310,7 @@ impl Membership {
         let is_old = |since: Mono| since.after(forget_after) <= now;
         let old: Vec<NodeName> =
             self.roster.lock().down().filter(|(_, since)| is_old(*since)).map(|(id, _)| id.name.clone()).collect();
+
         for name in old {
             self.forget(now, &name, out);
         }
@@ -298,35 +331,38 @@ impl Membership {
         if let Some(is_active) = output.is_active {
             self.set_active(now, is_active);
         }
-        let rival = self.sync_roster(now, out);
+
+        let namesake = self.sync_roster(now, out);
         if self.me != *self.foca.identity() {
             self.me = self.foca.identity().clone();
             self.renewed_at = Some(now);
             out.push(MembershipEffect::Renewed(self.me.clone()));
         }
-        if let Some(rival) = rival {
-            self.supersede(now, &rival, out);
+
+        if let Some(namesake) = namesake {
+            self.supersede(now, &namesake, out);
         }
     }
 
     fn arm_foca(&mut self, at: Mono, timer: foca::Timer<NodeId>) {
-        match (TimerKind::of(&timer), &timer) {
-            (Some(kind), foca::Timer::ChangeSuspectToDown { .. }) => self.suspect(kind, at, timer),
-            (Some(kind), _) => self.timers.arm(kind, at, Some(timer)),
-            (None, _) => {}
+        let Some(kind) = TimerKind::of(&timer) else { return };
+        match kind {
+            TimerKind::Verdict(_) => self.suspect(kind, at, timer),
+            _ => self.timers.arm(kind, at, Some(timer)),
         }
     }
 
     /// Updates the roster from foca's list. Returns any identity in that list that has this node's own name.
     fn sync_roster(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) -> Option<NodeId> {
         let mut roster = self.roster.lock();
-        let mut rival = None;
+        let mut namesake = None;
         let mut has_failed = false;
         for member in self.foca.iter_membership_state() {
             if member.id().name == self.me.name {
-                rival = Some(member.id().clone());
+                namesake = Some(member.id().clone());
                 continue;
             }
+
             let liveness = match member.state() {
                 State::Alive => Liveness::Alive,
                 State::Suspect => Liveness::Suspect,
@@ -339,12 +375,14 @@ impl Membership {
             }
         }
         drop(roster);
+
         if has_failed {
             self.arm_forget();
         }
-        rival
+        namesake
     }
 
+    /// Sets the timer for forgetting the member that has been down longest.
     fn arm_forget(&mut self) {
         let oldest = self.roster.lock().down().map(|(_, since)| since).min();
         match oldest {
@@ -359,14 +397,18 @@ impl Membership {
 
     /// Sends a packet with a ring tag, without one for earlier releases, or both if the receiver's release is unknown.
     /// A `Hello` always goes both ways, because a new process may have the address.
-    fn send_with(&self, to: SocketAddr, packet: &Packet<'_>, remarks: PacketFlags, out: &mut Vec<MembershipEffect>) {
-        let knows_tags = self.releases.knows_tags(to).filter(|_| !matches!(packet, Packet::Hello(_)));
-        if knows_tags != Some(false) {
-            let packet = self.envelope.seal_tagged(packet, remarks, self.identity.ring_tag());
+    fn send_with(&self, to: SocketAddr, packet: &Packet<'_>, flags: PacketFlags, out: &mut Vec<MembershipEffect>) {
+        let release = match packet {
+            Packet::Hello(_) => None,
+            _ => self.releases.release_at(to),
+        };
+
+        if matches!(release, None | Some(PeerRelease::WithTags)) {
+            let packet = self.envelope.seal_tagged(packet, flags, self.identity.ring_tag());
             out.push(MembershipEffect::Send { to, packet });
         }
-        if knows_tags != Some(true) {
-            let packet = self.envelope.seal_with(packet, remarks.with(PacketFlags::FALLBACK, true));
+        if matches!(release, None | Some(PeerRelease::WithoutTags)) {
+            let packet = self.envelope.seal_with(packet, flags.with(PacketFlags::FALLBACK, true));
             out.push(MembershipEffect::Send { to, packet });
         }
     }

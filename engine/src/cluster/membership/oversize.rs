@@ -14,9 +14,12 @@ pub(super) fn truncate(body: &[u8]) -> Result<Cow<'_, [u8]>, GossipError> {
     if body.len() <= GOSSIP_BYTES_MAX {
         return Ok(Cow::Borrowed(body));
     }
+
     let mut kept = body[..GOSSIP_BYTES_MAX].to_vec();
     let mut rest = &body[..GOSSIP_BYTES_MAX];
     let header = GossipCodec.decode_header(&mut rest)?;
+
+    // The updates about members follow their count. A broadcast has neither.
     let count_at = GOSSIP_BYTES_MAX - rest.len();
     if header.message != foca::Message::Broadcast
         && let Ok(count) = rest.try_get_u16()
@@ -31,6 +34,7 @@ pub(super) fn truncate(body: &[u8]) -> Result<Cow<'_, [u8]>, GossipError> {
             }
         }
     }
+
     // Each rumour follows its length.
     while let Some((length, after)) = rest.split_first_chunk()
         && let Some(next) = after.get(usize::from(u16::from_be_bytes(*length))..)

@@ -1,9 +1,9 @@
 //! Packets between rings: how a node finds its ring through `--join`, ignores other rings, and notices a split.
 //!
-//! Each packet's *tag* names the sender's ring, and gossip is accepted only within a ring. A *probe* crosses rings: it
-//! asks which ring is at an address, and changes no membership. Members add a *report* on their ring to probes and
-//! replies. From two reports each side computes whether it should *merge*: give up its ring and items, and join the
-//! other. The control thread carries that out. The other ring is flushed if it may have missed writes to this one.
+//! Gossip is accepted only if its [`RingTag`] names this node's ring. A [`Probe`] crosses rings, and members add a
+//! [`RingReport`] to probes and replies. From two reports each side computes whether it should give up its ring and
+//! items, and join the other: a [`RingMerge`]. The control thread carries that out. The other ring is flushed if it may
+//! have missed writes to this one.
 //!
 //! A ring *reaches* another if a member's `--join` leads there, and *lists* a node if a member has that node's name. An
 //! answer is *trusted* once it is unlikely to come through a stale DNS name. A ring merges if both have reached each
@@ -26,6 +26,7 @@ use memring_protocol::level::majority;
 use memring_protocol::ring::{Epoch, RingConfig, RingId};
 
 use super::discovery::{ANSWER_TTL, ProbeAnswer};
+use super::identity::PeerRelease;
 use super::split::{MERGE_AFTER, MergeFlush, MergeSide, OtherRing, RingMerge};
 use super::timers::TimerKind;
 use super::{Membership, MembershipEffect};
@@ -46,11 +47,30 @@ pub(super) struct MergeState {
     pub(super) rejoin_empty: bool,
     /// This node's time at the zero of its monotonic clock, in unix milliseconds.
     time_base_ms: u64,
-    /// A ring that another member's `--join` has led to for [`MERGE_AFTER`], and when that member reported it.
-    notice: Option<(RingId, Mono)>,
+    notice: Option<ReachNotice>,
+    /// How many members this node has notified. The next notices go to the following ones.
     notices_sent: usize,
-    /// The last ring that this node has left, so that it can notify that ring's remaining nodes.
-    left: Option<(RingId, RingMerge)>,
+    left: Option<DissolvedRing>,
+}
+
+/// Another member's report that its `--join` has led to a ring for [`MERGE_AFTER`].
+#[derive(Clone, Copy, Debug)]
+struct ReachNotice {
+    ring: RingId,
+    received_at: Mono,
+}
+
+/// The last ring that this node has left, kept to notify that ring's remaining nodes.
+#[derive(Clone, Copy, Debug)]
+struct DissolvedRing {
+    ring: RingId,
+    merge: RingMerge,
+}
+
+/// The two rings of a possible merge.
+struct MergeSides {
+    own: MergeSide,
+    theirs: MergeSide,
 }
 
 impl Membership {
@@ -93,18 +113,26 @@ impl Membership {
         let own = self.identity.ring_tag().ring;
         let mut rings: LiteMap<RingId, OtherRing> = LiteMap::new();
         for answer in self.discovery.all_answers() {
-            let (Some(ring), Some(report)) = (answer.ring().filter(|ring| Some(*ring) != own), answer.probe.report)
-            else {
-                continue;
-            };
+            let Some(ring) = answer.ring().filter(|ring| Some(*ring) != own) else { continue };
+            let Some(report) = answer.probe.report else { continue };
+
+            // The member that has answered for the longest time stands for its ring.
             let seconds = self.discovery.reached_for(answer).as_secs();
-            if seconds > rings.get(&ring).map_or(0, |known| known.seconds) {
-                let NodeId { name, peer, .. } = &answer.probe.from;
-                let mutual = report.reached.is_some_and(|(reached, _)| Some(reached) == own);
-                let (ring_id, node, peer) = (ring.to_string(), name.to_string(), peer.to_string());
-                rings.insert(ring, OtherRing { ring_id, node, peer, members: report.members, seconds, mutual });
+            if seconds <= rings.get(&ring).map_or(0, |known| known.seconds) {
+                continue;
             }
+
+            let other = OtherRing {
+                ring_id: ring.to_string(),
+                node: answer.probe.from.name.to_string(),
+                peer: answer.probe.from.peer.to_string(),
+                members: report.members,
+                seconds,
+                mutual: report.reached.is_some_and(|(reached, _)| Some(reached) == own),
+            };
+            rings.insert(ring, other);
         }
+
         rings.into_iter().map(|(_, ring)| ring).collect()
     }
 
@@ -117,12 +145,15 @@ impl Membership {
 
     /// Leaves this ring, notifies its nodes so that they follow, and joins the other ring as a new process would.
     pub fn merge_into(&mut self, now: Mono, merge: RingMerge, out: &mut Vec<MembershipEffect>) {
-        self.merges.left = self.identity.ring_tag().ring.map(|ring| (ring, merge));
+        self.merges.left = self.identity.ring_tag().ring.map(|ring| DissolvedRing { ring, merge });
         self.merges.notice = None;
         self.merges.time_base_ms = self.merges.time_base_ms.max(merge.time_ms.saturating_sub(now.0 / 1000));
         self.identity.choose_ring(now, merge.into, merge.via);
-        let followers: Vec<SocketAddr> = self.roster.lock().active().map(|id| id.peer).collect();
-        followers.into_iter().for_each(|peer| self.send_dissolved(now, peer, out));
+
+        for peer in self.active_peers() {
+            self.send_dissolved(now, peer, out);
+        }
+
         self.reset();
         self.greet(now, out);
         self.probe_join(now, out);
@@ -132,46 +163,62 @@ impl Membership {
     pub(super) fn probe_join(&mut self, now: Mono, out: &mut Vec<MembershipEffect>) {
         self.identity.expire_choice(now);
         self.discovery.expire_answers(now);
-        let live: Vec<SocketAddr> = self.roster.lock().active().map(|id| id.peer).collect();
+
+        let live = self.active_peers();
         let answered = self.discovery.all_answers().map(|answer| answer.probe.via);
         let targets: BTreeSet<SocketAddr> =
             self.discovery.others().filter(|address| !live.contains(address)).chain(answered).collect();
-        targets.into_iter().for_each(|address| self.send_probe(now, address, out));
-        // Notify the other members, because the other ring's probes may arrive at one of them and not at this node.
-        let is_due = |answer: &&ProbeAnswer| self.discovery.reached_for(answer) >= MERGE_AFTER;
-        if let Some(ring) = self.discovery.all_answers().filter(is_due).find_map(ProbeAnswer::ring) {
-            let rotation = live.iter().cycle().skip(self.merges.notices_sent % live.len().max(1));
-            rotation
-                .take(NOTICE_FANOUT.min(live.len()))
-                .for_each(|peer| self.send_tagged(*peer, &Packet::Reaches(ring), out));
-            self.merges.notices_sent += NOTICE_FANOUT;
+        for address in targets {
+            self.send_probe(now, address, out);
         }
+        self.send_reach_notices(&live, out);
+
         let period = if self.identity.ring_tag().ring.is_none() { SEARCH_PERIOD } else { WATCH_PERIOD };
         self.timers.arm(TimerKind::ProbeJoin, now.after(period), None);
+    }
+
+    /// Notifies the next few of the `live` members if `--join` has led to another ring for [`MERGE_AFTER`], because
+    /// that ring's probes may arrive at one of them and not at this node.
+    fn send_reach_notices(&mut self, live: &[SocketAddr], out: &mut Vec<MembershipEffect>) {
+        let is_due = |answer: &&ProbeAnswer| self.discovery.reached_for(answer) >= MERGE_AFTER;
+        let Some(ring) = self.discovery.all_answers().filter(is_due).find_map(ProbeAnswer::ring) else { return };
+
+        let first = self.merges.notices_sent % live.len().max(1);
+        let count = NOTICE_FANOUT.min(live.len());
+        for peer in live.iter().cycle().skip(first).take(count) {
+            self.send_tagged(*peer, &Packet::Reaches(ring), out);
+        }
+        self.merges.notices_sent += NOTICE_FANOUT;
     }
 
     /// Handles a packet that is meant for the nodes of another ring, or for nodes without one.
     pub(super) fn on_foreign(&mut self, now: Mono, tag: RingTag, sender: &NodeId, out: &mut Vec<MembershipEffect>) {
         let Some(ring) = tag.ring else { return };
-        let (own, predecessor) = self.ring_ids();
-        // The sender has missed that its ring has merged into this one or, in the next case, that it has a new id.
-        if self.merges.left.is_some_and(|(left, merge)| left == ring && own == Some(merge.into)) {
+        let own = self.identity.ring_tag().ring;
+
+        // The sender has missed that its ring has merged into this one.
+        if self.merges.left.is_some_and(|left| left.ring == ring && own == Some(left.merge.into)) {
             return self.send_dissolved(now, sender.peer, out);
         }
-        if predecessor == Some(ring) && self.listing_of(sender) == RingListing::NameAndAddress {
+
+        // The sender has missed that its ring has a new id.
+        if self.identity.replaced_ring() == Some(ring) && self.listing_of(sender) == RingListing::NameAndAddress {
             return out.push(MembershipEffect::InOldRing(sender.name.clone()));
         }
+
         // A node that searches for a ring, or that only others can find, probes the sender: its ring may be the one.
         let is_join_target = own.is_none() && self.discovery.kind_of(sender.peer).is_some();
         if is_join_target || self.discovery.resolves_only_to_self() {
             self.send_probe(now, sender.peer, out);
         }
+
         if !is_join_target {
             let is_first = self.identity.is_first_packet_of(ring);
             out.push(MembershipEffect::ForeignPacket { ring, from: sender.clone(), is_first });
         }
     }
 
+    /// Answers a probe, and merges into the sender's ring if that is due.
     pub(super) fn on_probe(
         &mut self,
         now: Mono,
@@ -181,12 +228,15 @@ impl Membership {
         out: &mut Vec<MembershipEffect>,
     ) {
         // This node's own probe has come back, so that address of `--join` is its own.
-        if (&probe.from.name, probe.from.peer, probe.started) == (&self.me.name, self.me.peer, self.started) {
+        if probe.from.name == self.me.name && probe.from.peer == self.me.peer && probe.started == self.started {
             return self.discovery.note_own(probe.via);
         }
+
         let report = self.report_to(now, tag.ring, Some(&probe.from));
-        self.send_tagged(from, &Packet::ProbeReply(self.probe_with(probe.via, probe.via_join, report)), out);
-        let Some((own, theirs)) = self.sides(now, tag, probe) else { return };
+        let reply = self.probe_with(probe.via, probe.via_join, report);
+        self.send_tagged(from, &Packet::ProbeReply(reply), out);
+
+        let Some(MergeSides { own, theirs }) = self.sides(now, tag, probe) else { return };
         let is_invited = probe.via_join && self.discovery.resolves_only_to_self();
         if is_invited && own.yields_to(&theirs) {
             out.push(merge_effect(&theirs, probe, MergeFlush::Never));
@@ -197,40 +247,53 @@ impl Membership {
 
     /// Probes back a ring whose `--join` leads here. It may list this node, which has no other way to find it.
     pub(super) fn note_invitation(&mut self, now: Mono, tag: RingTag, probe: &Probe, out: &mut Vec<MembershipEffect>) {
+        let Some(ring) = tag.ring else { return };
         let is_invited = probe.via_join && probe.report.is_some() && self.discovery.resolves_only_to_self();
-        if let Some(ring) = tag.ring.filter(|_| is_invited && !self.identity.accepts_tag(tag)) {
+        if is_invited && !self.identity.accepts_tag(tag) {
             self.discovery.note_probed_by(now, ring);
             self.send_probe(now, probe.from.peer, out);
         }
     }
 
+    /// Records the answer to a probe. A node without a ring may then join the sender, and a member may merge.
     pub(super) fn on_probe_reply(&mut self, now: Mono, tag: RingTag, probe: &Probe, out: &mut Vec<MembershipEffect>) {
         let own_ring = self.identity.ring_tag().ring;
         // A node in a ring keeps only the answers of members of other rings.
         if own_ring.is_some() && (tag.ring == own_ring || probe.report.is_none()) {
             return self.discovery.drop_answer(probe.via);
         }
+
         self.discovery.note_answer(now, tag, probe.clone());
         let Some(answer) = self.discovery.answer_at(probe.via) else { return };
         if self.timers.armed(&TimerKind::ProbeJoin).is_none() {
             self.timers.arm(TimerKind::ProbeJoin, now.after(SEARCH_PERIOD), None);
         }
-        let is_known = self.roster.lock().id_of(&probe.from.name) == Some(&probe.from);
+
         let is_trusted = self.discovery.is_trusted(answer);
-        if own_ring.is_none() {
-            // Choose the ring that has answered. If the sender has none either, greet it, so that both can found one.
-            match answer.ring() {
-                _ if !is_trusted && !is_known => {}
-                Some(ring) => {
-                    self.identity.choose_ring(now, ring, probe.via);
-                    self.greet(now, out);
-                }
-                None if is_known => self.discovery.drop_answer(probe.via),
-                None => self.send_hello(probe.via, out),
-            }
+        if own_ring.is_some() {
+            return self.merge_if_due(now, tag, probe, is_trusted, out);
+        }
+
+        let is_known = self.roster.lock().id_of(&probe.from.name) == Some(&probe.from);
+        if !is_trusted && !is_known {
             return;
         }
-        let Some((own, theirs)) = self.sides(now, tag, probe) else { return };
+
+        // Choose the ring that has answered. If the sender has none either, greet it, so that both can found one.
+        match answer.ring() {
+            Some(ring) => {
+                self.identity.choose_ring(now, ring, probe.via);
+                self.greet(now, out);
+            }
+            None if is_known => self.discovery.drop_answer(probe.via),
+            None => self.send_hello(probe.via, out),
+        }
+    }
+
+    /// Decides whether this node leaves its ring for the one that has answered a probe.
+    fn merge_if_due(&self, now: Mono, tag: RingTag, probe: &Probe, is_trusted: bool, out: &mut Vec<MembershipEffect>) {
+        let Some(MergeSides { own, theirs }) = self.sides(now, tag, probe) else { return };
+
         if is_trusted && theirs.report.listed != RingListing::No && self.has_just_founded_alone(now) {
             // This node has restarted and returns to its ring. Without `--join` that is routine, and must not flush the
             // ring.
@@ -245,53 +308,76 @@ impl Membership {
 
     /// Records that another member has reached this ring for [`MERGE_AFTER`].
     pub(super) fn on_reaches(&mut self, now: Mono, ring: RingId) {
-        self.merges.notice = Some((ring, now));
+        self.merges.notice = Some(ReachNotice { ring, received_at: now });
     }
 
+    /// Follows a member that has left this ring for the one in `tag`.
     pub(super) fn on_dissolved(&self, tag: RingTag, notice: &MergeNotice, out: &mut Vec<MembershipEffect>) {
+        let Some(into) = tag.ring else { return };
         let is_peer = self.roster.lock().id_of(&notice.from.name).is_some_and(|known| known.peer == notice.from.peer);
         let is_own_ring = self.identity.ring_tag().ring == Some(notice.ring);
-        if let Some(into) = tag.ring.filter(|into| is_peer && is_own_ring && *into != notice.ring) {
-            let flush = if notice.flush { MergeFlush::Always } else { MergeFlush::IfWritten };
-            out.push(MembershipEffect::Merge(RingMerge { into, via: notice.via, time_ms: notice.time_ms, flush }));
+        if !is_peer || !is_own_ring || into == notice.ring {
+            return;
         }
+
+        let flush = if notice.flush { MergeFlush::Always } else { MergeFlush::IfWritten };
+        out.push(MembershipEffect::Merge(RingMerge { into, via: notice.via, time_ms: notice.time_ms, flush }));
     }
 
     fn send_dissolved(&self, now: Mono, to: SocketAddr, out: &mut Vec<MembershipEffect>) {
-        let Some((ring, merge)) = self.merges.left else { return };
-        let (from, flush, time_ms) = (self.me.clone(), merge.flush == MergeFlush::Always, self.time_ms(now));
-        self.send_tagged(to, &Packet::Dissolved(MergeNotice { from, ring, via: merge.via, flush, time_ms }), out);
+        let Some(DissolvedRing { ring, merge }) = self.merges.left else { return };
+
+        let notice = MergeNotice {
+            from: self.me.clone(),
+            ring,
+            via: merge.via,
+            flush: merge.flush == MergeFlush::Always,
+            time_ms: self.time_ms(now),
+        };
+        self.send_tagged(to, &Packet::Dissolved(notice), out);
     }
 
     fn send_probe(&self, now: Mono, to: SocketAddr, out: &mut Vec<MembershipEffect>) {
-        let report = self.report_to(now, self.discovery.answer_at(to).and_then(ProbeAnswer::ring), None);
-        self.send_tagged(to, &Packet::Probe(self.probe_with(to, self.discovery.kind_of(to).is_some(), report)), out);
+        let their_ring = self.discovery.answer_at(to).and_then(ProbeAnswer::ring);
+        let report = self.report_to(now, their_ring, None);
+        let via_join = self.discovery.kind_of(to).is_some();
+        self.send_tagged(to, &Packet::Probe(self.probe_with(to, via_join, report)), out);
     }
 
     fn probe_with(&self, via: SocketAddr, via_join: bool, report: Option<RingReport>) -> Probe {
-        let (from, started, join_digest) = (self.me.clone(), self.started, self.discovery.join_digest());
-        Probe { via, via_join, from, started, join_digest, report }
+        let join_digest = self.discovery.join_digest();
+        Probe { via, via_join, from: self.me.clone(), started: self.started, join_digest, report }
     }
 
     /// This node's ring and the sender's, if both are members and the rings differ.
-    fn sides(&self, now: Mono, tag: RingTag, probe: &Probe) -> Option<(MergeSide, MergeSide)> {
-        let own = self.identity.ring_tag();
-        let their_id = tag.ring.filter(|_| tag.ring != own.ring)?;
-        let theirs = MergeSide { id: their_id, has_writes: tag.has_writes, report: probe.report? };
-        let (id, report) = (own.ring?, self.report_to(now, tag.ring, None)?);
-        Some((MergeSide { id, has_writes: own.has_writes, report }, theirs))
+    fn sides(&self, now: Mono, tag: RingTag, probe: &Probe) -> Option<MergeSides> {
+        let own_tag = self.identity.ring_tag();
+        if tag.ring == own_tag.ring {
+            return None;
+        }
+
+        let theirs = MergeSide { id: tag.ring?, has_writes: tag.has_writes, report: probe.report? };
+        let own = MergeSide {
+            id: own_tag.ring?,
+            has_writes: own_tag.has_writes,
+            report: self.report_to(now, tag.ring, None)?,
+        };
+        Some(MergeSides { own, theirs })
     }
 
     /// The report for a node of another ring; `None` if this node is not a member of one.
     fn report_to(&self, now: Mono, ring: Option<RingId>, node: Option<&NodeId>) -> Option<RingReport> {
         let config = self.identity.ring_config().filter(|config| config.member_named(&self.me.name).is_some())?;
         let listed = node.map_or(RingListing::No, |node| self.listing_of(node));
+
         let roster = self.roster.lock();
         let alive = config.voters().filter(|voter| voter.name == self.me.name || roster.is_active(&voter.name)).count();
+        let runs_earlier_release = |id: &NodeId| self.releases.release_at(id.peer) == Some(PeerRelease::WithoutTags);
+
         Some(RingReport {
             members: config.members.len() as u16,
             has_quorum: alive >= majority(config.voters().count()),
-            has_earlier_release: roster.active().any(|id| self.releases.knows_tags(id.peer) == Some(false)),
+            has_earlier_release: roster.active().any(runs_earlier_release),
             yields: self.merges.rejoin_empty && config.members.len() == 1,
             listed,
             reached: ring.and_then(|ring| Some((ring, self.ring_reached_for(now, ring)?.as_secs() as u32))),
@@ -301,9 +387,13 @@ impl Membership {
 
     /// For how long the `--join` of this node or of another member has led to a ring.
     fn ring_reached_for(&self, now: Mono, ring: RingId) -> Option<Duration> {
-        let own = self.discovery.all_answers().filter(|answer| answer.ring() == Some(ring));
-        let notice = self.merges.notice.filter(|(reached, at)| *reached == ring && now.since(*at) < ANSWER_TTL);
-        own.map(|answer| self.discovery.reached_for(answer)).chain(notice.map(|_| MERGE_AFTER)).max()
+        let answers = self.discovery.all_answers().filter(|answer| answer.ring() == Some(ring));
+        let by_this_node = answers.map(|answer| self.discovery.reached_for(answer));
+
+        let is_valid = |notice: ReachNotice| notice.ring == ring && now.since(notice.received_at) < ANSWER_TTL;
+        let by_another_member = self.merges.notice.is_some_and(is_valid).then_some(MERGE_AFTER);
+
+        by_this_node.chain(by_another_member).max()
     }
 
     /// Whether this ring has a member with the node's name and address, or an absent one with its name.
@@ -311,6 +401,7 @@ impl Membership {
         if self.identity.ring_config().is_none_or(|config| config.member_named(&node.name).is_none()) {
             return RingListing::No;
         }
+
         let roster = self.roster.lock();
         match roster.id_of(&node.name) {
             Some(known) if known.peer == node.peer => RingListing::NameAndAddress,

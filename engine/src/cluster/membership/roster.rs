@@ -1,7 +1,7 @@
-//! This node's view of the other members: a copy of the gossip library foca's list, plus failure reports and goodbyes.
+//! This node's view of the other members: a copy of foca's list, plus failure reports and goodbyes.
 //!
-//! A member's *generation* rises when it restarts, and its *incarnation* when it refutes a suspicion. A failure report
-//! counts only for the pair that it names. A *goodbye* announces a planned stop. `Membership` limits the list's size.
+//! Both arrive as a [`Rumour`]. A failure report counts only for the generation and incarnation that it names. A
+//! goodbye announces a planned stop. `Membership` limits the list's size.
 
 use std::time::Duration;
 
@@ -30,6 +30,7 @@ pub struct MemberView {
 /// How many reporters of one suspect are remembered. Two decide; the others are kept in case reporters fail.
 const REPORTERS_MAX: usize = 16;
 
+/// A member's state in foca, to which a planned stop and a failure are the same.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Liveness {
     Alive,
@@ -40,6 +41,7 @@ pub(super) enum Liveness {
 #[derive(Debug)]
 struct RosterEntry {
     id: NodeId,
+    /// The member raises it to refute a suspicion.
     incarnation: u16,
     liveness: Liveness,
     down_since: Mono,
@@ -64,7 +66,28 @@ struct FailureReports {
     by: Vec<NodeName>,
 }
 
+impl FailureReports {
+    fn are_about(&self, generation: u64, incarnation: u16) -> bool {
+        self.generation == generation && self.incarnation == incarnation
+    }
+}
+
 impl RosterEntry {
+    fn new(now: Mono, id: NodeId, incarnation: u16, liveness: Liveness) -> Self {
+        Self {
+            id,
+            incarnation,
+            liveness,
+            down_since: now,
+            last_state: MemberState::Alive,
+            reports: FailureReports::default(),
+            has_late_report: false,
+            goodbye: None,
+            stopping: None,
+            heard_at: None,
+        }
+    }
+
     fn state(&self) -> MemberState {
         match self.liveness {
             Liveness::Alive => MemberState::Alive,
@@ -75,8 +98,7 @@ impl RosterEntry {
     }
 
     fn has_current_reports(&self) -> bool {
-        !self.reports.by.is_empty()
-            && (self.reports.generation, self.reports.incarnation) == (self.id.generation, self.incarnation)
+        !self.reports.by.is_empty() && self.reports.are_about(self.id.generation, self.incarnation)
     }
 }
 
@@ -99,33 +121,27 @@ impl Roster {
         incarnation: u16,
         liveness: Liveness,
     ) -> Option<(NodeId, MemberState)> {
-        let mut is_new = false;
-        let known = self.members.entry(id.name.clone()).or_insert_with(|| {
-            is_new = true;
-            RosterEntry {
-                id: id.clone(),
-                incarnation,
-                liveness,
-                down_since: now,
-                last_state: MemberState::Alive,
-                reports: FailureReports::default(),
-                has_late_report: false,
-                goodbye: None,
-                stopping: None,
-                heard_at: None,
-            }
-        });
+        debug_assert_ne!(id.name, self.me, "the roster holds only other nodes");
+
+        let entry = self.members.entry(id.name.clone());
+        let is_new = matches!(entry, litemap::Entry::Vacant(_));
+        let known = entry.or_insert_with(|| RosterEntry::new(now, id.clone(), incarnation, liveness));
+
         if known.liveness != liveness && liveness == Liveness::Down {
             known.down_since = now;
         }
         known.incarnation = incarnation;
         known.liveness = liveness;
+
         let is_new_generation = known.id != *id;
         if is_new_generation {
-            // A rival has the same name at another address. It is another process, which has not been heard yet.
-            known.heard_at.take_if(|_| known.id.is_rival_of(id));
+            if known.id.is_rival_of(id) {
+                // It is another process, which has not been heard yet.
+                known.heard_at = None;
+            }
             known.id = id.clone();
         }
+
         let state = known.state();
         if !is_new && !is_new_generation && known.last_state == state {
             return None;
@@ -138,8 +154,10 @@ impl Roster {
     pub(super) fn on_rumour(&mut self, rumour: &Rumour, is_own: bool) -> bool {
         match rumour {
             Rumour::Report { subject, generation, incarnation, reporter } => {
-                (is_own || self.is_active(reporter))
-                    && self.on_report(subject, *generation, *incarnation, reporter, is_own)
+                if !is_own && !self.is_active(reporter) {
+                    return false;
+                }
+                self.on_report(subject, *generation, *incarnation, reporter, is_own)
             }
             // This node's own goodbye only needs to be sent.
             Rumour::Restarting { subject, generation } => is_own || self.on_goodbye(subject, *generation),
@@ -156,11 +174,19 @@ impl Roster {
         is_own: bool,
     ) -> bool {
         let Some(known) = self.members.get_mut(subject) else { return false };
-        known.has_late_report |= known.liveness == Liveness::Down && generation == known.id.generation;
-        if known.liveness == Liveness::Down || generation != known.id.generation || incarnation < known.incarnation {
+        if generation != known.id.generation {
             return false;
         }
-        if (generation, incarnation) != (known.reports.generation, known.reports.incarnation) {
+        if known.liveness == Liveness::Down {
+            known.has_late_report = true;
+            return false;
+        }
+        if incarnation < known.incarnation {
+            // The subject has refuted it.
+            return false;
+        }
+
+        if !known.reports.are_about(generation, incarnation) {
             // A report of a later incarnation may arrive before foca knows of it. It must not replace those that count.
             let is_ahead = incarnation > known.incarnation;
             let is_older_claim = generation == known.reports.generation && incarnation < known.reports.incarnation;
@@ -169,10 +195,12 @@ impl Roster {
             }
             known.reports = FailureReports { generation, incarnation, by: Vec::new() };
         }
+
         if known.reports.by.contains(reporter) {
             // A node repeats its own report while its probes fail: a packet may be lost.
             return is_own;
         }
+
         let has_capacity = known.reports.by.len() < REPORTERS_MAX;
         if has_capacity {
             known.reports.by.push(reporter.clone());
@@ -180,6 +208,7 @@ impl Roster {
         has_capacity || is_own
     }
 
+    /// Records a goodbye. Returns whether it is new.
     fn on_goodbye(&mut self, subject: &NodeName, generation: u64) -> bool {
         match self.members.get_mut(subject) {
             Some(known) if known.id.generation == generation && known.goodbye != Some(generation) => {
@@ -198,23 +227,27 @@ impl Roster {
     }
 
     /// Whether `required` members report this incarnation of a suspect, or all that can report if those are fewer.
-    pub(super) fn is_confirmed(&self, suspect: &NodeId, incarnation: u16, required: usize) -> bool {
+    pub(super) fn has_enough_reports(&self, suspect: &NodeId, incarnation: u16, required: usize) -> bool {
         let Some(known) = self.members.get(&suspect.name) else { return false };
-        let others = self.members.values().filter(|other| other.liveness != Liveness::Down && other.id != *suspect);
-        let needed = required.min(1 + others.count());
-        let reports = &known.reports;
-        let are_reports_current = (reports.generation, reports.incarnation) == (suspect.generation, incarnation);
+        let possible_reporters = 1 + self.active().filter(|other| *other != suspect).count();
+
         // This node counts as one reporter: it only checks because its own probe has failed.
-        let by_others = reports.by.iter().filter(|name| **name != self.me && self.is_active(name)).count();
-        1 + if are_reports_current { by_others } else { 0 } >= needed
+        let mut reporters = 1;
+        if known.reports.are_about(suspect.generation, incarnation) {
+            reporters += known.reports.by.iter().filter(|name| **name != self.me && self.is_active(name)).count();
+        }
+
+        reporters >= required.min(possible_reporters)
     }
 
     /// Takes the members that have been down for at least `age`, and that another member still reports as suspects.
+    /// Each comes with its incarnation.
     pub(super) fn take_late_reports(&mut self, now: Mono, age: Duration) -> Vec<(NodeId, u16)> {
         let mut reported = Vec::new();
         for (_, known) in &mut self.members {
             let is_long_down = known.liveness == Liveness::Down && now.since(known.down_since) >= age;
-            if std::mem::take(&mut known.has_late_report) && is_long_down {
+            let has_late_report = std::mem::take(&mut known.has_late_report);
+            if has_late_report && is_long_down {
                 reported.push((known.id.clone(), known.incarnation));
             }
         }
@@ -239,8 +272,11 @@ impl Roster {
         let Some(known) = self.members.get(name) else { return (None, PacketFlags::default()) };
         let is_heard = known.heard_at.is_some_and(|at| now.since(at) < HEARD_WITHIN);
         let has_left = known.state() == MemberState::Restarting;
-        let remarks = PacketFlags::default().with(PacketFlags::STOPPED_CLEANLY, has_left);
-        (Some(known.id.clone()), remarks.with(PacketFlags::RECENTLY_HEARD, is_heard && !has_left))
+
+        let flags = PacketFlags::default()
+            .with(PacketFlags::STOPPED_CLEANLY, has_left)
+            .with(PacketFlags::RECENTLY_HEARD, is_heard && !has_left);
+        (Some(known.id.clone()), flags)
     }
 
     pub(super) fn id_of(&self, name: &NodeName) -> Option<&NodeId> {

@@ -55,6 +55,7 @@ pub struct OtherRing {
     pub mutual: bool,
 }
 
+/// One of two rings that may merge, as one of its members describes it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct MergeSide {
     pub(super) id: RingId,
@@ -76,9 +77,8 @@ impl MergeSide {
     }
 
     fn has_reached(&self, other: &Self) -> bool {
-        self.report
-            .reached
-            .is_some_and(|(ring, seconds)| ring == other.id && u64::from(seconds) >= MERGE_AFTER.as_secs())
+        let Some((ring, seconds)) = self.report.reached else { return false };
+        ring == other.id && u64::from(seconds) >= MERGE_AFTER.as_secs()
     }
 
     /// Writes count first, so that a ring without any never empties the other.

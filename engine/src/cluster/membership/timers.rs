@@ -1,7 +1,7 @@
 //! The timer queue of membership.
 //!
 //! There is at most one timer of each kind, and a new one replaces it, so timers cannot pile up whatever peers do. That
-//! is correct for foca, the gossip library, which would ignore a replaced timer because of its outdated token.
+//! is correct for foca, which would ignore a replaced timer because of its outdated token.
 
 use std::collections::BTreeMap;
 
@@ -20,11 +20,13 @@ pub(super) enum TimerKind {
     Gossip,
     /// Decides whether this suspect has failed.
     Verdict(NodeName),
+    /// Greets the addresses without a live peer.
     Greet,
     /// Probes which rings the addresses of `--join` lead to.
     ProbeJoin,
     /// Continues this node's claim of its name.
     Claim,
+    /// Forgets the members that have been down for long.
     Forget,
 }
 
@@ -52,13 +54,30 @@ pub(super) struct DueTimer {
     pub(super) timer: Option<foca::Timer<NodeId>>,
 }
 
-/// The deadline, then the order of arming, so that runs are deterministic.
-type QueueKey = (Mono, u64);
+/// Orders timers by deadline, and then by when they were armed, so that runs are deterministic.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct QueueKey {
+    at: Mono,
+    sequence: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct ArmedTimer {
+    key: QueueKey,
+    /// The timer to pass to foca, if it is foca's.
+    pub(super) timer: Option<foca::Timer<NodeId>>,
+}
+
+impl ArmedTimer {
+    pub(super) fn deadline(&self) -> Mono {
+        self.key.at
+    }
+}
 
 #[derive(Debug, Default)]
 pub(super) struct MembershipTimers {
     queue: BTreeMap<QueueKey, TimerKind>,
-    armed: LiteMap<TimerKind, (QueueKey, Option<foca::Timer<NodeId>>)>,
+    armed: LiteMap<TimerKind, ArmedTimer>,
     armed_ever: u64,
 }
 
@@ -66,15 +85,17 @@ impl MembershipTimers {
     /// Sets the timer of a kind, replacing any earlier one.
     pub(super) fn arm(&mut self, kind: TimerKind, at: Mono, timer: Option<foca::Timer<NodeId>>) {
         self.disarm(&kind);
+
         self.armed_ever += 1;
-        let key = (at, self.armed_ever);
+        let key = QueueKey { at, sequence: self.armed_ever };
         self.queue.insert(key, kind.clone());
-        self.armed.insert(kind, (key, timer));
+        self.armed.insert(kind, ArmedTimer { key, timer });
+        debug_assert_eq!(self.queue.len(), self.armed.len(), "each armed timer is queued once");
     }
 
     pub(super) fn disarm(&mut self, kind: &TimerKind) {
-        if let Some((key, _timer)) = self.armed.remove(kind) {
-            self.queue.remove(&key);
+        if let Some(armed) = self.armed.remove(kind) {
+            self.queue.remove(&armed.key);
         }
     }
 
@@ -89,20 +110,19 @@ impl MembershipTimers {
         self.armed.len()
     }
 
-    /// The deadline and foca's timer for a kind, if it is armed.
-    pub(super) fn armed(&self, kind: &TimerKind) -> Option<(Mono, Option<&foca::Timer<NodeId>>)> {
-        self.armed.get(kind).map(|((at, _), timer)| (*at, timer.as_ref()))
+    pub(super) fn armed(&self, kind: &TimerKind) -> Option<&ArmedTimer> {
+        self.armed.get(kind)
     }
 
     pub(super) fn next(&self) -> Option<Mono> {
-        self.queue.keys().next().map(|(at, _)| *at)
+        self.queue.keys().next().map(|key| key.at)
     }
 
     /// Takes the earliest timer that is due at `now`.
     pub(super) fn pop_due(&mut self, now: Mono) -> Option<DueTimer> {
-        let (at, _) = *self.queue.keys().next().filter(|(at, _)| *at <= now)?;
+        let at = self.next().filter(|at| *at <= now)?;
         let (_key, kind) = self.queue.pop_first()?;
-        let (_key, timer) = self.armed.remove(&kind)?;
-        Some(DueTimer { at, kind, timer })
+        let armed = self.armed.remove(&kind)?;
+        Some(DueTimer { at, kind, timer: armed.timer })
     }
 }

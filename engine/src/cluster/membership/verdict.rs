@@ -1,7 +1,7 @@
 //! Decides when a suspect counts as failed: once two members report it.
 //!
-//! foca, the gossip library, would declare a suspect as down when a timer fires: the *verdict*. This module holds that
-//! timer back until the reports have arrived. A suspect refutes by raising its *incarnation*, which voids the reports.
+//! foca would declare a suspect as down when a timer fires: the *verdict*. This module holds that timer back until
+//! enough members have sent a [`Rumour::Report`] that the suspect has not refuted.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -21,17 +21,20 @@ impl Membership {
     /// Suspects a peer whose link has closed, as after a failed probe, which in a large cluster may come only some
     /// periods later. A live peer refutes the suspicion.
     pub fn on_link_lost(&mut self, now: Mono, peer: SocketAddr, out: &mut Vec<MembershipEffect>) {
-        let Some((_, Some(foca::Timer::ProbeRandomMember(token)))) = self.timers.armed(&TimerKind::Probe) else {
-            return; // foca is inactive.
-        };
-        let token = *token;
+        // foca accepts a timer only with its current token. Its probe timer has that, unless foca is inactive.
+        let Some(probe) = self.timers.armed(&TimerKind::Probe) else { return };
+        let Some(foca::Timer::ProbeRandomMember(token)) = probe.timer else { return };
+
         let is_lost = |member: &&Member<NodeId>| member.id().peer == peer && member.state() == State::Alive;
         let Some(member) = self.foca.iter_members().find(is_lost).cloned() else { return };
-        let (member_id, incarnation) = (member.id().clone(), member.incarnation());
+        let member_id = member.id().clone();
+        let incarnation = member.incarnation();
+
         let suspected = Member::new(member_id.clone(), incarnation, State::Suspect);
         let mut output = FocaOutput::default();
         // This fails only if packets are too small for an identity.
         let _ = self.foca.apply_many([suspected].into_iter(), true, &mut output);
+
         let verdict = foca::Timer::ChangeSuspectToDown { member_id, incarnation, token };
         output.timers.push((self.config.suspect_after, verdict));
         self.apply_foca_output(now, output, out);
@@ -48,10 +51,14 @@ impl Membership {
         };
         // This fails only if this node has made an illegal rumour.
         let _ = self.foca.add_broadcast(&report.to_bytes());
+
         // Each failed probe requests a verdict again. The deadline of the first one counts, unless it was for another
         // incarnation, or from before this node got a new identity, which changes the `token` in foca's timers.
-        let earlier = self.timers.armed(&kind).filter(|(_, held)| *held == Some(&timer)).map(|(held_at, _)| held_at);
-        self.timers.arm(kind, earlier.unwrap_or(at), Some(timer));
+        let deadline = match self.timers.armed(&kind) {
+            Some(earlier) if earlier.timer.as_ref() == Some(&timer) => earlier.deadline(),
+            _ => at,
+        };
+        self.timers.arm(kind, deadline, Some(timer));
     }
 
     /// Gossips a failure again if a member has missed it, for example during a network partition. That member would
@@ -69,15 +76,16 @@ impl Membership {
     /// the same incarnation.
     pub(super) fn on_verdict_due(&mut self, now: Mono, due: DueTimer, out: &mut Vec<MembershipEffect>) {
         let Some(foca::Timer::ChangeSuspectToDown { member_id, incarnation, .. }) = &due.timer else { return };
-        let is_confirmed = self.roster.lock().is_confirmed(member_id, *incarnation, self.config.reporters_needed);
+        let has_failed = self.roster.lock().has_enough_reports(member_id, *incarnation, self.config.reporters_needed);
         if !self.roster.lock().is_suspect(member_id, *incarnation) {
             // The suspect has refuted, has restarted, or is already down.
             return;
         }
+
         if now.since(due.at) > self.config.probe_rtt {
             // This node was paused, and the suspect's refutation may be waiting in the socket. Decide later.
             self.timers.arm(due.kind, now.after(self.config.probe_period), due.timer);
-        } else if is_confirmed {
+        } else if has_failed {
             self.fire_foca_timer(now, due, out);
         } else {
             self.timers.arm(due.kind, now.after(self.config.recheck_after), due.timer);
