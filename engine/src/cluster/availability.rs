@@ -1,5 +1,6 @@
 //! Computes what the ring can serve with the members that are up, and which of them may stop safely.
 
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use litemap::LiteMap;
@@ -100,51 +101,82 @@ struct QuorumTotals {
     indispensable: BTreeSet<Slot>,
 }
 
+impl QuorumTotals {
+    /// Formats a clause about the writes that fail or are at risk, if any are.
+    fn effect_on_writes(&self, severity: Severity) -> Option<String> {
+        match severity {
+            Severity::Ok => None,
+            Severity::Degraded if self.at_risk == 0 => None,
+            Severity::Degraded => Some(format!("writes{} stop if one more fails", of_keys(self.at_risk))),
+            Severity::Down => Some(format!("quorum lost: writes{} fail", of_keys(self.without_quorum))),
+        }
+    }
+}
+
 impl RingSnapshot<'_> {
     /// Computes the cluster's health.
     pub fn availability(&self) -> Availability {
-        let QuorumTotals { without_quorum, at_risk, indispensable } = self.totals();
+        let totals = self.totals();
         let members = &self.config.members;
-        let is_up = |member: &&RingMember| self.presence_of(member.slot).is_up();
-        let has_majority = self.config.voters().filter(is_up).count() >= majority(self.config.voters().count());
-        let up = members.iter().filter(is_up).count();
+        let up = members.iter().filter(|member| self.is_up(member.slot)).count();
+        let voters_up = self.config.voters().filter(|voter| self.is_up(voter.slot)).count();
+        let has_majority = voters_up >= majority(self.config.voters().count());
+
+        let level = if totals.without_quorum > 0 {
+            Severity::Down
+        } else if up < members.len() {
+            Severity::Degraded
+        } else {
+            Severity::Ok
+        };
+
         let absent = [
             self.clause(Presence::Down, "is down", "are down"),
             self.clause(Presence::Stopped, "is stopped", "are stopped"),
         ];
+        let consequences = [
+            Some(nodes_up(up, members.len())),
+            totals.effect_on_writes(level),
+            (!has_majority).then(|| "without a majority no node can join or leave".to_owned()),
+        ];
+
+        let safe_to_stop = self.safe_to_stop(&totals);
+        let stop_blocker = (safe_to_stop.len() < up).then(|| self.stop_blocker(&absent));
+
+        Availability {
+            level,
+            summary: sentence(absent.into_iter().chain(consequences)),
+            has_majority,
+            partitions_without_quorum: totals.without_quorum,
+            safe_to_stop,
+            stop_blocker,
+        }
+    }
+
+    fn safe_to_stop(&self, totals: &QuorumTotals) -> Vec<NodeName> {
+        let voters = self.config.voters().count();
+        let may_stop = |member: &&RingMember| {
+            let has_successor = voters > 1 || member.standing == MemberStatus::Joining;
+            self.is_up(member.slot) && has_successor && !totals.indispensable.contains(&member.slot)
+        };
+        self.config.members.iter().filter(may_stop).map(|member| member.name.clone()).collect()
+    }
+
+    /// Says why some members may not stop. `absent` are the clauses about the members that are not up.
+    fn stop_blocker(&self, absent: &[Option<String>]) -> String {
+        if self.config.voters().count() == 1 {
+            return "no other node can take over".to_owned();
+        }
+
         let busy = [
             self.clause(Presence::Stopping, "is stopping", "are stopping"),
             self.clause(Presence::Copying, "is copying data", "are copying data"),
         ];
-        let count = match (up, members.len()) {
-            (1, 1) => "the only node is up".to_owned(),
-            (1, all) => format!("1 of {all} nodes is up"),
-            (up, all) => format!("{up} of {all} nodes are up"),
-        };
-        let (level, effect) = match (without_quorum, at_risk) {
-            (0, _) if up == members.len() => (Severity::Ok, None),
-            (0, 0) => (Severity::Degraded, None),
-            (0, _) => (Severity::Degraded, Some(format!("writes{} stop if one more fails", of_keys(at_risk)))),
-            (lost, _) => (Severity::Down, Some(format!("quorum lost: writes{} fail", of_keys(lost)))),
-        };
-        let minority = (!has_majority).then(|| "without a majority no node can join or leave".to_owned());
-        let voters = self.config.voters().count();
-        let has_successor = |member: &RingMember| voters > 1 || member.standing == MemberStatus::Joining;
-        let may_stop = |member: &&RingMember| has_successor(member) && !indispensable.contains(&member.slot);
-        let safe_to_stop: Vec<_> =
-            members.iter().filter(is_up).filter(may_stop).map(|member| member.name.clone()).collect();
-        let stop_blocker = (safe_to_stop.len() < up).then(|| match voters {
-            1 => "no other node can take over".to_owned(),
-            _ => sentence(absent.iter().chain(&busy).cloned()),
-        });
-        Availability {
-            level,
-            summary: sentence(absent.into_iter().chain([Some(count), effect, minority])),
-            has_majority,
-            partitions_without_quorum: without_quorum,
-            safe_to_stop,
-            stop_blocker,
-        }
+        sentence(absent.iter().cloned().chain(busy))
+    }
+
+    fn is_up(&self, slot: Slot) -> bool {
+        self.presence_of(slot).is_up()
     }
 
     fn presence_of(&self, slot: Slot) -> Presence {
@@ -153,11 +185,14 @@ impl RingSnapshot<'_> {
 
     fn totals(&self) -> QuorumTotals {
         let mut totals = QuorumTotals::default();
+
         // If all members are ready, one partition stands for all.
         let all_are_ready = self.presence.values().all(|presence| *presence == Presence::Ready);
-        let (partitions, weight) = if all_are_ready { (1, usize::from(PARTITIONS)) } else { (usize::MAX, 1) };
-        for replicas in Partition::all().take(partitions).map(self.replicas) {
-            let up = replicas.iter().filter(|slot| self.presence_of(**slot).is_up()).count();
+        let weight = if all_are_ready { usize::from(PARTITIONS) } else { 1 };
+        let examined = usize::from(PARTITIONS) / weight;
+
+        for replicas in Partition::all().take(examined).map(self.replicas) {
+            let up = replicas.iter().filter(|slot| self.is_up(**slot)).count();
             // Above level one a write always needs a majority, so that the next leader sees it.
             let needed = match self.level.needed(replicas.len()) {
                 1 => 1,
@@ -167,6 +202,7 @@ impl RingSnapshot<'_> {
             totals.at_risk += weight * usize::from(up == needed);
             self.note_indispensable(replicas, |presence| presence == Presence::Ready, &mut totals);
         }
+
         let voters: Vec<Slot> = self.config.voters().map(|voter| voter.slot).collect();
         let can_vote = |presence| matches!(presence, Presence::Ready | Presence::Copying);
         self.note_indispensable(&voters, can_vote, &mut totals);
@@ -176,9 +212,12 @@ impl RingSnapshot<'_> {
     /// Adds the members of `group` that cannot stop without leaving too few usable ones: all, if too few are left now.
     fn note_indispensable(&self, group: &[Slot], is_usable: fn(Presence) -> bool, totals: &mut QuorumTotals) {
         let is_usable = |slot: &&Slot| is_usable(self.presence_of(**slot));
-        let (usable, needed) = (group.iter().filter(is_usable).count(), needed_to_stop(group.len()));
-        if usable <= needed {
-            totals.indispensable.extend(group.iter().filter(|slot| usable < needed || is_usable(slot)));
+        let usable = group.iter().filter(is_usable).count();
+
+        match usable.cmp(&needed_to_stop(group.len())) {
+            Ordering::Less => totals.indispensable.extend(group),
+            Ordering::Equal => totals.indispensable.extend(group.iter().filter(is_usable)),
+            Ordering::Greater => {}
         }
     }
 
@@ -190,6 +229,7 @@ impl RingSnapshot<'_> {
             let more = names.drain(NAMES_MAX - 1..).count();
             names.push(format!("{more} more"));
         }
+
         let last = names.pop()?;
         Some(if names.is_empty() { format!("{last} {one}") } else { format!("{} and {last} {many}", names.join(", ")) })
     }
@@ -197,6 +237,14 @@ impl RingSnapshot<'_> {
 
 fn sentence(clauses: impl Iterator<Item = Option<String>>) -> String {
     clauses.flatten().collect::<Vec<_>>().join("; ")
+}
+
+fn nodes_up(up: usize, all: usize) -> String {
+    match up {
+        1 if all == 1 => "the only node is up".to_owned(),
+        1 => format!("1 of {all} nodes is up"),
+        _ => format!("{up} of {all} nodes are up"),
+    }
 }
 
 /// Formats " of 12 % of the keys", or nothing if all keys are affected.

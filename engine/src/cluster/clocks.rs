@@ -97,10 +97,13 @@ impl PeerClocks {
         let base = |time: UnixMillis| (time.0.saturating_add(rtt_ms / 2)).saturating_sub(now.0 / 1000);
         let ReportedClocks { time, wall, is_synchronized } = *reported;
         let sample = ClockSample { base_ms: base(time), wall_base_ms: base(wall), is_synchronized, rtt_ms, at: now };
+
+        // An earlier sample with a shorter round trip is more exact, as long as it is still true.
         let known = self.samples.get(name).filter(|known| is_fresh(known, now) && !sample.differs_from(known));
         if known.is_none_or(|known| rtt_ms <= known.rtt_ms) {
             self.samples.insert(name.clone(), sample);
         }
+
         if is_synchronized {
             self.ring_time_seen_at.get_or_insert(now);
         }
@@ -130,12 +133,13 @@ impl PeerClocks {
     pub fn decide_startup(&self, now: Mono, own: u64) -> StartupDecision {
         if let Some(ring_time_seen_at) = self.ring_time_seen_at {
             let synchronized: Vec<u64> =
-                self.fresh(now).filter(|sample| sample.is_synchronized).map(|r| r.base_ms).collect();
+                self.fresh(now).filter(|sample| sample.is_synchronized).map(|sample| sample.base_ms).collect();
             return match median(synchronized) {
                 Some(base) if now.since(ring_time_seen_at) >= SAMPLING_TIME => StartupDecision::Synchronize(base),
                 _ => StartupDecision::Wait,
             };
         }
+
         let is_awaited = |(name, since): (&NodeName, &Mono)| {
             let heard = self.samples.get(name).is_some_and(|sample| is_fresh(sample, now));
             !heard && now.since(*since) < SAMPLE_TIMEOUT
@@ -143,6 +147,7 @@ impl PeerClocks {
         if self.seen_since.iter().any(is_awaited) {
             return StartupDecision::Wait;
         }
+
         let all: Vec<u64> = self.fresh(now).map(|sample| sample.base_ms).chain([own]).collect();
         let count = all.len();
         let Some(base) = median(all.clone()) else { return StartupDecision::Synchronize(own) };
@@ -157,7 +162,8 @@ impl PeerClocks {
     /// The base that a synchronized node should move to, or `None` if it is close enough to the median.
     pub fn follow(&self, now: Mono, own: u64) -> Option<u64> {
         let synchronized = self.fresh(now).filter(|sample| sample.is_synchronized).map(|sample| sample.base_ms);
-        median(synchronized.chain([own]).collect()).filter(|base| base.abs_diff(own) > FOLLOW_ABOVE_MS)
+        let base = median(synchronized.chain([own]).collect())?;
+        (base.abs_diff(own) > FOLLOW_ABOVE_MS).then_some(base)
     }
 
     /// How far the clients' wall clock is ahead of a time with this base, or `None` if there are too few samples. `own`
@@ -167,10 +173,15 @@ impl PeerClocks {
     /// them that is nearest to cluster time, so that one of two nodes cannot move it alone.
     pub fn wall_ahead(&self, now: Mono, base: u64, own: u64, members: usize) -> Option<i64> {
         let mut walls: Vec<u64> = self.fresh(now).map(|sample| sample.wall_base_ms).chain([own]).collect();
+        if walls.len() < majority(members) {
+            return None;
+        }
+
         walls.sort_unstable();
-        let (count, middle) = (walls.len(), walls.len() / 2);
-        let agreed = base.clamp(walls[(count - 1) / 2], walls[middle]);
-        (count >= majority(members)).then_some((agreed as i64).saturating_sub(base as i64))
+        let lower_median = walls[(walls.len() - 1) / 2];
+        let upper_median = walls[walls.len() / 2];
+        let agreed = base.clamp(lower_median, upper_median);
+        Some((agreed as i64).saturating_sub(base as i64))
     }
 
     /// Shifts all samples after this machine, and its monotonic clock, was suspended while the other clocks kept
@@ -187,13 +198,13 @@ impl PeerClocks {
     }
 
     fn describe_skew(&self, now: Mono, own: u64) -> String {
-        let skews = self.samples.iter().filter(|(_, sample)| is_fresh(sample, now));
-        let skews: Vec<String> = skews
-            .map(|(name, sample)| {
-                let seconds = (sample.base_ms as f64 - own as f64) / 1000.0;
-                format!("{name} {:.1} s {}", seconds.abs(), if seconds < 0.0 { "behind" } else { "ahead" })
-            })
-            .collect();
+        let mut skews = Vec::new();
+        for (name, sample) in self.samples.iter().filter(|(_, sample)| is_fresh(sample, now)) {
+            let seconds = (sample.base_ms as f64 - own as f64) / 1000.0;
+            let direction = if seconds < 0.0 { "behind" } else { "ahead" };
+            skews.push(format!("{name} {:.1} s {direction}", seconds.abs()));
+        }
+
         format!(
             "no ring can be founded while clocks differ by more than {} s ({}): correct them, for example with NTP",
             SKEW_MAX_MS / 1000,

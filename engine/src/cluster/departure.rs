@@ -66,7 +66,7 @@ struct ReportedCopies {
     request_at: Mono,
 }
 
-/// The complete copies that other replicas have reported, by slot (member number), for one epoch (config number).
+/// The complete copies that other replicas have reported in one [`Epoch`].
 #[derive(Debug, Default)]
 pub struct OtherCopies {
     epoch: Epoch,
@@ -101,30 +101,40 @@ impl OtherCopies {
     }
 
     fn is_met(&self, requirement: &CopyRequirement) -> bool {
-        requirement.others.iter().filter(|slot| self.holds(**slot, requirement.partition)).count() >= requirement.needed
+        let complete = requirement.others.iter().filter(|slot| self.holds(**slot, requirement.partition)).count();
+        complete >= requirement.needed
+    }
+
+    /// For each replica, the partitions with unmet requirements that it has not reported as complete.
+    fn missing_copies(&self, requirements: &[CopyRequirement]) -> LiteMap<Slot, Vec<Partition>> {
+        let mut missing: LiteMap<Slot, Vec<Partition>> = LiteMap::new();
+        for requirement in requirements.iter().filter(|requirement| !self.is_met(requirement)) {
+            for slot in requirement.others.iter().filter(|slot| !self.holds(**slot, requirement.partition)) {
+                missing.entry(*slot).or_default().push(requirement.partition);
+            }
+        }
+        missing
     }
 
     /// The partitions to query each replica about now. A replica has at most one query in flight.
     pub fn next_queries(&mut self, now: Mono, requirements: &[CopyRequirement]) -> Vec<(Slot, Vec<Partition>)> {
-        let mut open: LiteMap<Slot, Vec<Partition>> = LiteMap::new();
-        for requirement in requirements.iter().filter(|requirement| !self.is_met(requirement)) {
-            for slot in requirement.others.iter().filter(|slot| !self.holds(**slot, requirement.partition)) {
-                open.entry(*slot).or_default().push(requirement.partition);
-            }
-        }
         let mut queries = Vec::new();
-        for (slot, partitions) in open {
+        for (slot, partitions) in self.missing_copies(requirements) {
             let held = self.held.entry(slot).or_default();
             if held.request_at > now {
                 continue;
             }
+
             let from = held.next;
             let is_next = |partition: &Partition| from.is_none_or(|from| *partition >= from);
             let batch: Vec<Partition> = partitions.into_iter().filter(is_next).take(LISTED_PARTITIONS_MAX).collect();
             if batch.is_empty() {
-                (held.next, held.request_at) = (None, now.after(RETRY_AFTER));
+                // This pass over the partitions is over. The next one begins after a pause.
+                held.next = None;
+                held.request_at = now.after(RETRY_AFTER);
                 continue;
             }
+
             held.request_at = now.after(REPLY_TIMEOUT);
             queries.push((slot, batch));
         }
@@ -133,8 +143,13 @@ impl OtherCopies {
 
     /// Records for each queried partition whether the replica's copy is complete.
     pub fn on_reply(&mut self, now: Mono, epoch: Epoch, slot: Slot, answers: &[(Partition, bool)]) {
-        let Some(held) = self.held.get_mut(&slot).filter(|_| epoch == self.epoch) else { return };
+        if epoch != self.epoch {
+            return;
+        }
+
+        let Some(held) = self.held.get_mut(&slot) else { return };
         held.partitions.extend(answers.iter().filter(|(_, holds)| *holds).map(|(partition, _)| *partition));
+
         held.next = answers.last().and_then(|(last, _)| Partition::new(last.number() + 1));
         held.request_at = if held.next.is_some() { now } else { now.after(RETRY_AFTER) };
     }
