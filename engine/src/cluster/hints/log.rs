@@ -1,8 +1,9 @@
 //! The on-disk log of hints: tracks the segments, and decides what to write, read and remove next.
 //!
-//! A hint records a write that another replica, its *target*, has missed. Each target has its own files (*segments*) of
-//! up to 8 MiB, which are read in the order of writing and removed once all their hints are delivered. The log does no
-//! I/O: it returns each operation as a [`HintDiskCall`], with at most one write and one read in flight per target.
+//! Each target has its own segments of up to 8 MiB, which are read in the order of writing and removed once all their
+//! hints are delivered. The log does no I/O: it returns each operation as a [`HintDiskCall`], with at most one write
+//! and one read in flight per target.
+//!
 //! Nothing is synced to disk, because the log only has to survive restarts of the process. If hints are lost, as after
 //! a power failure, background repair compares the partition instead.
 
@@ -17,10 +18,9 @@ use memring_protocol::version::{Slot, Version};
 
 use super::disk::{DiskContext, HintDiskCall};
 use super::segment::{
-    HEADER_BYTES_MAX, ParsedRecord, SegmentError, SegmentHeader, SegmentId, SegmentSummary, parse_record, record_bytes,
-    write_record,
+    HEADER_BYTES_MAX, SegmentError, SegmentHeader, SegmentId, SegmentSummary, record_bytes, write_record,
 };
-use super::target_log::{HintSegment, PendingWrite, TargetLog, WriteBuffer};
+use super::target_log::{HintSegment, NewHeader, PendingWrite, TargetLog, WriteBuffer};
 
 /// The most bytes, over all targets, that are buffered or being written. A disk that cannot keep up causes dropped
 /// hints, not growing memory.
@@ -29,11 +29,14 @@ pub const UNWRITTEN_BYTES_MAX: usize = 4 << 20;
 /// The bytes of one read: a few thousand hints.
 const READ_BYTES: usize = 128 << 10;
 
-#[derive(Debug, Default)]
+/// What one read has found in a segment.
+#[derive(Debug)]
 pub(super) struct HintBatch {
-    pub(super) target: Option<Slot>,
+    pub(super) target: Slot,
     pub(super) inherited: bool,
     pub(super) hints: Vec<(Key, Version)>,
+    /// Set if the rest of the segment is lost.
+    pub(super) damage: Option<SegmentError>,
 }
 
 /// The segments of all targets, and the disk operations in flight.
@@ -79,20 +82,26 @@ impl HintLog {
     /// Buffers a hint for writing. Returns false if the buffer or the log is full.
     pub(super) fn put(&mut self, target: Slot, key: &Key, version: Version) -> bool {
         let log = self.targets.entry(target).or_default();
+
+        // Any write may begin a segment, so the first hint in a buffer reserves space for a header.
         let record = record_bytes(key);
         let header = if log.unwritten.bytes.is_empty() { HEADER_BYTES_MAX } else { 0 };
         let fits = self.unwritten_bytes + record <= UNWRITTEN_BYTES_MAX
             && self.bytes + (record + header) as u64 <= self.limit_bytes;
-        if fits {
-            write_record(key, version, &mut log.unwritten.bytes);
-            log.unwritten.hints += 1;
-            log.unwritten.partitions.insert(key.partition());
-            self.bytes += (record + header) as u64;
-            self.unwritten_bytes += record;
-        } else if log.is_empty() {
-            self.targets.remove(&target);
+        if !fits {
+            if log.is_empty() {
+                self.targets.remove(&target);
+            }
+            return false;
         }
-        fits
+
+        write_record(key, version, &mut log.unwritten.bytes);
+        log.unwritten.hints += 1;
+        log.unwritten.partitions.insert(key.partition());
+
+        self.bytes += (record + header) as u64;
+        self.unwritten_bytes += record;
+        true
     }
 
     /// Whether unread hints of this partition wait for `target`.
@@ -102,8 +111,12 @@ impl HintLog {
 
     /// Returns the disk operations to start now.
     pub(super) fn poll(&mut self, ctx: &DiskContext<'_>) -> Vec<HintDiskCall> {
+        debug_assert!(self.unwritten_bytes as u64 <= self.bytes, "unwritten hints count against the disk's limit");
+        debug_assert!(!self.targets.is_empty() || self.unwritten_bytes == 0, "all unwritten bytes belong to a target");
+
         let mut calls = Vec::new();
-        if !std::mem::replace(&mut self.has_requested_list, true) {
+        if !self.has_requested_list {
+            self.has_requested_list = true;
             calls.push(HintDiskCall::List);
         }
         if !self.scanning
@@ -112,12 +125,15 @@ impl HintLog {
             self.scanning = true;
             calls.push(HintDiskCall::Scan(id));
         }
+
         if let Some(config) = ctx.config {
             self.assign_inherited(config, ctx.me);
-            self.drop_outdated(config, ctx);
-            self.write(config, ctx.now, &mut calls);
-            self.read(ctx.readable, &mut calls);
+            self.forget_former_members(config);
+            self.drop_old_segments(ctx);
+            self.start_writes(config, ctx.now, &mut calls);
+            self.start_reads(ctx.readable, &mut calls);
         }
+
         for (id, bytes) in self.removals.drain(..) {
             self.removing.insert(id, bytes);
             calls.push(HintDiskCall::Remove(id));
@@ -128,25 +144,32 @@ impl HintLog {
     /// Assigns the segments of earlier runs to their targets. Drops segments of another ring or for no member.
     fn assign_inherited(&mut self, config: &RingConfig, me: Option<Slot>) {
         for (id, summary) in std::mem::take(&mut self.unassigned) {
-            let of_ring = summary.header.ring == config.ring_id;
-            let member = config.member_named(&summary.header.target).filter(|_| of_ring).map(|member| member.slot);
-            match member.filter(|slot| Some(*slot) != me && summary.hints > 0) {
-                Some(slot) => {
-                    self.targets.entry(slot).or_default().segments.insert(id, HintSegment::inherited(summary));
-                }
-                None => self.removals.push((id, summary.file_bytes)),
+            if summary.header.ring == config.ring_id
+                && summary.hints > 0
+                && let Some(target) = config.member_named(&summary.header.target)
+                && Some(target.slot) != me
+            {
+                self.targets.entry(target.slot).or_default().segments.insert(id, HintSegment::inherited(summary));
+            } else {
+                self.removals.push((id, summary.file_bytes));
             }
         }
     }
 
-    /// Drops segments for members that have left, and segments that are too old, whose writes are left to repair.
-    fn drop_outdated(&mut self, config: &RingConfig, ctx: &DiskContext<'_>) {
+    fn forget_former_members(&mut self, config: &RingConfig) {
         let removed: Vec<Slot> = self.targets.keys().copied().filter(|slot| config.member(*slot).is_none()).collect();
-        removed.into_iter().for_each(|slot| self.forget(slot));
+        for slot in removed {
+            self.forget(slot);
+        }
+    }
+
+    /// Drops the segments that are too old, and leaves their writes to repair.
+    fn drop_old_segments(&mut self, ctx: &DiskContext<'_>) {
         let Some(age_max) = ctx.age_max else { return };
         let age_max_ms = u64::try_from(age_max.as_millis()).unwrap_or(u64::MAX);
+
         for (slot, log) in &mut self.targets {
-            let busy = [log.reading, log.writing.as_ref().map(|writing| writing.segment)];
+            let busy = [log.reading, log.writing_to()];
             let is_old = |id: &SegmentId, segment: &mut HintSegment| {
                 ctx.now.0.saturating_sub(segment.created.0) > age_max_ms && !busy.contains(&Some(*id))
             };
@@ -158,39 +181,47 @@ impl HintLog {
         }
     }
 
-    fn write(&mut self, config: &RingConfig, now: UnixMillis, calls: &mut Vec<HintDiskCall>) {
-        let Some(next) = &mut self.next_id else { return };
+    fn start_writes(&mut self, config: &RingConfig, now: UnixMillis, calls: &mut Vec<HintDiskCall>) {
+        let Some(next_id) = &mut self.next_id else { return };
+
         for (slot, log) in &mut self.targets {
             let Some(member) = config.member(*slot) else { continue };
             if log.unwritten.bytes.is_empty() || log.writing.is_some() {
                 continue;
             }
+
             let WriteBuffer { bytes: records, hints, partitions } = std::mem::take(&mut log.unwritten);
             // `put` has reserved space for the longest header. The real one, if any, is counted below.
             self.bytes -= HEADER_BYTES_MAX as u64;
+
             let bytes = records.len();
-            let (segment, new_header, written) = match log.open_for(bytes, now) {
-                Some(id) => (id, None, records),
-                None => {
-                    let header =
-                        SegmentHeader { ring: config.ring_id, target: member.name.clone(), created: now }.to_bytes();
-                    let id = *next;
-                    next.0 += 1;
-                    self.bytes += header.len() as u64;
-                    (id, Some((header.len() as u64, now)), [header, records].concat())
-                }
-            };
+            if let Some(segment) = log.open_for(bytes, now) {
+                log.writing = Some(PendingWrite { segment, bytes, hints, partitions, new_header: None });
+                calls.push(HintDiskCall::Append(segment, records.into()));
+                continue;
+            }
+
+            let segment = *next_id;
+            next_id.0 += 1;
+            let header = SegmentHeader { ring: config.ring_id, target: member.name.clone(), created: now }.to_bytes();
+            debug_assert!(header.len() <= HEADER_BYTES_MAX, "a header fits into the space that was reserved for it");
+            self.bytes += header.len() as u64;
+
+            let new_header = Some(NewHeader { bytes: header.len() as u64, created: now });
             log.writing = Some(PendingWrite { segment, bytes, hints, partitions, new_header });
-            calls.push(HintDiskCall::Append(segment, written.into()));
+            calls.push(HintDiskCall::Append(segment, [header, records].concat().into()));
         }
     }
 
-    fn read(&mut self, readable: &BTreeSet<Slot>, calls: &mut Vec<HintDiskCall>) {
+    fn start_reads(&mut self, readable: &BTreeSet<Slot>, calls: &mut Vec<HintDiskCall>) {
         for slot in readable {
             let Some(log) = self.targets.get_mut(slot).filter(|log| log.reading.is_none()) else { continue };
-            let writing = log.writing.as_ref().map(|writing| writing.segment);
-            let next = log.segments.iter_mut().find(|(_, segment)| !segment.is_read);
-            let Some((id, segment)) = next.filter(|(id, _)| writing != Some(**id)) else { continue };
+            let writing = log.writing_to();
+            let Some((id, segment)) = log.segments.iter_mut().find(|(_, segment)| !segment.is_read) else { continue };
+            if writing == Some(*id) {
+                continue;
+            }
+
             // A segment is never written after its first read.
             segment.open = false;
             log.reading = Some(*id);
@@ -215,6 +246,7 @@ impl HintLog {
     ) -> Option<SegmentError> {
         self.scanning = false;
         let listed = self.unscanned_bytes.remove(&id).unwrap_or_default();
+
         match summary {
             Ok(mut summary) => {
                 let damage = summary.is_corrupt.then_some(SegmentError::CorruptAt(summary.records_end));
@@ -235,64 +267,53 @@ impl HintLog {
     }
 
     pub(super) fn on_appended(&mut self, id: SegmentId, is_written: bool) {
-        let is_target = |log: &TargetLog| log.writing.as_ref().is_some_and(|writing| writing.segment == id);
-        let Some((slot, log)) = self.targets.iter_mut().find(|(_, log)| is_target(log)) else { return };
-        let Some(PendingWrite { bytes, hints, partitions, new_header, .. }) = log.writing.take() else { return };
-        self.unwritten_bytes -= bytes;
+        let target = self.targets.iter_mut().find(|(_, log)| log.writing_to() == Some(id));
+        let Some((&slot, log)) = target else { return };
+        let Some(write) = log.writing.take() else { return };
+        self.unwritten_bytes -= write.bytes;
+
         if !is_written {
-            self.lost.extend(partitions.iter().map(|partition| (*slot, partition)));
-            self.lost_hints += hints;
-            self.bytes -= bytes as u64;
-            // The file may now end in a partial record: write no more to it, or remove it if this write created it.
-            match (new_header, log.segments.get_mut(&id)) {
-                (None, Some(segment)) => segment.open = false,
-                (Some((header, _)), _) => self.removals.push((id, header)),
-                (None, None) => {}
+            self.lost.extend(write.partitions.iter().map(|partition| (slot, partition)));
+            self.lost_hints += write.hints;
+            self.bytes -= write.bytes as u64;
+
+            // The file may now end in a partial record: remove it if this write created it, or write no more to it.
+            if let Some(header) = write.new_header {
+                self.removals.push((id, header.bytes));
+            } else if let Some(segment) = log.segments.get_mut(&id) {
+                segment.open = false;
             }
             return;
         }
-        if let Some((header, created)) = new_header {
-            log.segments.insert(id, HintSegment::new(created, header));
+
+        if let Some(header) = write.new_header {
+            log.segments.insert(id, HintSegment::new(header));
         }
-        let Some(segment) = log.segments.get_mut(&id) else { return };
-        segment.records_end += bytes as u64;
-        segment.file_bytes += bytes as u64;
-        segment.undelivered += hints;
-        partitions.iter().for_each(|partition| segment.partitions.insert(partition));
+        if let Some(segment) = log.segments.get_mut(&id) {
+            segment.on_appended(&write);
+        }
     }
 
-    /// Handles the result of a read. Returns the hints, each of which must later be passed to `mark_delivered`, and the
-    /// damage in the segment, if any.
-    pub(super) fn on_read(&mut self, id: SegmentId, bytes: Option<&Bytes>) -> (HintBatch, Option<SegmentError>) {
-        let target = self.targets.iter_mut().find(|(_, log)| log.reading == Some(id));
-        let Some((slot, log)) = target else { return (HintBatch::default(), None) };
-        let slot = *slot;
+    /// Handles the result of a read. Each returned hint must later be passed to `mark_delivered`. Returns `None` if the
+    /// segment was dropped meanwhile.
+    pub(super) fn on_read(&mut self, id: SegmentId, bytes: Option<&Bytes>) -> Option<HintBatch> {
+        let (&slot, log) = self.targets.iter_mut().find(|(_, log)| log.reading == Some(id))?;
         log.reading = None;
-        let Some(segment) = log.segments.get_mut(&id) else { return (HintBatch::default(), None) };
-        let mut batch = HintBatch { target: Some(slot), inherited: segment.inherited, hints: Vec::new() };
-        let start = segment.read_to;
-        let mut rest = bytes.map_or(&[][..], |bytes| bytes);
-        while let ParsedRecord::Hint(key, version, length) = parse_record(rest) {
-            batch.hints.push((key, version));
-            segment.read_to += length as u64;
-            rest = &rest[length..];
-        }
-        segment.in_memory += batch.hints.len() as u64;
-        let is_complete = segment.read_to == segment.records_end;
-        // A read may end within a record, and the next one continues there. Without progress, the file is damaged.
-        let is_corrupt = !is_complete && (parse_record(rest) == ParsedRecord::Corrupt || segment.read_to == start);
-        segment.is_read = is_complete || is_corrupt;
-        let mut damage = None;
-        if is_corrupt {
-            damage = Some(bytes.map_or(SegmentError::Unreadable, |_| SegmentError::CorruptAt(segment.read_to)));
+        let segment = log.segments.get_mut(&id)?;
+
+        let mut hints = Vec::new();
+        let damage = segment.on_read(bytes.map(Bytes::as_ref), &mut hints);
+        if damage.is_some() {
             self.damaged_segments += 1;
             self.lost.extend(segment.partitions.iter().map(|partition| (slot, partition)));
             // The hints that were read into memory can still be delivered. The rest of the segment is lost.
             self.lost_hints += segment.undelivered - segment.in_memory;
             segment.undelivered = segment.in_memory;
         }
+
+        let batch = HintBatch { target: slot, inherited: segment.inherited, hints, damage };
         self.drop_delivered(slot, id);
-        (batch, damage)
+        Some(batch)
     }
 
     pub(super) fn on_removed(&mut self, id: SegmentId, is_removed: bool) {
@@ -304,14 +325,16 @@ impl HintLog {
 
     /// Records that a hint that was read from a segment is delivered, or superseded by a newer one.
     pub(super) fn mark_delivered(&mut self, target: Slot, id: SegmentId) {
-        let log = self.targets.get_mut(&target);
-        if let Some(segment) = log.and_then(|log| log.segments.get_mut(&id)) {
-            segment.in_memory -= 1;
-            segment.undelivered -= 1;
-            self.drop_delivered(target, id);
-        }
+        let Some(log) = self.targets.get_mut(&target) else { return };
+        let Some(segment) = log.segments.get_mut(&id) else { return };
+        debug_assert!(segment.in_memory > 0, "each hint that was read is delivered once");
+
+        segment.in_memory -= 1;
+        segment.undelivered -= 1;
+        self.drop_delivered(target, id);
     }
 
+    /// Removes a segment if all its hints are delivered.
     fn drop_delivered(&mut self, target: Slot, id: SegmentId) {
         let Some(log) = self.targets.get_mut(&target) else { return };
         if log.segments.get(&id).is_some_and(|segment| segment.is_read && segment.in_memory == 0) {
@@ -323,18 +346,22 @@ impl HintLog {
         }
     }
 
+    /// Drops a target's buffer and segments. Their hints do not count as lost.
     pub(super) fn forget(&mut self, target: Slot) {
         let Some(log) = self.targets.get_mut(&target) else { return };
+
         let unwritten = std::mem::take(&mut log.unwritten);
         self.unwritten_bytes -= unwritten.bytes.len();
         if !unwritten.bytes.is_empty() {
             self.bytes -= (unwritten.bytes.len() + HEADER_BYTES_MAX) as u64;
         }
-        let writing = log.writing.as_ref().map(|writing| writing.segment);
+
+        // A segment with a write in flight is dropped after that write has ended.
+        let writing = log.writing_to();
         for (id, segment) in log.segments.extract_if(.., |id, _| Some(*id) != writing) {
             self.removals.push((id, segment.file_bytes));
         }
-        // A write in progress is dropped when it ends.
+
         if log.is_empty() {
             self.targets.remove(&target);
         }

@@ -9,18 +9,22 @@
 //! counted, and repair compares the partition instead, so a write never fails because hints are full.
 //!
 //! ```text
-//! log ── target_log ── segment (file format)        disk: the file operations and their results
+//! Hints ─┬─ target_hints     one target's hints in memory
+//!        └─ log              what to write, read and remove next
+//!            ├─ target_log   one target's buffer and files
+//!            ├─ segment      the format of a file
+//!            └─ disk         the file operations and their results
 //! ```
 
 mod disk;
 mod log;
 mod segment;
+mod target_hints;
 mod target_log;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::collections::BTreeSet;
 
 use litemap::LiteMap;
 use memring_protocol::entry::UnixMillis;
@@ -30,17 +34,11 @@ use memring_protocol::version::{Slot, Version};
 pub use self::disk::{DiskContext, HintDiskCall, HintDiskResult};
 pub use self::log::UNWRITTEN_BYTES_MAX;
 use self::log::{HintBatch, HintLog};
-pub use self::segment::MAGIC as SEGMENT_MAGIC;
 pub use self::segment::{
-    HEADER_BYTES_MAX, ParsedRecord, PartitionSet, RECORD_BYTES_MAX, SEGMENT_BYTES_MAX, SegmentError, SegmentHeader,
-    SegmentId, SegmentSummary, parse_record, scan, write_record,
+    HEADER_BYTES_MAX, MAGIC as SEGMENT_MAGIC, ParsedRecord, PartitionSet, RECORD_BYTES_MAX, SEGMENT_BYTES_MAX,
+    SegmentError, SegmentHeader, SegmentId, SegmentSummary, parse_record, scan, write_record,
 };
-
-/// The memory that a hint takes besides its key: its share of the tree nodes, its version and the allocation.
-const HINT_OVERHEAD_BYTES: usize = 128;
-
-/// How many hints move to the disk when memory is full: few, so that a write does not wait for them.
-const SPILLED_AT_ONCE: usize = 64;
+use self::target_hints::{StoredHint, TargetHints, cost};
 
 /// More of a target's hints are read from disk while those already read take less memory than this.
 const TARGET_READ_AHEAD_BYTES: usize = 1 << 20;
@@ -60,74 +58,11 @@ pub struct Hint {
     pub inherited: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct StoredHint {
-    version: Version,
-    /// The segment from which it was read. It stays on disk until it is delivered.
-    read_from: Option<SegmentId>,
-    inherited: bool,
-}
-
-#[derive(Debug, Default)]
-struct TargetHints {
-    hints: BTreeMap<Key, StoredHint>,
-    /// The number of hints in each partition.
-    partitions: BTreeMap<Partition, usize>,
-    /// The bytes of the hints that are only in memory.
-    bytes: usize,
-    /// The bytes of the hints that were read from disk, and their number.
-    read_bytes: usize,
-    read_count: usize,
-    /// The last key that was spilled in this pass over the hints.
-    spilled_to: Option<Key>,
-}
-
-impl TargetHints {
-    fn insert(&mut self, key: Key, stored: StoredHint) {
-        match stored.read_from {
-            Some(_) => (self.read_bytes, self.read_count) = (self.read_bytes + cost(&key), self.read_count + 1),
-            None => self.bytes += cost(&key),
-        }
-        *self.partitions.entry(key.partition()).or_default() += 1;
-        self.hints.insert(key, stored);
-    }
-
-    fn remove(&mut self, key: &Key) -> Option<StoredHint> {
-        let stored = self.hints.remove(key)?;
-        match stored.read_from {
-            Some(_) => (self.read_bytes, self.read_count) = (self.read_bytes - cost(key), self.read_count - 1),
-            None => self.bytes -= cost(key),
-        }
-        let partition = key.partition();
-        let left = self.partitions.get_mut(&partition).expect("each hint is counted");
-        *left -= 1;
-        if *left == 0 {
-            self.partitions.remove(&partition);
-        }
-        Some(stored)
-    }
-
-    /// The next batch of hints that are only in memory, wrapping around at the last key.
-    fn next_to_spill(&mut self) -> Vec<(Key, Version)> {
-        // The second try starts at the first key, if no hint was left after `spilled_to`.
-        for _ in 0..2 {
-            let from = self.spilled_to.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-            let rest = self.hints.range((from, Bound::Unbounded));
-            let own = rest.filter(|(_, stored)| stored.read_from.is_none()).take(SPILLED_AT_ONCE);
-            let found: Vec<(Key, Version)> = own.map(|(key, stored)| (key.clone(), stored.version)).collect();
-            self.spilled_to = found.last().map(|(key, _)| key.clone());
-            if !found.is_empty() {
-                return found;
-            }
-        }
-        Vec::new()
-    }
-}
-
 /// All hints of a node.
 #[derive(Debug)]
 pub struct Hints {
     limit_bytes: usize,
+    /// The bytes of the hints that are only in memory, summed over all targets.
     bytes: usize,
     dropped: u64,
     by_target: LiteMap<Slot, TargetHints>,
@@ -150,7 +85,7 @@ impl Hints {
     /// Records that `target` has missed this version. Returns false if the hint was dropped because of the limits.
     pub fn keep(&mut self, target: Slot, key: &Key, version: Version) -> bool {
         let queue = self.by_target.entry(target).or_default();
-        match queue.hints.get_mut(key) {
+        match queue.get_mut(key) {
             Some(stored) if stored.version >= version => return true,
             Some(stored) if stored.read_from.is_none() => {
                 stored.version = version;
@@ -160,18 +95,22 @@ impl Hints {
             Some(_) => self.release(target, key),
             None => {}
         }
+
         self.note_age(target, version);
         debug_assert!(self.bytes <= self.limit_bytes, "hints stay within their memory");
         let cost = cost(key);
         if self.bytes + cost > self.limit_bytes {
             self.spill();
         }
+
         if self.bytes + cost <= self.limit_bytes {
             self.bytes += cost;
             let stored = StoredHint { version, read_from: None, inherited: false };
             self.by_target.entry(target).or_default().insert(key.detached(), stored);
             return true;
         }
+
+        // Memory is still full, so the hint goes straight to the disk, or is dropped.
         self.forget_empty(target);
         let is_stored = self.log.as_mut().is_some_and(|log| log.put(target, key, version));
         self.dropped += u64::from(!is_stored);
@@ -181,17 +120,20 @@ impl Hints {
     /// Moves some hints of the target that takes the most memory to disk. Returns false if none could be moved.
     fn spill(&mut self) -> bool {
         let Some(log) = &mut self.log else { return false };
-        let Some((slot, queue)) = self.by_target.iter_mut().max_by_key(|(_, queue)| queue.bytes) else { return false };
-        let target = *slot;
+        let largest = self.by_target.iter_mut().max_by_key(|(_, queue)| queue.unsaved_bytes());
+        let Some((&target, queue)) = largest else { return false };
+
         let mut moved = false;
         for (key, version) in queue.next_to_spill() {
             if !log.put(target, &key, version) {
                 break;
             }
-            queue.remove(&key);
+            let spilled = queue.remove(&key);
+            debug_assert!(spilled.is_some_and(|hint| hint.read_from.is_none()), "a hint goes to the disk once");
             self.bytes -= cost(&key);
             moved = true;
         }
+
         self.forget_empty(target);
         moved
     }
@@ -210,28 +152,28 @@ impl Hints {
     /// Up to `count` hints for `target`, in the order of keys after `after`.
     pub fn batch(&self, target: Slot, after: Option<&Key>, count: usize) -> Vec<Hint> {
         let Some(queue) = self.by_target.get(&target) else { return Vec::new() };
-        let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let rest = queue.hints.range((from, Bound::Unbounded)).take(count);
+        let rest = queue.after(after).take(count);
         rest.map(|(key, stored)| Hint { key: key.clone(), version: stored.version, inherited: stored.inherited })
             .collect()
     }
 
     /// Whether `target` has hints in this partition.
     pub fn has_any(&self, target: Slot, partition: Partition) -> bool {
-        self.by_target.get(&target).is_some_and(|queue| queue.partitions.contains_key(&partition))
+        self.by_target.get(&target).is_some_and(|queue| queue.has_any(partition))
             || self.log.as_ref().is_some_and(|log| log.has_any(target, partition))
     }
 
     /// Removes the hint for a key if `version` covers it: the target has that version or a newer one, or no longer
     /// needs any.
     pub fn settle(&mut self, target: Slot, key: &Key, version: Version) {
-        let queue = self.by_target.get(&target);
-        if queue.and_then(|queue| queue.hints.get(key)).is_some_and(|stored| stored.version <= version) {
+        let stored = self.by_target.get(&target).and_then(|queue| queue.get(key));
+        if stored.is_some_and(|stored| stored.version <= version) {
             self.release(target, key);
             self.forget_empty(target);
         }
     }
 
+    /// Removes a key's hint, if it has one, and frees what it takes in memory or on disk.
     fn release(&mut self, target: Slot, key: &Key) {
         let Some(stored) = self.by_target.get_mut(&target).and_then(|queue| queue.remove(key)) else { return };
         match (stored.read_from, &mut self.log) {
@@ -241,15 +183,20 @@ impl Hints {
     }
 
     fn forget_empty(&mut self, target: Slot) {
-        if self.by_target.get(&target).is_some_and(|queue| queue.hints.is_empty()) {
+        if self.by_target.get(&target).is_some_and(TargetHints::is_empty) {
             self.by_target.remove(&target);
         }
+        debug_assert!(!self.is_empty() || self.bytes == 0, "all counted bytes belong to a target");
     }
 
     /// Drops all hints for a target that has left the ring.
     pub fn forget(&mut self, target: Slot) {
         self.since.remove(&target);
-        self.bytes -= self.by_target.remove(&target).map_or(0, |queue| queue.bytes);
+        if let Some(queue) = self.by_target.remove(&target) {
+            self.bytes -= queue.unsaved_bytes();
+        }
+        debug_assert!(!self.is_empty() || self.bytes == 0, "all counted bytes belong to a target");
+
         if let Some(log) = &mut self.log {
             log.forget(target);
         }
@@ -258,11 +205,13 @@ impl Hints {
     /// Returns the disk operations to start now. `ctx` names the targets that can receive hints.
     pub fn poll_disk(&mut self, ctx: &DiskContext<'_>) -> Vec<HintDiskCall> {
         let Some(log) = &mut self.log else { return Vec::new() };
-        let read_bytes = |slot: &Slot| self.by_target.get(slot).map_or(0, |queue| queue.read_bytes);
+
+        let read_bytes = |slot: &Slot| self.by_target.get(slot).map_or(0, TargetHints::read_bytes);
         let all_read_bytes: usize = self.by_target.keys().map(read_bytes).sum();
         let has_capacity =
             |slot: &&Slot| read_bytes(slot) < TARGET_READ_AHEAD_BYTES && all_read_bytes < TOTAL_READ_AHEAD_BYTES;
         let readable: BTreeSet<Slot> = ctx.readable.iter().filter(has_capacity).copied().collect();
+
         log.poll(&DiskContext { readable: &readable, ..*ctx })
     }
 
@@ -275,7 +224,8 @@ impl Hints {
             HintDiskResult::Scanned(id, found) => return log.on_scanned(id, found).map(|error| (id, error)),
             HintDiskResult::Appended(id, is_written) => log.on_appended(id, is_written),
             HintDiskResult::Read(id, bytes) => {
-                let (batch, damage) = log.on_read(id, bytes.as_ref());
+                let batch = log.on_read(id, bytes.as_ref())?;
+                let damage = batch.damage;
                 self.load(id, batch);
                 return damage.map(|error| (id, error));
             }
@@ -286,16 +236,19 @@ impl Hints {
 
     /// Adds hints that were read from disk, keeping the newest version of each key.
     fn load(&mut self, id: SegmentId, batch: HintBatch) {
-        let Some(target) = batch.target else { return };
+        let target = batch.target;
         for (key, version) in batch.hints {
             self.note_age(target, version);
+
             let queue = self.by_target.entry(target).or_default();
-            if queue.hints.get(&key).is_some_and(|stored| stored.version >= version) {
+            let is_superseded = queue.get(&key).is_some_and(|stored| stored.version >= version);
+            if is_superseded {
                 if let Some(log) = &mut self.log {
                     log.mark_delivered(target, id);
                 }
                 continue;
             }
+
             self.release(target, &key);
             let stored = StoredHint { version, read_from: Some(id), inherited: batch.inherited };
             self.by_target.entry(target).or_default().insert(key, stored);
@@ -315,7 +268,7 @@ impl Hints {
     }
 
     fn has_hints_for(&self, target: Slot) -> bool {
-        self.by_target.get(&target).is_some_and(|queue| !queue.hints.is_empty())
+        self.by_target.get(&target).is_some_and(|queue| !queue.is_empty())
             || self.log.as_ref().is_some_and(|log| log.has_hints_for(target))
     }
 
@@ -337,7 +290,7 @@ impl Hints {
 
     /// The number of hints that are only in memory.
     pub fn len(&self) -> usize {
-        self.by_target.values().map(|queue| queue.hints.len() - queue.read_count).sum()
+        self.by_target.values().map(TargetHints::unsaved_count).sum()
     }
 
     /// Whether there are no hints in memory, including those read from disk.
@@ -369,8 +322,4 @@ impl Hints {
     pub fn bad_segments(&self) -> u64 {
         self.log.as_ref().map_or(0, HintLog::damaged)
     }
-}
-
-fn cost(key: &Key) -> usize {
-    key.len() + HINT_OVERHEAD_BYTES
 }

@@ -21,9 +21,15 @@ pub const MAGIC: [u8; 8] = *b"mrhints\0";
 /// The only format so far.
 const FORMAT: u16 = 1;
 
-const BEFORE_NAME: usize = MAGIC.len() + 2 + 8 + 8 + 1;
 const CRC_BYTES: usize = 4;
-const BEFORE_KEY: usize = CRC_BYTES + 1 + 8 + 8;
+
+/// The offset of the target's name in the header.
+const BEFORE_NAME: usize = MAGIC.len() + 2 + 8 + 8 + 1;
+
+/// The offsets of the fields of a record.
+const BEFORE_BALLOT: usize = CRC_BYTES + 1;
+const BEFORE_STAMP: usize = BEFORE_BALLOT + 8;
+const BEFORE_KEY: usize = BEFORE_STAMP + 8;
 
 /// The longest header, in bytes.
 pub const HEADER_BYTES_MAX: usize = BEFORE_NAME + NODE_NAME_BYTES_MAX + CRC_BYTES;
@@ -34,7 +40,8 @@ pub const RECORD_BYTES_MAX: usize = BEFORE_KEY + KEY_BYTES_MAX;
 /// The largest segment, in bytes. Files are small so that the space of delivered hints is freed soon.
 pub const SEGMENT_BYTES_MAX: usize = 8 << 20;
 
-/// The number of a segment. A node uses each number once, and a later segment has a higher one.
+/// The number of a *segment*: a file of hints for one target. A node uses each number once, and a later segment has a
+/// higher one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct SegmentId(pub u64);
 
@@ -74,6 +81,7 @@ impl SegmentHeader {
         bytes.extend_from_slice(&self.created.0.to_le_bytes());
         bytes.push(name.len() as u8);
         bytes.extend_from_slice(name);
+
         let crc = crc32fast::hash(&bytes);
         bytes.extend_from_slice(&crc.to_le_bytes());
         bytes
@@ -86,20 +94,25 @@ impl SegmentHeader {
         if magic != MAGIC {
             return Err(SegmentError::BadMagic);
         }
+
         let format = u16::from_le_bytes(array(&mut rest)?);
         if format != FORMAT {
             return Err(SegmentError::Format(format));
         }
-        let (ring, created) = (u64::from_le_bytes(array(&mut rest)?), u64::from_le_bytes(array(&mut rest)?));
+
+        let ring = RingId(u64::from_le_bytes(array(&mut rest)?));
+        let created = UnixMillis(u64::from_le_bytes(array(&mut rest)?));
         let [length] = array(&mut rest)?;
         let name = take(&mut rest, usize::from(length)).ok_or(SegmentError::Truncated)?;
+
         let checked = &bytes[..bytes.len() - rest.len()];
         if crc32fast::hash(checked) != u32::from_le_bytes(array(&mut rest)?) {
             return Err(SegmentError::CorruptHeader);
         }
+
         let name = std::str::from_utf8(name).ok().and_then(|name| NodeName::new(name).ok());
         let target = name.ok_or(SegmentError::CorruptHeader)?;
-        Ok((Self { ring: RingId(ring), target, created: UnixMillis(created) }, bytes.len() - rest.len()))
+        Ok((Self { ring, target, created }, bytes.len() - rest.len()))
     }
 }
 
@@ -138,6 +151,7 @@ pub fn write_record(key: &Key, version: Version, out: &mut Vec<u8>) {
     out.extend_from_slice(&version.ballot.0.to_le_bytes());
     out.extend_from_slice(&version.stamp.0.to_le_bytes());
     out.extend_from_slice(key.as_bytes());
+
     let crc = crc32fast::hash(&out[start + CRC_BYTES..]);
     out[start..start + CRC_BYTES].copy_from_slice(&crc.to_le_bytes());
 }
@@ -164,12 +178,14 @@ pub fn parse_record(bytes: &[u8]) -> ParsedRecord {
     let Some(key) = after.get(..length) else {
         return if length > KEY_BYTES_MAX { ParsedRecord::Corrupt } else { ParsedRecord::End };
     };
+
     let crc = u32::from_le_bytes(before[..CRC_BYTES].try_into().expect("4 bytes"));
     if crc32fast::hash(&bytes[CRC_BYTES..BEFORE_KEY + length]) != crc {
         return ParsedRecord::Corrupt;
     }
+
     let number = |at: usize| u64::from_le_bytes(before[at..at + 8].try_into().expect("8 bytes"));
-    let version = Version { ballot: Ballot(number(CRC_BYTES + 1)), stamp: Stamp(number(CRC_BYTES + 9)) };
+    let version = Version { ballot: Ballot(number(BEFORE_BALLOT)), stamp: Stamp(number(BEFORE_STAMP)) };
     match Key::copy_from(key) {
         Ok(key) => ParsedRecord::Hint(key, version, BEFORE_KEY + length),
         Err(_) => ParsedRecord::Corrupt,
@@ -198,7 +214,10 @@ pub struct SegmentSummary {
 /// Verifies a whole segment and summarizes it.
 pub fn scan(bytes: &[u8]) -> Result<SegmentSummary, SegmentError> {
     let (header, records_start) = SegmentHeader::parse(bytes)?;
-    let (mut at, mut hints, mut partitions) = (records_start, 0, PartitionSet::default());
+
+    let mut at = records_start;
+    let mut hints = 0;
+    let mut partitions = PartitionSet::default();
     let is_corrupt = loop {
         match parse_record(&bytes[at..]) {
             ParsedRecord::Hint(key, _, length) => {
@@ -210,8 +229,16 @@ pub fn scan(bytes: &[u8]) -> Result<SegmentSummary, SegmentError> {
             ParsedRecord::Corrupt => break true,
         }
     };
-    let (records_start, records_end, file_bytes) = (records_start as u64, at as u64, bytes.len() as u64);
-    Ok(SegmentSummary { header, records_start, records_end, hints, partitions, is_corrupt, file_bytes })
+
+    Ok(SegmentSummary {
+        header,
+        records_start: records_start as u64,
+        records_end: at as u64,
+        hints,
+        partitions,
+        is_corrupt,
+        file_bytes: bytes.len() as u64,
+    })
 }
 
 /// A set of partitions. It always takes 2 KiB.

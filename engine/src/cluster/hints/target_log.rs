@@ -1,18 +1,22 @@
-//! One target's part of the hint log. A *hint* records a write that another replica, its *target*, has missed.
+//! One target's part of the hint log.
 //!
-//! Hints go from a buffer into files (*segments*), and are read back into memory to be delivered.
+//! Hints go from a buffer into segments, and are read back into memory to be delivered.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use memring_protocol::entry::UnixMillis;
-use memring_protocol::key::Partition;
+use memring_protocol::key::{Key, Partition};
+use memring_protocol::version::Version;
 
-use super::segment::{PartitionSet, SEGMENT_BYTES_MAX, SegmentId, SegmentSummary};
+use super::segment::{
+    ParsedRecord, PartitionSet, SEGMENT_BYTES_MAX, SegmentError, SegmentId, SegmentSummary, parse_record,
+};
 
 /// How long a segment is written to, so that its hints are of similar age.
 const SEGMENT_OPEN_TIME: Duration = Duration::from_secs(60);
 
+/// How far a segment has been written, read and delivered.
 #[derive(Debug, Default)]
 pub(super) struct HintSegment {
     pub(super) created: UnixMillis,
@@ -34,9 +38,15 @@ pub(super) struct HintSegment {
 }
 
 impl HintSegment {
-    pub(super) fn new(created: UnixMillis, header_bytes: u64) -> Self {
-        let (records_end, file_bytes, read_to) = (header_bytes, header_bytes, header_bytes);
-        Self { created, records_end, file_bytes, read_to, open: true, ..Self::default() }
+    pub(super) fn new(header: NewHeader) -> Self {
+        Self {
+            created: header.created,
+            records_end: header.bytes,
+            file_bytes: header.bytes,
+            read_to: header.bytes,
+            open: true,
+            ..Self::default()
+        }
     }
 
     pub(super) fn inherited(summary: SegmentSummary) -> Self {
@@ -53,6 +63,43 @@ impl HintSegment {
             in_memory: 0,
         }
     }
+
+    /// Counts the records of a write that has succeeded.
+    pub(super) fn on_appended(&mut self, write: &PendingWrite) {
+        debug_assert!(self.open && !self.is_read, "a segment is never written after its first read");
+
+        self.records_end += write.bytes as u64;
+        self.file_bytes += write.bytes as u64;
+        self.undelivered += write.hints;
+        for partition in write.partitions.iter() {
+            self.partitions.insert(partition);
+        }
+    }
+
+    /// Parses the bytes of a read, which are `None` if it has failed, into `hints`. Returns the damage, if any.
+    pub(super) fn on_read(&mut self, bytes: Option<&[u8]>, hints: &mut Vec<(Key, Version)>) -> Option<SegmentError> {
+        let start = self.read_to;
+        let mut rest = bytes.unwrap_or_default();
+        while let ParsedRecord::Hint(key, version, length) = parse_record(rest) {
+            hints.push((key, version));
+            self.in_memory += 1;
+            self.read_to += length as u64;
+            rest = &rest[length..];
+        }
+
+        // A read may end within a record, and the next one continues there. Without progress, the file is damaged.
+        let is_complete = self.read_to == self.records_end;
+        let is_damaged = !is_complete && (parse_record(rest) == ParsedRecord::Corrupt || self.read_to == start);
+        self.is_read = is_complete || is_damaged;
+        if !is_damaged {
+            return None;
+        }
+
+        match bytes {
+            Some(_) => Some(SegmentError::CorruptAt(self.read_to)),
+            None => Some(SegmentError::Unreadable),
+        }
+    }
 }
 
 /// Hints that wait for the disk.
@@ -63,6 +110,7 @@ pub(super) struct WriteBuffer {
     pub(super) partitions: PartitionSet,
 }
 
+/// An append that is in flight.
 #[derive(Debug)]
 pub(super) struct PendingWrite {
     pub(super) segment: SegmentId,
@@ -70,8 +118,14 @@ pub(super) struct PendingWrite {
     pub(super) bytes: usize,
     pub(super) hints: u64,
     pub(super) partitions: PartitionSet,
-    /// The header's length and time, if the write begins the segment.
-    pub(super) new_header: Option<(u64, UnixMillis)>,
+    /// Set if the write begins the segment.
+    pub(super) new_header: Option<NewHeader>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NewHeader {
+    pub(super) bytes: u64,
+    pub(super) created: UnixMillis,
 }
 
 #[derive(Debug, Default)]
@@ -85,6 +139,11 @@ pub(super) struct TargetLog {
 impl TargetLog {
     pub(super) fn is_empty(&self) -> bool {
         self.unwritten.bytes.is_empty() && self.writing.is_none() && self.segments.is_empty()
+    }
+
+    /// The segment with a write in flight.
+    pub(super) fn writing_to(&self) -> Option<SegmentId> {
+        self.writing.as_ref().map(|write| write.segment)
     }
 
     /// The open segment, if it can take this many more bytes.

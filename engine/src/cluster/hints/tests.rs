@@ -1,11 +1,14 @@
 //! Tests of hints in memory, and with a simulated disk.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingId, RingMember, Share};
 use memring_protocol::version::{Ballot, Stamp};
 use proptest::prelude::*;
 
+use super::target_hints::HINT_OVERHEAD_BYTES;
 use super::*;
 
 fn key(name: &str) -> Key {
