@@ -3,16 +3,16 @@
 //! An incomplete copy counts in no quorum. It is complete once it was fetched from N − majority + 1 of the partition's
 //! N replicas (the *sources*) whose own copies are complete. That many overlap every majority, so each acknowledged
 //! write, and each promise to refuse an earlier leader, is on one of them. A partition is fetched from one source at a
-//! time, which *claims* it, so that later sources send only what is still missing. A source is identified by its
-//! [`Slot`], its number in the ring, and answers each fetch with a *page* of entries and a cursor to continue from.
+//! time, which *claims* it, so that later sources send only what is still missing. A source answers each fetch with a
+//! *page* of entries and a cursor to continue from.
 //!
 //! If all sources have answered and too few have complete copies, or if the missing ones have been down for too long,
 //! the complete copies that are left become the truth, even if there are none. That is a *re-founding*. A node that
 //! becomes a replica only when the current ring change ends never re-founds: it waits for the present replicas.
 //!
 //! A source that has evicted a key's newest version cannot correct an outdated one from another source. So an entry is
-//! kept only if enough sources are its *witnesses*: they hold the key, or have evicted nothing that could be newer. To
-//! decide that, recovery collects the key hashes (*tokens*) of each source that has evicted.
+//! kept only if enough sources are [`Vouchers`] for it. To decide that, recovery collects the [`Token`]s of each source
+//! that has evicted.
 //!
 //! A *saved* copy, restored after a planned stop, counts as one of the complete copies. It is *covered* once the other
 //! replicas in its [`SavedCopyQuorum`] have sent what it has missed.
@@ -93,17 +93,24 @@ impl Recovery {
     /// `sources` are the current replicas without this node, and `needed` of them must send their copies. `is_incoming`
     /// means that this node becomes a replica only when the current ring change ends.
     pub fn begin(&mut self, partition: Partition, sources: &[Slot], needed: usize, is_incoming: bool) {
-        let before = self.pending.get(partition);
-        let is_stale = before.is_some_and(|progress| progress.is_stale);
-        let known =
-            |slot: Slot| before.iter().flat_map(|progress| &progress.sources).find(|source| source.slot == slot);
-        let sources =
-            sources.iter().map(|slot| known(*slot).cloned().unwrap_or_else(|| RecoverySource::new(*slot))).collect();
-        self.is_order_stale |= before.is_none();
         self.attempts += 1;
-        let (attempt, claimed_by) = before.map_or((self.attempts, None), |before| (before.attempt, before.claimed_by));
-        let progress = PartitionRecovery { sources, sources_needed: needed, is_incoming, ..Default::default() };
-        self.pending.insert(partition, PartitionRecovery { is_stale, attempt, claimed_by, ..progress });
+        let mut progress =
+            PartitionRecovery { sources_needed: needed, is_incoming, attempt: self.attempts, ..Default::default() };
+
+        let before = self.pending.get(partition);
+        if let Some(before) = before {
+            progress.is_stale = before.is_stale;
+            progress.attempt = before.attempt;
+            progress.claimed_by = before.claimed_by;
+        } else {
+            self.is_order_stale = true;
+        }
+
+        for &slot in sources {
+            let known = before.and_then(|before| before.source(slot));
+            progress.sources.push(known.cloned().unwrap_or_else(|| RecoverySource::new(slot)));
+        }
+        self.pending.insert(partition, progress);
     }
 
     /// Marks this node's copy of a pending partition as a saved one. Call it after each [`Recovery::begin`].
@@ -113,10 +120,10 @@ impl Recovery {
         }
     }
 
-    /// Sets how many sources must be witnesses of each entry of a pending partition.
-    pub fn require_witnesses(&mut self, partition: Partition, witnesses: usize) {
+    /// Sets how many sources must vouch for each entry of a pending partition. Call it after each [`Recovery::begin`].
+    pub fn require_witnesses(&mut self, partition: Partition, vouchers: usize) {
         if let Some(progress) = self.pending.get_mut(partition) {
-            progress.vouchers_needed = witnesses;
+            progress.vouchers_needed = vouchers;
         }
     }
 
@@ -133,14 +140,11 @@ impl Recovery {
         self.pending.get(partition).is_some_and(|progress| progress.is_stale)
     }
 
-    /// Starts a partition again after this node has emptied its copy. `witnesses` sources must be witnesses of each
-    /// entry.
-    pub fn restart(&mut self, partition: Partition, witnesses: usize) {
+    /// Starts a partition again after this node has emptied its copy. Each entry then needs this many `vouchers`.
+    pub fn restart(&mut self, partition: Partition, vouchers: usize) {
         let Some(progress) = self.pending.get_mut(partition) else { return };
         self.attempts += 1;
-        (progress.is_stale, progress.saved_quorum) = (false, None);
-        (progress.vouchers_needed, progress.attempt) = (witnesses, self.attempts);
-        progress.sources.iter_mut().for_each(|source| *source = RecoverySource::new(source.slot));
+        progress.restart(self.attempts, vouchers);
     }
 
     /// A number that changes when the copy of a pending partition starts again.
@@ -150,13 +154,15 @@ impl Recovery {
 
     /// A bit for each bucket (a 64th of the partition) in which a source has reported that it differs from this copy.
     pub fn differing(&self, partition: Partition, slot: Slot) -> Option<u64> {
-        self.pending.get(partition)?.sources.iter().find(|source| source.slot == slot)?.differing
+        self.pending.get(partition)?.source(slot)?.differing
     }
 
     /// Records the buckets in which a source differs.
     pub fn on_differing(&mut self, partition: Partition, from: Slot, buckets: u64) {
-        let sources = self.pending.get_mut(partition).into_iter().flat_map(|progress| &mut progress.sources);
-        sources.filter(|source| source.slot == from).for_each(|source| source.differing = Some(buckets));
+        let Some(progress) = self.pending.get_mut(partition) else { return };
+        if let Some(source) = progress.source_mut(from) {
+            source.differing = Some(buckets);
+        }
     }
 
     /// Stops recovering a partition.
@@ -190,6 +196,8 @@ impl Recovery {
         self.order.clear();
         self.order.extend(self.pending.iter().map(|(partition, _)| partition));
         self.order.sort_by_cached_key(|partition| (std::cmp::Reverse(demand(partition)), *partition));
+        debug_assert_eq!(self.order.len(), self.len(), "each incomplete copy is counted once");
+
         self.is_order_stale = false;
         self.search_from.clear();
     }
@@ -204,6 +212,7 @@ impl Recovery {
         if self.is_order_stale {
             self.sort_by_demand();
         }
+
         let mut fetches = Vec::new();
         for slot in reachable {
             if self.is_busy(now, slot) {
@@ -213,31 +222,56 @@ impl Recovery {
             if self.is_empty() {
                 break;
             }
-            // Resume where the last search began, so as not to scan all partitions for every page.
-            let first = self.search_from.get(&slot).copied().filter(|first| *first < self.order.len()).unwrap_or(0);
-            let round = (first..self.order.len()).chain(0..first);
-            let fetchable = round.filter_map(|index| {
-                let partition = self.order[index];
-                let progress = self.pending.get(partition)?;
-                let progress = (self.tokens < TOKENS_MAX || progress.token_count() > 0).then_some(progress)?;
-                let source = progress.sources.iter().find(|source| source.slot == slot)?;
-                let cursor = source.next_cursor()?;
-                let is_claimed = progress.claimed_by.is_some_and(|other| self.is_busy(now, other));
-                (source.request_at <= now && !is_claimed).then_some((index, (partition, cursor)))
-            });
-            let (indexes, batch): (Vec<usize>, Vec<_>) = fetchable.take(FETCH_PARTITIONS_MAX).unzip();
-            // A search without a result must not repeat at once.
-            let wait = if batch.is_empty() { SEARCH_AGAIN_AFTER } else { FETCH_TIMEOUT };
-            self.busy_until.insert(slot, now.after(wait));
-            if let Some(first) = indexes.first() {
-                self.search_from.insert(slot, *first);
+
+            let batch = self.next_batch(now, slot);
+            if batch.is_empty() {
+                // A search without a result must not repeat at once.
+                self.busy_until.insert(slot, now.after(SEARCH_AGAIN_AFTER));
+                continue;
             }
-            if !batch.is_empty() {
-                self.claim(slot, batch.iter().map(|(partition, _)| *partition).collect());
-                fetches.push((slot, batch));
-            }
+
+            self.busy_until.insert(slot, now.after(FETCH_TIMEOUT));
+            self.claim(slot, batch.iter().map(|(partition, _)| *partition).collect());
+            fetches.push((slot, batch));
         }
         fetches
+    }
+
+    /// Searches for the partitions to fetch from one replica, and returns them with their cursors.
+    fn next_batch(&mut self, now: Mono, slot: Slot) -> Vec<(Partition, u64)> {
+        debug_assert!(self.order.len() >= self.len(), "each incomplete copy has a place in the order");
+
+        // Resume where the last fetch began, so as not to scan all partitions for every page.
+        let first = self.search_from.get(&slot).copied().filter(|first| *first < self.order.len()).unwrap_or(0);
+
+        let mut batch = Vec::new();
+        for index in (first..self.order.len()).chain(0..first) {
+            let partition = self.order[index];
+            let Some(cursor) = self.fetchable_at(now, slot, partition) else { continue };
+
+            if batch.is_empty() {
+                self.search_from.insert(slot, index);
+            }
+            batch.push((partition, cursor));
+            if batch.len() == FETCH_PARTITIONS_MAX {
+                break;
+            }
+        }
+        batch
+    }
+
+    /// The cursor at which a partition continues, if it can be fetched from this replica now.
+    #[inline]
+    fn fetchable_at(&self, now: Mono, slot: Slot, partition: Partition) -> Option<u64> {
+        let progress = self.pending.get(partition)?;
+        if self.tokens >= TOKENS_MAX && progress.token_count() == 0 {
+            return None;
+        }
+
+        let source = progress.source(slot)?;
+        let cursor = source.next_cursor()?;
+        let is_claimed = progress.claimed_by.is_some_and(|other| self.is_busy(now, other));
+        (source.request_at <= now && !is_claimed).then_some(cursor)
     }
 
     fn is_busy(&self, now: Mono, slot: Slot) -> bool {
@@ -248,48 +282,60 @@ impl Recovery {
         if self.refusing.contains(&slot) {
             return;
         }
+
         for partition in &partitions {
             if let Some(progress) = self.pending.get_mut(*partition) {
+                debug_assert!(progress.claimed_by != Some(slot), "a claim ends with its fetch");
                 progress.claimed_by = Some(slot);
             }
         }
-        self.claims.insert(slot, partitions);
+
+        let earlier = self.claims.insert(slot, partitions);
+        debug_assert!(earlier.is_none(), "a source has one fetch in flight");
     }
 
-    /// Records a fetched page. `tokens` are the sorted key hashes of the entries that the source holds.
+    /// Records a fetched page. `tokens` are those of the entries that the source holds, in ascending order.
     pub fn on_page(&mut self, now: Mono, from: Slot, partitions: &[FetchedPartition], tokens: &[Token]) {
         self.busy_until.remove(&from);
         self.release(from);
+
         // A source that only lacks the newest ring config will send its copies in a moment.
-        if partitions.iter().all(|fetched| fetched.state.is_err_and(|refusal| !matches!(refusal, Refusal::Epoch(_)))) {
+        let is_lasting = |refusal| !matches!(refusal, Refusal::Epoch(_));
+        if partitions.iter().all(|fetched| fetched.state.is_err_and(is_lasting)) {
             self.refusing.insert(from);
         } else {
             self.refusing.remove(&from);
         }
+
         for fetched in partitions {
-            let Some(progress) = self.pending.get_mut(fetched.partition) else { continue };
-            let Some(source) = progress.sources.iter_mut().find(|source| source.slot == from) else { continue };
-            if let Ok(state) = fetched.state {
-                source.copy.eviction_mark = source.copy.eviction_mark.merge(state.eviction_mark);
-                // Tokens matter only if the source has evicted: otherwise it is a witness of every entry.
-                let checks_witnesses = progress.vouchers_needed > 0 || progress.saved_quorum.is_some();
-                if checks_witnesses && state.eviction_mark != EvictionMark::NONE {
-                    let first = tokens.partition_point(|token| token.partition() < fetched.partition);
-                    let end = tokens.partition_point(|token| token.partition() <= fetched.partition);
-                    source.copy.tokens.extend(&tokens[first..end]);
-                    self.tokens += end - first;
-                }
+            self.on_fetched(now, from, fetched, tokens);
+        }
+    }
+
+    /// Records what a page says about one partition.
+    fn on_fetched(&mut self, now: Mono, from: Slot, fetched: &FetchedPartition, tokens: &[Token]) {
+        let Some(progress) = self.pending.get_mut(fetched.partition) else { return };
+        let needs_vouchers = progress.vouchers_needed > 0 || progress.saved_quorum.is_some();
+        let Some(source) = progress.source_mut(from) else { return };
+
+        let Ok(state) = fetched.state else {
+            if matches!(fetched.state, Err(Refusal::Recovering)) {
+                source.transfer = Transfer::Unavailable;
+                source.differing = None;
             }
-            match (fetched.state, fetched.cursor) {
-                (Ok(_), None) => source.transfer = Transfer::Finished,
-                (Ok(_), Some(cursor)) => source.transfer = Transfer::Upto(cursor),
-                (Err(refusal), _) => {
-                    if refusal == Refusal::Recovering {
-                        (source.transfer, source.differing) = (Transfer::Unavailable, None);
-                    }
-                    source.request_at = now.after(RETRY_AFTER);
-                }
-            }
+            source.request_at = now.after(RETRY_AFTER);
+            return;
+        };
+
+        source.transfer = fetched.cursor.map_or(Transfer::Finished, Transfer::Upto);
+        source.copy.eviction_mark = source.copy.eviction_mark.merge(state.eviction_mark);
+
+        // Tokens matter only if the source has evicted: otherwise it vouches for every entry.
+        if needs_vouchers && state.eviction_mark != EvictionMark::NONE {
+            let first = tokens.partition_point(|token| token.partition() < fetched.partition);
+            let end = tokens.partition_point(|token| token.partition() <= fetched.partition);
+            source.copy.tokens.extend(&tokens[first..end]);
+            self.tokens += end - first;
         }
     }
 
@@ -306,10 +352,13 @@ impl Recovery {
         self.release(from);
     }
 
+    /// Ends a replica's claims, except those that another has taken over after a timeout.
     fn release(&mut self, slot: Slot) {
         for partition in self.claims.remove(&slot).unwrap_or_default() {
-            if let Some(progress) = self.pending.get_mut(partition) {
-                progress.claimed_by.take_if(|claimant| *claimant == slot);
+            if let Some(progress) = self.pending.get_mut(partition)
+                && progress.claimed_by == Some(slot)
+            {
+                progress.claimed_by = None;
             }
         }
     }
@@ -317,13 +366,8 @@ impl Recovery {
     /// The saved copies that will never be covered: too few sources have finished, and no other is expected to.
     /// `single_copies` means that one replica alone may have acknowledged writes, so that all of them are needed.
     pub fn uncovered(&self, single_copies: bool, status: impl Fn(Slot) -> SourceStatus) -> Vec<Partition> {
-        let is_uncovered = |progress: &PartitionRecovery| {
-            let finished = progress.finished_sources().count();
-            progress.saved_quorum.as_ref().is_some_and(|quorum| finished < quorum.needed(single_copies))
-                && !progress.awaits(SourceStatus::Reachable, &status)
-                && !progress.awaits(SourceStatus::Down, &status)
-        };
-        self.pending.iter().filter(|(_, progress)| is_uncovered(progress)).map(|(partition, _)| partition).collect()
+        let uncovered = self.pending.iter().filter(|(_, progress)| progress.is_uncovered(single_copies, &status));
+        uncovered.map(|(partition, _)| partition).collect()
     }
 
     /// Removes and returns the partitions whose copies are complete now.
@@ -334,31 +378,16 @@ impl Recovery {
     ) -> Vec<RecoveredPartition> {
         let mut recovered = Vec::new();
         self.pending.retain(|partition, progress| {
-            let complete = progress.finished_sources().count();
-            let needed_if_saved = progress.saved_quorum.as_ref().map(|quorum| quorum.needed(single_copies));
-            let (done, needed, witnesses) = match needed_if_saved {
-                // A saved copy is its own witness, because the store refuses entries that it may have evicted before.
-                // `needed` already leaves that copy out, so it is both the number of sources and of other witnesses.
-                Some(needed) => {
-                    (complete >= needed && !progress.awaits(SourceStatus::Reachable, &status), needed, needed)
-                }
-                None => (progress.is_fetch_over(&status), progress.sources_needed, progress.vouchers_needed),
-            };
-            if done {
-                debug_assert!(
-                    complete >= needed || !progress.awaits(SourceStatus::Reachable, &status),
-                    "a partition is re-founded only when no reachable source has more"
-                );
-                let copies = progress.finished_sources().map(|source| source.copy.clone()).collect();
-                recovered.push(RecoveredPartition {
-                    partition,
-                    refounded: complete < needed,
-                    sources: complete,
-                    witnesses: Vouchers::new(witnesses, copies),
-                });
-            }
-            !done
+            let Some(completion) = progress.completion(single_copies, &status) else { return true };
+            recovered.push(RecoveredPartition {
+                partition,
+                refounded: completion.is_refounded,
+                sources: completion.finished_sources,
+                witnesses: completion.vouchers,
+            });
+            false
         });
+
         if self.is_empty() {
             self.refusing.clear();
         }

@@ -44,8 +44,9 @@ pub enum SavedCopyError {
 pub struct SavedCopyQuorum {
     /// The replicas that can count, by their slots in the running ring.
     pub replicas: Slots,
-    /// How many of them are needed if every write reached a majority, and if one replica alone may have had a write.
+    /// How many of them are needed if every write reached a majority.
     for_quorum: usize,
+    /// How many of them are needed if one replica alone may have had a write.
     for_single_copies: usize,
 }
 
@@ -57,7 +58,7 @@ impl SavedCopyQuorum {
     }
 }
 
-/// The placement (which members hold each partition) in which the last writes were acknowledged.
+/// The [`Placement`] in which the last writes were acknowledged.
 pub struct SavedPlacement {
     current: Placement,
     /// Set if a move may have ended without the knowledge of the returning nodes.
@@ -69,7 +70,7 @@ pub struct SavedPlacement {
 impl SavedPlacement {
     /// The placement for a node that stopped in the config `saved`, and finds its ring still running.
     pub fn in_same_ring(saved: &RingConfig, running: &RingConfig) -> Result<Self, SavedCopyError> {
-        Self::new(saved, running, running, false)
+        Self::new(saved, running, running)
     }
 
     /// The placement for a founder of a new ring. `stops` has how each of its members last stopped, this node included.
@@ -78,39 +79,31 @@ impl SavedPlacement {
         running: &RingConfig,
         stops: &LiteMap<NodeName, LastStop>,
     ) -> Result<Self, SavedCopyError> {
-        // Find the newest config of the old ring that any returning node has stopped in.
-        let mut last = saved;
-        for (name, stop) in stops {
-            match stop {
-                LastStop::Unknown => {}
-                LastStop::Member { config, .. } if config.ring_id == saved.ring_id && config.check().is_ok() => {
-                    last = if config.epoch > last.epoch { config } else { last };
-                }
-                LastStop::Member { .. } | LastStop::Alone => return Err(SavedCopyError::ForeignMember(name.clone())),
-            }
-        }
+        let last = newest_config(saved, stops)?;
+
         let is_back = |name: &NodeName| matches!(stops.get(name), Some(LastStop::Member { .. }));
-        let (back, voters) = (last.voters().filter(|voter| is_back(&voter.name)).count(), last.voters().count());
+        let voters = last.voters().count();
+        let back = last.voters().filter(|voter| is_back(&voter.name)).count();
         if back < majority(voters) {
             return Err(SavedCopyError::TooFew(back, voters));
         }
+
+        let mut placement = Self::new(saved, last, running)?;
         let are_all_back = last.members.iter().all(|member| is_back(&member.name));
-        Self::new(saved, last, running, last.is_in_transition() && !are_all_back)
+        if last.is_in_transition() && !are_all_back {
+            placement.next = Some(Placement::next(last));
+        }
+        Ok(placement)
     }
 
-    fn new(
-        saved: &RingConfig,
-        last: &RingConfig,
-        running: &RingConfig,
-        may_have_moved: bool,
-    ) -> Result<Self, SavedCopyError> {
+    fn new(saved: &RingConfig, last: &RingConfig, running: &RingConfig) -> Result<Self, SavedCopyError> {
         // Within two configs this node could have lost a partition, missed writes, and become its replica again.
         if last.epoch.0.abs_diff(saved.epoch.0) > 1 {
             return Err(SavedCopyError::Moved);
         }
+
         let slots = last.members.iter().filter_map(|old| Some((old.slot, running.member_named(&old.name)?.slot)));
-        let next = may_have_moved.then(|| Placement::next(last));
-        Ok(Self { current: Placement::current(last), next, slots: slots.collect() })
+        Ok(Self { current: Placement::current(last), next: None, slots: slots.collect() })
     }
 
     /// The replicas that the saved copy of the member `me` needs. `None` if that member was no replica of the
@@ -118,16 +111,39 @@ impl SavedPlacement {
     pub fn quorum_for(&self, partition: Partition, me: Slot) -> Option<SavedCopyQuorum> {
         let current = self.current.replicas_of(partition);
         let next = self.next.as_ref().map_or(current, |next| next.replicas_of(partition));
-        // Either replica set may have had the last writes, so only the members of both can count. Slots (member
-        // numbers) may differ in the running ring, and are translated.
+
+        // Either replica set may have had the last writes, so only the members of both can count. Slots may differ in
+        // the running ring, and are translated.
         let in_both = current.iter().filter(|slot| next.contains(slot));
         let mut replicas: Slots = in_both.filter_map(|slot| self.slots.get(slot).copied()).collect();
-        replicas.remove(replicas.iter().position(|slot| *slot == me)?);
+        let own_index = replicas.iter().position(|slot| *slot == me)?;
+        replicas.remove(own_index);
+
         let in_either = current.len() + next.iter().filter(|slot| !current.contains(slot)).count();
         // Both counts leave out the saved copy itself.
         let for_quorum = vouchers_needed(current.len()).max(vouchers_needed(next.len())) - 1;
         Some(SavedCopyQuorum { replicas, for_quorum, for_single_copies: in_either - 1 })
     }
+}
+
+/// The newest config of the old ring that any returning node has stopped in.
+fn newest_config<'a>(
+    saved: &'a RingConfig,
+    stops: &'a LiteMap<NodeName, LastStop>,
+) -> Result<&'a RingConfig, SavedCopyError> {
+    let mut newest = saved;
+    for (name, stop) in stops {
+        match stop {
+            LastStop::Unknown => {}
+            LastStop::Member { config, .. } if config.ring_id == saved.ring_id && config.check().is_ok() => {
+                if config.epoch > newest.epoch {
+                    newest = config;
+                }
+            }
+            LastStop::Member { .. } | LastStop::Alone => return Err(SavedCopyError::ForeignMember(name.clone())),
+        }
+    }
+    Ok(newest)
 }
 
 #[cfg(test)]

@@ -1,11 +1,10 @@
 //! Decides whether an entry that a recovering replica has copied is the newest acknowledged version of its key.
 //!
-//! A replica that lacks a key may never have had it, or may have evicted a newer version. Its *eviction mark* shows
-//! which: the mark *covers* a version if the replica has evicted something at least as new from the partition. A
-//! replica is a *voucher* for a version if it cannot have stored a newer one. Each acknowledged write is on a majority,
-//! so no newer write exists if the vouchers overlap every majority.
+//! A replica that lacks a key may never have had it, or may have evicted a newer version. Its [`EvictionMark`] shows
+//! which. Each acknowledged write is on a majority, so no newer write exists if the [`Vouchers`] for a version overlap
+//! every majority.
 //!
-//! The recovered copy is a voucher itself from then on, so it must not keep an entry that lacks this proof.
+//! The recovered copy vouches for its entries from then on, so it must not keep one that lacks this proof.
 
 use memring_protocol::key::Token;
 use memring_protocol::level::majority;
@@ -18,7 +17,8 @@ pub fn vouchers_needed(replicas: usize) -> usize {
 
 /// How many vouchers an empty replica must find for each entry that it copies, or 0 if the entry's source is enough.
 pub fn vouchers_to_copy(replicas: usize) -> usize {
-    Some(vouchers_needed(replicas)).filter(|needed| *needed > 1).unwrap_or(0)
+    let needed = vouchers_needed(replicas);
+    if needed > 1 { needed } else { 0 }
 }
 
 /// What one source has sent of a partition during recovery.
@@ -26,11 +26,21 @@ pub fn vouchers_to_copy(replicas: usize) -> usize {
 pub struct SourceCopy {
     /// Its eviction mark.
     pub eviction_mark: EvictionMark,
-    /// The key hashes (tokens) of its entries. They are not collected while nothing was evicted.
+    /// The tokens of its entries. They are not collected while nothing was evicted.
     pub tokens: Vec<Token>,
 }
 
+impl SourceCopy {
+    /// A copy that holds the key has sent its version, which is not newer. Otherwise its mark must rule one out.
+    fn vouches_for(&self, token: Token, version: Version) -> bool {
+        !self.eviction_mark.covers(version) || self.tokens.binary_search(&token).is_ok()
+    }
+}
+
 /// The complete copies that a partition was recovered from.
+///
+/// A replica is a *voucher* for a version if it cannot have stored a newer one: it holds the key in no newer version,
+/// or has evicted nothing from the partition that is at least as new.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Vouchers {
     needed: usize,
@@ -38,9 +48,11 @@ pub struct Vouchers {
 }
 
 impl Vouchers {
-    /// Requires `needed` of these copies to be vouchers of an entry, or all if they are fewer: no others are left.
+    /// Requires `needed` of these copies to vouch for an entry, or all if they are fewer: no others are left.
     pub fn new(needed: usize, mut copies: Vec<SourceCopy>) -> Self {
-        copies.iter_mut().for_each(|copy| copy.tokens.sort_unstable());
+        for copy in &mut copies {
+            copy.tokens.sort_unstable();
+        }
         Self { needed: needed.min(copies.len()), copies }
     }
 
@@ -49,12 +61,9 @@ impl Vouchers {
         self.copies.iter().map(|copy| copy.eviction_mark).fold(EvictionMark::NONE, EvictionMark::merge)
     }
 
-    /// Whether enough copies are vouchers of `version`, the newest that any source sent for this token.
+    /// Whether enough copies vouch for `version`, the newest that any source sent for this token.
     pub fn proves(&self, token: Token, version: Version) -> bool {
-        // A copy that holds the key has sent its version, which is not newer. Otherwise its mark must rule one out.
-        let is_voucher =
-            |copy: &&SourceCopy| !copy.eviction_mark.covers(version) || copy.tokens.binary_search(&token).is_ok();
-        self.copies.iter().filter(is_voucher).count() >= self.needed
+        self.copies.iter().filter(|copy| copy.vouches_for(token, version)).count() >= self.needed
     }
 }
 

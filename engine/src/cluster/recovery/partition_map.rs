@@ -30,11 +30,17 @@ impl<T> PartitionMap<T> {
 
     pub(super) fn insert(&mut self, partition: Partition, value: T) {
         self.values.resize_with(usize::from(PARTITIONS), || None);
-        self.len += usize::from(self.values[partition.index()].replace(Box::new(value)).is_none());
+        let replaced = self.values[partition.index()].replace(Box::new(value));
+        if replaced.is_none() {
+            self.len += 1;
+        }
     }
 
     pub(super) fn remove(&mut self, partition: Partition) {
-        self.len -= usize::from(self.values.get_mut(partition.index()).and_then(Option::take).is_some());
+        let removed = self.values.get_mut(partition.index()).and_then(Option::take);
+        if removed.is_some() {
+            self.len -= 1;
+        }
         self.free_if_empty();
     }
 
@@ -45,7 +51,10 @@ impl<T> PartitionMap<T> {
 
     pub(super) fn retain(&mut self, mut keeps: impl FnMut(Partition, &mut T) -> bool) {
         for (partition, value) in Partition::all().zip(&mut self.values) {
-            self.len -= usize::from(value.take_if(|value| !keeps(partition, value)).is_some());
+            let removed = value.take_if(|value| !keeps(partition, value));
+            if removed.is_some() {
+                self.len -= 1;
+            }
         }
         self.free_if_empty();
     }

@@ -1,14 +1,10 @@
-//! The progress of fetching one partition from the other replicas (its *sources*), after a restart or a join.
-//!
-//! This node's copy counts in no quorum until enough sources have sent all of theirs. A source is a *witness* of an
-//! entry if it holds the key or has evicted nothing that could be newer. An entry with too few witnesses may be
-//! outdated, and is dropped. To know which keys a source holds, their 64-bit hashes (*tokens*) are collected.
+//! The progress of fetching one partition from its sources, and the rules by which its copy becomes complete.
 
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
 use crate::cluster::saved_copies::SavedCopyQuorum;
-use crate::cluster::voucher::SourceCopy;
+use crate::cluster::voucher::{SourceCopy, Vouchers};
 use crate::now::Mono;
 
 /// How much of a partition a source has sent.
@@ -21,6 +17,7 @@ pub(super) enum Transfer {
     Unavailable,
 }
 
+/// Another replica, from which the partition is fetched.
 #[derive(Clone, Debug)]
 pub(super) struct RecoverySource {
     pub(super) slot: Slot,
@@ -48,11 +45,18 @@ impl RecoverySource {
     }
 }
 
+/// How the recovery of a partition has ended.
+pub(super) struct Completion {
+    pub(super) finished_sources: usize,
+    pub(super) is_refounded: bool,
+    pub(super) vouchers: Vouchers,
+}
+
 #[derive(Clone, Debug, Default)]
 pub(super) struct PartitionRecovery {
     /// How many sources must finish: so many that one of them is in every majority that has acknowledged a write.
     pub(super) sources_needed: usize,
-    /// How many sources must be witnesses of each entry.
+    /// How many sources must vouch for each entry.
     pub(super) vouchers_needed: usize,
     /// This node's copy is from before its absence, so it may hold items whose deletion the others have forgotten.
     pub(super) is_stale: bool,
@@ -68,26 +72,92 @@ pub(super) struct PartitionRecovery {
 }
 
 impl PartitionRecovery {
+    pub(super) fn source(&self, slot: Slot) -> Option<&RecoverySource> {
+        self.sources.iter().find(|source| source.slot == slot)
+    }
+
+    pub(super) fn source_mut(&mut self, slot: Slot) -> Option<&mut RecoverySource> {
+        self.sources.iter_mut().find(|source| source.slot == slot)
+    }
+
     pub(super) fn token_count(&self) -> usize {
         self.sources.iter().map(|source| source.copy.tokens.len()).sum()
     }
 
+    /// Starts again with an empty copy.
+    pub(super) fn restart(&mut self, attempt: u64, vouchers_needed: usize) {
+        debug_assert!(attempt > self.attempt, "replies to earlier fetches must not count for the emptied copy");
+
+        self.is_stale = false;
+        self.saved_quorum = None;
+        self.vouchers_needed = vouchers_needed;
+        self.attempt = attempt;
+        for source in &mut self.sources {
+            *source = RecoverySource::new(source.slot);
+        }
+    }
+
+    /// Whether this is a saved copy for which too few sources have finished, and no other is expected to.
+    pub(super) fn is_uncovered(&self, single_copies: bool, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
+        let Some(quorum) = &self.saved_quorum else { return false };
+
+        self.finished_sources().count() < quorum.needed(single_copies)
+            && !self.awaits(SourceStatus::Reachable, status_of)
+            && !self.awaits(SourceStatus::Down, status_of)
+    }
+
+    /// Returns `None` while the copy is incomplete.
+    pub(super) fn completion(
+        &self,
+        single_copies: bool,
+        status_of: &impl Fn(Slot) -> SourceStatus,
+    ) -> Option<Completion> {
+        let finished_sources = self.finished_sources().count();
+
+        if let Some(quorum) = &self.saved_quorum {
+            let needed = quorum.needed(single_copies);
+            if finished_sources < needed || self.awaits(SourceStatus::Reachable, status_of) {
+                return None;
+            }
+            // A saved copy is a voucher itself, because the store refuses entries that it may have evicted before.
+            // `needed` already leaves that copy out, so it is both the number of sources and of other vouchers.
+            return Some(Completion { finished_sources, is_refounded: false, vouchers: self.vouchers(needed) });
+        }
+
+        if !self.is_fetch_over(status_of) {
+            return None;
+        }
+        let is_refounded = finished_sources < self.sources_needed;
+        debug_assert!(
+            !is_refounded || !self.awaits(SourceStatus::Reachable, status_of),
+            "a partition is re-founded only when no reachable source has more"
+        );
+        Some(Completion { finished_sources, is_refounded, vouchers: self.vouchers(self.vouchers_needed) })
+    }
+
+    fn vouchers(&self, needed: usize) -> Vouchers {
+        let copies = self.finished_sources().map(|source| source.copy.clone()).collect();
+        Vouchers::new(needed, copies)
+    }
+
     /// Whether a source with this status has more to send.
-    pub(super) fn awaits(&self, status: SourceStatus, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
+    fn awaits(&self, status: SourceStatus, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
         self.sources
             .iter()
             .any(|source| matches!(source.transfer, Transfer::Upto(_)) && status_of(source.slot) == status)
     }
 
     /// The sources that have sent the whole partition. For a restored copy, only those in `saved_quorum`.
-    pub(super) fn finished_sources(&self) -> impl Iterator<Item = &RecoverySource> {
+    fn finished_sources(&self) -> impl Iterator<Item = &RecoverySource> {
         let is_eligible = |slot| self.saved_quorum.as_ref().is_none_or(|quorum| quorum.replicas.contains(&slot));
         self.sources.iter().filter(move |source| source.transfer == Transfer::Finished && is_eligible(source.slot))
     }
 
     /// Whether to stop fetching a copy that started empty: enough sources have finished, or none can send any more. In
     /// the second case writes may be lost, but waiting would keep the partition unavailable for ever.
-    pub(super) fn is_fetch_over(&self, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
+    fn is_fetch_over(&self, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
+        debug_assert!(self.saved_quorum.is_none(), "a saved copy is covered or emptied, and never re-founded");
+
         let are_sources_exhausted = self.sources.iter().all(|source| {
             let has_answered = match source.transfer {
                 Transfer::Finished => true,
@@ -96,9 +166,11 @@ impl PartitionRecovery {
             };
             has_answered || status_of(source.slot) == SourceStatus::Lost
         });
-        // Tokens exist only if a source has evicted. It is then no witness of some entries, so the others are needed.
-        let awaits_witness = self.token_count() > 0 && self.awaits(SourceStatus::Reachable, status_of);
-        (self.finished_sources().count() >= self.sources_needed && !awaits_witness) || are_sources_exhausted
+
+        // Tokens exist only if a source has evicted. It cannot vouch for some entries then, so the others are needed.
+        let awaits_voucher = self.token_count() > 0 && self.awaits(SourceStatus::Reachable, status_of);
+        let has_enough_sources = self.finished_sources().count() >= self.sources_needed;
+        (has_enough_sources && !awaits_voucher) || are_sources_exhausted
     }
 }
 
