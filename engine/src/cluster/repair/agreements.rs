@@ -1,5 +1,4 @@
-//! Tracks, for each partition, the stamp (logical time) up to which each other replica has seen all of this one's
-//! writes.
+//! Tracks, for each partition, the [`Stamp`] up to which each other replica has seen all of this one's writes.
 //!
 //! Below the lowest such stamp no replica can have missed a delete, so the store may drop its tombstones there.
 
@@ -12,7 +11,13 @@ use smallvec::SmallVec;
 /// For each partition that has other replicas, the stamp up to which each of them agrees with this node.
 #[derive(Debug, Default)]
 pub struct Agreements {
-    partitions: BTreeMap<Partition, SmallVec<[(Slot, Stamp); 2]>>,
+    partitions: BTreeMap<Partition, SmallVec<[Agreement; 2]>>,
+}
+
+#[derive(Debug)]
+struct Agreement {
+    replica: Slot,
+    upto: Stamp,
 }
 
 impl Agreements {
@@ -20,8 +25,9 @@ impl Agreements {
     /// them agree. A new replica agrees on nothing yet.
     pub fn set_replicas(&mut self, partition: Partition, others: impl Iterator<Item = Slot>) -> Stamp {
         let before = self.partitions.remove(&partition).unwrap_or_default();
-        let known = |slot: Slot| before.iter().find(|(old, _)| *old == slot).map_or(Stamp::ZERO, |(_, upto)| *upto);
-        let others: SmallVec<[(Slot, Stamp); 2]> = others.map(|slot| (slot, known(slot))).collect();
+        let known = |slot: Slot| before.iter().find(|old| old.replica == slot).map_or(Stamp::ZERO, |old| old.upto);
+        let others: SmallVec<_> = others.map(|replica| Agreement { replica, upto: known(replica) }).collect();
+
         let all = minimum(&others);
         if !others.is_empty() {
             self.partitions.insert(partition, others);
@@ -33,13 +39,14 @@ impl Agreements {
     /// agree, or `None` if `other` is not a replica of the partition.
     pub fn set_agreed(&mut self, partition: Partition, other: Slot, upto: Stamp) -> Option<Stamp> {
         let others = self.partitions.get_mut(&partition)?;
-        others.iter_mut().find(|(slot, _)| *slot == other)?.1 = upto;
+        let agreement = others.iter_mut().find(|agreement| agreement.replica == other)?;
+        agreement.upto = upto;
         Some(minimum(others))
     }
 }
 
-fn minimum(others: &[(Slot, Stamp)]) -> Stamp {
-    others.iter().map(|(_, upto)| *upto).min().unwrap_or(Stamp::MAX)
+fn minimum(others: &[Agreement]) -> Stamp {
+    others.iter().map(|agreement| agreement.upto).min().unwrap_or(Stamp::MAX)
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! Compares two replicas' lists of versions, and selects the entries to repair.
 //!
-//! A replica that lacks an entry gets it only if the entry's stamp (the logical time of its write) is above that
-//! replica's *horizon*. Older entries may have been evicted there, or were offered before (up to the list's `agreed`).
-//! Entries above the list's `upto` are *young*: they may still be in flight, and are left for later. Lists name keys by
-//! their 64-bit hashes (*tokens*), so a repair sends all keys with a token.
+//! A replica that lacks an entry gets it only if the entry's [`Stamp`] is above that replica's *horizon*. Older entries
+//! may have been evicted there, or were offered before (up to the list's `agreed`). Entries above the list's `upto` are
+//! *young*: they may still be in flight, and are left for later. Lists name keys by their tokens, so a repair sends all
+//! keys with a token.
 
 use memring_protocol::message::VersionList;
 use memring_protocol::version::{Stamp, Version};
 
+/// A token, and the version of a key that has it.
 type ListedVersion = (u64, Version);
 
 /// The entries to repair.
@@ -23,19 +24,20 @@ pub struct ListDiff {
 
 /// Compares another replica's list with this replica's entries in the same range, both in the order of tokens. This
 /// replica may have evicted entries up to the stamp `evicted`.
-pub fn diff_lists(list: &VersionList, mine: &[ListedVersion], evicted: Stamp) -> ListDiff {
+pub fn diff_lists(list: &VersionList, mut mine: &[ListedVersion], evicted: Stamp) -> ListDiff {
     let mut found = ListDiff::default();
     let horizon = EvictionHorizons { local: list.agreed.max(evicted), remote: list.agreed.max(list.evicted) };
-    let (mut theirs, mut mine) = (&list.entries[..], mine);
+    let mut theirs = &list.entries[..];
+
     loop {
         let token = match (theirs.first(), mine.first()) {
             (Some((one, _)), Some((other, _))) => *one.min(other),
             (Some((token, _)), None) | (None, Some((token, _))) => *token,
             (None, None) => return found,
         };
-        let (of_theirs, rest_of_theirs) = split(theirs, token);
-        let (of_mine, rest_of_mine) = split(mine, token);
-        (theirs, mine) = (rest_of_theirs, rest_of_mine);
+
+        let of_theirs = take_token(&mut theirs, token);
+        let of_mine = take_token(&mut mine, token);
         found.compare_token(list.upto, horizon, token, of_theirs, of_mine);
     }
 }
@@ -56,24 +58,26 @@ impl ListDiff {
         theirs: &[ListedVersion],
         mine: &[ListedVersion],
     ) {
-        let (their_newest, my_newest) = (newest_not_in(theirs, mine), newest_not_in(mine, theirs));
+        let their_newest = newest_not_in(theirs, mine);
+        let my_newest = newest_not_in(mine, theirs);
         let newer = their_newest.max(my_newest);
         // Only the newer version is sent, unless several keys share the token: then each side may lack an entry.
         let is_sent = |version: &Version| theirs.len().max(mine.len()) > 1 || Some(*version) == newer;
-        if let Some(version) = their_newest.filter(is_sent) {
-            self.classify(upto, version, absent_up_to(mine, horizon.local), |found| found.lacks.push(token));
-        }
-        if let Some(version) = my_newest.filter(is_sent) {
-            self.classify(upto, version, absent_up_to(theirs, horizon.remote), |found| found.gives.push(token));
-        }
-    }
 
-    /// Repairs an entry unless it is too young, or may have been evicted.
-    fn classify(&mut self, upto: Stamp, version: Version, horizon: Stamp, repair: impl FnOnce(&mut Self)) {
-        if version.stamp > upto {
-            self.young += 1;
-        } else if version.stamp > horizon {
-            repair(self);
+        if let Some(version) = their_newest.filter(is_sent) {
+            if version.stamp > upto {
+                self.young += 1;
+            } else if version.stamp > absent_up_to(mine, horizon.local) {
+                self.lacks.push(token);
+            }
+        }
+
+        if let Some(version) = my_newest.filter(is_sent) {
+            if version.stamp > upto {
+                self.young += 1;
+            } else if version.stamp > absent_up_to(theirs, horizon.remote) {
+                self.gives.push(token);
+            }
         }
     }
 }
@@ -84,8 +88,12 @@ fn absent_up_to(held: &[ListedVersion], horizon: Stamp) -> Stamp {
     if held.is_empty() { horizon } else { Stamp::ZERO }
 }
 
-fn split(entries: &[ListedVersion], token: u64) -> (&[ListedVersion], &[ListedVersion]) {
-    entries.split_at(entries.iter().take_while(|(listed, _)| *listed == token).count())
+/// Takes the entries with this token off the front of a list.
+fn take_token<'a>(entries: &mut &'a [ListedVersion], token: u64) -> &'a [ListedVersion] {
+    let count = entries.iter().take_while(|(listed, _)| *listed == token).count();
+    let (taken, rest) = entries.split_at(count);
+    *entries = rest;
+    taken
 }
 
 fn newest_not_in(entries: &[ListedVersion], others: &[ListedVersion]) -> Option<Version> {

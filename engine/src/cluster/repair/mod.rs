@@ -1,13 +1,13 @@
 //! Anti-entropy repair: decides which copies to compare and when, and tells missed writes from evictions.
 //!
 //! Two replicas of a partition compare their copies in three steps, each only for what differed in the one before:
-//! digests of partitions, digests of their buckets, versions of entries. The replica with the lower slot (member
-//! number) sends the queries. A newer version always replaces an older one. If several replicas have an entry that
-//! another lacks, the one that made the write sends it, and the others compare again later.
+//! digests of partitions, digests of their buckets, versions of entries. The replica with the lower [`Slot`] sends the
+//! queries. A newer version always replaces an older one. If several replicas have an entry that another lacks, the one
+//! that made the write sends it, and the others compare again later.
 //!
 //! If only one replica holds a key, the other has either missed the write or evicted the entry. An evicted entry must
 //! not be sent, because it would be evicted and sent again for ever. A record of each eviction would cost too much
-//! memory, so the entry's *stamp* (the logical time of its write) decides. It is sent only if its stamp is above:
+//! memory, so the entry's [`Stamp`](memring_protocol::version::Stamp) decides. It is sent only if its stamp is above:
 //!
 //! - The highest stamp that the receiver has evicted from the partition. While a replica misses writes, it evicts
 //!   nothing to store them, so their stamps are above this one.
@@ -72,7 +72,9 @@ impl RepairScheduler {
 
     /// Forgets all agreements on a partition, because this node's copy was rebuilt.
     pub fn on_copy_rebuilt(&mut self, partition: Partition) {
-        self.pairs.iter_mut().for_each(|(_, pair)| pair.forget_agreed(partition));
+        for (_, pair) in &mut self.pairs {
+            pair.forget_agreed(partition);
+        }
     }
 
     /// How many partitions wait for a comparison or are in one, summed over all pairs.

@@ -1,11 +1,10 @@
 //! Schedules the comparisons between this node's copies and those of one other replica, to find missed writes.
 //!
 //! A partition is *marked* when its copies may differ. Writes in flight would look like missed ones, so it is first
-//! *waiting* until the stamp (logical time) in the next reply has *settled*: `SETTLED_AFTER` has passed, so all writes
-//! up to that stamp have arrived. Then it is *urgent*, and the digests (hashes) of the two copies are compared.
-//! Different digests start a *pass*, which compares the digests of the partition's 64 *buckets*, then lists the
-//! versions in those that differ. Afterwards the two have *agreed* up to the settled stamp: each has offered the other
-//! every entry up to it. This file chooses the queries, and `replies` handles their results.
+//! *waiting* until the [`Stamp`] in the next reply has *settled*: [`SETTLED_AFTER`] has passed, so all writes up to
+//! that stamp have arrived. Then it is *urgent*, and the digests of the two copies are compared. Different digests
+//! start a [`RepairPass`], after which the two have agreed up to the settled stamp. This file chooses the queries, and
+//! `replies` handles their results.
 //!
 //! ```text
 //! marked ── a reply carries a stamp ──► waiting ── that stamp has settled ──► urgent ─┐
@@ -59,7 +58,7 @@ pub struct ListSpec {
     pub partition: Partition,
     /// A bit for each bucket to list.
     pub buckets: u64,
-    /// The token (key hash) at which the list begins.
+    /// The token at which the list begins.
     pub first: u64,
     /// The stamp up to which the two replicas have already offered each other everything.
     pub agreed: Stamp,
@@ -69,6 +68,21 @@ pub struct ListSpec {
     pub all: bool,
 }
 
+/// The digests of both copies of a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(super) struct DigestPair {
+    pub(super) mine: u64,
+    pub(super) theirs: u64,
+}
+
+/// A stamp up to which writes may still be in flight.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SettlingStamp {
+    pub(super) stamp: Stamp,
+    pub(super) arrived: Mono,
+}
+
+/// What earlier comparisons have established about a partition.
 #[derive(Clone, Copy, Default, Debug)]
 pub(super) struct PairPartition {
     /// Identifies the other replica's copy. It changes when that copy is rebuilt.
@@ -76,7 +90,7 @@ pub(super) struct PairPartition {
     /// Everything up to this stamp was offered.
     pub(super) agreed: Stamp,
     /// Both digests at the last comparison that found nothing missing. Evictions can make them differ.
-    pub(super) clean_digests: Option<(u64, u64)>,
+    pub(super) clean_digests: Option<DigestPair>,
     /// Set if an entry was left to the third replica that wrote it. The partition is compared again at this time, and
     /// then any replica sends the entry.
     pub(super) recheck_at: Option<Mono>,
@@ -87,7 +101,7 @@ pub(super) struct PairPartition {
 pub struct QueuedEntries {
     /// The number of entries.
     pub count: u32,
-    /// How many more it leaves to the replicas that wrote them.
+    /// How many more are *deferred*: left to the third replicas that wrote them.
     pub deferred: u32,
     /// Whether all entries to send fit into the queue.
     pub is_complete: bool,
@@ -103,16 +117,19 @@ pub(super) enum PassStage {
     Delivering(Mono),
 }
 
-/// The detailed comparison of a partition whose digests differ.
+/// The detailed comparison of a partition whose digests differ. It compares the digests of the partition's 64 buckets,
+/// then lists the versions in those that differ.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct RepairPass {
     pub(super) stage: PassStage,
+    /// A bit for each bucket that differs.
     pub(super) buckets: u64,
+    /// The settled stamp when the pass began.
     pub(super) upto: Stamp,
-    /// This node's digest and the other replica's when the pass began.
-    pub(super) digests: (u64, u64),
+    /// The digests when the pass began.
+    pub(super) digests: DigestPair,
     pub(super) has_deliveries: bool,
-    /// Whether any entry was above `upto`, the settled stamp when the pass began, and so too young to count as missing.
+    /// Whether any entry was above `upto`, and so too young to count as missing.
     pub(super) has_young: bool,
     /// Whether any entry was left to the third replica that wrote it.
     pub(super) has_deferred: bool,
@@ -133,9 +150,9 @@ pub struct ReplicaPair {
     pub(super) rechecks: VecDeque<(Mono, Partition)>,
     pub(super) passes: BTreeMap<Partition, RepairPass>,
     /// Everything up to this stamp has settled.
-    pub(super) upto: Stamp,
-    /// The next stamp to settle, and when it arrived.
-    pub(super) settling: Option<(Stamp, Mono)>,
+    pub(super) settled: Stamp,
+    /// The next stamp to settle.
+    pub(super) settling: Option<SettlingStamp>,
     /// The first partition of the next background slice; `None` between two rounds through all partitions.
     pub(super) cursor: Option<Partition>,
     pub(super) slice_at: Mono,
@@ -149,13 +166,15 @@ pub struct ReplicaPair {
 impl ReplicaPair {
     /// Sets the partitions that the two replicas share. New ones are compared in the background slices.
     pub fn set_shared(&mut self, now: Mono, partitions: &BTreeSet<Partition>) {
-        for removed in self.partitions.keys().filter(|old| !partitions.contains(*old)).copied().collect::<Vec<_>>() {
+        let unshared: Vec<_> = self.partitions.keys().copied().filter(|old| !partitions.contains(old)).collect();
+        for removed in unshared {
             self.partitions.remove(&removed);
             self.passes.remove(&removed);
             for set in [&mut self.marked, &mut self.waiting, &mut self.urgent] {
                 set.remove(&removed);
             }
         }
+
         if self.partitions.is_empty() {
             self.slice_at = now.after(SLICE_EVERY);
         }
@@ -174,7 +193,9 @@ impl ReplicaPair {
 
     /// Marks all partitions, because the other replica is back.
     pub fn mark_all(&mut self) {
-        self.partitions.values_mut().for_each(|state| state.recheck_at = None);
+        for state in self.partitions.values_mut() {
+            state.recheck_at = None;
+        }
         self.marked = self.partitions.keys().copied().collect();
         self.request_at = Mono(0);
     }
@@ -207,25 +228,43 @@ impl ReplicaPair {
         can_list: bool,
         is_ready: impl Fn(Partition) -> bool,
     ) -> Option<RepairQuery> {
-        if let Some((stamp, _)) = self.settling.filter(|(_, at)| now >= at.after(SETTLED_AFTER)) {
-            (self.upto, self.settling) = (self.upto.max(stamp), None);
-        }
-        if self.upto >= self.waits_for {
-            self.urgent.append(&mut self.waiting);
-        }
-        while let Some((_, partition)) = self.rechecks.pop_front_if(|(at, _)| *at <= now) {
-            self.urgent.extend(self.partitions.contains_key(&partition).then_some(partition));
-        }
+        debug_assert!(self.passes.len() <= self.partitions.len(), "only shared partitions are compared");
+
+        self.end_waits(now);
         if now < self.request_at {
             return None;
         }
+
         // Later stages come first, so that passes end before new ones begin.
         let query = self.lists(can_list).or_else(|| self.buckets()).or_else(|| self.digests(now, is_ready))?;
         self.request_at = now.after(QUERY_TIMEOUT);
         Some(query)
     }
 
+    /// Makes the partitions urgent whose stamp has settled, or whose deferred entries should have arrived.
+    fn end_waits(&mut self, now: Mono) {
+        if let Some(settling) = self.settling
+            && now >= settling.arrived.after(SETTLED_AFTER)
+        {
+            self.settled = self.settled.max(settling.stamp);
+            self.settling = None;
+        }
+        if self.settled >= self.waits_for {
+            self.urgent.append(&mut self.waiting);
+        }
+
+        while let Some((_, partition)) = self.rechecks.pop_front_if(|(at, _)| *at <= now) {
+            if self.partitions.contains_key(&partition) {
+                self.urgent.insert(partition);
+            }
+        }
+    }
+
     fn lists(&self, can_list: bool) -> Option<RepairQuery> {
+        if !can_list {
+            return None;
+        }
+
         let list_spec = |(partition, pass): (&Partition, &RepairPass)| match pass.stage {
             PassStage::Lists(first) => Some(ListSpec {
                 partition: *partition,
@@ -237,9 +276,6 @@ impl ReplicaPair {
             }),
             PassStage::Buckets | PassStage::Delivering(_) => None,
         };
-        if !can_list {
-            return None;
-        }
         let specs: Vec<_> = self.passes.iter().filter_map(list_spec).take(LISTED_PARTITIONS_MAX).collect();
         (!specs.is_empty()).then_some(RepairQuery::Lists(specs))
     }
@@ -259,29 +295,46 @@ impl ReplicaPair {
         let mut batch: BTreeSet<Partition> =
             self.passes.iter().filter_map(delivered).take(DIGEST_PARTITIONS_MAX).collect();
         if self.passes.len() < PASSES_MAX {
-            let capacity = DIGEST_PARTITIONS_MAX - batch.len();
-            let urgent = self.urgent.iter().filter(|partition| is_ready(**partition));
-            let urgent: Vec<_> = urgent.take(capacity).copied().collect();
-            for partition in urgent {
-                self.urgent.remove(&partition);
-                if !self.passes.contains_key(&partition) {
-                    batch.insert(partition);
-                }
-            }
-            if now >= self.slice_at {
-                let capacity = DIGEST_PARTITIONS_MAX - batch.len();
-                let slice = self.next_slice(now, capacity.min(SLICE_PARTITIONS));
-                batch.extend(slice.into_iter().filter(|p| !self.passes.contains_key(p) && is_ready(*p)));
-            }
+            self.add_urgent(&mut batch, &is_ready);
+            self.add_slice(now, &mut batch, &is_ready);
         }
-        // Marked partitions need a stamp, and so do those that wait for one to settle.
-        let wants_stamp = (!self.marked.is_empty() && self.waiting.is_empty())
-            || (!self.waiting.is_empty() && self.settling.is_none());
-        if batch.is_empty() && !wants_stamp {
+        debug_assert!(batch.len() <= DIGEST_PARTITIONS_MAX, "a query fits into a message");
+
+        if batch.is_empty() && !self.needs_stamp() {
             return None;
         }
         let agreed = |partition: Partition| Watermark { partition, upto: self.agreed(partition).unwrap_or_default() };
         Some(RepairQuery::Digests(batch.into_iter().map(agreed).collect()))
+    }
+
+    fn add_urgent(&mut self, batch: &mut BTreeSet<Partition>, is_ready: impl Fn(Partition) -> bool) {
+        let capacity = DIGEST_PARTITIONS_MAX - batch.len();
+        let ready: Vec<_> = self.urgent.iter().copied().filter(|urgent| is_ready(*urgent)).take(capacity).collect();
+
+        for partition in ready {
+            self.urgent.remove(&partition);
+            if !self.passes.contains_key(&partition) {
+                batch.insert(partition);
+            }
+        }
+    }
+
+    fn add_slice(&mut self, now: Mono, batch: &mut BTreeSet<Partition>, is_ready: impl Fn(Partition) -> bool) {
+        if now < self.slice_at {
+            return;
+        }
+
+        let capacity = DIGEST_PARTITIONS_MAX - batch.len();
+        for partition in self.next_slice(now, capacity.min(SLICE_PARTITIONS)) {
+            if !self.passes.contains_key(&partition) && is_ready(partition) {
+                batch.insert(partition);
+            }
+        }
+    }
+
+    /// Marked partitions need a stamp to wait for, and waiting ones need a stamp that settles.
+    fn needs_stamp(&self) -> bool {
+        if self.waiting.is_empty() { !self.marked.is_empty() } else { self.settling.is_none() }
     }
 
     fn next_slice(&mut self, now: Mono, count: usize) -> Vec<Partition> {
@@ -289,9 +342,11 @@ impl ReplicaPair {
         if self.cursor.is_none() {
             self.round_began = now;
         }
+
         let mut rest = self.partitions.range(first..).map(|(partition, _)| *partition);
         let slice = rest.by_ref().take(count).collect();
         self.cursor = rest.next();
+
         let soon = now.after(SLICE_EVERY);
         self.slice_at = if self.cursor.is_none() { soon.max(self.round_began.after(ROUND_EVERY)) } else { soon };
         slice

@@ -1,10 +1,6 @@
 //! Advances the comparison of two replicas' copies with each reply: digests, then buckets, then lists of versions.
 //!
-//! A *digest* is a hash of a partition's entries, or of one of its 64 *buckets*. A *pass* is the detailed comparison of
-//! a partition whose digests differ. It covers the entries up to the stamp (logical time) `upto`, which has *settled*:
-//! no write up to it is still in flight. Once all missing entries are delivered, the replicas have *agreed* up to that
-//! stamp, and send no older entry again. An entry is *deferred* if it is left for the third replica that wrote it to
-//! send. A partition is *marked* to be compared again, and then *waiting* for a stamp to settle.
+//! `pair` shows the states through which a partition goes, and chooses the queries.
 
 use std::time::Duration;
 
@@ -13,7 +9,7 @@ use memring_protocol::limits::BUCKETS;
 use memring_protocol::message::{CopyDifference, CopyDigest, Refusal};
 use memring_protocol::version::Stamp;
 
-use super::pair::{PairPartition, PassStage, QueuedEntries, RepairPass, ReplicaPair};
+use super::pair::{DigestPair, PairPartition, PassStage, QueuedEntries, RepairPass, ReplicaPair, SettlingStamp};
 use crate::now::Mono;
 
 /// How long to wait before retrying a replica that did not answer.
@@ -39,12 +35,14 @@ impl ReplicaPair {
     /// Records any reply. From now on neither replica issues a stamp up to `latest`, so that stamp begins to settle.
     pub fn on_reply(&mut self, now: Mono, latest: Stamp) {
         self.request_at = now.max(self.throttled_until);
+
+        let settling = SettlingStamp { stamp: latest, arrived: now };
         if self.waiting.is_empty() && !self.marked.is_empty() {
             std::mem::swap(&mut self.waiting, &mut self.marked);
             self.waits_for = latest;
-            self.settling = Some((latest, now));
+            self.settling = Some(settling);
         }
-        self.settling.get_or_insert((latest, now));
+        self.settling.get_or_insert(settling);
     }
 
     /// Backs off because the other replica's release does not support anti-entropy queries.
@@ -61,42 +59,54 @@ impl ReplicaPair {
     /// differ.
     pub fn on_digest(&mut self, now: Mono, partition: Partition, mine: u64, theirs: Result<CopyDigest, Refusal>) {
         let Some(state) = self.partitions.get_mut(&partition) else { return };
-        debug_assert!(state.agreed <= self.upto, "replicas agree only on stamps that have settled");
-        let theirs = match (theirs, self.passes.get_mut(&partition)) {
-            (Ok(theirs), _) => theirs,
-            // The other replica is still sending entries, so query it again later.
-            (Err(Refusal::Busy), Some(pass)) => {
-                pass.stage = PassStage::Delivering(now.after(DELIVERY_POLL));
-                return;
-            }
-            (Err(Refusal::Busy), None) => {
-                self.marked.insert(partition);
-                return;
-            }
-            (Err(_), _) => {
-                self.passes.remove(&partition);
-                return;
-            }
+        debug_assert!(state.agreed <= self.settled, "replicas agree only on stamps that have settled");
+        let theirs = match theirs {
+            Ok(theirs) => theirs,
+            Err(refusal) => return self.on_digest_refused(now, partition, refusal),
         };
+
         let pass = self.passes.remove(&partition);
-        // The other replica has rebuilt its copy, so nothing that was agreed holds any more.
         if state.copy_id != theirs.copy_id {
+            // The other replica has rebuilt its copy, so nothing that was agreed holds any more.
             *state = PairPartition { copy_id: theirs.copy_id, ..PairPartition::default() };
         } else if let Some(pass) = pass {
             state.conclude(now, &pass);
-            self.rechecks.extend(state.recheck_at.map(|at| (at, partition)));
+            if let Some(at) = state.recheck_at {
+                self.rechecks.push_back((at, partition));
+            }
             if !pass.is_complete {
                 self.marked.insert(partition);
             }
         }
-        let digests = (mine, theirs.digest);
-        // Evictions keep digests different, so no pass starts if both are as they were when one last found nothing
-        // missing (`clean_digests`). Nor does one start while a deferred entry may still arrive (`recheck_at`).
-        if mine == theirs.digest {
-            (state.agreed, state.clean_digests) = (state.agreed.max(self.upto), Some(digests));
+
+        let digests = DigestPair { mine, theirs: theirs.digest };
+        if digests.mine == digests.theirs {
+            state.agreed = state.agreed.max(self.settled);
+            state.clean_digests = Some(digests);
             state.recheck_at = None;
-        } else if state.clean_digests != Some(digests) && state.recheck_at.is_none_or(|at| now >= at) {
-            self.passes.insert(partition, RepairPass::new(self.upto, digests));
+            return;
+        }
+
+        // Evictions keep digests different, so no pass starts if both are as they were when one last found nothing
+        // missing. Nor does one start while a deferred entry may still arrive.
+        let is_unchanged = state.clean_digests == Some(digests);
+        let awaits_deferred = state.recheck_at.is_some_and(|at| now < at);
+        if !is_unchanged && !awaits_deferred {
+            self.passes.insert(partition, RepairPass::new(self.settled, digests));
+        }
+    }
+
+    fn on_digest_refused(&mut self, now: Mono, partition: Partition, refusal: Refusal) {
+        if refusal != Refusal::Busy {
+            self.passes.remove(&partition);
+            return;
+        }
+
+        // The other replica is still sending entries, so query it again later.
+        if let Some(pass) = self.passes.get_mut(&partition) {
+            pass.stage = PassStage::Delivering(now.after(DELIVERY_POLL));
+        } else {
+            self.marked.insert(partition);
         }
     }
 
@@ -110,24 +120,26 @@ impl ReplicaPair {
         let Some(pass) = self.passes.get_mut(&partition).filter(|pass| pass.stage == PassStage::Buckets) else {
             return false;
         };
-        let differs = |theirs: [u64; BUCKETS]| {
-            let pairs = mine.iter().zip(theirs).enumerate();
-            pairs.filter(|(_, (mine, theirs))| *mine != theirs).fold(0, |bits, (bucket, _)| bits | 1 << bucket)
+
+        let Ok(theirs) = theirs else {
+            self.passes.remove(&partition);
+            return false;
         };
-        match theirs.map(differs) {
-            Ok(buckets) if buckets != 0 => {
-                (pass.buckets, pass.stage) = (buckets, PassStage::Lists(0));
-                true
-            }
-            answer => {
-                let pass = self.passes.remove(&partition);
-                // The copies have become equal since their digests were compared, unless the other replica refused.
-                if let (Ok(_), Some(pass), Some(state)) = (answer, pass, self.partitions.get_mut(&partition)) {
-                    state.agreed = state.agreed.max(pass.upto);
-                }
-                false
-            }
+
+        let differing = (0..BUCKETS).filter(|bucket| mine[*bucket] != theirs[*bucket]);
+        let buckets = differing.fold(0, |bits, bucket| bits | 1 << bucket);
+        if buckets != 0 {
+            pass.buckets = buckets;
+            pass.stage = PassStage::Lists(0);
+            return true;
         }
+
+        // The copies have become equal since their digests were compared.
+        if let Some(state) = self.partitions.get_mut(&partition) {
+            state.agreed = state.agreed.max(pass.upto);
+        }
+        self.passes.remove(&partition);
+        false
     }
 
     /// Delays the next query in proportion to the number of entries that this one lists.
@@ -152,10 +164,12 @@ impl ReplicaPair {
             self.marked.insert(partition);
             return;
         };
+
         pass.has_deliveries |= found.to_send > 0 || queued.count > 0;
         pass.has_young |= found.too_recent > 0;
         pass.has_deferred |= found.deferred > 0 || queued.deferred > 0;
         pass.is_complete &= found.is_complete && queued.is_complete;
+
         if let Some(next) = next {
             pass.stage = PassStage::Lists(next);
             return;
@@ -164,13 +178,23 @@ impl ReplicaPair {
             pass.stage = PassStage::Delivering(now.after(DELIVERY_POLL));
             return;
         }
-        let pass = self.passes.remove(&partition);
-        if let (Some(pass), Some(state)) = (pass, self.partitions.get_mut(&partition)) {
-            state.conclude(now, &pass);
-            self.rechecks.extend(state.recheck_at.map(|at| (at, partition)));
-            // Young entries (above `upto`) and deferred ones need another pass, even if the digests stay the same.
-            state.clean_digests = (!pass.has_young && !pass.has_deferred).then_some(pass.digests);
+
+        self.end_pass_without_deliveries(now, partition);
+    }
+
+    fn end_pass_without_deliveries(&mut self, now: Mono, partition: Partition) {
+        let Some(pass) = self.passes.remove(&partition) else { return };
+        let Some(state) = self.partitions.get_mut(&partition) else { return };
+        debug_assert!(pass.upto <= self.settled, "a pass covers only stamps that have settled");
+
+        state.conclude(now, &pass);
+        if let Some(at) = state.recheck_at {
+            self.rechecks.push_back((at, partition));
         }
+
+        // Young entries and deferred ones need another pass, even if the digests stay the same.
+        let is_clean = !pass.has_young && !pass.has_deferred;
+        state.clean_digests = is_clean.then_some(pass.digests);
     }
 }
 
@@ -190,7 +214,7 @@ impl PairPartition {
 }
 
 impl RepairPass {
-    fn new(upto: Stamp, digests: (u64, u64)) -> Self {
+    fn new(upto: Stamp, digests: DigestPair) -> Self {
         Self { upto, digests, is_complete: true, ..Self::default() }
     }
 }
