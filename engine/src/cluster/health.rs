@@ -44,13 +44,21 @@ pub enum Trust {
     Silent,
 }
 
+/// Why a breaker opens.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PeerFault {
+    LostConnection,
+    Silence,
+}
+
 #[derive(Clone, Copy, Debug)]
 struct OpenBreaker {
     since: Mono,
     is_silent: bool,
-    /// The number of pings answered in time in a row, and when the first one was.
-    good: u32,
-    good_since: Mono,
+    /// The number of pings answered in time in a row.
+    timely_pongs: u32,
+    /// When the first of those was answered.
+    trial_began: Mono,
 }
 
 /// The circuit breaker of one peer.
@@ -81,7 +89,7 @@ impl PeerHealth {
 
     /// Whether the breaker is closed, or the peer has answered a ping in time since it opened.
     pub fn is_responsive(&self) -> bool {
-        self.open.is_none_or(|open| open.good > 0)
+        self.open.is_none_or(|open| open.timely_pongs > 0)
     }
 
     /// Records that a ping was sent.
@@ -93,19 +101,21 @@ impl PeerHealth {
     /// Records the reply to the ping that was sent at `sent`.
     pub fn on_pong(&mut self, now: Mono, sent: Mono) {
         self.waiting_since = None;
+
         let trial = self.trial();
         let Some(open) = self.open.as_mut().filter(|open| sent >= open.since) else { return };
         open.is_silent = false;
         if now.since(sent) >= SILENCE_MAX {
             // The peer is alive but late, so its trial starts again.
-            open.good = 0;
+            open.timely_pongs = 0;
             return;
         }
-        if open.good == 0 {
-            open.good_since = now;
+
+        if open.timely_pongs == 0 {
+            open.trial_began = now;
         }
-        open.good += 1;
-        if open.good >= TRIAL_PONGS && now.since(open.good_since) >= trial {
+        open.timely_pongs += 1;
+        if open.timely_pongs >= TRIAL_PONGS && now.since(open.trial_began) >= trial {
             self.open = None;
             self.closed_at = Some(now);
         }
@@ -118,7 +128,7 @@ impl PeerHealth {
 
     /// Records that a connection to the peer was refused, reset or closed.
     pub fn on_lost(&mut self, now: Mono) {
-        self.trip(now, false);
+        self.trip(now, PeerFault::LostConnection);
     }
 
     /// Opens the breaker if the peer has been silent for too long, and returns how far it is trusted.
@@ -129,10 +139,11 @@ impl PeerHealth {
         // A request from before the breaker opened is no new evidence.
         let is_recent = |since: &Mono| self.open.is_none_or(|open| *since > open.since);
         let mut waits = [self.waiting_since, unanswered_since].into_iter().flatten().filter(is_recent);
+
         let makes_progress = self.progress_at.is_some_and(|at| now.since(at) < SILENCE_MAX);
         let limit = if makes_progress { PARTIAL_SILENCE_MAX } else { SILENCE_MAX };
         if waits.any(|since| now.since(since.max(awake_since)) >= limit) {
-            self.trip(now, true);
+            self.trip(now, PeerFault::Silence);
             // Pings in flight count from now on.
             self.waiting_since = None;
         }
@@ -153,15 +164,17 @@ impl PeerHealth {
         self.trips
     }
 
-    fn trip(&mut self, now: Mono, is_silent: bool) {
+    /// Opens the breaker, or ends the trial if it is open already.
+    fn trip(&mut self, now: Mono, fault: PeerFault) {
         if self.open.is_none() {
             self.trips += 1;
             let is_relapse = self.closed_at.is_some_and(|at| now.since(at) < RELAPSE_WINDOW);
             self.relapses = if is_relapse { self.relapses.saturating_add(1) } else { 0 };
         }
+
         // Only an answer of the peer ends its silence.
-        let is_silent = is_silent || self.open.is_some_and(|open| open.is_silent);
-        self.open = Some(OpenBreaker { since: now, is_silent, good: 0, good_since: now });
+        let is_silent = fault == PeerFault::Silence || self.open.is_some_and(|open| open.is_silent);
+        self.open = Some(OpenBreaker { since: now, is_silent, timely_pongs: 0, trial_began: now });
     }
 
     fn trial(&self) -> Duration {

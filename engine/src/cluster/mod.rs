@@ -3,6 +3,15 @@
 //! Everything here is a pure state machine or value: it takes the time and an event, and returns a decision. This layer
 //! must not know the store, the wire format, or the code that carries its decisions out. `docs/design.md` explains how
 //! the parts fit together.
+//!
+//! | question | modules |
+//! |---|---|
+//! | What is the result of a request? | [`quorum`], [`read`], [`lookup`], [`mutation`] |
+//! | Who is alive, and who is a member? | [`membership`], [`ring`], [`departure`], [`availability`] |
+//! | Which peers should this node use? | [`health`], [`slow_peers`], [`ping_schedule`] |
+//! | When is a copy complete? | [`recovery`], [`saved_copies`], [`voucher`] |
+//! | How does a replica get the writes that it has missed? | [`hints`], [`repair`] |
+//! | What time is it, and when may a flush be forgotten? | [`clocks`], [`prefix_retention`] |
 
 pub mod availability;
 pub mod clocks;

@@ -46,20 +46,26 @@ impl PingSchedule {
     pub fn due<T: Copy>(&mut self, now: Mono, peers: &[PingCandidate<T>]) -> Vec<T> {
         let is_ready = |peer: &&PingCandidate<T>| peer.last_ping.is_none_or(|last| now.since(last) >= PING_EVERY);
         let mut due: Vec<T> = peers.iter().filter(is_ready).filter(|peer| peer.is_used).map(|peer| peer.peer).collect();
+
         let is_fast = peers.iter().any(|peer| peer.is_doubted || peer.is_urgent);
         let every = if is_fast { FAST_PING_EVERY } else { IDLE_PING_EVERY };
         let rotates = self.rotated_at.is_none_or(|at| now.since(at) >= every);
         if !is_fast && !rotates {
             return due;
         }
-        let mut others: Vec<&PingCandidate<T>> = peers.iter().filter(is_ready).filter(|peer| !peer.is_used).collect();
-        others.sort_by_key(|peer| peer.last_ping);
-        due.extend(others.iter().filter(|peer| peer.is_doubted).take(DOUBTED_AT_A_TIME).map(|peer| peer.peer));
-        others.retain(|peer| !peer.is_doubted);
+
+        let mut idle: Vec<&PingCandidate<T>> = peers.iter().filter(is_ready).filter(|peer| !peer.is_used).collect();
+        idle.sort_by_key(|peer| peer.last_ping);
+        let doubted = idle.iter().filter(|peer| peer.is_doubted).take(DOUBTED_AT_A_TIME);
+        due.extend(doubted.map(|peer| peer.peer));
+
         if rotates {
-            let next = others.iter().find(|peer| peer.is_urgent).or(others.first());
             self.rotated_at = Some(now);
-            due.extend(next.map(|peer| peer.peer));
+            idle.retain(|peer| !peer.is_doubted);
+            let urgent = idle.iter().find(|peer| peer.is_urgent);
+            if let Some(next) = urgent.or(idle.first()) {
+                due.push(next.peer);
+            }
         }
         due
     }

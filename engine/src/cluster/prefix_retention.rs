@@ -4,8 +4,8 @@
 //! forgets the flush. So the flush may be removed once every member has it, and no message from before that time can
 //! still arrive. This takes three rounds in which this node compares its table with every member's:
 //!
-//! 1. After the first, every member has seen the stamp (logical time) of the newest flush, and issues only higher ones.
-//!    So no further flush up to that stamp can be made, and this node has all that exist.
+//! 1. After the first, every member has seen the [`Stamp`] of the newest flush, and issues only higher ones. So no
+//!    further flush up to that stamp can be made, and this node has all that exist.
 //! 2. After the second, every member has them too.
 //! 3. The third begins after the retention time. It covers members that have joined or restarted meanwhile.
 //!
@@ -24,6 +24,7 @@ pub const PREFIX_RETENTION: Duration = Duration::from_secs(10 * 60);
 #[derive(Debug, Default)]
 pub struct PrefixRetention(Option<RetiringBatch>);
 
+/// The flushes up to `newest`, which go through the rounds together.
 #[derive(Debug)]
 struct RetiringBatch {
     newest: Stamp,
@@ -36,7 +37,7 @@ struct RetiringBatch {
 enum ComparisonRound {
     Collect,
     Distribute,
-    Confirm,
+    Verify,
 }
 
 impl PrefixRetention {
@@ -55,15 +56,23 @@ impl PrefixRetention {
             self.0 = None;
             return None;
         };
+
         let batch = self.0.get_or_insert(RetiringBatch { newest, round: ComparisonRound::Collect, begins: now });
         if compared.is_none_or(|compared| compared <= batch.begins) {
             return None;
         }
-        (batch.round, batch.begins) = match batch.round {
-            ComparisonRound::Collect => (ComparisonRound::Distribute, now),
-            ComparisonRound::Distribute => (ComparisonRound::Confirm, now.after(retention)),
-            ComparisonRound::Confirm => return self.0.take().map(|batch| batch.newest),
-        };
+
+        match batch.round {
+            ComparisonRound::Collect => {
+                batch.round = ComparisonRound::Distribute;
+                batch.begins = now;
+            }
+            ComparisonRound::Distribute => {
+                batch.round = ComparisonRound::Verify;
+                batch.begins = now.after(retention);
+            }
+            ComparisonRound::Verify => return self.0.take().map(|batch| batch.newest),
+        }
         None
     }
 }

@@ -29,7 +29,29 @@ struct PeerLatency {
     smoothed_us: u64,
     is_slow: bool,
     /// How many windows in a row have contradicted `is_slow`.
-    against: u8,
+    contrary_windows: u8,
+}
+
+impl PeerLatency {
+    /// Compares one window's latency with the median of the other peers.
+    fn classify(&mut self, median_us: u64) {
+        let mut limit_us = (SLOW_FACTOR * median_us).max(SLOW_MIN.as_micros() as u64);
+        if self.is_slow {
+            limit_us /= HYSTERESIS_DIVISOR;
+        }
+
+        let seems_slow = self.smoothed_us >= limit_us;
+        if seems_slow == self.is_slow {
+            self.contrary_windows = 0;
+            return;
+        }
+
+        self.contrary_windows += 1;
+        if self.contrary_windows >= WINDOWS {
+            self.is_slow = seems_slow;
+            self.contrary_windows = 0;
+        }
+    }
 }
 
 /// Classifies peers as slow or normal by their latencies.
@@ -48,7 +70,7 @@ impl<K: Ord + Copy> SlowPeerDetector<K> {
     /// Records a peer's average latency in the window that ends. Call it before [`SlowPeerDetector::evaluate`].
     pub fn record(&mut self, peer: K, took: Duration) {
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX / 2);
-        let fresh = PeerLatency { smoothed_us: took_us, is_slow: false, against: 0 };
+        let fresh = PeerLatency { smoothed_us: took_us, is_slow: false, contrary_windows: 0 };
         let latency = self.peers.entry(peer).or_insert(fresh);
         latency.smoothed_us = latency.smoothed_us / 2 + took_us / 2;
     }
@@ -62,21 +84,12 @@ impl<K: Ord + Copy> SlowPeerDetector<K> {
     pub fn evaluate(&mut self) {
         let mut sorted: Vec<u64> = self.peers.values().map(|latency| latency.smoothed_us).collect();
         sorted.sort_unstable();
+
         for (_, latency) in &mut self.peers {
-            let Some(median_us) = median_without(&sorted, latency.smoothed_us) else {
+            match median_without(&sorted, latency.smoothed_us) {
+                Some(median_us) => latency.classify(median_us),
                 // There is no other peer to compare with.
-                latency.is_slow = false;
-                continue;
-            };
-            let limit_us = (SLOW_FACTOR * median_us).max(SLOW_MIN.as_micros() as u64);
-            let limit_us = if latency.is_slow { limit_us / HYSTERESIS_DIVISOR } else { limit_us };
-            if (latency.smoothed_us >= limit_us) == latency.is_slow {
-                latency.against = 0;
-                continue;
-            }
-            latency.against += 1;
-            if latency.against >= WINDOWS {
-                (latency.is_slow, latency.against) = (!latency.is_slow, 0);
+                None => latency.is_slow = false,
             }
         }
     }
