@@ -1,8 +1,7 @@
 //! The store's side of anti-entropy: compares this node's copies with another replica's, and queues what it lacks.
 //!
-//! A comparison narrows down from digests of partitions, to digests of their *buckets* (ranges of key hashes, or
-//! *tokens*), to lists of tokens and versions. It ends in an *agreed* stamp: a logical time up to which both replicas
-//! have been offered every entry. This file answers queries, and builds the lists for this node's own queries.
+//! [`crate::cluster::repair`] explains the steps of a comparison, and schedules them. This file answers queries, and
+//! builds the lists for this node's own queries.
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
@@ -36,6 +35,7 @@ pub(crate) fn answer(
     request: AntiEntropyRequest,
 ) -> AntiEntropyReply {
     shared.clock.observe(request.latest);
+
     let sender = Sender { slot: request.sender, epoch: request.epoch };
     let check = |partition: Partition| check_comparable(shared, topology, sender, partition);
     let bucket_digests = |partition| check(partition).map(|()| shared.store.bucket_digests(now, partition).to_vec());
@@ -57,6 +57,7 @@ pub(crate) fn answer(
             AntiEntropyResult::Accepted
         }
     };
+
     // Read the clock last, so that every entry that this node stamps after the comparison is above `latest`.
     AntiEntropyReply { latest: shared.clock.latest(), result }
 }
@@ -70,14 +71,17 @@ fn check_comparable(shared: &Shared, topology: &Topology, sender: Sender, partit
     if shared.roles.is_synced(partition) { Ok(()) } else { Err(Refusal::Recovering) }
 }
 
+/// Records how far the sender agrees with this node, and returns the digest of the local copy.
 fn digest(shared: &Shared, topology: &Topology, sender: Sender, agreed: &Watermark) -> Result<CopyDigest, Refusal> {
     let partition = agreed.partition;
     check_comparable(shared, topology, sender, partition)?;
     shared.agree(partition, sender.slot, agreed.upto);
+
     if shared.repair.has_queued_for(sender.slot, partition) {
         // Entries still queued for the sender would look missing, and be sent twice. `Busy` makes it retry.
         return Err(Refusal::Busy);
     }
+
     // Read the id first. If the copy is rebuilt in between, the reply has the old id, and the sender retries.
     let copy_id = shared.roles.copy(partition);
     Ok(CopyDigest { digest: shared.store.digest(partition), copy_id })
@@ -96,15 +100,18 @@ fn compare_list(
     if !can_queue_repairs(shared) {
         return Err(Refusal::Busy);
     }
+
     let mine = shared.store.versions(now, partition, list.buckets, Token(list.first), usize::MAX);
     let covered = mine.entries.into_iter().take_while(|(token, _)| token.0 <= list.last);
     let covered: Vec<(u64, Version)> = covered.map(|(token, version)| (token.0, version)).collect();
     let found = diff_lists(list, &covered, mine.evicted);
+
     let QueuedEntries { count: to_send, deferred, is_complete } =
         queue_repairs(shared, topology, sender.slot, partition, &found.gives, list.all);
     Ok(CopyDifference { missing: found.lacks, to_send, too_recent: found.young, deferred, is_complete })
 }
 
+/// What this node remembers of a list until the reply arrives.
 #[derive(Debug)]
 pub(crate) struct SentList {
     pub(crate) partition: Partition,
@@ -116,16 +123,20 @@ pub(crate) struct SentList {
 
 /// Builds as many of the wanted version lists as fit into a message.
 pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[ListSpec]) -> (Vec<VersionList>, Vec<SentList>) {
-    let (mut lists, mut sent) = (Vec::new(), Vec::new());
+    let mut lists = Vec::new();
+    let mut sent = Vec::new();
     let mut budget = LISTED_ENTRIES_MAX;
+
     for ListSpec { partition, buckets, first, agreed, upto, all } in wanted.iter().copied() {
         if budget < LIST_ENTRIES_MIN {
             break;
         }
+
         let VersionPage { entries, next, evicted } =
             shared.store.versions(now, partition, buckets, Token(first), budget);
         let entries: Vec<_> = entries.into_iter().map(|(token, version)| (token.0, version)).collect();
         budget = budget.saturating_sub(entries.len());
+
         let next = next.map(|token| token.0);
         let last = next.map_or(u64::MAX, |next| next - 1);
         lists.push(VersionList { partition, buckets, first, last, agreed, evicted, upto, all, entries });
@@ -136,7 +147,7 @@ pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[ListSpec]) -> (V
 
 /// Queues the entries with these tokens for repair on `target`. Unless `all` is set, it leaves out entries whose author
 /// is a usable third replica, which sends them itself. The authors of an entry are the replica that stamped it and the
-/// one that confirmed it in a later term.
+/// leader of a later term that wrote it again in a read repair.
 pub(crate) fn queue_repairs(
     shared: &Shared,
     topology: &Topology,
@@ -149,12 +160,15 @@ pub(crate) fn queue_repairs(
     if tokens.is_empty() {
         return queued;
     }
+
     let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
     let others = replicas.iter().copied().filter(|slot| Some(*slot) != topology.me() && *slot != target);
     let others: Slots = others.filter(|slot| shared.is_usable(topology, *slot)).collect();
+
     let mut tokens: Vec<Token> = tokens.iter().copied().map(Token).collect();
     tokens.sort_unstable();
     let found = shared.store.keys_of(partition, &tokens);
+
     let mut repairs = shared.repair.queue.lock();
     for (key, version) in found {
         let authors = [Some(version.stamp.slot()), version.ballot.holder()];

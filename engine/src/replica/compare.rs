@@ -22,18 +22,18 @@ pub(crate) fn compare_versions<'k>(
 ) -> Reply {
     // Read the log first, so that an entry that is confirmed below can only be invalidated after the reported end.
     let log = since.and_then(|since| read_log(shared, topology, now, epoch, since));
-    let (mut differences, mut index) = (Vec::new(), 0);
+
+    let mut differences = Vec::new();
+    let mut index = 0;
     loop {
         let batch: SmallVec<[KeyVersion<'_>; PREFETCH_KEYS_MAX]> = versions.by_ref().take(PREFETCH_KEYS_MAX).collect();
         if batch.is_empty() {
-            return match log {
-                Some(log) => Reply::Invalidations(differences, Box::new(log)),
-                None if differences.is_empty() => Reply::Compare(true),
-                None => Reply::Differences(differences),
-            };
+            break;
         }
+
         let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = batch.iter().map(|(key, _)| *key).collect();
         shared.store.prefetch(&keys);
+
         for (key, version) in &batch {
             let is_same = admit(topology, epoch, key.partition()).is_ok()
                 && shared.counts_in_quorum(topology, key.partition())
@@ -43,6 +43,12 @@ pub(crate) fn compare_versions<'k>(
             }
             index += 1;
         }
+    }
+
+    match log {
+        Some(log) => Reply::Invalidations(differences, Box::new(log)),
+        None if differences.is_empty() => Reply::Compare(true),
+        None => Reply::Differences(differences),
     }
 }
 
@@ -57,10 +63,13 @@ fn read_log(
     if topology.was_paused() || epoch != topology.epoch() {
         return None;
     }
+
     // A confirmation also says that this process has a synced copy in this ring config. The id changes with any of that.
     let log_id = shared.process_nonce ^ epoch.0.rotate_left(32) ^ shared.roles.lost_copies();
+
     // A prefix flush ends only after its entries were removed, so read the stamp before the log.
     let flushed = shared.store.highest_flushed(now);
-    let (offset, digests) = shared.store.invalidations().read((since.log_id == log_id).then_some(since.offset));
+    let known_offset = (since.log_id == log_id).then_some(since.offset);
+    let (offset, digests) = shared.store.invalidations().read(known_offset);
     Some(Invalidations { end: LogPosition { log_id, offset }, digests, flushed, now })
 }

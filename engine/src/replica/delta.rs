@@ -1,9 +1,8 @@
 //! Finds what a recovering replica lacks, so that each value travels once. Both sides of the exchange are here.
 //!
-//! A partition's *tokens* (key hashes) are divided into 64 *buckets*, so a `u64` is a set of buckets.
+//! A partition's [`Token`]s are divided into 64 [`BUCKETS`], so a `u64` is a set of buckets.
 //!
-//! 1. The recovering replica sends a few digests, each over a range of buckets. The *source* replies which buckets
-//!    differ.
+//! 1. The recovering replica sends a few digests, each over a range of buckets. The source replies which differ.
 //! 2. For those it lists a *fingerprint* (a hash of token and version) of each entry that it holds. The source sends
 //!    the other entries, and a bitmap of the fingerprints that it shares. It *withholds* an entry that the requester
 //!    would refuse as already evicted, and sends only its token and version.
@@ -15,13 +14,14 @@ use std::collections::BTreeMap;
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
-use memring_protocol::limits::{BUCKETS, FETCH_REPLY_BYTES, FINGERPRINTS_MAX, POPULAR_ITEMS_MAX};
+use memring_protocol::limits::{BUCKETS, FINGERPRINTS_MAX};
 use memring_protocol::message::{
     Delta, DeltaQuery, DeltaRequest, DeltaResult, FetchReply, FetchedPartition, HeldEntries, PartitionState, Refusal,
 };
 use memring_protocol::version::{EvictionMark, Version};
 
 use super::admit;
+use super::fetch::PageBuilder;
 use crate::state::{Shared, Topology};
 use crate::store::{EntryPage, KnownEntries, MissingValue, Store, bucket_of, entry_digest};
 
@@ -34,9 +34,6 @@ const SCANNED_MAX: usize = 32 * 1024;
 /// Entries that one reply withholds, in some 110 KB. Further ones are sent, and count towards the size of the page.
 const WITHHELD_MAX: usize = 4096;
 
-/// Bytes that an entry takes in a page beside its key and value.
-pub(super) const ENTRY_BYTES: usize = 64;
-
 /// The progress of comparing one partition with one source.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DeltaPosition {
@@ -46,6 +43,7 @@ pub(crate) struct DeltaPosition {
     pub(crate) differing: Option<u64>,
 }
 
+/// Why a source does not serve a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Denial {
     Refused(Refusal),
@@ -59,24 +57,31 @@ pub(crate) fn build_queries(
     now: UnixMillis,
     positions: impl Iterator<Item = DeltaPosition>,
 ) -> (Vec<(Partition, DeltaQuery)>, Vec<Vec<Token>>) {
-    let (mut queries, mut listed) = (Vec::new(), Vec::new());
-    let (mut budget, mut scanned) = (FINGERPRINTS_MAX, 0);
+    let mut queries = Vec::new();
+    let mut listed = Vec::new();
+    let mut budget = FINGERPRINTS_MAX;
+    let mut scanned = 0;
+
     for DeltaPosition { partition, cursor, differing } in positions {
         if budget < BUCKETS || scanned >= SCANNED_MAX {
             break;
         }
+
         // A copy that is empty (digest 0) and has evicted nothing simply requests everything.
         if cursor == 0 && store.digest(partition) == 0 && store.eviction_mark(partition) == EvictionMark::NONE {
             queries.push((partition, DeltaQuery::All));
             listed.push(Vec::new());
             continue;
         }
+
         let buckets = differing.unwrap_or(u64::MAX);
         let mut held = store.versions(now, partition, buckets, Token(cursor), usize::MAX).entries;
         scanned += held.len();
+
         // A keeper needs the values of its witness records, so it claims neither to hold nor to have evicted them.
         let lacking = store.lacking_values(partition);
         held.retain(|(token, _)| lacking.binary_search(token).is_err());
+
         let query = if differing.is_none() && cursor == 0 && !held.is_empty() {
             // Step 1. A power of two divides the buckets evenly among the digests.
             let count = held.len().div_ceil(ENTRIES_PER_DIGEST).next_power_of_two().min(BUCKETS);
@@ -104,7 +109,7 @@ pub(crate) fn tokens_found(result: &DeltaResult, listed: &[Token]) -> Vec<Token>
     match result {
         DeltaResult::Refused | DeltaResult::Rebuilt => Vec::new(),
         DeltaResult::Differing(buckets) => {
-            listed.iter().copied().filter(|token| buckets >> bucket_of(*token) & 1 == 0).collect()
+            listed.iter().copied().filter(|token| !is_in_buckets(*token, *buckets)).collect()
         }
         DeltaResult::Compared { shared, withheld } => {
             let is_shared = |index: usize| shared.get(index / 8).is_some_and(|byte| byte >> (index % 8) & 1 == 1);
@@ -123,107 +128,173 @@ pub(crate) fn answer(
     request: &DeltaRequest,
     can_serve: &dyn Fn(Partition) -> Result<(), Denial>,
 ) -> (FetchReply, Vec<MissingValue>) {
-    let store = &shared.store;
-    let (mut builder, mut partitions, mut results) = (DeltaReplyBuilder::default(), Vec::new(), Vec::new());
+    let check = |partition| {
+        admit(topology, request.epoch, partition).map_err(Denial::Refused)?;
+        if topology.was_paused() {
+            return Err(Denial::Refused(Refusal::Busy));
+        }
+        can_serve(partition)
+    };
+
+    let mut builder = DeltaReplyBuilder::default();
     for (partition, query) in &request.queries {
-        let partition = *partition;
-        let not_paused = if topology.was_paused() { Err(Refusal::Busy) } else { Ok(()) };
-        let admitted = admit(topology, request.epoch, partition).and(not_paused).map_err(Denial::Refused);
-        let (state, cursor, result) = match admitted.and_then(|()| can_serve(partition)) {
-            Err(Denial::Refused(refusal)) => (Err(refusal), None, DeltaResult::Refused),
-            Err(Denial::Rebuilt) => (Err(Refusal::Busy), None, DeltaResult::Rebuilt),
-            Ok(()) => {
-                shared.roles.note_consultation(partition);
-                // Read the promised leader ballot first: later writes under it also go to the requesting replica.
-                let (promised, dropped) = (store.promised(partition), store.dropped(partition));
-                let (cursor, result) = match query {
-                    _ if store.digest(partition) == 0 => {
-                        (None, DeltaResult::Compared { shared: Vec::new(), withheld: Vec::new() })
-                    }
-                    DeltaQuery::All => builder.add_entries(store, now, partition, &HeldEntries::default()),
-                    DeltaQuery::Buckets(theirs) => builder.compare_buckets(store, now, partition, theirs),
-                    DeltaQuery::Entries(held) => builder.add_entries(store, now, partition, held),
-                };
-                // Read the bound on evicted versions last, so that it includes all evictions during the scan.
-                let eviction_mark = store.eviction_mark(partition);
-                (Ok(PartitionState { promised, digest: 0, dropped, eviction_mark }), cursor, result)
-            }
-        };
-        partitions.push(FetchedPartition { partition, state, cursor });
-        results.push(result);
-        if builder.bytes >= FETCH_REPLY_BYTES || builder.scanned >= SCANNED_MAX {
+        match check(*partition) {
+            Ok(()) => builder.serve(shared, now, *partition, query),
+            Err(denial) => builder.deny(*partition, denial),
+        }
+        if builder.is_full() {
             break;
         }
     }
-    let EntryPage { entries, disk_reads, mut popular, witnesses, .. } = builder.page;
-    popular.truncate(POPULAR_ITEMS_MAX);
-    let delta = Some(Box::new(Delta { results, acknowledges_single_copies: false }));
-    let (prefixes, flush) = (shared.pending_prefixes(), store.flush());
-    (FetchReply { partitions, entries, flush, popular, witnesses, prefixes, delta }, disk_reads)
+    builder.finish(shared)
 }
 
-/// The token at which the next query continues (`None` if the partition is done), and the result to send.
-type StepResult = (Option<u64>, DeltaResult);
+struct StepResult {
+    /// The token at which the next query continues; `None` if the partition is done.
+    cursor: Option<u64>,
+    result: DeltaResult,
+}
 
 #[derive(Default)]
 struct DeltaReplyBuilder {
-    page: EntryPage,
-    bytes: usize,
+    page: PageBuilder,
+    partitions: Vec<FetchedPartition>,
+    results: Vec<DeltaResult>,
     scanned: usize,
     withheld: usize,
 }
 
 impl DeltaReplyBuilder {
+    fn is_full(&self) -> bool {
+        self.page.bytes_left() == 0 || self.scanned >= SCANNED_MAX
+    }
+
+    fn deny(&mut self, partition: Partition, denial: Denial) {
+        let (refusal, result) = match denial {
+            Denial::Refused(refusal) => (refusal, DeltaResult::Refused),
+            Denial::Rebuilt => (Refusal::Busy, DeltaResult::Rebuilt),
+        };
+        self.partitions.push(FetchedPartition { partition, state: Err(refusal), cursor: None });
+        self.results.push(result);
+    }
+
+    fn serve(&mut self, shared: &Shared, now: UnixMillis, partition: Partition, query: &DeltaQuery) {
+        let store = &shared.store;
+        shared.roles.note_consultation(partition);
+
+        // Read the promise first: later writes under this ballot also go to the requesting replica.
+        let promised = store.promised(partition);
+        let dropped = store.dropped(partition);
+
+        let is_empty = store.digest(partition) == 0;
+        let step = match query {
+            _ if is_empty => {
+                StepResult { cursor: None, result: DeltaResult::Compared { shared: Vec::new(), withheld: Vec::new() } }
+            }
+            DeltaQuery::All => self.add_entries(store, now, partition, &HeldEntries::default()),
+            DeltaQuery::Buckets(theirs) => self.compare_buckets(store, now, partition, theirs),
+            DeltaQuery::Entries(held) => self.add_entries(store, now, partition, held),
+        };
+
+        // Read the mark last, so that it includes all evictions during the scan.
+        let eviction_mark = store.eviction_mark(partition);
+        let state = PartitionState { promised, digest: 0, dropped, eviction_mark };
+        self.partitions.push(FetchedPartition { partition, state: Ok(state), cursor: step.cursor });
+        self.results.push(step.result);
+    }
+
     /// Step 1: finds the buckets that differ. If there are any, step 2 follows from token 0.
     fn compare_buckets(&mut self, store: &Store, now: UnixMillis, partition: Partition, theirs: &[u64]) -> StepResult {
         let held = store.versions(now, partition, u64::MAX, Token(0), usize::MAX).entries;
         self.scanned += held.len();
+
         let ours = digests(&held, theirs.len());
         let differs = |bucket: &usize| {
             let digest_index = bucket * theirs.len() / BUCKETS;
             ours[digest_index] != theirs[digest_index]
         };
         let buckets = (0..BUCKETS).filter(differs).fold(0, |buckets, bucket| buckets | 1 << bucket);
-        ((buckets != 0).then_some(0), DeltaResult::Differing(buckets))
+        StepResult { cursor: (buckets != 0).then_some(0), result: DeltaResult::Differing(buckets) }
     }
 
     /// Step 2: adds the entries that the requester lacks to the page.
     fn add_entries(&mut self, store: &Store, now: UnixMillis, partition: Partition, held: &HeldEntries) -> StepResult {
-        let indexes: BTreeMap<u64, usize> = held.fingerprints.iter().copied().zip(0..).collect();
-        // The store calls `omits` for each entry. On the way it collects the bitmap of shared fingerprints, the
-        // withheld entries, and the number of entries scanned.
-        let found = RefCell::new((vec![0_u8; held.fingerprints.len().div_ceil(8)], Vec::new(), 0));
-        let omits = |token: Token, version: Version| {
-            let (shared, withheld, scanned) = &mut *found.borrow_mut();
-            *scanned += 1;
-            if held.equal_buckets >> bucket_of(token) & 1 == 1 {
-                return true;
-            }
-            if let Some(index) = indexes.get(&entry_digest(token.0, version)) {
-                shared[index / 8] |= 1 << (index % 8);
-                return true;
-            }
-            let withholds =
-                EvictionMark::of(held.evicted).covers(version) && self.withheld + withheld.len() < WITHHELD_MAX;
-            withheld.extend(withholds.then_some((token.0, version)));
-            withholds
-        };
+        let filter = RefCell::new(EntryFilter::new(held, WITHHELD_MAX - self.withheld));
+        let omits = |token: Token, version: Version| filter.borrow_mut().omits(token, version);
         let known = KnownEntries { versions: &[], until: held.until, omits: Some(&omits) };
-        let EntryPage { entries, next, disk_reads: on_disk, popular, witnesses } =
-            store.page_with_disk_reads(now, partition, held.first, FETCH_REPLY_BYTES - self.bytes, known);
-        let (shared, withheld, scanned) = found.into_inner();
+        let part = store.page_with_disk_reads(now, partition, held.first, self.page.bytes_left(), known);
+
+        let EntryFilter { shared, withheld, scanned, .. } = filter.into_inner();
         self.scanned += scanned;
         self.withheld += withheld.len();
-        self.bytes += entries.iter().map(|(key, entry)| key.len() + entry.value_len() + ENTRY_BYTES).sum::<usize>();
-        self.bytes += on_disk.iter().map(|hole| hole.read.value_len()).sum::<usize>();
-        let before = self.page.entries.len();
-        let holes = on_disk.into_iter().map(|hole| MissingValue { entry: before + hole.entry, ..hole });
-        self.page.disk_reads.extend(holes);
-        self.page.entries.extend(entries);
-        self.page.popular.extend(popular);
-        self.page.witnesses.extend(witnesses);
-        (next, DeltaResult::Compared { shared, withheld })
+        debug_assert!(self.withheld <= WITHHELD_MAX, "the withheld entries fit into the reply");
+
+        let cursor = part.next;
+        self.page.append(part);
+        StepResult { cursor, result: DeltaResult::Compared { shared, withheld } }
     }
+
+    fn finish(self, shared: &Shared) -> (FetchReply, Vec<MissingValue>) {
+        let Self { page, partitions, results, .. } = self;
+        debug_assert_eq!(partitions.len(), results.len(), "the requester pairs partitions and results by position");
+
+        let EntryPage { entries, disk_reads, popular, witnesses, .. } = page.finish();
+        let delta = Some(Box::new(Delta { results, acknowledges_single_copies: false }));
+        let prefixes = shared.pending_prefixes();
+        let flush = shared.store.flush();
+        (FetchReply { partitions, entries, flush, popular, witnesses, prefixes, delta }, disk_reads)
+    }
+}
+
+/// Decides which entries of a partition stay out of the page, and collects what the reply says about them instead.
+struct EntryFilter<'a> {
+    held: &'a HeldEntries,
+    /// The position of each fingerprint in the request.
+    indexes: BTreeMap<u64, usize>,
+    /// A bit for each of those positions: whether this node has the entry too.
+    shared: Vec<u8>,
+    withheld: Vec<(u64, Version)>,
+    withheld_max: usize,
+    scanned: usize,
+}
+
+impl<'a> EntryFilter<'a> {
+    fn new(held: &'a HeldEntries, withheld_max: usize) -> Self {
+        Self {
+            held,
+            indexes: held.fingerprints.iter().copied().zip(0..).collect(),
+            shared: vec![0; held.fingerprints.len().div_ceil(8)],
+            withheld: Vec::new(),
+            withheld_max,
+            scanned: 0,
+        }
+    }
+
+    /// The store calls this once for each entry.
+    #[inline]
+    fn omits(&mut self, token: Token, version: Version) -> bool {
+        self.scanned += 1;
+        if is_in_buckets(token, self.held.equal_buckets) {
+            return true;
+        }
+
+        if let Some(index) = self.indexes.get(&entry_digest(token.0, version)) {
+            self.shared[index / 8] |= 1 << (index % 8);
+            return true;
+        }
+
+        let would_be_refused = EvictionMark::of(self.held.evicted).covers(version);
+        if would_be_refused && self.withheld.len() < self.withheld_max {
+            self.withheld.push((token.0, version));
+            return true;
+        }
+        false
+    }
+}
+
+#[inline]
+fn is_in_buckets(token: Token, buckets: u64) -> bool {
+    buckets >> bucket_of(token) & 1 == 1
 }
 
 /// Computes `count` digests, each over an equal range of buckets.

@@ -1,34 +1,44 @@
 //! Answers peers' requests from this node's own copy, without waiting for any other node.
 //!
-//! A partition's leader numbers its term with a *ballot*, and sends it with writes (as their *fence*) and lookups. A
-//! replica *promises* the highest ballot that it has seen: it refuses lower ones as *fenced*, so a replaced leader
-//! reaches no majority. A copy that is not *synced* (complete) stores writes, but says that it does not count. Its
-//! *eviction mark* bounds the versions that it has evicted, which tells "never stored" from "perhaps evicted".
+//! A partition's leader sends its [`Ballot`] with writes (as their *fence*) and lookups. A replica promises the highest
+//! ballot that it has seen: it refuses lower ones as *fenced*, so a replaced leader reaches no majority. An incomplete
+//! copy stores writes, but says that it does not count.
 //!
 //! Requests have no deadline here, and are answered in order as they arrive. After a pause a node finds stale requests
 //! in its sockets, but answering one costs less than finding out whether its sender still waits.
+//!
+//! This file answers reads, writes and promises, and passes other requests on:
+//!
+//! | module | job |
+//! |---|---|
+//! | `plausible` | rejects messages with times far in the future, before anything else sees them |
+//! | `compare` | confirms the versions that another replica is about to return |
+//! | `anti_entropy` | compares copies for repair |
+//! | `fetch`, `delta` | build pages for a recovering replica: of all entries, or of those that it lacks |
+//! | `pages` | holds those pages until their values are read from disk |
 
 pub(crate) mod anti_entropy;
 pub(crate) mod compare;
 pub(crate) mod delta;
+mod fetch;
 pub(crate) mod pages;
 pub(crate) mod plausible;
 
 use memring_protocol::entry::{AccessInfo, Entry, EntryRef, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, Partition};
-use memring_protocol::limits::{FETCH_REPLY_BYTES, FRAME_BYTES_MAX, POPULAR_ITEMS_MAX};
+use memring_protocol::limits::FRAME_BYTES_MAX;
 use memring_protocol::message::{
-    Acknowledgement, CompareRequest, ControlReply, ControlRequest, FetchRange, FetchReply, FetchRequest,
-    FetchedPartition, HandedValue, PartitionState, PromiseReply, ReadMode, ReadRequest, ReadResult, Refusal,
-    ReplicateRef, Reply, Request, Resend, TouchRequest,
+    Acknowledgement, CompareRequest, ControlReply, ControlRequest, HandedValue, PromiseReply, ReadMode, ReadRequest,
+    ReadResult, Refusal, ReplicateRef, Reply, Request, Resend, TouchRequest,
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp};
 use smallvec::SmallVec;
 
 use self::compare::compare_versions;
+pub(crate) use self::fetch::answer_fetch;
 use crate::state::{Shared, Topology};
-use crate::store::{ApplyOutcome, EntryPage, KnownEntries, MissingValue, PREFETCH_KEYS_MAX, Store, StoredEntry};
+use crate::store::{ApplyOutcome, KnownEntries, PREFETCH_KEYS_MAX, Store, StoredEntry};
 
 /// A read's reply ends after this many bytes of values, which one value may exceed. The peer requests the rest again.
 pub(crate) const READ_REPLY_BYTES: usize = FRAME_BYTES_MAX / 4;
@@ -47,10 +57,14 @@ pub(crate) struct ReadOptions {
 
 /// Checks that this node is a replica of the partition, also in the sender's ring config.
 pub(crate) fn admit(topology: &Topology, epoch: Epoch, partition: Partition) -> Result<(), Refusal> {
-    let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return Err(Refusal::Epoch(Epoch(0))) };
+    const NO_RING: Refusal = Refusal::Epoch(Epoch(0));
+
+    let Some(layout) = topology.layout() else { return Err(NO_RING) };
+    let Some(me) = topology.me() else { return Err(NO_RING) };
     if !topology.agrees(epoch, partition) {
         return Err(Refusal::Epoch(topology.epoch()));
     }
+
     let is_replica = layout.replicas(partition).contains(&me)
         || layout.next_replicas(partition).is_some_and(|replicas| replicas.contains(&me));
     if is_replica { Ok(()) } else { Err(Refusal::NotReplica) }
@@ -76,7 +90,9 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
             holes.is_empty().then_some(Reply::Fetch(page))
         }
         Request::Popular(items) => {
-            items.into_iter().for_each(|(token, popularity)| shared.store.raise_popularity(token, popularity));
+            for (token, popularity) in items {
+                shared.store.raise_popularity(token, popularity);
+            }
             Some(Reply::Control(ControlReply::Done))
         }
         Request::Values(_) if shared.store.stats().witnesses == 0 => None,
@@ -109,6 +125,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
     }
 }
 
+/// Reads the keys of a request. Those beyond [`READ_REPLY_BYTES`] get the result `Later`.
 pub(crate) fn answer_read(
     shared: &Shared,
     topology: &Topology,
@@ -118,6 +135,7 @@ pub(crate) fn answer_read(
     let options = ReadOptions { epoch: read.epoch, want: read.mode, noticed: read.is_access };
     let mut results = Vec::with_capacity(read.keys.len());
     let mut budget = READ_REPLY_BYTES;
+
     for batch in read.keys.chunks(PREFETCH_KEYS_MAX) {
         if budget > 0 {
             prefetch(&shared.store, batch.iter());
@@ -133,6 +151,7 @@ pub(crate) fn answer_read(
     results
 }
 
+/// Brings the records of the first keys into the processor's cache together, so that their reads do not wait in turn.
 pub(crate) fn prefetch<'a>(store: &Store, keys: impl Iterator<Item = &'a Key>) {
     let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = keys.take(PREFETCH_KEYS_MAX).map(KeyRef::from).collect();
     if keys.len() > 1 {
@@ -154,6 +173,8 @@ pub(crate) fn read_key(
     if !shared.counts_in_quorum(topology, key.partition()) {
         return ReadResult::Refused(Refusal::Recovering);
     }
+
+    // A leader's lookup is fenced like its writes.
     if let ReadMode::Lookup(ballot) = options.want {
         let promised = shared.store.promised(key.partition());
         if promised > ballot {
@@ -162,6 +183,7 @@ pub(crate) fn read_key(
         shared.store.raise_promised(key.partition(), ballot);
         shared.roles.note_consultation(key.partition());
     }
+
     match options.want {
         ReadMode::Value | ReadMode::Lookup(_) => match shared.store.read_in_memory(now, key, options.noticed) {
             StoredEntry::Found(entry, seen) => ReadResult::Found(entry, seen),
@@ -203,6 +225,7 @@ pub(crate) fn accept_replicate(
         return Acknowledgement::Refused(refusal);
     }
     let held = Acknowledgement::Held { synced: shared.counts_in_quorum(topology, partition) };
+
     let Some(entry) = &replicate.entry else {
         let Some(fence) = replicate.fence else { return held };
         let promised = shared.store.promised(partition);
@@ -212,6 +235,7 @@ pub(crate) fn accept_replicate(
         shared.store.raise_promised(partition, fence);
         return held;
     };
+
     shared.clock.observe(entry.version.stamp);
     let applied = match replicate.resend {
         None => shared.store.apply(now, replicate.key, replicate.fence, *entry),
@@ -253,11 +277,15 @@ fn touch(shared: &Shared, topology: &Topology, now: UnixMillis, request: &TouchR
         return Acknowledgement::Refused(refusal);
     }
     let held = Acknowledgement::Held { synced: shared.counts_in_quorum(topology, key.partition()) };
+
     shared.clock.observe(to.stamp);
-    let applied = shared.store.touch(now, key, *from, *to, *expiry);
-    applied.map_or(Acknowledgement::Refused(Refusal::Busy), |applied| acknowledge(shared, topology, applied, held))
+    match shared.store.touch(now, key, *from, *to, *expiry) {
+        Some(applied) => acknowledge(shared, topology, applied, held),
+        None => Acknowledgement::Refused(Refusal::Busy),
+    }
 }
 
+/// Turns the store's outcome into the answer to the leader, which is `held` if the write counts.
 #[inline(always)]
 fn acknowledge(shared: &Shared, topology: &Topology, applied: ApplyOutcome, held: Acknowledgement) -> Acknowledgement {
     match applied {
@@ -272,10 +300,12 @@ fn acknowledge(shared: &Shared, topology: &Topology, applied: ApplyOutcome, held
     }
 }
 
+/// Answers a replica that wants to lead the partition with this ballot.
 fn promise(shared: &Shared, topology: &Topology, epoch: Epoch, partition: Partition, ballot: Ballot) -> PromiseReply {
     if let Err(refusal) = admit(topology, epoch, partition) {
         return PromiseReply::Refused(refusal);
     }
+
     match shared.store.promise(partition, ballot) {
         Ok(digest) => {
             let synced = shared.counts_in_quorum(topology, partition);
@@ -283,76 +313,4 @@ fn promise(shared: &Shared, topology: &Topology, epoch: Epoch, partition: Partit
         }
         Err(higher) => PromiseReply::Rejected(higher),
     }
-}
-
-/// Builds a page of entries for a recovering replica. Also returns its *holes*: entries whose values are on disk.
-pub(crate) fn answer_fetch(
-    shared: &Shared,
-    topology: &Topology,
-    now: UnixMillis,
-    fetch: &FetchRequest,
-    known: KnownEntries<'_>,
-) -> (FetchReply, Vec<MissingValue>) {
-    let mut holes = Vec::new();
-    let (prefixes, flush) = (shared.pending_prefixes(), shared.store.flush());
-    let (partitions, entries, popular, witnesses) = Default::default();
-    let mut reply = FetchReply { partitions, entries, flush, popular, witnesses, prefixes, delta: None };
-    let mut budget = FETCH_REPLY_BYTES;
-    for range in &fetch.ranges {
-        let (first_entry, first_hole) = (reply.entries.len(), holes.len());
-        let fetched =
-            fetch_partition(shared, topology, now, fetch.epoch, (range, known), budget, (&mut reply, &mut holes));
-        reply.partitions.push(fetched);
-        let added = reply.entries[first_entry..].iter();
-        let bytes: usize = added.map(|(key, entry)| key.len() + entry.value_len() + delta::ENTRY_BYTES).sum();
-        let bytes = bytes + holes[first_hole..].iter().map(|hole| hole.read.value_len()).sum::<usize>();
-        budget = budget.saturating_sub(bytes);
-        if budget == 0 {
-            break;
-        }
-    }
-    reply.popular.truncate(POPULAR_ITEMS_MAX);
-    (reply, holes)
-}
-
-fn fetch_partition(
-    shared: &Shared,
-    topology: &Topology,
-    now: UnixMillis,
-    epoch: Epoch,
-    (range, known): (&FetchRange, KnownEntries<'_>),
-    budget: usize,
-    (reply, holes): (&mut FetchReply, &mut Vec<MissingValue>),
-) -> FetchedPartition {
-    let partition = range.partition;
-    let refused = |refusal| FetchedPartition { partition, state: Err(refusal), cursor: None };
-    if let Err(refusal) = admit(topology, epoch, partition) {
-        return refused(refusal);
-    }
-    if topology.was_paused() {
-        // This copy may count again in a moment. Nobody must declare the partition lost because of this answer.
-        return refused(Refusal::Busy);
-    }
-    if !shared.roles.is_synced(partition) {
-        return refused(Refusal::Recovering);
-    }
-    shared.roles.note_consultation(partition);
-    // Read the promise before the digest: a later write under this ballot also goes to the replica that fetches.
-    let promised = shared.store.promised(partition);
-    // `dropped` is the highest stamp of a tombstone that was dropped early, for lack of memory.
-    let (digest, dropped) = (shared.store.digest(partition), shared.store.dropped(partition));
-    let mut cursor = None;
-    // Equal digests at the start of a partition mean equal copies, so no entries need to be sent.
-    if range.cursor != 0 || range.digest != digest {
-        let EntryPage { entries, next, disk_reads: on_disk, popular, witnesses } =
-            shared.store.page_with_disk_reads(now, partition, range.cursor, budget, known);
-        holes.extend(on_disk.into_iter().map(|hole| MissingValue { entry: reply.entries.len() + hole.entry, ..hole }));
-        reply.entries.extend(entries);
-        reply.popular.extend(popular);
-        reply.witnesses.extend(witnesses);
-        cursor = next;
-    }
-    // Read the mark after the entries, so that it includes all evictions during the scan.
-    let eviction_mark = shared.store.eviction_mark(partition);
-    FetchedPartition { partition, state: Ok(PartitionState { promised, digest, dropped, eviction_mark }), cursor }
 }

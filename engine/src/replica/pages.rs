@@ -1,4 +1,4 @@
-//! Holds the *pages* (batches of entries) that another replica fetches, until their *holes* (values on disk) are read.
+//! Holds the pages that another replica fetches, until their holes ([`MissingValue`]) are filled from disk.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -52,6 +52,7 @@ impl PendingPages {
         if self.pages.len() >= PAGES_MAX {
             return effects.push(page.refuse());
         }
+
         self.last_page_number += 1;
         for hole in holes {
             let waiting = self.holes.entry(hole.read).or_default();
@@ -63,29 +64,51 @@ impl PendingPages {
         self.pages.insert(self.last_page_number, page);
     }
 
+    /// Fills the holes that have waited for this read, and answers with the pages that have no more.
     pub(crate) fn on_read(&mut self, now: Mono, read: DiskRead, loaded: &LoadOutcome, effects: &mut Vec<Effect>) {
         for (number, hole) in self.holes.remove(&read).unwrap_or_default() {
             let Some(page) = self.pages.get_mut(&number) else { continue };
-            match (&mut page.reply.entries[hole.entry].1.body, loaded) {
-                (Body::Item(item), LoadOutcome::Value(value)) => item.value = value.clone(),
-                _ => page.lost.push(hole),
-            }
-            page.has_timed_out |= matches!(loaded, LoadOutcome::TimedOut);
-            page.holes_left -= 1;
+            page.fill(hole, loaded);
+
             if page.holes_left == 0
                 && let Some(page) = self.pages.remove(&number)
             {
-                self.timing_out_since = page.has_timed_out.then(|| self.timing_out_since.unwrap_or(now));
-                let may_recover = self.timing_out_since.is_some_and(|since| now.since(since) < TIMING_OUT_MAX);
-                effects.push(if may_recover { page.refuse() } else { page.answer() });
+                effects.push(self.finish(now, page));
             }
         }
+    }
+
+    /// Refuses a page with a read that timed out, so that the peer retries, until [`TIMING_OUT_MAX`] has passed.
+    fn finish(&mut self, now: Mono, page: PendingPage) -> Effect {
+        if !page.has_timed_out {
+            self.timing_out_since = None;
+            return page.answer();
+        }
+
+        let since = *self.timing_out_since.get_or_insert(now);
+        if now.since(since) < TIMING_OUT_MAX { page.refuse() } else { page.answer() }
     }
 }
 
 impl PendingPage {
+    fn fill(&mut self, hole: MissingValue, loaded: &LoadOutcome) {
+        debug_assert!(self.holes_left > 0, "each hole is filled once");
+
+        let (_, entry) = &mut self.reply.entries[hole.entry];
+        match (&mut entry.body, loaded) {
+            (Body::Item(item), LoadOutcome::Value(value)) => item.value = value.clone(),
+            _ => self.lost.push(hole),
+        }
+
+        self.has_timed_out |= matches!(loaded, LoadOutcome::TimedOut);
+        self.holes_left -= 1;
+    }
+
     /// Sends the page without its unreadable values. These count as evicted, so they raise the page's eviction marks.
     fn answer(mut self) -> Effect {
+        debug_assert!(self.holes_left == 0 || self.reply.entries.is_empty(), "no entry is sent with an unread value");
+
+        // Remove from the back, so that the indexes of the other holes stay valid.
         self.lost.sort_unstable_by_key(|hole| hole.entry);
         for hole in self.lost.iter().rev() {
             let (key, entry) = self.reply.entries.remove(hole.entry);
@@ -94,6 +117,7 @@ impl PendingPage {
                 state.eviction_mark = state.eviction_mark.merge(EvictionMark::of(entry.version));
             }
         }
+
         Effect::Answer(self.link, Message::Reply(self.id, Reply::Fetch(self.reply)))
     }
 
@@ -101,7 +125,8 @@ impl PendingPage {
         self.reply.entries.clear();
         self.lost.clear();
         for fetched in &mut self.reply.partitions {
-            (fetched.state, fetched.cursor) = (Err(Refusal::Busy), None);
+            fetched.state = Err(Refusal::Busy);
+            fetched.cursor = None;
         }
         self.answer()
     }

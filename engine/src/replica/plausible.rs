@@ -1,4 +1,4 @@
-//! Rejects stamps (times of writes) and ballots (numbers of leaders' terms) that are far ahead of this node's clock.
+//! Rejects a [`Stamp`] or a [`Ballot`] that is far ahead of this node's clock.
 //!
 //! Hybrid clocks only rise. A broken or hostile peer that sent the highest stamp would exhaust every clock that it
 //! reaches. So a message with a time more than [`AHEAD_MAX_MS`] ahead is treated as if it were not understood.
@@ -15,7 +15,7 @@ use memring_protocol::version::{Ballot, EvictionMark, STAMP_EPOCH_UNIX_MS, Stamp
 /// How far a stamp or a ballot's round may be ahead of this node's clock: far more than the clocks of a cluster differ.
 pub(crate) const AHEAD_MAX_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// The latest time that is still plausible.
+/// The latest time that is still plausible. Each method returns whether all times in its argument are.
 #[derive(Clone, Copy)]
 struct Horizon {
     latest_ms: u64,
