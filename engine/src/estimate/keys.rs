@@ -14,6 +14,9 @@ pub(super) type KeyId = u16;
 /// Stands for no key.
 pub(super) const NONE: KeyId = KeyId::MAX;
 
+/// The index of the largest miniature.
+pub(super) const LARGEST_SIZE: usize = SIZES - 1;
+
 /// The expiry of an item that does not expire.
 pub(super) const NEVER: u32 = u32::MAX;
 
@@ -57,12 +60,14 @@ impl TrackedKey {
         self.size() * u64::from(self.copies) / u64::from(ONE_COPY) + 1
     }
 
+    /// Whether it is in a queue of some miniature. If not, its position in the table is free.
     pub(super) fn is_used(&self) -> bool {
         self.places.iter().any(Place::is_queued)
     }
 
     pub(super) fn is_expired(&self, size: usize, now_s: u32) -> bool {
-        now_s >= if size > OWN_SIZE { self.expiry_if_larger_s } else { self.expiry_s }
+        let expiry_s = if size > OWN_SIZE { self.expiry_if_larger_s } else { self.expiry_s };
+        now_s >= expiry_s
     }
 
     pub(super) fn is_expired_everywhere(&self, now_s: u32) -> bool {
@@ -70,7 +75,8 @@ impl TrackedKey {
     }
 
     pub(super) fn set_expiry(&mut self, expiry_s: u32) {
-        (self.expiry_s, self.expiry_if_larger_s) = (expiry_s, expiry_s);
+        self.expiry_s = expiry_s;
+        self.expiry_if_larger_s = expiry_s;
     }
 
     pub(super) fn touch(&mut self, expiry_s: u32) {
@@ -81,15 +87,16 @@ impl TrackedKey {
     }
 
     pub(super) fn on_read(&mut self, is_real_hit: bool, misses: [bool; SIZES]) {
-        self.awaits_refill = !is_real_hit && misses[OWN_SIZE] && !misses[SIZES - 1];
-        if misses[SIZES - 1] {
+        self.awaits_refill = !is_real_hit && misses[OWN_SIZE] && !misses[LARGEST_SIZE];
+        if misses[LARGEST_SIZE] {
             self.expiry_if_larger_s = self.expiry_s;
         }
     }
 
     pub(super) fn on_write(&mut self, sample: &Sample) {
         self.expiry_s = sample.expiry_s;
-        if !std::mem::take(&mut self.awaits_refill) {
+        let is_refill = std::mem::take(&mut self.awaits_refill);
+        if !is_refill {
             self.expiry_if_larger_s = sample.expiry_s;
         }
     }
@@ -139,6 +146,9 @@ impl KeyTable {
 
     /// Adds a key that no miniature holds yet. The table must not be full.
     pub(super) fn insert(&mut self, sample: &Sample) -> KeyId {
+        debug_assert!(!self.is_full(), "the table never grows");
+        debug_assert_eq!(self.index.len() + self.free.len(), self.keys.len(), "each position is indexed or free");
+
         let Sample { token, namespace, key_len, value_len, .. } = *sample;
         let key = TrackedKey {
             token,
@@ -151,6 +161,7 @@ impl KeyTable {
             expiry_if_larger_s: NEVER,
             awaits_refill: false,
         };
+
         let id = self.free.pop().unwrap_or(self.keys.len() as KeyId);
         match self.keys.get_mut(usize::from(id)) {
             Some(unused) => *unused = key,

@@ -16,6 +16,10 @@
 //! and are not seen, so the keys beyond the *base* sample take memory, but their reads are not counted.
 //!
 //! The clients are assumed to store a value after a miss: a real hit that a miniature misses puts the key into it.
+//!
+//! This layer owns the simulation, and sits above the store: it imitates the store's eviction and uses its
+//! `QueueBalance`, so change both together. It must not know the store's items, the node's shared state, the cluster's
+//! members, or how samples are taken and sent. The control thread feeds it, and publishes its curves.
 
 mod keys;
 mod light;
@@ -28,7 +32,7 @@ mod window;
 
 use memring_protocol::estimate::{Access, HitCurve, HitRate, OWN_SIZE, ReadCounts, SIZES, Sample, SampleRate};
 
-use self::keys::{KeyId, KeyTable, NEVER, ONE_COPY, TrackedKey};
+use self::keys::{KeyId, KeyTable, LARGEST_SIZE, NEVER, ONE_COPY, TrackedKey};
 use self::miniature::Miniature;
 pub use self::model::{CacheModel, NamespaceModel};
 pub use self::rate::INITIAL_RATE;
@@ -47,6 +51,13 @@ const SETTLED_AFTER_FILLS: f64 = 2.0;
 /// The keys that each write examines, to remove those that have expired, as the store does, or that no miniature knows.
 const SWEPT_PER_WRITE: usize = 4;
 
+/// The costs of recently written items.
+#[derive(Debug, Default)]
+struct WrittenCosts {
+    as_configured: f64,
+    with_one_cold_replica: f64,
+}
+
 /// The miniatures of one cache. Times are in Unix seconds.
 #[derive(Debug)]
 pub struct Simulation {
@@ -55,8 +66,7 @@ pub struct Simulation {
     miniatures: [Miniature; SIZES],
     window: Window,
     rate: RateControl,
-    /// The costs of recently written items: as configured, and with one cold replica.
-    written_costs: (f64, f64),
+    written_costs: WrittenCosts,
     /// The bytes written since the start, in multiples of the cache's size.
     fills: f64,
     started_s: u32,
@@ -71,13 +81,13 @@ impl Simulation {
             miniatures: std::array::from_fn(|size| Miniature::new(size, model.pools())),
             window: Window::new(model.namespaces.len()),
             rate: RateControl::default(),
-            written_costs: (0.0, 0.0),
+            written_costs: WrittenCosts::default(),
             fills: 0.0,
             started_s: now_s,
             stepped_s: now_s,
             model,
         };
-        simulation.apply_rate(|_| true);
+        simulation.apply_rate();
         simulation
     }
 
@@ -97,8 +107,9 @@ impl Simulation {
             self.flush();
             self.miniatures = std::array::from_fn(|size| Miniature::new(size, model.pools()));
         }
+
         self.model = model;
-        self.apply_rate(|_| true);
+        self.apply_rate();
         self.forget_reads();
     }
 
@@ -115,22 +126,16 @@ impl Simulation {
     /// Lowers the rate because a node had more samples than it could buffer.
     pub fn on_overflow(&mut self) {
         self.rate.lower();
-        self.apply_rate(|_| true);
+        self.apply_rate();
     }
 
     /// Simulates one access. Its namespace must be one of the model's.
     pub fn on_sample(&mut self, now_s: u32, sample: &Sample) {
-        let has_value = matches!(sample.access, Access::Hit | Access::Write);
-        if has_value && self.is_in_base(sample) && self.rate.on_value(sample.value_len, &self.model) {
-            self.apply_rate(|_| true);
-        }
-        while self.keys.is_full() {
-            self.rate.lower();
-            self.apply_rate(|key| !key.is_expired(SIZES - 1, now_s));
-        }
+        self.adapt_rate(now_s, sample);
         if !self.rate().selects(sample.token, sample.value_len) {
             return;
         }
+
         match (sample.access, self.keys.find(sample.token)) {
             (Access::Hit | Access::Miss, Some(id)) => self.read(now_s, id, sample),
             (Access::Miss, None) => self.window.count_sampled(sample.namespace, [true; SIZES], self.rate()),
@@ -149,23 +154,44 @@ impl Simulation {
         }
     }
 
+    /// Lets the rate follow the sizes of values, and lowers it until the table can take another key.
+    #[inline]
+    fn adapt_rate(&mut self, now_s: u32, sample: &Sample) {
+        let has_value = matches!(sample.access, Access::Hit | Access::Write);
+        if has_value && self.is_in_base(sample) {
+            let has_changed = self.rate.on_value(sample.value_len, &self.model);
+            if has_changed {
+                self.apply_rate();
+            }
+        }
+
+        while self.keys.is_full() {
+            self.rate.lower();
+            self.apply_rate_and_retain(|key| !key.is_expired(LARGEST_SIZE, now_s));
+        }
+    }
+
     /// Ages the reads, and raises the rate if there is room. Call it with each batch of samples.
     pub fn advance(&mut self, now_s: u32) {
         let steps = now_s.saturating_sub(self.stepped_s) / STEP_S;
         if steps == 0 {
             return;
         }
+
         self.stepped_s += steps * STEP_S;
         self.window.age(steps);
-        self.written_costs = (self.written_costs.0 / 2.0, self.written_costs.1 / 2.0);
-        if self.rate.step(self.keys.is_half_empty()) {
-            self.apply_rate(|_| true);
+        self.written_costs.as_configured /= 2.0;
+        self.written_costs.with_one_cold_replica /= 2.0;
+
+        let has_risen = self.rate.step(self.keys.is_half_empty());
+        if has_risen {
+            self.apply_rate();
         }
     }
 
     /// Empties all miniatures.
     pub fn flush(&mut self) {
-        self.apply_rate(|_| false);
+        self.apply_rate_and_retain(|_| false);
     }
 
     /// Bases the curves on later reads only. The miniatures keep their keys.
@@ -185,8 +211,8 @@ impl Simulation {
 
     /// The hit rate if a full cache kept one copy of cold items; `None` if that would not let it hold more items.
     pub fn with_one_cold_replica(&self) -> Option<HitRate> {
-        let (as_configured, with_one) = self.written_costs;
-        let factor = self.model.gain_of_one_cold_replica(as_configured / with_one)?;
+        let cost_ratio = self.written_costs.as_configured / self.written_costs.with_one_cold_replica;
+        let factor = self.model.gain_of_one_cold_replica(cost_ratio)?;
         Some(window::interpolate(&self.curve()?, factor))
     }
 
@@ -214,6 +240,8 @@ impl Simulation {
             // The real cache knows better: the item's expiry has changed in a way that is not sampled.
             key.set_expiry(NEVER);
         }
+
+        // `bump` also counts the read in each miniature that holds the key.
         let misses: [bool; SIZES] = std::array::from_fn(|size| key.is_expired(size, now_s) || !key.places[size].bump());
         key.on_read(is_hit, misses);
         if self.is_in_base(sample) {
@@ -222,6 +250,8 @@ impl Simulation {
         if misses == [false; SIZES] {
             return;
         }
+
+        // A miniature that has missed drops the key if it has expired there. After a real hit, it gets the value.
         for size in (0..SIZES).filter(|size| misses[*size]) {
             if self.keys[id].places[size].is_resident() {
                 self.miniatures[size].remove(&mut self.keys, id);
@@ -238,17 +268,27 @@ impl Simulation {
         let id = id.unwrap_or_else(|| self.keys.insert(sample));
         self.keys[id].on_write(sample);
         self.update_cost(id, sample.value_len);
+
         let key = &self.keys[id];
         if !key.places[OWN_SIZE].is_resident() {
             self.fills += key.cost() as f64 / self.miniatures[OWN_SIZE].capacity_bytes().max(1) as f64;
         }
-        self.written_costs.0 += key.cost() as f64;
-        self.written_costs.1 += key.cost() as f64 * self.model.cost_with(1, key) / self.model.cost(key);
+        self.written_costs.as_configured += key.cost() as f64;
+        self.written_costs.with_one_cold_replica +=
+            key.cost() as f64 * self.model.cost_with(1, key) / self.model.cost(key);
+
         for (size, miniature) in self.miniatures.iter_mut().enumerate() {
             if !self.keys[id].places[size].is_resident() {
                 miniature.insert(&mut self.keys, id);
             }
         }
+        self.sweep(now_s);
+        self.evict();
+    }
+
+    /// Examines the next few keys, and removes those that no miniature needs.
+    #[inline]
+    fn sweep(&mut self, now_s: u32) {
         for _ in 0..SWEPT_PER_WRITE {
             if let Some(id) = self.keys.next_in_turn()
                 && (self.keys[id].is_expired_everywhere(now_s) || self.is_forgotten(&self.keys[id]))
@@ -256,45 +296,64 @@ impl Simulation {
                 self.remove(id);
             }
         }
-        self.evict();
     }
 
     /// Sets the length of a key's value, and the copies that it stands for at the current rate.
     fn update_cost(&mut self, id: KeyId, value_len: u32) {
-        let (rate, key) = (self.rate.rate(), &mut self.keys[id]);
+        let rate = self.rate();
+        let key = &mut self.keys[id];
         let old = (key.cost(), key.copies);
+
         key.value_len = value_len;
         let copies = self.model.cost(key) / key.size() as f64 * rate.share(0) / rate.share(value_len);
         key.copies = ((copies * f64::from(ONE_COPY)) as u32).max(1);
+
         if (key.cost(), key.copies) != old {
-            self.miniatures.iter_mut().for_each(|miniature| miniature.on_cost_changed(key, old));
+            for miniature in &mut self.miniatures {
+                miniature.on_cost_changed(key, old);
+            }
         }
     }
 
     fn remove(&mut self, id: KeyId) {
-        self.miniatures.iter_mut().for_each(|miniature| miniature.remove(&mut self.keys, id));
+        for miniature in &mut self.miniatures {
+            miniature.remove(&mut self.keys, id);
+        }
         self.keys.release_if_unused(id);
     }
 
     fn evict(&mut self) {
-        self.miniatures.iter_mut().for_each(|miniature| miniature.evict(&mut self.keys));
+        for miniature in &mut self.miniatures {
+            miniature.evict(&mut self.keys);
+        }
     }
 
-    /// Removes the keys that the rate no longer selects or that `keep` rejects, and scales the miniatures to the rate.
+    /// Removes the keys that the rate no longer selects, and scales the miniatures to the rate.
     #[cold]
-    fn apply_rate(&mut self, keep: impl Fn(&TrackedKey) -> bool) {
+    fn apply_rate(&mut self) {
+        self.apply_rate_and_retain(|_| true);
+    }
+
+    /// Like [`Simulation::apply_rate`], but also removes the keys that `keep` rejects.
+    #[cold]
+    fn apply_rate_and_retain(&mut self, keep: impl Fn(&TrackedKey) -> bool) {
         for id in self.keys.ids() {
             let key = &self.keys[id];
-            match key.is_used() {
-                true if self.rate().selects(key.token, key.value_len) && keep(key) && !self.is_forgotten(key) => {
-                    self.update_cost(id, key.value_len)
-                }
-                true => self.remove(id),
-                false => {}
+            if !key.is_used() {
+                continue;
+            }
+
+            if self.rate().selects(key.token, key.value_len) && keep(key) && !self.is_forgotten(key) {
+                self.update_cost(id, key.value_len);
+            } else {
+                self.remove(id);
             }
         }
+
         let share = self.rate().share(0);
-        self.miniatures.iter_mut().for_each(|miniature| miniature.resize(&self.model, share));
+        for miniature in &mut self.miniatures {
+            miniature.resize(&self.model, share);
+        }
         self.evict();
     }
 }

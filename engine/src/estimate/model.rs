@@ -44,15 +44,18 @@ impl CacheModel {
         self.cost_with(self.namespaces[usize::from(key.namespace)].cold_replicas, key)
     }
 
+    /// Like [`CacheModel::cost`], with another number of cold replicas.
     pub(super) fn cost_with(&self, cold_replicas: u8, key: &TrackedKey) -> f64 {
-        let (key_len, copies) = (u64::from(key.key_len), cold_replicas.min(self.replicas).max(1));
-        let kept = u64::from(copies) * key.size();
-        (kept + u64::from(self.replicas.saturating_sub(copies)) * (key_len + DROPPED_COPY_BYTES)) as f64
+        let copies = cold_replicas.min(self.replicas).max(1);
+        let witnesses = self.replicas.saturating_sub(copies);
+        let witness_bytes = u64::from(key.key_len) + DROPPED_COPY_BYTES;
+        (u64::from(copies) * key.size() + u64::from(witnesses) * witness_bytes) as f64
     }
 
     /// How many times as many items would fit with one cold replica, if an item costs `cost_ratio` times as much now.
     pub(super) fn gain_of_one_cold_replica(&self, cost_ratio: f64) -> Option<f64> {
-        Some(cost_ratio * (1.0 - HOT_COPIES_SHARE) / self.cold_share()).filter(|factor| *factor > 1.0)
+        let factor = cost_ratio * (1.0 - HOT_COPIES_SHARE) / self.cold_share();
+        (factor > 1.0).then_some(factor)
     }
 
     /// As in the store, the namespaces up to the last one with a share have their own queues.
@@ -61,6 +64,7 @@ impl CacheModel {
         self.namespaces.iter().rposition(has_share).map_or(1, |last| last + 1)
     }
 
+    /// The share of the memory that the spare copies of hot items leave.
     fn cold_share(&self) -> f64 {
         let drops_copies = self.namespaces.iter().any(|namespace| namespace.cold_replicas < self.replicas);
         if drops_copies { 1.0 - HOT_COPIES_SHARE } else { 1.0 }

@@ -32,14 +32,36 @@ const HEAVY_TAIL_FACTOR: f64 = 8.0;
 /// Few keys then decide what fits, so the rate may be this many times higher, and rise this many times faster with size.
 const HEAVY_TAIL_BOOST: f64 = 4.0;
 
+/// The number of recent values, the sum of their sizes, and that of the squares.
+#[derive(Clone, Copy, Debug, Default)]
+struct SizeSums {
+    values: f64,
+    bytes: f64,
+    squares: f64,
+}
+
+impl SizeSums {
+    #[inline]
+    fn add(&mut self, size: f64) {
+        self.values += 1.0;
+        self.bytes += size;
+        self.squares += size * size;
+    }
+
+    fn age(&mut self) {
+        self.values *= KEPT_PER_CHECK;
+        self.bytes *= KEPT_PER_CHECK;
+        self.squares *= KEPT_PER_CHECK;
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct RateControl {
     rate: SampleRate,
     /// The highest base rate that the latest mean size of the values allows.
     affordable: u32,
     until_check: u32,
-    /// The number of recent values, the sum of their sizes, and that of the squares.
-    sums: [f64; 3],
+    sums: SizeSums,
     /// Whether the rate has fallen since the last step.
     has_fallen: bool,
 }
@@ -50,7 +72,7 @@ impl Default for RateControl {
             rate: INITIAL_RATE,
             affordable: INITIAL_RATE.base,
             until_check: VALUES_PER_CHECK,
-            sums: [0.0; 3],
+            sums: SizeSums::default(),
             has_fallen: false,
         }
     }
@@ -63,27 +85,36 @@ impl RateControl {
 
     /// Records the size of a value that the base rate has selected, and returns whether the rate has changed.
     pub(super) fn on_value(&mut self, value_len: u32, model: &CacheModel) -> bool {
-        let (size, [values, bytes, squares]) = (f64::from(value_len), self.sums);
-        self.sums = [values + 1.0, bytes + size, squares + size * size];
+        self.sums.add(f64::from(value_len));
         self.until_check -= 1;
-        self.until_check == 0 && self.check(model.capacity_bytes as f64 / f64::from(model.replicas))
+        if self.until_check > 0 {
+            return false;
+        }
+
+        self.check(model.capacity_bytes as f64 / f64::from(model.replicas))
     }
 
     /// Adapts the rate to the recent sizes, in a cache that has `copy_bytes` for one copy of its items.
     #[cold]
     fn check(&mut self, copy_bytes: f64) -> bool {
-        let (before, [values, bytes, squares]) = (self.rate, self.sums);
-        (self.until_check, self.sums) = (VALUES_PER_CHECK, self.sums.map(|sum| sum * KEPT_PER_CHECK));
+        let before = self.rate;
+        let SizeSums { values, bytes, squares } = self.sums;
+        self.sums.age();
+        self.until_check = VALUES_PER_CHECK;
+
         let mean = bytes / values;
         let boost = if squares > HEAVY_TAIL_FACTOR * mean * bytes { HEAVY_TAIL_BOOST } else { 1.0 };
         let share = (boost * SAMPLED_ITEMS * mean / copy_bytes).min(mean / VALUE_BYTES_PER_SAMPLE);
         self.affordable = ((share * f64::from(u32::MAX)) as u32).clamp(BASE_OF_MANY_ITEMS, BASE_MAX);
+
         // The mean of mixed sizes varies, and the rate must not follow each swing.
         if self.rate.base / 2 > self.affordable {
             self.rate.base = self.affordable;
         }
+
         // With a unit above the mean, large values at most double the number of samples.
-        let size_bits = (((mean / boost) as u32).max(1).ilog2() + 1).min(u32::BITS - 1) as u8;
+        let unit_bytes = ((mean / boost) as u32).max(1);
+        let size_bits = (unit_bytes.ilog2() + 1).min(u32::BITS - 1) as u8;
         if size_bits > self.rate.size_bits || size_bits + 1 < self.rate.size_bits {
             self.rate.size_bits = size_bits;
         }
@@ -99,7 +130,8 @@ impl RateControl {
     /// Raises the rate if there is space, and returns whether it did. The step is small, because the added keys are
     /// unknown and distort the curve.
     pub(super) fn step(&mut self, has_space: bool) -> bool {
-        let rises = !std::mem::take(&mut self.has_fallen) && has_space && self.rate.base < self.affordable;
+        let has_fallen = std::mem::take(&mut self.has_fallen);
+        let rises = !has_fallen && has_space && self.rate.base < self.affordable;
         if rises {
             self.rate.base = (self.rate.base + self.rate.base / 8 + 1).min(self.affordable);
         }

@@ -34,6 +34,7 @@ impl Counts {
         if self.samples < SAMPLES_MIN || self.reads < 1.0 {
             return None;
         }
+
         let own = self.simulated_misses[OWN_SIZE];
         let correction = ((self.misses + 1.0) / (own + 1.0)).min(CORRECTION_MAX);
         let hit_rate = |size: usize| {
@@ -43,9 +44,14 @@ impl Counts {
             HitRate::from_ratio(1.0 - (self.misses + added * correction) / self.reads)
         };
         let mut curve: HitCurve = std::array::from_fn(hit_rate);
+
         // Chance must not suggest that less memory gives more hits.
-        (0..OWN_SIZE).rev().for_each(|size| curve[size] = curve[size].min(curve[size + 1]));
-        (OWN_SIZE + 1..SIZES).for_each(|size| curve[size] = curve[size].max(curve[size - 1]));
+        for size in (0..OWN_SIZE).rev() {
+            curve[size] = curve[size].min(curve[size + 1]);
+        }
+        for size in OWN_SIZE + 1..SIZES {
+            curve[size] = curve[size].max(curve[size - 1]);
+        }
         Some(curve)
     }
 
@@ -53,7 +59,9 @@ impl Counts {
         self.reads += other.reads * factor;
         self.misses += other.misses * factor;
         self.samples += other.samples * factor;
-        self.simulated_misses.iter_mut().zip(other.simulated_misses).for_each(|(sum, misses)| *sum += misses * factor);
+        for (sum, misses) in self.simulated_misses.iter_mut().zip(other.simulated_misses) {
+            *sum += misses * factor;
+        }
         self
     }
 }
@@ -77,16 +85,25 @@ impl Window {
     pub(super) fn count_sampled(&mut self, namespace: u16, misses: [bool; SIZES], rate: SampleRate) {
         let counts = &mut self.0[usize::from(namespace)];
         counts.samples += 1.0;
-        if misses != [false; SIZES] {
-            let weight = rate.share(0).recip();
-            (0..SIZES).filter(|size| misses[*size]).for_each(|size| counts.simulated_misses[size] += weight);
+        if misses == [false; SIZES] {
+            return;
+        }
+
+        let weight = rate.share(0).recip();
+        for (sum, has_missed) in counts.simulated_misses.iter_mut().zip(misses) {
+            if has_missed {
+                *sum += weight;
+            }
         }
     }
 
     /// Lowers the weight of all reads so far.
     pub(super) fn age(&mut self, steps: u32) {
-        let kept = KEPT_PER_STEP.powf(steps.into()).max(SAMPLES_KEPT / self.total().samples).min(1.0);
-        self.0.iter_mut().for_each(|counts| *counts = Counts::default().add_scaled(counts, kept));
+        let kept_min = SAMPLES_KEPT / self.total().samples;
+        let kept = KEPT_PER_STEP.powf(steps.into()).max(kept_min).min(1.0);
+        for counts in &mut self.0 {
+            *counts = Counts::default().add_scaled(counts, kept);
+        }
     }
 
     pub(super) fn of(&self, namespace: usize) -> &Counts {
@@ -101,6 +118,7 @@ impl Window {
 /// The hit rate at `factor` times the size, on a straight line between two sizes of a logarithmic scale.
 pub(super) fn interpolate(curve: &HitCurve, factor: f64) -> HitRate {
     let position = (OWN_SIZE as f64 + factor.log2()).clamp(0.0, (SIZES - 1) as f64);
-    let (below, above) = (curve[position.floor() as usize].ratio(), curve[position.ceil() as usize].ratio());
+    let below = curve[position.floor() as usize].ratio();
+    let above = curve[position.ceil() as usize].ratio();
     HitRate::from_ratio(below + (above - below) * position.fract())
 }
