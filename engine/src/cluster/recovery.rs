@@ -121,7 +121,7 @@ impl Recovery {
     }
 
     /// Sets how many sources must vouch for each entry of a pending partition. Call it after each [`Recovery::begin`].
-    pub fn require_witnesses(&mut self, partition: Partition, vouchers: usize) {
+    pub fn require_vouchers(&mut self, partition: Partition, vouchers: usize) {
         if let Some(progress) = self.pending.get_mut(partition) {
             progress.vouchers_needed = vouchers;
         }

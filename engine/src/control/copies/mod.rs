@@ -211,7 +211,7 @@ impl LocalCopies {
         } else {
             vouchers_to_copy(replicas.len())
         };
-        self.recovery.require_witnesses(partition, vouchers);
+        self.recovery.require_vouchers(partition, vouchers);
 
         if let Some(quorum) = self.saved.quorum(partition) {
             self.recovery.require_cover(partition, quorum.clone());

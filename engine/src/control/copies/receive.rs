@@ -194,7 +194,7 @@ impl LocalCopies {
         for (key, entry) in valueless.filter(|(key, _)| self.is_owned(key.partition())) {
             self.shared.clock.observe(entry.version.stamp);
             let is_held = store.version(now.cluster, &key, false) >= Some(entry.version);
-            if is_held || store.confirm_unverified(now.cluster, &key, &entry) {
+            if is_held || store.restore_unverified(now.cluster, &key, &entry) {
                 continue;
             }
 

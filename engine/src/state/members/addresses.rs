@@ -132,7 +132,7 @@ impl LinkPermit {
 
     /// Returns the caller's address if this node knows that it is in the same ring and owns its name there. Only then
     /// may the link carry the requests for that address. A caller that is merely believed could name any address.
-    pub fn confirmed_address(&self) -> Option<SocketAddr> {
+    pub fn verified_address(&self) -> Option<SocketAddr> {
         let own_ring = self.addresses.own_ring().ring?;
         let owner = self.addresses.by_name.lock().get(&self.name).copied()?;
 

@@ -326,7 +326,7 @@ impl<'a> SectionLoader<'a> {
         let store = &self.shared.store;
         let now = self.saved.at;
 
-        let is_found = store.confirm_unverified(now, &key.to_key(), &entry.to_entry());
+        let is_found = store.restore_unverified(now, &key.to_key(), &entry.to_entry());
         self.on_disk.fetch_add(1, Ordering::Relaxed);
         self.lost_on_disk.fetch_add(u64::from(!is_found), Ordering::Relaxed);
 

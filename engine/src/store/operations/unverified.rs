@@ -50,7 +50,7 @@ impl Store {
 
     /// Restores the unverified value of an entry that another replica holds. `entry` has no value. Returns false if the
     /// value is no longer on disk.
-    pub(crate) fn confirm_unverified(&self, now: UnixMillis, key: &Key, entry: &Entry) -> bool {
+    pub(crate) fn restore_unverified(&self, now: UnixMillis, key: &Key, entry: &Entry) -> bool {
         let Some(disks) = self.disks.get() else { return false };
         let token = key.digest().token();
         let is_on_disk = |value: &UnverifiedValue| disks.tier_at(value.at).lock().space.contains(value.at);

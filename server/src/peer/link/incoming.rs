@@ -96,7 +96,7 @@ impl Caller {
         let is_supported = self.features & (TWO_WAY | CONTROL_LINK) == TWO_WAY;
         // While a cluster moves to TLS, a plaintext link must not replace an authenticated one.
         let is_downgrade = self.session.is_none() && links.security.plain_peers().is_some();
-        self.pass.confirmed_address().filter(|_| is_supported && !is_downgrade)
+        self.pass.verified_address().filter(|_| is_supported && !is_downgrade)
     }
 }
 
