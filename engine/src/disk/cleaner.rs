@@ -8,32 +8,23 @@ use crate::now::Now;
 use crate::store::LoadOutcome;
 use crate::store::disk::{Stub, Victim};
 
-/// Cleaning rewrites at most the admitted bytes divided by this, which bounds the wear of the disk.
-const MOVE_BUDGET_DIVISOR: u64 = 4;
-
 impl DiskWriter {
     /// Writes the pending values and frees segments for more. Call it when
     /// [`DiskTier::on_work`](crate::store::DiskTier::on_work) fires, and a few times a second.
     pub fn work(&mut self, now: Now) {
         let shares = self.shared.store.disk_shares(&self.tier);
-        for _ in 0..self.tier.config.segments {
+        for _ in 0..self.tier.config().segments {
             // Do not clean a disk that fails writes: its values may still be readable.
             if !self.flush(now) {
                 return;
             }
 
             // Halved as a margin for the keys, so that all values of a sparse segment can be moved.
-            let sparse_below = (self.movable_bytes() as usize).min(self.tier.config.segment_bytes) / 2;
-            let victim = self.tier.lock().space.next_victim(&shares, sparse_below, now.cluster.seconds() as u32);
+            let sparse_below = (self.tier.movable_bytes() as usize).min(self.tier.config().segment_bytes) / 2;
+            let victim = self.tier.next_victim(&shares, sparse_below, now.cluster.seconds() as u32);
             let Some(victim) = victim else { return };
             self.clean(now, victim);
         }
-    }
-
-    /// Returns the bytes that cleaning may still rewrite.
-    fn movable_bytes(&self) -> u64 {
-        let stats = &self.tier.lock().stats;
-        (stats.admitted_bytes / MOVE_BUDGET_DIVISOR).saturating_sub(stats.moved_bytes)
     }
 
     fn clean(&mut self, now: Now, victim: Victim) {
@@ -42,28 +33,21 @@ impl DiskWriter {
         let footer = self.read_footer(victim.region);
         if footer.is_damaged {
             // Stubs that the footer does not list are dropped later, when they are read or evicted.
-            self.tier.lock().stats.damaged += 1;
+            self.tier.count_damaged(1);
             tracing::warn!("a segment of {} is damaged; its values are misses", self.file.name());
         }
         self.move_or_evict(now, victim, footer.stubs);
 
         self.erase_footer(victim.region);
         self.chains.remove(&victim.number);
-
-        let mut state = self.tier.lock();
-        state.space.remove(victim);
-        if victim.is_sparse {
-            state.stats.cleaned_segments += 1;
-        } else {
-            state.stats.evicted_segments += 1;
-        }
+        self.tier.free(victim);
     }
 
     /// Moves the victim's values that are worth keeping, as far as the budget allows, and evicts the others.
     fn move_or_evict(&mut self, now: Now, victim: Victim, mut stubs: Vec<Stub>) {
         // Unless the segment is sparse, free at least half of it.
-        let budget_max = if victim.is_sparse { u64::MAX } else { self.tier.config.segment_bytes as u64 / 2 };
-        let mut budget = self.movable_bytes().min(budget_max);
+        let budget_max = if victim.is_sparse { u64::MAX } else { self.tier.config().segment_bytes as u64 / 2 };
+        let mut budget = self.tier.movable_bytes().min(budget_max);
 
         // Small values give more hits for the same bytes.
         stubs.sort_by_key(|stub| stub.at.value_len);
@@ -83,7 +67,7 @@ impl DiskWriter {
             }
             self.shared.store.move_value(now.cluster, stub, value);
 
-            if self.tier.lock().has_work() {
+            if self.tier.has_work() {
                 self.flush(now);
             }
         }

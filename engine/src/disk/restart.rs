@@ -66,8 +66,7 @@ impl DiskWriter {
         mut keep_going: impl FnMut(u64, u64) -> bool,
     ) -> Option<DiskScan> {
         // The first half of the progress is finding the used regions, and the second half reading their footers.
-        let regions = self.tier.config.segments;
-        let half = u64::from(regions);
+        let half = u64::from(self.tier.config().segments);
         let mut used = self.find_used_regions(|done| keep_going(done, 2 * half))?;
 
         // If memory is too small, keep the newest values. Trusted stubs evict earlier ones, so they load oldest first.
@@ -88,15 +87,15 @@ impl DiskWriter {
         }
 
         self.shared.store.sort_unverified();
-        self.tier.lock().stats.damaged += scan.damaged;
-        self.tier.lock().space.use_regions(regions);
+        self.tier.count_damaged(scan.damaged);
+        self.tier.use_free_regions();
         Some(scan)
     }
 
     /// Returns `None` if `keep_going`, which receives the number of searched regions, returns false.
     fn find_used_regions(&self, mut keep_going: impl FnMut(u64) -> bool) -> Option<Vec<UsedRegion>> {
         let mut used = Vec::new();
-        for region in 0..self.tier.config.segments {
+        for region in 0..self.tier.config().segments {
             if !keep_going(region.into()) {
                 return None;
             }
@@ -125,7 +124,7 @@ impl DiskWriter {
 
         let stream = WriteStream { pool: store.pool_of(&first.key), promoted: label.promoted };
         let now_s = now.cluster.seconds() as u32;
-        let is_registered = self.tier.lock().space.inherit(label.segment, region, stream, now_s);
+        let is_registered = self.tier.inherit(label.segment, region, stream, now_s);
         if !is_registered {
             return self.erase_footer(region);
         }
@@ -169,7 +168,7 @@ impl DiskWriter {
             }
 
             self.shared.store.write_out(now.cluster, &self.tier, partition);
-            if self.tier.lock().has_work() {
+            if self.tier.has_work() {
                 self.work(now);
             }
         }
@@ -195,7 +194,7 @@ impl DiskWriter {
             self.write_header(RunRecord { closed: Some(closed), snapshot: 0 })?;
         }
 
-        let mut numbers = self.tier.lock().space.numbers();
+        let mut numbers = self.tier.segment_numbers();
         let all = numbers.len() as u64;
         while keep_going(all - numbers.len() as u64, all)
             && let Some(number) = numbers.pop()
@@ -207,7 +206,7 @@ impl DiskWriter {
 
     /// Replaces the footer of a segment by one that lists only its live items, and names `run` as having closed it.
     fn rewrite_footer(&self, now: Now, number: u64, run: u64, ahead: WallOffset) -> io::Result<()> {
-        let segment = self.tier.lock().space.segment(number).expect("only the writer removes segments");
+        let segment = self.tier.segment(number).expect("only the writer removes segments");
         let written = self.read_footer(segment.region).stubs;
         let own = written.iter().filter(|stub| stub.at.addr.segment() == number);
         let mut stubs: Vec<_> = own.filter_map(|stub| self.shared.store.current_stub(now.cluster, stub)).collect();

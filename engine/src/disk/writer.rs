@@ -52,7 +52,7 @@ pub(super) struct Footer {
 impl DiskWriter {
     /// Creates a writer. The disk accepts no value before [`DiskWriter::open`].
     pub fn new(shared: Arc<Shared>, tier: Arc<DiskTier>, file: Arc<dyn DiskFile>) -> Self {
-        let identity = FileIdentity::new(shared.settings(), tier.config.segment_bytes);
+        let identity = FileIdentity::new(shared.settings(), tier.config().segment_bytes);
         Self { shared, tier, file, identity, chains: BTreeMap::new(), retry_at: None, grow_at: None, full_from: None }
     }
 
@@ -60,13 +60,13 @@ impl DiskWriter {
     pub(super) fn flush(&mut self, now: Now) -> bool {
         // The file system was full a while ago. Allow all regions again, to find out whether it has space now.
         if self.grow_at.take_if(|at| *at <= now.mono).is_some() {
-            self.tier.lock().space.allow_all_regions();
+            self.tier.allow_all_regions();
         }
         if self.retry_at.is_some_and(|at| at <= now.mono) {
             self.begin_run(now);
         }
 
-        let pending = self.tier.lock().pending();
+        let pending = self.tier.pending();
         for stubs in pending.chunk_by(|one, next| one.at.addr.segment() == next.at.addr.segment()) {
             if let Err(error) = self.write_values(now, stubs) {
                 self.fail(now, &error);
@@ -75,7 +75,7 @@ impl DiskWriter {
                     self.shared.store.move_value(now.cluster, stub, None);
                 }
             }
-            self.tier.lock().complete(stubs);
+            self.tier.complete(stubs);
         }
 
         self.retry_at.is_none()
@@ -90,7 +90,7 @@ impl DiskWriter {
 
         let was_failing = self.retry_at.take().is_some();
         if was_failing {
-            self.tier.lock().stats.failing = 0;
+            self.tier.on_writable();
             tracing::info!("{} takes values again", self.file.name());
         }
         true
@@ -104,10 +104,10 @@ impl DiskWriter {
     fn write_values(&mut self, now: Now, stubs: &[Stub]) -> io::Result<()> {
         let first = stubs[0].at.addr;
         let number = first.segment();
-        let segment = self.tier.lock().space.segment(number).expect("a segment is written before it goes");
+        let segment = self.tier.segment(number).expect("a segment is written before it goes");
         let region = segment.region;
 
-        let offset = self.tier.config.start_of(region) + u64::from(first.offset());
+        let offset = self.tier.config().start_of(region) + u64::from(first.offset());
         let trailers: Vec<_> = stubs.iter().map(|stub| stub.read().trailer(&stub.item.value)).collect();
         let parts: Vec<_> =
             stubs.iter().zip(&trailers).flat_map(|(stub, trailer)| [&stub.item.value[..], trailer]).collect();
@@ -123,7 +123,7 @@ impl DiskWriter {
         let has_grown = self.grow_at.is_none() && self.full_from.is_some_and(|from| from <= region);
         if has_grown {
             self.full_from = None;
-            self.tier.lock().stats.full = 0;
+            self.tier.on_file_grown();
         }
         Ok(())
     }
@@ -131,11 +131,7 @@ impl DiskWriter {
     /// Closes a segment for which the file system has no space, and uses only lower regions for a while. Regions are
     /// used in ascending order, so the file system has already allocated those.
     fn stop_growing(&mut self, now: Now, segment: u64, region: u32) {
-        let mut state = self.tier.lock();
-        let first_excluded = state.space.exclude_regions_from(region);
-        state.space.seal(segment);
-        state.stats.full = 1;
-
+        let first_excluded = self.tier.on_out_of_space(segment, region);
         self.full_from = Some(first_excluded);
         self.grow_at = Some(now.mono.after(GROW_AFTER));
     }
@@ -153,7 +149,7 @@ impl DiskWriter {
         stubs: &[Stub],
     ) -> io::Result<FooterChain> {
         let block = chain.write(label, stubs);
-        self.write(self.offset_from_end(region, chain.len + END_BYTES), &[&block])?;
+        self.write(self.offset_from_end(region, chain.len() + END_BYTES), &[&block])?;
         Ok(chain)
     }
 
@@ -167,10 +163,10 @@ impl DiskWriter {
         let mut chain = self.new_chain(region);
         // The last bytes of the region, as far as they have been read.
         let mut last = Vec::new();
-        let segment_bytes = self.tier.config.segment_bytes;
+        let segment_bytes = self.tier.config().segment_bytes;
 
         loop {
-            match chain.read(self.tier.number, &last) {
+            match chain.read(self.tier.number(), &last) {
                 FooterRead::Block(label, stubs) => {
                     footer.label = label;
                     footer.stubs.extend(stubs);
@@ -191,13 +187,13 @@ impl DiskWriter {
 
     /// Returns the file offset of the last `len` bytes of a region.
     pub(super) fn offset_from_end(&self, region: u32, len: usize) -> u64 {
-        self.tier.config.start_of(region + 1) - len as u64
+        self.tier.config().start_of(region + 1) - len as u64
     }
 
     pub(super) fn read(&self, offset: u64, len: usize) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::with_capacity(len);
         if let Err(error) = self.file.read(offset, len, &mut bytes) {
-            self.tier.lock().stats.failed_reads += 1;
+            self.tier.count_failed_read();
             return Err(error);
         }
         Ok(bytes)
@@ -205,7 +201,7 @@ impl DiskWriter {
 
     pub(super) fn write(&self, offset: u64, parts: &[&[u8]]) -> io::Result<()> {
         self.file.write(offset, parts)?;
-        self.tier.lock().stats.written_bytes += parts.iter().map(|part| part.len() as u64).sum::<u64>();
+        self.tier.count_written(parts.iter().map(|part| part.len() as u64).sum());
         Ok(())
     }
 
@@ -220,9 +216,7 @@ impl DiskWriter {
             );
         }
 
-        let stats = &mut self.tier.lock().stats;
-        stats.failing = 1;
-        stats.failed_writes += 1;
+        self.tier.on_write_failed();
     }
 }
 

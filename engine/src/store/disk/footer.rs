@@ -43,8 +43,7 @@ pub(crate) struct SegmentLabel {
 /// A position in a footer's chain of blocks, with the checksum so far.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct FooterChain {
-    /// Bytes of its blocks.
-    pub(crate) len: usize,
+    len: usize,
     crc: u32,
 }
 
@@ -69,6 +68,11 @@ pub(crate) fn decode_label(mut end: &[u8]) -> SegmentLabel {
 }
 
 impl FooterChain {
+    /// Returns the bytes of its blocks.
+    pub(crate) fn len(&self) -> usize {
+        self.len
+    }
+
     pub(crate) fn new(seed: u32) -> Self {
         Self { len: 0, crc: seed }
     }

@@ -28,4 +28,5 @@ pub(crate) use self::space::{HEADER_BYTES, Victim, WriteStream};
 pub use self::stats::DiskStats;
 pub use self::tier::{DiskConfig, DiskTier};
 pub(super) use self::tier::{Disks, ValueLocation, WriteReason};
+pub(crate) use self::tier::{ReadStatus, SegmentFreed};
 pub(super) use self::unverified::UnverifiedValue;

@@ -35,9 +35,15 @@ pub(crate) struct DiskSegment {
     pub(crate) region: u32,
     pub(crate) stream: WriteStream,
     /// Bytes of the values that are still referenced.
-    pub(super) live: usize,
+    live: usize,
     /// When it was last read or written, in unix seconds.
-    pub(super) used_at_s: u32,
+    used_at_s: u32,
+}
+
+impl DiskSegment {
+    pub(super) fn mark_used(&mut self, now_s: u32) {
+        self.used_at_s = now_s;
+    }
 }
 
 /// The segment that a stream is filling: its next value's offset, and the bytes left between values and footer.
@@ -63,10 +69,10 @@ pub(crate) struct Victim {
     pub(crate) is_sparse: bool,
 }
 
-pub(crate) struct DiskSpace {
+pub(super) struct DiskSpace {
     segment_bytes: usize,
     /// By segment number, so the oldest comes first.
-    pub(super) segments: BTreeMap<u64, DiskSegment>,
+    segments: BTreeMap<u64, DiskSegment>,
     open: LiteMap<WriteStream, OpenSegment>,
     /// The regions without a segment.
     free: BTreeSet<u32>,
@@ -100,14 +106,14 @@ impl DiskSpace {
     }
 
     /// Registers a segment, such as one of an earlier run. Returns false if its number is in use in another region.
-    pub(crate) fn inherit(&mut self, number: u64, region: u32, stream: WriteStream, now_s: u32) -> bool {
+    pub(super) fn inherit(&mut self, number: u64, region: u32, stream: WriteStream, now_s: u32) -> bool {
         self.next_number = self.next_number.max(number + 1);
         let segment = self.segments.entry(number).or_insert(DiskSegment { region, stream, live: 0, used_at_s: now_s });
         segment.region == region
     }
 
     /// Makes those of the first `regions` regions available that hold no segment.
-    pub(crate) fn use_regions(&mut self, regions: u32) {
+    pub(super) fn use_regions(&mut self, regions: u32) {
         self.free = (0..regions).collect();
         for segment in self.segments.values() {
             self.free.remove(&segment.region);
@@ -115,20 +121,32 @@ impl DiskSpace {
     }
 
     /// Opens no more segments from `region` on. Returns the first region that is excluded, which may be a lower one.
-    pub(crate) fn exclude_regions_from(&mut self, region: u32) -> u32 {
+    pub(super) fn exclude_regions_from(&mut self, region: u32) -> u32 {
         self.regions_end = self.regions_end.min(region);
         self.regions_end
     }
 
-    pub(crate) fn allow_all_regions(&mut self) {
+    pub(super) fn allow_all_regions(&mut self) {
         self.regions_end = u32::MAX;
     }
 
-    pub(crate) fn segment(&self, number: u64) -> Option<DiskSegment> {
+    pub(super) fn segment(&self, number: u64) -> Option<DiskSegment> {
         self.segments.get(&number).copied()
     }
 
-    pub(crate) fn numbers(&self) -> Vec<u64> {
+    pub(super) fn segment_mut(&mut self, number: u64) -> Option<&mut DiskSegment> {
+        self.segments.get_mut(&number)
+    }
+
+    pub(super) fn used_segments(&self) -> usize {
+        self.segments.len()
+    }
+
+    pub(super) fn live_bytes(&self) -> u64 {
+        self.segments.values().map(|segment| segment.live.min(self.capacity()) as u64).sum()
+    }
+
+    pub(super) fn numbers(&self) -> Vec<u64> {
         self.segments.keys().copied().collect()
     }
 
@@ -155,7 +173,7 @@ impl DiskSpace {
 
         let segment = self.segments.get_mut(&open.number).expect("an open segment is there");
         segment.live += len;
-        segment.used_at_s = now_s;
+        segment.mark_used(now_s);
         Some(Allocation { segment: open.number, offset })
     }
 
@@ -175,32 +193,32 @@ impl DiskSpace {
     }
 
     /// Returns whether a value's segment exists and is not being cleaned.
-    pub(crate) fn contains(&self, at: Extent) -> bool {
+    pub(super) fn contains(&self, at: Extent) -> bool {
         self.cleaning != Some(at.addr.segment()) && self.segments.contains_key(&at.addr.segment())
     }
 
     /// Counts one more reference to a value, so that its bytes are live. [`DiskSpace::release`] undoes that.
-    pub(crate) fn retain(&mut self, at: Extent) {
+    pub(super) fn retain(&mut self, at: Extent) {
         if let Some(segment) = self.segments.get_mut(&at.addr.segment()) {
             segment.live += at.len();
         }
     }
 
-    pub(crate) fn release(&mut self, at: Extent) {
+    pub(super) fn release(&mut self, at: Extent) {
         if let Some(segment) = self.segments.get_mut(&at.addr.segment()) {
             segment.live -= at.len();
         }
     }
 
     /// Closes a segment for further values.
-    pub(crate) fn seal(&mut self, number: u64) {
+    pub(super) fn seal(&mut self, number: u64) {
         self.open.retain(|_, open| open.number != number);
     }
 
     /// Returns the segment that must be freed now, if any, and decides which pools stop admitting unread values.
     /// `shares` are the pools' shares in bytes of this disk. Unless a pool is above its maximum, a segment with fewer
     /// live bytes than `sparse_below` is chosen first.
-    pub(crate) fn next_victim(&mut self, shares: &[MemoryShare], sparse_below: usize, now_s: u32) -> Option<Victim> {
+    pub(super) fn next_victim(&mut self, shares: &[MemoryShare], sparse_below: usize, now_s: u32) -> Option<Victim> {
         let DiskUsage { pools, sparse } = self.usage(shares, sparse_below, now_s);
         let free = self.free.range(..self.regions_end).take(FREE_MIN + 1).count();
 
@@ -235,7 +253,7 @@ impl DiskSpace {
     }
 
     /// Frees the region of a victim that has been cleaned.
-    pub(crate) fn remove(&mut self, victim: Victim) {
+    pub(super) fn remove(&mut self, victim: Victim) {
         debug_assert_eq!(self.cleaning, Some(victim.number), "one segment is cleaned at a time");
 
         self.segments.remove(&victim.number);

@@ -11,13 +11,17 @@ use memring_protocol::key::{PARTITIONS, Partition};
 
 use super::address::{DiskAddr, Extent, OFFSET_BITS, Stub, TRAILER_BYTES};
 use super::footer;
-use super::space::{Allocation, DiskSpace, HEADER_BYTES, WriteStream};
+use super::space::{Allocation, DiskSegment, DiskSpace, HEADER_BYTES, Victim, WriteStream};
 use super::stats::DiskStats;
 use super::unverified::UnverifiedValues;
+use crate::store::memory::MemoryShare;
 use crate::store::sync::{Mutex, MutexGuard};
 
 /// The writer is woken when the pending bytes reach their limit divided by this: 1 MiB.
 const WRITE_BATCH_DIVISOR: usize = 32;
+
+/// Cleaning rewrites at most the admitted bytes divided by this, which bounds the wear of the disk.
+const MOVE_BUDGET_DIVISOR: u64 = 4;
 
 /// The number of segments in a file, unless they would be too small or too large. About four are free or not full.
 const SEGMENTS: u64 = 128;
@@ -77,17 +81,28 @@ pub(crate) enum WriteReason {
     Moved,
 }
 
-/// One disk of the store: its space, its pending writes and its statistics.
+/// How the read of a value from the file ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ReadStatus {
+    Intact,
+    WrongChecksum,
+    Failed,
+}
+
+/// The segment of a value was freed, and its region reused, while the value was read.
+pub(crate) struct SegmentFreed;
+
+/// One disk of the store: its space, its pending writes and its statistics. Callers never hold its lock.
 pub struct DiskTier {
-    pub(crate) number: u8,
-    pub(crate) config: DiskConfig,
+    number: u8,
+    config: DiskConfig,
     state: Mutex<TierState>,
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
-pub(crate) struct TierState {
-    pub(crate) space: DiskSpace,
-    pub(crate) stats: DiskStats,
+struct TierState {
+    space: DiskSpace,
+    stats: DiskStats,
     pending: BTreeMap<DiskAddr, Stub>,
     /// The writer is woken once this many bytes are pending.
     batch_bytes: u64,
@@ -120,10 +135,23 @@ impl DiskTier {
         stats.late_reads + stats.refused
     }
 
-    pub(crate) fn lock(&self) -> MutexGuard<'_, TierState> {
-        self.state.lock()
+    #[inline]
+    pub(crate) fn number(&self) -> u8 {
+        self.number
     }
 
+    #[inline]
+    pub(crate) fn config(&self) -> &DiskConfig {
+        &self.config
+    }
+
+    fn lock(&self) -> MutexGuard<'_, TierState> {
+        self.state.lock()
+    }
+}
+
+/// What the store asks of a disk.
+impl DiskTier {
     /// Returns whether the disk would accept a value now. Called before the value is copied.
     pub(crate) fn admits(&self, stream: WriteStream, key_len: usize, value_len: usize) -> bool {
         let TierState { space, stats, .. } = &mut *self.lock();
@@ -195,9 +223,9 @@ impl DiskTier {
     /// Locates a value. For a client's read, `read_at_s` marks its segment as recently used.
     pub(crate) fn find(&self, at: Extent, read_at_s: Option<u32>) -> ValueLocation {
         let mut state = self.lock();
-        let Some(segment) = state.space.segments.get_mut(&at.addr.segment()) else { return ValueLocation::Lost };
+        let Some(segment) = state.space.segment_mut(at.addr.segment()) else { return ValueLocation::Lost };
         if let Some(now_s) = read_at_s {
-            segment.used_at_s = now_s;
+            segment.mark_used(now_s);
         }
 
         match state.pending.get(&at.addr) {
@@ -206,52 +234,195 @@ impl DiskTier {
         }
     }
 
+    /// Returns whether a value's segment exists and is not being cleaned.
+    pub(in crate::store) fn contains(&self, at: Extent) -> bool {
+        self.lock().space.contains(at)
+    }
+
+    /// Counts one more reference to a value. [`DiskTier::release`] undoes that.
+    pub(in crate::store) fn retain(&self, at: Extent) {
+        self.lock().space.retain(at);
+    }
+
+    /// Retains a value if the disk [contains](DiskTier::contains) it, and returns whether it does.
+    pub(in crate::store) fn try_retain(&self, at: Extent) -> bool {
+        let space = &mut self.lock().space;
+        if !space.contains(at) {
+            return false;
+        }
+
+        space.retain(at);
+        true
+    }
+
+    #[inline]
+    pub(in crate::store) fn release(&self, at: Extent) {
+        self.lock().space.release(at);
+    }
+
+    /// Counts a value of an earlier run that is in use again.
+    pub(in crate::store) fn count_restored(&self, at: Extent) {
+        self.lock().stats.restored_bytes += u64::from(at.value_len);
+    }
+
+    pub(in crate::store) fn count_evicted(&self, at: Extent) {
+        let stats = &mut self.lock().stats;
+        stats.evicted += 1;
+        stats.evicted_bytes += u64::from(at.value_len);
+    }
+
     /// Returns the statistics, except for [`DiskStats::items`].
     pub(crate) fn stats(&self) -> DiskStats {
         let state = self.lock();
-        let used = state.space.segments.len();
-        let live = state.space.segments.values().map(|segment| segment.live.min(state.space.capacity()) as u64);
+        let used = state.space.used_segments();
 
         DiskStats {
             capacity_bytes: self.config.file_bytes(),
             segments: self.config.segments.into(),
             used_segments: used as u64,
             used_bytes: self.config.start_of(used as u32),
-            live_bytes: live.sum(),
+            live_bytes: state.space.live_bytes(),
             waiting: state.pending.len() as u64,
             ..state.stats
         }
     }
 }
 
-impl TierState {
+/// Reads and writes of the file.
+impl DiskTier {
+    pub(crate) fn segment(&self, number: u64) -> Option<DiskSegment> {
+        self.lock().space.segment(number)
+    }
+
     /// Returns whether enough bytes are pending for a write.
     pub(crate) fn has_work(&self) -> bool {
-        self.stats.waiting_bytes >= self.batch_bytes
+        self.lock().has_work()
     }
 
     /// Returns all pending values, in address order.
     pub(crate) fn pending(&self) -> Vec<Stub> {
-        self.pending.values().cloned().collect()
+        self.lock().pending.values().cloned().collect()
     }
 
     /// Removes values from the queue after they were written or their write failed.
-    pub(crate) fn complete(&mut self, stubs: &[Stub]) {
+    pub(crate) fn complete(&self, stubs: &[Stub]) {
+        let TierState { stats, pending, .. } = &mut *self.lock();
         for stub in stubs {
-            self.pending.remove(&stub.at.addr);
-            self.stats.waiting_bytes -= u64::from(stub.at.value_len);
+            pending.remove(&stub.at.addr);
+            stats.waiting_bytes -= u64::from(stub.at.value_len);
         }
-        debug_assert!(
-            !self.pending.is_empty() || self.stats.waiting_bytes == 0,
-            "only pending values count as waiting"
-        );
+        debug_assert!(!pending.is_empty() || stats.waiting_bytes == 0, "only pending values count as waiting");
+    }
+
+    pub(crate) fn count_written(&self, bytes: u64) {
+        self.lock().stats.written_bytes += bytes;
+    }
+
+    /// Counts the read of a value. A wrong checksum counts as damage, unless the result is [`SegmentFreed`].
+    pub(crate) fn finish_read(&self, at: Extent, status: ReadStatus) -> Result<(), SegmentFreed> {
+        let TierState { space, stats, .. } = &mut *self.lock();
+        stats.reads += 1;
+        stats.read_bytes += at.len() as u64;
+
+        match status {
+            ReadStatus::Intact => {}
+            ReadStatus::WrongChecksum if space.segment(at.addr.segment()).is_none() => return Err(SegmentFreed),
+            ReadStatus::WrongChecksum => stats.damaged += 1,
+            ReadStatus::Failed => stats.failed_reads += 1,
+        }
+        Ok(())
+    }
+
+    /// Counts a failed read of the header or a footer.
+    pub(crate) fn count_failed_read(&self) {
+        self.lock().stats.failed_reads += 1;
+    }
+
+    pub(crate) fn count_damaged(&self, segments: u64) {
+        self.lock().stats.damaged += segments;
+    }
+
+    /// Admits no values until [`DiskTier::on_writable`].
+    pub(crate) fn on_write_failed(&self) {
+        let stats = &mut self.lock().stats;
+        stats.failing = 1;
+        stats.failed_writes += 1;
+    }
+
+    pub(crate) fn on_writable(&self) {
+        self.lock().stats.failing = 0;
+    }
+
+    /// Closes a segment for which the file system has no space, and opens none from its region on until
+    /// [`DiskTier::allow_all_regions`]. Returns the first region that is excluded, which may be a lower one.
+    pub(crate) fn on_out_of_space(&self, segment: u64, region: u32) -> u32 {
+        let mut state = self.lock();
+        let first_excluded = state.space.exclude_regions_from(region);
+        state.space.seal(segment);
+        state.stats.full = 1;
+        first_excluded
+    }
+
+    pub(crate) fn allow_all_regions(&self) {
+        self.lock().space.allow_all_regions();
+    }
+
+    /// Records that the file has grown into a region for which there was no space.
+    pub(crate) fn on_file_grown(&self) {
+        self.lock().stats.full = 0;
+    }
+}
+
+/// Cleaning and restarts.
+impl DiskTier {
+    /// Returns the bytes that cleaning may still rewrite.
+    pub(crate) fn movable_bytes(&self) -> u64 {
+        let stats = &self.lock().stats;
+        (stats.admitted_bytes / MOVE_BUDGET_DIVISOR).saturating_sub(stats.moved_bytes)
+    }
+
+    /// Returns the segment that must be freed now: see [`DiskSpace::next_victim`].
+    pub(crate) fn next_victim(&self, shares: &[MemoryShare], sparse_below: usize, now_s: u32) -> Option<Victim> {
+        self.lock().space.next_victim(shares, sparse_below, now_s)
+    }
+
+    /// Frees the region of a victim that has been cleaned.
+    pub(crate) fn free(&self, victim: Victim) {
+        let mut state = self.lock();
+        state.space.remove(victim);
+        if victim.is_sparse {
+            state.stats.cleaned_segments += 1;
+        } else {
+            state.stats.evicted_segments += 1;
+        }
+    }
+
+    /// Registers a segment of an earlier run. Returns false if its number is in use in another region.
+    pub(crate) fn inherit(&self, number: u64, region: u32, stream: WriteStream, now_s: u32) -> bool {
+        self.lock().space.inherit(number, region, stream, now_s)
+    }
+
+    /// Makes the regions without an inherited segment available. No value can be written before.
+    pub(crate) fn use_free_regions(&self) {
+        self.lock().space.use_regions(self.config.segments);
+    }
+
+    /// Returns the numbers of all segments, oldest first.
+    pub(crate) fn segment_numbers(&self) -> Vec<u64> {
+        self.lock().space.numbers()
+    }
+}
+
+impl TierState {
+    fn has_work(&self) -> bool {
+        self.stats.waiting_bytes >= self.batch_bytes
     }
 }
 
 /// All disks of a store.
 pub(crate) struct Disks {
-    pub(crate) tiers: Vec<Arc<DiskTier>>,
-    pub(in crate::store) unverified: Mutex<UnverifiedValues>,
+    tiers: Vec<Arc<DiskTier>>,
+    unverified: Mutex<UnverifiedValues>,
 }
 
 impl Disks {
@@ -260,6 +431,15 @@ impl Disks {
 
         let tiers = (0..).zip(configs).map(|(number, config)| Arc::new(DiskTier::new(number, *config))).collect();
         Self { tiers, unverified: Mutex::new(UnverifiedValues::default()) }
+    }
+
+    pub(crate) fn tiers(&self) -> &[Arc<DiskTier>] {
+        &self.tiers
+    }
+
+    /// Locks the values of an earlier run. This lock is taken before that of a shard or a disk.
+    pub(in crate::store) fn lock_unverified(&self) -> MutexGuard<'_, UnverifiedValues> {
+        self.unverified.lock()
     }
 
     pub(crate) fn tier_at(&self, at: Extent) -> &DiskTier {

@@ -84,13 +84,13 @@ impl Store {
         for shard in &self.shards {
             shard.lock().attach_disks(Arc::clone(&disks));
         }
-        disks.tiers.clone()
+        disks.tiers().to_vec()
     }
 
     /// Returns the statistics summed over all disks, or `None` without disks.
     pub fn disk_stats(&self) -> Option<DiskStats> {
         let mut sum = DiskStats::default();
-        for tier in &self.disks.get()?.tiers {
+        for tier in self.disks.get()?.tiers() {
             sum += tier.stats();
         }
         sum.items = self.shards.iter().map(|shard| shard.lock().log(Queue::STUBS).len() as u64).sum();
@@ -116,7 +116,7 @@ impl Store {
     pub(crate) fn disk_shares(&self, tier: &DiskTier) -> Vec<MemoryShare> {
         let Some(shares) = &self.shares else { return vec![MemoryShare::NONE] };
         let memory_bytes = self.shared_pool.limit_bytes();
-        let disk_bytes = tier.config.file_bytes() as usize;
+        let disk_bytes = tier.config().file_bytes() as usize;
         (0..shares.count()).map(|namespace| shares.of(namespace).scaled(memory_bytes, disk_bytes)).collect()
     }
 

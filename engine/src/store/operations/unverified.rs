@@ -20,7 +20,7 @@ impl Store {
 
         // Disks share the total by size.
         let Some(disks) = self.disks.get() else { return 0 };
-        (all * u128::from(tier.config.file_bytes()) / u128::from(disks.file_bytes())) as usize
+        (all * u128::from(tier.config().file_bytes()) / u128::from(disks.file_bytes())) as usize
     }
 
     /// Adds values of an earlier run as unverified. Call [`Store::sort_unverified`] after the last.
@@ -28,23 +28,23 @@ impl Store {
         let Some(disks) = self.disks.get() else { return };
         for Stub { key, version, at, .. } in stubs {
             let value = UnverifiedValue { token: Token::of(key), version: *version, at: *at };
-            disks.tier_at(*at).lock().space.retain(*at);
-            disks.unverified.lock().add(value);
+            disks.tier_at(*at).retain(*at);
+            disks.lock_unverified().add(value);
         }
     }
 
     pub(crate) fn sort_unverified(&self) {
         if let Some(disks) = self.disks.get() {
-            disks.unverified.lock().sort();
+            disks.lock_unverified().sort();
         }
     }
 
     /// Returns token and version of up to `count` unverified values of a partition, in order from the token `first` on.
     pub(crate) fn unverified(&self, partition: Partition, first: Token, count: usize) -> Vec<(Token, Version)> {
         let Some(disks) = self.disks.get() else { return Vec::new() };
-        let unverified = disks.unverified.lock();
+        let unverified = disks.lock_unverified();
         let values = unverified.starting_at(partition, first).iter();
-        let kept = values.filter(|value| disks.tier_at(value.at).lock().space.contains(value.at));
+        let kept = values.filter(|value| disks.tier_at(value.at).contains(value.at));
         kept.take(count).map(|value| (value.token, value.version)).collect()
     }
 
@@ -53,9 +53,9 @@ impl Store {
     pub(crate) fn restore_unverified(&self, now: UnixMillis, key: &Key, entry: &Entry) -> bool {
         let Some(disks) = self.disks.get() else { return false };
         let token = key.digest().token();
-        let is_on_disk = |value: &UnverifiedValue| disks.tier_at(value.at).lock().space.contains(value.at);
+        let is_on_disk = |value: &UnverifiedValue| disks.tier_at(value.at).contains(value.at);
 
-        let unverified = disks.unverified.lock();
+        let unverified = disks.lock_unverified();
         let mut of_key = unverified.starting_at(key.partition(), token).iter().take_while(|value| value.token == token);
         let Some(value) = of_key.find(|value| value.version == entry.version && is_on_disk(value)) else {
             return false;
@@ -68,7 +68,7 @@ impl Store {
     /// Discards about `count` unverified values, except in the partitions whose recovery `is_awaited`.
     pub(crate) fn drop_unverified(&self, count: usize, is_awaited: impl Fn(Partition) -> bool) {
         let Some(disks) = self.disks.get() else { return };
-        let mut unverified = disks.unverified.lock();
+        let mut unverified = disks.lock_unverified();
 
         let mut from = Token(0).partition();
         let mut dropped = 0;
@@ -76,7 +76,7 @@ impl Store {
             && let Some(list) = unverified.take(from, &is_awaited)
         {
             for value in &list {
-                disks.tier_at(value.at).lock().space.release(value.at);
+                disks.tier_at(value.at).release(value.at);
             }
             from = list[0].token.partition();
             dropped += list.len();

@@ -562,7 +562,7 @@ impl RecordTable {
             self.larges.remove(number);
         }
         if let Some(at) = self.record(addr).disk() {
-            self.disks().tier_at(at).lock().space.release(at);
+            self.disks().tier_at(at).release(at);
         }
     }
 

@@ -58,7 +58,7 @@ impl Shard {
 
     /// Queues a partition's values for `tier`, if the partition belongs to that disk. They also stay in memory.
     pub(crate) fn write_out(&self, ctx: AccessContext, tier: &DiskTier, partition: Partition) {
-        if self.table.disks().tier_for(partition).number != tier.number {
+        if self.table.disks().tier_for(partition).number() != tier.number() {
             return;
         }
 
@@ -73,12 +73,10 @@ impl Shard {
     /// already.
     fn write_to_disk(&self, ctx: AccessContext, addr: u32) -> Option<Extent> {
         let record = self.record(addr);
-        if let Some(at) = record.disk() {
-            let space = &mut self.table.disks().tier_at(at).lock().space;
-            if space.contains(at) {
-                space.retain(at);
-                return Some(at);
-            }
+        if let Some(at) = record.disk()
+            && self.table.disks().tier_at(at).try_retain(at)
+        {
+            return Some(at);
         }
 
         let tier = self.table.disks().tier_for(record.partition());
@@ -132,6 +130,6 @@ impl Shard {
 
 /// Returns whether a value is large enough, and far enough from its expiry, to be written to disk.
 pub(super) fn is_worth_writing(tier: &DiskTier, value_len: usize, expiry: Expiry, now_s: u32) -> bool {
-    let expires_soon = |at| second_of(UnixMillis(at)).saturating_sub(now_s) < tier.config.ttl_min_s;
-    value_len >= tier.config.value_bytes_min && !expiry.unix_millis().is_some_and(expires_soon)
+    let expires_soon = |at| second_of(UnixMillis(at)).saturating_sub(now_s) < tier.config().ttl_min_s;
+    value_len >= tier.config().value_bytes_min && !expiry.unix_millis().is_some_and(expires_soon)
 }

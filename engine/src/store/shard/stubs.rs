@@ -118,7 +118,7 @@ impl Shard {
     /// Stores a stub for a value that an earlier run wrote to disk, unless the key has a newer entry.
     pub(crate) fn restore_stub(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &Entry, at: Extent) {
         if self.apply_on_disk(ctx, key, &entry.into(), at) == ApplyOutcome::Stored {
-            self.table.disks().tier_at(at).lock().stats.restored_bytes += u64::from(at.value_len);
+            self.table.disks().tier_at(at).count_restored(at);
         }
     }
 
@@ -156,11 +156,11 @@ impl Shard {
         entry: &EntryRef<'_>,
         at: Extent,
     ) -> bool {
-        self.table.disks().tier_at(at).lock().space.retain(at);
+        self.table.disks().tier_at(at).retain(at);
         let is_stored = key.len() + at.value_len as usize <= self.config.item_bytes_max
             && self.append(ctx, key, current, entry, WriteKind::Amend, Some(&at)).is_ok();
         if !is_stored {
-            self.table.disks().tier_at(at).lock().space.release(at);
+            self.table.disks().tier_at(at).release(at);
         }
 
         self.unmap_excess();
@@ -190,7 +190,7 @@ impl Shard {
             let stub = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Borrowed(&[]), ..item }), ..full };
             let applied = self.apply_on_disk(ctx, key, &stub, at);
             // The stub has taken its own reference to the value, so release the one from `write_cold`.
-            self.table.disks().tier_at(at).lock().space.release(at);
+            self.table.disks().tier_at(at).release(at);
             return applied;
         }
 
@@ -292,10 +292,7 @@ impl Shard {
             return;
         }
 
-        let mut state = tier.lock();
-        state.stats.evicted += 1;
-        state.stats.evicted_bytes += u64::from(from.value_len);
-        drop(state);
+        tier.count_evicted(from);
         self.drop_stub(ctx, addr);
     }
 }
