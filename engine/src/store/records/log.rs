@@ -53,7 +53,7 @@ pub(crate) struct Log {
     /// Bytes of its records' large values, which are outside the log.
     large: usize,
     /// Only a pool's small queue uses this.
-    pub(crate) balance: QueueBalance,
+    balance: QueueBalance,
 }
 
 /// What [`Log::tail`] finds at the oldest end of a log.
@@ -84,6 +84,16 @@ impl Log {
             large: 0,
             balance: QueueBalance::new(),
         }
+    }
+
+    #[inline]
+    pub(crate) fn balance(&self) -> &QueueBalance {
+        &self.balance
+    }
+
+    #[inline]
+    pub(super) fn balance_mut(&mut self) -> &mut QueueBalance {
+        &mut self.balance
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -179,8 +189,7 @@ impl Log {
         let len = record.len();
         let addr = self.begin_record(segments, floor, head_len);
 
-        let (number, offset) = segments.split(from);
-        let mut source = Position { number, offset };
+        let mut source = segments.split(from);
         let mut left = len;
         while left > 0 {
             let segment = segments.get(source.number);
@@ -210,14 +219,14 @@ impl Log {
         write_head: impl FnOnce(&mut [u8]),
         mut value: &[u8],
     ) {
-        let (first_segment, first_offset) = segments.split(addr);
-        let old_len = segments.get(first_segment).record(first_offset).len();
+        let first = segments.split(addr);
+        let old_len = segments.get(first.number).record(first.offset).len();
         let new_len = head_len + value.len();
         assert!(new_len <= old_len, "a longer record does not fit");
 
-        let mut number = first_segment;
-        let mut offset = first_offset + head_len as u32;
-        write_head(&mut segments.get_mut(number).bytes_mut()[first_offset as usize..offset as usize]);
+        let mut number = first.number;
+        let mut offset = first.offset + head_len as u32;
+        write_head(&mut segments.get_mut(number).bytes_mut()[first.offset as usize..offset as usize]);
 
         while !value.is_empty() {
             let segment = segments.get_mut(number);
@@ -234,7 +243,7 @@ impl Log {
             value = &value[copied..];
         }
 
-        if number == first_segment && new_len < old_len {
+        if number == first.number && new_len < old_len {
             // Later segments need no filler: a scan starts at their first record anyway.
             let segment = segments.get_mut(number);
             let end = segment.used.min(offset + (old_len - new_len) as u32);
@@ -303,7 +312,7 @@ impl Log {
     pub(super) fn value(segments: &Segments, addr: u32) -> impl Iterator<Item = &[u8]> + Clone {
         let record = segments.record(addr);
         let mut left = record.value_len();
-        let (mut number, offset) = segments.split(addr);
+        let Position { mut number, offset } = segments.split(addr);
         let mut start = offset as usize + record.head_len();
 
         std::iter::from_fn(move || {

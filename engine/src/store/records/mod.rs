@@ -38,13 +38,13 @@ pub(super) use self::log::{Log, Tail};
 pub use self::metadata::{ItemMetadata, MissReason};
 pub(super) use self::queue::Queue;
 pub(super) use self::record::{
-    AccessHistory, FIXED_BYTES, FREQUENCY_MAX, Record, record_fetch, second_of, set_disk, set_frequency,
-    set_held_elsewhere, set_history,
+    AccessHistory, FIXED_BYTES, FREQUENCY_MAX, Record, second_of, set_disk, set_frequency, set_held_elsewhere,
+    set_history,
 };
-pub(super) use self::segments::{EXPIRIES_BYTES, NONE, Segment, Segments};
+pub(super) use self::segments::{EXPIRIES_BYTES, NONE, Position, Segments};
 pub use self::size_class::{CLASSES, class_bytes, class_of, item_size};
 pub use self::table::PREFETCH_KEYS_MAX;
-pub(super) use self::table::{Draft, RecordTable, STUB_HEAD_BYTES_MAX, Valueless, expiry_second, item_of};
+pub(super) use self::table::{Draft, RecordTable, STUB_HEAD_BYTES_MAX, Valueless, item_of};
 pub use self::view::ItemView;
 pub(super) use self::watch::EvictionWatch;
 pub use self::watch::Evictions;

@@ -398,7 +398,7 @@ pub(super) fn write_field<const N: usize>(record: &mut [u8], at: usize, field: [
 /// Records a client's read in the record at the start of `bytes`, and optionally raises its frequency. Returns whether
 /// the frequency changed.
 #[inline]
-pub(crate) fn record_fetch(bytes: &mut [u8], now: UnixMillis, raises_frequency: bool) -> bool {
+pub(super) fn record_fetch(bytes: &mut [u8], now: UnixMillis, raises_frequency: bool) -> bool {
     let tag = Record::new(bytes).tag();
     let is_saturated = tag & FREQUENCY_BITS == FREQUENCY_BITS;
     let new_tag = if is_saturated || !raises_frequency { tag } else { tag + (1 << FREQUENCY_SHIFT) };
@@ -452,6 +452,12 @@ pub(crate) fn second_of(now: UnixMillis) -> u32 {
 }
 
 const _: () = assert!(FREQUENCY_BITS & (DISK_ONLY | REMOVED | FETCHED | OPTIONAL_BITS | ALWAYS_ZERO | TOMBSTONE) == 0);
+
+/// Returns the second in which a record expires, or `None` if it never does.
+#[inline]
+pub(super) fn expiry_second(record: Record<'_>) -> Option<u32> {
+    record.expiry().unix_millis().map(|at| second_of(UnixMillis(at)))
+}
 
 #[cfg(test)]
 mod tests {

@@ -5,11 +5,12 @@
 //! An address identifies a byte of this memory in 32 bits: the segment's number times its size, plus the offset. So a
 //! shard has at most 4 GiB, and a store with the most shards 1 TiB.
 
+use memring_protocol::entry::UnixMillis;
 use memring_protocol::version::Stamp;
 
 use super::expiries::ExpiryHistogram;
 use super::queue::Queue;
-use super::record::{FILLER, FILLER_BYTE, FILLER_HEAD_BYTES, Record};
+use super::record::{FILLER, FILLER_BYTE, FILLER_HEAD_BYTES, Record, expiry_second, record_fetch};
 use crate::store::memory::allocation;
 
 /// Stands for no segment, or no offset.
@@ -31,10 +32,10 @@ pub(crate) const EXPIRIES_BYTES: usize = allocation(size_of::<ExpiryHistogram>()
 const DESCRIPTORS_STEP_MIN: usize = 64;
 
 /// A byte of a segment, or its end.
-#[derive(Clone, Copy)]
-pub(super) struct Position {
-    pub(super) number: u32,
-    pub(super) offset: u32,
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct Position {
+    pub(crate) number: u32,
+    pub(crate) offset: u32,
 }
 
 /// The descriptor of one segment. It has a cache line of its own, because every access to a record reads it.
@@ -44,21 +45,21 @@ pub(crate) struct Segment {
     /// The next newer segment of its queue.
     pub(super) newer: u32,
     /// The next older segment of its queue.
-    pub(crate) older: u32,
+    pub(super) older: u32,
     /// Bytes written.
-    pub(crate) used: u32,
+    pub(super) used: u32,
     /// The offset of the first record that starts in this segment, or [`NONE`]. The bytes before it continue an older
     /// record.
     pub(super) first: u32,
     /// Incremented each time the segment is reused, which invalidates saved offsets.
-    pub(crate) generation: u32,
-    pub(crate) queue: Queue,
+    generation: u32,
+    queue: Queue,
     /// Whether reads of its records raise their frequency.
-    pub(crate) counts_reads: bool,
+    pub(super) counts_reads: bool,
     /// The stamp up to which entries were flushed when it was last scanned. A later flush requires another scan.
-    pub(crate) floor: Stamp,
+    floor: Stamp,
     /// When its records expire, if any do.
-    pub(crate) expiries: Option<Box<ExpiryHistogram>>,
+    expiries: Option<Box<ExpiryHistogram>>,
 }
 
 impl Segment {
@@ -78,12 +79,76 @@ impl Segment {
     }
 
     #[inline]
+    pub(crate) fn queue(&self) -> Queue {
+        self.queue
+    }
+
+    #[inline]
+    pub(crate) fn older(&self) -> u32 {
+        self.older
+    }
+
+    #[inline]
+    pub(crate) fn generation(&self) -> u32 {
+        self.generation
+    }
+
+    #[inline]
+    pub(crate) fn counts_reads(&self) -> bool {
+        self.counts_reads
+    }
+
+    #[inline]
+    pub(crate) fn expiries(&self) -> Option<&ExpiryHistogram> {
+        self.expiries.as_deref()
+    }
+
+    /// Whether a flush up to `floor` came after its last scan.
+    #[inline]
+    pub(crate) fn needs_scan_for(&self, floor: Stamp) -> bool {
+        self.floor < floor
+    }
+
+    /// Requests another scan, for a record that was already flushed when it was written.
+    #[inline]
+    pub(crate) fn force_scan(&mut self) {
+        self.floor = Stamp::ZERO;
+    }
+
+    /// Records a complete scan with entries flushed up to `floor`, and rebuilds the expiry histogram.
+    pub(crate) fn finish_scan(&mut self, floor: Stamp, now_s: u32) {
+        self.floor = floor;
+
+        let Some(mut expiries) = self.expiries.take() else { return };
+        expiries.clear(now_s);
+
+        let mut next = 0;
+        while let Some(offset) = self.record_from(next) {
+            next = self.next_offset(offset);
+            let record = self.record(offset);
+            if !record.is_removed()
+                && let Some(at_s) = expiry_second(record)
+            {
+                expiries.add(at_s, record.len() as u32);
+            }
+        }
+        self.expiries = Some(expiries);
+    }
+
+    /// Records a read of the item at `offset`, and returns whether its frequency has risen.
+    #[inline(always)]
+    pub(crate) fn bump(&mut self, offset: u32, now: UnixMillis) -> bool {
+        let counts_reads = self.counts_reads;
+        record_fetch(&mut self.bytes_mut()[offset as usize..], now, counts_reads)
+    }
+
+    #[inline]
     pub(super) fn bytes(&self) -> &[u8] {
         self.memory.as_deref().expect("a segment in use has memory")
     }
 
     #[inline]
-    pub(crate) fn bytes_mut(&mut self) -> &mut [u8] {
+    pub(super) fn bytes_mut(&mut self) -> &mut [u8] {
         self.memory.as_deref_mut().expect("a segment in use has memory")
     }
 
@@ -258,6 +323,12 @@ impl Segments {
         self.get(number).memory.is_some()
     }
 
+    /// Whether it is in a queue and has been written to.
+    #[inline]
+    pub(crate) fn is_in_use(&self, number: u32) -> bool {
+        self.is_mapped(number) && self.get(number).used > 0
+    }
+
     #[inline]
     pub(crate) fn addr(&self, number: u32, offset: u32) -> u32 {
         (number << self.size_bits) + offset
@@ -265,20 +336,20 @@ impl Segments {
 
     /// Splits an address into segment number and offset.
     #[inline]
-    pub(crate) fn split(&self, addr: u32) -> (u32, u32) {
-        (addr >> self.size_bits, addr & ((1 << self.size_bits) - 1))
+    pub(crate) fn split(&self, addr: u32) -> Position {
+        Position { number: addr >> self.size_bits, offset: addr & ((1 << self.size_bits) - 1) }
     }
 
     #[inline(always)]
     pub(super) fn record(&self, addr: u32) -> Record<'_> {
-        let (number, offset) = self.split(addr);
+        let Position { number, offset } = self.split(addr);
         self.get(number).record(offset)
     }
 
     /// Returns the bytes from an address to the end of its segment.
     #[inline]
     pub(super) fn bytes_mut(&mut self, addr: u32) -> &mut [u8] {
-        let (number, offset) = self.split(addr);
+        let Position { number, offset } = self.split(addr);
         &mut self.get_mut(number).bytes_mut()[offset as usize..]
     }
 
@@ -290,7 +361,7 @@ impl Segments {
 
     #[inline]
     pub(super) fn queue(&self, addr: u32) -> Queue {
-        let (number, _) = self.split(addr);
+        let number = self.split(addr).number;
         self.get(number).queue
     }
 
@@ -367,7 +438,7 @@ mod tests {
         segments.copy(Position { number: a, offset: 5 }, Position { number: b, offset: 4093 }, 3);
         segments.copy(Position { number: b, offset: 4093 }, Position { number: b, offset: 4092 }, 3);
         assert_eq!(&segments.get(b).bytes()[4092..], b"abcc");
-        assert_eq!(segments.split(segments.addr(b, 4093)), (b, 4093));
+        assert_eq!(segments.split(segments.addr(b, 4093)), Position { number: b, offset: 4093 });
         let full = segments.bytes();
         numbers.into_iter().for_each(|number| segments.release(number));
         while segments.unmap() {}

@@ -11,7 +11,7 @@
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, ItemRef, UnixMillis, ValueRef};
+use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition, Token};
 use memring_protocol::version::{Ballot, Version};
 
@@ -22,7 +22,7 @@ use super::layout::{HeadFields, RecordLayout, ValueStorage};
 use super::log::{Log, Tail};
 use super::metadata::ItemMetadata;
 use super::queue::{Logs, Queue};
-use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef, second_of};
+use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef, expiry_second, second_of};
 use super::segments::{Segment, Segments};
 use super::size_class::item_size;
 use super::terms::TermTable;
@@ -350,7 +350,7 @@ impl RecordTable {
 
     #[inline(always)]
     pub(crate) fn balance_mut(&mut self, pool: usize) -> &mut QueueBalance {
-        &mut self.logs[Queue::small(pool)].balance
+        self.logs[Queue::small(pool)].balance_mut()
     }
 
     pub(crate) fn attach_disks(&mut self, disks: Arc<Disks>) {
@@ -384,7 +384,7 @@ impl RecordTable {
         self.larges.take_freed()
     }
 
-    /// Returns a segment, to update its flush floor, its expiry histogram or the access history of a record.
+    /// Returns a segment, to record a scan or a read.
     #[inline]
     pub(crate) fn segment_mut(&mut self, number: u32) -> &mut Segment {
         self.segments.get_mut(number)
@@ -573,14 +573,9 @@ impl RecordTable {
         let Some(at_s) = expiry_second(record) else { return };
 
         let len = record.len() as u32;
-        let (number, _) = self.segments.split(addr);
+        let number = self.segments.split(addr).number;
         self.segments.track_expiry(number, now_s, at_s, len);
     }
-}
-
-/// Returns the second in which a record expires, or `None` if it never does.
-pub(crate) fn expiry_second(record: Record<'_>) -> Option<u32> {
-    record.expiry().unix_millis().map(|at| second_of(UnixMillis(at)))
 }
 
 /// Returns a record's item with an empty value.

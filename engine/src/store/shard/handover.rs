@@ -54,7 +54,7 @@ impl Shard {
             let mut number = self.log(queue).newest_segment();
             while number != NONE {
                 numbers.push(number);
-                number = self.table.segments().get(number).older;
+                number = self.table.segments().get(number).older();
             }
         }
 
@@ -72,7 +72,7 @@ impl Shard {
     ) {
         let table = &self.table;
         // The segment may have been freed or reused since it was listed.
-        if !table.segments().is_mapped(number) || table.segments().get(number).queue.is_main() != pass.promoted {
+        if !table.segments().is_mapped(number) || table.segments().get(number).queue().is_main() != pass.promoted {
             return;
         }
 

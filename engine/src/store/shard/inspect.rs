@@ -62,7 +62,7 @@ impl Shard {
 
                 let newest_first = of_segment.iter().rev().take(items_max - listed.len());
                 listed.extend(newest_first.filter_map(|&addr| self.table.metadata(addr)));
-                number = self.table.segments().get(number).older;
+                number = self.table.segments().get(number).older();
             }
         }
         listed

@@ -76,7 +76,7 @@ impl Shard {
 
     /// Returns whether a segment has an expiry histogram, or there is memory for one.
     pub(super) fn can_track_expiry(&self, number: u32) -> bool {
-        let has_histogram = self.table.segments().get(number).expiries.is_some();
+        let has_histogram = self.table.segments().get(number).expiries().is_some();
         has_histogram || self.table.segments().free() > 0 || self.used() + EXPIRIES_BYTES <= self.budget.bytes()
     }
 

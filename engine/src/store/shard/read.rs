@@ -5,7 +5,7 @@ use memring_protocol::version::Version;
 
 use super::Shard;
 use crate::store::change::{HeldVersion, ItemLookup, StoredEntry};
-use crate::store::records::{AccessContext, FREQUENCY_MAX, ItemView, record_fetch, set_frequency};
+use crate::store::records::{AccessContext, FREQUENCY_MAX, ItemView, Position, set_frequency};
 
 impl Shard {
     /// Passes a live item to `view_item`, and counts a hit or a miss. Nothing is counted if `view_item` declines it.
@@ -138,11 +138,10 @@ impl Shard {
             self.sample(addr);
         }
 
-        let (number, offset) = self.table.segments().split(addr);
+        let Position { number, offset } = self.table.segments().split(addr);
         let segment = self.table.segment_mut(number);
-        let is_main = segment.queue.is_main();
-        let counts_reads = segment.counts_reads;
-        let has_frequency_risen = record_fetch(&mut segment.bytes_mut()[offset as usize..], ctx.now, counts_reads);
+        let is_main = segment.queue().is_main();
+        let has_frequency_risen = segment.bump(offset, ctx.now);
 
         self.counters.count_bump(size, is_main);
         if has_frequency_risen && self.reports.is_on() {
@@ -153,8 +152,8 @@ impl Shard {
     /// Like [`Shard::bump`], for a witness record. The keeper has served that read, and reports it to the others.
     #[cold]
     fn bump_witness(&mut self, addr: u32) {
-        let (number, _) = self.table.segments().split(addr);
-        if self.table.segments().get(number).counts_reads {
+        let number = self.table.segments().split(addr).number;
+        if self.table.segments().get(number).counts_reads() {
             let frequency = (self.record(addr).frequency() + 1).min(FREQUENCY_MAX);
             set_frequency(self.table.bytes_mut(addr), frequency);
         }

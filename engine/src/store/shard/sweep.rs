@@ -7,7 +7,7 @@
 //! A flush only raises the [`Floors`](crate::store::flush::Floors), so each segment remembers that of its last scan.
 
 use super::{Shard, SweepCursor};
-use crate::store::records::{AccessContext, Queue, Segment, expiry_second, second_of};
+use crate::store::records::{AccessContext, Queue, second_of};
 
 /// Maintenance scans a segment once its size divided by this has expired.
 const EXPIRED_DIVISOR: usize = 32;
@@ -40,15 +40,16 @@ impl Shard {
         let mut swept = SweepProgress::default();
         let SweepCursor { segment: mut number, generation, mut offset } = self.sweep_from;
         // If the segment was reused since the last call, the saved offset is meaningless.
-        if offset > 0 && self.table.segments().get(number).generation != generation {
+        if offset > 0 && self.table.segments().get(number).generation() != generation {
             offset = 0;
         }
 
         while number < self.table.segments().end() && swept.examined < examined_max {
-            if offset == 0 && self.is_in_use(number) {
+            let is_in_use = self.table.segments().is_in_use(number);
+            if offset == 0 && is_in_use {
                 swept.examined += 1;
             }
-            if self.is_in_use(number) && (offset > 0 || self.may_hold_dead(ctx, number)) {
+            if is_in_use && (offset > 0 || self.may_hold_dead(ctx, number)) {
                 let is_from_start = offset == 0;
                 let left = examined_max - swept.examined;
                 let reached_end = self.scan_segment(ctx, number, &mut offset, left, &mut swept);
@@ -68,7 +69,7 @@ impl Shard {
         self.sweep_from = if swept.finished {
             SweepCursor::default()
         } else {
-            SweepCursor { segment: number, generation: self.table.segments().get(number).generation, offset }
+            SweepCursor { segment: number, generation: self.table.segments().get(number).generation(), offset }
         };
         swept
     }
@@ -112,10 +113,10 @@ impl Shard {
     /// Whether a record in this segment could be dead, or a tombstone too old.
     fn may_hold_dead(&self, ctx: AccessContext, number: u32) -> bool {
         let segment = self.table.segments().get(number);
-        let next = segment.expiries.as_ref().and_then(|expiries| expiries.next());
+        let next = segment.expiries().and_then(|expiries| expiries.next());
         let has_expired = next.is_some_and(|second| second <= second_of(ctx.now));
         // While a paced or prefix flush is in progress, any record up to its stamp may be dead.
-        has_expired || segment.floor < ctx.floors.highest || segment.queue == Queue::TOMBSTONES
+        has_expired || segment.needs_scan_for(ctx.floors.highest) || segment.queue() == Queue::TOMBSTONES
     }
 
     fn is_worth_scanning(&self, ctx: AccessContext, number: u32) -> bool {
@@ -125,15 +126,11 @@ impl Shard {
 
         // A record that expires within this second may still be live.
         let expired_s = now_s.saturating_sub(1);
-        let expiries = segment.expiries.as_ref();
+        let expiries = segment.expiries();
         let is_due = expiries
             .is_some_and(|expiries| expiries.due(expired_s) as usize >= bytes_min || expiries.needs_rebuild(now_s));
 
-        self.is_in_use(number) && (segment.floor < ctx.floors.everywhere || is_due)
-    }
-
-    fn is_in_use(&self, number: u32) -> bool {
-        self.table.segments().is_mapped(number) && self.table.segments().get(number).used > 0
+        self.table.segments().is_in_use(number) && (segment.needs_scan_for(ctx.floors.everywhere) || is_due)
     }
 
     /// Reclaims the dead records of a segment from `offset` on, examining at most `left`. Returns true at the segment's
@@ -171,18 +168,8 @@ impl Shard {
         true
     }
 
-    /// Updates the flush floor and rebuilds the expiry histogram of a segment that was scanned completely.
     fn finish_scan(&mut self, ctx: AccessContext, number: u32) {
-        let now_s = second_of(ctx.now);
-        let segment = self.table.segment_mut(number);
-        segment.floor = ctx.floors.everywhere;
-
-        let Some(mut expiries) = segment.expiries.take() else { return };
-        expiries.clear(now_s);
-        for (at_s, len) in expiries_of(segment) {
-            expiries.add(at_s, len);
-        }
-        segment.expiries = Some(expiries);
+        self.table.segment_mut(number).finish_scan(ctx.floors.everywhere, second_of(ctx.now));
     }
 
     /// Reclaims the flushed entries of one table of the index, and returns how many entries it examined. Unlike a scan
@@ -198,21 +185,4 @@ impl Shard {
         }
         searched
     }
-}
-
-/// Returns the expiry second and the length of each live record with an expiry that starts in a segment.
-fn expiries_of(segment: &Segment) -> impl Iterator<Item = (u32, u32)> {
-    let mut at = 0;
-    std::iter::from_fn(move || {
-        while let Some(offset) = segment.record_from(at) {
-            at = segment.next_offset(offset);
-            let record = segment.record(offset);
-            if !record.is_removed()
-                && let Some(at_s) = expiry_second(record)
-            {
-                return Some((at_s, record.len() as u32));
-            }
-        }
-        None
-    })
 }

@@ -165,7 +165,7 @@ impl Shard {
         let spares = self.spares.as_mut()?;
         let number = spares.search_from.take().filter(|number| *number < segments.end())?;
         spares.search_from = Some(number + 1);
-        if !segments.is_mapped(number) || segments.get(number).queue.pool().is_none() {
+        if !segments.is_mapped(number) || segments.get(number).queue().pool().is_none() {
             return Some(0);
         }
 

@@ -12,7 +12,7 @@ use super::eviction::SpaceRequest;
 use crate::store::change::ApplyOutcome;
 use crate::store::disk::Extent;
 use crate::store::records::{
-    AccessContext, AccessHistory, Draft, EXPIRIES_BYTES, Queue, Record, RecordLayout, second_of,
+    AccessContext, AccessHistory, Draft, EXPIRIES_BYTES, Position, Queue, Record, RecordLayout, second_of,
 };
 use crate::store::stats::{ItemFootprint, item_size};
 
@@ -154,10 +154,10 @@ impl Shard {
     ) -> Option<u32> {
         let BodyRef::Item(item) = &entry.body else { return None };
         let StoredRecord { addr, version } = current;
-        let (number, offset) = self.table.segments().split(addr);
+        let Position { number, offset } = self.table.segments().split(addr);
         let segment = self.table.segments().get(number);
         let record = segment.record(offset);
-        let queue = segment.queue;
+        let queue = segment.queue();
 
         let is_large = item.value.len() > self.log_value_max;
         let term = record.term();
@@ -269,9 +269,8 @@ impl Shard {
         }
 
         if ctx.flushes(draft.key, draft.entry.version.stamp) {
-            // It is flushed already, so force a scan of its segment.
-            let (number, _) = self.table.segments().split(addr);
-            self.table.segment_mut(number).floor = Stamp::ZERO;
+            let number = self.table.segments().split(addr).number;
+            self.table.segment_mut(number).force_scan();
         }
     }
 

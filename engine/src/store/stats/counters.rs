@@ -8,7 +8,7 @@ use memring_protocol::entry::UnixMillis;
 use super::classes::{ClassStats, Classes, ItemFootprint};
 use super::namespaces::{NamespaceStats, ShardNamespaces};
 use super::totals::StoreStats;
-use crate::store::records::{AccessContext, CLASSES, Queue, Record, RecordTable, class_of, item_size};
+use crate::store::records::{AccessContext, CLASSES, Position, Queue, Record, RecordTable, class_of, item_size};
 
 /// How many of the oldest items of each queue are sampled for their age. They are few, because the lock is held.
 const AGES_MAX: usize = 64;
@@ -314,7 +314,7 @@ impl ShardCounters {
 /// Returns what a record adds to the gauges, or `None` if it is no item.
 #[inline(always)]
 fn footprint(table: &RecordTable, addr: u32) -> Option<ItemFootprint> {
-    let (number, offset) = table.segments().split(addr);
+    let Position { number, offset } = table.segments().split(addr);
     let segment = table.segments().get(number);
     let record = segment.record(offset);
     if !record.is_item() {
@@ -326,7 +326,7 @@ fn footprint(table: &RecordTable, addr: u32) -> Option<ItemFootprint> {
     Some(ItemFootprint {
         size: item_size(record.key_len(), value_len),
         bytes: (record.head_len() + in_memory) as u64,
-        small: u64::from(segment.queue.is_small()),
+        small: u64::from(segment.queue().is_small()),
     })
 }
 

@@ -99,7 +99,7 @@ fn tiny_items_that_leave_the_main_queue_do_not_enlarge_the_small_one() {
         read_all(&store, "large", group..group + 1, LARGE);
         read_all(&store, "tiny", group * tiny_per_group..(group + 1) * tiny_per_group, TINY);
     }
-    let small_bytes = store.shards[0].lock().log(Queue::small(0)).balance.small_bytes(MEMORY);
+    let small_bytes = store.shards[0].lock().log(Queue::small(0)).balance().small_bytes(MEMORY);
     assert!(small_bytes < MEMORY / 8, "{small_bytes}");
 }
 

@@ -10,13 +10,14 @@ impl Shard {
     /// Returns whether a pool evicts from its small queue: if that is above its share, or the main queue is empty.
     #[inline(always)]
     pub(super) fn evicts_from_small(&self, pool: usize) -> bool {
-        let (small, main) = (self.log(Queue::small(pool)), self.log(Queue::main(pool)));
+        let small = self.log(Queue::small(pool));
+        let main = self.log(Queue::main(pool));
         let total = if self.table.has_one_pool() {
             self.budget.share().max(self.budget.bytes()).saturating_sub(self.log(Queue::light(pool)).weight())
         } else {
             small.weight() + main.weight()
         };
-        small.weight() > small.balance.small_bytes(total) || main.len() == 0
+        small.weight() > small.balance().small_bytes(total) || main.len() == 0
     }
 
     /// Adds a record that is evicted from `queue` to the ghost queue.
