@@ -10,13 +10,14 @@ use std::sync::Arc;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::version::Slot;
 
+use crate::store::memory::allocation;
 use crate::store::records::{FIXED_BYTES, Record};
 
 /// One in this many reads of often read witness records makes the value wanted.
 const READS_PER_WANTED: u32 = 8;
 
 /// The most values that a shard asks for between two ticks of the control thread.
-pub(crate) const WANTED_MAX: usize = 128;
+const WANTED_MAX: usize = 128;
 
 /// How many of a partition's replicas come before this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -43,13 +44,13 @@ pub(crate) struct KeeperRanks {
 /// A shard's state for spare copies.
 #[derive(Debug)]
 pub(crate) struct Spares {
-    pub(crate) ranks: Arc<KeeperRanks>,
+    ranks: Arc<KeeperRanks>,
     /// The tokens of witness records whose values this node wants back.
-    pub(crate) wanted: Vec<Token>,
+    wanted: Vec<Token>,
     /// Counts the reads of witness records, of which some make the value wanted.
     witness_reads: u32,
     /// The segment at which the search for spare copies in the ordinary queues continues, if one is under way.
-    pub(crate) search_from: Option<u32>,
+    search_from: Option<u32>,
 }
 
 impl KeeperRanks {
@@ -67,8 +68,37 @@ impl KeeperRanks {
 }
 
 impl Spares {
+    /// The memory that it takes in a box, without the ranks, which all shards share.
+    pub(crate) const BYTES: usize = allocation(size_of::<Self>()) + allocation(WANTED_MAX * size_of::<Token>());
+
     pub(crate) fn new(ranks: Arc<KeeperRanks>) -> Self {
         Self { ranks, wanted: Vec::with_capacity(WANTED_MAX), witness_reads: 0, search_from: None }
+    }
+
+    #[inline]
+    pub(crate) fn ranks(&self) -> &KeeperRanks {
+        &self.ranks
+    }
+
+    pub(crate) fn set_ranks(&mut self, ranks: Arc<KeeperRanks>) {
+        self.ranks = ranks;
+    }
+
+    /// Starts the search for spare copies at the first segment.
+    pub(crate) fn start_search(&mut self) {
+        self.search_from = Some(0);
+    }
+
+    /// Returns the next segment to search, or `None` if no search is under way. A search ends at `segments_end`.
+    pub(crate) fn next_to_search(&mut self, segments_end: u32) -> Option<u32> {
+        let number = self.search_from.take().filter(|number| *number < segments_end)?;
+        self.search_from = Some(number + 1);
+        Some(number)
+    }
+
+    /// Returns the tokens whose values have become wanted since the last call.
+    pub(crate) fn drain_wanted(&mut self) -> impl Iterator<Item = Token> {
+        self.wanted.drain(..)
     }
 
     /// Makes the value of a witness record that was just read wanted: always on a keeper, and else now and then.

@@ -9,13 +9,12 @@
 
 use std::sync::Arc;
 
-use memring_protocol::key::{KeyRef, Partition, Token};
+use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::version::Version;
 
 use super::Shard;
-use crate::store::memory::allocation;
 use crate::store::records::set_held_elsewhere;
-use crate::store::replication::{KeeperRanks, Spares, WANTED_MAX};
+use crate::store::replication::{KeeperRanks, Spares};
 
 /// What a witness record knows beyond its entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,15 +28,14 @@ pub(crate) struct WitnessState {
 impl Shard {
     pub(crate) fn set_keeper_ranks(&mut self, ranks: Arc<KeeperRanks>, ranks_bytes: usize) {
         if let Some(spares) = &mut self.spares {
-            spares.ranks = ranks;
+            spares.set_ranks(ranks);
             return;
         }
 
         // The first call allocates the queues of spare copies.
         self.fixed_bytes -= self.table.logs().bytes();
         self.table.grow_pools(1);
-        self.fixed_bytes += self.table.logs().bytes() + ranks_bytes;
-        self.fixed_bytes += allocation(size_of::<Spares>()) + allocation(WANTED_MAX * size_of::<Token>());
+        self.fixed_bytes += self.table.logs().bytes() + ranks_bytes + Spares::BYTES;
         self.spares = Some(Box::new(Spares::new(ranks)));
     }
 
@@ -52,7 +50,8 @@ impl Shard {
     }
 
     pub(super) fn is_spare(&self, partition: Partition, key: &[u8], value_len: usize) -> bool {
-        let is_spare = |spares: &Spares| spares.ranks.is_spare(partition, self.namespace_of(key), key.len(), value_len);
+        let is_spare =
+            |spares: &Spares| spares.ranks().is_spare(partition, self.namespace_of(key), key.len(), value_len);
         self.spares.as_deref().is_some_and(is_spare)
     }
 
@@ -87,7 +86,7 @@ impl Shard {
         let record = self.record(addr);
         let partition = record.partition();
         let key = record.key();
-        let Some(Spares { ranks, .. }) = self.spares.as_deref() else { return false };
+        let Some(ranks) = self.spares.as_deref().map(Spares::ranks) else { return false };
 
         let is_on_keepers = || {
             ranks.are_keepers_complete(partition, self.namespace_of(key))

@@ -120,7 +120,7 @@ impl Shard {
     /// Adds the key and the value's length of each witness record that has become wanted since the last call.
     pub(crate) fn drain_wanted(&mut self, wanted: &mut Vec<(Bytes, usize)>) {
         let Some(spares) = &mut self.spares else { return };
-        for token in spares.wanted.drain(..) {
+        for token in spares.drain_wanted() {
             let Some(addr) = self.table.find_token(token) else { continue };
             let record = self.table.record(addr);
             if record.is_witness() {
@@ -154,7 +154,7 @@ impl Shard {
     /// Makes [`Shard::gather_spares`] begin at the first segment.
     pub(crate) fn search_for_spares(&mut self) {
         if let Some(spares) = &mut self.spares {
-            spares.search_from = Some(0);
+            spares.start_search();
         }
     }
 
@@ -163,8 +163,7 @@ impl Shard {
     pub(crate) fn gather_spares(&mut self, ctx: AccessContext) -> Option<usize> {
         let segments = self.table.segments();
         let spares = self.spares.as_mut()?;
-        let number = spares.search_from.take().filter(|number| *number < segments.end())?;
-        spares.search_from = Some(number + 1);
+        let number = spares.next_to_search(segments.end())?;
         if !segments.is_mapped(number) || segments.get(number).queue().pool().is_none() {
             return Some(0);
         }

@@ -103,8 +103,8 @@ impl Shard {
     /// Whether the queue of witness records is longer than the other replicas' disks need. These hold at most N − 1
     /// values for each of this node's, and one more allows for differences between the nodes.
     fn has_too_many_witnesses(&self) -> bool {
-        let (log, replicas) =
-            (self.log(Queue::WITNESSES), self.spares.as_ref().map_or(0, |spares| spares.ranks.replicas));
+        let log = self.log(Queue::WITNESSES);
+        let replicas = self.spares.as_ref().map_or(0, |spares| spares.ranks().replicas);
         log.records() > replicas * self.log(Queue::STUBS).len()
             && log.segments() * self.table.segments().size() > self.budget.share() / ON_DISK_DIVISOR
     }
