@@ -10,6 +10,25 @@ use super::record::{
 };
 use crate::store::disk::Extent;
 
+/// Whether a value follows its head in the log, or is so large that it has an allocation of its own.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ValueSize {
+    FitsLog,
+    Large,
+}
+
+impl ValueSize {
+    #[inline(always)]
+    pub(crate) fn of(value_len: usize, log_value_max: usize) -> Self {
+        if value_len > log_value_max { Self::Large } else { Self::FitsLog }
+    }
+
+    #[inline(always)]
+    pub(crate) fn is_large(self) -> bool {
+        self == Self::Large
+    }
+}
+
 /// Where a record's value is stored in memory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ValueStorage {
@@ -29,9 +48,14 @@ pub(crate) struct RecordLayout {
 }
 
 impl RecordLayout {
-    /// Returns the layout of an entry. Its value is stored outside the log if `is_large`.
+    #[inline(always)]
+    fn new(tag: u16, key: &KeyRef<'_>, value_len: usize) -> Self {
+        Self { tag, head_len: FIXED_BYTES + optional_len(tag) + key.len(), value_len }
+    }
+
+    /// Returns the layout of an entry.
     #[inline]
-    pub(crate) fn of(key: &KeyRef<'_>, entry: &EntryRef<'_>, term: TermRef, is_large: bool) -> Self {
+    pub(crate) fn of(key: &KeyRef<'_>, entry: &EntryRef<'_>, term: TermRef, size: ValueSize) -> Self {
         let mut tag = if matches!(term, TermRef::Inline(_)) { HAS_BALLOT } else { 0 };
         let mut value_len = 0;
 
@@ -39,31 +63,31 @@ impl RecordLayout {
             BodyRef::Tombstone => tag |= TOMBSTONE,
             BodyRef::Item(item) => {
                 let set = |bit: u16, is_set: bool| if is_set { bit } else { 0 };
-                value_len = if is_large { 0 } else { item.value.len() };
+                value_len = if size.is_large() { 0 } else { item.value.len() };
                 tag |= set(HAS_FLAGS, item.flags != 0)
                     // Every write but a touch makes the cas token equal to the stamp, and then it is not stored.
                     | set(HAS_CAS, item.cas != entry.version.stamp.0)
                     | set(HAS_EXPIRY, item.expiry != Expiry::NEVER)
                     | set(HAS_MARKS, item.marks != ItemMarks::NONE)
                     | set(HAS_LONG, value_len > usize::from(u16::MAX))
-                    | set(HAS_LARGE, is_large);
+                    | set(HAS_LARGE, size.is_large());
             }
         }
 
-        Self { tag, head_len: FIXED_BYTES + optional_len(tag) + key.len(), value_len }
+        Self::new(tag, key, value_len)
     }
 
-    /// Adds a disk address to the layout. With `disk_only`, the record is a stub without a value.
-    pub(crate) fn on_disk(self, key: &KeyRef<'_>, disk_only: bool) -> Self {
-        let mut tag = self.tag | HAS_DISK;
-        let mut value_len = self.value_len;
-        if disk_only {
-            tag &= !(HAS_LONG | HAS_LARGE);
-            tag |= DISK_ONLY;
-            value_len = 0;
-        }
+    /// Adds a disk address to the layout of an item whose value also stays in memory.
+    #[inline]
+    pub(crate) fn with_extent(self, key: &KeyRef<'_>) -> Self {
+        Self::new(self.tag | HAS_DISK, key, self.value_len)
+    }
 
-        Self { tag, head_len: FIXED_BYTES + optional_len(tag) + key.len(), value_len }
+    /// Turns the layout of an item into that of a stub, which has a disk address in place of the value.
+    #[inline]
+    pub(crate) fn as_stub(self, key: &KeyRef<'_>) -> Self {
+        let without_value = self.tag & !(HAS_LONG | HAS_LARGE);
+        Self::new(without_value | HAS_DISK | DISK_ONLY, key, 0)
     }
 
     /// Turns the layout of an item with an empty value into that of a witness record.

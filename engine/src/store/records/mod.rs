@@ -33,7 +33,7 @@ mod watch;
 pub(super) use self::context::AccessContext;
 pub(super) use self::index::Index;
 pub(super) use self::invalidations::InvalidationLog;
-pub(super) use self::layout::RecordLayout;
+pub(super) use self::layout::{RecordLayout, ValueSize};
 pub(super) use self::log::{Log, Tail};
 pub use self::metadata::{ItemMetadata, MissReason};
 pub(super) use self::queue::Queue;

@@ -467,7 +467,7 @@ mod tests {
     use memring_protocol::version::Version;
 
     use super::*;
-    use crate::store::records::layout::{HeadFields, RecordLayout, ValueStorage};
+    use crate::store::records::layout::{HeadFields, RecordLayout, ValueSize, ValueStorage};
 
     const NOW: UnixMillis = UnixMillis(1_800_000_000_000);
 
@@ -494,7 +494,12 @@ mod tests {
                 for (value_len, (replica, large)) in [0, 1, 3000, 70_000].into_iter().zip(replicas.into_iter().cycle())
                 {
                     let entry = entry(flags, cas, expiry, marks, &vec![1; value_len]);
-                    let shape = RecordLayout::of(&(&key).into(), &(&entry).into(), term, large.is_some());
+                    let shape = RecordLayout::of(
+                        &(&key).into(),
+                        &(&entry).into(),
+                        term,
+                        large.map_or(ValueSize::FitsLog, |_| ValueSize::Large),
+                    );
                     let history = AccessHistory { fetched: true, frequency: 2, accessed_s: 5 };
                     let mut head = vec![0; shape.head_len];
                     shape.write_head(
@@ -516,7 +521,7 @@ mod tests {
             }
         }
         let tombstone = Entry { version: Version::default(), body: Body::Tombstone };
-        let shape = RecordLayout::of(&(&key).into(), &(&tombstone).into(), TermRef::Number(0), false);
+        let shape = RecordLayout::of(&(&key).into(), &(&tombstone).into(), TermRef::Number(0), ValueSize::FitsLog);
         let written = HeadFields {
             term: TermRef::Number(0),
             storage: ValueStorage::Log,
@@ -533,7 +538,7 @@ mod tests {
     fn reads_and_death_do_not_disturb_the_rest() {
         let key = Key::copy_from(b"k").expect("a key");
         let entry = entry(1, 2, Expiry::at(3), ItemMarks::WON, b"v");
-        let shape = RecordLayout::of(&(&key).into(), &(&entry).into(), TermRef::Number(1), false);
+        let shape = RecordLayout::of(&(&key).into(), &(&entry).into(), TermRef::Number(1), ValueSize::FitsLog);
         let written = HeadFields {
             term: TermRef::Number(1),
             storage: ValueStorage::Log,

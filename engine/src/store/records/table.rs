@@ -18,7 +18,7 @@ use memring_protocol::version::{Ballot, Version};
 use super::context::AccessContext;
 use super::index::Index;
 use super::large::LargeValues;
-use super::layout::{HeadFields, RecordLayout, ValueStorage};
+use super::layout::{HeadFields, RecordLayout, ValueSize, ValueStorage};
 use super::log::{Log, Tail};
 use super::metadata::ItemMetadata;
 use super::queue::{Logs, Queue};
@@ -45,7 +45,7 @@ pub(crate) struct Draft<'a> {
     pub(crate) entry: &'a EntryRef<'a>,
     pub(crate) term: TermRef,
     pub(crate) layout: RecordLayout,
-    pub(crate) is_large: bool,
+    pub(crate) size: ValueSize,
     /// Whether it modifies the stored item, and so keeps its access history.
     pub(crate) amends: bool,
     /// The value's extent, if it is on disk.
@@ -62,7 +62,7 @@ impl Draft<'_> {
     /// Returns the bytes that follow the head in the log.
     fn value(&self) -> &[u8] {
         match &self.entry.body {
-            BodyRef::Item(item) if !self.is_large => &item.value,
+            BodyRef::Item(item) if !self.size.is_large() => &item.value,
             BodyRef::Item(_) | BodyRef::Tombstone => &[],
         }
     }
@@ -433,7 +433,7 @@ impl RecordTable {
         debug_assert_eq!(self.find(draft.key), current, "a key has one record");
 
         let storage = match &draft.entry.body {
-            BodyRef::Item(item) if draft.is_large => ValueStorage::Large(self.larges.insert(item.value)),
+            BodyRef::Item(item) if draft.size.is_large() => ValueStorage::Large(self.larges.insert(item.value)),
             BodyRef::Item(_) | BodyRef::Tombstone => ValueStorage::Log,
         };
         let write_head = |into: &mut [u8]| draft.write_head(into, storage);
@@ -502,13 +502,13 @@ impl RecordTable {
         let key = KeyRef::of_token(record.key(), record.token()).expect("the store holds keys only");
         let body = if let Valueless::Tombstone = to { BodyRef::Tombstone } else { BodyRef::Item(item_of(record)) };
         let entry = EntryRef { version, body };
-        let mut layout = RecordLayout::of(&key, &entry, term, false);
+        let mut layout = RecordLayout::of(&key, &entry, term, ValueSize::FitsLog);
 
         let mut disk = None;
         let history = match to {
             Valueless::Tombstone => AccessHistory::fresh(ctx.now),
             Valueless::Stub(at) => {
-                layout = layout.on_disk(&key, true);
+                layout = layout.as_stub(&key);
                 disk = Some(at);
                 // A stub's frequency records whether the value was read since it was written to disk.
                 let was_read = record.disk() == Some(*at);

@@ -108,16 +108,17 @@ impl Shard {
     #[inline]
     fn miss(&mut self, ctx: AccessContext, addr: Option<u32>) {
         match addr {
-            None => self.counters.count_miss(true),
+            None => self.counters.count_miss(),
             Some(addr) if self.record(addr).has_value() => self.miss_dead(ctx, addr),
+            Some(addr) if self.record(addr).is_tombstone() => self.counters.count_miss(),
             // A stub is neither a hit nor a miss until its value has been read.
-            Some(addr) => self.counters.count_miss(self.table.record(addr).is_tombstone()),
+            Some(_) => {}
         }
     }
 
     #[cold]
     fn miss_dead(&mut self, ctx: AccessContext, addr: u32) {
-        self.counters.count_miss(true);
+        self.counters.count_miss();
         self.counters.count_dead(&self.table, ctx, addr);
         self.reclaim(ctx, addr);
     }
@@ -140,10 +141,10 @@ impl Shard {
 
         let Position { number, offset } = self.table.segments().split(addr);
         let segment = self.table.segment_mut(number);
-        let is_main = segment.queue().is_main();
+        let queue = segment.queue();
         let has_frequency_risen = segment.bump(offset, ctx.now);
 
-        self.counters.count_bump(size, is_main);
+        self.counters.count_bump(size, queue);
         if has_frequency_risen && self.reports.is_on() {
             self.reports.report_read(&mut self.table, addr);
         }

@@ -44,8 +44,10 @@ impl Shard {
         let record = self.table.record(addr);
         let is_flushed = ctx.is_flushed(record);
         if record.is_item() {
-            let has_expired_unread = !record.was_fetched() && !is_flushed;
-            self.counters.count_reclaim(self.table.item_size(record), has_expired_unread);
+            self.counters.count_reclaim();
+            if !record.was_fetched() && !is_flushed {
+                self.counters.count_expired_unfetched(self.table.item_size(record));
+            }
         }
 
         if !record.is_tombstone() && !is_flushed && !self.watermarks.is_settled(record) {

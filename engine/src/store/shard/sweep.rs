@@ -8,6 +8,7 @@
 
 use super::{Shard, SweepCursor};
 use crate::store::records::{AccessContext, Queue, second_of};
+use crate::store::stats::SweepOutcome;
 
 /// Maintenance scans a segment once its size divided by this has expired.
 const EXPIRED_DIVISOR: usize = 32;
@@ -158,11 +159,12 @@ impl Shard {
                 continue;
             }
 
-            let is_reclaimed = ctx.is_dead(record) || (record.is_tombstone() && self.is_obsolete(record, ctx));
-            self.counters.count_examined(&self.table, addr, is_reclaimed);
-            if is_reclaimed {
+            if ctx.is_dead(record) || (record.is_tombstone() && self.is_obsolete(record, ctx)) {
+                self.counters.count_examined(&self.table, addr, SweepOutcome::Reclaimed);
                 self.reclaim(ctx, addr);
                 swept.removed += 1;
+            } else {
+                self.counters.count_examined(&self.table, addr, SweepOutcome::Kept);
             }
         }
         true
@@ -180,7 +182,7 @@ impl Shard {
         let flushed: Vec<u32> = addrs.iter().copied().filter(|&addr| ctx.is_flushed(self.record(addr))).collect();
 
         for addr in flushed {
-            self.counters.count_examined(&self.table, addr, true);
+            self.counters.count_examined(&self.table, addr, SweepOutcome::Reclaimed);
             self.reclaim(ctx, addr);
         }
         searched

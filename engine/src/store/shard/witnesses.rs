@@ -18,7 +18,7 @@ use memring_protocol::version::{EvictionMark, Version};
 use super::eviction::Placement;
 use super::{Shard, WitnessState};
 use crate::store::change::ApplyOutcome;
-use crate::store::records::{AccessContext, AccessHistory, Draft, Queue, RecordLayout, item_of};
+use crate::store::records::{AccessContext, AccessHistory, Draft, Queue, RecordLayout, ValueSize, item_of};
 
 impl Shard {
     /// Like [`Shard::apply`], for a witness record. Without memory for it, its version counts as evicted.
@@ -37,9 +37,10 @@ impl Shard {
         self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
 
         let term = self.table.acquire_term(version.ballot);
-        let layout = RecordLayout::of(key, entry, term, false).as_witness();
+        let size = ValueSize::FitsLog;
+        let layout = RecordLayout::of(key, entry, term, size).as_witness();
         let history = AccessHistory::of_witness(state.value_len, state.frequency);
-        let draft = Draft { key, entry, term, layout, is_large: false, amends: false, disk: None, history };
+        let draft = Draft { key, entry, term, layout, size, amends: false, disk: None, history };
         let queue = self.queue_for_witness(key, layout.head_len, state);
         if self.append_to(ctx, queue, current, draft) {
             return ApplyOutcome::Stored;
@@ -81,14 +82,14 @@ impl Shard {
         let ItemRef { flags, cas, expiry, marks, .. } = item_of(self.record(addr));
         let entry = &EntryRef { version, body: BodyRef::Item(ItemRef { value, flags, cas, expiry, marks }) };
         let term = self.table.acquire_term(version.ballot);
-        let is_large = value.len() > self.log_value_max;
-        let layout = RecordLayout::of(key, entry, term, is_large);
+        let size = ValueSize::of(value.len(), self.log_value_max);
+        let layout = RecordLayout::of(key, entry, term, size);
         let history = AccessHistory {
             fetched: witness.is_promoted || witness.frequency > 0,
             frequency,
             ..AccessHistory::fresh(ctx.now)
         };
-        let draft = Draft { key, entry, term, layout, is_large, amends: true, disk: None, history };
+        let draft = Draft { key, entry, term, layout, size, amends: true, disk: None, history };
 
         if self.append_to(ctx, queue, Some(addr), draft) {
             self.counters.count_restored_value();

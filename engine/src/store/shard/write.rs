@@ -12,7 +12,7 @@ use super::eviction::SpaceRequest;
 use crate::store::change::ApplyOutcome;
 use crate::store::disk::Extent;
 use crate::store::records::{
-    AccessContext, AccessHistory, Draft, EXPIRIES_BYTES, Position, Queue, Record, RecordLayout, second_of,
+    AccessContext, AccessHistory, Draft, EXPIRIES_BYTES, Position, Queue, Record, RecordLayout, ValueSize, second_of,
 };
 use crate::store::stats::{ItemFootprint, item_size};
 
@@ -159,11 +159,11 @@ impl Shard {
         let record = segment.record(offset);
         let queue = segment.queue();
 
-        let is_large = item.value.len() > self.log_value_max;
+        let size = ValueSize::of(item.value.len(), self.log_value_max);
         let term = record.term();
-        let layout = RecordLayout::of(key, entry, term, is_large);
+        let layout = RecordLayout::of(key, entry, term, size);
         let fits = layout.len() <= record.len() && layout.head_len <= record.bytes().len();
-        let is_log_only = record.is_log_only() && !is_large;
+        let is_log_only = record.is_log_only() && !size.is_large();
         if !is_log_only || !fits || version.ballot != entry.version.ballot {
             return None;
         }
@@ -173,7 +173,7 @@ impl Shard {
 
         let amends = kind == WriteKind::Amend && !ctx.is_dead(record);
         let history = history(ctx, Some(record), amends);
-        let draft = Draft { key, entry, term, layout, is_large, amends, disk: None, history };
+        let draft = Draft { key, entry, term, layout, size, amends, disk: None, history };
         let before = ItemFootprint {
             size: item_size(record.key_len(), record.value_len()),
             bytes: (record.head_len() + record.value_len()) as u64,
@@ -185,7 +185,9 @@ impl Shard {
         let after =
             ItemFootprint { size: item_size(key.len(), layout.value_len), bytes: layout.len() as u64, ..before };
         self.counters.count_overwrite(&self.table, addr, &before, &after);
-        self.counters.count_stored(!amends);
+        if !amends {
+            self.counters.count_new_item();
+        }
         self.schedule_reclaim(ctx, addr, &draft);
         Some(addr)
     }
@@ -207,15 +209,21 @@ impl Shard {
         let amends = kind == WriteKind::Amend && current_item.is_some_and(|current| !ctx.is_dead(current));
         let history = history(ctx, current_item, amends);
 
-        let is_large = entry.value_len() > self.log_value_max;
+        let size = ValueSize::of(entry.value_len(), self.log_value_max);
         let term = self.table.acquire_term(entry.version.ballot);
-        let layout = RecordLayout::of(key, entry, term, is_large);
-        let layout = if disk.is_some() { layout.on_disk(key, entry.value_len() == 0) } else { layout };
-        let mut draft = Draft { key, entry, term, layout, is_large, amends, disk, history };
+        let layout = RecordLayout::of(key, entry, term, size);
+        let layout = match disk {
+            None => layout,
+            Some(_) if entry.value_len() == 0 => layout.as_stub(key),
+            Some(_) => layout.with_extent(key),
+        };
+        let mut draft = Draft { key, entry, term, layout, size, amends, disk, history };
 
         let queue = self.queue_for(current, &mut draft);
         let Some(addr) = self.append_draft(ctx, queue, current, &mut draft) else { return Err(self.refuse(&draft)) };
-        self.counters.count_stored(is_item && !amends);
+        if is_item && !amends {
+            self.counters.count_new_item();
+        }
         Ok(addr)
     }
 
@@ -232,7 +240,7 @@ impl Shard {
             queue,
             head_len: draft.layout.head_len,
             len: draft.layout.len(),
-            large: if draft.is_large { self.table.larges().cost(draft.entry.value_len()) } else { 0 },
+            large: if draft.size.is_large() { self.table.larges().cost(draft.entry.value_len()) } else { 0 },
             extra: self.table.index().growth_bytes(draft.key.digest().token()),
             amends: draft.amends,
         };

@@ -13,6 +13,13 @@ use crate::store::records::{AccessContext, CLASSES, Position, Queue, Record, Rec
 /// How many of the oldest items of each queue are sampled for their age. They are few, because the lock is held.
 const AGES_MAX: usize = 64;
 
+/// What a sweep does with a record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SweepOutcome {
+    Kept,
+    Reclaimed,
+}
+
 /// The statistics of one shard: in total, by size class and by namespace.
 pub(crate) struct ShardCounters {
     stats: StoreStats,
@@ -101,24 +108,24 @@ impl ShardCounters {
     }
 
     #[inline]
-    pub(crate) fn count_miss(&mut self, is_miss: bool) {
-        self.stats.get_misses += u64::from(is_miss);
+    pub(crate) fn count_miss(&mut self) {
+        self.stats.get_misses += 1;
     }
 
     #[inline]
-    pub(crate) fn count_bump(&mut self, size: usize, is_main: bool) {
+    pub(crate) fn count_bump(&mut self, size: usize, queue: Queue) {
         let class = self.classes.of_size(size);
-        if is_main {
+        if queue.is_main() {
             class.hits_to_main += 1;
         } else {
             class.hits_to_small += 1;
         }
     }
 
-    /// Counts a write if it stored a new item, and did not only amend one.
+    /// Counts a write that stored a new item, and did not only amend one.
     #[inline]
-    pub(crate) fn count_stored(&mut self, is_new: bool) {
-        self.stats.total_items += u64::from(is_new);
+    pub(crate) fn count_new_item(&mut self) {
+        self.stats.total_items += 1;
     }
 
     pub(crate) fn count_too_large(&mut self) {
@@ -145,12 +152,17 @@ impl ShardCounters {
         self.stats.tombstones_dropped += 1;
     }
 
-    /// Counts an expired or flushed item of this size that is about to be reclaimed.
+    /// Counts an expired or flushed item that is about to be reclaimed.
     #[inline]
-    pub(crate) fn count_reclaim(&mut self, size: usize, expired_unfetched: bool) {
+    pub(crate) fn count_reclaim(&mut self) {
         self.stats.reclaimed += 1;
-        self.stats.expired_unfetched += u64::from(expired_unfetched);
-        self.classes.of_size(size).expired_unfetched += u64::from(expired_unfetched);
+    }
+
+    /// Counts an item of this size that has expired before any client read it.
+    #[inline]
+    pub(crate) fn count_expired_unfetched(&mut self, size: usize) {
+        self.stats.expired_unfetched += 1;
+        self.classes.of_size(size).expired_unfetched += 1;
     }
 
     /// Counts a client's access to an expired or flushed item.
@@ -290,17 +302,19 @@ impl ShardCounters {
         }
     }
 
-    /// Counts an item that a sweep examines. Returns `is_reclaimed`.
-    pub(crate) fn count_examined(&mut self, table: &RecordTable, addr: u32, is_reclaimed: bool) -> bool {
-        if table.record(addr).is_item() {
-            let size = table.item_size(table.record(addr));
-            let class = self.classes.of_size(size);
-            class.crawler_items_checked += 1;
-            class.crawler_reclaimed += u64::from(is_reclaimed);
-            self.stats.crawler_items_checked += 1;
-            self.stats.crawler_reclaimed += u64::from(is_reclaimed);
+    /// Counts a record that a sweep examines, if it is an item.
+    pub(crate) fn count_examined(&mut self, table: &RecordTable, addr: u32, outcome: SweepOutcome) {
+        let record = table.record(addr);
+        if !record.is_item() {
+            return;
         }
-        is_reclaimed
+
+        let reclaimed = u64::from(outcome == SweepOutcome::Reclaimed);
+        let class = self.classes.of_size(table.item_size(record));
+        class.crawler_items_checked += 1;
+        class.crawler_reclaimed += reclaimed;
+        self.stats.crawler_items_checked += 1;
+        self.stats.crawler_reclaimed += reclaimed;
     }
 
     #[cold]

@@ -17,7 +17,7 @@ mod totals;
 
 pub use self::classes::ClassStats;
 pub(super) use self::classes::ItemFootprint;
-pub(super) use self::counters::ShardCounters;
+pub(super) use self::counters::{ShardCounters, SweepOutcome};
 pub(super) use self::hot::{HOT_SAMPLE, HotKeys};
 pub use self::namespaces::NamespaceStats;
 pub(super) use self::namespaces::ShardNamespaces;
