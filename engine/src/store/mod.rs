@@ -69,7 +69,7 @@ pub(crate) use self::hash::entry_digest;
 pub use self::memory::MemoryShare;
 use self::memory::{NamespaceShares, SharedPool};
 use self::operations::SweepState;
-pub use self::operations::{Handover, HotKey, VersionPage};
+pub use self::operations::{Handover, VersionPage};
 use self::records::{AccessContext, EvictionWatch, InvalidationLog};
 pub use self::records::{Evictions, ItemMetadata, ItemView, MissReason, PREFETCH_KEYS_MAX};
 pub use self::replication::Heat;
@@ -81,7 +81,7 @@ pub use self::shard::{
 };
 pub(crate) use self::shard::{WitnessState, bucket_of};
 use self::stats::ShardNamespaces;
-pub use self::stats::{CLASSES, ClassStats, NamespaceStats, StoreStats, class_bytes, class_of, item_size};
+pub use self::stats::{CLASSES, ClassStats, HotKey, NamespaceStats, StoreStats, class_bytes, class_of, item_size};
 use self::sync::{Mutex, MutexGuard};
 
 /// The least memory per shard: enough for a small queue of useful size.
@@ -373,19 +373,26 @@ impl Store {
     /// Like [`Store::prefetch`], for the first `N` keys.
     pub(crate) fn prefetch_up_to<const N: usize>(&self, keys: &[KeyRef<'_>]) {
         let keys = &keys[..keys.len().min(N)];
-        let tokens = &mut [(0, Token(0)); N][..keys.len()];
-        for (token, key) in tokens.iter_mut().zip(keys) {
-            *token = (self.shard_of(key.partition()), key.digest().token());
+        let lookups = &mut [PlannedLookup { shard: 0, token: Token(0) }; N][..keys.len()];
+        for (lookup, key) in lookups.iter_mut().zip(keys) {
+            *lookup = PlannedLookup { shard: self.shard_of(key.partition()), token: key.digest().token() };
         }
 
-        tokens.sort_unstable_by_key(|(shard, _)| *shard);
-        for group in tokens.chunk_by(|(one, _), (other, _)| one == other) {
-            let shard = self.shards[group[0].0].lock();
+        lookups.sort_unstable_by_key(|lookup| lookup.shard);
+        for group in lookups.chunk_by(|one, other| one.shard == other.shard) {
+            let shard = self.shards[group[0].shard].lock();
             for part in group.chunks(PREFETCH_KEYS_MAX) {
-                black_box(shard.table().prefetch(part));
+                black_box(shard.table().prefetch(part.iter().map(|lookup| lookup.token)));
             }
         }
     }
+}
+
+/// A key whose memory is prefetched.
+#[derive(Clone, Copy)]
+struct PlannedLookup {
+    shard: usize,
+    token: Token,
 }
 
 /// Returns the number of shards: a power of two, so that the low bits of a partition's number select its shard.

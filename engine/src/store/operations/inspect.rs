@@ -2,7 +2,6 @@
 //!
 //! A report changes nothing: it counts no read, reclaims no dead record, and copies no value.
 
-use bytes::Bytes;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::key_report::KeyReport;
@@ -10,18 +9,7 @@ use memring_protocol::key_report::KeyReport;
 use crate::store::Store;
 use crate::store::memory::DEFAULT_NAMESPACE;
 use crate::store::records::{Evictions, ItemMetadata, MissReason};
-use crate::store::stats::{CLASSES, ClassStats, HOT_SAMPLE, NamespaceStats, StoreStats};
-
-/// A frequently read key. About one read in 64 is sampled, and counts decay.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct HotKey {
-    /// The key, 1 to 250 bytes.
-    pub key: Bytes,
-    /// The estimated number of reads.
-    pub reads: u64,
-    /// The most by which reads of other keys may have inflated the estimate.
-    pub error: u64,
-}
+use crate::store::stats::{CLASSES, ClassStats, HOT_SAMPLE, HotKey, NamespaceStats, StoreStats};
 
 impl Store {
     /// Returns the statistics, summed shard by shard. They are no atomic snapshot while other threads write.
@@ -86,10 +74,11 @@ impl Store {
 
     /// Returns up to `keys_max` of the keys that clients have recently read most, hottest first.
     pub fn hot_keys(&self, keys_max: usize) -> Vec<HotKey> {
-        let hot = self.shards.iter().flat_map(|shard| shard.lock().hot().top(keys_max));
-        let mut hot: Vec<HotKey> = hot
-            .map(|(key, reads, error)| HotKey { key, reads: reads * HOT_SAMPLE, error: error * HOT_SAMPLE })
-            .collect();
+        let mut hot: Vec<HotKey> = self.shards.iter().flat_map(|shard| shard.lock().hot().top(keys_max)).collect();
+        for sampled in &mut hot {
+            sampled.reads *= HOT_SAMPLE;
+            sampled.error *= HOT_SAMPLE;
+        }
 
         hot.sort_by(|a, b| b.reads.cmp(&a.reads).then_with(|| a.key.cmp(&b.key)));
         hot.truncate(keys_max);

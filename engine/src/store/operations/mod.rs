@@ -17,6 +17,5 @@ mod tiering;
 mod unverified;
 
 pub use self::handover::Handover;
-pub use self::inspect::HotKey;
 pub use self::partitions::VersionPage;
 pub(super) use self::sweep::SweepState;

@@ -317,14 +317,14 @@ impl RecordTable {
     /// miss, and a single lookup waits for one after the other. Here the processor fetches all headers, then all
     /// buckets, and so on, and waits for many at once. (Group prefetching: Chen et al., "Improving Hash Join
     /// Performance through Prefetching", 2004; with loads, because there is no safe prefetch.)
-    pub(crate) fn prefetch(&self, tokens: &[(usize, Token)]) -> usize {
+    pub(crate) fn prefetch(&self, tokens: impl Iterator<Item = Token> + Clone) -> usize {
         // The headers of the hash tables.
-        let mut touched: usize = tokens.iter().map(|(_, token)| self.index.table_len(*token)).sum();
+        let mut touched: usize = tokens.clone().map(|token| self.index.table_len(token)).sum();
 
         // Their buckets.
         let mut addrs = [0; PREFETCH_KEYS_MAX];
         let mut count = 0;
-        for addr in tokens.iter().filter_map(|(_, token)| self.index.probe(*token)) {
+        for addr in tokens.filter_map(|token| self.index.probe(token)) {
             addrs[count] = addr;
             count += 1;
         }

@@ -19,6 +19,17 @@ const HOT_DECAY_S: u32 = 60;
 /// The number of counters. A key with more than 1/32 of the sampled reads is certain to have one.
 const HOT_KEYS_MAX: usize = 32;
 
+/// A frequently read key. About one read in 64 is sampled, and counts decay.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct HotKey {
+    /// The key, 1 to 250 bytes.
+    pub key: Bytes,
+    /// The estimated number of reads.
+    pub reads: u64,
+    /// The most by which reads of other keys may have inflated the estimate.
+    pub error: u64,
+}
+
 #[derive(Clone, Copy, Debug)]
 struct Counter {
     /// The key's hash, which avoids most key comparisons.
@@ -99,9 +110,9 @@ impl HotKeys {
         self.set_key(lowest, key);
     }
 
-    /// Returns up to `keys_max` keys with their estimate and its error bound, highest estimate first. An estimate is
+    /// Returns up to `keys_max` keys, hottest first. Their numbers count only the sampled reads. An estimate is
     /// never too low, apart from [`HotKeys::age`].
-    pub(crate) fn top(&self, keys_max: usize) -> Vec<(Bytes, u64, u64)> {
+    pub(crate) fn top(&self, keys_max: usize) -> Vec<HotKey> {
         let mut order: Vec<usize> = (0..self.counters.len()).collect();
         order.sort_by(|&a, &b| {
             let by_estimate = self.counters[b].estimate.cmp(&self.counters[a].estimate);
@@ -110,7 +121,7 @@ impl HotKeys {
 
         let listed = |at: usize| {
             let counter = &self.counters[at];
-            (Bytes::copy_from_slice(self.key(at)), counter.estimate, counter.error)
+            HotKey { key: Bytes::copy_from_slice(self.key(at)), reads: counter.estimate, error: counter.error }
         };
         order.into_iter().take(keys_max).map(listed).collect()
     }
@@ -188,17 +199,17 @@ mod tests {
         assert!(truth.len() > 1_000, "{} keys", truth.len());
         let top = hot.top(usize::MAX);
         assert_eq!((top.len(), hot.bytes()), (HOT_KEYS_MAX, bytes));
-        assert!(top.is_sorted_by(|a, b| a.1 >= b.1));
-        for (key, estimate, error) in &top {
+        assert!(top.is_sorted_by(|a, b| a.reads >= b.reads));
+        for HotKey { key, reads: estimate, error } in &top {
             let reads = truth[std::str::from_utf8(key).expect("text")];
             assert!(estimate - error <= reads && reads <= *estimate, "{key:?}: {reads}, {estimate} - {error}");
         }
-        let lowest = top[HOT_KEYS_MAX - 1].1;
+        let lowest = top[HOT_KEYS_MAX - 1].reads;
         assert!(lowest <= 100_000 / HOT_KEYS_MAX as u64);
         for (name, _) in truth.iter().filter(|&(_, &reads)| reads > lowest) {
-            assert!(top.iter().any(|(key, ..)| key == name.as_bytes()), "{name} is missing");
+            assert!(top.iter().any(|HotKey { key, .. }| key == name.as_bytes()), "{name} is missing");
         }
-        let first: Vec<_> = hot.top(3).into_iter().map(|(key, ..)| key).collect();
+        let first: Vec<_> = hot.top(3).into_iter().map(|HotKey { key, .. }| key).collect();
         assert_eq!(first, ["key:0", "key:1", "key:2"]);
     }
 
@@ -214,7 +225,7 @@ mod tests {
                 truth.values_mut().for_each(|reads| *reads /= 2.0);
             }
         }
-        for (key, estimate, error) in hot.top(usize::MAX) {
+        for HotKey { key, reads: estimate, error } in hot.top(usize::MAX) {
             let reads = truth[std::str::from_utf8(&key).expect("text")];
             assert!(
                 (estimate - error) as f64 <= reads && reads < estimate as f64 + 1.0,
@@ -236,7 +247,7 @@ mod tests {
             assert_eq!(top.len(), left);
             let first = HOT_KEYS_MAX - left;
             let mut numbers: Vec<String> =
-                top.iter().map(|(key, ..)| String::from_utf8(key.to_vec()).expect("text")).collect();
+                top.iter().map(|HotKey { key, .. }| String::from_utf8(key.to_vec()).expect("text")).collect();
             numbers.sort();
             let mut expected: Vec<String> = (first as u64..HOT_KEYS_MAX as u64).map(key).collect();
             expected.sort();
@@ -252,11 +263,13 @@ mod tests {
         for (reads, key) in keys.iter().enumerate() {
             (0..=reads).for_each(|_| hot.record(key));
         }
-        let listed: Vec<(Bytes, u64, u64)> = hot.top(keys.len() + 1);
+        let listed: Vec<HotKey> = hot.top(keys.len() + 1);
         let expected = keys.iter().enumerate().rev();
         assert_eq!(
             listed,
-            expected.map(|(reads, key)| (Bytes::copy_from_slice(key), reads as u64 + 1, 0)).collect::<Vec<_>>()
+            expected
+                .map(|(reads, key)| HotKey { key: Bytes::copy_from_slice(key), reads: reads as u64 + 1, error: 0 })
+                .collect::<Vec<_>>()
         );
     }
 }

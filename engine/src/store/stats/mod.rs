@@ -18,6 +18,7 @@ mod totals;
 pub use self::classes::ClassStats;
 pub(super) use self::classes::ItemFootprint;
 pub(super) use self::counters::{ShardCounters, SweepOutcome};
+pub use self::hot::HotKey;
 pub(super) use self::hot::{HOT_SAMPLE, HotKeys};
 pub use self::namespaces::NamespaceStats;
 pub(super) use self::namespaces::ShardNamespaces;
