@@ -71,7 +71,9 @@ use self::memory::{NamespaceShares, SharedPool};
 use self::operations::SweepState;
 pub use self::operations::{Handover, VersionPage};
 use self::records::{AccessContext, EvictionWatch, InvalidationLog};
-pub use self::records::{Evictions, ItemMetadata, ItemView, MissReason, PREFETCH_KEYS_MAX};
+pub use self::records::{
+    CLASSES, Evictions, ItemMetadata, ItemView, MissReason, PREFETCH_KEYS_MAX, class_bytes, class_of, item_size,
+};
 pub use self::replication::Heat;
 pub(crate) use self::replication::{KeeperRanks, Rank};
 use self::shard::Shard;
@@ -81,7 +83,7 @@ pub use self::shard::{
 };
 pub(crate) use self::shard::{WitnessState, bucket_of};
 use self::stats::ShardNamespaces;
-pub use self::stats::{CLASSES, ClassStats, HotKey, NamespaceStats, StoreStats, class_bytes, class_of, item_size};
+pub use self::stats::{ClassStats, HotKey, NamespaceStats, StoreStats};
 use self::sync::{Mutex, MutexGuard};
 
 /// The least memory per shard: enough for a small queue of useful size.

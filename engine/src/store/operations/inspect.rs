@@ -8,8 +8,8 @@ use memring_protocol::key_report::KeyReport;
 
 use crate::store::Store;
 use crate::store::memory::DEFAULT_NAMESPACE;
-use crate::store::records::{Evictions, ItemMetadata, MissReason};
-use crate::store::stats::{CLASSES, ClassStats, HOT_SAMPLE, HotKey, NamespaceStats, StoreStats};
+use crate::store::records::{CLASSES, Evictions, ItemMetadata, MissReason};
+use crate::store::stats::{ClassStats, HOT_SAMPLE, HotKey, NamespaceStats, StoreStats};
 
 impl Store {
     /// Returns the statistics, summed shard by shard. They are no atomic snapshot while other threads write.

@@ -5,8 +5,7 @@ use memring_protocol::key_report::{KeyCopy, KeyReport, UntrackedLoss};
 
 use super::Shard;
 use super::removal::removal_of;
-use crate::store::records::{AccessContext, Evictions, ItemMetadata, MissReason, NONE};
-use crate::store::stats::class_of;
+use crate::store::records::{AccessContext, Evictions, ItemMetadata, MissReason, NONE, class_of};
 
 /// For this long, a flush is the likely reason why a key without any trace is missing.
 const RECENT_FLUSH_MS: u64 = 60 * 60 * 1000;

@@ -12,9 +12,10 @@ use super::eviction::SpaceRequest;
 use crate::store::change::ApplyOutcome;
 use crate::store::disk::Extent;
 use crate::store::records::{
-    AccessContext, AccessHistory, Draft, EXPIRIES_BYTES, Position, Queue, Record, RecordLayout, ValueSize, second_of,
+    AccessContext, AccessHistory, Draft, EXPIRIES_BYTES, Position, Queue, Record, RecordLayout, ValueSize, item_size,
+    second_of,
 };
-use crate::store::stats::{ItemFootprint, item_size};
+use crate::store::stats::ItemFootprint;
 
 /// The record that a key has before a write. It may be dead.
 #[derive(Clone, Copy)]

@@ -24,4 +24,3 @@ pub use self::namespaces::NamespaceStats;
 pub(super) use self::namespaces::ShardNamespaces;
 pub(super) use self::removals::Removals;
 pub use self::totals::StoreStats;
-pub use super::records::{CLASSES, class_bytes, class_of, item_size};
