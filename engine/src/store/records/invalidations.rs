@@ -27,13 +27,22 @@ struct LogState {
     read_upto: u64,
 }
 
+/// What a reader learns from the log.
+#[derive(PartialEq, Eq, Debug)]
+pub(crate) struct LogExcerpt {
+    /// The offset after the last digest, from which the next read continues.
+    pub(crate) end: u64,
+    /// The digests since the reader's offset, if the log still has them all.
+    pub(crate) digests: Option<Vec<u64>>,
+}
+
 impl InvalidationLog {
     pub(crate) fn new() -> Self {
         Self { is_enabled: AtomicBool::new(false), state: Mutex::new(LogState::default()) }
     }
 
-    /// Returns the offset of the log's end, and the digests from `since` on if it still has them all.
-    pub(crate) fn read(&self, since: Option<u64>) -> (u64, Option<Vec<u64>>) {
+    /// Reads the log from the offset `since` on, and switches it on.
+    pub(crate) fn read(&self, since: Option<u64>) -> LogExcerpt {
         let mut state = self.state.lock();
         self.is_enabled.store(true, Ordering::Relaxed);
         state.read_upto = state.end;
@@ -41,7 +50,7 @@ impl InvalidationLog {
         let start = state.end - state.digests.len() as u64;
         let since = since.filter(|since| (start..=state.end).contains(since));
         let digests = since.map(|since| state.digests.range((since - start) as usize..).copied().collect());
-        (state.end, digests)
+        LogExcerpt { end: state.end, digests }
     }
 
     #[inline]
@@ -75,12 +84,12 @@ mod tests {
     fn a_reader_gets_all_digests_since_its_position_or_none() {
         let (log, max) = (InvalidationLog::new(), INVALIDATIONS_MAX as u64);
         for count in [0, 1, max, max + 1, 2, 10 * max, 3] {
-            let (since, _) = log.read(None);
+            let since = log.read(None).end;
             (0..count).for_each(|digest| log.record(digest));
-            let (end, digests) = log.read(Some(since));
+            let LogExcerpt { end, digests } = log.read(Some(since));
             assert_eq!(digests, (count <= max).then(|| (0..count).collect()), "{count}");
             assert_eq!(end - since, count.min(max + 1), "the log stops once no reader can follow it");
-            assert_eq!(log.read(Some(end + 1)), (end, None));
+            assert_eq!(log.read(Some(end + 1)), LogExcerpt { end, digests: None });
         }
     }
 }
