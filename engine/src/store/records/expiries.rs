@@ -39,12 +39,12 @@ impl ExpiryHistogram {
     }
 
     /// Empties the histogram and makes `now_s` its base.
-    pub(crate) fn clear(&mut self, now_s: u32) {
+    pub(super) fn clear(&mut self, now_s: u32) {
         *self = Self::new(now_s);
     }
 
     /// Adds bytes that expire at `at_s`, or at the base if that is later. Items without an expiry are not added.
-    pub(crate) fn add(&mut self, at_s: u32, bytes: u32) {
+    pub(super) fn add(&mut self, at_s: u32, bytes: u32) {
         let count = &mut self.counts[bucket_of(at_s.saturating_sub(self.base_s))];
 
         // The remainder carries over to the next item, whatever its bucket, so the sum stays right. But a non-empty
