@@ -10,7 +10,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use memring_protocol::entry::UnixMillis;
@@ -231,10 +230,10 @@ impl TimeSync {
         let before = shared.wall_ahead().0;
         let agreed = self.clocks.wall_ahead(now.mono, base, wall_base, members);
         let ahead = agreed.filter(|ahead| ahead.abs_diff(before) > FOLLOW_ABOVE_MS).unwrap_or(before);
-        shared.cluster.wall_ahead_ms.store(ahead, Ordering::Relaxed);
+        shared.cluster.set_wall_ahead_ms(ahead);
 
         let offset = (base as i64).saturating_add(ahead).saturating_sub(wall_base as i64);
-        shared.cluster.clock_offset_ms.store(offset, Ordering::Relaxed);
+        shared.cluster.set_clock_offset_ms(offset);
 
         let is_off = offset.unsigned_abs() > SKEW_MAX_MS;
         if is_off && !self.has_warned {

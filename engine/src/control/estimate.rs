@@ -150,7 +150,7 @@ impl Estimator {
     }
 
     fn generation_of(&self, member: &RingMember) -> u64 {
-        self.shared.cluster.ping_reports.get(member.name.as_str()).map_or(0, |report| report.generation)
+        self.shared.cluster.ping_report(&member.name).map_or(0, |report| report.generation)
     }
 
     /// The members that are up and have not refused, in the order of the ring config.

@@ -13,7 +13,7 @@ use crate::now::Now;
 impl Control {
     /// Handles the result of an [`Effect::HintDisk`].
     pub fn on_hint_disk(&mut self, now: Now, result: HintDiskResult, effects: &mut Vec<Effect>) {
-        let damage = self.shared.repair.hints.lock().on_disk(result);
+        let damage = self.shared.repair.lock_hints().on_disk(result);
         if let Some((segment, error)) = damage {
             tracing::warn!("hint file {}: {error}; repair finds the writes that it held", segment.file_name());
         }
@@ -47,7 +47,7 @@ impl Control {
         let age_max = self.shared.settings().remove_after;
         let ctx = DiskContext { config, me: topology.me(), now: now.cluster, age_max, readable: &readable };
 
-        let mut hints = self.shared.repair.hints.lock();
+        let mut hints = self.shared.repair.lock_hints();
         if self.saves_hints {
             hints.save();
         }
@@ -55,7 +55,7 @@ impl Control {
         let lost = hints.take_lost();
         drop(hints);
 
-        self.shared.repair.hint_gaps.lock().extend(lost);
+        self.shared.repair.add_hint_gaps(lost);
         effects.extend(calls.into_iter().map(Effect::HintDisk));
     }
 }

@@ -114,7 +114,7 @@ impl Keepers {
     ) -> OtherMembers {
         let mut others = OtherMembers::default();
         let were_complete = std::mem::take(&mut self.were_complete);
-        if shared.cluster.prefix_support.of_members(&layout.config).iter().any(|(_, is_current)| !is_current) {
+        if shared.cluster.prefix_support().of_members(&layout.config).iter().any(|(_, is_current)| !is_current) {
             return others;
         }
 
@@ -126,7 +126,7 @@ impl Keepers {
             }
             others.up.push(member.slot);
 
-            let generation = shared.cluster.ping_reports.get(member.name.as_str()).map(|report| report.generation);
+            let generation = shared.cluster.ping_report(&member.name).map(|report| report.generation);
             let Some(generation) = generation else { continue };
             if shared.has_synced(member, layout) || were_complete.get(&member.slot) == Some(&generation) {
                 self.were_complete.insert(member.slot, generation);

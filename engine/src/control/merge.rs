@@ -4,7 +4,6 @@
 //! written to the abandoned ring, the other may hold outdated values, so it is flushed.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use memring_protocol::flush::FlushState;
@@ -15,7 +14,6 @@ use memring_protocol::version::{Slot, Stamp};
 use super::Control;
 use super::repair::AntiEntropy;
 use crate::cluster::membership::{MergeFlush, RingMerge};
-use crate::cluster::repair::Agreements;
 use crate::effect::Effect;
 use crate::now::Now;
 use crate::replica::plausible::AHEAD_MAX_MS;
@@ -57,12 +55,9 @@ impl Control {
         self.note_activity(now);
         self.consensus.note_join(now.mono, self.membership.joins_nobody(), self.membership.sees_another_ring());
 
-        let rings = self.membership.other_rings();
-        let mut shown = self.shared.cluster.other_rings.lock();
-        for ring in rings.iter().filter(|ring| shown.iter().all(|known| known.ring_id != ring.ring_id)) {
+        self.shared.cluster.set_other_rings(self.membership.other_rings(), |ring| {
             tracing::warn!("--join leads to another ring, {}, through {} at {}", ring.ring_id, ring.node, ring.peer);
-        }
-        *shown = rings;
+        });
     }
 
     /// Passes this node's time, and whether its ring has seen writes, to membership, which reports both to other rings.
@@ -124,19 +119,12 @@ impl Control {
         let shared = &self.shared;
         let config = shared.topology().layout().map(|layout| layout.config.clone());
         shared.set_topology(Topology::default());
-        shared.cluster.synced_permille.store(0, Ordering::Relaxed);
+        shared.cluster.set_synced_permille(0);
         shared.flush_sync.forget();
         self.copies.clear();
 
         let slots: Vec<Slot> = config.iter().flat_map(|config| &config.members).map(|member| member.slot).collect();
-        for queue in [&shared.repair.hints, &shared.repair.queue] {
-            let mut queue = queue.lock();
-            for slot in &slots {
-                queue.forget(*slot);
-            }
-        }
-        shared.repair.hint_gaps.lock().clear();
-        *shared.repair.agreements.lock() = Agreements::default();
+        shared.repair.forget_ring(&slots);
         self.repair = AntiEntropy::new(Arc::clone(shared));
 
         self.calls.clear();

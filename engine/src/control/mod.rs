@@ -38,7 +38,6 @@ mod saved_copies;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use memring_protocol::gossip::NodeId;
@@ -113,7 +112,7 @@ impl Control {
     /// Creates the state of a starting node. Without `--join` it founds a ring at its first timer.
     pub fn new(shared: Arc<Shared>) -> Self {
         let settings = shared.settings();
-        let saved = shared.lifecycle.saved.lock().take();
+        let saved = shared.lifecycle.take_saved_copies();
 
         let id = NodeId {
             name: settings.name.clone(),
@@ -272,7 +271,7 @@ impl Control {
         self.sweep_expired(now, since);
         let is_reclaiming = self.prefix_sync.on_tick(now, &self.shared);
 
-        let repairs = self.shared.repair.pending.load(Ordering::Relaxed);
+        let repairs = self.shared.repair.pending_partitions();
         let has_work = self.copies.is_recovering() || repairs > 0 || self.departure.is_active();
         self.is_resting = !(has_work || is_pinging || has_reported_reads || is_sampling || is_reclaiming);
     }
@@ -313,7 +312,7 @@ impl Control {
 
     /// Notifies the others that this process is exiting and will be back soon.
     pub fn stop(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        self.shared.lifecycle.stopping.store(true, Ordering::Relaxed);
+        self.shared.lifecycle.note_stopping();
         self.with_membership(effects, |membership, out| membership.leave(now.mono, out));
     }
 

@@ -1,7 +1,6 @@
 //! An operator's requests: stopping or draining this node, and removing members that are down.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use memring_protocol::key::Partition;
@@ -140,7 +139,7 @@ impl Control {
 
     /// Starts a drain that a client has requested, or takes the next step of a stop or drain.
     pub(super) fn advance_departure(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if self.shared.lifecycle.drain_requested.swap(false, Ordering::Relaxed) {
+        if self.shared.lifecycle.take_drain_request() {
             tracing::info!("a client has requested that this node leave the ring");
             return self.drain(now, effects);
         }
@@ -168,7 +167,7 @@ impl Control {
             return Err("the node is stopping: start it again, and it joins the ring");
         }
 
-        self.shared.lifecycle.drain_requested.store(false, Ordering::Relaxed);
+        self.shared.lifecycle.cancel_drain_request();
         if self.departure.is_active() {
             tracing::info!("the drain is cancelled, as requested on the admin port");
             self.departure.cancel_drain(&self.shared);

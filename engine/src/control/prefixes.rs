@@ -91,7 +91,7 @@ impl PrefixSync {
         let Pong { peer, sent, status } = pong;
         let topology = shared.topology();
         let Some(layout) = topology.layout() else { return };
-        shared.cluster.prefix_support.note(&layout.config, &status.name, status.prefix_digest.is_some());
+        shared.cluster.prefix_support().note(&layout.config, &status.name, status.prefix_digest.is_some());
 
         let own = shared.store.prefixes();
         match status.prefix_digest {

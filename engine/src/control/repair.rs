@@ -10,7 +10,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use litemap::LiteMap;
 use memring_protocol::key::Partition;
@@ -88,13 +87,13 @@ impl AntiEntropy {
         for slot in usable {
             self.send_query(now, slot, calls, effects);
         }
-        self.shared.repair.pending.store(self.scheduler.pending(), Ordering::Relaxed);
+        self.shared.repair.set_pending_partitions(self.scheduler.pending());
     }
 
     /// Sets the partitions that this node compares with each other replica.
     pub(super) fn set_layout(&mut self, now: Now, layout: &Layout, me: Option<Slot>) {
         let mut by_replica: LiteMap<Slot, BTreeSet<Partition>> = LiteMap::new();
-        let mut agreements = self.shared.repair.agreements.lock();
+        let mut agreements = self.shared.repair.lock_agreements();
         for partition in Partition::all() {
             // Agreements are needed with the replicas both before and after a ring change. Queries go to current ones.
             let all = layout.all_replicas(partition);
@@ -239,7 +238,7 @@ impl AntiEntropy {
     /// Has the partitions compared for which a hint was dropped. If the other replica sends the queries of the pair, it
     /// is asked to start.
     fn mark_hint_gaps(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
-        let gaps = std::mem::take(&mut *self.shared.repair.hint_gaps.lock());
+        let gaps = self.shared.repair.take_hint_gaps();
         let mut to_notify: LiteMap<Slot, Vec<Partition>> = LiteMap::new();
         for (slot, partition) in gaps {
             match self.scheduler.pair(slot) {

@@ -4,7 +4,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use memring_protocol::gossip::NodeId;
 use memring_protocol::message::{ControlRequest, Request};
@@ -184,7 +183,7 @@ impl Control {
 
     /// Makes this process exit, because another has its name. Until then it answers no client from its own copies.
     fn yield_name(&mut self, to: &NodeId, had_name: bool, effects: &mut Vec<Effect>) {
-        self.shared.lifecycle.stopping.store(true, Ordering::Relaxed);
+        self.shared.lifecycle.note_stopping();
         self.shared.set_topology(Topology::default());
 
         let NodeId { name, peer: there, .. } = to;

@@ -51,9 +51,8 @@ pub(crate) fn answer(
         ),
         // The sender asks this node to begin comparing these partitions with it.
         AntiEntropyQuery::Start(partitions) => {
-            let mut to_compare = shared.repair.hint_gaps.lock();
             let shared_partitions = partitions.into_iter().filter(|partition| check(*partition).is_ok());
-            to_compare.extend(shared_partitions.map(|partition| (sender.slot, partition)));
+            shared.repair.add_hint_gaps(shared_partitions.map(|partition| (sender.slot, partition)));
             AntiEntropyResult::Accepted
         }
     };
@@ -169,7 +168,7 @@ pub(crate) fn queue_repairs(
     tokens.sort_unstable();
     let found = shared.store.keys_of(partition, &tokens);
 
-    let mut repairs = shared.repair.queue.lock();
+    let mut repairs = shared.repair.lock_queue();
     for (key, version) in found {
         let authors = [Some(version.stamp.slot()), version.ballot.holder()];
         let is_made_here = topology.me().is_some_and(|me| authors.contains(&Some(me)));
@@ -185,5 +184,5 @@ pub(crate) fn queue_repairs(
 
 /// Whether the repair queue has space for the entries that a list may find missing.
 pub(crate) fn can_queue_repairs(shared: &Shared) -> bool {
-    shared.repair.queue.lock().bytes() <= REPAIR_QUEUE_BYTES_MAX / 2
+    shared.repair.lock_queue().bytes() <= REPAIR_QUEUE_BYTES_MAX / 2
 }

@@ -4,7 +4,6 @@
 //! Clients get addresses, because names on the ring need not be in any DNS.
 
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
 
 use memring_protocol::ring::{MemberState, RingMember};
 use memring_protocol::text::{MemberHealth, Response, RingDescription, ring_text};
@@ -37,7 +36,7 @@ fn start_of(shared: &Shared, topology: &Topology, member: &RingMember) -> u64 {
     if Some(member.slot) == topology.me() {
         return shared.settings().generation;
     }
-    shared.cluster.ping_reports.get(member.name.as_str()).map_or(0, |report| report.generation)
+    shared.cluster.ping_report(&member.name).map_or(0, |report| report.generation)
 }
 
 /// `config get ring`: see [`ring_text`].
@@ -56,13 +55,12 @@ pub(crate) fn advertised_ring(shared: &Shared) -> Response {
 fn advertised_member(shared: &Shared, topology: &Topology, member: &RingMember) -> MemberHealth {
     let client = client_address(shared, topology, member);
     if Some(member.slot) == topology.me() {
-        let synced_permille = shared.cluster.synced_permille.load(Ordering::Relaxed);
+        let synced_permille = shared.cluster.synced_permille();
         return MemberHealth { client, state: MemberState::Alive, synced_permille };
     }
 
     let state = topology.peer(member.slot).map(|peer| peer.state).unwrap_or_default();
-    let synced_permille =
-        shared.cluster.ping_reports.get(member.name.as_str()).map_or(0, |report| report.synced_permille);
+    let synced_permille = shared.cluster.ping_report(&member.name).map_or(0, |report| report.synced_permille);
     MemberHealth { client, state, synced_permille }
 }
 
@@ -73,7 +71,7 @@ fn client_address(shared: &Shared, topology: &Topology, member: &RingMember) -> 
     let address = if Some(member.slot) == topology.me() {
         SocketAddr::new(settings.peer.ip(), settings.advertised_client_port)
     } else {
-        let port = shared.cluster.ping_reports.get(member.name.as_str())?.client_port;
+        let port = shared.cluster.ping_report(&member.name)?.client_port;
         SocketAddr::new(topology.peer(member.slot)?.address.ip(), port)
     };
 

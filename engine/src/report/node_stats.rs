@@ -106,10 +106,10 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
     let topology = shared.topology();
     let counters = shared.telemetry.counters.sums();
     let total = (counters.get_hits.value(), counters.get_misses.value());
-    let other_rings = shared.cluster.other_rings.lock().len();
+    let other_rings = shared.cluster.other_ring_count();
     let partitions = partition_counts(shared, &topology);
     let availability = topology.me().map(|_| shared.availability());
-    let repair_queue = shared.repair.queue.lock();
+    let repair_queue = shared.repair.lock_queue();
     let repairs = (repair_queue.len(), repair_queue.bytes(), REPAIR_QUEUE_BYTES_MAX);
 
     NodeStats {
@@ -135,7 +135,7 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
 }
 
 fn hint_stats(shared: &Shared, now: UnixMillis) -> HintStats {
-    let hints = shared.repair.hints.lock();
+    let hints = shared.repair.lock_hints();
     let (memory, disk) = hints.limits();
 
     HintStats {

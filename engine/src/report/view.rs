@@ -4,7 +4,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use memring_protocol::key::PARTITIONS;
 use memring_protocol::ring::{MemberState, MemberStatus, RingMember};
@@ -166,7 +165,7 @@ pub fn cluster_view(shared: &Shared) -> ClusterView {
         node: shared.settings().name.to_string(),
         levels: shared.levels_view(&topology),
         waiting: shared.waiting().map(|waiting| waiting.to_string()),
-        other_rings: shared.cluster.other_rings.lock().clone(),
+        other_rings: shared.cluster.other_rings(),
         members: Vec::new(),
         estimate: estimate_view(shared),
     };
@@ -194,7 +193,7 @@ fn member_row(shared: &Shared, topology: &Topology, member: &RingMember) -> Memb
 
     let peer = topology.peer(member.slot);
     let state = peer.map(|peer| peer.state).unwrap_or_default();
-    let report = shared.cluster.ping_reports.get(member.name.as_str()).map(|report| report.clone()).unwrap_or_default();
+    let report = shared.cluster.ping_report(&member.name).unwrap_or_default();
     row(member, state, peer.map(|peer| peer.address), &report)
 }
 
@@ -206,7 +205,7 @@ fn own_ping_report(shared: &Shared, topology: &Topology) -> PingReport {
     PingReport {
         generation: settings.generation,
         epoch: topology.epoch(),
-        synced_permille: shared.cluster.synced_permille.load(Ordering::Relaxed),
+        synced_permille: shared.cluster.synced_permille(),
         client_port: if advertised_port == 0 { settings.client_port } else { advertised_port },
         admin_port: settings.advertised_admin_port,
     }

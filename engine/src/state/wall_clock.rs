@@ -4,8 +4,6 @@
 //! early or late. The control thread agrees with the other nodes on the wall clock's offset from it (`control/clocks`),
 //! so a date means the same through every node.
 
-use std::sync::atomic::Ordering;
-
 use memring_protocol::entry::{Expiry, UnixMillis, WallOffset, exptime_to_cluster_time};
 
 use super::Shared;
@@ -13,7 +11,7 @@ use super::Shared;
 impl Shared {
     /// How far the wall clock is ahead of cluster time.
     pub fn wall_ahead(&self) -> WallOffset {
-        WallOffset(self.cluster.wall_ahead_ms.load(Ordering::Relaxed))
+        WallOffset(self.cluster.wall_ahead_ms())
     }
 
     /// Returns a function that converts the exptimes of clients to cluster time.

@@ -27,7 +27,6 @@ mod receive;
 mod serve;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use litemap::LiteMap;
 use memring_protocol::key::{PARTITIONS, Partition};
@@ -87,7 +86,7 @@ impl LocalCopies {
         Self {
             recovery: Recovery::default(),
             fetcher: Fetcher::new(Arc::clone(&shared)),
-            saved: SavedCopyTracker::new(saved, shared.lifecycle.restored.load(Ordering::Relaxed)),
+            saved: SavedCopyTracker::new(saved, shared.lifecycle.has_restored()),
             log: CopyLog::default(),
             pages: PendingPages::default(),
             states: vec![CopyState::default(); usize::from(PARTITIONS)],
@@ -278,7 +277,7 @@ impl LocalCopies {
 
         self.shared.demand.set_counting(synced < owned);
         let permille = (synced * 1000).checked_div(owned).unwrap_or(1000);
-        self.shared.cluster.synced_permille.store(permille as u16, Ordering::Relaxed);
+        self.shared.cluster.set_synced_permille(permille as u16);
     }
 
     /// Asserts that a copy is in one of the states in the table at the top of this file.

@@ -12,12 +12,10 @@ mod isolation;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use litemap::LiteMap;
 use memring_protocol::flush::FlushState;
-use memring_protocol::gossip::NodeId;
 use memring_protocol::message::{ControlRequest, NodeStatus, Request};
 use memring_protocol::ring::{MemberState, RingMember};
 use memring_protocol::version::Slot;
@@ -31,7 +29,7 @@ use crate::cluster::slow_peers::{SlowPeerDetector, WINDOW};
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
 use crate::state::members::{CALL_TIMEOUT, TopologyPeer};
-use crate::state::{PingReport, Shared, Topology};
+use crate::state::{Shared, Topology};
 
 /// How long a peer counts as in use after a request: until no operation can wait for the reply any more.
 const USED_FOR: Duration = CALL_TIMEOUT;
@@ -125,7 +123,7 @@ impl PeerMonitor {
             name: self.shared.settings().name.clone(),
             generation: self.shared.settings().generation,
             epoch: self.shared.topology().epoch(),
-            synced_permille: self.shared.cluster.synced_permille.load(Ordering::Relaxed),
+            synced_permille: self.shared.cluster.synced_permille(),
             now: now.cluster,
             is_cluster_time: time.is_synchronized(),
             wall: time.own_wall(now),
@@ -204,7 +202,7 @@ impl PeerMonitor {
 
     fn update_status_version(&mut self) {
         let current = Some(AdvertisedStatus {
-            synced_permille: self.shared.cluster.synced_permille.load(Ordering::Relaxed),
+            synced_permille: self.shared.cluster.synced_permille(),
             flush: self.shared.store.flush(),
             prefix_digest: self.shared.store.prefixes().digest(),
         });
@@ -238,10 +236,7 @@ impl PeerMonitor {
 
     /// Records the status in a peer's ping or pong, and applies its flushes.
     pub(super) fn record_status(&self, status: &NodeStatus, time: &TimeSync) {
-        if let Some(mut report) = self.shared.cluster.ping_reports.get_mut(status.name.as_str()) {
-            report.epoch = status.epoch;
-            report.synced_permille = status.synced_permille;
-        }
+        self.shared.cluster.note_status(status);
 
         // Without the cluster's time this node cannot schedule a flush.
         if time.is_synchronized() {
@@ -338,7 +333,7 @@ impl PeerMonitor {
         if trips != trips_before || trust != trust_before {
             tracing::debug!(%peer, ?trust, "peer judged by its answers");
             self.shared.peers.set_trust(peer, trust);
-            self.shared.peers.trips.fetch_add(trips - trips_before, Ordering::Relaxed);
+            self.shared.peers.add_trips(trips - trips_before);
         }
     }
 
@@ -368,7 +363,7 @@ impl PeerMonitor {
         let topology = self.shared.topology();
         let mut peers = Vec::new();
         for member in members {
-            self.update_report(&member.id);
+            self.shared.cluster.note_process(&member.id);
             if let Some(in_ring) = topology.layout().and_then(|layout| layout.config.member_named(&member.id.name)) {
                 let peer = TopologyPeer { name: member.id.name.clone(), address: member.id.peer, state: member.state };
                 peers.push((in_ring.slot, peer));
@@ -385,26 +380,7 @@ impl PeerMonitor {
         self.slow_peers.retain(|address| addresses.contains(address));
         self.shared.peers.retain(|address| addresses.contains(address));
         let names: BTreeSet<_> = members.iter().map(|member| member.id.name.as_str()).collect();
-        self.shared.cluster.ping_reports.retain(|name, _| names.contains(name.as_str()));
-    }
-
-    /// Records the process and the ports that gossip names for a member.
-    fn update_report(&self, id: &NodeId) {
-        let NodeId { generation, client_port, admin_port, .. } = *id;
-        let reports = &self.shared.cluster.ping_reports;
-        let Some(mut report) = reports.get_mut(id.name.as_str()) else {
-            let report = PingReport { generation, client_port, admin_port, ..PingReport::default() };
-            reports.insert(id.name.to_string(), report);
-            return;
-        };
-
-        report.client_port = client_port;
-        report.admin_port = admin_port;
-        if report.generation != generation {
-            report.generation = generation;
-            // Another process has yet to report its copies.
-            report.synced_permille = 0;
-        }
+        self.shared.cluster.retain_ping_reports(|name| names.contains(name));
     }
 
     /// Publishes whether all members have recently reported their flushes. A leader must know of every acknowledged

@@ -84,7 +84,7 @@ pub(crate) fn summable(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
 /// Returns the statistics that this node sends to a peer, for `stats cluster` or for the version of the node list.
 pub(crate) fn counts(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
     let mut counts = summable(shared, now);
-    let ListVersion { version, digest } = shared.cluster.advertised_list.lock().list;
+    let ListVersion { version, digest } = shared.cluster.advertised_list().list;
     counts.extend([(VERSION_STAT.to_owned(), version.into()), (DIGEST_STAT.to_owned(), digest)]);
 
     // Earlier releases read only the first 127 counts, so those of namespaces come last.

@@ -1,11 +1,11 @@
 //! What other replicas lack: the [`Hints`] for the writes that they have missed, and what anti-entropy has found.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::{Slot, Version};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::cluster::hints::Hints;
 use crate::cluster::repair::Agreements;
@@ -16,16 +16,16 @@ pub(crate) const REPAIR_QUEUE_BYTES_MAX: usize = 16 << 20;
 
 /// The state of hinted handoff and anti-entropy that the workers share with the control thread.
 pub(crate) struct RepairState {
-    pub(crate) hints: Mutex<Hints>,
+    hints: Mutex<Hints>,
     /// What other replicas were found to lack. These entries are kept and sent like hints, but at their own pace, and
     /// an evicted entry is dropped.
-    pub(crate) queue: Mutex<Hints>,
+    queue: Mutex<Hints>,
     /// The replicas and partitions for which a hint was dropped, and which anti-entropy must therefore compare.
-    pub(crate) hint_gaps: Mutex<BTreeSet<(Slot, Partition)>>,
+    hint_gaps: Mutex<BTreeSet<(Slot, Partition)>>,
     /// Up to which stamp other replicas agree with this one.
-    pub(crate) agreements: Mutex<Agreements>,
+    agreements: Mutex<Agreements>,
     /// Partitions that are due for a comparison because of a known risk, or that differ.
-    pub(crate) pending: AtomicUsize,
+    pending: AtomicUsize,
 }
 
 impl RepairState {
@@ -58,5 +58,50 @@ impl RepairState {
         // Two statements, so that the first lock is released before the second is taken.
         let has_repairs = self.queue.lock().has_any(target, partition);
         has_repairs || self.hints.lock().has_any(target, partition)
+    }
+
+    /// Locks the hints. Workers wait for this lock, so hold it briefly.
+    pub(crate) fn lock_hints(&self) -> MutexGuard<'_, Hints> {
+        self.hints.lock()
+    }
+
+    /// Locks the repair queue. Workers wait for this lock, so hold it briefly.
+    pub(crate) fn lock_queue(&self) -> MutexGuard<'_, Hints> {
+        self.queue.lock()
+    }
+
+    /// Locks the agreements. Hold the lock until the store has the settled stamp that results from a change.
+    pub(crate) fn lock_agreements(&self) -> MutexGuard<'_, Agreements> {
+        self.agreements.lock()
+    }
+
+    /// Asks anti-entropy to compare each of these partitions with its replica.
+    pub(crate) fn add_hint_gaps(&self, gaps: impl IntoIterator<Item = (Slot, Partition)>) {
+        self.hint_gaps.lock().extend(gaps);
+    }
+
+    pub(crate) fn take_hint_gaps(&self) -> BTreeSet<(Slot, Partition)> {
+        std::mem::take(&mut *self.hint_gaps.lock())
+    }
+
+    pub(crate) fn pending_partitions(&self) -> usize {
+        self.pending.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_pending_partitions(&self, count: usize) {
+        self.pending.store(count, Ordering::Relaxed);
+    }
+
+    /// Forgets what the members of a ring lack and agree on, because their slots mean other nodes in the next ring.
+    pub(crate) fn forget_ring(&self, members: &[Slot]) {
+        for queue in [&self.hints, &self.queue] {
+            let mut queue = queue.lock();
+            for slot in members {
+                queue.forget(*slot);
+            }
+        }
+
+        self.hint_gaps.lock().clear();
+        *self.agreements.lock() = Agreements::default();
     }
 }

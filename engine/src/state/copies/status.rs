@@ -25,7 +25,7 @@ impl Shared {
     /// lowest such stamp of all replicas, the *settled* stamp, may be dropped.
     pub(crate) fn agree(&self, partition: Partition, other: Slot, upto: Stamp) {
         // Held until the store has the result: two threads must not report in the wrong order.
-        let mut agreements = self.repair.agreements.lock();
+        let mut agreements = self.repair.lock_agreements();
         if let Some(settled) = agreements.set_agreed(partition, other, upto) {
             self.store.set_settled(partition, settled);
         }
@@ -34,6 +34,6 @@ impl Shared {
     /// Whether some hints are only in memory although the disk has space: see
     /// [`Control::save_hints`](crate::control::Control::save_hints).
     pub fn has_unsaved_hints(&self) -> bool {
-        self.repair.hints.lock().is_unsaved()
+        self.repair.lock_hints().is_unsaved()
     }
 }

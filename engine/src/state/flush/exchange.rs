@@ -51,7 +51,7 @@ impl Shared {
 
         let own = self.store.prefixes();
         let table = if own.digest() == request.digest { PrefixTable::default() } else { (**own.table()).clone() };
-        let support = self.topology().layout().map(|layout| self.cluster.prefix_support.of_members(&layout.config));
+        let support = self.topology().layout().map(|layout| self.cluster.prefix_support().of_members(&layout.config));
 
         // The flush state is read after the table, so that it covers what the table has dropped for it.
         let flush = self.store.flush();

@@ -1,7 +1,6 @@
 //! Whether this node and the cluster can serve, as the control thread last found them, and the error texts if not.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use memring_protocol::ring::{MemberStatus, RingMember};
 
@@ -24,12 +23,12 @@ impl Shared {
 
     /// Whether clients may use this node: it has a topology and is not leaving.
     pub fn is_ready(&self) -> bool {
-        self.topology().me().is_some() && !self.lifecycle.stopping.load(Ordering::Relaxed)
+        self.topology().me().is_some() && !self.lifecycle.is_stopping()
     }
 
     /// Whether all copies of this node are complete.
     pub fn is_synced(&self) -> bool {
-        self.topology().me().is_some() && self.cluster.synced_permille.load(Ordering::Relaxed) == ALL_SYNCED
+        self.topology().me().is_some() && self.cluster.synced_permille() == ALL_SYNCED
     }
 
     /// Whether this node is a full member of the ring (neither joining nor leaving) and all its copies are complete.
@@ -43,7 +42,7 @@ impl Shared {
 
     /// Whether another member has reported complete copies for this ring config.
     pub(crate) fn has_synced(&self, member: &RingMember, layout: &Layout) -> bool {
-        let report = self.cluster.ping_reports.get(member.name.as_str());
+        let report = self.cluster.ping_report(&member.name);
         report.is_some_and(|report| report.synced_permille == ALL_SYNCED && report.epoch == layout.config.epoch)
     }
 

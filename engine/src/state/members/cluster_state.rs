@@ -1,38 +1,41 @@
 //! What this node knows about the cluster besides the topology.
 
-use std::sync::atomic::{AtomicI64, AtomicU16};
+use std::sync::atomic::{AtomicI64, AtomicU16, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
-use memring_protocol::ring::Epoch;
+use memring_protocol::gossip::NodeId;
+use memring_protocol::message::NodeStatus;
+use memring_protocol::ring::{Epoch, NodeName};
 use parking_lot::Mutex;
 
 use super::SharedMap;
-use super::list_version::AdvertisedList;
+use super::list_version::{AdvertisedList, ListVersion};
 use crate::cluster::availability::Availability;
 use crate::cluster::membership::OtherRing;
 use crate::cluster::ring::WaitReason;
+use crate::now::Mono;
 use crate::state::flush::PrefixSupport;
 
 /// Any thread may read this, and the control thread writes nearly all of it.
 #[derive(Default)]
 pub(crate) struct ClusterState {
     /// By node name.
-    pub(crate) ping_reports: SharedMap<String, PingReport>,
+    ping_reports: SharedMap<String, PingReport>,
     /// The part of this node's copies that are complete, in thousandths.
-    pub(crate) synced_permille: AtomicU16,
-    pub(crate) advertised_list: Mutex<AdvertisedList>,
-    pub(crate) prefix_support: PrefixSupport,
+    synced_permille: AtomicU16,
+    advertised_list: Mutex<AdvertisedList>,
+    prefix_support: PrefixSupport,
     pub(super) availability: ArcSwap<Availability>,
     pub(super) waiting: ArcSwapOption<WaitReason>,
-    pub(crate) other_rings: Mutex<Vec<OtherRing>>,
+    other_rings: Mutex<Vec<OtherRing>>,
     /// How far the clients' wall clock is ahead of cluster time: see `wall_clock`.
-    pub(crate) wall_ahead_ms: AtomicI64,
+    wall_ahead_ms: AtomicI64,
     /// How far the clients' wall clock is ahead of this node's own.
-    pub(crate) clock_offset_ms: AtomicI64,
+    clock_offset_ms: AtomicI64,
 }
 
 /// What a node has reported about itself in its last ping.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct PingReport {
     /// Its start, in unix milliseconds.
     pub(crate) generation: u64,
@@ -41,4 +44,107 @@ pub(crate) struct PingReport {
     pub(crate) synced_permille: u16,
     pub(crate) client_port: u16,
     pub(crate) admin_port: u16,
+}
+
+impl ClusterState {
+    pub(crate) fn ping_report(&self, name: &NodeName) -> Option<PingReport> {
+        self.ping_reports.get(name.as_str()).map(|report| *report)
+    }
+
+    /// Records the process and the ports that gossip names for a member.
+    pub(crate) fn note_process(&self, id: &NodeId) {
+        let NodeId { generation, client_port, admin_port, .. } = *id;
+        let Some(mut report) = self.ping_reports.get_mut(id.name.as_str()) else {
+            let report = PingReport { generation, client_port, admin_port, ..PingReport::default() };
+            self.ping_reports.insert(id.name.to_string(), report);
+            return;
+        };
+
+        report.client_port = client_port;
+        report.admin_port = admin_port;
+        if report.generation != generation {
+            report.generation = generation;
+            // Another process has yet to report its copies.
+            report.synced_permille = 0;
+        }
+    }
+
+    /// Records how complete a peer's copies are. A peer that gossip has not named yet is ignored.
+    pub(crate) fn note_status(&self, status: &NodeStatus) {
+        if let Some(mut report) = self.ping_reports.get_mut(status.name.as_str()) {
+            report.epoch = status.epoch;
+            report.synced_permille = status.synced_permille;
+        }
+    }
+
+    /// Keeps only the reports of the nodes whose names `keep` accepts.
+    pub(crate) fn retain_ping_reports(&self, keep: impl Fn(&str) -> bool) {
+        self.ping_reports.retain(|name, _| keep(name));
+    }
+
+    pub(crate) fn synced_permille(&self) -> u16 {
+        self.synced_permille.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_synced_permille(&self, permille: u16) {
+        self.synced_permille.store(permille, Ordering::Relaxed);
+    }
+
+    pub(crate) fn advertised_list(&self) -> AdvertisedList {
+        *self.advertised_list.lock()
+    }
+
+    /// Derives the next version of the node list from the last, and returns it. `next` runs under the lock, so that two
+    /// workers cannot give one version to different lists.
+    pub(crate) fn advertise_list(
+        &self,
+        queried_at: Mono,
+        next: impl FnOnce(ListVersion) -> ListVersion,
+    ) -> ListVersion {
+        let mut last = self.advertised_list.lock();
+        let list = next(last.list);
+        *last = AdvertisedList { list, queried_at };
+        list
+    }
+
+    pub(crate) fn prefix_support(&self) -> &PrefixSupport {
+        &self.prefix_support
+    }
+
+    /// The other rings that `--join` leads to.
+    pub(crate) fn other_rings(&self) -> Vec<OtherRing> {
+        self.other_rings.lock().clone()
+    }
+
+    pub(crate) fn other_ring_count(&self) -> usize {
+        self.other_rings.lock().len()
+    }
+
+    /// Replaces the other rings, and calls `on_new` under the lock for each that was not known.
+    pub(crate) fn set_other_rings(&self, rings: Vec<OtherRing>, on_new: impl Fn(&OtherRing)) {
+        let mut known = self.other_rings.lock();
+        for ring in &rings {
+            if known.iter().all(|known| known.ring_id != ring.ring_id) {
+                on_new(ring);
+            }
+        }
+        *known = rings;
+    }
+
+    #[inline]
+    pub(in crate::state) fn wall_ahead_ms(&self) -> i64 {
+        self.wall_ahead_ms.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_wall_ahead_ms(&self, ahead_ms: i64) {
+        self.wall_ahead_ms.store(ahead_ms, Ordering::Relaxed);
+    }
+
+    pub(in crate::state) fn clock_offset_ms(&self) -> i64 {
+        self.clock_offset_ms.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_clock_offset_ms(&self, offset_ms: i64) {
+        self.clock_offset_ms.store(offset_ms, Ordering::Relaxed);
+    }
 }

@@ -1,6 +1,6 @@
 //! The start and the end of this process: what it has from its last run, and how far it is with stopping.
 
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 
@@ -10,13 +10,13 @@ use crate::state::persistence::SavedCopies;
 #[derive(Default)]
 pub(crate) struct Lifecycle {
     /// Whether the store has items of the process's last run.
-    pub(crate) restored: AtomicBool,
+    restored: AtomicBool,
     /// What the last run knew of the copies that it saved, until the control thread starts.
-    pub(crate) saved: Mutex<Option<SavedCopies>>,
+    saved: Mutex<Option<SavedCopies>>,
     /// A client has requested a drain, and the control thread has not started it yet.
-    pub(crate) drain_requested: AtomicBool,
+    drain_requested: AtomicBool,
     pub(super) departure: Mutex<DepartureProgress>,
-    pub(crate) stopping: AtomicBool,
+    stopping: AtomicBool,
 }
 
 /// What the control thread has last published about this node's drain or stop.
@@ -24,4 +24,50 @@ pub(crate) struct Lifecycle {
 pub(super) struct DepartureProgress {
     pub(super) view: DrainView,
     pub(super) may_stop: bool,
+}
+
+impl Lifecycle {
+    pub(in crate::state) fn note_restored(&self) {
+        self.restored.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_restored(&self) -> bool {
+        self.restored.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether items were restored, and clears the mark.
+    pub(in crate::state) fn take_restored(&self) -> bool {
+        self.restored.swap(false, Ordering::Relaxed)
+    }
+
+    pub(in crate::state) fn set_saved_copies(&self, saved: SavedCopies) {
+        *self.saved.lock() = Some(saved);
+    }
+
+    pub(crate) fn take_saved_copies(&self) -> Option<SavedCopies> {
+        self.saved.lock().take()
+    }
+
+    pub(crate) fn request_drain(&self) {
+        self.drain_requested.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn cancel_drain_request(&self) {
+        self.drain_requested.store(false, Ordering::Relaxed);
+    }
+
+    /// Returns whether a drain was requested, and clears the request.
+    pub(crate) fn take_drain_request(&self) -> bool {
+        self.drain_requested.swap(false, Ordering::Relaxed)
+    }
+
+    /// Records that the process is exiting. It never becomes ready again.
+    pub(crate) fn note_stopping(&self) {
+        self.stopping.store(true, Ordering::Relaxed);
+    }
+
+    #[inline]
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Relaxed)
+    }
 }

@@ -77,7 +77,7 @@ pub(crate) struct PeerHealth {
     /// One for each worker.
     replies: Mutex<LiteMap<u16, Arc<ReplyStats>>>,
     /// How often this node began to avoid a peer.
-    pub(crate) trips: AtomicU64,
+    trips: AtomicU64,
 }
 
 impl PeerHealth {
@@ -87,6 +87,14 @@ impl PeerHealth {
 
     pub(crate) fn set_trust(&self, peer: SocketAddr, trust: Trust) {
         self.doubted.set(peer, trust);
+    }
+
+    pub(in crate::state) fn trips(&self) -> u64 {
+        self.trips.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn add_trips(&self, count: u64) {
+        self.trips.fetch_add(count, Ordering::Relaxed);
     }
 
     pub(crate) fn is_slow(&self, peer: SocketAddr) -> bool {

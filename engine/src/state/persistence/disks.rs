@@ -1,7 +1,6 @@
 //! The disk operations that the server and the simulator need.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use memring_protocol::entry::{Body, Entry, UnixMillis};
 use memring_protocol::key::{Key, KeyRef};
@@ -42,7 +41,7 @@ impl Shared {
 
     /// As [`Shared::restore`], for items whose values are on disk.
     pub(crate) fn restore_stubs(&self, now: UnixMillis, stubs: Vec<Stub>) {
-        self.lifecycle.restored.store(true, Ordering::Relaxed);
+        self.lifecycle.note_restored();
 
         for Stub { key, version, item, at } in stubs {
             self.clock.observe(version.stamp);

@@ -349,7 +349,7 @@ impl<'a> SectionLoader<'a> {
         }
 
         self.shared.clock.observe(self.saved.latest);
-        *self.shared.lifecycle.saved.lock() = Some(self.saved);
+        self.shared.lifecycle.set_saved_copies(self.saved);
         Ok(())
     }
 

@@ -11,7 +11,6 @@
 //! ```
 
 use std::collections::VecDeque;
-use std::sync::atomic::Ordering;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks, ItemRef, UnixMillis, ValueRef, WallOffset};
@@ -134,7 +133,7 @@ impl Shared {
     /// later are evicted later.
     pub fn restore<'a>(&self, now: UnixMillis, mut page: &'a [u8], value: &'a Bytes) -> Result<RestoreStats, BadPage> {
         debug_assert!(self.topology().layout().is_none(), "a ring has been found already");
-        self.lifecycle.restored.store(true, Ordering::Relaxed);
+        self.lifecycle.note_restored();
 
         let mut restored = RestoreStats::default();
         while !page.is_empty() {
@@ -160,7 +159,7 @@ impl Shared {
     /// At its first ring config a node without other members keeps the restored items. Otherwise it drops them, because
     /// the others have answered meanwhile.
     pub(crate) fn keep_or_drop_restored(&self, is_alone: bool) {
-        let has_restored = self.lifecycle.restored.swap(false, Ordering::Relaxed);
+        let has_restored = self.lifecycle.take_restored();
         if !has_restored || is_alone {
             return;
         }

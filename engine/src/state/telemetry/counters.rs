@@ -7,7 +7,6 @@
 //! docs/metrics.md follow from it.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use litemap::LiteMap;
 use memring_protocol::entry::UnixMillis;
@@ -167,7 +166,7 @@ counters! {
     } own {
         /// Cluster time minus the node's own clock.
         ("clock_offset_ms", "memring_clock_offset_seconds")
-            = Millis(|node| node.shared.cluster.clock_offset_ms.load(Ordering::Relaxed));
+            = Millis(|node| node.shared.cluster.clock_offset_ms());
         /// Ring config version. 0 means no ring.
         ("ring_epoch", "memring_ring_epoch") = PerNode(|node| node.shared.topology().epoch().0);
         /// Memory that the limit covers.
@@ -206,7 +205,7 @@ counters! {
         ("peers_slow", _) = PerNode(|node| node.shared.peers.counts().1 as u64);
         /// Times that this node began to avoid a peer.
         ("peer_trips", "memring_peer_breaker_trips_total")
-            = Summed(|node| node.shared.peers.trips.load(Ordering::Relaxed));
+            = Summed(|node| node.shared.peers.trips());
         /// Requests to silent peers that were sent elsewhere or given up.
         ("calls_rerouted", "memring_calls_rerouted_total") counted in calls_rerouted;
         /// Partitions that this node took over as leader.
@@ -224,20 +223,20 @@ counters! {
         /// Partitions declared complete although too few complete copies were left.
         ("partitions_refounded", "memring_partitions_refounded_total") counted in partitions_refounded;
         /// Hints in memory.
-        ("hints", _) = Summed(|node| node.shared.repair.hints.lock().len() as u64);
+        ("hints", _) = Summed(|node| node.shared.repair.lock_hints().len() as u64);
         /// Bytes of hints in memory.
-        ("hint_bytes", _) = Summed(|node| node.shared.repair.hints.lock().bytes() as u64);
+        ("hint_bytes", _) = Summed(|node| node.shared.repair.lock_hints().bytes() as u64);
         /// Hints lost because the limit was reached or the disk failed.
-        ("hints_dropped", "memring_hints_dropped_total") = Summed(|node| node.shared.repair.hints.lock().dropped());
+        ("hints_dropped", "memring_hints_dropped_total") = Summed(|node| node.shared.repair.lock_hints().dropped());
         /// Hints delivered.
         ("hints_replayed", "memring_hints_replayed_total") counted in hints_replayed;
         /// Hints on disk, or about to be written.
-        ("hints_on_disk", _) = Summed(|node| node.shared.repair.hints.lock().on_disk_len());
+        ("hints_on_disk", _) = Summed(|node| node.shared.repair.lock_hints().on_disk_len());
         /// Bytes of hints on disk.
-        ("hint_disk_bytes", _) = Summed(|node| node.shared.repair.hints.lock().disk_bytes());
+        ("hint_disk_bytes", _) = Summed(|node| node.shared.repair.lock_hints().disk_bytes());
         /// Hint files with unexpected content.
         ("hint_segments_bad", "memring_hint_segments_bad_total")
-            = Summed(|node| node.shared.repair.hints.lock().bad_segments());
+            = Summed(|node| node.shared.repair.lock_hints().bad_segments());
         /// Partitions compared with another replica.
         ("partitions_compared", "memring_partitions_compared_total") counted in partitions_compared;
         /// Compared partitions that differed.
@@ -245,10 +244,10 @@ counters! {
         /// Copies emptied on return, because others had forgotten deletions.
         ("partitions_emptied", "memring_partitions_emptied_total") counted in partitions_emptied;
         /// Entries that wait to be sent to replicas that lack them.
-        ("repairs", "memring_repairs_queued") = Summed(|node| node.shared.repair.queue.lock().len() as u64);
+        ("repairs", "memring_repairs_queued") = Summed(|node| node.shared.repair.lock_queue().len() as u64);
         /// Partitions that differ or may differ between replicas.
         ("repairs_pending", "memring_repairs_pending")
-            = Summed(|node| node.shared.repair.pending.load(Ordering::Relaxed) as u64);
+            = Summed(|node| node.shared.repair.pending_partitions() as u64);
         /// Entries sent to replicas that lacked them.
         ("repairs_sent", "memring_repairs_sent_total") counted in repairs_sent;
         /// Bytes of keys and values copied from other nodes.

@@ -2,7 +2,6 @@
 //!
 //! Work on the whole store runs in short steps with a timer between them, so that it never blocks the thread for long.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use memring_protocol::text::{Crawler, ErrorReply, Response};
@@ -113,7 +112,7 @@ pub(super) fn request_drain(ctx: &Context<'_>) -> Response {
 
     // The control thread begins at its next tick.
     if ctx.shared.drain_view().state == DrainState::None {
-        ctx.shared.lifecycle.drain_requested.store(true, Ordering::Relaxed);
+        ctx.shared.lifecycle.request_drain();
     }
     Response::Ok
 }

@@ -87,7 +87,7 @@ impl Commands {
 
         let mut support = SupportCheck::default();
         let probe = if matches!(schedule, FlushSchedule::Prefix(..)) {
-            support.on_report(&ctx.shared.cluster.prefix_support.of_members(&layout.config));
+            support.on_report(&ctx.shared.cluster.prefix_support().of_members(&layout.config));
             ctx.shared.prefix_request(PrefixTable::default())
         } else {
             Request::Control(ControlRequest::FlushProbe)

@@ -49,7 +49,7 @@ impl Commands {
             return ctx.effects.push(Effect::Respond(ticket, Response::Failed(ErrorReply::Unknown)));
         };
 
-        let AdvertisedList { list: advertised, queried_at } = *ctx.shared.cluster.advertised_list.lock();
+        let AdvertisedList { list: advertised, queried_at } = ctx.shared.cluster.advertised_list();
         if advertised.version > 0
             && advertised.digest == digest_of(&list)
             && ctx.mono().since(queried_at) < QUERY_INTERVAL
@@ -91,12 +91,10 @@ impl Commands {
     pub(crate) fn finish_node_list(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(NodeListOp { ticket, list, min_version, others, waiting }) = self.lists.close(id, ctx) else { return };
 
-        let mut last = ctx.shared.cluster.advertised_list.lock();
-        let advertised = next_version(digest_of(&list), min_version, last.list, &others);
         // If a reply is missing, query again next time.
         let queried_at = if waiting.is_empty() { ctx.mono() } else { Mono(0) };
-        *last = AdvertisedList { list: advertised, queried_at };
-        drop(last);
+        let next = |last| next_version(digest_of(&list), min_version, last, &others);
+        let advertised = ctx.shared.cluster.advertise_list(queried_at, next);
 
         ctx.effects.push(Effect::Respond(ticket, list_response(advertised.version, &list)));
     }

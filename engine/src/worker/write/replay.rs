@@ -20,7 +20,7 @@ use memring_protocol::entry::{Body, Entry};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Acknowledgement, Refusal, Replicate, Reply, Request, Resend};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
-use parking_lot::Mutex;
+use parking_lot::MutexGuard;
 
 use super::operation::WriteResult;
 use crate::cluster::hints::{Hint, Hints};
@@ -55,10 +55,10 @@ const REPAIR_BYTES_PER_SECOND: u64 = 16 << 20;
 
 const REPAIR_BYTES_PER_ROUND: i64 = (REPAIR_BYTES_PER_SECOND as u128 * REPLAY_INTERVAL.as_millis() / 1000) as i64;
 
-fn queue(kind: ReplayKind, shared: &Shared) -> &Mutex<Hints> {
+fn lock_queue(kind: ReplayKind, shared: &Shared) -> MutexGuard<'_, Hints> {
     match kind {
-        ReplayKind::Hint => &shared.repair.hints,
-        ReplayKind::Repair => &shared.repair.queue,
+        ReplayKind::Hint => shared.repair.lock_hints(),
+        ReplayKind::Repair => shared.repair.lock_queue(),
     }
 }
 
@@ -127,7 +127,7 @@ impl Replays {
 
         let mut interval = REPLAY_IDLE_INTERVAL;
         for kind in [ReplayKind::Hint, ReplayKind::Repair] {
-            let targets: Vec<Slot> = queue(kind, ctx.shared).lock().targets().collect();
+            let targets: Vec<Slot> = lock_queue(kind, ctx.shared).targets().collect();
             for target in targets {
                 interval = REPLAY_INTERVAL;
                 self.run_replay_round(ctx, kind, target);
@@ -140,7 +140,7 @@ impl Replays {
     fn run_replay_round(&mut self, ctx: &mut Context<'_>, kind: ReplayKind, target: Slot) {
         let is_member = ctx.topology.layout().is_some_and(|layout| layout.config.member(target).is_some());
         if !is_member {
-            queue(kind, ctx.shared).lock().forget(target);
+            lock_queue(kind, ctx.shared).forget(target);
             return;
         }
         if !ctx.shared.is_usable(ctx.topology, target) {
@@ -169,7 +169,7 @@ impl Replays {
         }
 
         let after = self.windows.get(&(kind, target)).and_then(|window| window.last_key.as_ref());
-        let batch = queue(kind, ctx.shared).lock().batch(target, after, capacity);
+        let batch = lock_queue(kind, ctx.shared).batch(target, after, capacity);
         if batch.is_empty() {
             return QueuePosition::AtEnd;
         }
@@ -377,7 +377,7 @@ impl Replays {
     /// Removes a replay from the window, and from the queue too if it is done.
     fn end(&mut self, ctx: &Context<'_>, missed: &MissedWrite, end: ReplayEnd) {
         if end == ReplayEnd::Done {
-            queue(missed.kind, ctx.shared).lock().settle(missed.target, &missed.key, missed.version);
+            lock_queue(missed.kind, ctx.shared).settle(missed.target, &missed.key, missed.version);
         }
         if let Some(window) = self.windows.get_mut(&(missed.kind, missed.target)) {
             window.keys.remove(&missed.key);
