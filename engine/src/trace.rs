@@ -121,12 +121,12 @@ impl<'a> Tracer<'a> {
     fn describe_request(self, request: &Request) -> String {
         match request {
             Request::Read(read) => {
-                let want = match read.mode {
+                let mode = match read.mode {
                     ReadMode::Value => "read",
                     ReadMode::Digest => "read the version of",
                     ReadMode::Lookup(_) => "look up",
                 };
-                format!("{want} {}", self.keys(read.keys.iter().map(|key| key.as_bytes())))
+                format!("{mode} {}", self.keys(read.keys.iter().map(|key| key.as_bytes())))
             }
             Request::Compare(compare) => {
                 format!("compare {}", self.keys(compare.versions.iter().map(|(key, _)| key.as_bytes())))

@@ -382,16 +382,16 @@ impl ReadOp {
         self.next_candidate()
     }
 
-    fn query(&mut self, index: usize, want: ReadMode) -> ReadStep {
+    fn query(&mut self, index: usize, mode: ReadMode) -> ReadStep {
         let bit = 1 << index;
         debug_assert_eq!((self.waiting | self.answered) & bit, 0, "a replica must not count twice");
 
         self.waiting |= bit;
         self.pending += 1;
-        if want == ReadMode::Value {
+        if mode == ReadMode::Value {
             self.waiting_for_value |= bit;
         }
-        ReadStep::Query(self.candidates[index], want)
+        ReadStep::Query(self.candidates[index], mode)
     }
 
     /// Ends the read once it has enough answers, unless the value that they agree on has not arrived yet.

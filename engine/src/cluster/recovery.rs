@@ -59,7 +59,7 @@ pub struct RecoveredPartition {
     /// How many replicas sent a complete copy.
     pub sources: usize,
     /// The sources' copies, which prove the recovered entries to be the newest.
-    pub witnesses: Vouchers,
+    pub vouchers: Vouchers,
 }
 
 /// Schedules the fetches for this node's incomplete copies, and decides when each is complete.
@@ -383,7 +383,7 @@ impl Recovery {
                 partition,
                 refounded: completion.is_refounded,
                 sources: completion.finished_sources,
-                witnesses: completion.vouchers,
+                vouchers: completion.vouchers,
             });
             false
         });
@@ -429,8 +429,8 @@ mod tests {
     }
 
     fn recovered_from(sources: usize, refounded: bool) -> RecoveredPartition {
-        let witnesses = Vouchers::new(0, vec![SourceCopy::default(); sources]);
-        RecoveredPartition { partition: partition(), refounded, sources, witnesses }
+        let vouchers = Vouchers::new(0, vec![SourceCopy::default(); sources]);
+        RecoveredPartition { partition: partition(), refounded, sources, vouchers }
     }
 
     fn reachable(_: Slot) -> SourceStatus {

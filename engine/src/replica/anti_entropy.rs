@@ -82,7 +82,7 @@ fn digest(shared: &Shared, topology: &Topology, sender: Sender, agreed: &Waterma
     }
 
     // Read the id first. If the copy is rebuilt in between, the reply has the old id, and the sender retries.
-    let copy_id = shared.roles.copy(partition);
+    let copy_id = shared.roles.copy_id(partition);
     Ok(CopyDigest { digest: shared.store.digest(partition), copy_id })
 }
 

@@ -50,9 +50,9 @@ pub(crate) const ON_DISK: ReadResult = ReadResult::Refused(Refusal::Busy);
 pub(crate) struct ReadOptions {
     /// The ring config in which the sender chose the replicas.
     pub(crate) epoch: Epoch,
-    pub(crate) want: ReadMode,
+    pub(crate) mode: ReadMode,
     /// Whether the read counts as an access to the item, for eviction.
-    pub(crate) noticed: bool,
+    pub(crate) is_access: bool,
 }
 
 /// Checks that this node is a replica of the partition, also in the sender's ring config.
@@ -132,7 +132,7 @@ pub(crate) fn answer_read(
     now: UnixMillis,
     read: &ReadRequest,
 ) -> Vec<ReadResult> {
-    let options = ReadOptions { epoch: read.epoch, want: read.mode, noticed: read.is_access };
+    let options = ReadOptions { epoch: read.epoch, mode: read.mode, is_access: read.is_access };
     let mut results = Vec::with_capacity(read.keys.len());
     let mut budget = READ_REPLY_BYTES;
 
@@ -175,7 +175,7 @@ pub(crate) fn read_key(
     }
 
     // A leader's lookup is fenced like its writes.
-    if let ReadMode::Lookup(ballot) = options.want {
+    if let ReadMode::Lookup(ballot) = options.mode {
         let promised = shared.store.promised(key.partition());
         if promised > ballot {
             return ReadResult::Refused(Refusal::Fenced(promised));
@@ -184,11 +184,11 @@ pub(crate) fn read_key(
         shared.roles.note_consultation(key.partition());
     }
 
-    match options.want {
-        ReadMode::Value | ReadMode::Lookup(_) => match shared.store.read_in_memory(now, key, options.noticed) {
+    match options.mode {
+        ReadMode::Value | ReadMode::Lookup(_) => match shared.store.read_in_memory(now, key, options.is_access) {
             StoredEntry::Found(entry, seen) => ReadResult::Found(entry, seen),
             StoredEntry::Witness(version) => ReadResult::Witness(version),
-            StoredEntry::Absent if options.want == ReadMode::Value => ReadResult::Absent,
+            StoredEntry::Absent if options.mode == ReadMode::Value => ReadResult::Absent,
             // A leader's lookup must know whether the key may have been evicted or flushed here. Read the mark after
             // the key, so that it includes a removal in between.
             StoredEntry::Absent => match shared.store.absence_mark(now, key) {
@@ -197,7 +197,7 @@ pub(crate) fn read_key(
             },
             StoredEntry::OnDisk => ON_DISK,
         },
-        ReadMode::Digest => match shared.store.held_version(now, key, options.noticed) {
+        ReadMode::Digest => match shared.store.held_version(now, key, options.is_access) {
             Some(held) if held.is_witness => ReadResult::Witness(held.version),
             Some(held) => ReadResult::Digest(held.version),
             None => ReadResult::Absent,

@@ -109,7 +109,7 @@ impl Dispatcher {
     fn is_background(&self, ctx: &Context<'_>, waiter: &Waiter) -> bool {
         match waiter {
             Waiter::Read(read_id) => !self.commands.reads.is_access(*read_id),
-            Waiter::Peer { read, .. } => ctx.loads.peer_reads.get(read).is_some_and(|read| !read.options.noticed),
+            Waiter::Peer { read, .. } => ctx.loads.peer_reads.get(read).is_some_and(|read| !read.options.is_access),
             Waiter::Replay(_) => true,
             Waiter::LeaderWrite(_) | Waiter::Touch(..) => false,
         }

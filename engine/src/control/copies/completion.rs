@@ -73,7 +73,7 @@ impl LocalCopies {
         let partition = recovered.partition;
         debug_assert!(self.is_owned(partition), "only owned partitions are recovered");
 
-        let vouchers = &recovered.witnesses;
+        let vouchers = &recovered.vouchers;
         let mark = vouchers.eviction_mark();
         if mark != EvictionMark::NONE {
             // This also evicts the entries that have too few vouchers.

@@ -27,6 +27,9 @@ const NEVER_ANSWERED: Mono = Mono(0);
 const AHEAD_FOR: Duration = Duration::from_millis(250);
 
 /// The time during which this node leads a partition under one [`Ballot`].
+///
+/// A term begins with a takeover, and is over once a higher ballot replaces its own. This node may learn of that
+/// late, so having a `Term` does not prove that it still leads.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Term {
     pub(crate) ballot: Ballot,
@@ -127,7 +130,7 @@ impl PartitionRoles {
     }
 
     /// The id that the copy got when it last became synced.
-    pub(crate) fn copy(&self, partition: Partition) -> u64 {
+    pub(crate) fn copy_id(&self, partition: Partition) -> u64 {
         self.copy_ids[partition.index()].load(Ordering::Acquire)
     }
 

@@ -86,9 +86,9 @@ fn a_value_that_was_overwritten_while_it_was_read_stays_so() {
 fn a_peer_gets_versions_and_what_is_in_memory_without_waiting_for_the_disk() {
     let mut run = filled();
     let epoch = run.alone.shared.topology().epoch();
-    let mut read = |want, keys: &[&str]| {
+    let mut read = |mode, keys: &[&str]| {
         let keys = keys.iter().map(|key| key_of(key)).collect();
-        match as_peer(&mut run, Request::Read(ReadRequest { epoch, mode: want, is_access: true, keys })).remove(0) {
+        match as_peer(&mut run, Request::Read(ReadRequest { epoch, mode, is_access: true, keys })).remove(0) {
             Effect::Answer(_, Message::Reply(_, Reply::Read(results))) => Ok(results),
             other => Err(matches!(other, Effect::ReadDisk(_))),
         }

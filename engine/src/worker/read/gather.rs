@@ -37,7 +37,7 @@ pub(crate) struct Gather<M> {
     /// The level that the request specifies, if any.
     pub(super) level: Option<Level>,
     /// Whether the read counts as an access of the items. That of an export does not.
-    pub(super) noticed: bool,
+    pub(super) is_access: bool,
     pub(super) reads: KeyReads,
     /// Why each key would be missing. Empty unless a client watches fetches.
     pub(super) miss_reasons: Vec<MissReason>,
@@ -93,7 +93,7 @@ pub(super) struct KeyReader<'a> {
     pub(super) shared: &'a Shared,
     pub(super) topology: &'a Topology,
     pub(super) now: Now,
-    pub(super) noticed: bool,
+    pub(super) is_access: bool,
     pub(super) queries: &'a mut QueryBatches,
     /// This node's entry of the key, if its value was read from disk and not brought back to memory.
     pub(super) from_disk: Option<&'a (Entry, AccessInfo)>,
@@ -116,8 +116,8 @@ impl<M> Gather<M> {
 
 impl<'a> KeyReader<'a> {
     #[inline(always)]
-    pub(super) fn new(ctx: &Context<'a>, noticed: bool, queries: &'a mut QueryBatches) -> Self {
-        Self { shared: ctx.shared, topology: ctx.topology, now: ctx.now, noticed, queries, from_disk: None }
+    pub(super) fn new(ctx: &Context<'a>, is_access: bool, queries: &'a mut QueryBatches) -> Self {
+        Self { shared: ctx.shared, topology: ctx.topology, now: ctx.now, is_access, queries, from_disk: None }
     }
 
     /// The first steps of a key's read, at the level of the request or of the key.
@@ -179,7 +179,7 @@ impl<'a> KeyReader<'a> {
     fn local_item(&self, key: &Key) -> ReadHit {
         match self.from_disk {
             Some((entry, seen)) => Some((entry.clone().into_live_item(self.now.cluster)?, *seen)),
-            None => self.shared.store.fetch(self.now.cluster, key, self.noticed),
+            None => self.shared.store.fetch(self.now.cluster, key, self.is_access),
         }
     }
 
@@ -195,7 +195,7 @@ impl<'a> KeyReader<'a> {
                     }
                     return NextStep::Wait;
                 }
-                Some(ReadStep::Query(slot, want)) => self.query(read_id, &read.key, op, slot, want),
+                Some(ReadStep::Query(slot, mode)) => self.query(read_id, &read.key, op, slot, mode),
                 Some(ReadStep::Answer(found)) => {
                     read.state = KeyReadState::Done(self.live_hit(&read.key, op, found));
                     return NextStep::Done;
@@ -227,8 +227,8 @@ impl<'a> KeyReader<'a> {
     }
 
     /// Queues a query to a peer, or answers it at once if the replica is this node.
-    fn query(&mut self, read_id: KeyReadId, key: &Key, op: &mut ReadOp, slot: Slot, want: ReadMode) {
-        let options = ReadOptions { epoch: self.topology.epoch(), want, noticed: self.noticed };
+    fn query(&mut self, read_id: KeyReadId, key: &Key, op: &mut ReadOp, slot: Slot, mode: ReadMode) {
+        let options = ReadOptions { epoch: self.topology.epoch(), mode, is_access: self.is_access };
         if !self.topology.is_up(slot) {
             // Gossip counts the replica as failed: it will not answer.
             op.on_lost(slot);
@@ -263,9 +263,9 @@ impl<'a> KeyReader<'a> {
             if !hedging.spend() {
                 counters.hedges_refused.increment();
                 read.hedge_at = self.now.mono.after(HEDGE_AFTER_MAX);
-            } else if let Some(ReadStep::Query(slot, want)) = op.on_slow() {
+            } else if let Some(ReadStep::Query(slot, mode)) = op.on_slow() {
                 counters.hedged_reads.increment();
-                self.query(read_id, &read.key, op, slot, want);
+                self.query(read_id, &read.key, op, slot, mode);
             }
         }
 

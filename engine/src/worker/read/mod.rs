@@ -152,26 +152,26 @@ impl<M> Reads<M> {
     #[inline(always)]
     fn start_key_by_key(&mut self, ctx: &mut Context<'_>, ticket: Ticket, reads: KeyReads, with_cas: bool) {
         let shape = ReplyShape::Values { ticket, with_cas, touching: false };
-        let noticed = true;
-        self.start(ctx, shape, reads, None, noticed);
+        let is_access = true;
+        self.start(ctx, shape, reads, None, is_access);
     }
 
-    /// Reads keys at the level of the request, or at their own. For `noticed`, see [`Gather::noticed`].
+    /// Reads keys at the level of the request, or at their own. For `is_access`, see [`Gather::is_access`].
     pub(crate) fn start(
         &mut self,
         ctx: &mut Context<'_>,
         shape: ReplyShape<M>,
         reads: KeyReads,
         level: Option<Level>,
-        noticed: bool,
+        is_access: bool,
     ) {
-        let gather = self.new_gather(ctx, shape, reads, level, noticed);
+        let gather = self.new_gather(ctx, shape, reads, level, is_access);
         let id = self.gathers.insert(gather);
         let hedge_at = ctx.mono().after(self.hedging.after());
         let Some(gather) = self.gathers.get_mut(id) else { return };
 
         let Context { shared, counters, .. } = *ctx;
-        let mut reader = KeyReader::new(ctx, noticed, &mut self.queries);
+        let mut reader = KeyReader::new(ctx, is_access, &mut self.queries);
         let mut disputed = Vec::new();
         let mut load_budget =
             if shared.store.has_disks() { LOADED_BYTES_MIN.max(shared.store.limit_bytes() / 8) } else { 0 };
@@ -229,7 +229,7 @@ impl<M> Reads<M> {
         shape: ReplyShape<M>,
         reads: KeyReads,
         level: Option<Level>,
-        noticed: bool,
+        is_access: bool,
     ) -> Gather<M> {
         let watched = ctx.shared.watched().has(WatchKinds::FETCHERS);
         let watched_reads = if watched { &reads[..] } else { &[] };
@@ -237,14 +237,14 @@ impl<M> Reads<M> {
 
         let waiting = reads.len();
         let deadline = ctx.mono().after(READ_TIMEOUT);
-        Gather { shape, level, noticed, reads, miss_reasons, waiting, unmet: false, started_at: None, deadline }
+        Gather { shape, level, is_access, reads, miss_reasons, waiting, unmet: false, started_at: None, deadline }
     }
 
     /// Reads the local copy if one copy is enough, and it is complete and has the item. After `None` the caller must
     /// start a full read.
-    pub(crate) fn read_at_once(&self, ctx: &Context<'_>, target: &WriteTarget, noticed: bool) -> ReadHit {
+    pub(crate) fn read_at_once(&self, ctx: &Context<'_>, target: &WriteTarget, is_access: bool) -> ReadHit {
         let is_local = ctx.shared.can_read_locally(ctx.topology, (&target.key).into(), target.level);
-        if is_local { ctx.shared.store.fetch(ctx.cluster_time(), &target.key, noticed) } else { None }
+        if is_local { ctx.shared.store.fetch(ctx.cluster_time(), &target.key, is_access) } else { None }
     }
 
     /// Handles a replica's results. A reply that defers every key (`Later`) counts as lost, so that retries end.
@@ -273,7 +273,7 @@ impl<M> Reads<M> {
 
     fn on_read_result(&mut self, ctx: &mut Context<'_>, read_id: KeyReadId, from: Slot, result: ReadResult) {
         let Some(gather) = self.gathers.get_mut(read_id.gather) else { return };
-        let noticed = gather.noticed;
+        let is_access = gather.is_access;
         let Some(read) = gather.reads.get_mut(read_id.index as usize) else { return };
         let KeyReadState::Querying(op) = &mut read.state else { return };
 
@@ -281,12 +281,12 @@ impl<M> Reads<M> {
             // The replica is not slow: it deferred this key because the reply was full, or the value is on disk.
             gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
             read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
-            let options = ReadOptions { epoch: ctx.topology.epoch(), want: ReadMode::Value, noticed };
+            let options = ReadOptions { epoch: ctx.topology.epoch(), mode: ReadMode::Value, is_access };
             return self.queries.push_retry(from, options, read_id, &read.key);
         }
 
         op.on_result(from, result);
-        let next = KeyReader::new(ctx, noticed, &mut self.queries).advance(read_id, read);
+        let next = KeyReader::new(ctx, is_access, &mut self.queries).advance(read_id, read);
         let wake_at = read.hedge_at;
         self.reschedule_and_act(ctx, read_id, next, wake_at);
     }
@@ -309,7 +309,7 @@ impl<M> Reads<M> {
                 let Some(gather) = self.gathers.get(read_id.gather) else { return };
                 // The keys of one request share their bytes. A written key lives longer and needs its own.
                 let key = key_of(gather.reads[read_id.index as usize].key.as_bytes());
-                let target = WriteTarget { key, level: gather.level, is_background: !gather.noticed };
+                let target = WriteTarget { key, level: gather.level, is_background: !gather.is_access };
 
                 ctx.counters.read_repairs.increment();
                 self.disputed.push_back(DisputedRead { read_id, target, deadline: gather.deadline });

@@ -22,7 +22,7 @@ impl<M> Reads<M> {
             return self.finish_gather(ctx, id);
         }
 
-        let mut reader = KeyReader::new(ctx, gather.noticed, &mut self.queries);
+        let mut reader = KeyReader::new(ctx, gather.is_access, &mut self.queries);
         let has_time = now.after(2 * HEDGE_AFTER_MAX) < gather.deadline;
         let is_busy = |slot| ctx.calls.peers.is_busy(now, slot);
         let mut wake_at = gather.deadline;
@@ -64,7 +64,7 @@ impl<M> Reads<M> {
 
     /// Whether a read counts as a use of its item.
     pub(crate) fn is_access(&self, read_id: KeyReadId) -> bool {
-        self.gathers.get(read_id.gather).is_some_and(|gather| gather.noticed)
+        self.gathers.get(read_id.gather).is_some_and(|gather| gather.is_access)
     }
 
     /// Restarts a key's read after its disk read has finished, successfully or not.
@@ -81,7 +81,7 @@ impl<M> Reads<M> {
         }
 
         read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
-        let mut reader = KeyReader { from_disk, ..KeyReader::new(ctx, gather.noticed, &mut self.queries) };
+        let mut reader = KeyReader { from_disk, ..KeyReader::new(ctx, gather.is_access, &mut self.queries) };
         let next = reader.begin(read_id, read, gather.level, ctx.counters);
         let wake_at = read.hedge_at;
         self.reschedule_and_act(ctx, read_id, next, wake_at);
