@@ -72,7 +72,7 @@ struct NodeView {
     /// The age of the oldest of them; 0 if there is none.
     oldest_hint_ms: u64,
     /// Entries queued for replicas that lack them.
-    repairs: usize,
+    repairs: u64,
     /// The numbers of synced and of recovering partitions on this node.
     partitions: (usize, usize),
     /// The reads and the memory of each configured key prefix, and of all other keys.
@@ -231,11 +231,11 @@ fn node_view(admin: &Admin, query: NodeQuery) -> NodeView {
         memory_bytes: stats.store.used_bytes,
         memory_limit_bytes: stats.store.limit_maxbytes,
         connections: stats.process.curr_connections,
-        hints: stats.hints.count.0 + stats.hints.count.1,
-        hint_bytes: stats.hints.bytes.0 + stats.hints.bytes.1,
+        hints: stats.hints.memory.count + stats.hints.disk.count,
+        hint_bytes: stats.hints.memory.bytes + stats.hints.disk.bytes,
         oldest_hint_ms: stats.hints.oldest_age_ms,
-        repairs: stats.repairs.0,
-        partitions: stats.partitions,
+        repairs: stats.repairs.count,
+        partitions: (stats.partitions.synced, stats.partitions.recovering),
         namespaces: namespaces.collect(),
         bounds_us: BOUNDS_US,
         steps: context.history.since(query.since),

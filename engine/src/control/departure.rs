@@ -33,7 +33,7 @@ use crate::cluster::quorum::Slots;
 use crate::cluster::ring::RingConsensus;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
-use crate::state::{DrainState, Layout, Shared, Topology};
+use crate::state::{DrainState, DrainView, Layout, Shared, Topology};
 
 /// How often this node announces that it is stopping, because packets get lost.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
@@ -290,7 +290,10 @@ impl Departure {
             (true, None) => DrainState::Draining,
             (true, Some(_)) => DrainState::Drained,
         };
-        shared.note_departure(state, (self.partitions_left, self.partitions_total), self.may_stop);
+
+        let Self { partitions_total, partitions_left, .. } = *self;
+        let view = DrainView { state, partitions_total, partitions_left, error: None };
+        shared.note_departure(view, self.may_stop);
     }
 
     /// Classifies the other members. One that stopped before this departure began is not stopping with this node.

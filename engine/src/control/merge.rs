@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use memring_protocol::flush::FlushState;
-use memring_protocol::frame::LinkRing;
 use memring_protocol::ring::NodeName;
 use memring_protocol::version::{Slot, Stamp};
 
 use super::Control;
 use super::repair::AntiEntropy;
 use crate::cluster::membership::{MergeFlush, RingMerge};
+use crate::cluster::ring::JoinFindings;
 use crate::effect::Effect;
 use crate::now::Now;
 use crate::replica::plausible::AHEAD_MAX_MS;
@@ -46,14 +46,18 @@ impl Control {
         }
 
         self.membership.follow_ring(self.consensus.config());
-        let (ring, predecessor) = self.membership.ring_ids();
-        self.shared.addresses().set_ring(LinkRing { ring, predecessor });
+        self.shared.addresses().set_ring(self.membership.ring_ids());
     }
 
     /// Publishes and logs the other rings that `--join` leads to. Runs at each tick.
     pub(super) fn watch_rings(&mut self, now: Now) {
         self.note_activity(now);
-        self.consensus.note_join(now.mono, self.membership.joins_nobody(), self.membership.sees_another_ring());
+
+        let join = JoinFindings {
+            resolves_only_to_self: self.membership.joins_nobody(),
+            sees_ring: self.membership.sees_another_ring(),
+        };
+        self.consensus.note_join(now.mono, join);
 
         self.shared.cluster.set_other_rings(self.membership.other_rings(), |ring| {
             tracing::warn!("--join leads to another ring, {}, through {} at {}", ring.ring_id, ring.node, ring.peer);

@@ -9,12 +9,12 @@ use memring_protocol::message::{
 use memring_protocol::version::Slot;
 
 use super::calls::CallKind;
-use super::copies::ReplyTo;
 use super::leader_transfer::is_offer;
 use super::prefixes::Pong;
 use super::{Control, keepers};
 use crate::effect::{Effect, LinkId};
 use crate::now::Now;
+use crate::replica::pages::ReplyTo;
 use crate::replica::plausible::{is_plausible_reply, is_plausible_request};
 use crate::report::stats;
 use crate::store::KnownEntries;

@@ -18,9 +18,15 @@ const PAGES_MAX: usize = 64;
 /// must not keep other replicas incomplete.
 const TIMING_OUT_MAX: Duration = Duration::from_secs(10);
 
+/// The link and the id of a peer's request, which address the reply.
+#[derive(Clone, Copy)]
+pub(crate) struct ReplyTo {
+    pub(crate) link: LinkId,
+    pub(crate) id: RequestId,
+}
+
 struct PendingPage {
-    link: LinkId,
-    id: RequestId,
+    to: ReplyTo,
     reply: FetchReply,
     holes_left: usize,
     /// Entries whose values could not be read.
@@ -39,13 +45,8 @@ pub(crate) struct PendingPages {
 
 impl PendingPages {
     /// Answers with a page, now or once its values are here.
-    pub(crate) fn send(
-        &mut self,
-        (link, id): (LinkId, RequestId),
-        (reply, holes): (FetchReply, Vec<MissingValue>),
-        effects: &mut Vec<Effect>,
-    ) {
-        let page = PendingPage { link, id, reply, holes_left: holes.len(), lost: Vec::new(), has_timed_out: false };
+    pub(crate) fn send(&mut self, to: ReplyTo, reply: FetchReply, holes: Vec<MissingValue>, effects: &mut Vec<Effect>) {
+        let page = PendingPage { to, reply, holes_left: holes.len(), lost: Vec::new(), has_timed_out: false };
         if holes.is_empty() {
             return effects.push(page.answer());
         }
@@ -118,7 +119,7 @@ impl PendingPage {
             }
         }
 
-        Effect::Answer(self.link, Message::Reply(self.id, Reply::Fetch(self.reply)))
+        Effect::Answer(self.to.link, Message::Reply(self.to.id, Reply::Fetch(self.reply)))
     }
 
     fn refuse(mut self) -> Effect {

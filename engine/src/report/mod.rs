@@ -24,6 +24,8 @@ mod view;
 pub use self::dump::{DumpCursor, dump};
 pub use self::estimate::{EstimateView, NamespaceCurve, estimate_view};
 pub use self::explain::{Explanation, MemberAnswer, ReplicaRow, explain};
-pub use self::node_stats::{HintStats, NodeStats, PeerStats, hot_keys, node_stats, reads_and_store_stats};
+pub use self::node_stats::{
+    HintStats, NodeStats, PartitionCounts, PeerStats, QueueStats, hot_keys, node_stats, reads_and_store_stats,
+};
 pub use self::stats::{NamespaceRow, VERSION, stat_lines};
 pub use self::view::{ClusterView, MemberLoad, MemberRow, OPERATIONS, StatusFormatter, StatusView, cluster_view};

@@ -27,8 +27,8 @@ pub struct NodeStats {
     pub process: ProcessStats,
     /// Writes kept for replicas that have missed them.
     pub hints: HintStats,
-    /// The repair queue: its entries, its bytes, and its byte limit.
-    pub repairs: (usize, usize, usize),
+    /// The repair queue.
+    pub repairs: QueueStats,
     /// The ring config's number; 0 before there is one.
     pub epoch: u64,
     /// How many other rings `--join` leads to.
@@ -41,10 +41,8 @@ pub struct NodeStats {
     pub partitions_without_quorum: usize,
     /// How many members are in each state; every state is there.
     pub members: Vec<(&'static str, usize)>,
-    /// Partitions that this node is a replica of, with complete copies and with incomplete ones.
-    pub partitions: (usize, usize),
-    /// Partitions whose writes it orders.
-    pub partitions_led: usize,
+    /// The partitions of which this node is a replica.
+    pub partitions: PartitionCounts,
     /// This node's progress in leaving the ring.
     pub drain: DrainView,
     /// Whether clients may use it.
@@ -58,14 +56,34 @@ pub struct NodeStats {
 /// Hints, in memory and on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HintStats {
-    /// Their number, in memory and on disk.
-    pub count: (u64, u64),
-    /// Their bytes, in memory and on disk.
-    pub bytes: (u64, u64),
-    /// The limits for these; 0 without a disk.
-    pub limit_bytes: (u64, u64),
+    /// Those in memory.
+    pub memory: QueueStats,
+    /// Those on disk. The limit is 0 without a disk.
+    pub disk: QueueStats,
     /// The age in milliseconds of the oldest write that some member still lacks.
     pub oldest_age_ms: u64,
+}
+
+/// The size of a queue of hints or repairs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct QueueStats {
+    /// The number of its entries.
+    pub count: u64,
+    /// Their bytes.
+    pub bytes: u64,
+    /// The limit for `bytes`.
+    pub limit_bytes: u64,
+}
+
+/// The partitions of which this node is a replica.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct PartitionCounts {
+    /// Those with complete copies.
+    pub synced: usize,
+    /// Those with incomplete copies.
+    pub recovering: usize,
+    /// Those whose writes this node orders.
+    pub led: usize,
 }
 
 /// Another member's health, as seen in this node's own traffic.
@@ -110,7 +128,11 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
     let partitions = partition_counts(shared, &topology);
     let availability = topology.me().map(|_| shared.availability());
     let repair_queue = shared.repair.lock_queue();
-    let repairs = (repair_queue.len(), repair_queue.bytes(), REPAIR_QUEUE_BYTES_MAX);
+    let repairs = QueueStats {
+        count: repair_queue.len() as u64,
+        bytes: repair_queue.bytes() as u64,
+        limit_bytes: REPAIR_QUEUE_BYTES_MAX as u64,
+    };
 
     NodeStats {
         namespaces: shared.namespace_reports(total),
@@ -126,8 +148,7 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
         is_in_minority: availability.as_ref().is_some_and(|availability| !availability.has_majority),
         partitions_without_quorum: availability.map_or(0, |availability| availability.partitions_without_quorum),
         members: member_counts(shared),
-        partitions: (partitions.synced, partitions.recovering),
-        partitions_led: partitions.led,
+        partitions,
         drain: shared.drain_view(),
         is_ready: shared.is_ready(),
         peers: all_peer_stats(shared, &topology),
@@ -136,22 +157,13 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
 
 fn hint_stats(shared: &Shared, now: UnixMillis) -> HintStats {
     let hints = shared.repair.lock_hints();
-    let (memory, disk) = hints.limits();
+    let (memory_limit, disk_limit) = hints.limits();
 
     HintStats {
-        count: (hints.len() as u64, hints.on_disk_len()),
-        bytes: (hints.bytes() as u64, hints.disk_bytes()),
-        limit_bytes: (memory as u64, disk),
+        memory: QueueStats { count: hints.len() as u64, bytes: hints.bytes() as u64, limit_bytes: memory_limit as u64 },
+        disk: QueueStats { count: hints.on_disk_len(), bytes: hints.disk_bytes(), limit_bytes: disk_limit },
         oldest_age_ms: hints.oldest().map_or(0, |oldest| now.0.saturating_sub(oldest.0)),
     }
-}
-
-/// The partitions of which this node is a replica.
-#[derive(Default)]
-struct PartitionCounts {
-    synced: usize,
-    recovering: usize,
-    led: usize,
 }
 
 fn partition_counts(shared: &Shared, topology: &Topology) -> PartitionCounts {
@@ -193,6 +205,7 @@ fn peer_stats(shared: &Shared, topology: &Topology, name: String, slot: Slot) ->
         Some(Trust::Trusted) | None => closed,
     };
 
-    let (replies, replies_took_us) = shared.peers.latency_sums(slot);
-    PeerStats { name, address, breaker, is_slow: shared.is_slow(topology, slot), replies, replies_took_us }
+    let sums = shared.peers.latency_sums(slot);
+    let is_slow = shared.is_slow(topology, slot);
+    PeerStats { name, address, breaker, is_slow, replies: sums.count, replies_took_us: sums.took_us }
 }

@@ -45,17 +45,19 @@ fn a_single_node_reports_that_it_has_all_partitions() {
     let stats = report::node_stats(&alone.shared, alone.now.cluster);
     let alive: Vec<_> = stats.members.iter().filter(|(_, count)| *count > 0).collect();
     assert_eq!((stats.members.len(), alive), (6, vec![&("alive", 1)]));
-    assert_eq!((stats.partitions, stats.replica_count, stats.is_ready), ((16_384, 0), 1, true));
+    assert_eq!((stats.partitions.synced, stats.partitions.recovering), (16_384, 0));
+    assert_eq!((stats.replica_count, stats.is_ready), (1, true));
     assert_eq!((stats.drain.state, stats.peers.len()), (DrainState::None, 0));
-    assert!(stats.epoch > 0 && stats.store.curr_items == 1 && stats.repairs.2 > 0);
-    assert_eq!((stats.hints.count, stats.hints.oldest_age_ms), ((0, 0), 0));
-    assert!(stats.hints.limit_bytes.0 > 0 && stats.hints.limit_bytes.1 == 0);
+    assert!(stats.epoch > 0 && stats.store.curr_items == 1 && stats.repairs.limit_bytes > 0);
+    assert_eq!((stats.hints.memory.count, stats.hints.disk.count, stats.hints.oldest_age_ms), (0, 0, 0));
+    assert!(stats.hints.memory.limit_bytes > 0 && stats.hints.disk.limit_bytes == 0);
 }
 
 #[test]
 fn before_there_is_a_ring_there_is_nothing_to_report() {
     let stats = report::node_stats(&Shared::new(settings()), START);
-    assert_eq!((stats.epoch, stats.replica_count, stats.partitions, stats.partitions_led), (0, 0, (0, 0), 0));
+    assert_eq!((stats.epoch, stats.replica_count), (0, 0));
+    assert_eq!(stats.partitions, report::PartitionCounts { synced: 0, recovering: 0, led: 0 });
     assert!(!stats.is_ready && stats.members.iter().all(|(_, count)| *count == 0));
 }
 

@@ -11,7 +11,7 @@ use memring_protocol::limits::FRAME_BYTES_MAX;
 use memring_protocol::message::{Acknowledgement, ControlReply, Message, Mutation, Refusal, Reply};
 use memring_protocol::version::Slot;
 
-use super::command::{Commands, Requester};
+use super::command::{Commands, FlushRound, Requester};
 use super::read::READ_TIMEOUT;
 use super::replica_requests;
 use super::runtime::calls::PeerCall;
@@ -202,8 +202,8 @@ impl Dispatcher {
                 writes.leader.on_promise(ctx, partition, ballot, from, reply);
             }
             (Purpose::FlushSync(sent), reply) => writes.leader.on_flush_state(ctx, from, sent, reply),
-            (Purpose::FlushProbe(op), reply) => commands.on_flush_reply(ctx, op, from, false, reply),
-            (Purpose::FlushCommit(op), reply) => commands.on_flush_reply(ctx, op, from, true, reply),
+            (Purpose::FlushProbe(op), reply) => commands.on_flush_reply(ctx, op, from, FlushRound::Probe, reply),
+            (Purpose::FlushCommit(op), reply) => commands.on_flush_reply(ctx, op, from, FlushRound::Commit, reply),
             (Purpose::Sum(op), reply) => commands.on_stats_reply(ctx, op, from, reply),
             (Purpose::List(op), reply) => commands.on_list_version(ctx, op, from, reply),
             (Purpose::Explain(op), reply) => commands.explains.on_reply(ctx, op, from, reply),

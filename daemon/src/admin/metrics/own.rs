@@ -4,8 +4,7 @@
 //! is a counter if its name ends in `_total`. docs/metrics.md is generated from both definitions.
 //!
 //! The only open-ended label values are the names of ring members, rate limits and configured namespaces. A *hint* is a
-//! note that a replica has missed a write. The engine reports hints as `(memory, disk)`, partitions as
-//! `(synced, recovering)`, and its repair queue as `(entries, bytes, byte limit)`.
+//! note that a replica has missed a write.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -165,11 +164,11 @@ const ALWAYS: &[Metric] = &[
         ("replay", |s| s.node.counters.hops_replay.value()),
     ])),
     Metric("memring_hints", "Hints kept for other replicas.",
-        By("place", &[("memory", |s| s.node.hints.count.0), ("disk", |s| s.node.hints.count.1)])),
+        By("place", &[("memory", |s| s.node.hints.memory.count), ("disk", |s| s.node.hints.disk.count)])),
     Metric("memring_hint_bytes", "Bytes of hints.",
-        By("place", &[("memory", |s| s.node.hints.bytes.0), ("disk", |s| s.node.hints.bytes.1)])),
+        By("place", &[("memory", |s| s.node.hints.memory.bytes), ("disk", |s| s.node.hints.disk.bytes)])),
     Metric("memring_hint_limit_bytes", "Limit for the bytes of hints.",
-        By("place", &[("memory", |s| s.node.hints.limit_bytes.0), ("disk", |s| s.node.hints.limit_bytes.1)])),
+        By("place", &[("memory", |s| s.node.hints.memory.limit_bytes), ("disk", |s| s.node.hints.disk.limit_bytes)])),
     Metric("memring_hint_oldest_age_seconds", "Age of the oldest write that waits for a member. 0 means none.",
         Any(&[], |s| vec![(Vec::new(), Float(s.node.hints.oldest_age_ms as f64 / 1e3))])),
 
@@ -184,9 +183,11 @@ const ALWAYS: &[Metric] = &[
         One(|s| s.node.is_in_minority.into())),
     Metric("memring_partitions_without_quorum", "Partitions with too few replicas up for this node's write level.",
         One(|s| s.node.partitions_without_quorum as u64)),
-    Metric("memring_partitions", "Partitions that this node holds a copy of.",
-        By("state", &[("synced", |s| s.node.partitions.0 as u64), ("recovering", |s| s.node.partitions.1 as u64)])),
-    Metric("memring_partitions_led", "Partitions led by this node.", One(|s| s.node.partitions_led as u64)),
+    Metric("memring_partitions", "Partitions that this node holds a copy of.", By("state", &[
+        ("synced", |s| s.node.partitions.synced as u64),
+        ("recovering", |s| s.node.partitions.recovering as u64),
+    ])),
+    Metric("memring_partitions_led", "Partitions led by this node.", One(|s| s.node.partitions.led as u64)),
     Metric("memring_drain_state", "1 for the node's current drain state.", By("state", &[
         ("none", |s| (s.node.drain.state == DrainState::None).into()),
         ("draining", |s| (s.node.drain.state == DrainState::Draining).into()),
@@ -220,8 +221,8 @@ const ALWAYS: &[Metric] = &[
         One(|s| s.node.store.dead_bytes)),
     Metric("memring_memory_bytes", "Accounted memory, by use.", By("part", &[
         ("store", |s| s.node.store.used_bytes),
-        ("hints", |s| s.node.hints.bytes.0),
-        ("repairs", |s| s.node.repairs.1 as u64),
+        ("hints", |s| s.node.hints.memory.bytes),
+        ("repairs", |s| s.node.repairs.bytes),
         ("unsent_replies", |s| s.node.process.unsent_reply_bytes),
         ("unfinished_requests", |s| s.node.process.unfinished_request_bytes),
         ("large_in", |s| s.node.process.large_bytes_in),
@@ -230,8 +231,8 @@ const ALWAYS: &[Metric] = &[
     ])),
     Metric("memring_memory_limit_bytes", "Memory limits, by use.", By("part", &[
         ("store", |s| s.node.store.limit_maxbytes),
-        ("hints", |s| s.node.hints.limit_bytes.0),
-        ("repairs", |s| s.node.repairs.2 as u64),
+        ("hints", |s| s.node.hints.memory.limit_bytes),
+        ("repairs", |s| s.node.repairs.limit_bytes),
         ("unsent_replies", |s| s.context.resources.backlog.limit_bytes() as u64),
         ("unfinished_requests", |s| s.context.resources.partial_requests.limit_bytes() as u64),
     ])),

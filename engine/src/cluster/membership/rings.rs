@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_protocol::frame::LinkRing;
 use memring_protocol::gossip::{MergeNotice, NodeId, Packet, Probe, RingListing, RingReport, RingTag};
 use memring_protocol::level::majority;
 use memring_protocol::ring::{Epoch, RingConfig, RingId};
@@ -80,8 +81,8 @@ impl Membership {
     }
 
     /// This node's ring id, and the id that the ring had before a forced removal of members gave it a new one.
-    pub fn ring_ids(&self) -> (Option<RingId>, Option<RingId>) {
-        (self.identity.ring_tag().ring, self.identity.replaced_ring())
+    pub fn ring_ids(&self) -> LinkRing {
+        LinkRing { ring: self.identity.ring_tag().ring, predecessor: self.identity.replaced_ring() }
     }
 
     /// Sets what this node reports to other rings: its time in Unix milliseconds, and whether it has seen a write in

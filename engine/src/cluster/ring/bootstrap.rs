@@ -128,16 +128,25 @@ impl ConsensusConfig {
     }
 }
 
+/// What discovery has found through `--join`.
+#[derive(Clone, Copy, Debug)]
+pub struct JoinFindings {
+    /// Whether it names nobody but this node.
+    pub resolves_only_to_self: bool,
+    /// Whether it leads to a ring that this node may still join.
+    pub sees_ring: bool,
+}
+
 impl RingConsensus {
-    /// Notes whether `--join` names nobody but this node, and whether it leads to a ring that this node may still join.
-    pub fn note_join(&mut self, now: Mono, resolves_only_to_self: bool, sees_ring: bool) {
+    /// Notes where `--join` leads, which decides when this node may found a ring.
+    pub fn note_join(&mut self, now: Mono, join: JoinFindings) {
         if self.ring.is_some() {
             return;
         }
 
         let Some(search) = &mut self.search else { return };
-        search.alone_since = resolves_only_to_self.then_some(search.alone_since.unwrap_or(now));
-        if sees_ring {
+        search.alone_since = join.resolves_only_to_self.then_some(search.alone_since.unwrap_or(now));
+        if join.sees_ring {
             search.quiet_since = now;
         }
     }

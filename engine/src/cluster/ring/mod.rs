@@ -43,6 +43,7 @@ use memring_protocol::ring_message::RingMessage;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
+pub use self::bootstrap::JoinFindings;
 use self::bootstrap::RingSearch;
 use self::replica_count::ReplicaCount;
 use self::state::RingState;

@@ -33,7 +33,6 @@ use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::Slot;
 
-pub(super) use self::serve::ReplyTo;
 use super::copy_log::CopyLog;
 use super::fetcher::Fetcher;
 use super::saved_copies::SavedCopyTracker;

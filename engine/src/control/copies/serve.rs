@@ -1,19 +1,13 @@
 //! The source's side of recovery: answers the fetches of replicas that recover their copies.
 
-use memring_protocol::message::{DeltaRequest, FetchRequest, Refusal, RequestId};
+use memring_protocol::message::{DeltaRequest, FetchRequest, Refusal};
 
 use super::LocalCopies;
-use crate::effect::{Effect, LinkId};
+use crate::effect::Effect;
 use crate::now::Now;
+use crate::replica::pages::ReplyTo;
 use crate::replica::{self, delta};
 use crate::store::{DiskRead, KnownEntries, LoadOutcome};
-
-/// The link and the id of a peer's request, which address the reply.
-#[derive(Clone, Copy)]
-pub(in crate::control) struct ReplyTo {
-    pub(in crate::control) link: LinkId,
-    pub(in crate::control) id: RequestId,
-}
 
 impl LocalCopies {
     /// Answers another replica's fetch. Entries that it lists as `known` are sent without their values.
@@ -34,7 +28,7 @@ impl LocalCopies {
             }
         }
 
-        self.pages.send((to.link, to.id), (page, holes), effects);
+        self.pages.send(to, page, holes, effects);
     }
 
     /// Answers another replica's delta request with the entries in which the two copies differ.
@@ -52,7 +46,7 @@ impl LocalCopies {
         if let Some(delta) = &mut page.delta {
             delta.acknowledges_single_copies = self.acknowledges_single_copies();
         }
-        self.pages.send((to.link, to.id), (page, holes), effects);
+        self.pages.send(to, page, holes, effects);
     }
 
     pub(in crate::control) fn on_disk_read(

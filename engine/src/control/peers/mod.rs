@@ -28,7 +28,7 @@ use crate::cluster::ping_schedule::{PingCandidate, PingSchedule};
 use crate::cluster::slow_peers::{SlowPeerDetector, WINDOW};
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
-use crate::state::members::{CALL_TIMEOUT, TopologyPeer};
+use crate::state::members::{CALL_TIMEOUT, LatencySums, TopologyPeer};
 use crate::state::{Shared, Topology};
 
 /// How long a peer counts as in use after a request: until no operation can wait for the reply any more.
@@ -43,8 +43,8 @@ const REPLIES_MIN: u64 = 8;
 #[derive(Debug, Default)]
 struct PeerRecord {
     health: PeerHealth,
-    /// The workers' count of replies, and their total microseconds, when the last latency window ended.
-    replies_before: (u64, u64),
+    /// The workers' sums when the last latency window ended.
+    replies_before: LatencySums,
     /// The number of pings answered in the current latency window, and their total round-trip time.
     pong_count: u64,
     pong_micros: u64,
@@ -297,7 +297,8 @@ impl PeerMonitor {
         let Self { peers, slow_peers, .. } = self;
         for (peer, record) in peers.iter_mut() {
             let Some(slot) = slots.get(peer) else { continue };
-            let (request_latency, sums) = self.shared.latency_since(*slot, record.replies_before, REPLIES_MIN);
+            let sums = self.shared.peers.latency_sums(*slot);
+            let request_latency = sums.mean_since(record.replies_before, REPLIES_MIN);
             record.replies_before = sums;
             let ping_latency = record.take_ping_latency();
             if let Some(took) = request_latency.or(ping_latency) {

@@ -21,8 +21,7 @@ impl Shared {
         self.lifecycle.departure.lock().may_stop
     }
 
-    pub(crate) fn note_departure(&self, state: DrainState, (left, total): (usize, usize), may_stop: bool) {
-        let view = DrainView { state, partitions_total: total, partitions_left: left, error: None };
+    pub(crate) fn note_departure(&self, view: DrainView, may_stop: bool) {
         *self.lifecycle.departure.lock() = DepartureProgress { view, may_stop };
     }
 

@@ -37,7 +37,7 @@ pub use self::drain::{DrainState, DrainView};
 pub(super) use self::heartbeat::Heartbeat;
 pub(super) use self::lifecycle::Lifecycle;
 pub(crate) use self::list_version::{AdvertisedList, DIGEST_STAT, ListVersion, VERSION_STAT};
-pub(crate) use self::peers::{CALL_TIMEOUT, PeerHealth};
+pub(crate) use self::peers::{CALL_TIMEOUT, LatencySums, PeerHealth};
 pub(crate) use self::reply_stats::ReplyStats;
 pub use self::topology::{Layout, Topology};
 pub(crate) use self::topology::{TopologyCache, TopologyPeer};

@@ -66,6 +66,22 @@ impl TrustMap {
     }
 }
 
+/// How many of a member's replies were measured, and how long they took together.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct LatencySums {
+    pub(crate) count: u64,
+    pub(crate) took_us: u64,
+}
+
+impl LatencySums {
+    /// The mean latency of the replies since `before`, if there were at least `count_min`.
+    pub(crate) fn mean_since(self, before: Self, count_min: u64) -> Option<Duration> {
+        let count = self.count.saturating_sub(before.count);
+        let took_us = self.took_us.saturating_sub(before.took_us);
+        (count >= count_min.max(1)).then(|| Duration::from_micros(took_us / count))
+    }
+}
+
 /// The circuit breakers and latency measurements of all peers, shared by the threads of a process.
 #[derive(Debug, Default)]
 pub(crate) struct PeerHealth {
@@ -161,8 +177,8 @@ impl PeerHealth {
         self.replies.lock().values().filter_map(|replies| replies.of(slot).used_at()).max()
     }
 
-    /// How many replies a member has given, and how long they took together, in microseconds.
-    pub(crate) fn latency_sums(&self, slot: Slot) -> (u64, u64) {
+    /// Adds up all workers' measurements of a member's replies.
+    pub(crate) fn latency_sums(&self, slot: Slot) -> LatencySums {
         let mut count = 0;
         let mut took_us = 0_u64;
         for replies in self.replies.lock().values() {
@@ -170,7 +186,7 @@ impl PeerHealth {
             count += stats.measured_replies();
             took_us = took_us.wrapping_add(stats.measured_us());
         }
-        (count, took_us)
+        LatencySums { count, took_us }
     }
 }
 
@@ -245,7 +261,10 @@ mod tests {
         one.on_abandoned(slot);
         assert_eq!(peers.waiting_since(Mono(1_000), slot), Some(Mono(400)));
         other.on_answered(slot, Mono(150), Mono(650), false);
-        assert_eq!((peers.waiting_since(Mono(1_000), slot), peers.latency_sums(slot)), (None, (1, 100)));
+        assert_eq!(
+            (peers.waiting_since(Mono(1_000), slot), peers.latency_sums(slot)),
+            (None, LatencySums { count: 1, took_us: 100 })
+        );
         one.on_sent(slot, Mono(900));
         one.on_sent(slot, Mono(950));
         one.on_answered(slot, Mono(900), Mono(970), true);

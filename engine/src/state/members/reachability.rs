@@ -2,8 +2,6 @@
 //!
 //! Each of these tests implies the next: `is_usable`, `can_answer`, `may_query`.
 
-use std::time::Duration;
-
 use memring_protocol::key::Partition;
 use memring_protocol::ring::MemberState;
 use memring_protocol::version::Slot;
@@ -64,17 +62,5 @@ impl Shared {
     pub(crate) fn prefers_writer(&self, topology: &Topology, writer: LastWriter, now: Mono) -> bool {
         let is_near = || !topology.is_far(writer.slot) && !self.is_slow(topology, writer.slot);
         self.is_usable(topology, writer.slot) && (writer.is_ahead(now) || is_near())
-    }
-
-    /// Returns the mean latency of a member's replies since the sums `before`, if there were `least` or more, and the
-    /// current sums of [`PeerHealth::latency_sums`](super::PeerHealth::latency_sums).
-    pub(crate) fn latency_since(&self, slot: Slot, before: (u64, u64), least: u64) -> (Option<Duration>, (u64, u64)) {
-        let (count_before, took_us_before) = before;
-        let sums @ (count_now, took_us_now) = self.peers.latency_sums(slot);
-
-        let count = count_now.saturating_sub(count_before);
-        let took_us = took_us_now.saturating_sub(took_us_before);
-        let mean = (count >= least.max(1)).then(|| Duration::from_micros(took_us / count));
-        (mean, sums)
     }
 }

@@ -11,7 +11,7 @@ use crate::effect::{Effect, Ticket};
 use crate::event::{Event, StoreCommand, StoreStatus};
 use crate::store::MissReason;
 use crate::worker::runtime::context::Context;
-use crate::worker::runtime::watch::{PriorState, class};
+use crate::worker::runtime::watch::{PriorState, WatchedStore, class};
 use crate::worker::write::{WriteOp, WriteResult};
 
 /// Emits the events for a finished write. A write in doubt emits none.
@@ -37,7 +37,7 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &WriteOp<WriteParent>, en
                 let size = stored_size(store, outcome);
                 let verb = event_verb(&write.mutation, store.mode);
                 let ttl_s = ttl_s(stored_expiry(store, outcome, before), ctx.cluster_time());
-                ctx.emit_store(ticket, key, (status, verb), (size, ttl_s));
+                ctx.emit_store(ticket, key, WatchedStore { status, verb, size, ttl_s });
             }
         }
         (Mutation::Arithmetic(_), MutationOutcome::Stored { bytes, .. }) => {
@@ -46,7 +46,10 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &WriteOp<WriteParent>, en
             if matches!(before, PriorState::Missing(_)) {
                 ctx.emit_lookup(ticket, key, &PriorState::Missing(MissReason::Absent));
             }
-            ctx.emit_store(ticket, key, (StoreStatus::Stored, StoreCommand::Add), (*bytes as usize, 0));
+
+            let size = *bytes as usize;
+            let added = WatchedStore { status: StoreStatus::Stored, verb: StoreCommand::Add, size, ttl_s: 0 };
+            ctx.emit_store(ticket, key, added);
         }
         (Mutation::Remove(remove), MutationOutcome::Deleted) => emit_removal(ctx, ticket, write, remove),
         (Mutation::MetaGet(fetch), MutationOutcome::Item(fetched)) => {
@@ -77,7 +80,8 @@ fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &WriteOp<WritePare
     if empties {
         ctx.emit_lookup(ticket, key, before);
         let ttl_s = ttl_s(invalidate.expiry.unwrap_or(Expiry::NEVER), ctx.cluster_time());
-        ctx.emit_store(ticket, key, (StoreStatus::Stored, StoreCommand::Set), (0, ttl_s));
+        let emptied = WatchedStore { status: StoreStatus::Stored, verb: StoreCommand::Set, size: 0, ttl_s };
+        ctx.emit_store(ticket, key, emptied);
     }
 
     if !invalidate.stale && ctx.shared.watched().has(WatchKinds::DELETIONS) {

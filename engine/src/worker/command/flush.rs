@@ -47,6 +47,12 @@ pub(crate) enum FlushSchedule {
     Prefix(Bytes, Option<UnixMillis>),
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum FlushRound {
+    Probe,
+    Commit,
+}
+
 #[derive(Debug)]
 pub(crate) struct FlushOp {
     ticket: Ticket,
@@ -60,8 +66,7 @@ pub(crate) struct FlushOp {
     /// Members that have answered in this round, this node included.
     acked: Slots,
     waiting: Slots,
-    /// Whether the probe round is over and the commit round runs.
-    committing: bool,
+    round: FlushRound,
     support: SupportCheck,
 }
 
@@ -93,7 +98,8 @@ impl Commands {
             Request::Control(ControlRequest::FlushProbe)
         };
 
-        let flush = FlushOp { ticket, schedule, highest, needed, members, acked, waiting, committing: false, support };
+        let round = FlushRound::Probe;
+        let flush = FlushOp { ticket, schedule, highest, needed, members, acked, waiting, round, support };
         let id = self.flushes.insert(flush);
         self.flushes.set_timer(ctx.mono().after(PROBE_TIMEOUT), id, ctx);
         self.send_flush_round(ctx, id, &probe);
@@ -101,12 +107,15 @@ impl Commands {
 
     fn send_flush_round(&mut self, ctx: &mut Context<'_>, id: OpId, request: &Request) {
         let Some(flush) = self.flushes.get(id) else { return };
-        let committing = flush.committing;
+        let round = flush.round;
 
         for slot in flush.waiting.clone() {
-            let purpose = if committing { Purpose::FlushCommit(id) } else { Purpose::FlushProbe(id) };
+            let purpose = match round {
+                FlushRound::Probe => Purpose::FlushProbe(id),
+                FlushRound::Commit => Purpose::FlushCommit(id),
+            };
             if !ctx.call(slot, purpose, request.clone()) {
-                self.on_flush_reply(ctx, id, slot, committing, None);
+                self.on_flush_reply(ctx, id, slot, round, None);
             }
         }
 
@@ -119,11 +128,11 @@ impl Commands {
         ctx: &mut Context<'_>,
         id: OpId,
         from: Slot,
-        committing: bool,
+        round: FlushRound,
         reply: Option<Reply>,
     ) {
         let Some(flush) = self.flushes.get_mut(id) else { return };
-        if flush.committing != committing || !flush.waiting.contains(&from) {
+        if flush.round != round || !flush.waiting.contains(&from) {
             return;
         }
 
@@ -133,7 +142,7 @@ impl Commands {
                 flush.highest = flush.highest.max(stamp);
                 flush.acked.push(from);
             }
-            Some(Reply::Prefixes(reply)) if !committing => {
+            Some(Reply::Prefixes(reply)) if round == FlushRound::Probe => {
                 ctx.shared.merge_prefix_reply(&reply);
                 flush.support.on_report(&reply.support);
                 flush.highest = flush.highest.max(reply.latest);
@@ -155,7 +164,7 @@ impl Commands {
     fn check_flush(&mut self, ctx: &mut Context<'_>, id: OpId) {
         if let Some(flush) = self.flushes.get(id)
             && flush.waiting.is_empty()
-            && (!flush.committing || flush.acked.len() == flush.members)
+            && (flush.round == FlushRound::Probe || flush.acked.len() == flush.members)
         {
             self.end_flush_round(ctx, id);
         }
@@ -168,7 +177,7 @@ impl Commands {
             return self.refuse_flush(ctx, id, refusal);
         }
 
-        if flush.acked.len() < flush.needed || flush.committing {
+        if flush.acked.len() < flush.needed || flush.round == FlushRound::Commit {
             self.finish_flush(ctx, id);
         } else {
             self.start_commit_round(ctx, id);
@@ -180,10 +189,10 @@ impl Commands {
         let Some(flush) = self.flushes.get_mut(id) else { return };
         let Some(layout) = ctx.topology.layout() else { return };
         let Some(me) = ctx.topology.me() else { return };
-        debug_assert!(!flush.committing, "a flush gets one stamp");
+        debug_assert!(flush.round == FlushRound::Probe, "a flush gets one stamp");
         debug_assert!(flush.acked.len() >= flush.needed, "the stamp must be above those of a majority");
 
-        flush.committing = true;
+        flush.round = FlushRound::Commit;
         flush.members = layout.config.members.len();
         flush.acked = Slots::from_slice(&[me]);
         flush.waiting = others_up(ctx.topology);
@@ -212,10 +221,10 @@ impl Commands {
     /// Answers OK if no read at quorum can miss the flush, on any node.
     fn finish_flush(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(flush) = self.flushes.close(id, ctx) else { return };
-        let FlushOp { acked, needed, committing, ticket, .. } = flush;
+        let FlushOp { acked, needed, round, ticket, .. } = flush;
 
         let response = match ctx.topology.layout() {
-            Some(layout) if committing && acked.len() >= needed => {
+            Some(layout) if round == FlushRound::Commit && acked.len() >= needed => {
                 if is_on_each_majority(layout, &acked) {
                     Response::Ok
                 } else {
@@ -233,7 +242,7 @@ impl Commands {
 impl FlushOp {
     /// Returns why the members cannot apply this prefix flush, at the end of its probe round.
     fn unsupported(&self, layout: &Layout) -> Option<String> {
-        if self.committing || !matches!(self.schedule, FlushSchedule::Prefix(..)) {
+        if self.round == FlushRound::Commit || !matches!(self.schedule, FlushSchedule::Prefix(..)) {
             return None;
         }
         if let Some(refusal) = self.support.earlier_release(&layout.config, &self.acked) {

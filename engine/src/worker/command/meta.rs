@@ -24,6 +24,7 @@ use crate::state::UnmetPolicy;
 use crate::store::MissReason;
 use crate::worker::read::{KeyRead, KeyReads, ReadHit, ReadUnmet, ReplyShape};
 use crate::worker::runtime::context::Context;
+use crate::worker::runtime::tally::ReadKind;
 use crate::worker::write::{WriteResult, WriteTarget};
 
 impl Commands {
@@ -204,7 +205,7 @@ impl Commands {
     ) {
         let outcome = match end {
             WriteResult::Done(outcome) => outcome,
-            WriteResult::Unmet(acknowledged, needed) => {
+            WriteResult::Unmet { acknowledged, needed } => {
                 if call.is_read() {
                     ctx.counters.reads_unmet.increment();
                 }
@@ -246,20 +247,20 @@ impl Commands {
                 Response::Meta(meta_line(MetaCode::Miss, &EchoFlags::default(), &MetaReplyFields::default()), None)
             }
             (_, Some(fetched)) => {
-                let is_touch = call.new_expiry.is_some();
-                if is_touch {
+                let kind = if call.new_expiry.is_some() { ReadKind::Touch } else { ReadKind::Get };
+                if kind == ReadKind::Touch {
                     ctx.counters.cmd_touch.increment();
                 } else {
                     ctx.tally.count_in_namespace(key.as_bytes(), true);
                     ctx.shared.sample_read(key.digest().token(), key.as_bytes(), Some(fetched.item.value.len()));
                 }
-                ctx.tally.count_reads(is_touch, 1, 0); // one hit, no miss
-                ctx.tally.count_hit(is_touch, key.len(), fetched.item.value.len());
+                ctx.tally.count_reads(kind, 1, 0); // one hit, no miss
+                ctx.tally.count_hit(kind, key.len(), fetched.item.value.len());
 
                 hit_response(ctx.cluster_time(), key, call, fetched)
             }
             (_, None) => {
-                ctx.tally.count_reads(false, 0, 1); // a miss counts as a get, even with `T`
+                ctx.tally.count_reads(ReadKind::Get, 0, 1); // a miss counts as a get, even with `T`
                 ctx.tally.count_in_namespace(key.as_bytes(), false);
                 ctx.shared.sample_read(key.digest().token(), key.as_bytes(), None);
 

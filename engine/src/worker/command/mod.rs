@@ -28,6 +28,7 @@ use self::call::MetaCall;
 use self::cluster_stats::{SumFormat, SumOp};
 use self::events::{emit_rejected, emit_write};
 use self::explain::ExplainOps;
+pub(crate) use self::flush::FlushRound;
 use self::flush::{FlushOp, FlushSchedule};
 use self::node_list::NodeListOp;
 pub use self::parent::RejectReason;
@@ -36,6 +37,7 @@ use super::read::{KeyRead, ReadUnmet, Reads, ReplyShape, key_of};
 use super::runtime::context::Context;
 use super::runtime::ops::Ops;
 use super::runtime::purpose::KeyReadId;
+use super::runtime::tally::ReadKind;
 use super::runtime::timers::Timer;
 use super::runtime::watch::PriorState;
 use super::write::{WriteOp, WriteResult, WriteTarget, Writes};
@@ -132,7 +134,7 @@ impl Commands {
             Requester::Read(read_id) => {
                 let outcome = match end {
                     WriteResult::Done(outcome) => Some(outcome),
-                    WriteResult::Unmet(..) => None,
+                    WriteResult::Unmet { .. } => None,
                 };
                 self.reads.on_repaired(ctx, read_id, outcome);
             }
@@ -140,7 +142,7 @@ impl Commands {
                 let result = match end {
                     WriteResult::Done(MutationOutcome::Item(fetched)) => Ok(Some((fetched.item, fetched.access))),
                     WriteResult::Done(_) => Ok(None),
-                    WriteResult::Unmet(..) => Err(ReadUnmet),
+                    WriteResult::Unmet { .. } => Err(ReadUnmet),
                 };
                 self.reads.set_result(ctx, read_id, result);
             }
@@ -252,7 +254,7 @@ impl Commands {
         ctx.counters.cmd_touch.add(keys.len() as u64);
 
         let reads = keys.iter().cloned().map(KeyRead::of).collect();
-        let gather = self.reads.open(ctx, ReplyShape::Values { ticket, with_cas, touching: true }, reads);
+        let gather = self.reads.open(ctx, ReplyShape::Values { ticket, with_cas, kind: ReadKind::Touch }, reads);
 
         for (index, key) in keys.into_iter().enumerate() {
             let parent = Requester::Gather(KeyReadId { gather, index: index as u32 });
@@ -304,7 +306,7 @@ fn count_ended_write(ctx: &Context<'_>, write: &WriteOp<WriteParent>, end: &Writ
             }
             ctx.shared.sample_write(write.key.digest().token(), write.key.as_bytes(), &write.mutation, outcome);
         }
-        WriteResult::Unmet(..) => {
+        WriteResult::Unmet { .. } => {
             if is_from_client && matches!(write.mutation, Mutation::Store(_)) {
                 ctx.shared.telemetry.failed_writes.note_unmet(&write.key, ctx.cluster_time());
             }
@@ -343,7 +345,7 @@ fn answer_write(ctx: &mut Context<'_>, ticket: Ticket, mutation: &Mutation, end:
             ctx.tally.count_write(mutation, &outcome);
             response_to(outcome)
         }
-        WriteResult::Unmet(acknowledged, needed) => {
+        WriteResult::Unmet { acknowledged, needed } => {
             ctx.counters.writes_unmet.increment();
             Response::Unmet(ctx.shared.unmet_text(ctx.topology, Some((acknowledged, needed))))
         }

@@ -20,7 +20,7 @@ use smallvec::SmallVec;
 
 use super::read::is_only_copy;
 use super::runtime::block::put_block;
-use super::runtime::tally::CommandCounters;
+use super::runtime::tally::{CommandCounters, ReadKind};
 use crate::state::{Layout, Shared, Topology};
 use crate::store::{self, ItemLookup, ItemView, PREFETCH_KEYS_MAX, UpdateOutcome};
 
@@ -196,7 +196,7 @@ impl FastPath<'_> {
             let AnsweredKey { value_len } = self.put_value(&mut get, key, out)?;
             self.shared.sample_read(key.digest().token(), key.as_bytes(), value_len);
             if let Some(value_len) = value_len {
-                self.tally.count_hit(false, key.len(), value_len);
+                self.tally.count_hit(ReadKind::Get, key.len(), value_len);
             }
         } else if !self.put_values(&mut get, keys, out) {
             // The general path reads the first keys again.
@@ -205,7 +205,7 @@ impl FastPath<'_> {
         }
         put_end(out);
 
-        self.tally.count_reads(false, get.hits, get.misses);
+        self.tally.count_reads(ReadKind::Get, get.hits, get.misses);
         for NamespaceHit { namespace, is_hit } in get.namespace_hits {
             self.tally.namespace_reads.count(namespace, is_hit);
         }
@@ -245,7 +245,7 @@ impl FastPath<'_> {
             self.shared.sample_read(key.digest().token(), key.as_bytes(), value_len);
         }
         for hit in &hit_sizes {
-            self.tally.count_hit(false, hit.key_len, hit.value_len);
+            self.tally.count_hit(ReadKind::Get, hit.key_len, hit.value_len);
         }
         true
     }
@@ -290,10 +290,10 @@ impl FastPath<'_> {
     #[inline(always)]
     fn count_single_get(&self, key: KeyRef<'_>, value_len: Option<usize>) {
         let is_hit = value_len.is_some();
-        self.tally.count_reads(false, u64::from(is_hit), u64::from(!is_hit));
+        self.tally.count_reads(ReadKind::Get, u64::from(is_hit), u64::from(!is_hit));
         self.shared.sample_read(key.digest().token(), key.as_bytes(), value_len);
         if let Some(value_len) = value_len {
-            self.tally.count_hit(false, key.len(), value_len);
+            self.tally.count_hit(ReadKind::Get, key.len(), value_len);
         }
         self.tally.count_in_namespace(key.as_bytes(), is_hit);
     }

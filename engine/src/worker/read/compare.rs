@@ -29,6 +29,7 @@ use crate::worker::runtime::block::put_block;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
+use crate::worker::runtime::tally::ReadKind;
 
 /// The most bytes of values that wait here; a larger get is read key by key.
 const BLOCKS_BYTES_MAX: usize = 2 * 1024 * 1024;
@@ -154,7 +155,7 @@ impl<M> Reads<M> {
             }
             at = end;
         }
-        ctx.tally.count_reads(false, hits, get.rows.len() as u64 - hits);
+        ctx.tally.count_reads(ReadKind::Get, hits, get.rows.len() as u64 - hits);
 
         let response = Response::Blocks(self.reply_buffers.freeze(get.blocks));
         ctx.effects.push(Effect::Respond(get.ticket, response));

@@ -30,6 +30,7 @@ use crate::store::ItemView;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
+use crate::worker::runtime::tally::ReadKind;
 
 /// A get of a larger value runs by itself, because a batch would save little of its cost.
 const VALUE_BYTES_MAX: usize = 16 * 1024;
@@ -314,7 +315,7 @@ impl GetBatch {
     fn respond(&self, ctx: &mut Context<'_>, PreparedGet { get, token, hit }: PreparedGet) {
         let key = &self.keys[get.key.clone()];
         let value_len = hit.as_ref().map(|hit| hit.value.len());
-        ctx.tally.count_reads(false, hit.is_some().into(), hit.is_none().into());
+        ctx.tally.count_reads(ReadKind::Get, hit.is_some().into(), hit.is_none().into());
         count_answered_key(ctx, token, key, value_len);
 
         let values = match hit {

@@ -44,6 +44,7 @@ use super::runtime::loads::Waiter;
 use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::KeyReadId;
 use super::runtime::reply_buffers::ReplyBuffers;
+use super::runtime::tally::ReadKind;
 use super::runtime::timers::Timer;
 use super::write::WriteTarget;
 use crate::effect::{Effect, Ticket};
@@ -62,8 +63,8 @@ const LOADED_BYTES_MIN: usize = 64 << 20;
 /// What becomes of a gather's results. `M` is the state of a meta command, which this module only passes back.
 #[derive(Clone, Debug)]
 pub(crate) enum ReplyShape<M> {
-    /// `get` and `gets`, or `gat` and `gats` if `touching` is set.
-    Values { ticket: Ticket, with_cas: bool, touching: bool },
+    /// `get`, `gets`, `gat` and `gats`.
+    Values { ticket: Ticket, with_cas: bool, kind: ReadKind },
     /// One key of a meta command, which gets the result.
     Meta(M),
 }
@@ -151,7 +152,7 @@ impl<M> Reads<M> {
     /// Starts a get on the path that the shortcuts fall back to.
     #[inline(always)]
     fn start_key_by_key(&mut self, ctx: &mut Context<'_>, ticket: Ticket, reads: KeyReads, with_cas: bool) {
-        let shape = ReplyShape::Values { ticket, with_cas, touching: false };
+        let shape = ReplyShape::Values { ticket, with_cas, kind: ReadKind::Get };
         let is_access = true;
         self.start(ctx, shape, reads, None, is_access);
     }
@@ -380,7 +381,7 @@ impl<M> Reads<M> {
         }
 
         match shape {
-            ReplyShape::Values { ticket, with_cas, touching } => {
+            ReplyShape::Values { ticket, with_cas, kind } => {
                 for (read, why) in reads.iter().zip(&miss_reasons) {
                     let size = read.found().map(|(item, _)| item.value.len());
                     ctx.emit_fetch(ticket, &read.key, size.ok_or(*why));
@@ -389,7 +390,7 @@ impl<M> Reads<M> {
                 let response = if unmet && ctx.shared.levels.unmet() == UnmetPolicy::Error {
                     Response::Unmet(ctx.shared.unmet_text(ctx.topology, None))
                 } else {
-                    values_response(ctx, reads, with_cas, touching)
+                    values_response(ctx, reads, with_cas, kind)
                 };
                 ctx.effects.push(Effect::Respond(ticket, response));
             }

@@ -5,6 +5,7 @@ use memring_protocol::text::WatchKinds;
 
 use crate::state::{Shared, Topology};
 use crate::worker::runtime::context::Context;
+use crate::worker::runtime::tally::ReadKind;
 
 /// Whether a client watches requests or counts them by prefix. The shortcuts do not report to such a client.
 #[inline(always)]
@@ -26,6 +27,6 @@ pub(super) fn count_answered_key(ctx: &Context<'_>, token: Token, key: &[u8], va
     ctx.tally.count_in_namespace(key, value_len.is_some());
     ctx.shared.sample_read(token, key, value_len);
     if let Some(value_len) = value_len {
-        ctx.tally.count_hit(false, key.len(), value_len);
+        ctx.tally.count_hit(ReadKind::Get, key.len(), value_len);
     }
 }

@@ -8,11 +8,12 @@ use memring_protocol::text::{Keys, Response};
 use super::gather::{KeyRead, KeyReads};
 use super::rules::count_answered_key;
 use crate::worker::runtime::context::Context;
+use crate::worker::runtime::tally::ReadKind;
 
 const KEY_IS_LEGAL: &str = "the grammar lets only keys of 1 to 250 bytes pass";
 
-/// Counts the results of a get, or of a gat if `touching` is set, and returns its response.
-pub(super) fn values_response(ctx: &Context<'_>, reads: KeyReads, with_cas: bool, touching: bool) -> Response {
+/// Counts the results of a get or gat, and returns its response.
+pub(super) fn values_response(ctx: &Context<'_>, reads: KeyReads, with_cas: bool, kind: ReadKind) -> Response {
     ctx.shared.telemetry.details.note_reads(reads.iter().map(|read| (&read.key, read.found().is_some())));
 
     let count = reads.len() as u64;
@@ -20,10 +21,10 @@ pub(super) fn values_response(ctx: &Context<'_>, reads: KeyReads, with_cas: bool
     for KeyRead { key, state, .. } in reads {
         let found = state.into_hit();
         let value_len = found.as_ref().map(|(item, _)| item.value.len());
-        if !touching {
+        if kind == ReadKind::Get {
             count_answered_key(ctx, key.digest().token(), key.as_bytes(), value_len);
         } else if let Some(value_len) = value_len {
-            ctx.tally.count_hit(touching, key.len(), value_len);
+            ctx.tally.count_hit(kind, key.len(), value_len);
         }
 
         if let Some((item, _)) = found {
@@ -32,7 +33,7 @@ pub(super) fn values_response(ctx: &Context<'_>, reads: KeyReads, with_cas: bool
     }
 
     let hits = values.len() as u64;
-    ctx.tally.count_reads(touching, hits, count - hits);
+    ctx.tally.count_reads(kind, hits, count - hits);
     Response::Values { with_cas, values }
 }
 

@@ -9,6 +9,14 @@ use crate::cluster::mutation::counts_as_cas;
 use crate::state::{Counters, NamespaceReads, Shared};
 use crate::store::item_size;
 
+/// Which counters the keys of a read raise.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ReadKind {
+    Get,
+    /// The read also sets the expiry, as `gat` does. It does not count as a get.
+    Touch,
+}
+
 /// One thread's counters, with the rules for which of them a command raises.
 #[derive(Clone, Copy)]
 pub(crate) struct CommandCounters<'a> {
@@ -26,11 +34,11 @@ impl CommandCounters<'_> {
         counters.class_of(item_size(key_len, value_len)).cmd_set.increment();
     }
 
-    /// Counts the keys of a read. If it is `touching`, as `gat` is, they count as touches and not as gets.
+    /// Counts the keys of a read.
     #[inline]
-    pub(crate) fn count_reads(self, touching: bool, hits: u64, misses: u64) {
+    pub(crate) fn count_reads(self, kind: ReadKind, hits: u64, misses: u64) {
         let counters = self.counters;
-        if touching {
+        if kind == ReadKind::Touch {
             counters.touch_hits.add(hits);
             counters.touch_misses.add(misses);
         } else {
@@ -42,9 +50,12 @@ impl CommandCounters<'_> {
 
     /// Counts a found item in its size class.
     #[inline]
-    pub(crate) fn count_hit(self, touching: bool, key_len: usize, value_len: usize) {
+    pub(crate) fn count_hit(self, kind: ReadKind, key_len: usize, value_len: usize) {
         let class = self.counters.class_of(item_size(key_len, value_len));
-        if touching { class.touch_hits.increment() } else { class.get_hits.increment() }
+        match kind {
+            ReadKind::Get => class.get_hits.increment(),
+            ReadKind::Touch => class.touch_hits.increment(),
+        }
     }
 
     /// Counts a write as a hit or a miss of its command, at its coordinator.

@@ -11,6 +11,16 @@ use crate::effect::{Effect, Ticket};
 use crate::event::{Event, StoreCommand, StoreStatus};
 use crate::store::{ItemMetadata, MissReason, class_of, item_size};
 
+/// What watchers see of a storage command.
+#[derive(Clone, Copy)]
+pub(crate) struct WatchedStore {
+    pub(crate) status: StoreStatus,
+    pub(crate) verb: StoreCommand,
+    /// The length of the value.
+    pub(crate) size: usize,
+    pub(crate) ttl_s: u32,
+}
+
 /// What this node held of a key when a write of it arrived.
 #[derive(Clone, Debug)]
 pub(crate) enum PriorState {
@@ -109,14 +119,9 @@ impl Context<'_> {
         }
     }
 
-    pub(crate) fn emit_store(
-        &mut self,
-        ticket: Ticket,
-        key: &Key,
-        (status, verb): (StoreStatus, StoreCommand),
-        (size, ttl_s): (usize, u32),
-    ) {
+    pub(crate) fn emit_store(&mut self, ticket: Ticket, key: &Key, store: WatchedStore) {
         if self.shared.watched().has(WatchKinds::MUTATIONS) {
+            let WatchedStore { status, verb, size, ttl_s } = store;
             let connection = ticket.connection;
             let class = class(key, size);
             let key = key.to_bytes();

@@ -160,7 +160,7 @@ impl<P> Writes<P> {
             deadline,
         };
         if replicas == 0 || copies > replicas {
-            return self.end(write, WriteResult::Unmet(0, copies));
+            return self.end(write, WriteResult::Unmet { acknowledged: 0, needed: copies });
         }
 
         self.retries.earn(1);
@@ -235,7 +235,7 @@ impl<P> Writes<P> {
             }
             WriteReply::InDoubt { acknowledged, needed } => {
                 let Some(write) = self.writes.close(id, ctx) else { return };
-                self.end(write, WriteResult::Unmet(usize::from(acknowledged), usize::from(needed)));
+                self.end(write, WriteResult::Unmet { acknowledged: acknowledged.into(), needed: needed.into() });
             }
         }
     }
@@ -372,7 +372,7 @@ impl<P> Writes<P> {
     fn give_up(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.close(id, ctx) else { return };
         let needed = write.copies;
-        self.end(write, WriteResult::Unmet(0, needed));
+        self.end(write, WriteResult::Unmet { acknowledged: 0, needed });
     }
 
     /// Handles one queued reply from this thread's own leader side. Returns false if there is none.

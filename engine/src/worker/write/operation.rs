@@ -92,7 +92,10 @@ impl<P> WriteOp<P> {
 pub(crate) enum WriteResult {
     Done(MutationOutcome),
     /// In doubt, with how many copies are known and how many are needed.
-    Unmet(usize, usize),
+    Unmet {
+        acknowledged: usize,
+        needed: usize,
+    },
 }
 
 /// Whether this is a set or delete at level one, which one replica does alone.
@@ -120,13 +123,13 @@ pub(super) fn after_doubt<P>(write: &WriteOp<P>, outcome: MutationOutcome) -> Wr
         (
             Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_),
             MutationOutcome::NotFound | MutationOutcome::Miss,
-        ) => WriteResult::Unmet(0, write.copies),
+        ) => WriteResult::Unmet { acknowledged: 0, needed: write.copies },
         // The earlier attempt may have won the lease (the right to recompute the value). If this reply said that
         // another client holds it, the client would wait for itself.
         (Mutation::MetaGet(_), MutationOutcome::Item(fetched))
             if fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>
         {
-            WriteResult::Unmet(0, write.copies)
+            WriteResult::Unmet { acknowledged: 0, needed: write.copies }
         }
         (_, outcome) => WriteResult::Done(outcome),
     }

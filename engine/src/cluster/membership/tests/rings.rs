@@ -70,7 +70,7 @@ impl Network {
     }
 
     fn ring_of(&self, index: usize) -> Option<u64> {
-        self.machines[index].ring_ids().0.map(|ring| ring.0)
+        self.machines[index].ring_ids().ring.map(|ring| ring.0)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::super::{ConsensusConfig, RingConsensus};
+use super::super::{ConsensusConfig, JoinFindings, RingConsensus};
 use super::{MS, SECOND, World, config, name};
 use crate::now::Mono;
 
@@ -88,7 +88,7 @@ fn without_expect_a_node_founds_alone_ten_seconds_after_join_began_to_name_nobod
         let founded = (0..600).map(|tenth| tenth * 100 * MS).find(|now| {
             if now % SECOND == 0 {
                 let (names_nobody_else, sees_ring) = lookup(now / SECOND);
-                consensus.note_join(Mono(*now), names_nobody_else, sees_ring);
+                consensus.note_join(Mono(*now), JoinFindings { resolves_only_to_self: names_nobody_else, sees_ring });
             }
             consensus.on_timer(Mono(*now), &mut Vec::new());
             consensus.config().is_some()
