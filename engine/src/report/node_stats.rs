@@ -127,12 +127,7 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
     let other_rings = shared.cluster.other_ring_count();
     let partitions = partition_counts(shared, &topology);
     let availability = topology.me().map(|_| shared.availability());
-    let repair_queue = shared.repair.lock_queue();
-    let repairs = QueueStats {
-        count: repair_queue.len() as u64,
-        bytes: repair_queue.bytes() as u64,
-        limit_bytes: REPAIR_QUEUE_BYTES_MAX as u64,
-    };
+    let repairs = repair_stats(shared);
 
     NodeStats {
         namespaces: shared.namespace_reports(total),
@@ -153,6 +148,11 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
         is_ready: shared.is_ready(),
         peers: all_peer_stats(shared, &topology),
     }
+}
+
+fn repair_stats(shared: &Shared) -> QueueStats {
+    let queue = shared.repair.lock_queue();
+    QueueStats { count: queue.len() as u64, bytes: queue.bytes() as u64, limit_bytes: REPAIR_QUEUE_BYTES_MAX as u64 }
 }
 
 fn hint_stats(shared: &Shared, now: UnixMillis) -> HintStats {
