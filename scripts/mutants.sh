@@ -410,7 +410,7 @@ mutant orders_out_of_touch flush/a_counter_that_was_flushed engine/src/worker/wr
   'if !ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {' \
   'if false {'
 mutant unreachable_not_waited_for flush/a_counter_that_was_flushed engine/src/worker/command/flush.rs \
-  '&& (!flush.committing || flush.acked.len() == flush.members)' \
+  '&& (flush.round == FlushRound::Probe || flush.acked.len() == flush.members)' \
   ''
 mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced engine/src/store/flush/register.rs \
   'if identity(other) > identity(mine) {' \

@@ -180,7 +180,7 @@ impl Estimator {
         self.limit_bytes = self.shared.memory_limit_bytes();
         self.simulating = None;
 
-        let rate = if self.renewed_at.is_some() { self.shared.sampler.estimate.load().rate } else { INITIAL_RATE };
+        let rate = if self.renewed_at.is_some() { self.shared.sampler.estimate().rate } else { INITIAL_RATE };
         self.shared.sampler.configure(rate, self.samples_max());
         if !is_first {
             self.shared.sampler.reset();
@@ -240,7 +240,7 @@ impl Estimator {
         }
 
         // The others learn at once of a new rate, so that their buffers do not overflow.
-        if batch.is_reset || simulation.rate() != self.shared.sampler.estimate.load().rate {
+        if batch.is_reset || simulation.rate() != self.shared.sampler.estimate().rate {
             self.next_interval = now.mono;
         }
         self.reserve_memory(now);
@@ -257,7 +257,7 @@ impl Estimator {
 
         if self.renewed_at.is_some_and(|at| now.mono.since(at) >= ESTIMATE_TIMEOUT) {
             self.renewed_at = None;
-            self.shared.sampler.estimate.store(Arc::default());
+            self.shared.sampler.set_estimate(Estimate::default());
             self.shared.sampler.configure(INITIAL_RATE, self.samples_max());
         }
     }
@@ -294,7 +294,7 @@ impl Estimator {
 
     fn adopt(&mut self, now: Now, estimate: Estimate) {
         self.shared.sampler.configure(estimate.rate, self.samples_max());
-        self.shared.sampler.estimate.store(Arc::new(estimate));
+        self.shared.sampler.set_estimate(estimate);
         self.renewed_at = Some(now.mono);
     }
 }

@@ -44,7 +44,7 @@ pub struct NamespaceCurve {
 
 /// Returns the cluster's estimate; `None` until enough reads are sampled.
 pub fn estimate_view(shared: &Shared) -> Option<EstimateView> {
-    let estimate = shared.sampler.estimate.load();
+    let estimate = shared.sampler.estimate();
     let ratios = |curve: &HitCurve| curve.map(HitRate::ratio);
     let hit_rates = ratios(estimate.curve.as_ref()?);
 

@@ -134,7 +134,7 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
         counters,
         store: shared.store.stats(),
         disks: shared.store.disk_stats(),
-        process: **shared.telemetry.process.load(),
+        process: **shared.telemetry.process(),
         hints: hint_stats(shared, now),
         repairs,
         epoch: topology.epoch().0,

@@ -102,5 +102,5 @@ fn the_estimate_takes_less_than_a_hundredth_of_the_memory_limit() {
     assert!(node.shared.set_memory_limit(4 * MEMORY_BYTES));
     node.tick(Duration::from_secs(1));
     assert!((MEMORY_BYTES / 50..=MEMORY_BYTES / 25).contains(&(used(&node) - before)), "{before} to {}", used(&node));
-    assert_eq!(node.shared.sampler.estimate.load().capacity_bytes, 4 * MEMORY_BYTES as u64);
+    assert_eq!(node.shared.sampler.estimate().capacity_bytes, 4 * MEMORY_BYTES as u64);
 }

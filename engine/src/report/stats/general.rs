@@ -95,8 +95,8 @@ pub(super) fn lines(shared: &Shared, now: UnixMillis) -> ReportLines {
 }
 
 fn process_lines(shared: &Shared, lines: &mut ReportLines) {
-    let process = shared.telemetry.process.load();
-    let before = shared.telemetry.process_at_reset.load();
+    let process = shared.telemetry.process();
+    let before = shared.telemetry.process_at_reset();
     let cpu = |us: u64| format!("{}.{:06}", us / 1_000_000, us % 1_000_000);
 
     put(lines, "pid", process.pid);
@@ -155,8 +155,8 @@ fn command_lines(shared: &Shared, inputs: &StatInputs<'_>, lines: &mut ReportLin
 }
 
 fn traffic_lines(shared: &Shared, store: &StoreStats, lines: &mut ReportLines) {
-    let process = shared.telemetry.process.load();
-    let before = shared.telemetry.process_at_reset.load();
+    let process = shared.telemetry.process();
+    let before = shared.telemetry.process_at_reset();
 
     put(lines, "auth_cmds", process.auth_cmds.saturating_sub(before.auth_cmds));
     put(lines, "auth_errors", process.auth_errors.saturating_sub(before.auth_errors));
@@ -194,7 +194,7 @@ fn background_work_lines(shared: &Shared, lines: &mut ReportLines) {
 /// As in memcached, only with TLS.
 fn tls_lines(shared: &Shared, lines: &mut ReportLines) {
     if shared.settings().tls.cert.is_some() {
-        let process = shared.telemetry.process.load();
+        let process = shared.telemetry.process();
         put(lines, "ssl_handshake_errors", process.tls_handshake_errors);
         put(lines, "ssl_proto_errors", process.tls_protocol_errors);
         put(lines, "time_since_server_cert_refresh", process.certificate_age_s);
@@ -227,8 +227,8 @@ fn item_lines(store: &StoreStats, lines: &mut ReportLines) {
 }
 
 fn memring_lines(shared: &Shared, inputs: &StatInputs<'_>, lines: &mut ReportLines) {
-    let process = shared.telemetry.process.load();
-    let before = shared.telemetry.process_at_reset.load();
+    let process = shared.telemetry.process();
+    let before = shared.telemetry.process_at_reset();
 
     for own in OWN_STATS {
         let Some(name) = own.stat else { continue };

@@ -99,5 +99,5 @@ fn reset(shared: &Shared) {
     shared.sampler.reset();
     shared.telemetry.details.clear();
     shared.crawler.reset_crawls();
-    shared.telemetry.process_at_reset.store(shared.telemetry.process.load_full());
+    shared.telemetry.reset_process_stats();
 }

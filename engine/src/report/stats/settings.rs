@@ -28,7 +28,7 @@ fn one_word(text: &str) -> String {
 
 fn network_lines(shared: &Shared, lines: &mut ReportLines) {
     let settings = shared.settings();
-    let process = shared.telemetry.process.load();
+    let process = shared.telemetry.process();
 
     put(lines, "maxbytes", shared.store.limit_bytes());
     put(lines, "maxconns", process.max_connections);

@@ -255,13 +255,13 @@ counters! {
         /// Bytes of keys and values sent as repairs.
         ("repair_bytes", "memring_repair_sent_bytes_total") counted in repair_bytes;
         /// Bytes of large values that are being received.
-        ("large_bytes_in", _) = Summed(|node| node.shared.telemetry.process.load().large_bytes_in);
+        ("large_bytes_in", _) = Summed(|node| node.shared.telemetry.process().large_bytes_in);
         /// Bytes of large values that are being sent.
-        ("large_bytes_out", _) = Summed(|node| node.shared.telemetry.process.load().large_bytes_out);
+        ("large_bytes_out", _) = Summed(|node| node.shared.telemetry.process().large_bytes_out);
         /// Large values reported as misses because the send limit was reached.
         ("large_reads_missed", "memring_large_reads_missed_total") = SinceReset(|process| process.large_reads_missed);
         /// Links to peers closed because too much data waited.
-        ("links_given_up", "memring_links_given_up_total") = Summed(|node| node.shared.telemetry.process.load().links_given_up);
+        ("links_given_up", "memring_links_given_up_total") = Summed(|node| node.shared.telemetry.process().links_given_up);
         /// Connections refused because there were too many from one address.
         ("rejected_by_address", _) = SinceReset(|process| process.rejected_by_address);
         /// Logins that waited, after many failed ones from the same address.
@@ -275,9 +275,9 @@ counters! {
         /// Clients closed because they did not read their replies.
         ("slow_readers_closed", _) = SinceReset(|process| process.slow_readers_closed);
         /// Bytes of replies that clients have not read yet.
-        ("unsent_reply_bytes", _) = Summed(|node| node.shared.telemetry.process.load().unsent_reply_bytes);
+        ("unsent_reply_bytes", _) = Summed(|node| node.shared.telemetry.process().unsent_reply_bytes);
         /// Bytes of requests that have not arrived completely.
-        ("unfinished_request_bytes", _) = Summed(|node| node.shared.telemetry.process.load().unfinished_request_bytes);
+        ("unfinished_request_bytes", _) = Summed(|node| node.shared.telemetry.process().unfinished_request_bytes);
         /// Partitions that the last paced flush has flushed.
         ("flush_over_partitions", _) = PerNode(|node| node.shared.flush().paced_partitions(node.now).into());
         /// Partitions that a paced flush still has to flush.

@@ -27,7 +27,7 @@ mod sampling;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use memring_protocol::text::WatchKinds;
 
 pub use self::counter::Counter;
@@ -48,9 +48,9 @@ use super::Shared;
 pub(crate) struct Telemetry {
     pub(crate) counters: CounterSets,
     pub(crate) namespace_reads: NamespaceSets,
-    pub(crate) process: ArcSwap<ProcessStats>,
+    process: ArcSwap<ProcessStats>,
     /// The process's statistics at the last `stats reset`, which later values are relative to.
-    pub(crate) process_at_reset: ArcSwap<ProcessStats>,
+    process_at_reset: ArcSwap<ProcessStats>,
     pub(crate) details: DetailStats,
     pub(crate) failed_writes: FailedWrites,
     pub(crate) dropped_keys: DroppedKeys,
@@ -63,6 +63,19 @@ pub(crate) struct Telemetry {
 impl Telemetry {
     pub(super) fn new(namespaces: usize) -> Self {
         Self { namespace_reads: NamespaceSets::new(namespaces), ..Self::default() }
+    }
+
+    pub(crate) fn process(&self) -> Guard<Arc<ProcessStats>> {
+        self.process.load()
+    }
+
+    pub(crate) fn process_at_reset(&self) -> Guard<Arc<ProcessStats>> {
+        self.process_at_reset.load()
+    }
+
+    /// Makes the process's current statistics the base of later ones, for `stats reset`.
+    pub(crate) fn reset_process_stats(&self) {
+        self.process_at_reset.store(self.process.load_full());
     }
 }
 

@@ -3,9 +3,10 @@
 //! The node that a client talks to takes the samples, so each read counts once, however many replicas it touches. The
 //! workers share one buffer, which keeps the order of a key's accesses. The control thread empties it.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU32, Ordering};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, Guard};
 use memring_protocol::estimate::{Access, Estimate, Sample, SampleBatch, SampleRate};
 use memring_protocol::key::Token;
 use parking_lot::Mutex;
@@ -23,7 +24,7 @@ pub(crate) struct Sampler {
     size_bits: AtomicU8,
     buffer: Mutex<Buffer>,
     /// The cluster's latest estimate.
-    pub(crate) estimate: ArcSwap<Estimate>,
+    estimate: ArcSwap<Estimate>,
 }
 
 #[derive(Debug, Default)]
@@ -98,6 +99,14 @@ impl Sampler {
             buffer.batch.has_overflowed = true;
             self.base.store(0, Ordering::Relaxed);
         }
+    }
+
+    pub(crate) fn estimate(&self) -> Guard<Arc<Estimate>> {
+        self.estimate.load()
+    }
+
+    pub(crate) fn set_estimate(&self, estimate: Estimate) {
+        self.estimate.store(Arc::new(estimate));
     }
 }
 
