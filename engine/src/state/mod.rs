@@ -14,8 +14,7 @@
 //! A query that needs several parts is a method of [`Shared`], in the folder of its subject. Nothing here sends a
 //! message or knows of a request in progress: that is the job of the workers and the control thread.
 //!
-//! Each part has its own locks or atomics. A thread holds at most one of these locks at a time, and calls nothing else
-//! while it holds it.
+//! Each part has its own locks or atomics. A thread holds at most one of these locks at a time.
 
 pub(crate) mod copies;
 mod crawler;
