@@ -24,6 +24,15 @@ impl fmt::Display for RingId {
     }
 }
 
+/// The ring of a node that sends requests on a link.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct LinkRing {
+    /// `None` while it has not found one.
+    pub ring: Option<RingId>,
+    /// The ring whose members have continued as this one. They may not have heard of that yet.
+    pub predecessor: Option<RingId>,
+}
+
 /// Number of a ring config; 0 means "none yet".
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct Epoch(pub u64);

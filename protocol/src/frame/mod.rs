@@ -95,12 +95,13 @@ pub use self::fields::ExpiryFormat;
 pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, FragmentedMessage, SendCredit, put_credit};
 pub use self::header::{HEADER_BYTES, is_for_requester};
 pub use self::preamble::{
-    ACKNOWLEDGEMENTS, CONTEXTS, DIFFERENCES, EVICTIONS, FRAGMENTS, INVALIDATIONS, LinkRing, MILLISECONDS,
-    PREAMBLE_BYTES_MAX, PREFIX_FLUSHES, Preamble, PreambleError, SHORT_WRITES, TWO_WAY, cluster_hash, decode_preamble,
-    encode_preamble, is_preamble,
+    ACKNOWLEDGEMENTS, CONTEXTS, DIFFERENCES, EVICTIONS, FRAGMENTS, INVALIDATIONS, MILLISECONDS, PREAMBLE_BYTES_MAX,
+    PREFIX_FLUSHES, Preamble, PreambleError, SHORT_WRITES, TWO_WAY, cluster_hash, decode_preamble, encode_preamble,
+    is_preamble,
 };
 pub use self::streams::{DecodedFrame, FrameDecoder};
 pub use self::upcoming::{UpcomingWrite, upcoming_writes};
+pub use crate::ring::LinkRing;
 
 /// The version of the wire format that this release uses.
 pub const WIRE_VERSION: u8 = 1;

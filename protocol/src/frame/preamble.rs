@@ -21,7 +21,7 @@ use super::header::{FrameHeader, HEADER_BYTES, KIND_OFFSET, PREAMBLE_KIND, put_h
 use super::reader::Reader;
 use crate::key::Token;
 use crate::message::RequestId;
-use crate::ring::{NODE_NAME_BYTES_MAX, NodeName, RingId};
+use crate::ring::{LinkRing, NODE_NAME_BYTES_MAX, NodeName, RingId};
 
 /// The largest preamble, including its header. This is the only allocation that an unidentified peer can cause.
 pub const PREAMBLE_BYTES_MAX: usize = 512;
@@ -68,15 +68,6 @@ pub const TWO_WAY: u64 = 1 << 12;
 pub const INVALIDATIONS: u64 = 1 << 13;
 
 const RING_BYTES: usize = 1 + 8 + 8;
-
-/// The ring of a node that sends requests on a link.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct LinkRing {
-    /// `None` while it has not found one.
-    pub ring: Option<RingId>,
-    /// The ring whose members have continued as this one. They may not have heard of that yet.
-    pub predecessor: Option<RingId>,
-}
 
 /// The first message on a link. The dialling side sends one, and gets one back if it supports [`FRAGMENTS`].
 #[derive(Clone, PartialEq, Eq, Debug)]

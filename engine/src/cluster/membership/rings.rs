@@ -21,10 +21,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
-use memring_protocol::frame::LinkRing;
 use memring_protocol::gossip::{MergeNotice, NodeId, Packet, Probe, RingListing, RingReport, RingTag};
 use memring_protocol::level::majority;
-use memring_protocol::ring::{Epoch, RingConfig, RingId};
+use memring_protocol::ring::{Epoch, LinkRing, RingConfig, RingId};
 
 use super::discovery::{ANSWER_TTL, ProbeAnswer};
 use super::identity::PeerRelease;
