@@ -48,7 +48,7 @@ pub struct Explanation {
 pub struct ReplicaRow {
     /// The member's name.
     pub node: String,
-    /// `item`, `tombstone`, `nothing` or `no_answer`.
+    /// `item`, `witness`, `tombstone`, `nothing` or `no_answer`.
     pub holds: &'static str,
     /// Ballot and stamp in hexadecimal, of an item or a tombstone.
     pub version: Option<String>,
