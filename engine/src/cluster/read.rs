@@ -276,7 +276,7 @@ impl ReadOp {
     }
 
     /// The replica that [`ReadOp::on_slow`] would query.
-    pub fn spare(&self) -> Option<Slot> {
+    pub fn hedge_target(&self) -> Option<Slot> {
         self.candidates.get(self.queried).copied().filter(|_| !self.finished)
     }
 
@@ -594,9 +594,9 @@ mod tests {
     fn a_slow_value_is_hedged_with_a_value() {
         let (mut op, _) = read(2);
         answer(&mut op, 1, ReadResult::Digest(entry(5).version));
-        assert_eq!(op.spare(), Some(slot(2)));
+        assert_eq!(op.hedge_target(), Some(slot(2)));
         assert_eq!(op.on_slow(), Some(ReadStep::Query(slot(2), ReadMode::Value)));
-        assert_eq!((op.spare(), op.on_slow()), (None, None), "there is no other replica");
+        assert_eq!((op.hedge_target(), op.on_slow()), (None, None), "there is no other replica");
         assert_eq!(answer(&mut op, 2, found(5)), [ReadStep::Answer(Some((entry(5), AccessInfo::default())))]);
     }
 

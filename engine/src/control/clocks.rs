@@ -1,8 +1,6 @@
 //! Keeps this node's [`ClusterTime`] equal to that of the other nodes. Stamps, expiry and flushes depend on it.
 //!
-//! Each clock is represented by its *base*: the unix milliseconds that it would have shown when this process's
-//! monotonic clock was zero. A base is constant while its clock runs evenly, so samples from different moments are
-//! comparable.
+//! Each clock is represented by its base, which [`crate::cluster::clocks`] defines.
 //!
 //! A node that joins others adopts no ring config until it has sampled their clocks, or has got no sample for ten
 //! seconds. Until then it issues no stamps, accepts no flush, and counts in no quorum. Then it is *synchronized*: it

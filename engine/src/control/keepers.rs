@@ -103,7 +103,7 @@ impl Keepers {
         }
     }
 
-    /// Returns none while a member runs an earlier release: it would take a witness record for a missing key, and does
+    /// Returns no members while one runs an earlier release: it would take a witness record for a missing key, and does
     /// not prove versions as a leader.
     fn other_members(
         &mut self,

@@ -23,7 +23,7 @@ use crate::store::disk::footer::{END_BYTES, SegmentLabel, decode_label};
 pub struct DiskScan {
     /// The number of values that may be usable.
     pub count: usize,
-    /// Whether they can be used without confirmation from another replica.
+    /// Whether they can be used at once. Otherwise they are unverified.
     pub is_trusted: bool,
     /// The number of segments that were lost, fully or in part.
     pub damaged: u64,

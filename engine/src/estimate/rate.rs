@@ -17,7 +17,7 @@ const BASE_OF_MANY_ITEMS: u32 = u32::MAX / 80;
 /// Between these, the base rate aims at this many sampled items in the cache. With half as many, errors exceed 3 points.
 const SAMPLED_ITEMS: f64 = 750.0;
 
-/// It stays below the mean size of the values divided by this.
+/// The sampled share of keys stays below the mean size of the values divided by this.
 const VALUE_BYTES_PER_SAMPLE: f64 = 81_920.0;
 
 /// The rate is checked after each run of this many values.

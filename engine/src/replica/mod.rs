@@ -71,8 +71,8 @@ pub(crate) fn admit(topology: &Topology, epoch: Epoch, partition: Partition) -> 
 }
 
 /// Answers a request from the local copy. Returns `None` for those that others handle: writes (the leader), statistics
-/// (`report`), and pings, ring messages and recovery (the control thread). Handed values are refused in the same way if
-/// this node lacks none.
+/// (`report`), and pings, ring messages and recovery (the control thread). Also `None` for handed values if this node
+/// has no witness record to fill.
 pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Request) -> Option<Reply> {
     match request {
         Request::Compare(compare) => {

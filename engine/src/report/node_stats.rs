@@ -152,7 +152,11 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
 
 fn repair_stats(shared: &Shared) -> QueueStats {
     let queue = shared.repair.lock_queue();
-    QueueStats { count: queue.len() as u64, bytes: queue.bytes() as u64, limit_bytes: REPAIR_QUEUE_BYTES_MAX as u64 }
+    QueueStats {
+        count: queue.unsaved_count() as u64,
+        bytes: queue.bytes() as u64,
+        limit_bytes: REPAIR_QUEUE_BYTES_MAX as u64,
+    }
 }
 
 fn hint_stats(shared: &Shared, now: UnixMillis) -> HintStats {
@@ -160,7 +164,11 @@ fn hint_stats(shared: &Shared, now: UnixMillis) -> HintStats {
     let (memory_limit, disk_limit) = hints.limits();
 
     HintStats {
-        memory: QueueStats { count: hints.len() as u64, bytes: hints.bytes() as u64, limit_bytes: memory_limit as u64 },
+        memory: QueueStats {
+            count: hints.unsaved_count() as u64,
+            bytes: hints.bytes() as u64,
+            limit_bytes: memory_limit as u64,
+        },
         disk: QueueStats { count: hints.on_disk_len(), bytes: hints.disk_bytes(), limit_bytes: disk_limit },
         oldest_age_ms: hints.oldest().map_or(0, |oldest| now.0.saturating_sub(oldest.0)),
     }

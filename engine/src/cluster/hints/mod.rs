@@ -289,7 +289,7 @@ impl Hints {
     }
 
     /// The number of hints that are only in memory.
-    pub fn len(&self) -> usize {
+    pub fn unsaved_count(&self) -> usize {
         self.by_target.values().map(TargetHints::unsaved_count).sum()
     }
 

@@ -28,7 +28,7 @@ fn the_newest_version_per_key_is_kept_until_it_is_settled() {
     let hint = Hint { key: key("a"), version: version(7), inherited: false };
     assert_eq!(hints.batch(target, None, 10), [hint]);
     hints.settle(target, &key("a"), version(6));
-    assert_eq!(hints.len(), 1, "a replay of an older version settles nothing");
+    assert_eq!(hints.unsaved_count(), 1, "a replay of an older version settles nothing");
     hints.settle(target, &key("a"), version(7));
     assert!(hints.is_empty() && hints.bytes() == 0);
 }
@@ -37,9 +37,9 @@ fn the_newest_version_per_key_is_kept_until_it_is_settled() {
 fn over_the_limit_hints_are_dropped_and_counted() {
     let (mut hints, target) = (Hints::new(2 * (HINT_OVERHEAD_BYTES + 2)), Slot::new(1).unwrap());
     let kept = (0..5).filter(|number| hints.keep(target, &key(&format!("k{number}")), version(1))).count();
-    assert_eq!((kept, hints.len(), hints.dropped()), (2, 2, 3));
+    assert_eq!((kept, hints.unsaved_count(), hints.dropped()), (2, 2, 3));
     hints.forget(target);
-    assert_eq!((hints.len(), hints.bytes()), (0, 0));
+    assert_eq!((hints.unsaved_count(), hints.bytes()), (0, 0));
 }
 
 #[test]
@@ -214,7 +214,7 @@ impl World {
 
     fn assert_empty(&self) {
         let hints = &self.hints;
-        let left = (hints.len(), hints.bytes(), hints.on_disk_len(), hints.disk_bytes(), self.files.len());
+        let left = (hints.unsaved_count(), hints.bytes(), hints.on_disk_len(), hints.disk_bytes(), self.files.len());
         assert_eq!(left, (0, 0, 0, 0, 0));
     }
 }
@@ -255,7 +255,7 @@ fn a_restart_loses_no_hint_on_disk_and_a_planned_one_none() {
     assert!(!world.hints.is_unsaved());
     world.restart();
     world.settle_disk();
-    assert_eq!((world.hints.on_disk_len(), world.hints.len()), (200, 0));
+    assert_eq!((world.hints.on_disk_len(), world.hints.unsaved_count()), (200, 0));
     for target in [1, 2] {
         let given = world.deliver(target);
         assert_eq!(given.len(), 100);

@@ -10,7 +10,7 @@ use memring_protocol::prefix_flush::{PrefixTable, PrefixTableError};
 use crate::state::Shared;
 
 impl Shared {
-    /// The flushes that this node knows.
+    /// The flushes that this node knows, in cluster time.
     pub fn flush(&self) -> FlushState {
         self.store.flush()
     }

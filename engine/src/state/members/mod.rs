@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `topology` | the ring config, the placement and the members' liveness, as one snapshot |
 //! | `addresses` | which process owns each node name, and which links are served |
-//! | `cluster_state`, `list_version` | what pings have reported; the node list that clients last got |
+//! | `cluster_state`, `list_version` | what pings have reported, clock offsets and other rings; the node list that clients last got |
 //! | `peers`, `reply_stats` | circuit breakers and slow peers; each worker's measurements behind them |
 //! | `reachability` | which members a request may use, by gossip and circuit breakers together |
 //! | `availability` | whether this node and the cluster can serve, and the error texts if not |

@@ -223,7 +223,7 @@ counters! {
         /// Partitions declared complete although too few complete copies were left.
         ("partitions_refounded", "memring_partitions_refounded_total") counted in partitions_refounded;
         /// Hints in memory.
-        ("hints", _) = Summed(|node| node.shared.repair.lock_hints().len() as u64);
+        ("hints", _) = Summed(|node| node.shared.repair.lock_hints().unsaved_count() as u64);
         /// Bytes of hints in memory.
         ("hint_bytes", _) = Summed(|node| node.shared.repair.lock_hints().bytes() as u64);
         /// Hints lost because the limit was reached or the disk failed.
@@ -244,7 +244,7 @@ counters! {
         /// Copies emptied on return, because others had forgotten deletions.
         ("partitions_emptied", "memring_partitions_emptied_total") counted in partitions_emptied;
         /// Entries that wait to be sent to replicas that lack them.
-        ("repairs", "memring_repairs_queued") = Summed(|node| node.shared.repair.lock_queue().len() as u64);
+        ("repairs", "memring_repairs_queued") = Summed(|node| node.shared.repair.lock_queue().unsaved_count() as u64);
         /// Partitions that differ or may differ between replicas.
         ("repairs_pending", "memring_repairs_pending")
             = Summed(|node| node.shared.repair.pending_partitions() as u64);

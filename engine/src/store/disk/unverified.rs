@@ -1,7 +1,7 @@
-//! Values found on disk at startup, until a replica confirms them or recovery discards them.
+//! Values found on disk at startup, until a replica verifies them or recovery discards them.
 //!
 //! They may have been overwritten or deleted while this node was down, so they are in no index and cannot be read. A
-//! replica confirms one by sending its key and version. So only the key's [`Token`] is kept here.
+//! replica verifies one by sending its key and version. So only the key's [`Token`] is kept here.
 
 use std::collections::BTreeMap;
 

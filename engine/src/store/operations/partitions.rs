@@ -45,7 +45,7 @@ impl Store {
         self.lock(partition).table().index().promised(partition)
     }
 
-    /// Raises a partition's promised ballot to one learned from the replica that it is copied from.
+    /// Raises a partition's promised ballot, unless a higher one is promised already.
     pub fn raise_promised(&self, partition: Partition, ballot: Ballot) {
         // This fails only if a higher ballot is promised already, which is as good.
         let _ = self.lock(partition).promise(partition, ballot);

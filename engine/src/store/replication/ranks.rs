@@ -29,6 +29,8 @@ pub(crate) struct Rank {
 }
 
 /// Where this node stands among the replicas of each partition, and so which of its copies are spare.
+///
+/// A key's *keepers* are its first replicas that are up: they keep the values of cold items.
 #[derive(Debug, Default)]
 pub(crate) struct KeeperRanks {
     /// By partition.

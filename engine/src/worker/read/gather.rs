@@ -259,7 +259,7 @@ impl<'a> KeyReader<'a> {
 
         if op.has_missed() && !op.lacks_holder() {
             op.stop_waiting();
-        } else if op.spare().is_some_and(|slot| self.shared.is_usable(self.topology, slot)) {
+        } else if op.hedge_target().is_some_and(|slot| self.shared.is_usable(self.topology, slot)) {
             if !hedging.spend() {
                 counters.hedges_refused.increment();
                 read.hedge_at = self.now.mono.after(HEDGE_AFTER_MAX);

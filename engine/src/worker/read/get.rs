@@ -1,7 +1,8 @@
 //! Chooses the path of a `get` or `gets`. Start here to follow one.
 //!
 //! Reading key by key can answer every get. The other three paths are shortcuts for keys that this node holds. They
-//! give the same answers for less work, and pass on what they cannot decide.
+//! give the same answers for less work, and pass on what they cannot decide. An `mg` takes path 1, then
+//! [`Reads::read_at_once`], then path 4. A `gat` is a write.
 //!
 //! ```text
 //! WorkerRequest::submit

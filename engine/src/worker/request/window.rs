@@ -183,13 +183,14 @@ impl RequestWindow {
             return true;
         }
 
-        // The two exceptions still take memory, so they have a limit too.
+        // The two exceptions below still take memory, so they have a limit too.
         if bytes >= limit_bytes + self.limit_bytes_max {
             return false;
         }
 
         let recent_bytes = self.bytes_of(self.recent[0]) + self.bytes_of(self.recent[1]);
-        self.requests < REQUESTS_MIN || !self.is_congested && recent_bytes < limit_bytes
+        let is_held_by_old_requests = !self.is_congested && recent_bytes < limit_bytes;
+        self.requests < REQUESTS_MIN || is_held_by_old_requests
     }
 
     fn bytes_of(&self, load: Load) -> usize {

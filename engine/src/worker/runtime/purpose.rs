@@ -21,7 +21,7 @@ pub(crate) enum Purpose {
     Lookup(OpId, Ballot),
     /// A write that its coordinator has sent to the leader.
     Write(WriteAttempt),
-    /// One key, for this node's own copy.
+    /// The coordinator's read of a key that it has just written, for its own copy.
     Fetch(OpId),
     /// A write that the leader has sent to another replica.
     Replicate(OpId),
