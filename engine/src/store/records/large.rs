@@ -93,7 +93,7 @@ impl LargeValues {
     }
 
     /// Returns the bytes that a value is charged to its queue.
-    pub(super) fn weight(&self, number: u32) -> usize {
+    pub(crate) fn weight(&self, number: u32) -> usize {
         cost_of(self.get(number).len())
     }
 }

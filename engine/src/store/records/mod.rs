@@ -6,7 +6,7 @@
 //!
 //! - `table`: ties the other files together; start here
 //! - `record`, `layout`: decode and encode one record
-//! - `queue`, `log`, `segments`: the queues, the log of each, and the blocks of memory in a log
+//! - `queue`, `log/`, `segments`: the queues, the log of each, and the blocks of memory in a log
 //! - `expiries`: when the bytes of a segment expire
 //! - `index`, `invalidations`: from a key to its record; the entries that have left the store
 //! - `large`, `terms`: the values and ballots that a record refers to by number
@@ -34,7 +34,7 @@ pub(super) use self::context::AccessContext;
 pub(super) use self::index::Index;
 pub(super) use self::invalidations::InvalidationLog;
 pub(super) use self::layout::{RecordLayout, ValueSize};
-pub(super) use self::log::{Log, Tail};
+pub(super) use self::log::{Log, Run, Tail};
 pub use self::metadata::{ItemMetadata, MissReason};
 pub(super) use self::queue::Queue;
 pub(super) use self::record::{

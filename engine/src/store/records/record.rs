@@ -324,6 +324,14 @@ impl<'a> Record<'a> {
         ItemMarks::from_bits(self.bytes[self.offset_of(HAS_MARKS)]).expect("they were encoded from marks")
     }
 
+    /// Returns the bytes that a touch can add: a cas token that is no longer the stamp, and an expiry.
+    #[inline(always)]
+    pub(crate) fn touch_growth(self) -> usize {
+        let cas_bytes = if self.tag() & HAS_CAS == 0 { size_of::<u64>() } else { 0 };
+        let expiry_bytes = if self.tag() & HAS_EXPIRY == 0 { EXPIRY_BYTES } else { 0 };
+        cas_bytes + expiry_bytes
+    }
+
     #[inline]
     pub(crate) fn was_fetched(self) -> bool {
         self.tag() & FETCHED != 0

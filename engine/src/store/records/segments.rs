@@ -51,11 +51,13 @@ pub(crate) struct Segment {
     /// The offset of the first record that starts in this segment, or [`NONE`]. The bytes before it continue an older
     /// record.
     pub(super) first: u32,
-    /// Incremented each time the segment is reused, which invalidates saved offsets.
+    /// Incremented each time the segment is reused or compacted, which invalidates saved offsets.
     generation: u32,
     queue: Queue,
-    /// Whether reads of its records raise their frequency.
-    pub(super) counts_reads: bool,
+    /// Its log's count of opened segments, with this one.
+    pub(super) sequence: u32,
+    /// Bytes of the removed records and fillers that start in it, and that the tail has not passed.
+    pub(super) garbage: u32,
     /// The stamp up to which entries were flushed when it was last scanned. A later flush requires another scan.
     floor: Stamp,
     /// When its records expire, if any do.
@@ -72,7 +74,8 @@ impl Segment {
             first: NONE,
             generation: 0,
             queue: Queue::TOMBSTONES,
-            counts_reads: true,
+            sequence: 0,
+            garbage: 0,
             floor: Stamp::ZERO,
             expiries: None,
         }
@@ -81,6 +84,11 @@ impl Segment {
     #[inline]
     pub(crate) fn queue(&self) -> Queue {
         self.queue
+    }
+
+    #[inline]
+    pub(crate) fn newer(&self) -> u32 {
+        self.newer
     }
 
     #[inline]
@@ -94,8 +102,14 @@ impl Segment {
     }
 
     #[inline]
-    pub(crate) fn counts_reads(&self) -> bool {
-        self.counts_reads
+    pub(crate) fn garbage(&self) -> usize {
+        self.garbage as usize
+    }
+
+    /// Whether it does more than continue an older record.
+    #[inline]
+    pub(crate) fn has_records(&self) -> bool {
+        self.first != NONE
     }
 
     #[inline]
@@ -137,8 +151,7 @@ impl Segment {
 
     /// Records a read of the item at `offset`, and returns whether its frequency has risen.
     #[inline(always)]
-    pub(crate) fn bump(&mut self, offset: u32, now: UnixMillis) -> bool {
-        let counts_reads = self.counts_reads;
+    pub(crate) fn bump(&mut self, offset: u32, now: UnixMillis, counts_reads: bool) -> bool {
         record_fetch(&mut self.bytes_mut()[offset as usize..], now, counts_reads)
     }
 
@@ -286,6 +299,21 @@ impl Segments {
         expiries.add(at_s, bytes);
     }
 
+    /// Prepares segments whose live records are about to be written again, each to any of them.
+    pub(super) fn prepare_rewrite(&mut self, numbers: &[u32], now_s: u32) {
+        let floor = numbers.iter().map(|number| self.get(*number).floor).min().unwrap_or(Stamp::ZERO);
+
+        for &number in numbers {
+            let segment = self.get_mut(number);
+            segment.floor = floor;
+            segment.garbage = 0;
+            segment.generation = segment.generation.wrapping_add(1);
+            if let Some(expiries) = &mut segment.expiries {
+                expiries.clear(now_s);
+            }
+        }
+    }
+
     /// Returns an empty segment to the free list.
     pub(super) fn release(&mut self, number: u32) {
         let segment = self.get_mut(number);
@@ -418,6 +446,11 @@ mod tests {
         for (share, size) in [(1 << 20, 4 << 10), (16 << 20, 16 << 10), (31 << 20, 16 << 10), (4 << 30, 1 << 20)] {
             assert_eq!(Segments::new(share).size(), size, "{share}");
         }
+    }
+
+    #[test]
+    fn a_descriptor_fits_into_a_cache_line() {
+        assert_eq!(size_of::<Segment>(), 64);
     }
 
     #[test]

@@ -19,7 +19,7 @@ use super::context::AccessContext;
 use super::index::Index;
 use super::large::LargeValues;
 use super::layout::{HeadFields, RecordLayout, ValueSize, ValueStorage};
-use super::log::{Log, Tail};
+use super::log::{Compacted, Log, Run, Tail};
 use super::metadata::ItemMetadata;
 use super::queue::{Logs, Queue};
 use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef, expiry_second, second_of};
@@ -491,6 +491,12 @@ impl RecordTable {
 
         self.logs[from].remove(&mut self.segments, addr);
         moved
+    }
+
+    /// Drops the garbage in a run of a queue's segments: see [`Log::compact`].
+    pub(crate) fn compact(&mut self, ctx: AccessContext, queue: Queue, run: &Run) -> Compacted {
+        let reindex = |segments: &Segments, from, to| self.index.replace(segments, from, to);
+        self.logs[queue].compact(&mut self.segments, run, second_of(ctx.now), reindex)
     }
 
     /// Replaces an item by a record of the same version without a value, and returns its address. Enough segments must

@@ -126,7 +126,7 @@ impl Shard {
 
         let AccessState { promoted, fetched, frequency, accessed_s } = access;
         self.prepare_inherited(key, promoted);
-        let addr = match self.put(ctx, key, None, entry, WriteKind::Replace) {
+        let addr = match self.put(ctx, key, None, entry, WriteKind::Inherit) {
             Ok(addr) => addr,
             Err(error) => return error.into(),
         };

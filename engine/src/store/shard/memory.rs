@@ -64,9 +64,10 @@ impl Shard {
         self.table.segments().free() * size + unmapped + heads_and_tails
     }
 
-    /// Returns the bytes that are kept available for moving records.
+    /// Returns the bytes that are kept available for moving and for changing records.
     pub(super) fn headroom(&self) -> usize {
-        SLACK_SEGMENTS * self.unit() + self.table.segments().size()
+        let for_changes = if self.config.evict { 0 } else { self.reserve_for_changes() };
+        SLACK_SEGMENTS * self.unit() + self.table.segments().size() + for_changes
     }
 
     /// Returns whether the shard's share has `len` bytes free beyond the slack.

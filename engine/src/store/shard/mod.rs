@@ -8,18 +8,22 @@
 //! | `memory`, `pools` | account for memory: in total, and by namespace |
 //! | `removal` | reclaim dead records, and limit tombstones |
 //! | `demotion`, `spares` | move a value to disk; know which copies are spare |
+//! | `sweep`, `compaction` | find dead records, and free the memory of removed ones |
+//! | `no_eviction` | with `-M`, refuse new items while touches and deletes still fit |
 //! | `eviction/` | choose queues and victims |
 //! | `read`, `write`, `current` | read, store and modify one key |
 //! | `stubs`, `witnesses` | the same for items whose values are on disk, or on other replicas |
 //! | `partitions`, `page` | promise, compare and copy a partition |
-//! | `sweep`, `handover`, `inspect` | background work, restarts and reports |
+//! | `handover`, `inspect` | restarts and reports |
 
+mod compaction;
 mod current;
 mod demotion;
 pub(super) mod eviction;
 mod handover;
 mod inspect;
 mod memory;
+mod no_eviction;
 mod page;
 mod partitions;
 mod pools;
@@ -36,6 +40,7 @@ use std::sync::Arc;
 use memring_protocol::key::KeyRef;
 use memring_protocol::version::Version;
 
+use self::compaction::CompactionState;
 pub use self::current::CurrentEntry;
 pub(super) use self::demotion::STUBS_DIVISOR;
 use self::eviction::GhostQueue;
@@ -82,6 +87,7 @@ pub(super) struct Shard {
     removals: Removals,
     hot: HotKeys,
     evictions: Evictions,
+    compaction: CompactionState,
     sweep_from: SweepCursor,
     /// The segment at which the next maintenance resumes.
     maintain_from: u32,
@@ -93,6 +99,8 @@ pub(super) struct Shard {
     log_value_max: usize,
     /// The bytes of the largest record that was ever in the log.
     largest: usize,
+    /// With eviction off, the bytes by which touches can still enlarge the items.
+    touch_reserve: usize,
 }
 
 impl Shard {
@@ -122,12 +130,14 @@ impl Shard {
             removals,
             hot,
             evictions: Evictions::default(),
+            compaction: CompactionState::default(),
             sweep_from: SweepCursor::default(),
             maintain_from: 0,
             config: *config,
             fixed_bytes,
             log_value_max: (share / LOG_VALUE_DIVISOR).clamp(LOG_VALUE_BYTES.start, LOG_VALUE_BYTES.end),
             largest: 0,
+            touch_reserve: 0,
         };
         shard.take_initial_budget();
         shard

@@ -140,9 +140,10 @@ impl Shard {
         }
 
         let Position { number, offset } = self.table.segments().split(addr);
-        let segment = self.table.segment_mut(number);
+        let segment = self.table.segments().get(number);
         let queue = segment.queue();
-        let has_frequency_risen = segment.bump(offset, ctx.now);
+        let counts_reads = self.log(queue).counts_reads(segment);
+        let has_frequency_risen = self.table.segment_mut(number).bump(offset, ctx.now, counts_reads);
 
         self.counters.count_bump(size, queue);
         if has_frequency_risen && self.reports.is_on() {
@@ -153,8 +154,8 @@ impl Shard {
     /// Like [`Shard::bump`], for a witness record. The keeper has served that read, and reports it to the others.
     #[cold]
     fn bump_witness(&mut self, addr: u32) {
-        let number = self.table.segments().split(addr).number;
-        if self.table.segments().get(number).counts_reads() {
+        let segment = self.table.segments().get(self.table.segments().split(addr).number);
+        if self.log(segment.queue()).counts_reads(segment) {
             let frequency = (self.record(addr).frequency() + 1).min(FREQUENCY_MAX);
             set_frequency(self.table.bytes_mut(addr), frequency);
         }

@@ -85,6 +85,7 @@ impl Shard {
     }
 
     pub(super) fn remove(&mut self, addr: u32) {
+        self.release_touch_reserve(addr);
         self.counters.count_remove(&self.table, addr);
         self.table.remove(addr);
     }
@@ -93,8 +94,10 @@ impl Shard {
     pub(super) fn strip_value(&mut self, ctx: AccessContext, addr: u32, to: Valueless<'_>) -> u32 {
         debug_assert!(!self.record(addr).is_tombstone(), "a tombstone has nothing to strip");
 
+        self.release_touch_reserve(addr);
         self.counters.count_remove(&self.table, addr);
         let stripped = self.table.strip_value(ctx, addr, to);
+        self.take_touch_reserve(stripped);
         self.counters.count_insert(&self.table, stripped);
         stripped
     }

@@ -13,8 +13,8 @@ use crate::store::stats::SweepOutcome;
 /// Maintenance scans a segment once its size divided by this has expired.
 const EXPIRED_DIVISOR: usize = 32;
 
-/// The most bytes of live records that one maintenance call moves for compaction: well under a millisecond.
-const COMPACT_BYTES_MAX: usize = 128 << 10;
+/// The bytes of segments after which one maintenance call stops compacting.
+const COMPACT_BYTES_MAX: usize = 256 << 10;
 
 pub(crate) struct MaintainProgress {
     pub(crate) segments: usize,
@@ -83,17 +83,16 @@ impl Shard {
     /// Visits up to `segments_max` segments from where the last call stopped, and scans about `bytes_max` bytes of
     /// those that are worth it. Then drops old tombstones and compacts the queues.
     pub(crate) fn maintain(&mut self, ctx: AccessContext, segments_max: usize, bytes_max: usize) -> MaintainProgress {
-        let mut swept = SweepProgress::default();
         let end = self.table.segments().end();
         let size = self.table.segments().size();
         let from = self.maintain_from.min(end);
 
         let mut bytes = 0;
+        let mut removed = 0;
         let mut number = from;
         while number < end && ((number - from) as usize) < segments_max && bytes < bytes_max {
             if self.is_worth_scanning(ctx, number) {
-                self.scan_segment(ctx, number, &mut 0, usize::MAX, &mut swept);
-                self.finish_scan(ctx, number);
+                removed += self.reclaim_dead_in(ctx, number);
                 bytes += size;
             }
             number += 1;
@@ -103,12 +102,20 @@ impl Shard {
 
         self.drop_old_tombstones(ctx);
         self.cap_tombstones(ctx);
-        self.compact(ctx, COMPACT_BYTES_MAX);
+        self.compact_in_background(ctx, COMPACT_BYTES_MAX);
         self.compact_stubs(ctx);
         self.report_usage();
         self.hot.age_if_due(second_of(ctx.now));
 
-        MaintainProgress { segments: (number - from) as usize, bytes, removed: swept.removed, finished }
+        MaintainProgress { segments: (number - from) as usize, bytes, removed, finished }
+    }
+
+    /// Reclaims all dead records of a segment, and returns how many there were.
+    pub(super) fn reclaim_dead_in(&mut self, ctx: AccessContext, number: u32) -> usize {
+        let mut swept = SweepProgress::default();
+        self.scan_segment(ctx, number, &mut 0, usize::MAX, &mut swept);
+        self.finish_scan(ctx, number);
+        swept.removed
     }
 
     /// Whether a record in this segment could be dead, or a tombstone too old.
@@ -171,6 +178,7 @@ impl Shard {
     }
 
     fn finish_scan(&mut self, ctx: AccessContext, number: u32) {
+        self.discount_dead_in(ctx, number);
         self.table.segment_mut(number).finish_scan(ctx.floors.everywhere, second_of(ctx.now));
     }
 

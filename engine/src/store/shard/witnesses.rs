@@ -16,6 +16,7 @@ use memring_protocol::popularity::Popularity;
 use memring_protocol::version::{EvictionMark, Version};
 
 use super::eviction::Placement;
+use super::write::WriteKind;
 use super::{Shard, WitnessState};
 use crate::store::change::ApplyOutcome;
 use crate::store::records::{AccessContext, AccessHistory, Draft, Queue, RecordLayout, ValueSize, item_of};
@@ -101,7 +102,7 @@ impl Shard {
 
     /// Writes a record at the head of a queue. Returns false if there is no memory for it.
     fn append_to(&mut self, ctx: AccessContext, queue: Queue, current: Option<u32>, mut draft: Draft<'_>) -> bool {
-        let is_stored = self.append_draft(ctx, queue, current, &mut draft).is_some();
+        let is_stored = self.append_draft(ctx, queue, current, &mut draft, WriteKind::Amend).is_some();
         if !is_stored {
             self.refuse(&draft);
         }

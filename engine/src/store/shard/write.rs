@@ -9,6 +9,7 @@ use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::Shard;
 use super::eviction::SpaceRequest;
+use super::no_eviction::Claim;
 use crate::store::change::ApplyOutcome;
 use crate::store::disk::Extent;
 use crate::store::records::{
@@ -26,8 +27,12 @@ pub(super) struct StoredRecord {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum WriteKind {
-    /// Stores a new item or a tombstone.
+    /// Stores a client's new item or tombstone.
     Replace,
+    /// Stores one that another replica has accepted.
+    Replicate,
+    /// Stores an item of an earlier run.
+    Inherit,
     /// Modifies the stored item, like a touch. If that is live, it keeps its access history and does not count as new.
     Amend,
 }
@@ -75,7 +80,7 @@ impl Shard {
 
         // An unchanged cas token means that the value is unchanged.
         let amends = current.is_some_and(|current| same_value(self.record(current.addr), entry));
-        let kind = if amends { WriteKind::Amend } else { WriteKind::Replace };
+        let kind = if amends { WriteKind::Amend } else { WriteKind::Replicate };
         match self.put(ctx, key, current, entry, kind) {
             Ok(_) => ApplyOutcome::Stored,
             Err(error) => {
@@ -180,7 +185,9 @@ impl Shard {
             bytes: (record.head_len() + record.value_len()) as u64,
             small: u64::from(queue.is_small()),
         };
+        self.release_touch_reserve(addr);
         self.table.overwrite(addr, queue, version, &draft, &item.value);
+        self.take_touch_reserve(addr);
         debug_assert_eq!(self.version(addr), entry.version, "the reused term stands for the new ballot");
 
         let after =
@@ -221,7 +228,9 @@ impl Shard {
         let mut draft = Draft { key, entry, term, layout, size, amends, disk, history };
 
         let queue = self.queue_for(current, &mut draft);
-        let Some(addr) = self.append_draft(ctx, queue, current, &mut draft) else { return Err(self.refuse(&draft)) };
+        let Some(addr) = self.append_draft(ctx, queue, current, &mut draft, kind) else {
+            return Err(self.refuse(&draft));
+        };
         if is_item && !amends {
             self.counters.count_new_item();
         }
@@ -236,6 +245,7 @@ impl Shard {
         queue: Queue,
         current: Option<u32>,
         draft: &mut Draft<'_>,
+        kind: WriteKind,
     ) -> Option<u32> {
         let mut need = SpaceRequest {
             queue,
@@ -243,10 +253,13 @@ impl Shard {
             len: draft.layout.len(),
             large: if draft.size.is_large() { self.table.larges().cost(draft.entry.value_len()) } else { 0 },
             extra: self.table.index().growth_bytes(draft.key.digest().token()),
-            amends: draft.amends,
+            claim: Claim::Any,
         };
         if draft.layout.expires() {
             need.extra += EXPIRIES_BYTES;
+        }
+        if !self.config.evict {
+            self.set_claim(ctx, &mut need, current, draft, kind);
         }
         let has_changed_records = self.reserve_space(ctx, &need)?;
         debug_assert!(self.used() + need.large + need.extra <= self.budget.bytes(), "the budget covers the write");
@@ -260,11 +273,13 @@ impl Shard {
 
         if let Some(current) = current {
             debug_assert!(self.version(current) <= draft.entry.version, "no record replaces a newer one");
+            self.release_touch_reserve(current);
             self.counters.count_remove(&self.table, current);
         }
         let addr = self.table.append(ctx, queue, current, draft);
         debug_assert_eq!(self.version(addr), draft.entry.version, "a record has the version of its entry");
         self.counters.count_insert(&self.table, addr);
+        self.take_touch_reserve(addr);
         self.schedule_reclaim(ctx, addr, draft);
         Some(addr)
     }

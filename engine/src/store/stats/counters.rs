@@ -264,6 +264,10 @@ impl ShardCounters {
         }
     }
 
+    pub(crate) fn count_compaction(&mut self, moved_bytes: usize) {
+        self.stats.moved_bytes += moved_bytes as u64;
+    }
+
     #[inline]
     pub(crate) fn count_eviction(&mut self, table: &RecordTable, ctx: AccessContext, addr: u32, queue: Queue) {
         let record = table.record(addr);

@@ -150,9 +150,9 @@ fn without_eviction_a_full_store_refuses_and_a_delete_or_an_expiry_frees_memory(
     let (mut current, last) = (0, Expiry::at(at(5).seconds() as u32));
     loop {
         let entry = item_of(version_at(at(0)), &[b'v'; 1000], last);
-        match store.apply(at(0), &key(&current.to_string()), None, &entry) {
-            ApplyOutcome::Stored => current += 1,
-            refused => break assert_eq!(refused, ApplyOutcome::OutOfMemory),
+        match store.update(at(0), &key(&current.to_string()), |_| (EntryChange::Put(entry), ())).0 {
+            UpdateOutcome::Put => current += 1,
+            refused => break assert_eq!(refused, UpdateOutcome::OutOfMemory),
         }
     }
     assert!(current > 500 && store.stats().evictions == 0 && store.stats().curr_items == current);

@@ -2,12 +2,14 @@
 
 mod behaviour;
 mod budget;
+mod compaction;
 mod eviction;
 mod full;
 mod handover;
 mod limit;
 mod listing;
 mod model;
+mod no_eviction;
 mod prefixes;
 #[cfg(shuttle)]
 mod schedules;

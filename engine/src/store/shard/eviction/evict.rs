@@ -9,24 +9,21 @@
 //! reads right after a write do not raise an item's *frequency*, its count of up to three reads. Sizes are
 //! weighed in `size_mix`, which gives tiny items a second small queue, and `balance` adapts the small queue's size.
 //!
-//! The queues are logs of equal blocks of memory (*segments*), so memory is freed only at their tails. Until the tail
-//! passes a removed record, its bytes are *garbage*. While there is too much garbage, a queue is *compacted*: live
-//! records at its tail move to its head, and none is evicted. Without this, one queue evicted while the other was full
-//! of garbage: with items that expire, live data fell at times from 91 % to 69 % of the memory.
+//! The queues are logs of equal blocks of memory (*segments*), and eviction frees them at their tails. Each write frees
+//! some memory in advance, in proportion to its size, so that [`SLACK_SEGMENTS`] stay free (the *slack*). It first
+//! compacts where that is cheap, and evicts only if more than one segment is still missing.
 //!
-//! Each write frees some memory in advance, in proportion to its size, so that [`SLACK_SEGMENTS`] stay free (the
-//! *slack*). Compaction recovers the first missing segment, and eviction the others.
-//!
-//! `config.evict` is false under `-M`, where a write that does not fit fails.
+//! `config.evict` is false under `-M`, where a write that does not fit fails: see `no_eviction`.
 
-use memring_protocol::entry::Expiry;
 use memring_protocol::key::KeyRef;
 
 use super::spare_queues::SpareAction;
 use crate::store::memory::DEFAULT_NAMESPACE;
-use crate::store::records::{AccessContext, EXPIRIES_BYTES, Log, Queue, Tail, set_frequency};
+use crate::store::records::{AccessContext, Queue, Tail, set_frequency};
 use crate::store::shard::Shard;
+use crate::store::shard::compaction::CompactionEffort;
 use crate::store::shard::memory::{SLACK_SEGMENTS, STEP_SEGMENTS};
+use crate::store::shard::no_eviction::Claim;
 
 /// The frequency above which an item of the small queue is promoted.
 const PROMOTE_ABOVE: u8 = 1;
@@ -39,9 +36,6 @@ const EXAMINE_COST_BYTES: usize = 32;
 
 /// Skipping a byte of garbage is this many times cheaper than copying a live one.
 const GARBAGE_DISCOUNT: usize = 16;
-
-/// Queues are compacted while their garbage exceeds the shard's share divided by this.
-const GARBAGE_DIVISOR: usize = 16;
 
 /// Bytes that a write may move per byte that it stores: once in advance, and once more before it evicts the oldest
 /// record regardless.
@@ -58,8 +52,15 @@ const RESCUE_BYTES_MIN: usize = 256 << 10;
 /// The part of the slack that a write must leave for the moves of the next one.
 const RESERVE_SEGMENTS: usize = 2;
 
-/// With eviction off, the bytes of live records that a write scans for dead ones.
-const SEARCH_BYTES_MAX: usize = 1 << 20;
+/// A write in advance examines one segment for waste for this many bytes of its quota.
+const SEARCH_COST_BYTES: usize = 512;
+
+/// The cost of compaction that a write accepts in advance if eviction is off.
+const NO_EVICTION_COST_MAX: usize = 64;
+
+/// A write evicts after all if it has compacted this many times what it needs. That happens only if far less has
+/// expired or is flushed than the shard has estimated.
+const COMPACTION_FACTOR_MAX: usize = 64;
 
 /// The memory that a write needs.
 pub(in crate::store::shard) struct SpaceRequest {
@@ -72,16 +73,7 @@ pub(in crate::store::shard) struct SpaceRequest {
     pub(crate) large: usize,
     /// Bytes by which the index and the expiry histograms may grow.
     pub(crate) extra: usize,
-    /// Whether the write modifies a stored item, which grows by a few bytes.
-    pub(crate) amends: bool,
-}
-
-#[derive(Clone, Copy)]
-enum TailGoal {
-    /// Evict a live item.
-    Evict,
-    /// Free garbage and dead entries, and evict nothing.
-    Compact,
+    pub(in crate::store::shard) claim: Claim,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -99,9 +91,9 @@ struct EvictionWork {
     bytes: usize,
     /// The limit of `bytes`. Beyond it, the oldest record is evicted instead of moved.
     quota: usize,
-    /// Bytes that the write needs in the log.
-    write_len: usize,
     moves: u32,
+    /// The bytes that may still be compacted. They are counted apart, so that no hot item is evicted because of them.
+    compaction_left: usize,
     /// Whether anything was moved or dropped.
     changed: bool,
     /// Whether tombstones may be dropped even with eviction off, as when the memory is for a new tombstone.
@@ -123,8 +115,8 @@ impl Shard {
     pub(in crate::store::shard) fn reserve_space(&mut self, ctx: AccessContext, need: &SpaceRequest) -> Option<bool> {
         let for_tombstone = need.queue == Queue::TOMBSTONES;
         self.largest = self.largest.max(need.len);
-        let quota = if self.config.evict { WORK_FACTOR * need.len + WORK_BYTES_MIN } else { SEARCH_BYTES_MAX };
-        let mut work = EvictionWork { quota, write_len: need.len, for_tombstone, ..EvictionWork::default() };
+        let quota = WORK_FACTOR * need.len + WORK_BYTES_MIN;
+        let mut work = EvictionWork { quota, compaction_left: quota, for_tombstone, ..EvictionWork::default() };
         let outside_log = need.extra + need.large;
         let items = self.ghost_items() + 1;
         let extra = outside_log + self.ghost.growth_bytes(items);
@@ -135,18 +127,18 @@ impl Shard {
         {
             return None;
         }
-        // With eviction off, keep a segment for the first tombstone, so that a full store can still delete.
-        let for_first_tombstone = !self.config.evict && !for_tombstone && self.log(Queue::TOMBSTONES).segments() == 0;
-        // A touch is not refused for the few bytes that it adds: the garbage that it leaves makes up for them.
-        let is_touch = need.amends && !self.config.evict;
-        let reserve = RESERVE_SEGMENTS * self.unit().div_ceil(self.table.segments().size());
-        let reserve = if is_touch { 0 } else { reserve + usize::from(for_first_tombstone) };
+        let mut reserve = RESERVE_SEGMENTS * self.unit().div_ceil(self.table.segments().size());
+        if !self.config.evict {
+            work.changed = self.admit_without_eviction(ctx, need, extra)?;
+            reserve = self.segments_to_leave(need, reserve);
+        }
         // First restore the slack for later writes, as far as this write's quota allows.
         work.is_in_advance = true;
-        while self.config.evict && !work.is_exhausted() && self.work_in_advance(ctx, &mut work, extra) {}
+        while !work.is_exhausted() && self.work_in_advance(ctx, &mut work, extra) {}
         // Reset the quota: moves done in advance must not cause a hot item to be evicted now.
         (work.is_in_advance, work.bytes, work.moves) = (false, 0, 0);
         work.quota = quota.max(RESCUE_BYTES_MIN);
+        work.compaction_left = self.compaction_limit(need.len + need.large);
         if !self.table.has_one_pool()
             && self.config.evict
             && let Some(pool) = need.queue.pool()
@@ -170,7 +162,7 @@ impl Shard {
             if self.table.segments().free() >= segments_needed && !is_over_budget {
                 break;
             }
-            if !self.evict_step(ctx, &mut work) {
+            if !self.free_step(ctx, &mut work) {
                 self.unmap_excess();
                 return None;
             }
@@ -182,11 +174,15 @@ impl Shard {
     /// Shrinks towards a lower budget, dropping up to `records_max` records. Returns true once the budget is met or
     /// nothing is left to drop.
     pub(crate) fn shrink_towards(&mut self, ctx: AccessContext, budget: usize, records_max: usize) -> bool {
-        // Rotating a queue with less than a segment of garbage frees nothing, and would never end.
-        let write_len = self.table.segments().size();
-        let mut work = EvictionWork { quota: usize::MAX, write_len, for_tombstone: true, ..EvictionWork::default() };
+        let compaction_left = usize::MAX;
+        let mut work = EvictionWork { quota: usize::MAX, compaction_left, for_tombstone: true, ..Default::default() };
         let mut can_continue = true;
         for _ in 0..records_max {
+            // Compaction moves many records in one step.
+            let compacted = if work.compaction_left == 0 { 0 } else { compaction_left - work.compaction_left };
+            if compacted / SEARCH_COST_BYTES > records_max {
+                break;
+            }
             if self.used() <= budget {
                 break;
             }
@@ -196,7 +192,7 @@ impl Shard {
                 continue;
             }
             work.moves = 0;
-            can_continue = self.evict_step(ctx, &mut work) || self.table.unmap();
+            can_continue = self.free_step(ctx, &mut work) || self.table.unmap();
             if !can_continue {
                 break;
             }
@@ -206,15 +202,6 @@ impl Shard {
         self.budget.bytes() <= budget || !can_continue
     }
 
-    /// Moves up to `bytes_max` bytes of live records from the tails to the heads of their queues while there is too
-    /// much garbage. Dead records are reclaimed on the way.
-    pub(in crate::store::shard) fn compact(&mut self, ctx: AccessContext, bytes_max: usize) {
-        let mut work =
-            EvictionWork { quota: bytes_max, for_tombstone: true, is_in_advance: true, ..EvictionWork::default() };
-        while work.bytes < bytes_max && self.has_much_garbage() && self.compact_step(ctx, &mut work) {}
-        self.unmap_excess();
-    }
-
     /// Does one step towards restoring the slack. Returns false if there is enough, or if no step is possible.
     #[inline(always)]
     fn work_in_advance(&mut self, ctx: AccessContext, work: &mut EvictionWork, extra: usize) -> bool {
@@ -222,10 +209,49 @@ impl Shard {
         if slack >= SLACK_SEGMENTS * unit {
             return false;
         }
-        // If at most one unit of slack is missing, compact, which loses no item. If more is missing, evict.
-        let has_compacted =
-            self.has_much_garbage() && slack >= (SLACK_SEGMENTS - 1) * unit && self.compact_step(ctx, work);
-        has_compacted || (slack < (SLACK_SEGMENTS - 1) * unit && self.evict_step(ctx, work))
+
+        let cost_max = if self.config.evict { self.compaction_cost_max(ctx) } else { Some(NO_EVICTION_COST_MAX) };
+        if let Some(cost_max) = cost_max {
+            let effort = CompactionEffort { cost_max, search_max: work.quota / SEARCH_COST_BYTES };
+            if self.try_compact(ctx, work, effort) {
+                return true;
+            }
+            if !self.config.evict || Self::is_compaction_due(cost_max) {
+                return false;
+            }
+        }
+
+        slack < (SLACK_SEGMENTS - 1) * unit && self.evict_step(ctx, work)
+    }
+
+    /// Does one step towards freeing memory that is needed now. Returns false if nothing may be dropped.
+    fn free_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+        let cost_max = if self.config.evict { self.compaction_cost_max(ctx) } else { Some(usize::MAX) };
+        if let Some(cost_max) = cost_max.filter(|cost_max| Self::is_compaction_due(*cost_max))
+            && self.try_compact(ctx, work, CompactionEffort { cost_max, search_max: usize::MAX })
+        {
+            return true;
+        }
+
+        self.evict_step(ctx, work)
+    }
+
+    /// Does one step of compaction within the write's limit. After a futile search, the write tries no other.
+    fn try_compact(&mut self, ctx: AccessContext, work: &mut EvictionWork, effort: CompactionEffort) -> bool {
+        if work.compaction_left == 0 {
+            return false;
+        }
+
+        // Even a step that fails may have reclaimed dead records.
+        work.changed = true;
+        let compacted = self.compact_step(ctx, effort);
+        work.compaction_left = compacted.map_or(0, |bytes| work.compaction_left.saturating_sub(bytes));
+        compacted.is_some()
+    }
+
+    /// Returns the most bytes that a write of `len` bytes compacts for the memory that it needs now.
+    fn compaction_limit(&self, len: usize) -> usize {
+        if self.config.evict { COMPACTION_FACTOR_MAX * (len + self.unit()) } else { usize::MAX }
     }
 
     /// Evicts from a pool that is above its maximum, up to twice the size of the write.
@@ -236,12 +262,8 @@ impl Shard {
         while self.pool_weight(pool) > target && self.evict_from_pool(ctx, work, pool) == TailStep::Done {}
     }
 
-    /// Does one step towards freeing memory: items first, then stubs, then tombstones. Returns false if nothing may be
-    /// dropped.
+    /// Does one step of eviction: items first, then stubs, then tombstones. Returns false if nothing may be dropped.
     fn evict_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
-        if !self.config.evict && self.compact_step(ctx, work) {
-            return true;
-        }
         if self.table.has_disks() && self.has_too_many_stubs() {
             work.changed = true;
             return self.evict_oldest_stub(ctx);
@@ -273,7 +295,7 @@ impl Shard {
             return step;
         }
         let queue = self.excess_spares().or_else(|| self.any_spares());
-        queue.map_or(TailStep::Empty, |queue| self.step_tail(ctx, work, queue, TailGoal::Evict))
+        queue.map_or(TailStep::Empty, |queue| self.step_tail(ctx, work, queue))
     }
 
     /// Does one step of eviction in one of several pools.
@@ -287,67 +309,35 @@ impl Shard {
     #[inline(always)] // With one pool, the usual case, the queues are constants.
     fn evict_next(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
         if self.has_excess_light(pool) && !work.is_exhausted() {
-            return self.step_tail(ctx, work, Queue::light(pool), TailGoal::Evict);
+            return self.step_tail(ctx, work, Queue::light(pool));
         }
         // If the quota went into moving hot items, evict from the small queue instead of dropping a hot one.
         let is_small = self.evicts_from_small(pool) || work.is_exhausted();
         let first = if is_small { Queue::small(pool) } else { Queue::main(pool) };
         let other = if first == Queue::small(pool) { Queue::main(pool) } else { Queue::small(pool) };
         for queue in [first, other] {
-            match self.step_tail(ctx, work, queue, TailGoal::Evict) {
+            match self.step_tail(ctx, work, queue) {
                 TailStep::Empty => {}
                 step => return step,
             }
         }
-        self.step_tail(ctx, work, Queue::light(pool), TailGoal::Evict)
+        self.step_tail(ctx, work, Queue::light(pool))
     }
 
-    /// Does one step of compaction in the queue with the larger fraction of garbage, or else in the other. Returns
-    /// false if neither helps.
-    fn compact_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
-        let (small, main) = (self.log(Queue::SMALL), self.log(Queue::MAIN));
-        if !self.table.has_one_pool() || self.log(Queue::light(0)).garbage() > small.garbage().max(main.garbage()) {
-            return self.compact_most_garbage(ctx, work);
-        }
-        // Compare garbage / (live + garbage) of the two logs by cross-multiplying. The 1 avoids a zero denominator.
-        let garbage_ratio = |log: &Log, other: &Log| log.garbage() as u64 * (other.live() + other.garbage() + 1) as u64;
-        let is_main_first = garbage_ratio(main, small) > garbage_ratio(small, main);
-        let queues = if is_main_first { [Queue::MAIN, Queue::SMALL] } else { [Queue::SMALL, Queue::MAIN] };
-        queues.into_iter().any(|queue| self.step_tail(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
-    }
-
-    /// Does [`Shard::compact_step`] among more than two queues, where only the queue with the most garbage is worth it.
-    #[cold]
-    fn compact_most_garbage(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
-        let wasteful = self.table.item_queues().max_by_key(|queue| self.log(*queue).garbage());
-        wasteful.is_some_and(|queue| self.step_tail(ctx, work, queue, TailGoal::Compact) == TailStep::Done)
-    }
-
-    fn has_much_garbage(&self) -> bool {
-        self.table.logs().sum_of_items(Log::garbage) > self.budget.share() / GARBAGE_DIVISOR
-    }
-
-    fn step_tail(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue, goal: TailGoal) -> TailStep {
+    fn step_tail(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue) -> TailStep {
         match self.table.tail(queue) {
             Tail::Empty => TailStep::Empty,
             Tail::Garbage(bytes) => {
                 work.bytes += bytes / GARBAGE_DISCOUNT;
                 TailStep::Done
             }
-            Tail::Live(addr) if self.process_oldest(ctx, work, queue, addr, goal) => TailStep::Done,
+            Tail::Live(addr) if self.process_oldest(ctx, work, queue, addr) => TailStep::Done,
             Tail::Live(_) => TailStep::Stuck,
         }
     }
 
     /// Reclaims, reinserts, promotes or evicts the oldest record of a queue. Returns false if it must stay where it is.
-    fn process_oldest(
-        &mut self,
-        ctx: AccessContext,
-        work: &mut EvictionWork,
-        queue: Queue,
-        addr: u32,
-        goal: TailGoal,
-    ) -> bool {
+    fn process_oldest(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue, addr: u32) -> bool {
         let record = self.record(addr);
         let (len, frequency) = (record.len(), record.frequency());
         work.bytes += EXAMINE_COST_BYTES;
@@ -358,39 +348,28 @@ impl Shard {
             return true;
         }
         // The queue and frequency with which the record lives on, or `None` to evict it.
-        let reinsertion = match (goal, queue) {
-            // Moving records to the head is futile if the queue's garbage could not hold the write anyway.
-            (TailGoal::Compact, _) if self.log(queue).garbage() + self.log(queue).consumed() < work.write_len => {
-                return false;
-            }
-            (TailGoal::Compact, _) => Some((queue, frequency)),
-            (TailGoal::Evict, _) if queue.is_small() => match frequency {
-                0 => None,
-                1..=PROMOTE_ABOVE => Some((queue, 0)),
-                _ => Some((self.main_queue_for(addr), 0)),
-            },
-            (TailGoal::Evict, _) => frequency.checked_sub(1).map(|frequency| (self.main_queue_for(addr), frequency)),
+        let mut reinsertion = match frequency {
+            0 => None,
+            1..=PROMOTE_ABOVE if queue.is_small() => Some((queue, 0)),
+            _ if queue.is_small() => Some((self.main_queue_for(addr), 0)),
+            _ => Some((self.main_queue_for(addr), frequency - 1)),
         };
-        let reinsertion = match goal {
-            TailGoal::Evict if self.spares.is_some() => match self.spare_action(addr, reinsertion, work.is_exhausted())
-            {
-                SpareAction::Proceed(reinsertion) => reinsertion,
+        if self.spares.is_some() {
+            match self.spare_action(addr, reinsertion, work.is_exhausted()) {
+                SpareAction::Proceed(proceeding) => reinsertion = proceeding,
                 SpareAction::Drop => {
                     self.drop_spare(ctx, addr);
                     work.changed = true;
                     return true;
                 }
-            },
-            TailGoal::Evict | TailGoal::Compact => reinsertion,
-        };
+            }
+        }
         match reinsertion {
-            Some((to, frequency))
-                if !work.is_exhausted() && self.table.can_move_to(to, len) && self.can_track_expiry_in(addr, to) =>
-            {
+            Some((to, frequency)) if !work.is_exhausted() && self.table.can_move_to(to, len) => {
                 work.bytes += len;
                 self.reinsert(ctx, work, addr, to, frequency);
             }
-            Some(_) if work.is_in_advance || matches!(goal, TailGoal::Compact) => return false,
+            Some(_) if work.is_in_advance => return false,
             _ => {
                 self.evict(ctx, addr, queue);
                 work.changed = true;
@@ -401,20 +380,6 @@ impl Shard {
 
     pub(super) fn main_queue_for(&self, addr: u32) -> Queue {
         Queue::main(if self.table.has_one_pool() { 0 } else { self.pool_of(self.record(addr).key()) })
-    }
-
-    /// Returns whether there is memory for the expiry histogram of the segment that a record would move to. With
-    /// eviction there always is, because the next eviction pays for it.
-    fn can_track_expiry_in(&self, addr: u32, to: Queue) -> bool {
-        let record = self.record(addr);
-        if self.config.evict || record.expiry() == Expiry::NEVER {
-            return true;
-        }
-        let (log, len) = (self.log(to), record.len());
-        match log.segments_for(self.table.segments(), len.min(self.table.segments().size()), len) {
-            0 => self.can_track_expiry(log.newest_segment()),
-            taken => self.table.segments().free() > taken || self.used() + EXPIRIES_BYTES <= self.budget.bytes(),
-        }
     }
 
     /// Moves a record to the head of a queue, with a new frequency.

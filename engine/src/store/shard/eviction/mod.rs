@@ -7,7 +7,7 @@
 //!
 //! | purpose | methods |
 //! |---|---|
-//! | free memory | `reserve_space` for a [`SpaceRequest`], `shrink_towards` a budget, `compact` without evicting |
+//! | free memory | `reserve_space` for a [`SpaceRequest`], `shrink_towards` a budget |
 //! | evict a given item | `evict_key`, `drop_stub`, `drop_spare`; `was_evicted` to ask later |
 //! | place an entry | `queue_for`, after `prepare_inherited` for an item of an earlier run |
 //! | place a witness record, or its item | `queue_for_witness`, `place_restored` |

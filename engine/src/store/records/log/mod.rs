@@ -1,9 +1,9 @@
 //! A queue of records stored as a log: records are written at its head, and segments are freed at its tail.
 //!
 //! A record's own head, which ends with the key, is within one segment. The value can continue in the next ones, so
-//! their ends are not wasted. A removed record remains as *garbage* until the tail passes it. A record that is
-//! overwritten by a shorter one leaves a gap, which is marked as a filler. `floor`, the stamp up to which entries are
-//! flushed, is only passed on to new segments.
+//! their ends are not wasted. A removed record remains as *garbage* until the tail passes it or `compaction` drops it.
+//! A record that is overwritten by a shorter one leaves a gap, which is marked as a filler. `floor`, the stamp up to
+//! which entries are flushed, is only passed on to new segments.
 //!
 //! Why a log and not size classes: both were measured in 64 MiB. With values of mixed sizes, live keys and values took
 //! 97 % of the memory in the log and 91 % in classes. Classes held 4 % more when items were overwritten with ever new
@@ -15,11 +15,14 @@
 //!       ^cursor: everything before it is consumed
 //! ```
 
+mod compaction;
+
 use memring_protocol::version::Stamp;
 
+pub(crate) use self::compaction::{Compacted, Run};
 use super::queue::Queue;
 use super::record::{FILLER, FILLER_BYTE, FILLER_HEAD_BYTES, set_removed};
-use super::segments::{NONE, Position, Segments};
+use super::segments::{NONE, Position, Segment, Segments};
 use crate::store::shard::eviction::QueueBalance;
 
 /// Reads in this many of the newest segments, about a hundredth of the memory, do not count for eviction. Reads right
@@ -38,9 +41,8 @@ pub(crate) struct Log {
     segments: usize,
     /// Whether it has ever freed a segment. Until then the store is not full, and its newest records may be days old.
     has_wrapped: bool,
-    /// How many of the newest segments are fresh, and the oldest of these.
-    fresh: usize,
-    oldest_fresh: u32,
+    /// How many segments it has opened. The count wraps.
+    opened: u32,
     /// The offset of the tail in the oldest segment.
     cursor: u32,
     /// Bytes written after the cursor, including garbage.
@@ -74,8 +76,7 @@ impl Log {
             newest: NONE,
             segments: 0,
             has_wrapped: false,
-            fresh: 0,
-            oldest_fresh: NONE,
+            opened: 0,
             cursor: 0,
             written: 0,
             records: 0,
@@ -134,18 +135,22 @@ impl Log {
         self.large -= weight;
     }
 
-    /// Returns the bytes of the oldest segment that the tail has passed.
-    pub(crate) fn consumed(&self) -> usize {
-        self.cursor as usize
-    }
-
     pub(crate) fn newest_segment(&self) -> u32 {
         self.newest
     }
 
     /// Bytes of its segments that hold nothing: before the cursor, and after the last record.
     pub(crate) fn slack(&self, segments: &Segments) -> usize {
-        if self.newest == NONE { 0 } else { self.consumed() + self.unwritten(segments) }
+        if self.newest == NONE { 0 } else { self.cursor as usize + self.unwritten(segments) }
+    }
+
+    /// Whether reads of the records in one of its segments raise their frequency.
+    #[inline(always)]
+    pub(crate) fn counts_reads(&self, segment: &Segment) -> bool {
+        let newer = self.opened.wrapping_sub(segment.sequence) as usize;
+        self.segments < LONG_SEGMENTS
+            || !self.has_wrapped
+            || newer >= FRESH_SEGMENTS + self.balance.uncounted(self.segments)
     }
 
     /// How many more segments a record would take.
@@ -251,16 +256,21 @@ impl Log {
         }
 
         self.live -= old_len - new_len;
+        segments.get_mut(first.number).garbage += (old_len - new_len) as u32;
     }
 
     pub(super) fn remove(&mut self, segments: &mut Segments, addr: u32) {
-        debug_assert_eq!(segments.queue(addr), self.queue, "a record is subtracted from its own log");
+        let Position { number, offset } = segments.split(addr);
+        let segment = segments.get_mut(number);
+        debug_assert_eq!(segment.queue(), self.queue, "a record is subtracted from its own log");
 
-        self.live -= segments.record(addr).len();
+        let len = segment.record(offset).len();
+        self.live -= len;
         self.len -= 1;
         debug_assert_eq!(self.len == 0, self.live == 0, "the live bytes are those of the live records");
 
-        set_removed(segments.bytes_mut(addr));
+        segment.garbage += len as u32;
+        set_removed(&mut segment.bytes_mut()[offset as usize..]);
     }
 
     /// Advances the tail to the oldest live record. If the oldest segment has none, frees that segment instead.
@@ -269,13 +279,14 @@ impl Log {
             return Tail::Empty;
         }
 
-        let segment = segments.get(self.oldest);
+        let segment = segments.get_mut(self.oldest);
         let before = self.cursor;
         let mut at = self.cursor;
         while let Some(offset) = segment.record_from(at) {
             if !segment.record(offset).is_removed() {
                 self.written -= (offset - before) as usize;
                 debug_assert!(self.live <= self.written, "the tail passes only garbage");
+                segment.garbage = segment.garbage.saturating_sub(offset - before.max(segment.first));
                 self.cursor = offset;
                 return Tail::Live(segments.addr(self.oldest, offset));
             }
@@ -369,7 +380,7 @@ impl Log {
         (Position { number: self.newest, offset }, allocated)
     }
 
-    /// Adds a free segment at the head. Reads begin to count in the segments that are no longer among the fresh ones.
+    /// Adds a free segment at the head.
     fn open(&mut self, segments: &mut Segments, floor: Stamp) {
         let number = segments.take(self.queue, floor);
         segments.get_mut(number).older = self.newest;
@@ -382,29 +393,12 @@ impl Log {
         self.newest = number;
         self.segments += 1;
 
-        segments.get_mut(number).counts_reads = self.segments < LONG_SEGMENTS || !self.has_wrapped;
-        if self.fresh == 0 {
-            self.oldest_fresh = number;
-        }
-        self.fresh += 1;
-
-        while self.fresh > FRESH_SEGMENTS + self.balance.uncounted(self.segments) {
-            let aged = segments.get_mut(self.oldest_fresh);
-            aged.counts_reads = true;
-            self.oldest_fresh = aged.newer;
-            self.fresh -= 1;
-        }
+        self.opened = self.opened.wrapping_add(1);
+        segments.get_mut(number).sequence = self.opened;
     }
 
     fn free_oldest(&mut self, segments: &mut Segments) {
-        debug_assert!(self.fresh <= self.segments, "the fresh segments are in the log");
-
         let next = segments.get(self.oldest).newer;
-        if self.fresh == self.segments {
-            self.oldest_fresh = next;
-            self.fresh -= 1;
-        }
-
         segments.release(self.oldest);
         self.segments -= 1;
         self.oldest = next;
