@@ -4,6 +4,8 @@
 # Redis. Tables go to standard output.
 # `speed` and `hits` take more options; without a binary, the program it runs lists them all. One row of the clusters' table:
 #   scripts/side-by-side.sh hits --parts clusters --traces zipf --nodes 3 --setups memcached,cold
+# Two workloads that are not read-through:
+#   scripts/side-by-side.sh hits --parts applications --traces sessions,queue
 # TRACES="FILE:KEY_BYTES:VALUE_BYTES …" has `hits` replay recorded traces: files of big-endian integers, as they are or as .xz.
 # MEMRING_BIN names another binary; QUICK=1 is --quick: smaller figures, for trying it out.
 set -euo pipefail

@@ -10,12 +10,14 @@
 //! items, random   keys, sizes, seeds         clock      a stopwatch
 //! clusters        `hits` of several nodes    ring       nodes that form a cluster
 //! selection       the rows of `hits` to run  bars       misses, and the exit code
-//! overload        thousands of connections
+//! overload        thousands of connections   requests   the commands of `applications`
+//! applications    `hits` of sessions, locks, queues and other keys that nobody refills
 //! ```
 //!
 //! Tables go to standard output, progress to standard error. Must not depend on memring's protocol or logic: it sees of
 //! each server what a client and the kernel see.
 
+mod applications;
 mod bars;
 mod clock;
 mod clusters;
@@ -29,6 +31,7 @@ mod protocols;
 mod random;
 mod recorded;
 mod report;
+mod requests;
 mod ring;
 mod selection;
 mod servers;
@@ -51,9 +54,9 @@ const USAGE: &str =
   hits also takes
   --trace FILE:KEY_BYTES:VALUE_BYTES
                        a recorded trace; may come several times. One node replays it at -m 64, and no generated one
-  --parts LIST         only these tables: one-node,clusters,restart
+  --parts LIST         only these tables: one-node,applications,clusters,restart
   --traces LIST        only these rows of one-node and clusters: zipf,scans,mixed,one-hit,shifting,young, or a FILE's
-                       name up to its first dot
+                       name up to its first dot; or of applications, as its table names them: sessions,locks,queue,…
   --nodes LIST         sizes of the clusters, from 3 to 6 [3,6]
   --setups LIST        only these kinds of cluster: memcached,all-copies,cold
   overload also takes
@@ -136,12 +139,17 @@ fn run_hits(contestants: &[Contestant], args: &Arguments) -> Result<()> {
             hits::run_recorded(contestants, recordings, selection)?;
         }
     }
+
+    // A failure in one of these tables does not cost the others.
+    let plan = if *is_quick { applications::Plan::QUICK } else { applications::Plan::FULL };
+    let applications =
+        if selection.has_part(Part::Applications) { applications::run(contestants, plan, selection) } else { Ok(()) };
+
     let plan = if *is_quick { clusters::Plan::QUICK } else { clusters::Plan::FULL };
     let comparison = clusters::Comparison { memring: &contestants[0], memcached: &contestants[1], plan, selection };
-    // A failure in one table does not cost the other.
     let crash = if selection.has_part(Part::Clusters) { clusters::crash::run(&comparison, recordings) } else { Ok(()) };
     let restart = if selection.has_part(Part::Restart) { clusters::restart::run(&comparison) } else { Ok(()) };
-    crash.and(restart)
+    applications.and(crash).and(restart)
 }
 
 fn request(args: &Arguments) -> speed::Request {

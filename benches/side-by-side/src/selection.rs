@@ -8,6 +8,7 @@ use crate::clusters::{NODES_RANGE, Setup};
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Part {
     OneNode,
+    Applications,
     Clusters,
     Restart,
 }
@@ -18,6 +19,7 @@ impl FromStr for Part {
     fn from_str(word: &str) -> Result<Self, ()> {
         match word {
             "one-node" => Ok(Self::OneNode),
+            "applications" => Ok(Self::Applications),
             "clusters" => Ok(Self::Clusters),
             "restart" => Ok(Self::Restart),
             _ => Err(()),

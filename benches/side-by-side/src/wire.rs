@@ -11,6 +11,7 @@ use memring_launcher::clock::Deadline;
 
 use crate::items::{KEY_BYTES, Sizes, key_number, put_key};
 use crate::protocols::{ServerProtocol, decimal};
+use crate::requests::{Command, Request};
 
 /// A server that says nothing for so long is given up.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -188,6 +189,40 @@ impl Client {
         Ok((hits, stored))
     }
 
+    /// Sends the requests in bursts, and returns whether each has succeeded.
+    pub(crate) fn exchange(&mut self, requests: &[Request]) -> Result<Vec<bool>> {
+        let mut outcomes = Vec::with_capacity(requests.len());
+        for (at, request) in requests.iter().enumerate() {
+            request.put(&mut self.out);
+
+            let burst = &requests[outcomes.len()..=at];
+            let is_full = burst.len() >= BURST_REQUESTS_MAX || self.out.len() >= BURST_BYTES_MAX;
+            if !is_full && at + 1 < requests.len() {
+                continue;
+            }
+
+            self.send()?;
+            for request in burst {
+                outcomes.push(self.outcome(*request)?);
+            }
+        }
+        Ok(outcomes)
+    }
+
+    /// Reads the reply to a request.
+    fn outcome(&mut self, request: Request) -> Result<bool> {
+        if request.command != Command::Get {
+            let line = self.replies.line(&mut self.stream)?;
+            return request.command.has_succeeded(line).ok_or_else(|| unexpected(line));
+        }
+
+        let Some((key, _)) = self.replies.value(&mut self.stream)? else { return Ok(false) };
+        if key != request.key || self.replies.value(&mut self.stream)?.is_some() {
+            return Err(Error::other(format!("a get of key {} was answered with another", request.key)));
+        }
+        Ok(true)
+    }
+
     fn put_set(&mut self, write: Store) {
         self.words.put_set(&mut self.out, write.key, write.seconds, &self.value[..write.bytes]);
     }
@@ -274,6 +309,7 @@ mod tests {
     use super::{Client, Held, Replies, Store, Stored};
     use crate::items::Sizes;
     use crate::protocols::ServerProtocol;
+    use crate::requests::{Command, Request, Value};
     use memring_launcher::clock::Deadline;
 
     /// Gives its bytes a few at a time.
@@ -329,6 +365,23 @@ mod tests {
 
     fn soon() -> Deadline {
         Deadline::after(std::time::Duration::from_secs(60))
+    }
+
+    #[test]
+    fn each_command_of_an_exchange_gets_its_own_outcome() {
+        let value = Value { bytes: 2, seconds: 9 };
+        let commands =
+            [Command::Get, Command::Get, Command::Add(value), Command::Incr, Command::Touch, Command::Delete];
+        let requests = commands.map(|command| Request { key: 1, command });
+
+        let key = "side-by-side:00000000000000001";
+        let request = format!(
+            "get {key}\r\nget {key}\r\nadd {key} 0 9 2\r\n00\r\nincr {key} 1\r\ntouch {key} 3600\r\ndelete {key}\r\n"
+        );
+        let answer = format!("END\r\nVALUE {key} 0 1\r\n0\r\nEND\r\nNOT_STORED\r\n1\r\nTOUCHED\r\nNOT_FOUND\r\n");
+
+        let outcomes = against(&request, &answer, |client| client.exchange(&requests));
+        assert_eq!(outcomes.expect("all are answered"), [false, true, false, true, true, false]);
     }
 
     #[test]
