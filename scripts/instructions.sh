@@ -17,13 +17,14 @@ piped_times=960
 many_times=40
 
 # What a call of the store may cost. Reading a request costs about 150, and a system call some thousands.
-# A get finds the key in a table of its partition (hash, probe, compare: about 150), checks flush and expiry, and counts.
-store_get_max=400
-# An overwrite finds the same, and accounts for what goes and comes: queues, digest, size class.
-store_overwrite_max=900
+# A get finds the key in a table of its partition (hash, probe, compare: about 150), checks flush and expiry, and counts. These are
+# first reads, for which eviction also finds the item's position in its queue (about 70).
+store_get_max=460
+# An overwrite finds the same, and accounts for what goes and comes: queues, digest, size class. It counts as a use.
+store_overwrite_max=1020
 # A new key pushes an old one out, so it finds two keys, and changes table, queues and accounts for both. It also
-# counts the item's size and the eviction, to which the queues adapt.
-store_evict_max=2950
+# counts the item's size and the eviction, to which the queues adapt, and the refills, by which the policy is chosen.
+store_evict_max=3350
 # Nothing is allocated but the tables of partitions, which in a full store grow and shrink from time to time: less than once in
 # two calls.
 store_get_allocations=0
@@ -54,7 +55,7 @@ cluster_quorum_max=19200
 # The asked node leads: two operations, two calls, their timers, the store's part, two frames, two acknowledgements.
 cluster_coordinator_max=10900
 # Another home: a frame read in place, the store's part, two bytes of a frame. Beside it, putting it on the link copies.
-cluster_replica_max=3080
+cluster_replica_max=3180
 # Key and value together, and what shares them between the operations; a leader elsewhere decodes both anew. Another home
 # allocates nothing.
 cluster_quorum_allocations=5
@@ -67,7 +68,7 @@ cluster_replica_allocations=0
 # does as much as for a get, and no copy of the value. In a pipeline, 32 gets are confirmed like one get of 32 keys.
 quorum_get_max=12000
 quorum_get_replica_max=4000
-quorum_pipelined_max=4650
+quorum_pipelined_max=4850
 # A get of many keys is compared: values come from the coordinator's copies, a key is hashed there alone, and the peer says in
 # one word whether it holds the same. Both sides touch what 32 keys at a time will want before they look: 100 instructions a
 # key, for waiting less. The first limit is for repeated gets, which the peer confirms by its log; the second is for its
@@ -87,7 +88,7 @@ quorum_mget_replica_allocations=1
 # What a plain request may cost a real server in all, SHA-1 in software included: reading it, the store's part above, the value's
 # copy, three system calls through the C library, and the way between them.
 plain_get_max=3600
-plain_set_max=4060
+plain_set_max=4200
 # So many that what a worker does by the clock, up to 200,000 instructions at a time, hardly shows.
 plain_rounds=20000
 # The same at quorum, in the workers of three real nodes together. Nothing is batched, so each message pays for a loop iteration
@@ -98,8 +99,8 @@ real_cluster_set_max=36800
 yardstick_rounds=2000
 
 # What a get may cost a real server more where it is timed: rounds of one get, and of 32 that come together. One more reading of
-# the clock a round, and a bucket; 32 alike are one addition.
-timing_max=140
+# the clock a round, and a bucket; 32 alike are one addition. The count varies from 125 to 140 with the load of the machine.
+timing_max=160
 timing_rounds_of_many=600
 
 counts=$(mktemp -d)

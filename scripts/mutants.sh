@@ -637,4 +637,21 @@ mutant transfer_flaps overload/leadership_does_not engine/src/control/leader_tra
   'now.after(HOLD_DOWN)' \
   'now'
 
+# Eviction that does not see what is in use.
+mutant failed_add_is_no_use uses/every_kind engine/src/worker/write/apply.rs \
+  'held.note_use();' \
+  ''
+mutant failed_add_unseen_by_replicas uses/every_kind engine/src/replica/mod.rs \
+  'store.record_use(key);' \
+  ''
+mutant writes_unseen_by_replicas uses/every_kind engine/src/store/shard/write.rs \
+  'self.record_use(current.addr);' \
+  'let _ = current;'
+mutant losses_ignored uses/jobs_that engine/src/policy/losses.rs \
+  'level > threshold' \
+  'level < 0'
+mutant served_miss_is_a_loss uses/a_miss_is_no_loss engine/src/worker/read/gather.rs \
+  'if op.has_missed() && self.is_access {' \
+  'if !self.is_access {'
+
 run_mutants

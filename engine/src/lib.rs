@@ -14,7 +14,8 @@
 //!                │                               │
 //!   state/    what all threads share ────────────┘
 //!                │                               estimate/  the hit rate at other sizes
-//!   cluster/  quorum, read, mutation, membership, ring, hints      store/  shards, eviction, expiry, fences
+//!   cluster/  quorum, read, mutation, membership, ring, hints      store/  shards, expiry, fences
+//!                                                                  policy/  what is evicted, also in estimate/
 //! ```
 //!
 //! Imports go down only.
@@ -35,6 +36,7 @@ pub mod effect;
 pub mod estimate;
 pub mod event;
 pub mod now;
+mod policy;
 pub mod replica;
 pub mod report;
 pub mod state;

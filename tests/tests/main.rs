@@ -36,5 +36,6 @@ mod single_copy;
 mod slowness;
 mod statistics;
 mod tidy;
+mod uses;
 mod value_disks;
 mod zones;

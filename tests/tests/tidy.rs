@@ -317,13 +317,14 @@ fn no_function_has_more_than_70_lines() {
 }
 
 /// The engine's layers, each with those that it may import.
-const ENGINE_LAYERS: [(&str, &[&str]); 9] = [
+const ENGINE_LAYERS: [(&str, &[&str]); 10] = [
     ("cluster", &[]),
-    ("store", &[]),
-    ("estimate", &["store"]),
+    ("policy", &[]),
+    ("store", &["policy"]),
+    ("estimate", &["policy"]),
     ("state", &["estimate", "cluster", "store"]),
     ("replica", &["state", "cluster", "store"]),
-    ("report", &["state", "estimate", "cluster", "store"]),
+    ("report", &["state", "estimate", "cluster", "store", "policy"]),
     ("disk", &["state", "store"]),
     ("control", &["replica", "report", "state", "estimate", "cluster", "store"]),
     ("worker", &["replica", "report", "state", "cluster", "store"]),
@@ -346,22 +347,15 @@ fn the_engines_layers_know_only_those_below_them() {
 /// The folders of the store, lowest first.
 const STORE_PARTS: [&str; 8] = ["memory", "flush", "disk", "records", "stats", "replication", "shard", "operations"];
 
-/// The eviction policy's state for each pool of items, which lies beside the pool's logs.
-const POLICY_STATE: [&str; 2] = ["QueueBalance", "SizeMix"];
-
 #[test]
 fn the_parts_of_the_store_import_only_those_below_them() {
-    let is_policy_state = |file: &str, path: &str| {
-        let name = path.strip_prefix("crate::store::shard::eviction::");
-        in_layer(file, "engine/src/store/records") && name.is_some_and(|name| POLICY_STATE.contains(&name))
-    };
-
+    let nobody = |_: &str, _: &str| false;
     let mut violations = Vec::new();
     for (height, part) in STORE_PARTS.iter().enumerate().take(STORE_PARTS.len() - 1) {
         let above = STORE_PARTS[height + 1..].iter().chain(&["Store"]);
         let banned: Vec<String> = above.map(|other| format!("crate::store::{other}")).collect();
         let banned: Vec<&str> = banned.iter().map(String::as_str).collect();
-        violations.extend(naming(&format!("engine/src/store/{part}"), &banned, &is_policy_state));
+        violations.extend(naming(&format!("engine/src/store/{part}"), &banned, &nobody));
     }
 
     for source in rust_sources().iter().filter(|source| !source.is_test()) {

@@ -22,9 +22,10 @@ pub(super) fn report(now: Now, shared: &Shared, calls: &mut ControlCalls, effect
     }
 
     // With more than two replicas, an item's last copy is usually a miss, so all should evict the same items. With two,
-    // items that were read only once are not reported: different choices let the cache hold more keys.
+    // items that were read only once are not reported: different choices let the cache hold more keys. A report
+    // without a frequency only takes back a miss.
     let is_reported = |(_, popularity): &(Token, Popularity)| {
-        layout.replica_count() > 2 || popularity.is_promoted || popularity.frequency > 1
+        layout.replica_count() > 2 || popularity.is_promoted || popularity.frequency != 1
     };
 
     let mut reports: Vec<(Slot, PopularItems)> = Vec::new();

@@ -7,6 +7,7 @@ use memring_protocol::estimate::{OWN_SIZE, SIZES, Sample};
 use memring_protocol::key::Token;
 
 use super::miniature::Place;
+use crate::policy::ONE_COPY;
 
 /// The position of a key in the table.
 pub(super) type KeyId = u16;
@@ -19,9 +20,6 @@ pub(super) const LARGEST_SIZE: usize = SIZES - 1;
 
 /// The expiry of an item that does not expire.
 pub(super) const NEVER: u32 = u32::MAX;
-
-/// The unit of [`TrackedKey::copies`]. A large value that is sampled more often stands for a fraction of its copies.
-pub(super) const ONE_COPY: u32 = 1 << 16;
 
 /// What a copy takes besides its key and value: the head of its record, and its part of the index and the ghost queue.
 const ITEM_OVERHEAD_BYTES: u64 = 40;
@@ -46,7 +44,16 @@ pub(super) struct TrackedKey {
     /// The expiry in caches larger than the real one. It is earlier after a *refill*, the write that follows a real
     /// miss: a cache that had a hit would not have got that write.
     expiry_if_larger_s: u32,
-    awaits_refill: bool,
+    last_read: LastRead,
+}
+
+/// What the last read of a key has found, unless a write has followed it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum LastRead {
+    Hit,
+    Miss,
+    /// A miss that the largest cache would not have had.
+    MissForLackOfMemory,
 }
 
 impl TrackedKey {
@@ -79,24 +86,29 @@ impl TrackedKey {
         self.expiry_if_larger_s = expiry_s;
     }
 
-    pub(super) fn touch(&mut self, expiry_s: u32) {
-        self.set_expiry(expiry_s);
-        for place in &mut self.places {
-            place.bump();
-        }
-    }
-
     pub(super) fn on_read(&mut self, is_real_hit: bool, misses: [bool; SIZES]) {
-        self.awaits_refill = !is_real_hit && misses[OWN_SIZE] && !misses[LARGEST_SIZE];
+        self.last_read = if is_real_hit {
+            LastRead::Hit
+        } else if misses[OWN_SIZE] && !misses[LARGEST_SIZE] {
+            LastRead::MissForLackOfMemory
+        } else {
+            LastRead::Miss
+        };
+
         if misses[LARGEST_SIZE] {
             self.expiry_if_larger_s = self.expiry_s;
         }
     }
 
+    /// Whether the next write is a refill.
+    pub(super) fn awaits_refill(&self) -> bool {
+        self.last_read != LastRead::Hit
+    }
+
     pub(super) fn on_write(&mut self, sample: &Sample) {
         self.expiry_s = sample.expiry_s;
-        let is_refill = std::mem::take(&mut self.awaits_refill);
-        if !is_refill {
+        let last_read = std::mem::replace(&mut self.last_read, LastRead::Hit);
+        if last_read != LastRead::MissForLackOfMemory {
             self.expiry_if_larger_s = sample.expiry_s;
         }
     }
@@ -159,7 +171,7 @@ impl KeyTable {
             places: [Place::ABSENT; SIZES],
             expiry_s: NEVER,
             expiry_if_larger_s: NEVER,
-            awaits_refill: false,
+            last_read: LastRead::Hit,
         };
 
         let id = self.free.pop().unwrap_or(self.keys.len() as KeyId);

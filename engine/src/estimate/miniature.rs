@@ -1,73 +1,95 @@
-//! One miniature cache: the store's eviction (`store/shard/eviction/evict.rs`) on keys and costs alone.
+//! One miniature cache: the queues of the store's eviction [`Policy`], on keys and costs alone.
 //!
-//! New items pass through the *fresh* part of the small queue, in which reads do not count. Items that are read in the
-//! rest of it are promoted to the main queue. The *ghost* queue remembers evicted keys. Items that are much smaller than
-//! the others have a small queue of their own, the *light* one. A *pool* is the set of queues of one namespace that has
-//! a share of the memory.
+//! A *pool* is the set of queues of one namespace that has a share of the memory.
 
 use memring_protocol::estimate::SIZE_FACTORS;
 
 use super::keys::{KeyId, KeyTable, NONE, TrackedKey};
-use super::light::RecentSizes;
 use super::model::CacheModel;
-use crate::store::QueueBalance;
+use crate::policy::{
+    Destination, FREQUENCY_MAX, Ghost, ItemUse, NewItem, Policy, QueueKind, QueuePosition, QueueSizes,
+    SMALL_QUEUE_DIVISOR,
+};
 
-/// The fresh part gets the memory divided by this: eight of the store's 1,024 segments.
+/// The memory divided by this is [fresh](QueuePosition::fresh_len): eight of the store's 1,024 segments.
 const FRESH_DIVISOR: u64 = 128;
 
-const FREQUENCY_MAX: u8 = 3;
+/// A queue's clock ticks this often while the queue is filled once. Eight bits then tell the age of its keys.
+const TICKS_PER_QUEUE: u64 = 32;
 
 /// Evictions are counted in copies, without this many bits of their fraction, so that the count wraps rarely.
 const EVICTION_SHIFT: u32 = 8;
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Queue {
-    Fresh,
-    Small,
-    Main,
-    Light,
-    Ghost,
-    None,
-}
-
 /// The state of a key in one miniature.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Place {
-    queue: Queue,
-    /// Its recent reads. In the ghost queue, the frequency with which it would return.
-    frequency: u8,
+    state: u8,
+    /// The clock of its queue when it entered.
+    tick: u8,
     /// Its neighbours. The ghost queue has no links, and keeps [`Place::evicted_at`] in these two.
     older: KeyId,
     newer: KeyId,
 }
 
 impl Place {
-    pub(super) const ABSENT: Self = Self { queue: Queue::None, frequency: 0, older: NONE, newer: NONE };
+    pub(super) const ABSENT: Self = Self { state: Self::NOWHERE, tick: 0, older: NONE, newer: NONE };
 
-    fn ghost(was_in_main: bool, evicted_at: u32) -> Self {
-        let (older, newer) = ((evicted_at >> KeyId::BITS) as KeyId, evicted_at as KeyId);
-        Self { queue: Queue::Ghost, frequency: was_in_main.into(), older, newer }
+    // A place has six bytes, so that more keys fit. The two low bits of `state` are a frequency or the flags of a
+    // ghost, and the others say where the key is.
+    const LOW_BITS: u8 = 0b11;
+    const SMALL: u8 = 0 << 2;
+    const MAIN: u8 = 1 << 2;
+    const LIGHT: u8 = 2 << 2;
+    const GHOST: u8 = 3 << 2;
+    const NOWHERE: u8 = 4 << 2;
+    const WAS_IN_MAIN: u8 = 0b01;
+    const WAS_MISSED: u8 = 0b10;
+
+    fn resident(destination: Destination, tick: u8, older: KeyId) -> Self {
+        let queue = match destination.queue {
+            QueueKind::Small => Self::SMALL,
+            QueueKind::Main => Self::MAIN,
+            QueueKind::Light => Self::LIGHT,
+        };
+        Self { state: queue | destination.frequency, tick, older, newer: NONE }
+    }
+
+    fn evicted(from: QueueKind, evicted_at: u32) -> Self {
+        let flags = if from == QueueKind::Main { Self::WAS_IN_MAIN } else { 0 };
+        let older = (evicted_at >> KeyId::BITS) as KeyId;
+        Self { state: Self::GHOST | flags, tick: 0, older, newer: evicted_at as KeyId }
+    }
+
+    pub(super) fn is_queued(&self) -> bool {
+        self.state != Self::NOWHERE
+    }
+
+    pub(super) fn is_resident(&self) -> bool {
+        self.state < Self::GHOST
+    }
+
+    fn queue(&self) -> Option<QueueKind> {
+        match self.state & !Self::LOW_BITS {
+            Self::SMALL => Some(QueueKind::Small),
+            Self::MAIN => Some(QueueKind::Main),
+            Self::LIGHT => Some(QueueKind::Light),
+            _ => None,
+        }
+    }
+
+    fn frequency(&self) -> u8 {
+        self.state & Self::LOW_BITS
+    }
+
+    fn ghost(&self) -> Option<Ghost> {
+        let was_in_main = self.state & Self::WAS_IN_MAIN != 0;
+        let was_missed = self.state & Self::WAS_MISSED != 0;
+        (self.state & !Self::LOW_BITS == Self::GHOST).then_some(Ghost { was_in_main, was_missed })
     }
 
     /// The miniature's count of evictions when this key entered the ghost queue.
     fn evicted_at(&self) -> u32 {
         u32::from(self.older) << KeyId::BITS | u32::from(self.newer)
-    }
-
-    pub(super) fn is_queued(&self) -> bool {
-        self.queue != Queue::None
-    }
-
-    pub(super) fn is_resident(&self) -> bool {
-        matches!(self.queue, Queue::Fresh | Queue::Small | Queue::Main | Queue::Light)
-    }
-
-    /// Records a read, and returns whether it is a hit.
-    pub(super) fn bump(&mut self) -> bool {
-        if matches!(self.queue, Queue::Small | Queue::Main | Queue::Light) && self.frequency < FREQUENCY_MAX {
-            self.frequency += 1;
-        }
-        self.is_resident()
     }
 }
 
@@ -77,19 +99,21 @@ struct List {
     newest: KeyId,
     /// The costs of its keys.
     weight: u64,
+    tick: u8,
+    /// The costs that have entered since the last tick.
+    since_tick: u64,
 }
 
 impl List {
-    const EMPTY: Self = Self { oldest: NONE, newest: NONE, weight: 0 };
+    const EMPTY: Self = Self { oldest: NONE, newest: NONE, weight: 0, tick: 0, since_tick: 0 };
 }
 
 #[derive(Clone, Debug)]
 struct Pool {
-    /// The fresh, small, main and light queue.
-    lists: [List; 4],
-    sizes: RecentSizes,
-    balance: QueueBalance,
-    /// The number of keys in the fresh, small and main queue.
+    /// By [`QueueKind`].
+    lists: [List; 3],
+    policy: Policy,
+    /// The number of keys in the small and the main queue.
     keys: usize,
     min_bytes: u64,
     max_bytes: u64,
@@ -123,14 +147,7 @@ pub(super) struct Miniature {
 
 impl Miniature {
     pub(super) fn new(size: usize, pools: usize) -> Self {
-        let pool = Pool {
-            lists: [List::EMPTY; 4],
-            sizes: RecentSizes::default(),
-            balance: QueueBalance::new(),
-            keys: 0,
-            min_bytes: 0,
-            max_bytes: u64::MAX,
-        };
+        let pool = Pool { lists: [List::EMPTY; 3], policy: Policy::new(), keys: 0, min_bytes: 0, max_bytes: u64::MAX };
         let pools = vec![pool; pools];
         Self { size, capacity_bytes: 0, bytes: 0, copies: 0, pools, has_excess: false, evictions: 0 }
     }
@@ -153,9 +170,9 @@ impl Miniature {
     /// Accounts for a key whose cost or copies have changed from these.
     pub(super) fn on_cost_changed(&mut self, key: &TrackedKey, (cost, copies): (u64, u32)) {
         let (place, pool) = (key.places[self.size], self.pool_of(key));
-        if place.is_resident() {
-            self.account(pool, place.queue, -(cost as i64), -i64::from(copies));
-            self.account(pool, place.queue, key.cost() as i64, key.copies.into());
+        if let Some(queue) = place.queue() {
+            self.account(pool, queue, -(cost as i64), -i64::from(copies));
+            self.account(pool, queue, key.cost() as i64, key.copies.into());
             self.has_excess = true;
         }
     }
@@ -165,39 +182,60 @@ impl Miniature {
     pub(super) fn knows(&self, key: &TrackedKey) -> bool {
         let place = key.places[self.size];
         let age = u64::from(self.evictions.wrapping_sub(place.evicted_at())) << EVICTION_SHIFT;
-        place.is_resident() || (place.queue == Queue::Ghost && age <= self.copies)
+        place.is_resident() || (place.ghost().is_some() && age <= self.copies)
     }
 
     /// Stores a key that is not resident.
     pub(super) fn insert(&mut self, keys: &mut KeyTable, id: KeyId) {
-        let (place, pool) = (keys[id].places[self.size], self.pool_of(&keys[id]));
-        if self.pools[pool].sizes.admits(&keys[id], self.capacity_bytes) {
-            self.push(keys, id, Queue::Light, 0);
-        } else if self.knows(&keys[id]) {
-            let Pool { balance, keys: held, .. } = &mut self.pools[pool];
-            balance.on_return(place.frequency > 0, *held);
-            self.push(keys, id, Queue::Main, place.frequency);
-        } else {
-            self.push(keys, id, Queue::Fresh, 0);
-            let Pool { lists: [fresh, small, ..], balance, .. } = &self.pools[pool];
-            let uncounted = balance.uncounted((fresh.weight + small.weight) as usize) as u64;
-            let fresh_max = self.capacity_bytes / FRESH_DIVISOR + uncounted;
-            while let List { oldest, weight, .. } = self.pools[pool].lists[Queue::Fresh as usize]
-                && weight > fresh_max
-            {
-                self.requeue(keys, oldest, Queue::Small, 0);
-            }
-        }
+        let key = &keys[id];
+        let ghost = key.places[self.size].ghost().filter(|ghost| ghost.was_missed || self.knows(key));
+        let item = NewItem { size: key.size() as usize, copies: key.copies, ghost };
+
+        let pool = self.pool_of(key);
+        let Pool { policy, keys: held, .. } = &mut self.pools[pool];
+        let destination = policy.admit(item, *held, self.capacity_bytes as usize);
+        self.push(keys, id, destination);
         self.has_excess = true;
+    }
+
+    /// Records a use of a key, if it is resident.
+    #[inline(always)]
+    pub(super) fn on_use(&self, keys: &mut KeyTable, id: KeyId) {
+        let place = keys[id].places[self.size];
+        let Some(queue) = place.queue().filter(|_| place.frequency() < FREQUENCY_MAX) else { return };
+
+        let pool = &self.pools[self.pool_of(&keys[id])];
+        let list = &pool.lists[queue as usize];
+        let ticks = u64::from(list.tick.wrapping_sub(place.tick));
+        let ticks_of_oldest = u64::from(list.tick.wrapping_sub(keys[list.oldest].places[self.size].tick));
+        let position = QueuePosition {
+            age: (list.weight * ticks / ticks_of_oldest.max(ticks).max(1)) as usize,
+            len: list.weight as usize,
+            fresh_len: (queue == QueueKind::Small).then_some((self.capacity_bytes / FRESH_DIVISOR) as usize),
+        };
+
+        // A place has no bit that tells whether its key was read.
+        let item_use = ItemUse { queue, frequency: place.frequency(), position, is_first_read: false };
+        let frequency = pool.policy.frequency_after_use(item_use);
+        keys[id].places[self.size].state += frequency - place.frequency();
+    }
+
+    /// Records a read that neither this cache nor the real one has found.
+    pub(super) fn on_miss(&mut self, key: &mut TrackedKey) {
+        if key.places[self.size].ghost().is_some_and(|ghost| !ghost.was_missed) && self.knows(key) {
+            key.places[self.size].state |= Place::WAS_MISSED;
+            let pool = self.pool_of(key);
+            self.pools[pool].policy.on_miss_of_evicted();
+        }
     }
 
     /// Takes a key out of its queue, if it is in one.
     #[inline(always)]
     pub(super) fn remove(&mut self, keys: &mut KeyTable, id: KeyId) {
-        let Place { queue, older, newer, .. } = std::mem::replace(&mut keys[id].places[self.size], Place::ABSENT);
-        if matches!(queue, Queue::Ghost | Queue::None) {
-            return;
-        }
+        let place = std::mem::replace(&mut keys[id].places[self.size], Place::ABSENT);
+        let Some(queue) = place.queue() else { return };
+        let Place { older, newer, .. } = place;
+
         let (size, pool) = (self.size, self.pool_of(&keys[id]));
         self.account(pool, queue, -(keys[id].cost() as i64), -i64::from(keys[id].copies));
         let list = self.list(pool, queue);
@@ -230,65 +268,64 @@ impl Miniature {
 
     /// Reinserts, promotes or evicts the oldest key of one of a pool's queues.
     fn step(&mut self, keys: &mut KeyTable, pool: usize) {
-        let (Pool { lists, sizes, balance, .. }, bytes) = (&self.pools[pool], self.pools[pool].bytes());
-        let [fresh, small, main, light] = *lists;
-        let total = if self.pools.len() == 1 { self.capacity_bytes } else { bytes }.saturating_sub(light.weight);
-        let (id, queue) = if light.weight == bytes || sizes.is_above_share(light.weight, bytes) {
-            (light.oldest, Queue::Light)
-        } else if fresh.weight + small.weight > balance.small_bytes(total as usize) as u64 || main.oldest == NONE {
-            (if small.oldest == NONE { fresh.oldest } else { small.oldest }, Queue::Small)
-        } else {
-            (main.oldest, Queue::Main)
-        };
-        match (queue, keys[id].places[self.size].frequency) {
-            (_, 0) => self.evict_key(keys, id, pool, queue),
-            (Queue::Main, frequency) => self.requeue(keys, id, Queue::Main, frequency - 1),
-            (_, 1) => self.requeue(keys, id, queue, 0),
-            _ => self.requeue(keys, id, Queue::Main, 0),
-        }
-    }
+        let [small, main, light] = self.pools[pool].lists.map(|list| list.weight as usize);
+        let capacity = if self.pools.len() == 1 { self.capacity_bytes as usize } else { small + main + light };
+        let sizes = QueueSizes { small, main, light, capacity };
 
-    #[inline(always)]
-    fn evict_key(&mut self, keys: &mut KeyTable, id: KeyId, pool: usize, queue: Queue) {
-        let (Pool { sizes, balance, .. }, is_main) = (&mut self.pools[pool], queue == Queue::Main);
-        if queue == Queue::Small || (is_main && !sizes.is_far_below_typical(&keys[id])) {
-            balance.on_eviction(is_main);
+        let Pool { lists, policy, .. } = &mut self.pools[pool];
+        let queue = policy.next_queue(sizes);
+        let id = lists[queue as usize].oldest;
+        let key = &keys[id];
+        policy.on_advance(queue, key.cost() as usize, sizes);
+
+        let reinsertion = policy.reinsertion(queue, key.places[self.size].frequency());
+        if reinsertion.is_none() {
+            policy.on_eviction(queue, key.size() as usize);
         }
+
         self.remove(keys, id);
-        keys[id].places[self.size] = Place::ghost(is_main, self.evictions);
+        if let Some(destination) = reinsertion {
+            return self.push(keys, id, destination);
+        }
+        keys[id].places[self.size] = Place::evicted(queue, self.evictions);
         self.evictions = self.evictions.wrapping_add(keys[id].copies >> EVICTION_SHIFT);
     }
 
     #[inline(always)]
-    fn requeue(&mut self, keys: &mut KeyTable, id: KeyId, queue: Queue, frequency: u8) {
-        self.remove(keys, id);
-        self.push(keys, id, queue, frequency);
-    }
+    fn push(&mut self, keys: &mut KeyTable, id: KeyId, destination: Destination) {
+        let size = self.size;
+        let pool = self.pool_of(&keys[id]);
+        let cost = keys[id].cost();
+        self.account(pool, destination.queue, cost as i64, keys[id].copies.into());
 
-    #[inline(always)]
-    fn push(&mut self, keys: &mut KeyTable, id: KeyId, queue: Queue, frequency: u8) {
-        let (size, pool) = (self.size, self.pool_of(&keys[id]));
-        self.account(pool, queue, keys[id].cost() as i64, keys[id].copies.into());
-        let list = self.list(pool, queue);
+        // A queue that grows from nothing must not use up the ticks.
+        let weight_min = self.capacity_bytes / SMALL_QUEUE_DIVISOR as u64;
+        let list = self.list(pool, destination.queue);
+        list.since_tick += cost;
+        if list.since_tick > list.weight.max(weight_min) / TICKS_PER_QUEUE {
+            list.tick = list.tick.wrapping_add(1);
+            list.since_tick = 0;
+        }
+
         let older = std::mem::replace(&mut list.newest, id);
         *(if older == NONE { &mut list.oldest } else { &mut keys[older].places[size].newer }) = id;
-        keys[id].places[size] = Place { queue, frequency, older, newer: NONE };
+        keys[id].places[size] = Place::resident(destination, list.tick, older);
     }
 
     /// Adds a key's cost and copies to the sums of a queue, or subtracts them.
     #[inline(always)]
-    fn account(&mut self, pool: usize, queue: Queue, cost: i64, copies: i64) {
+    fn account(&mut self, pool: usize, queue: QueueKind, cost: i64, copies: i64) {
         let list = self.list(pool, queue);
         list.weight = list.weight.wrapping_add_signed(cost);
         self.bytes = self.bytes.wrapping_add_signed(cost);
-        if queue != Queue::Light {
+        if queue != QueueKind::Light {
             self.copies = self.copies.wrapping_add_signed(copies);
             self.pools[pool].keys = self.pools[pool].keys.wrapping_add_signed(cost.signum() as isize);
         }
     }
 
     #[inline(always)]
-    fn list(&mut self, pool: usize, queue: Queue) -> &mut List {
+    fn list(&mut self, pool: usize, queue: QueueKind) -> &mut List {
         &mut self.pools[pool].lists[queue as usize]
     }
 

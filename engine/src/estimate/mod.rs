@@ -17,12 +17,11 @@
 //!
 //! The clients are assumed to store a value after a miss: a real hit that a miniature misses puts the key into it.
 //!
-//! This layer owns the simulation, and sits above the store: it imitates the store's eviction and uses its
-//! `QueueBalance`, so change both together. It must not know the store's items, the node's shared state, the cluster's
+//! This layer owns the simulation, which evicts by the same policy as the store. It must not
+//! know the store's items, the node's shared state, the cluster's
 //! members, or how samples are taken and sent. The control thread feeds it, and publishes its curves.
 
 mod keys;
-mod light;
 mod miniature;
 mod model;
 mod rate;
@@ -32,12 +31,13 @@ mod window;
 
 use memring_protocol::estimate::{Access, HitCurve, HitRate, OWN_SIZE, ReadCounts, SIZES, Sample, SampleRate};
 
-use self::keys::{KeyId, KeyTable, LARGEST_SIZE, NEVER, ONE_COPY, TrackedKey};
+use self::keys::{KeyId, KeyTable, LARGEST_SIZE, NEVER, TrackedKey};
 use self::miniature::Miniature;
 pub use self::model::{CacheModel, NamespaceModel};
 pub use self::rate::INITIAL_RATE;
 use self::rate::RateControl;
 use self::window::Window;
+use crate::policy::ONE_COPY;
 
 /// How often older reads lose weight, and the sample rate may rise.
 const STEP_S: u32 = 30;
@@ -148,7 +148,7 @@ impl Simulation {
                 self.write(now_s, self.keys.find(sample.token), sample);
             }
             (Access::Write, id) => self.write(now_s, id, sample),
-            (Access::Touch, Some(id)) => self.keys[id].touch(sample.expiry_s),
+            (Access::Touch, Some(id)) => self.touch(id, sample.expiry_s),
             (Access::Delete, Some(id)) => self.remove(id),
             (Access::Touch | Access::Delete, None) => {}
         }
@@ -241,9 +241,10 @@ impl Simulation {
             key.set_expiry(NEVER);
         }
 
-        // `bump` also counts the read in each miniature that holds the key.
-        let misses: [bool; SIZES] = std::array::from_fn(|size| key.is_expired(size, now_s) || !key.places[size].bump());
+        let is_miss = |size| key.is_expired(size, now_s) || !key.places[size].is_resident();
+        let misses: [bool; SIZES] = std::array::from_fn(is_miss);
         key.on_read(is_hit, misses);
+        self.record_use(id);
         if self.is_in_base(sample) {
             self.window.count_sampled(sample.namespace, misses, self.rate());
         }
@@ -258,6 +259,8 @@ impl Simulation {
             }
             if is_hit {
                 self.miniatures[size].insert(&mut self.keys, id);
+            } else {
+                self.miniatures[size].on_miss(&mut self.keys[id]);
             }
         }
         self.keys.release_if_unused(id);
@@ -265,6 +268,11 @@ impl Simulation {
     }
 
     fn write(&mut self, now_s: u32, id: Option<KeyId>, sample: &Sample) {
+        // A cache that holds the key would not have got a refill.
+        if let Some(id) = id.filter(|id| !self.keys[*id].awaits_refill()) {
+            self.record_use(id);
+        }
+
         let id = id.unwrap_or_else(|| self.keys.insert(sample));
         self.keys[id].on_write(sample);
         self.update_cost(id, sample.value_len);
@@ -284,6 +292,19 @@ impl Simulation {
         }
         self.sweep(now_s);
         self.evict();
+    }
+
+    fn touch(&mut self, id: KeyId, expiry_s: u32) {
+        self.keys[id].set_expiry(expiry_s);
+        self.record_use(id);
+    }
+
+    /// Records a use in each miniature that holds the key.
+    #[inline]
+    fn record_use(&mut self, id: KeyId) {
+        for miniature in &self.miniatures {
+            miniature.on_use(&mut self.keys, id);
+        }
     }
 
     /// Examines the next few keys, and removes those that no miniature needs.

@@ -256,7 +256,11 @@ fn apply_resent(
     let ReplicateRef { key, fence, .. } = *replicate;
     match resend {
         // The entry was still the newest at `newest_at`, so evictions up to that stamp are no reason to refuse it.
-        Resend::Restore(newest_at) => store.apply_as_of(now, key, fence, entry, Stamp(newest_at.0.saturating_add(1))),
+        Resend::Restore(newest_at) => {
+            // The leader sends it for a client's command that has changed nothing, such as an `add` of a held lock.
+            store.record_use(key);
+            store.apply_as_of(now, key, fence, entry, Stamp(newest_at.0.saturating_add(1)))
+        }
         Resend::Replay(popularity) => {
             let applied = if store.has_disks() {
                 store.apply_cold(now, &key.to_key(), fence, &entry.to_entry())

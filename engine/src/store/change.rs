@@ -48,6 +48,17 @@ pub enum EntryChange<'a> {
     Write(EntryRef<'a>),
 }
 
+/// How a client has found a key to be missing. If it was evicted, that shows what the eviction has cost.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MissKind {
+    /// The client needed the item, and may store it again.
+    Read,
+    /// An `add` has succeeded. Unless it follows a miss, a lock has been given twice.
+    Add,
+    /// A counter was to change. Storing it again does not bring its count back.
+    Counter,
+}
+
 /// The result of an [`EntryChange`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum UpdateOutcome {

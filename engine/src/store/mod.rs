@@ -1,4 +1,4 @@
-//! The store: a node's items in bounded memory, divided into shards and evicted by S3-FIFO.
+//! The store: a node's items in bounded memory, divided into shards.
 //!
 //! It must not know the wire, the cluster, clocks or threads: `now` is an argument, and all work is done when a call
 //! returns. The memory layout of records is private to this module.
@@ -17,6 +17,7 @@
 //!        ├─ budget      the memory that it may use
 //!        ├─ counters    statistics
 //!        ├─ watermarks  eviction marks and settled stamps of its partitions
+//!        ├─ policies    what each pool has learned about eviction
 //!        └─ ghost       fingerprints of evicted keys
 //! ```
 //!
@@ -24,7 +25,7 @@
 //!
 //! ```text
 //! operations/    the methods of `Store` beyond those of this file: they choose shards and lock them
-//! shard/         all that happens under one shard's lock; the eviction policy is in shard/eviction/
+//! shard/         all that happens under one shard's lock; shard/eviction/ carries out what the policy decides
 //! replication/   what a shard knows for other replicas: watermarks, popularity, keepers
 //! stats/         counters, size classes and hot keys
 //! records/       how entries are laid out in memory, and found
@@ -59,7 +60,7 @@ use memring_protocol::entry::{AccessInfo, Entry, EntryRef, Item, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, Partition, Token};
 use memring_protocol::version::{Ballot, Stamp, Version};
 
-pub use self::change::{ApplyOutcome, EntryChange, HeldVersion, ItemLookup, StoredEntry, UpdateOutcome};
+pub use self::change::{ApplyOutcome, EntryChange, HeldVersion, ItemLookup, MissKind, StoredEntry, UpdateOutcome};
 pub use self::config::{MEMORY_LIMIT_MIN_BYTES, StoreConfig};
 use self::disk::Disks;
 pub use self::disk::{DiskConfig, DiskRead, DiskStats, DiskTier, LoadOutcome};
@@ -77,7 +78,6 @@ pub use self::records::{
 pub use self::replication::Heat;
 pub(crate) use self::replication::{KeeperRanks, Rank};
 use self::shard::Shard;
-pub(crate) use self::shard::eviction::{QueueBalance, SMALL_QUEUE_DIVISOR};
 pub use self::shard::{
     AccessState, CurrentEntry, EntryPage, HandoverItem, KnownEntries, MissingValue, TOMBSTONE_TTL_MS,
 };
@@ -312,6 +312,11 @@ impl Store {
     ) -> ApplyOutcome {
         let entry = entry.into();
         self.apply_as_of(now, key.into(), fence, &entry, entry.version.stamp)
+    }
+
+    /// Records that a client has used a key without reading or changing it.
+    pub fn record_use(&self, key: KeyRef<'_>) {
+        self.lock(key.partition()).record_use_of(&key);
     }
 
     /// Like [`Store::apply`], for an entry that is known to have been the newest of its key until the stamp `as_of`.

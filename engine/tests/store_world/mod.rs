@@ -311,6 +311,7 @@ impl World {
             index_bytes: before.index_bytes,
             tombstones: before.tombstones,
             dead_bytes: before.dead_bytes,
+            lru_pools: before.lru_pools,
             ..StoreStats::default()
         };
         assert_eq!(self.stats, kept, "after a reset");

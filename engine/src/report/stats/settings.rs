@@ -4,8 +4,9 @@
 //! when it is switched off.
 
 use super::{ReportLines, put, yes_no};
+use crate::policy::SMALL_QUEUE_DIVISOR;
 use crate::state::{NamespaceView, Shared};
-use crate::store::{SMALL_QUEUE_DIVISOR, class_bytes};
+use crate::store::class_bytes;
 
 pub(super) fn lines(shared: &Shared) -> ReportLines {
     let mut lines = ReportLines::new();

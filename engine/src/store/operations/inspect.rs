@@ -18,6 +18,7 @@ impl Store {
         for shard in &self.shards {
             let shard = shard.lock();
             sum += shard.counters().totals(shard.table(), shard.used());
+            sum.lru_pools += shard.policies().iter().filter(|policy| policy.protects_unused()).count() as u64;
         }
         sum
     }

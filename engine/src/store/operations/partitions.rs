@@ -222,6 +222,12 @@ impl Store {
         self.lock(token.partition()).raise_popularity(token, popularity);
     }
 
+    /// Records that one replica has served a read that another had missed, so that eviction does not count a loss.
+    #[cold]
+    pub fn report_served(&self, token: Token) {
+        self.lock(token.partition()).report_served(token);
+    }
+
     /// Returns an item's popularity on this node.
     pub fn popularity<'k>(&self, key: impl Into<KeyRef<'k>>) -> Popularity {
         let key = key.into();

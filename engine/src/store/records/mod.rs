@@ -1,8 +1,7 @@
 //! The entries of one shard as bytes in memory: their layout, the logs that hold them, and the index that finds them.
 //!
 //! Records are added, moved and removed only through [`RecordTable`]. This folder must not know what to store or to
-//! evict, the shard's budget, statistics or other replicas. It embeds two types of eviction, `QueueBalance` and
-//! `SizeMix`, beside the logs that they describe.
+//! evict, the shard's budget, statistics or other replicas.
 //!
 //! - `table`: ties the other files together; start here
 //! - `record`, `layout`: decode and encode one record
@@ -38,8 +37,7 @@ pub(super) use self::log::{Log, Run, Tail};
 pub use self::metadata::{ItemMetadata, MissReason};
 pub(super) use self::queue::Queue;
 pub(super) use self::record::{
-    AccessHistory, FIXED_BYTES, FREQUENCY_MAX, Record, second_of, set_disk, set_frequency, set_held_elsewhere,
-    set_history,
+    AccessHistory, FIXED_BYTES, Record, second_of, set_disk, set_frequency, set_held_elsewhere, set_history,
 };
 pub(super) use self::segments::{EXPIRIES_BYTES, NONE, Position, Segments};
 pub use self::size_class::{CLASSES, class_bytes, class_of, item_size};

@@ -8,8 +8,8 @@
 use std::ops::{Index, IndexMut};
 
 use super::log::Log;
+use crate::policy::QueueKind;
 use crate::store::memory::allocation;
-use crate::store::shard::eviction::SizeMix;
 
 /// The number of a queue. Among the queues of items, odd numbers are for probation and even ones are main queues.
 ///
@@ -55,6 +55,27 @@ impl Queue {
         Self(Self::LIGHT + 2 * pool as u16)
     }
 
+    #[inline(always)]
+    pub(crate) const fn of(pool: usize, kind: QueueKind) -> Self {
+        match kind {
+            QueueKind::Small => Self::small(pool),
+            QueueKind::Main => Self::main(pool),
+            QueueKind::Light => Self::light(pool),
+        }
+    }
+
+    /// Returns how the policy treats it. Records without a value count their uses as in a main queue.
+    #[inline(always)]
+    pub(crate) fn kind(self) -> QueueKind {
+        if self.is_light() {
+            QueueKind::Light
+        } else if self.is_small() {
+            QueueKind::Small
+        } else {
+            QueueKind::Main
+        }
+    }
+
     pub(crate) fn is_light(self) -> bool {
         self.0 >= Self::LIGHT
     }
@@ -73,6 +94,7 @@ impl Queue {
     }
 
     /// Returns the pool that it belongs to, if any.
+    #[inline(always)]
     pub(crate) fn pool(self) -> Option<usize> {
         if self.0 < Self::ITEMS || self.is_spare() {
             return None;
@@ -84,33 +106,26 @@ impl Queue {
     }
 }
 
-/// A pool's light queue, and the sizes that decide which items enter it.
-struct LightQueue {
-    log: Log,
-    mix: SizeMix,
-}
-
-impl LightQueue {
-    fn new(pool: usize) -> Self {
-        Self { log: Log::new(Queue::light(pool)), mix: SizeMix::default() }
-    }
-}
-
 /// The logs of a shard, indexed by [`Queue`].
 pub(crate) struct Logs {
     /// The logs of records without a value, and of the first pool.
     first: [Log; 5],
     /// The logs of spare copies, then those of the other pools. Empty if the shard needs neither.
     more: Vec<Log>,
-    first_light: LightQueue,
+    first_light: Log,
     /// The light queues of the other pools.
-    more_light: Vec<LightQueue>,
+    more_light: Vec<Log>,
 }
 
 impl Logs {
     pub(super) fn new() -> Self {
         let first = [Queue::TOMBSTONES, Queue::STUBS, Queue::WITNESSES, Queue::SMALL, Queue::MAIN];
-        Self { first: first.map(Log::new), more: Vec::new(), first_light: LightQueue::new(0), more_light: Vec::new() }
+        Self {
+            first: first.map(Log::new),
+            more: Vec::new(),
+            first_light: Log::new(Queue::light(0)),
+            more_light: Vec::new(),
+        }
     }
 
     pub(crate) fn pools(&self) -> usize {
@@ -131,7 +146,7 @@ impl Logs {
         }
         for pool in self.pools()..pools {
             self.more.extend([Queue::small(pool), Queue::main(pool)].map(Log::new));
-            self.more_light.push(LightQueue::new(pool));
+            self.more_light.push(Log::new(Queue::light(pool)));
         }
         debug_assert_eq!(self.more_light.len() + 1, self.pools(), "each pool has a light queue");
 
@@ -146,7 +161,7 @@ impl Logs {
     }
 
     pub(crate) fn all(&self) -> impl Iterator<Item = &Log> {
-        let light = (0..self.pools()).map(|pool| &self.light(pool).log);
+        let light = (0..self.pools()).map(|pool| self.light(pool));
         self.first.iter().chain(&self.more).chain(light)
     }
 
@@ -160,24 +175,11 @@ impl Logs {
         (0..self.pools()).map(Queue::light).chain(others)
     }
 
-    pub(crate) fn size_mix(&self, pool: usize) -> &SizeMix {
-        &self.light(pool).mix
-    }
-
-    #[inline(always)]
-    pub(super) fn size_mix_mut(&mut self, pool: usize) -> &mut SizeMix {
-        &mut self.light_mut(pool).mix
-    }
-
     /// Sums a measure over the logs of the items in memory.
     #[inline(always)]
     pub(crate) fn sum_of_items(&self, measure: impl Fn(&Log) -> usize) -> usize {
-        let sum = self.sum_except_light(&measure) + measure(&self.first_light.log);
-        if self.more.is_empty() {
-            sum
-        } else {
-            sum + self.more_light.iter().map(|light| measure(&light.log)).sum::<usize>()
-        }
+        let sum = self.sum_except_light(&measure) + measure(&self.first_light);
+        if self.more.is_empty() { sum } else { sum + self.more_light.iter().map(measure).sum::<usize>() }
     }
 
     /// Does the same without the light queues. Every write calls this, so with one pool there is no loop.
@@ -189,12 +191,12 @@ impl Logs {
     }
 
     #[inline(always)]
-    fn light(&self, pool: usize) -> &LightQueue {
+    fn light(&self, pool: usize) -> &Log {
         if pool == 0 { &self.first_light } else { &self.more_light[pool - 1] }
     }
 
     #[inline(always)]
-    fn light_mut(&mut self, pool: usize) -> &mut LightQueue {
+    fn light_mut(&mut self, pool: usize) -> &mut Log {
         if pool == 0 { &mut self.first_light } else { &mut self.more_light[pool - 1] }
     }
 }
@@ -208,7 +210,7 @@ impl Index<Queue> for Logs {
         if number < self.first.len() {
             &self.first[number]
         } else if queue.is_light() {
-            &self.light(usize::from(queue.0 - Queue::LIGHT) / 2).log
+            self.light(usize::from(queue.0 - Queue::LIGHT) / 2)
         } else {
             &self.more[number - self.first.len()]
         }
@@ -222,7 +224,7 @@ impl IndexMut<Queue> for Logs {
         if number < self.first.len() {
             &mut self.first[number]
         } else if queue.is_light() {
-            &mut self.light_mut(usize::from(queue.0 - Queue::LIGHT) / 2).log
+            self.light_mut(usize::from(queue.0 - Queue::LIGHT) / 2)
         } else {
             &mut self.more[number - self.first.len()]
         }

@@ -22,6 +22,7 @@ use memring_protocol::entry::{AccessInfo, Expiry, ItemMarks, UnixMillis};
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::version::{Ballot, Stamp};
 
+use crate::policy::FREQUENCY_MAX;
 use crate::store::disk::{DiskAddr, Extent};
 
 pub(super) const KEY_LEN_AT: usize = 2;
@@ -50,7 +51,7 @@ pub(super) const HAS_LONG: u16 = 1 << 8;
 pub(super) const HAS_LARGE: u16 = 1 << 9;
 /// A client has read the item.
 pub(super) const FETCHED: u16 = 1 << 10;
-/// The *frequency* counts up to three reads, for eviction.
+/// The *frequency* is what uses have earned the item, for eviction.
 pub(super) const FREQUENCY_SHIFT: u32 = 11;
 const FREQUENCY_BITS: u16 = 0b11 << FREQUENCY_SHIFT;
 
@@ -90,10 +91,6 @@ pub(super) const FILLER_HEAD_BYTES: usize = 5;
 
 /// A filler of one byte.
 pub(super) const FILLER_BYTE: u8 = 0xfe;
-
-/// The highest frequency: two bits, as in S3-FIFO (Yang et al., "FIFO queues are all you need for cache eviction",
-/// SOSP'23, section 4.1).
-pub(crate) const FREQUENCY_MAX: u8 = 3;
 
 /// How a record stores its ballot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -337,7 +334,7 @@ impl<'a> Record<'a> {
         self.tag() & FETCHED != 0
     }
 
-    /// Reads since it was stored or last moved, up to 3.
+    /// What uses have earned it since it was stored or last moved: see `crate::policy`.
     #[inline]
     pub(crate) fn frequency(self) -> u8 {
         ((self.tag() & FREQUENCY_BITS) >> FREQUENCY_SHIFT) as u8
@@ -403,19 +400,20 @@ pub(super) fn write_field<const N: usize>(record: &mut [u8], at: usize, field: [
     *record[at..].first_chunk_mut().expect("the field is within the fixed bytes") = field;
 }
 
-/// Records a client's read in the record at the start of `bytes`, and optionally raises its frequency. Returns whether
-/// the frequency changed.
-#[inline]
-pub(super) fn record_fetch(bytes: &mut [u8], now: UnixMillis, raises_frequency: bool) -> bool {
-    let tag = Record::new(bytes).tag();
-    let is_saturated = tag & FREQUENCY_BITS == FREQUENCY_BITS;
-    let new_tag = if is_saturated || !raises_frequency { tag } else { tag + (1 << FREQUENCY_SHIFT) };
+/// Records a client's read in the record at the start of `bytes`. Returns its history before, and leaves the
+/// frequency alone.
+#[inline(always)]
+pub(super) fn record_fetch(bytes: &mut [u8], now: UnixMillis) -> AccessHistory {
+    let record = Record::new(bytes);
+    let before = record.history();
+    let tag = record.tag();
 
-    write_field(bytes, 0, (new_tag | FETCHED).to_le_bytes());
+    write_field(bytes, 0, (tag | FETCHED).to_le_bytes());
     write_field(bytes, ACCESS_AT, second_of(now).to_le_bytes());
-    new_tag != tag
+    before
 }
 
+#[inline]
 pub(crate) fn set_frequency(bytes: &mut [u8], frequency: u8) {
     assert!(frequency <= FREQUENCY_MAX, "two bits");
     let other_bits = Record::new(bytes).tag() & !FREQUENCY_BITS;
@@ -555,8 +553,9 @@ mod tests {
         };
         let mut bytes = vec![0; shape.head_len];
         shape.write_head(&mut bytes, &(&key).into(), &(&entry).into(), &written);
-        for expected in [1, 2, 3, 3] {
-            record_fetch(&mut bytes, NOW, true);
+        for expected in [1, 2, 3] {
+            set_frequency(&mut bytes, expected);
+            assert_eq!(record_fetch(&mut bytes, NOW).frequency, expected);
             let record = Record::new(&bytes);
             assert_eq!(
                 (record.frequency(), record.was_fetched(), record.accessed_s()),

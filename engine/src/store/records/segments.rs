@@ -10,7 +10,9 @@ use memring_protocol::version::Stamp;
 
 use super::expiries::ExpiryHistogram;
 use super::queue::Queue;
-use super::record::{FILLER, FILLER_BYTE, FILLER_HEAD_BYTES, Record, expiry_second, record_fetch};
+use super::record::{
+    AccessHistory, FILLER, FILLER_BYTE, FILLER_HEAD_BYTES, Record, expiry_second, record_fetch, set_frequency,
+};
 use crate::store::memory::allocation;
 
 /// Stands for no segment, or no offset.
@@ -149,10 +151,15 @@ impl Segment {
         self.expiries = Some(expiries);
     }
 
-    /// Records a read of the item at `offset`, and returns whether its frequency has risen.
+    /// Records a read of the item at `offset`, and returns its history before.
     #[inline(always)]
-    pub(crate) fn bump(&mut self, offset: u32, now: UnixMillis, counts_reads: bool) -> bool {
-        record_fetch(&mut self.bytes_mut()[offset as usize..], now, counts_reads)
+    pub(crate) fn bump(&mut self, offset: u32, now: UnixMillis) -> AccessHistory {
+        record_fetch(&mut self.bytes_mut()[offset as usize..], now)
+    }
+
+    #[inline(always)]
+    pub(crate) fn set_frequency(&mut self, offset: u32, frequency: u8) {
+        set_frequency(&mut self.bytes_mut()[offset as usize..], frequency);
     }
 
     #[inline]
@@ -236,6 +243,11 @@ impl Segments {
     pub(crate) fn cost_of_next(&self) -> usize {
         let descriptors = if self.vacant.is_empty() { self.next_descriptor_count() } else { self.all.len() };
         self.size() + descriptors_bytes(descriptors) - self.descriptors_bytes
+    }
+
+    /// Returns the bytes of the expiry histograms that `memory` bytes of segments do not have yet.
+    pub(crate) fn missing_expiries_bytes(&self, memory: usize) -> usize {
+        ((memory >> self.size_bits) * EXPIRIES_BYTES).saturating_sub(self.expiries_bytes)
     }
 
     pub(crate) fn free(&self) -> usize {

@@ -28,7 +28,6 @@ use super::size_class::item_size;
 use super::terms::TermTable;
 use crate::buffer_pool;
 use crate::store::disk::{Disks, Extent};
-use crate::store::shard::eviction::{QueueBalance, SizeMix};
 
 /// The usual number of keys that are prefetched together, which fit into the first-level cache.
 pub const PREFETCH_KEYS_MAX: usize = 32;
@@ -46,8 +45,6 @@ pub(crate) struct Draft<'a> {
     pub(crate) term: TermRef,
     pub(crate) layout: RecordLayout,
     pub(crate) size: ValueSize,
-    /// Whether it modifies the stored item, and so keeps its access history.
-    pub(crate) amends: bool,
     /// The value's extent, if it is on disk.
     pub(crate) disk: Option<&'a Extent>,
     pub(crate) history: AccessHistory,
@@ -150,11 +147,6 @@ impl RecordTable {
         self.logs.has_one_pool()
     }
 
-    #[inline(always)]
-    pub(crate) fn size_mix_mut(&mut self, pool: usize) -> &mut SizeMix {
-        self.logs.size_mix_mut(pool)
-    }
-
     pub(crate) fn item_queues(&self) -> impl Iterator<Item = Queue> + use<> {
         self.logs.item_queues()
     }
@@ -217,6 +209,13 @@ impl RecordTable {
             Some(number) => self.larges.get(number).len(),
             None => record.disk().map_or(0, |disk| disk.value_len as usize),
         }
+    }
+
+    /// Returns what a record adds to [`Log::weight`].
+    #[inline(always)]
+    pub(crate) fn weight(&self, addr: u32) -> usize {
+        let record = self.record(addr);
+        record.len() + record.large().map_or(0, |number| self.larges.weight(number))
     }
 
     /// Returns the size that determines an item's class. It excludes the optional fields.
@@ -346,11 +345,6 @@ impl RecordTable {
     pub(crate) fn can_move_to(&self, queue: Queue, len: usize) -> bool {
         let head_len_max = len.min(self.segments.size());
         self.logs[queue].segments_for(&self.segments, head_len_max, len) <= self.segments.free()
-    }
-
-    #[inline(always)]
-    pub(crate) fn balance_mut(&mut self, pool: usize) -> &mut QueueBalance {
-        self.logs[Queue::small(pool)].balance_mut()
     }
 
     pub(crate) fn attach_disks(&mut self, disks: Arc<Disks>) {

@@ -8,8 +8,9 @@ use memring_protocol::key::Token;
 use memring_protocol::limits::POPULAR_ITEMS_MAX;
 use memring_protocol::popularity::{PopularItems, Popularity};
 
+use crate::policy::FREQUENCY_MAX;
 use crate::store::memory::allocation;
-use crate::store::records::{FREQUENCY_MAX, RecordTable, set_frequency};
+use crate::store::records::{RecordTable, set_frequency};
 
 /// Bytes of a shard per buffered report: the buffer takes at most 0.2 % of the memory.
 const BYTES_PER_REPORT: usize = 8192;
@@ -47,6 +48,13 @@ impl PopularityReports {
         } else if popularity.frequency == FREQUENCY_MAX {
             // A saturated counter would never change again. Lower it, so that the next read retries the report.
             set_frequency(table.bytes_mut(addr), FREQUENCY_MAX - 1);
+        }
+    }
+
+    /// Queues a report that a key was read, which raises no frequency.
+    pub(crate) fn report_served(&mut self, token: Token) {
+        if self.items.len() < self.items.capacity() {
+            self.items.push((token, Popularity::default()));
         }
     }
 

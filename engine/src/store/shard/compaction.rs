@@ -138,7 +138,14 @@ impl Shard {
         segment.expiries().map_or(0, |expiries| expiries.due(expired_s) as usize)
     }
 
-    fn holds_items(&self, number: u32) -> bool {
+    /// Returns the next segment of the search for waste, which goes round all of them. There must be one.
+    pub(super) fn next_to_search(&mut self) -> u32 {
+        let number = self.compaction.search_from;
+        self.compaction.search_from = (number + 1) % self.table.segments().end();
+        number
+    }
+
+    pub(super) fn holds_items(&self, number: u32) -> bool {
         let segments = self.table.segments();
         let queue = segments.get(number).queue();
         segments.is_in_use(number) && (queue.is_small() || queue.is_main())
@@ -154,8 +161,7 @@ impl Shard {
 
         let end = self.table.segments().end();
         for _ in 0..effort.search_max.min(end as usize) {
-            let number = self.compaction.search_from;
-            self.compaction.search_from = (number + 1) % end;
+            let number = self.next_to_search();
             if self.is_worth_compacting(ctx, number, effort.cost_max) {
                 return Some(number);
             }

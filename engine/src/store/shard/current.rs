@@ -8,7 +8,7 @@ use memring_protocol::version::{Ballot, EvictionMark, Version};
 
 use super::Shard;
 use super::write::{StoredRecord, WriteError, WriteKind};
-use crate::store::change::{EntryChange, UpdateOutcome};
+use crate::store::change::{EntryChange, MissKind, UpdateOutcome};
 use crate::store::records::AccessContext;
 
 /// The current state of one key, borrowed under its shard's lock.
@@ -20,6 +20,15 @@ pub struct CurrentEntry<'a> {
     ctx: AccessContext<'a>,
     /// Whether the caller requested the entry and it was expired or flushed.
     found_dead: Cell<bool>,
+    interest: Cell<Interest>,
+}
+
+/// What a command has shown about its key, apart from the change that it makes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Interest {
+    None,
+    Used,
+    Missed(MissKind),
 }
 
 /// What a [`CurrentEntry`] has found, without its borrow of the shard. It is valid until the shard changes.
@@ -27,6 +36,7 @@ pub struct CurrentEntry<'a> {
 pub(crate) struct Observation {
     stored: Option<StoredRecord>,
     found_dead: bool,
+    interest: Interest,
 }
 
 impl CurrentEntry<'_> {
@@ -79,10 +89,20 @@ impl CurrentEntry<'_> {
         self.shard.table.index().promised(self.partition)
     }
 
+    /// Tells eviction that the key is in use although the command leaves it alone, like an `add` that fails.
+    pub fn note_use(&self) {
+        self.interest.set(Interest::Used);
+    }
+
+    /// Tells eviction that the command would have needed an item.
+    pub fn note_miss(&self, kind: MissKind) {
+        self.interest.set(Interest::Missed(kind));
+    }
+
     #[inline(always)]
     pub(crate) fn observation(&self) -> Observation {
         let stored = self.addr.zip(self.version).map(|(addr, version)| StoredRecord { addr, version });
-        Observation { stored, found_dead: self.found_dead.get() }
+        Observation { stored, found_dead: self.found_dead.get(), interest: self.interest.get() }
     }
 }
 
@@ -91,7 +111,15 @@ impl Shard {
     pub(crate) fn current_entry<'a>(&'a self, ctx: AccessContext<'a>, key: &KeyRef<'_>) -> CurrentEntry<'a> {
         let addr = self.table.find(key);
         let version = addr.map(|addr| self.version(addr));
-        CurrentEntry { shard: self, addr, version, partition: key.partition(), ctx, found_dead: Cell::new(false) }
+        CurrentEntry {
+            shard: self,
+            addr,
+            version,
+            partition: key.partition(),
+            ctx,
+            found_dead: Cell::new(false),
+            interest: Cell::new(Interest::None),
+        }
     }
 
     /// Carries out a change that was decided on `observation`, under the same lock.
@@ -103,9 +131,15 @@ impl Shard {
         observation: Observation,
         change: &EntryChange<'_>,
     ) -> UpdateOutcome {
-        let Observation { stored, found_dead } = observation;
+        let Observation { stored, found_dead, interest } = observation;
         if found_dead && let Some(stored) = stored {
             self.counters.count_dead(&self.table, ctx, stored.addr);
+        }
+
+        match (interest, stored) {
+            (Interest::Used, Some(stored)) => self.record_use(stored.addr),
+            (Interest::Missed(kind), None) => self.learn_from_miss(key, kind),
+            _ => {}
         }
 
         let entry = match change {
@@ -126,6 +160,10 @@ impl Shard {
 
         let kind = if matches!(change, EntryChange::Amend { .. }) { WriteKind::Amend } else { WriteKind::Replace };
         let bump = matches!(change, EntryChange::Amend { bump: true, .. });
+        if let Some(stored) = stored.filter(|stored| !bump && stored.version.stamp != entry.version.stamp) {
+            self.record_use(stored.addr);
+        }
+
         let addr = match self.put(ctx, key, stored, entry, kind) {
             Ok(addr) => addr,
             Err(WriteError::TooLarge) => return UpdateOutcome::TooLarge,

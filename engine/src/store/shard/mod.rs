@@ -10,7 +10,7 @@
 //! | `demotion`, `spares` | move a value to disk; know which copies are spare |
 //! | `sweep`, `compaction` | find dead records, and free the memory of removed ones |
 //! | `no_eviction` | with `-M`, refuse new items while touches and deletes still fit |
-//! | `eviction/` | choose queues and victims |
+//! | `eviction/` | place, move and evict records, as the policy decides |
 //! | `read`, `write`, `current` | read, store and modify one key |
 //! | `stubs`, `witnesses` | the same for items whose values are on disk, or on other replicas |
 //! | `partitions`, `page` | promise, compare and copy a partition |
@@ -57,6 +57,7 @@ use super::records::{Evictions, Index, InvalidationLog, Log, Queue, Record, Reco
 use super::replication::{PopularityReports, Spares, WatermarkTable};
 use super::stats::{HotKeys, Removals, ShardCounters};
 use super::sync::Mutex;
+use crate::policy::Policy;
 
 /// Values up to a shard's memory divided by this are stored in the log. Space for moving a few of them is kept free.
 const LOG_VALUE_DIVISOR: usize = 256;
@@ -83,6 +84,8 @@ pub(super) struct Shard {
     reports: PopularityReports,
     /// `None` if every item keeps all its copies.
     spares: Option<Box<Spares>>,
+    /// One for each pool.
+    policies: Vec<Policy>,
     ghost: GhostQueue,
     removals: Removals,
     hot: HotKeys,
@@ -117,7 +120,8 @@ impl Shard {
         let index = Index::new(shards, memory_bytes, config.hash_seed, Arc::clone(invalidations));
         let hot = HotKeys::new();
         let removals = Removals::new(share);
-        let fixed_bytes = size_of::<Mutex<Self>>() + index.fixed_bytes() + hot.bytes() + removals.bytes();
+        let own_bytes = size_of::<Mutex<Self>>() + size_of::<Policy>();
+        let fixed_bytes = own_bytes + index.fixed_bytes() + hot.bytes() + removals.bytes();
 
         let mut shard = Self {
             table: RecordTable::new(Segments::new(share), index),
@@ -126,6 +130,7 @@ impl Shard {
             watermarks: WatermarkTable::new(shards),
             reports: PopularityReports::default(),
             spares: None,
+            policies: vec![Policy::new()],
             ghost: GhostQueue::new(),
             removals,
             hot,
@@ -189,6 +194,10 @@ impl Shard {
         let record = self.record(addr);
         let value_len = if record.is_witness() { record.witness_value_len() } else { self.table.value_len(record) };
         record.head_len() + value_len
+    }
+
+    pub(super) fn policies(&self) -> &[Policy] {
+        &self.policies
     }
 
     pub(super) fn log(&self, queue: Queue) -> &Log {

@@ -14,8 +14,8 @@ use crate::store::records::{AccessContext, Draft, Queue};
 /// The reserve is a shard's share divided by this, plus what touches can add. It is more than tombstones may take.
 const RESERVE_DIVISOR: usize = 32;
 
-/// The segments and records that a write searches for dead ones before it is refused.
-const SEARCH_MAX: usize = 4096;
+/// The bytes that a write scans for dead records before it is refused.
+const SEARCH_BYTES_MAX: usize = 1 << 20;
 
 /// The digits of the largest counter. A counter that gains a digit is not new data to its client.
 const NUMBER_BYTES_MAX: usize = 20;
@@ -30,13 +30,14 @@ pub(super) enum Claim {
     Half,
     /// All: the items of an earlier run must fit again.
     Any,
-    /// All, and also the segments that other writes leave free: the write frees as much as it takes.
+    /// All, and most of the segments that other writes leave free: the write frees as much as it takes.
     Exchange,
 }
 
 impl Shard {
     pub(super) fn reserve_for_changes(&self) -> usize {
-        self.budget.share() / RESERVE_DIVISOR + self.touch_reserve
+        let share = self.budget.share();
+        share / RESERVE_DIVISOR + self.touch_reserve + self.table.segments().missing_expiries_bytes(share)
     }
 
     /// Adds to the reserve what a touch can add to a record that was just written.
@@ -104,11 +105,21 @@ impl Shard {
             return Some(false);
         }
 
-        // A sweep stops at the last segment, and the second one starts at the first.
-        for _ in 0..2 {
-            self.sweep(ctx, SEARCH_MAX);
+        let mut scanned = 0;
+        for _ in 0..self.table.segments().end() {
+            let number = self.next_to_search();
+            if !self.holds_items(number) || !self.may_hold_dead(ctx, number) {
+                continue;
+            }
+
+            self.reclaim_dead_in(ctx, number);
             if self.leaves_reserve(need, extra) {
                 return Some(true);
+            }
+
+            scanned += self.table.segments().size();
+            if scanned >= SEARCH_BYTES_MAX {
+                break;
             }
         }
         None
@@ -116,8 +127,9 @@ impl Shard {
 
     /// Returns the segments that a write must leave free. With eviction they would be `usual`.
     pub(super) fn segments_to_leave(&self, need: &SpaceRequest, usual: usize) -> usize {
+        // Compaction may need a free segment to pay for an expiry histogram.
         if need.claim == Claim::Exchange {
-            return 0;
+            return 1;
         }
 
         // One more for the first tombstone, so that a shard can delete even if an earlier run has filled the reserve.

@@ -124,9 +124,19 @@ impl Shard {
 
     #[inline]
     pub(crate) fn raise_popularity(&mut self, token: Token, popularity: Popularity) {
-        if let Some(addr) = self.table.find_token(token) {
-            raise_popularity(&mut self.table, addr, popularity);
-            self.on_read_elsewhere(addr, popularity);
+        let Some(addr) = self.table.find_token(token) else {
+            self.forgive_miss(token);
+            return;
+        };
+
+        raise_popularity(&mut self.table, addr, popularity);
+        self.on_read_elsewhere(addr, popularity);
+    }
+
+    /// Takes back a miss of this shard, or else tells the other replicas, one of which has missed.
+    pub(crate) fn report_served(&mut self, token: Token) {
+        if !self.forgive_miss(token) {
+            self.reports.report_served(token);
         }
     }
 

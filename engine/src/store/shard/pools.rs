@@ -4,6 +4,7 @@
 //! store's shared pool of memory is a different thing.
 
 use super::Shard;
+use crate::policy::Policy;
 use crate::store::memory::DEFAULT_NAMESPACE;
 use crate::store::records::{Log, Queue};
 use crate::store::stats::ShardNamespaces;
@@ -25,6 +26,11 @@ impl Shard {
         namespaces.grow_pools(pools);
         self.table.grow_pools(pools);
         self.fixed_bytes += namespaces.bytes() + self.table.logs().bytes();
+
+        let added = pools - self.policies.len();
+        self.policies.reserve_exact(added);
+        self.policies.resize(pools, Policy::new());
+        self.fixed_bytes += added * size_of::<Policy>();
     }
 
     pub(super) fn namespace_of(&self, key: &[u8]) -> usize {
@@ -42,6 +48,7 @@ impl Shard {
         if namespace < self.table.logs().pools() { namespace } else { DEFAULT_NAMESPACE }
     }
 
+    #[inline(always)]
     pub(super) fn pool(&self, pool: usize) -> [&Log; 3] {
         [self.log(Queue::small(pool)), self.log(Queue::main(pool)), self.log(Queue::light(pool))]
     }

@@ -4,8 +4,9 @@ use memring_protocol::key::KeyRef;
 use memring_protocol::version::Version;
 
 use super::Shard;
-use crate::store::change::{HeldVersion, ItemLookup, StoredEntry};
-use crate::store::records::{AccessContext, FREQUENCY_MAX, ItemView, Position, set_frequency};
+use crate::policy::FREQUENCY_MAX;
+use crate::store::change::{HeldVersion, ItemLookup, MissKind, StoredEntry};
+use crate::store::records::{AccessContext, ItemView, Position};
 
 impl Shard {
     /// Passes a live item to `view_item`, and counts a hit or a miss. Nothing is counted if `view_item` declines it.
@@ -33,6 +34,10 @@ impl Shard {
         }
 
         self.miss(ctx, addr);
+        if addr.is_none() && bump {
+            self.learn_from_miss(key, MissKind::Read);
+        }
+
         let is_on_disk = self.table.has_disks() && self.is_on_disk_only(ctx, key);
         if is_on_disk { ItemLookup::Declined } else { ItemLookup::Absent }
     }
@@ -139,13 +144,14 @@ impl Shard {
             self.sample(addr);
         }
 
-        let Position { number, offset } = self.table.segments().split(addr);
-        let segment = self.table.segments().get(number);
+        let at = self.table.segments().split(addr);
+        let segment = self.table.segment_mut(at.number);
         let queue = segment.queue();
-        let counts_reads = self.log(queue).counts_reads(segment);
-        let has_frequency_risen = self.table.segment_mut(number).bump(offset, ctx.now, counts_reads);
-
+        let before = segment.bump(at.offset, ctx.now);
         self.counters.count_bump(size, queue);
+
+        let has_frequency_risen =
+            before.frequency < FREQUENCY_MAX && self.raise_frequency(at, before.frequency, !before.fetched);
         if has_frequency_risen && self.reports.is_on() {
             self.reports.report_read(&mut self.table, addr);
         }
@@ -154,12 +160,32 @@ impl Shard {
     /// Like [`Shard::bump`], for a witness record. The keeper has served that read, and reports it to the others.
     #[cold]
     fn bump_witness(&mut self, addr: u32) {
-        let segment = self.table.segments().get(self.table.segments().split(addr).number);
-        if self.log(segment.queue()).counts_reads(segment) {
-            let frequency = (self.record(addr).frequency() + 1).min(FREQUENCY_MAX);
-            set_frequency(self.table.bytes_mut(addr), frequency);
-        }
+        self.record_use(addr);
         self.on_witness_read(addr);
+    }
+
+    /// Records a use for eviction alone. All replicas see a write, so it needs no report.
+    #[inline(always)]
+    pub(super) fn record_use(&mut self, addr: u32) {
+        let record = self.record(addr);
+        if record.frequency() < FREQUENCY_MAX && !record.is_tombstone() {
+            let is_first_read = false;
+            self.raise_frequency(self.table.segments().split(addr), record.frequency(), is_first_read);
+        }
+    }
+
+    pub(crate) fn record_use_of(&mut self, key: &KeyRef<'_>) {
+        if let Some(addr) = self.find(key) {
+            self.record_use(addr);
+        }
+    }
+
+    /// Gives a record what one use earns it, and returns whether that is anything.
+    #[inline(always)]
+    fn raise_frequency(&mut self, at: Position, frequency: u8, is_first_read: bool) -> bool {
+        let raised = self.learn_from_use(at, frequency, is_first_read);
+        self.table.segment_mut(at.number).set_frequency(at.offset, raised);
+        raised > frequency
     }
 
     /// Samples a read for the sketch of hot keys, and reports it to the other replicas in case a report was lost.

@@ -9,6 +9,7 @@ use memring_protocol::key_report::{KeyEvent, KeyEventKind};
 use memring_protocol::version::{Ballot, EvictionMark};
 
 use super::Shard;
+use crate::store::change::MissKind;
 use crate::store::records::{AccessContext, FIXED_BYTES, Queue, Record, Tail, Valueless};
 
 /// How long a tombstone is kept after its stamp, in milliseconds. Ten minutes is far longer than any message is in
@@ -22,10 +23,15 @@ const TOMBSTONES_DIVISOR: usize = 50;
 const OLD_TOMBSTONES_MAX: usize = 64;
 
 impl Shard {
-    /// Finds a key's record. A dead one is reclaimed, and counted in the statistics if `is_client_read`. If that leaves
-    /// a tombstone, the tombstone is returned.
+    /// Finds a key's record. A dead one is reclaimed. If that leaves a tombstone, the tombstone is returned. With
+    /// `is_client_read`, the statistics count a dead record, and the policy learns of a missing one.
     pub(super) fn find_live(&mut self, ctx: AccessContext, key: &KeyRef<'_>, is_client_read: bool) -> Option<u32> {
-        let addr = self.find(key)?;
+        let Some(addr) = self.find(key) else {
+            if is_client_read {
+                self.learn_from_miss(key, MissKind::Read);
+            }
+            return None;
+        };
         if !ctx.is_dead(self.record(addr)) {
             return Some(addr);
         }

@@ -119,7 +119,7 @@ impl Shard {
     }
 
     /// Whether a record in this segment could be dead, or a tombstone too old.
-    fn may_hold_dead(&self, ctx: AccessContext, number: u32) -> bool {
+    pub(super) fn may_hold_dead(&self, ctx: AccessContext, number: u32) -> bool {
         let segment = self.table.segments().get(number);
         let next = segment.expiries().and_then(|expiries| expiries.next());
         let has_expired = next.is_some_and(|second| second <= second_of(ctx.now));

@@ -41,7 +41,7 @@ impl Shard {
         let size = ValueSize::FitsLog;
         let layout = RecordLayout::of(key, entry, term, size).as_witness();
         let history = AccessHistory::of_witness(state.value_len, state.frequency);
-        let draft = Draft { key, entry, term, layout, size, amends: false, disk: None, history };
+        let draft = Draft { key, entry, term, layout, size, disk: None, history };
         let queue = self.queue_for_witness(key, layout.head_len, state);
         if self.append_to(ctx, queue, current, draft) {
             return ApplyOutcome::Stored;
@@ -90,7 +90,7 @@ impl Shard {
             frequency,
             ..AccessHistory::fresh(ctx.now)
         };
-        let draft = Draft { key, entry, term, layout, size, amends: true, disk: None, history };
+        let draft = Draft { key, entry, term, layout, size, disk: None, history };
 
         if self.append_to(ctx, queue, Some(addr), draft) {
             self.counters.count_restored_value();

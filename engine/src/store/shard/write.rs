@@ -78,6 +78,11 @@ impl Shard {
 
         self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
 
+        // A leader that only adopts an entry into its term leaves the stamp as it is.
+        if let Some(current) = current.filter(|current| current.version.stamp != entry.version.stamp) {
+            self.record_use(current.addr);
+        }
+
         // An unchanged cas token means that the value is unchanged.
         let amends = current.is_some_and(|current| same_value(self.record(current.addr), entry));
         let kind = if amends { WriteKind::Amend } else { WriteKind::Replicate };
@@ -179,7 +184,7 @@ impl Shard {
 
         let amends = kind == WriteKind::Amend && !ctx.is_dead(record);
         let history = history(ctx, Some(record), amends);
-        let draft = Draft { key, entry, term, layout, size, amends, disk: None, history };
+        let draft = Draft { key, entry, term, layout, size, disk: None, history };
         let before = ItemFootprint {
             size: item_size(record.key_len(), record.value_len()),
             bytes: (record.head_len() + record.value_len()) as u64,
@@ -225,7 +230,7 @@ impl Shard {
             Some(_) if entry.value_len() == 0 => layout.as_stub(key),
             Some(_) => layout.with_extent(key),
         };
-        let mut draft = Draft { key, entry, term, layout, size, amends, disk, history };
+        let mut draft = Draft { key, entry, term, layout, size, disk, history };
 
         let queue = self.queue_for(current, &mut draft);
         let Some(addr) = self.append_draft(ctx, queue, current, &mut draft, kind) else {

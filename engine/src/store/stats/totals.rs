@@ -56,9 +56,11 @@ stats_struct! {
         out_of_memory,
         /// Bytes of records that were removed or replaced, whose memory is not free yet: a part of `used_bytes`.
         dead_bytes,
+        /// Pools of all shards that evict like LRU, because clients have lost evicted items.
+        lru_pools,
         /// Items moved between or within queues instead of being dropped.
         moves,
-        /// Bytes of the moved items.
+        /// Bytes of these items, and of those that compaction has moved.
         moved_bytes,
         /// Moves that promoted an item from the small queue to the main one.
         moves_to_main,

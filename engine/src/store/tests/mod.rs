@@ -8,6 +8,7 @@ mod full;
 mod handover;
 mod limit;
 mod listing;
+mod mixes;
 mod model;
 mod no_eviction;
 mod prefixes;

@@ -57,8 +57,7 @@ fn a_full_store_touches_and_deletes_all_its_items() {
 fn writes_are_refused_only_when_the_memory_is_nearly_full() {
     let (store, _) = full_store(1000);
 
-    // The index of the partitions takes a sixteenth of so small a store.
-    assert!(store.stats().bytes > MEMORY as u64 * 85 / 100, "{:?}", store.stats());
+    assert!(store.stats().used_bytes > MEMORY as u64 * 92 / 100, "{:?}", store.stats());
 }
 
 #[test]

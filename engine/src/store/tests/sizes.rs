@@ -4,6 +4,8 @@ use std::ops::Range;
 
 use memring_protocol::key::Partition;
 use memring_protocol::version::Version;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 
 use super::{at, check_sound, config_of, item, key, version_at};
 use crate::store::hash::entry_digest;
@@ -89,6 +91,22 @@ fn mixed_sizes_gain_many_hits_of_requests_and_lose_few_of_bytes() {
 }
 
 #[test]
+fn misses_of_a_large_batch_are_no_losses_although_its_refills_push_them_out_of_the_ghost_queue() {
+    let store = Store::new(config());
+    let mut random = SmallRng::seed_from_u64(1);
+
+    for _ in 0..300 {
+        let block = random.random_range(0..16);
+        let page = |number: usize| (key(&format!("{block}-{number}")), if number % 20 == 19 { LARGE } else { TINY });
+        let missed: Vec<_> = (0..400).map(page).filter(|(key, _)| store.get(at(0), key).is_none()).collect();
+        for (key, size) in missed {
+            store.apply(at(0), &key, None, &item(at(0), &vec![b'v'; size]));
+        }
+        assert_eq!(store.stats().lru_pools, 0);
+    }
+}
+
+#[test]
 fn tiny_items_that_leave_the_main_queue_do_not_enlarge_the_small_one() {
     let store = Store::new(config());
     // So many tiny items overflow the light queue, which promotes those that were read.
@@ -99,7 +117,7 @@ fn tiny_items_that_leave_the_main_queue_do_not_enlarge_the_small_one() {
         read_all(&store, "large", group..group + 1, LARGE);
         read_all(&store, "tiny", group * tiny_per_group..(group + 1) * tiny_per_group, TINY);
     }
-    let small_bytes = store.shards[0].lock().log(Queue::small(0)).balance().small_bytes(MEMORY);
+    let small_bytes = store.shards[0].lock().policies()[0].small_bytes(MEMORY);
     assert!(small_bytes < MEMORY / 8, "{small_bytes}");
 }
 

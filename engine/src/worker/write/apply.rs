@@ -10,14 +10,14 @@
 
 use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
-use memring_protocol::message::{Mutation, MutationOutcome, WriteRequest};
+use memring_protocol::message::{Mutation, MutationOutcome, StoreMode, StoreMutation, WriteRequest};
 use memring_protocol::version::{EvictionMark, Slot, Stamp, Version};
 
 use super::certainty::{Certainty, Findings, LeaderLookup, knows_newest};
 use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, mutate, with_token};
 use crate::state::copies::Term;
 use crate::store::EntryChange::{self, Keep};
-use crate::store::{CurrentEntry, UpdateOutcome};
+use crate::store::{CurrentEntry, MissKind, UpdateOutcome};
 use crate::worker::runtime::context::Context;
 
 /// What the leader must do next with a write.
@@ -132,6 +132,7 @@ impl<'a> OrderedWrite<'a, '_> {
         let item = base.as_ref().and_then(|entry| entry.live_item(now));
         let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request));
         ctx.tally.count_ordered(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
+        note_interest(held, &request.mutation, item.is_some(), &outcome);
 
         let drops_unproven = change == KeyChange::Keep && certainty.must_stay_absent(&request.mutation);
         let change = if drops_unproven { KeyChange::Delete } else { change };
@@ -268,6 +269,28 @@ pub(super) fn entry_of_set(mutation: &Mutation, version: Version) -> Option<(Mut
 
     let (outcome, item) = with_stamp_as_cas(outcome, put, version.stamp);
     Some((outcome, Entry { version, body: Body::Item(item) }))
+}
+
+/// Tells eviction what a command shows about its key, beyond the uses that reads and changes count by themselves.
+#[inline(always)]
+fn note_interest(held: &CurrentEntry<'_>, mutation: &Mutation, has_item: bool, outcome: &MutationOutcome) {
+    if has_item {
+        if matches!(outcome, MutationOutcome::NotStored | MutationOutcome::Exists | MutationOutcome::NonNumeric) {
+            held.note_use();
+        }
+        return;
+    }
+
+    match mutation {
+        _ if is_blind(mutation) => {}
+        // A read repair follows a read, which has counted its miss.
+        Mutation::Remove(_) | Mutation::Confirm => {}
+        Mutation::Arithmetic(_) => held.note_miss(MissKind::Counter),
+        Mutation::Store(StoreMutation { mode: StoreMode::Add, .. }) => held.note_miss(MissKind::Add),
+        Mutation::Store(_) | Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_) => {
+            held.note_miss(MissKind::Read);
+        }
+    }
 }
 
 /// Whether a key that this node lacks may be on a replica to which its partition is moving.

@@ -145,11 +145,10 @@ impl Log {
         let older = segments.get(number).older;
         let newer = segments.get(number).newer;
 
-        segments.get_mut(newer).older = older;
         if older == NONE {
-            self.oldest = newer;
-            self.cursor = 0;
+            self.set_oldest(segments, newer);
         } else {
+            segments.get_mut(newer).older = older;
             segments.get_mut(older).newer = newer;
         }
 

@@ -23,13 +23,12 @@ pub(crate) use self::compaction::{Compacted, Run};
 use super::queue::Queue;
 use super::record::{FILLER, FILLER_BYTE, FILLER_HEAD_BYTES, set_removed};
 use super::segments::{NONE, Position, Segment, Segments};
-use crate::store::shard::eviction::QueueBalance;
+use crate::policy::QueuePosition;
 
-/// Reads in this many of the newest segments, about a hundredth of the memory, do not count for eviction. Reads right
-/// after a write mostly belong to the same job and predict little: the "correlated references" of LRU-K and 2Q.
+/// This many of the newest segments, about a hundredth of the memory, are [fresh](QueuePosition::fresh_len).
 const FRESH_SEGMENTS: usize = 8;
 
-/// A log with fewer segments counts all reads, because it needs its full length to distinguish hot items.
+/// A log with fewer segments has no fresh ones, because it needs its full length to distinguish hot items.
 const LONG_SEGMENTS: usize = 4 * FRESH_SEGMENTS;
 
 /// A FIFO queue of records in a doubly linked list of segments.
@@ -43,6 +42,9 @@ pub(crate) struct Log {
     has_wrapped: bool,
     /// How many segments it has opened. The count wraps.
     opened: u32,
+    /// Copies of the oldest segment's `sequence` and the newest one's `used`, which most reads need.
+    oldest_sequence: u32,
+    newest_used: u32,
     /// The offset of the tail in the oldest segment.
     cursor: u32,
     /// Bytes written after the cursor, including garbage.
@@ -54,8 +56,6 @@ pub(crate) struct Log {
     live: usize,
     /// Bytes of its records' large values, which are outside the log.
     large: usize,
-    /// Only a pool's small queue uses this.
-    balance: QueueBalance,
 }
 
 /// What [`Log::tail`] finds at the oldest end of a log.
@@ -77,24 +77,15 @@ impl Log {
             segments: 0,
             has_wrapped: false,
             opened: 0,
+            oldest_sequence: 0,
+            newest_used: 0,
             cursor: 0,
             written: 0,
             records: 0,
             len: 0,
             live: 0,
             large: 0,
-            balance: QueueBalance::new(),
         }
-    }
-
-    #[inline]
-    pub(crate) fn balance(&self) -> &QueueBalance {
-        &self.balance
-    }
-
-    #[inline]
-    pub(super) fn balance_mut(&mut self) -> &mut QueueBalance {
-        &mut self.balance
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -144,13 +135,24 @@ impl Log {
         if self.newest == NONE { 0 } else { self.cursor as usize + self.unwritten(segments) }
     }
 
-    /// Whether reads of the records in one of its segments raise their frequency.
+    /// Returns where one of its records is, in bytes of the log. Those that compaction has dropped still count, so
+    /// that a distance stands for a time.
     #[inline(always)]
-    pub(crate) fn counts_reads(&self, segment: &Segment) -> bool {
-        let newer = self.opened.wrapping_sub(segment.sequence) as usize;
-        self.segments < LONG_SEGMENTS
-            || !self.has_wrapped
-            || newer >= FRESH_SEGMENTS + self.balance.uncounted(self.segments)
+    pub(crate) fn position(&self, segments: &Segments, segment: &Segment, offset: u32) -> QueuePosition {
+        debug_assert_eq!(self.oldest_sequence, segments.get(self.oldest).sequence, "the copy is current");
+        debug_assert_eq!(self.newest_used, segments.get(self.newest).used, "the copy is current");
+
+        let head = self.newest_used as usize;
+        let distance = |sequence: u32, offset: u32| {
+            self.opened.wrapping_sub(sequence) as usize * segments.size() + head - offset as usize
+        };
+
+        let has_fresh = self.has_wrapped && self.segments >= LONG_SEGMENTS;
+        QueuePosition {
+            age: distance(segment.sequence, offset),
+            len: distance(self.oldest_sequence, self.cursor),
+            fresh_len: has_fresh.then(|| (FRESH_SEGMENTS - 1) * segments.size() + head),
+        }
     }
 
     /// How many more segments a record would take.
@@ -349,7 +351,7 @@ impl Log {
     /// Returns the bytes after the last record in the newest segment, which must exist.
     #[inline(always)]
     fn unwritten(&self, segments: &Segments) -> usize {
-        segments.size() - segments.get(self.newest).used as usize
+        segments.size() - self.newest_used as usize
     }
 
     /// Returns the address of the next record, after opening a segment if its head does not fit into the newest one.
@@ -377,40 +379,49 @@ impl Log {
         let offset = segment.used;
         let allocated = len.min(size - offset as usize);
         segment.used += allocated as u32;
+        self.newest_used = segment.used;
         (Position { number: self.newest, offset }, allocated)
     }
 
     /// Adds a free segment at the head.
     fn open(&mut self, segments: &mut Segments, floor: Stamp) {
         let number = segments.take(self.queue, floor);
+        self.opened = self.opened.wrapping_add(1);
+        segments.get_mut(number).sequence = self.opened;
+
         segments.get_mut(number).older = self.newest;
         if self.newest == NONE {
-            self.oldest = number;
-            self.cursor = 0;
+            self.set_oldest(segments, number);
         } else {
             segments.get_mut(self.newest).newer = number;
         }
         self.newest = number;
         self.segments += 1;
+        self.newest_used = 0;
+    }
 
-        self.opened = self.opened.wrapping_add(1);
-        segments.get_mut(number).sequence = self.opened;
+    fn set_oldest(&mut self, segments: &mut Segments, number: u32) {
+        let segment = segments.get_mut(number);
+        segment.older = NONE;
+        self.oldest = number;
+        self.oldest_sequence = segment.sequence;
+        self.cursor = 0;
     }
 
     fn free_oldest(&mut self, segments: &mut Segments) {
         let next = segments.get(self.oldest).newer;
         segments.release(self.oldest);
         self.segments -= 1;
-        self.oldest = next;
         self.has_wrapped = true;
-        self.cursor = 0;
 
         if next == NONE {
+            self.oldest = NONE;
             self.newest = NONE;
+            self.cursor = 0;
             assert_eq!((self.segments, self.records, self.written), (0, 0, 0), "an empty log holds nothing");
             debug_assert_eq!(self.weight(), 0, "an empty log is charged for nothing");
         } else {
-            segments.get_mut(next).older = NONE;
+            self.set_oldest(segments, next);
         }
     }
 

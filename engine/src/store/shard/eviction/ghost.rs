@@ -1,23 +1,31 @@
-//! The ghost queue of the S3-FIFO eviction policy: fingerprints of evicted keys. A key that returns while it is
-//! remembered skips the small queue of new items and is *promoted*: it goes straight to the main queue.
+//! The ghost queue of the eviction policy: fingerprints of evicted keys, each with its [`Ghost`].
 //!
 //! A key's hash chooses a *bucket* of eight fingerprints, which drops its oldest for each new one. That takes 2 bytes
-//! per fingerprint, without links or a separate table. The false positive rate is at most 8 in 32,768.
+//! per fingerprint, without links or a separate table. The false positive rate is at most 8 in 16,384.
 //!
 //! The number of buckets follows the number of items. Each [`GhostQueue::fit`] migrates only a few buckets, so no write
 //! waits for a copy of millions. A hash maps to its bucket proportionally, so growing moves it only to a higher index,
 //! and shrinking to a lower one. A resize can therefore work in place: growing fills the buckets from the last one
 //! down, and shrinking from the first one up. The *frontier* separates the migrated buckets from the others.
 
+use crate::policy::Ghost;
 use crate::store::memory::allocation;
 
-/// Eight slots of 16 bits, with the newest in the lowest bits. A slot is 0 if it is empty. Otherwise its upper 15 bits
-/// are the fingerprint, and its lowest bit is set if the item was promoted.
+/// Eight slots of 16 bits, with the newest in the lowest bits. A slot is 0 if it is empty. Otherwise its upper 14 bits
+/// are the fingerprint, and the others [`WAS_IN_MAIN`] and [`WAS_MISSED`].
 type Bucket = u128;
 
 const BUCKET_LEN: usize = 8;
 
 const FINGERPRINT_BITS: u32 = 16;
+
+const WAS_IN_MAIN: u16 = 1;
+const WAS_MISSED: u16 = 1 << 1;
+const FLAGS: u16 = WAS_IN_MAIN | WAS_MISSED;
+
+/// Only this many of a bucket's newest slots are marked as missed. An older one could drop out before its refill, and
+/// would then count as lost.
+const MARKED_SLOTS: u32 = 6;
 
 /// Buckets that even an empty store has: 64 fingerprints.
 const BUCKETS_MIN: usize = 8;
@@ -78,6 +86,11 @@ impl GhostQueue {
         longer + list_bytes(list.max(self.chunks.capacity())) - self.list_bytes()
     }
 
+    /// Whether a resize is in progress. It drops fingerprints of any age.
+    pub(super) fn is_resizing(&self) -> bool {
+        self.target != self.buckets
+    }
+
     /// Does one step of resizing for `items` items, if the size is off by more than an eighth. A resize in progress is
     /// finished first.
     pub(super) fn fit(&mut self, items: usize) {
@@ -89,46 +102,58 @@ impl GhostQueue {
         }
     }
 
-    pub(super) fn remember(&mut self, hash: u64, was_promoted: bool) {
+    /// Returns whether the key that drops out for this one was missed.
+    #[inline(always)]
+    pub(super) fn remember(&mut self, hash: u64, was_in_main: bool) -> bool {
         let bucket = self.bucket(hash);
-        *bucket = *bucket << FINGERPRINT_BITS | Bucket::from(fingerprint(hash) | u16::from(was_promoted));
+        let oldest = (*bucket >> (Bucket::BITS - FINGERPRINT_BITS)) as u16;
+
+        *bucket = *bucket << FINGERPRINT_BITS | Bucket::from(fingerprint(hash) | u16::from(was_in_main));
+        oldest & WAS_MISSED != 0
     }
 
-    /// Forgets a key and returns whether it was promoted, or `None` if it is unknown. Its slot stays empty, so that the
-    /// others age at the same rate.
+    /// Forgets a key and returns what was known of it. Its slot stays empty, so that the others age at the same rate.
     #[inline(always)]
-    pub(super) fn take(&mut self, hash: u64) -> Option<bool> {
-        const LOWEST_BITS: u64 = u64::MAX / 0xffff;
-        const HIGHEST_BITS: u64 = LOWEST_BITS << (FINGERPRINT_BITS - 1);
+    pub(super) fn take(&mut self, hash: u64) -> Option<Ghost> {
+        self.clear_bits(hash, u16::MAX)
+    }
+
+    /// Like [`GhostQueue::take`], but forgets only that the key was missed.
+    pub(super) fn clear_missed(&mut self, hash: u64) -> Option<Ghost> {
+        self.clear_bits(hash, WAS_MISSED)
+    }
+
+    /// Remembers that a key was missed. Returns false if it is unknown, or about to be forgotten.
+    pub(super) fn mark_missed(&mut self, hash: u64) -> bool {
         let bucket = self.bucket(hash);
-        // Search four slots at once in each 64-bit half (a SWAR zero-lane search). XOR with `pattern` makes a matching
-        // slot zero, and `(x - 1) & !x` sets the highest bit of a zero slot. The borrow may also mark slots above that
-        // one, so only the lowest hit is used.
-        let pattern = LOWEST_BITS * u64::from(fingerprint(hash));
-        let zeros = |differences: u64| differences.wrapping_sub(LOWEST_BITS) & !differences;
-        let [low, high] = [*bucket as u64, (*bucket >> 64) as u64].map(|half| zeros(half & !LOWEST_BITS ^ pattern));
-        if (low | high) & HIGHEST_BITS == 0 {
-            return None;
-        }
-        let (low, high) = (low & HIGHEST_BITS, high & HIGHEST_BITS);
-        let last_bit = if low != 0 { low.trailing_zeros() } else { 64 + high.trailing_zeros() };
-        let first_bit = last_bit + 1 - FINGERPRINT_BITS;
-        let was_promoted = *bucket >> first_bit & 1 == 1;
-        *bucket &= !(Bucket::from(u16::MAX) << first_bit);
-        Some(was_promoted)
+        let Some(first_bit) = find(*bucket, hash).filter(|bit| *bit < MARKED_SLOTS * FINGERPRINT_BITS) else {
+            return false;
+        };
+
+        *bucket |= Bucket::from(WAS_MISSED) << first_bit;
+        true
     }
 
     pub(super) fn contains(&self, hash: u64) -> bool {
         self.peek(hash).is_some()
     }
 
-    /// Like [`GhostQueue::take`], but goes on remembering the key.
-    #[cold]
-    pub(super) fn peek(&self, hash: u64) -> Option<bool> {
+    #[inline]
+    pub(super) fn peek(&self, hash: u64) -> Option<Ghost> {
         let at = if self.target == self.buckets { scale(hash, self.target) } else { self.bucket_during_resize(hash) };
         let bucket = self.chunks[at / CHUNK_BUCKETS][at % CHUNK_BUCKETS];
-        let mut slots = (0..BUCKET_LEN as u32).map(|slot| (bucket >> (slot * FINGERPRINT_BITS)) as u16);
-        slots.find(|slot| slot & !1 == fingerprint(hash)).map(|slot| slot & 1 == 1)
+        find(bucket, hash).map(|first_bit| ghost_at(bucket, first_bit))
+    }
+
+    /// Clears bits of a key's slot, and returns what it said before.
+    #[inline(always)]
+    fn clear_bits(&mut self, hash: u64, bits: u16) -> Option<Ghost> {
+        let bucket = self.bucket(hash);
+        let first_bit = find(*bucket, hash)?;
+        let ghost = ghost_at(*bucket, first_bit);
+
+        *bucket &= !(Bucket::from(bits) << first_bit);
+        Some(ghost)
     }
 
     fn bucket(&mut self, hash: u64) -> &mut Bucket {
@@ -239,6 +264,33 @@ impl GhostQueue {
     }
 }
 
+/// Returns the first bit of the newest slot with a hash's fingerprint.
+#[inline(always)]
+fn find(bucket: Bucket, hash: u64) -> Option<u32> {
+    const LOWEST_BITS: u64 = u64::MAX / 0xffff;
+    const HIGHEST_BITS: u64 = LOWEST_BITS << (FINGERPRINT_BITS - 1);
+    const FLAG_BITS: u64 = LOWEST_BITS * FLAGS as u64;
+
+    // Search four slots at once in each 64-bit half (a SWAR zero-lane search). XOR with `pattern` makes a matching slot
+    // zero, and `(x - 1) & !x` sets the highest bit of a zero slot. The borrow may also mark slots above that one, so
+    // only the lowest hit is used.
+    let pattern = LOWEST_BITS * u64::from(fingerprint(hash));
+    let zeros = |differences: u64| differences.wrapping_sub(LOWEST_BITS) & !differences & HIGHEST_BITS;
+    let [low, high] = [bucket as u64, (bucket >> 64) as u64].map(|half| zeros(half & !FLAG_BITS ^ pattern));
+    if low | high == 0 {
+        return None;
+    }
+
+    let last_bit = if low != 0 { low.trailing_zeros() } else { 64 + high.trailing_zeros() };
+    Some(last_bit + 1 - FINGERPRINT_BITS)
+}
+
+#[inline(always)]
+fn ghost_at(bucket: Bucket, first_bit: u32) -> Ghost {
+    let slot = (bucket >> first_bit) as u16;
+    Ghost { was_in_main: slot & WAS_IN_MAIN != 0, was_missed: slot & WAS_MISSED != 0 }
+}
+
 /// Interleaves the newest fingerprints of two buckets in proportion to their shares. When one runs out, the other fills
 /// the rest.
 fn interleaved(mut one: Bucket, share: u64, mut other: Bucket, other_share: u64) -> Bucket {
@@ -261,9 +313,9 @@ fn interleaved(mut one: Bucket, share: u64, mut other: Bucket, other_share: u64)
     merged
 }
 
-/// Returns the low 15 bits of a hash as a slot's upper bits, and never 0. The hash's high bits choose the bucket.
+/// Returns the low 14 bits of a hash as a slot's upper bits, and never 0. The hash's high bits choose the bucket.
 fn fingerprint(hash: u64) -> u16 {
-    ((hash as u16) << 1).max(2)
+    ((hash as u16) << FLAGS.count_ones()).max(FLAGS + 1)
 }
 
 /// Maps a hash proportionally to `0..buckets`, which need not be a power of two.
@@ -327,7 +379,9 @@ mod tests {
         ghost.remember(hash(0), false);
         assert!(ghost.take(hash(0)).is_some());
         assert!(ghost.take(hash(0)).is_none());
-        (0..10_000).for_each(|key| ghost.remember(hash(key), false));
+        for key in 0..10_000 {
+            ghost.remember(hash(key), false);
+        }
         assert!((9_990..10_000).any(|key| ghost.take(hash(key)).is_some()));
         // One or two are taken for others that are there.
         assert!(taken(&mut ghost, 0..9_000) < 10);
@@ -338,8 +392,11 @@ mod tests {
         // The same bucket: the high bits are equal.
         for freed in 1..=8 {
             let mut ghost = GhostQueue::new();
-            (1..=8).for_each(|hash| ghost.remember(hash, hash % 3 == 0));
-            assert_eq!([ghost.take(freed), ghost.take(freed)], [Some(freed % 3 == 0), None], "{freed}");
+            for hash in 1..=8 {
+                ghost.remember(hash, hash % 3 == 0);
+            }
+            let taken = [ghost.take(freed), ghost.take(freed)].map(|taken| taken.map(|taken| taken.was_in_main));
+            assert_eq!(taken, [Some(freed % 3 == 0), None], "{freed}");
             // Its slot stays empty: the next two push the oldest two out, there or not.
             ghost.remember(9, false);
             ghost.remember(10, false);
@@ -350,14 +407,28 @@ mod tests {
     }
 
     #[test]
-    fn strangers_are_taken_for_known_in_eight_of_32768_cases() {
+    fn a_miss_is_remembered_until_the_key_is_stored() {
+        let mut ghost = GhostQueue::new();
+        for hash in 1..=8 {
+            ghost.remember(hash, true);
+        }
+        assert_eq!([2, 3, 9].map(|hash| ghost.mark_missed(hash)), [false, true, false]);
+
+        assert_eq!(ghost.clear_missed(3), Some(Ghost { was_in_main: true, was_missed: true }));
+        assert_eq!(ghost.take(3), Some(Ghost { was_in_main: true, was_missed: false }));
+    }
+
+    #[test]
+    fn strangers_are_taken_for_known_in_eight_of_16384_cases() {
         let mut ghost = GhostQueue::new();
         settle(&mut ghost, 100);
-        (0..100_000).for_each(|key| ghost.remember(hash(key), false));
+        for key in 0..100_000 {
+            ghost.remember(hash(key), false);
+        }
         let strangers = 2_000_000;
         let mistaken = taken(&mut ghost, 1_000_000..1_000_000 + strangers);
         // Each false positive empties a slot, so there are fewer; the bound is for a full bucket.
-        assert!((1..=strangers as usize * 8 / 32_768).contains(&mistaken), "{mistaken}");
+        assert!((1..=strangers as usize * 8 / 16_384).contains(&mistaken), "{mistaken}");
     }
 
     #[test]
@@ -391,10 +462,14 @@ mod tests {
             let mut ghost = GhostQueue::new();
             settle(&mut ghost, before);
             let newest = before.min(after) as u64 / 2;
-            (0..newest).for_each(|key| ghost.remember(hash(key), false));
+            for key in 0..newest {
+                ghost.remember(hash(key), false);
+            }
             let mut same = GhostQueue::new();
             settle(&mut same, before);
-            (0..newest).for_each(|key| same.remember(hash(key), false));
+            for key in 0..newest {
+                same.remember(hash(key), false);
+            }
             let steps = settle(&mut ghost, after);
             assert!(steps > after / BUCKET_LEN / BUCKETS_PER_FIT, "{steps} steps: it went at once");
             let (kept, all) = (taken(&mut ghost, 0..newest), taken(&mut same, 0..newest));

@@ -2,18 +2,18 @@
 
 use memring_protocol::key::{KeyRef, Token};
 
-use crate::store::records::{Draft, FREQUENCY_MAX, Queue};
+use crate::policy::{FREQUENCY_MAX, NewItem, ONE_COPY, QueueKind};
+use crate::store::records::{Draft, Queue};
 use crate::store::shard::{Shard, WitnessState};
 
-/// The queue that a record enters, and the count of reads that it starts with.
+/// The queue that a record enters, and the frequency that it starts with.
 pub(in crate::store::shard) struct Placement {
     pub(crate) queue: Queue,
     pub(crate) frequency: u8,
 }
 
 impl Shard {
-    /// Chooses a record's queue. A stored item stays in its queue. A new one enters the light queue if it is tiny, and
-    /// else the small queue, or the main queue if the ghost queue remembers that its key was recently evicted.
+    /// Chooses a record's queue. A stored item stays in its queue, and the policy places a new one.
     pub(in crate::store::shard) fn queue_for(&mut self, current: Option<u32>, draft: &mut Draft<'_>) -> Queue {
         if !draft.layout.has_value() {
             return if draft.disk.is_some() { Queue::STUBS } else { Queue::TOMBSTONES };
@@ -21,28 +21,44 @@ impl Shard {
         let stored = current.map(|addr| self.table.queue(addr)).filter(|queue| queue.is_small() || queue.is_main());
         let spare = if self.spares.is_some() { self.spare_queue_for(current, draft) } else { None };
         if let Some(stored) = stored {
-            return spare.unwrap_or(stored);
+            let queue = spare.unwrap_or(stored);
+            draft.history.frequency =
+                self.policy_of(queue).frequency_after_rewrite(queue.kind(), draft.history.frequency);
+            return queue;
         }
-        // Spare copies count too, so that all replicas see the same sizes.
+
+        // The key of a spare copy stays in the ghost queue, which later chooses the queue of its witness record.
+        let hash = self.table.index().hash(draft.key.digest().token());
+        let ghost = match spare {
+            None => self.ghost.take(hash),
+            Some(_) => self.ghost.clear_missed(hash).filter(|_| current.is_none()),
+        };
+
+        // Spare copies count too, so that all replicas learn the same.
         let pool = self.pool_of(draft.key.as_bytes());
-        let is_light = self.admit_by_size(pool, draft.layout.head_len + draft.entry.value_len());
+        let item = NewItem { size: draft.layout.head_len + draft.entry.value_len(), copies: ONE_COPY, ghost };
+        let items = self.log(Queue::small(pool)).len() + self.log(Queue::main(pool)).len();
+        let destination = self.policies[pool].admit(item, items, self.budget.share());
         if let Some(spare) = spare {
-            if !is_light && current.is_none() {
-                self.count_return_of_spare(pool, draft.key.digest().token());
-            }
             return spare;
         }
-        let remembered = self.ghost.take(self.table.index().hash(draft.key.digest().token()));
-        match remembered {
-            _ if is_light => Queue::light(pool),
-            None => Queue::small(pool),
-            Some(was_promoted) => {
-                self.count_return(pool, was_promoted);
-                // A key that was evicted from the main queue too early now survives one more round of that queue.
-                draft.history.frequency = draft.history.frequency.max(was_promoted.into());
-                Queue::main(pool)
-            }
-        }
+
+        draft.history.frequency = draft.history.frequency.max(destination.frequency);
+        // Without eviction, one more queue would only cost memory.
+        let is_needless = destination.queue == QueueKind::Light && !self.config.evict;
+        if is_needless { Queue::small(pool) } else { Queue::of(pool, destination.queue) }
+    }
+
+    /// Returns the small or the light queue, for a record that is not a new item. For a witness record, `size` is that
+    /// of its item, so that both are evicted at about the same time.
+    fn probation_queue(&self, pool: usize, size: usize) -> Queue {
+        let is_light = self.config.evict && self.policies[pool].is_light(size, self.budget.share());
+        if is_light { Queue::light(pool) } else { Queue::small(pool) }
+    }
+
+    /// Returns the [`Shard::probation_queue`] of a stored record.
+    pub(super) fn probation_queue_of(&self, addr: u32) -> Queue {
+        self.probation_queue(self.pool_of(self.record(addr).key()), self.size_of_item(addr))
     }
 
     /// Chooses the queue of a witness record that arrives as such, with a head of `head_len` bytes.
@@ -77,10 +93,9 @@ impl Shard {
             return Placement { queue: probation, frequency };
         }
 
-        match self.ghost.take(self.table.index().hash(record.token())) {
-            Some(was_promoted) => Placement { queue: Queue::main(pool), frequency: frequency.max(was_promoted.into()) },
-            None => Placement { queue: Queue::small(pool), frequency },
-        }
+        let ghost = self.ghost.take(self.table.index().hash(record.token()));
+        let destination = self.policies[pool].place(ghost);
+        Placement { queue: Queue::of(pool, destination.queue), frequency: frequency.max(destination.frequency) }
     }
 
     /// Places the item that will replace the witness record at `addr`.
@@ -104,9 +119,12 @@ impl Shard {
     pub(in crate::store::shard) fn prepare_inherited(&mut self, key: &KeyRef<'_>, was_promoted: bool) {
         if was_promoted {
             // A key in the ghost queue is inserted into the main queue.
-            self.ghost.remember(self.table.index().hash(key.digest().token()), true);
+            self.remember_key(key.digest().token(), true);
         }
-        self.clear_light_debt(key.as_bytes());
+
+        // A saved light queue arrives in one run, which is no scan.
+        let pool = self.pool_of(key.as_bytes());
+        self.policies[pool].forgive_light_items();
     }
 
     /// Returns whether a key was recently evicted, and has not been written since. It is rarely wrong.

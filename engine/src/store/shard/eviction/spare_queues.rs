@@ -3,6 +3,7 @@
 
 use memring_protocol::popularity::Popularity;
 
+use super::placement::Placement;
 use crate::store::records::{AccessContext, Draft, Queue};
 use crate::store::shard::Shard;
 
@@ -13,10 +14,10 @@ const SMALL_DIVISOR: usize = 100;
 /// this costs a calm cache less than one point, and saves over half of the hits that a crash would lose.
 const MAIN_DIVISOR: usize = 20;
 
-/// What happens to the oldest record of a queue.
+/// What the rules of spare copies make of the oldest record of a queue.
 pub(super) enum SpareAction {
-    /// It moves to this queue with this frequency, or is evicted.
-    Proceed(Option<(Queue, u8)>),
+    /// It moves, or is evicted.
+    Proceed(Option<Placement>),
     /// It is replaced by a witness record.
     Drop,
 }
@@ -33,7 +34,7 @@ impl Shard {
 
         if self.has_free_memory_for(len) && self.has_space_in(Queue::SPARE_SMALL, len) {
             if self.table.queue(addr).is_main() {
-                self.ghost.remember(self.table.index().hash(token), frequency > 0);
+                self.remember_key(token, frequency > 0);
             }
             self.counters.count_remove(&self.table, addr);
             let moved = self.table.relocate(ctx, addr, Queue::SPARE_SMALL);
@@ -48,9 +49,9 @@ impl Shard {
     pub(in crate::store::shard) fn follow_promotion(&mut self, addr: u32, popularity: Popularity) {
         if popularity.is_promoted && self.table.queue(addr) == Queue::SPARE_SMALL {
             // The ghost queue sends the copy's witness record to the main queue.
-            let hash = self.table.index().hash(self.record(addr).token());
-            if !self.ghost.contains(hash) {
-                self.ghost.remember(hash, popularity.frequency > 0);
+            let token = self.record(addr).token();
+            if !self.was_evicted(token) {
+                self.remember_key(token, popularity.frequency > 0);
             }
         }
     }
@@ -59,15 +60,15 @@ impl Shard {
     #[cold]
     pub(super) fn spare_queue_for(&mut self, current: Option<u32>, draft: &mut Draft<'_>) -> Option<Queue> {
         let witness = current.and_then(|addr| self.witness_state(addr));
+        draft.history.frequency = witness.map_or(draft.history.frequency, |witness| witness.frequency);
         if !self.is_spare(draft.key.partition(), draft.key.as_bytes(), draft.entry.value_len()) {
-            draft.history.frequency = witness.map_or(draft.history.frequency, |witness| witness.frequency);
             return None;
         }
         match (current.map(|addr| self.table.queue(addr)), witness) {
             (Some(queue), None) if queue.is_small() || queue.is_main() => return None,
             // The keeper's item stays in its main queue, and the next witness record must follow it there.
             (_, Some(witness)) if witness.is_promoted => {
-                self.ghost.remember(self.table.index().hash(draft.key.digest().token()), witness.frequency > 0);
+                self.remember_key(draft.key.digest().token(), witness.frequency > 0);
             }
             _ => {}
         }
@@ -89,7 +90,7 @@ impl Shard {
     /// Decides on the oldest record of a queue. `ordinary` is what would happen to it if it were no spare copy.
     /// `must_free` means that the write may move no more records.
     #[cold]
-    pub(super) fn spare_action(&self, addr: u32, ordinary: Option<(Queue, u8)>, must_free: bool) -> SpareAction {
+    pub(super) fn spare_action(&self, addr: u32, ordinary: Option<Placement>, must_free: bool) -> SpareAction {
         let (record, queue) = (self.record(addr), self.table.queue(addr));
         let frequency = record.frequency();
         if !record.has_value() {
@@ -97,12 +98,16 @@ impl Shard {
         }
         if !self.may_drop(addr) {
             let to = if queue.is_main() { self.main_queue_for(addr) } else { self.probation_queue_of(addr) };
-            return SpareAction::Proceed(if queue.is_spare() { Some((to, frequency)) } else { ordinary });
+            return SpareAction::Proceed(if queue.is_spare() {
+                Some(Placement { queue: to, frequency })
+            } else {
+                ordinary
+            });
         }
         // A copy needs two reads to enter the main queue of spare copies, and one to stay there.
         let reads_needed = if queue == Queue::SPARE_MAIN { 1 } else { 2 };
         if frequency >= reads_needed && !must_free && self.table.can_move_to(Queue::SPARE_MAIN, record.len()) {
-            return SpareAction::Proceed(Some((Queue::SPARE_MAIN, frequency - 1)));
+            return SpareAction::Proceed(Some(Placement { queue: Queue::SPARE_MAIN, frequency: frequency - 1 }));
         }
         SpareAction::Drop
     }

@@ -1,4 +1,4 @@
-//! Adapts the size of S3-FIFO's small queue to the workload, in the store and in the simulations that imitate it.
+//! Adapts the size of S3-FIFO's small queue to the workload.
 //!
 //! S3-FIFO assumes that an item which is not read soon after its write will hardly be read at all. For items that are
 //! written once and read a few times while they are young, as chunks of logs are, the opposite holds: a short small
@@ -35,39 +35,42 @@ const FALL: u64 = 2 * RISE;
 const WEIGHT_MAX: u64 = 32;
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct QueueBalance {
+pub(super) struct QueueBalance {
     level: u64,
     /// The small queue's share of the memory, which follows from the level.
     share: u64,
+    /// The part of the small queue by which it has grown.
+    grown: u64,
     /// Recent evictions from the small and from the main queue.
     evicted: [u64; 2],
 }
 
 impl QueueBalance {
-    pub(crate) const fn new() -> Self {
-        Self { level: SHARE_MIN, share: SHARE_MIN, evicted: [0; 2] }
+    pub(super) const fn new() -> Self {
+        Self { level: SHARE_MIN, share: SHARE_MIN, grown: 0, evicted: [0; 2] }
     }
 
     /// Returns the bytes that the small queue may take of `total`.
     #[inline(always)]
-    pub(crate) fn small_bytes(&self, total: usize) -> usize {
+    pub(super) fn small_bytes(&self, total: usize) -> usize {
         ((total as u128 * u128::from(self.share)) >> ONE.ilog2()) as usize
     }
 
     /// Returns how much of the small queue's `len` should not count reads, at its newer end: all that it has grown by.
     /// Reads of a young item would otherwise earn it a second round that nobody uses.
-    pub(crate) fn uncounted(&self, len: usize) -> usize {
-        (len as u128 * u128::from(self.share - SHARE_MIN) / u128::from(self.share)) as usize
+    #[inline(always)]
+    pub(super) fn uncounted(&self, len: usize) -> usize {
+        ((len as u128 * u128::from(self.grown)) >> ONE.ilog2()) as usize
     }
 
     #[inline(always)]
-    pub(crate) fn on_eviction(&mut self, is_from_main: bool) {
+    pub(super) fn on_eviction(&mut self, is_from_main: bool) {
         self.evicted[usize::from(is_from_main)] += 1;
     }
 
     /// Records that an evicted key has been written again. `items` is the number that the pool holds.
     #[inline(never)]
-    pub(crate) fn on_return(&mut self, was_in_main: bool, items: usize) {
+    pub(super) fn on_return(&mut self, was_in_main: bool, items: usize) {
         let items = items.max(1) as u64;
         while self.evicted[0] + self.evicted[1] > items {
             self.evicted = self.evicted.map(|count| count / 2);
@@ -78,5 +81,6 @@ impl QueueBalance {
         self.level = if was_in_main { self.level.saturating_sub(FALL * weight) } else { self.level + RISE * weight };
         self.level = self.level.clamp(SHARE_MIN, LEVEL_MAX);
         self.share = (self.level.saturating_sub(GROWS_FROM) * 4 / 3).max(SHARE_MIN);
+        self.grown = (self.share - SHARE_MIN) * ONE / self.share;
     }
 }

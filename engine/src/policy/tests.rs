@@ -1,0 +1,204 @@
+//! Replays traces through the policy alone, in queues of equal items. `store/tests/mixes/` compares the store with LRU.
+
+use std::collections::VecDeque;
+
+use hashbrown::{HashMap, HashSet};
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+
+use super::*;
+
+const ITEMS: usize = 4000;
+const ITEM_BYTES: usize = 1000;
+const MEMORY: usize = ITEMS * ITEM_BYTES;
+
+struct Resident {
+    queue: QueueKind,
+    frequency: u8,
+    /// How many items had entered its queue before.
+    entered: usize,
+}
+
+/// The least that a user of the policy must provide.
+struct Cache {
+    policy: Policy,
+    queues: [VecDeque<usize>; 2],
+    entered: [usize; 2],
+    residents: HashMap<usize, Resident>,
+    /// With the count of evictions at that time.
+    ghosts: HashMap<usize, (Ghost, usize)>,
+    evictions: usize,
+    fetched: HashSet<usize>,
+}
+
+impl Cache {
+    fn new() -> Self {
+        Self {
+            policy: Policy::new(),
+            queues: Default::default(),
+            entered: [0; 2],
+            residents: HashMap::new(),
+            ghosts: HashMap::new(),
+            evictions: 0,
+            fetched: HashSet::new(),
+        }
+    }
+
+    fn ghost(&mut self, key: usize) -> Option<&mut Ghost> {
+        let (ghost, evictions) = self.ghosts.get_mut(&key)?;
+        (ghost.was_missed || self.evictions - *evictions < ITEMS).then_some(ghost)
+    }
+
+    fn get(&mut self, key: usize) -> bool {
+        if let Some(item) = self.residents.get_mut(&key) {
+            let at = item.queue as usize;
+            let is_first_read = self.fetched.insert(key);
+            let age = self.entered[at] - item.entered;
+            let position = QueuePosition { age, len: self.queues[at].len(), fresh_len: Some(ITEMS / 128) };
+            item.frequency =
+                self.policy.on_use(ItemUse { queue: item.queue, frequency: item.frequency, position, is_first_read });
+            return true;
+        }
+
+        match self.ghost(key).map(|ghost| std::mem::replace(&mut ghost.was_missed, true)) {
+            None => self.policy.on_miss_of_unknown(),
+            Some(false) => self.policy.on_miss_of_evicted(),
+            Some(true) => {}
+        }
+        false
+    }
+
+    fn set(&mut self, key: usize) {
+        if self.residents.contains_key(&key) {
+            return;
+        }
+
+        let item = NewItem { size: ITEM_BYTES, copies: ONE_COPY, ghost: self.ghost(key).copied() };
+        self.ghosts.remove(&key);
+        self.fetched.remove(&key);
+        let destination = self.policy.admit(item, self.residents.len(), MEMORY);
+        self.push(key, destination);
+
+        while self.residents.len() > ITEMS {
+            self.advance();
+        }
+    }
+
+    fn read_through(&mut self, key: usize) -> bool {
+        let is_hit = self.get(key);
+        self.set(key);
+        is_hit
+    }
+
+    fn advance(&mut self) {
+        let [small, main] = [0, 1].map(|at| self.queues[at].len() * ITEM_BYTES);
+        let sizes = QueueSizes { small, main, light: 0, capacity: MEMORY };
+        let queue = self.policy.next_queue(sizes);
+        self.policy.on_advance(queue, ITEM_BYTES, sizes);
+
+        let key = self.queues[queue as usize].pop_front().expect("the policy chooses no empty queue");
+        let item = self.residents.remove(&key).expect("it is resident");
+        if let Some(destination) = self.policy.reinsertion(queue, item.frequency) {
+            return self.push(key, destination);
+        }
+
+        self.policy.on_eviction(queue, ITEM_BYTES);
+        self.evictions += 1;
+        self.ghosts.insert(key, (Ghost { was_in_main: queue == QueueKind::Main, was_missed: false }, self.evictions));
+    }
+
+    fn push(&mut self, key: usize, Destination { queue, frequency }: Destination) {
+        self.residents.insert(key, Resident { queue, frequency, entered: self.entered[queue as usize] });
+        self.queues[queue as usize].push_back(key);
+        self.entered[queue as usize] += 1;
+    }
+
+    /// Fills the main queue with items that were read often.
+    fn fill_with_hot_items(&mut self) {
+        for key in (0..4).flat_map(|_| 0..ITEMS) {
+            self.read_through(key);
+        }
+    }
+
+    /// Writes new keys, and reads each once, `delay` writes later. Returns the misses of the second half.
+    fn run_queue(&mut self, first: usize, turnovers: usize, delay: usize) -> usize {
+        let end = first + turnovers * ITEMS;
+        let is_missed = |key: &usize| {
+            self.set(*key);
+            !self.get(key - delay) && 2 * (key - first) >= end - first
+        };
+        (first..end).filter(is_missed).count()
+    }
+}
+
+fn skewed_key(random: &mut SmallRng) -> usize {
+    (random.random::<f64>().powi(4) * 20.0 * ITEMS as f64) as usize
+}
+
+#[test]
+fn items_that_are_read_once_a_little_later_displace_forgotten_ones() {
+    let mut cache = Cache::new();
+    cache.fill_with_hot_items();
+
+    assert_eq!(cache.run_queue(1 << 20, 4, ITEMS / 5), 0);
+    assert_eq!((0..ITEMS).filter(|key| cache.residents.contains_key(key)).count(), 0);
+}
+
+#[test]
+fn jobs_that_were_read_take_no_memory_from_those_that_wait() {
+    // In LRU, a delay of more than half the memory loses jobs.
+    assert_eq!(Cache::new().run_queue(1 << 20, 8, ITEMS * 9 / 10), 0);
+}
+
+#[test]
+fn forgotten_items_outlast_a_long_scan_but_not_an_endless_one() {
+    let mut cache = Cache::new();
+    cache.fill_with_hot_items();
+    let mut kept_after = |turnovers: std::ops::Range<usize>| {
+        (turnovers.start * ITEMS..turnovers.end * ITEMS).for_each(|key| cache.set(key));
+        (0..ITEMS).filter(|key| cache.residents.contains_key(key)).count()
+    };
+
+    assert!(kept_after(1..11) > ITEMS * 9 / 10);
+    assert_eq!(kept_after(11..100), 0);
+}
+
+#[test]
+fn refills_that_come_late_and_keys_that_never_exist_are_no_losses() {
+    let mut cache = Cache::new();
+    let mut random = SmallRng::seed_from_u64(1);
+
+    for step in 0..100 {
+        let missed: Vec<usize> =
+            (0..ITEMS / 4).map(|_| skewed_key(&mut random)).filter(|key| !cache.get(*key)).collect();
+        assert!(!cache.get(usize::MAX - step));
+        missed.into_iter().for_each(|key| cache.set(key));
+        assert!(!cache.policy.protects_unused(), "step {step}");
+    }
+}
+
+#[test]
+fn uses_are_counted_again_when_losses_have_stopped() {
+    let mut cache = Cache::new();
+    cache.fill_with_hot_items();
+    cache.run_queue(1 << 20, 2, ITEMS / 2);
+    assert!(cache.policy.protects_unused());
+
+    let mut random = SmallRng::seed_from_u64(1);
+    let evictions = cache.evictions;
+    while cache.policy.protects_unused() {
+        cache.read_through(skewed_key(&mut random));
+        assert!(cache.evictions - evictions < 17 * ITEMS);
+    }
+}
+
+#[test]
+fn a_use_earns_as_many_thirds_as_the_item_has_waited() {
+    let policy = Policy { mode: Mode::Recency, ..Policy::new() };
+    let earned = |age| {
+        let position = QueuePosition { age, len: 60, fresh_len: None };
+        policy.frequency_after_use(ItemUse { queue: QueueKind::Small, frequency: 0, position, is_first_read: false })
+    };
+
+    assert_eq!([0, 9, 10, 29, 30, 49, 50, 60].map(earned), [0, 0, 1, 1, 2, 2, 3, 3]);
+}

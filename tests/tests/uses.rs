@@ -1,0 +1,122 @@
+//! What applications use stays in a full cluster, on all its replicas.
+
+use memring_engine::report::reads_and_store_stats;
+use memring_protocol::text::Response;
+use memring_tests::sim::steps::{ALL, millis};
+use memring_tests::sim::{Cluster, ClusterOptions};
+
+/// The values that fill the memory of a node.
+const CAPACITY: usize = 450;
+
+/// Commands that show that their key is in use, with KEY for the key and VALUE for a value.
+const USES: [&str; 10] = [
+    "get KEY",
+    "mg KEY",
+    "gat 900 KEY",
+    "touch KEY 900",
+    "incr KEY 1",
+    "ma KEY",
+    "add KEY 0 0 1\r\n2",
+    "cas KEY 0 0 1 1\r\n2",
+    "replace KEY 0 0 8000\r\nVALUE",
+    "set KEY 0 0 8000\r\nVALUE",
+];
+
+/// A number as large as all other values, so that no key stays because it is tiny.
+fn value() -> String {
+    format!("{:<8000}", 1)
+}
+
+fn set(cluster: &mut Cluster, key: &str) {
+    assert_eq!(cluster.call(0, &format!("set {key} 0 0 8000\r\n{}", value())), Some(Response::Stored));
+}
+
+fn is_hit(cluster: &mut Cluster, node: usize, key: &str, level: &str) -> bool {
+    cluster.meta(node, &format!("mg {key} v L{level}")).expect("an answer and no error").value.is_some()
+}
+
+/// Returns a full cluster whose memory is taken by items that were read twice.
+fn full_of_hot_items() -> Cluster {
+    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+    for number in 0..2 * CAPACITY {
+        set(&mut cluster, &format!("old-{number}"));
+        for node in [0, 1] {
+            is_hit(&mut cluster, node, &format!("old-{}", number.saturating_sub(10)), "all");
+        }
+    }
+    cluster
+}
+
+fn evicts_like_lru(cluster: &Cluster, node: usize) -> bool {
+    let (.., store) = reads_and_store_stats(cluster.shared(node).expect("it runs"));
+    store.lru_pools > 0
+}
+
+#[test]
+fn every_kind_of_use_keeps_a_key_on_all_replicas() {
+    let mut cluster = full_of_hot_items();
+    let keys: Vec<String> = (0..USES.len()).map(|number| format!("used-{number}")).collect();
+    keys.iter().for_each(|key| set(&mut cluster, key));
+    set(&mut cluster, "unused");
+
+    for round in 0..CAPACITY / 4 {
+        (0..4).for_each(|number| set(&mut cluster, &format!("scan-{round}-{number}")));
+        for (key, command) in keys.iter().zip(USES) {
+            cluster.call(round % 3, &command.replace("KEY", key).replace("VALUE", &value()));
+            assert_eq!(ALL.map(|node| cluster.holds(node, key)), [true; 3], "round {round}: {command}");
+        }
+    }
+
+    assert_eq!(ALL.map(|node| cluster.holds(node, "unused")), [false; 3]);
+}
+
+#[test]
+fn jobs_that_are_read_once_displace_items_that_were_hot() {
+    let mut cluster = full_of_hot_items();
+    let delay = CAPACITY / 4;
+
+    for number in 0..3 * CAPACITY {
+        set(&mut cluster, &format!("job-{number}"));
+        let Some(due) = number.checked_sub(delay) else { continue };
+        let is_found = is_hit(&mut cluster, number % 3, &format!("job-{due}"), "quorum");
+        assert!(is_found || number < 2 * CAPACITY, "job {due} is lost");
+    }
+}
+
+#[test]
+fn a_miss_is_no_loss_if_another_replica_serves_the_read() {
+    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+
+    for number in 0..CAPACITY / 2 {
+        let key = format!("key-{number}");
+        set(&mut cluster, &key);
+        cluster.run_for(millis(20));
+
+        // An item that was read often earns nothing by another read, so its replica does not report that.
+        (0..3).for_each(|_| assert!(is_hit(&mut cluster, 0, &key, "all")));
+        cluster.run_for(millis(250));
+        cluster.evict(0, &key);
+
+        assert!(is_hit(&mut cluster, 0, &key, "one"));
+        assert!(!evicts_like_lru(&cluster, 0), "after {key}");
+    }
+}
+
+#[test]
+fn a_counter_or_a_lock_that_was_evicted_is_a_loss_although_it_is_created_again() {
+    for commands in [&["incr KEY 1", "set KEY 0 0 8000\r\nVALUE"][..], &["add KEY 0 0 8000\r\nVALUE"]] {
+        let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+
+        for number in 0..200 {
+            let key = format!("key-{number}");
+            set(&mut cluster, &key);
+            cluster.run_for(millis(20));
+            ALL.into_iter().for_each(|node| cluster.evict(node, &key));
+            for command in commands {
+                cluster.call(0, &command.replace("KEY", &key).replace("VALUE", &value()));
+            }
+        }
+
+        assert_eq!(ALL.map(|node| evicts_like_lru(&cluster, node)), [true; 3], "{commands:?}");
+    }
+}
