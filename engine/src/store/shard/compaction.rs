@@ -5,8 +5,6 @@
 //! The more waste there is, the higher the cost that a write accepts. Above an eighth of the memory, a write compacts
 //! instead of evicting: some stretch of a queue then costs less than eight.
 
-use memring_protocol::version::Stamp;
-
 use super::Shard;
 use crate::store::records::{AccessContext, EXPIRIES_BYTES, Log, Run, second_of};
 
@@ -25,20 +23,6 @@ const BACKGROUND_DIVISOR: usize = 16;
 
 /// The segments that one maintenance call examines for each step of compaction.
 const BACKGROUND_SEARCH_MAX: usize = 256;
-
-/// How far compaction has come in a shard.
-#[derive(Default)]
-pub(super) struct CompactionState {
-    /// The segment at which the search for waste resumes.
-    search_from: u32,
-    /// The segment in which the last step has left its gap.
-    gap_in: Option<u32>,
-    /// An estimate of the bytes that have expired or are flushed.
-    dead_bytes: usize,
-    /// The second and the flush that the estimate covers.
-    estimated_s: u32,
-    estimated_floor: Stamp,
-}
 
 /// The limits of one step of compaction.
 #[derive(Clone, Copy)]

@@ -5,7 +5,7 @@
 //!
 //! | files, the lowest first | job |
 //! |---|---|
-//! | `memory`, `pools` | account for memory: in total, and by namespace |
+//! | `memory`, `pools`, `reserve` | account for memory: in total, by namespace, and for changes under `-M` |
 //! | `removal` | reclaim dead records, and limit tombstones |
 //! | `demotion`, `spares` | move a value to disk; know which copies are spare |
 //! | `sweep`, `compaction` | find dead records, and free the memory of removed ones |
@@ -29,6 +29,7 @@ mod partitions;
 mod pools;
 mod read;
 mod removal;
+mod reserve;
 mod spares;
 mod stubs;
 mod sweep;
@@ -38,9 +39,8 @@ mod write;
 use std::sync::Arc;
 
 use memring_protocol::key::KeyRef;
-use memring_protocol::version::Version;
+use memring_protocol::version::{Stamp, Version};
 
-use self::compaction::CompactionState;
 pub use self::current::CurrentEntry;
 pub(super) use self::demotion::STUBS_DIVISOR;
 use self::eviction::GhostQueue;
@@ -65,6 +65,20 @@ const LOG_VALUE_DIVISOR: usize = 256;
 /// The bounds of that size, in bytes. A small value outside the log has too much overhead, and a large one in it is
 /// copied under the lock.
 const LOG_VALUE_BYTES: std::ops::Range<usize> = 16 << 10..256 << 10;
+
+/// How far compaction has come in a shard.
+#[derive(Default)]
+struct CompactionState {
+    /// The segment at which the search for waste resumes.
+    search_from: u32,
+    /// The segment in which the last step has left its gap.
+    gap_in: Option<u32>,
+    /// An estimate of the bytes that have expired or are flushed.
+    dead_bytes: usize,
+    /// The second and the flush that the estimate covers.
+    estimated_s: u32,
+    estimated_floor: Stamp,
+}
 
 /// Where the next sweep resumes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -8,11 +8,9 @@ use memring_protocol::entry::BodyRef;
 
 use super::Shard;
 use super::eviction::SpaceRequest;
+use super::reserve::RESERVE_DIVISOR;
 use super::write::WriteKind;
 use crate::store::records::{AccessContext, Draft, Queue};
-
-/// The reserve is a shard's share divided by this, plus what touches can add. It is more than tombstones may take.
-const RESERVE_DIVISOR: usize = 32;
 
 /// The bytes that a write scans for dead records before it is refused.
 const SEARCH_BYTES_MAX: usize = 1 << 20;
@@ -35,33 +33,6 @@ pub(super) enum Claim {
 }
 
 impl Shard {
-    pub(super) fn reserve_for_changes(&self) -> usize {
-        let share = self.budget.share();
-        share / RESERVE_DIVISOR + self.touch_reserve + self.table.segments().missing_expiries_bytes(share)
-    }
-
-    /// Adds to the reserve what a touch can add to a record that was just written.
-    #[inline(always)]
-    pub(super) fn take_touch_reserve(&mut self, addr: u32) {
-        if !self.config.evict {
-            self.touch_reserve += self.touch_growth(addr);
-        }
-    }
-
-    /// Undoes [`Shard::take_touch_reserve`] for a record that is about to be removed or overwritten.
-    #[inline(always)]
-    pub(super) fn release_touch_reserve(&mut self, addr: u32) {
-        if !self.config.evict {
-            self.touch_reserve -= self.touch_growth(addr);
-        }
-    }
-
-    #[cold]
-    fn touch_growth(&self, addr: u32) -> usize {
-        let record = self.record(addr);
-        if record.is_tombstone() { 0 } else { record.touch_growth() }
-    }
-
     /// Decides what a write that replaces `current` may claim.
     #[cold]
     pub(super) fn set_claim(
