@@ -281,6 +281,9 @@ fn while_copies_evict_nothing_travels_twice_and_comparing_settles() {
         }
         let evicted = cluster.sum(&ALL, "evictions");
         assert!(evicted > 5_000, "{evicted} evictions");
+
+        // Copies that have seen the same writes can evict the same keys, so each loses some that the others keep.
+        (270..300).for_each(|key| cluster.evict(key % 3, &format!("fast:11-{key}")));
         cluster.run_for(seconds(70));
         assert!(cluster.differing(&ALL) > 10, "copies differ by what they have evicted");
         let (sent, pending) = (cluster.sum(&ALL, "repairs_sent"), cluster.sum(&ALL, "repairs_pending"));
