@@ -150,14 +150,17 @@ fn an_import_that_was_killed_goes_on_and_loses_nothing_while_clients_write() {
     let (mut lost, mut newer) = (Vec::new(), 0);
     let mut keys: Vec<String> = (0..ITEMS).map(|number| format!("item-{number}")).collect();
     keys.extend((0..late).map(|late| format!("late-{late}")).chain(["large".to_owned(), "YSBiAA== b".to_owned()]));
-    for ((key, old), new) in keys.iter().zip(old.look_all(&keys)).zip(new.look_all(&keys)) {
-        let (flags, ttl, value) = old.expect("the source keeps it");
+    // Times to live fall while the keys are read, so the source is read before and after the copies.
+    let (before, copies, after) = (old.look_all(&keys), new.look_all(&keys), old.look_all(&keys));
+    for (((key, before), new), after) in keys.iter().zip(before).zip(copies).zip(after) {
+        let (flags, ttl, value) = before.expect("the source keeps it");
+        let (_, later_ttl, _) = after.expect("the source keeps it");
         match new {
             Some((flags, -1, value)) if value == b"new" && flags == "f1" => newer += 1,
             Some((copied_flags, copied_ttl, copied)) => {
                 assert!((&copied_flags, &copied) == (&flags, &value), "{key}: {flags}, {copied_flags}");
                 assert!(
-                    (copied_ttl - ttl).abs() <= 2 && (ttl == -1) == (copied_ttl == -1),
+                    (later_ttl - 2..=ttl + 2).contains(&copied_ttl) && (ttl == -1) == (copied_ttl == -1),
                     "{key}: {ttl}, {copied_ttl}"
                 );
             }
