@@ -106,6 +106,11 @@ impl PeerMonitor {
         // A node that is cut off needs a round to notice, so add that. Gaps below `FLUSH_SYNC_TTL` never count.
         let seen_at = std::mem::replace(&mut self.majority_seen_at, now.mono);
         let alone = now.mono.since(seen_at);
+        if ring_members(&self.shared.topology()).len() <= 1 {
+            // Nobody can have continued without the only member.
+            return None;
+        }
+
         let is_long = alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after;
         is_long.then_some(seen_at)
     }
