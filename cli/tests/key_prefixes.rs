@@ -258,9 +258,21 @@ fn users_and_limits_know_whole_keys_and_tls_works_as_at_other_ports() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_delayed_flush_of_a_prefix_outlasts_the_restart_of_a_lone_node() {
-    let (folder, prefixed) = (tempfile::tempdir().expect("a folder"), format!("127.0.0.1:{}", unused_port()));
-    let (listen, folder) = (format!("127.0.0.1,{prefixed}/{PREFIX}"), folder.path().to_str().expect("text"));
-    let start = || Node::start(&["--replicas", "1", "--name", "n1", "--listen", &listen, "--data-dir", folder]);
+    let folder = tempfile::tempdir().expect("a folder");
+    restart_during_delayed_flush(&["--data-dir", folder.path().to_str().expect("text")]);
+}
+
+#[test]
+fn a_delayed_flush_of_a_prefix_also_removes_the_values_that_a_lone_node_has_left_on_disk() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let disk = format!("{}:64m", folder.path().join("values").display());
+    restart_during_delayed_flush(&["--disk", &disk, "--disk-min-value", "1"]);
+}
+
+fn restart_during_delayed_flush(storage: &[&str]) {
+    let prefixed = format!("127.0.0.1:{}", unused_port());
+    let listen = format!("127.0.0.1,{prefixed}/{PREFIX}");
+    let start = || Node::start(&[&["--replicas", "1", "--name", "n1", "--listen", &listen], storage].concat());
     let mut node = start();
     eventually("a ring", || say_text(&node.address, "ms other 1\r\nx\r\n").starts_with("HD").then_some(()));
     assert_eq!(say_text(&prefixed, "ms k 1\r\nx\r\nflush_all 3\r\n"), "HD\r\nOK\r\nMN\r\n");

@@ -104,6 +104,12 @@ impl PrefixTable {
         Self::new(self.ended, self.rows.iter().cloned().chain(happened).collect(), later)
     }
 
+    /// The table of only the delayed flushes.
+    #[must_use]
+    pub fn only_delayed(&self) -> Self {
+        Self { delayed: self.delayed.clone(), ..Self::default() }
+    }
+
     /// The table with the times of its delayed flushes on another clock.
     #[must_use]
     pub fn map_times(&self, convert: impl Fn(UnixMillis) -> UnixMillis) -> Self {

@@ -3,19 +3,21 @@
 //! ```text
 //! "memring values" 14 bytes, version u16, owner u32 (crc32 of cluster and node name), segment bytes u32,
 //! crc32 u32 of all other bytes, closed (codec: an option of run, unix milliseconds, flushes),
-//! snapshot (codec: u64; 0: none), zeros up to 512 bytes
+//! snapshot (codec: u64; 0: none), delayed prefix flushes (codec: bytes of an exported table; empty: none),
+//! zeros up to 512 bytes
 //! ```
 //!
 //! All numbers are little-endian. Footers do not depend on the header, so a member of a ring loses no value if it is
 //! damaged.
 //!
 //! `snapshot` identifies the snapshot that the last run wrote beside the file. Earlier releases ignore the field and
-//! write it as 0, so a snapshot is not used after any other run.
+//! write it as 0, so a snapshot is not used after any other run. They also ignore the prefix flushes.
 
 use bytes::BufMut;
 use memring_protocol::codec;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::FlushState;
+use memring_protocol::prefix_flush::PrefixTable;
 
 use crate::state::Settings;
 use crate::store::disk::HEADER_BYTES;
@@ -42,16 +44,18 @@ pub(super) struct CleanShutdown {
 }
 
 /// What a *run*, one lifetime of the process, leaves in the header for the next.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct RunRecord {
     pub(super) closed: Option<CleanShutdown>,
     /// The id of the snapshot beside the file, or 0.
     pub(super) snapshot: u64,
+    /// With `closed`: the prefix flushes that were still to happen, by the wall clock.
+    pub(super) delayed: Option<PrefixTable>,
 }
 
 impl RunRecord {
     /// The record of a file that is in use, which gives the next run nothing to trust.
-    pub(super) const NONE: Self = Self { closed: None, snapshot: 0 };
+    pub(super) const NONE: Self = Self { closed: None, snapshot: 0, delayed: None };
 }
 
 /// Why a header is not trusted.
@@ -69,6 +73,8 @@ pub(super) enum HeaderError {
     Damaged,
     #[error("it is older than --remove-after")]
     TooOld,
+    #[error("it contains a pending flush, which must not reach the nodes that this node joins")]
+    PendingFlush,
 }
 
 /// The constant start of the header: format, owner and segment size.
@@ -88,13 +94,19 @@ impl FileIdentity {
         self.crc_with(&region.to_le_bytes())
     }
 
-    pub(super) fn encode_header(&self, RunRecord { closed, snapshot }: RunRecord) -> Vec<u8> {
+    /// Returns `None` if the delayed prefix flushes do not fit.
+    pub(super) fn encode_header(&self, record: &RunRecord) -> Option<Vec<u8>> {
+        let closed = record.closed.map(|closed| (closed.run, closed.at, closed.flush));
+        let delayed = record.delayed.as_ref().map(PrefixTable::export).unwrap_or_default();
+
         let mut rest = Vec::new();
-        let closed = closed.map(|closed| (closed.run, closed.at, closed.flush));
-        codec::encode(&(closed, snapshot), &mut rest).expect("a few numbers");
+        codec::encode(&(closed, record.snapshot, delayed), &mut rest).ok()?;
+        if rest.len() > BYTES - CLOSED_AT {
+            return None;
+        }
         rest.resize(BYTES - CLOSED_AT, 0);
 
-        [&self.0[..], &self.crc_with(&rest).to_le_bytes(), &rest].concat()
+        Some([&self.0[..], &self.crc_with(&rest).to_le_bytes(), &rest].concat())
     }
 
     /// Decodes a header of [`BYTES`].
@@ -121,9 +133,11 @@ impl FileIdentity {
             return Err(HeaderError::Damaged);
         }
 
-        let (closed, snapshot): (Option<_>, u64) = codec::decode(&mut rest).map_err(|_| HeaderError::Damaged)?;
+        let (closed, snapshot, delayed): (Option<_>, u64, Vec<u8>) =
+            codec::decode(&mut rest).map_err(|_| HeaderError::Damaged)?;
         let closed = closed.map(|(run, at, flush)| CleanShutdown { run, at, flush });
-        Ok(RunRecord { closed, snapshot })
+        let delayed = (!delayed.is_empty()).then(|| PrefixTable::import(&delayed));
+        Ok(RunRecord { closed, snapshot, delayed: delayed.transpose().map_err(|_| HeaderError::Damaged)? })
     }
 
     fn crc_with(&self, more: &[u8]) -> u32 {

@@ -51,9 +51,13 @@ impl DiskWriter {
             return Some(DiskScan { stays_closed: true, ..DiskScan::default() });
         }
 
+        if let Some(delayed) = &last_run.delayed {
+            self.shared.merge_prefixes(delayed);
+        }
+
         let Some(scan) = self.read_footers(now, last_run.closed, keep_going) else {
             // If the header cannot be put back, the next run starts empty.
-            let _ = self.write_header(last_run);
+            let _ = self.write_header(&last_run);
             return None;
         };
         Some(DiskScan { snapshot: last_run.snapshot, ..scan })
@@ -146,6 +150,7 @@ impl DiskWriter {
         };
         let reason = match self.identity.decode_header(&header) {
             Ok(last_run) if last_run.closed.is_some_and(is_old) => HeaderError::TooOld,
+            Ok(last_run) if last_run.delayed.is_some() && self.shared.settings().joining => HeaderError::PendingFlush,
             Ok(last_run) => return last_run,
             Err(reason) => reason,
         };
@@ -156,7 +161,7 @@ impl DiskWriter {
 
     /// Records, at a planned stop, which snapshot this run wrote beside the file. Any later run erases the record.
     pub fn record_snapshot(&self, snapshot: u64) -> io::Result<()> {
-        self.write_header(RunRecord { closed: None, snapshot })
+        self.write_header(&RunRecord { snapshot, ..RunRecord::NONE })
     }
 
     /// Writes the values that are only in memory, at a planned stop after all changes have ceased. `keep_going`
@@ -191,7 +196,11 @@ impl DiskWriter {
         let ahead = self.shared.wall_ahead();
         if self.shared.is_only_member() {
             let closed = CleanShutdown { run, at: ahead.to_wall(now.cluster), flush: self.shared.flush_state() };
-            self.write_header(RunRecord { closed: Some(closed), snapshot: 0 })?;
+
+            // A prefix flush that has happened needs no record, because the footers leave its items out.
+            let delayed = self.shared.store.prefixes().table().only_delayed().map_times(|at| ahead.to_wall(at));
+            let delayed = delayed.next_due().is_some().then_some(delayed);
+            self.write_header(&RunRecord { closed: Some(closed), snapshot: 0, delayed })?;
         }
 
         let mut numbers = self.tier.segment_numbers();

@@ -83,7 +83,7 @@ impl DiskWriter {
 
     /// Durably marks the file as in use in its header. Returns false if that write fails.
     pub(super) fn begin_run(&mut self, now: Now) -> bool {
-        if let Err(error) = self.write_header(RunRecord::NONE).and_then(|()| self.file.sync()) {
+        if let Err(error) = self.write_header(&RunRecord::NONE).and_then(|()| self.file.sync()) {
             self.fail(now, &error);
             return false;
         }
@@ -96,8 +96,9 @@ impl DiskWriter {
         true
     }
 
-    pub(super) fn write_header(&self, record: RunRecord) -> io::Result<()> {
-        self.write(0, &[&self.identity.encode_header(record)])
+    pub(super) fn write_header(&self, record: &RunRecord) -> io::Result<()> {
+        let too_many = || io::Error::other("too many prefix flushes are delayed, so no value is kept");
+        self.write(0, &[&self.identity.encode_header(record).ok_or_else(too_many)?])
     }
 
     /// Writes contiguous values of one segment, and then their stubs.
