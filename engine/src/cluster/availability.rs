@@ -90,6 +90,8 @@ pub struct RingSnapshot<'a> {
     pub presence: &'a LiteMap<Slot, Presence>,
     /// The write level.
     pub level: Level,
+    /// Whether a replica that is copying may need values that only one other has (`--cold-replicas`).
+    pub has_spares: bool,
 }
 
 #[derive(Default)]
@@ -201,6 +203,11 @@ impl RingSnapshot<'_> {
             totals.without_quorum += weight * usize::from(up < needed);
             totals.at_risk += weight * usize::from(up == needed);
             self.note_indispensable(replicas, |presence| presence == Presence::Ready, &mut totals);
+
+            let is_copying = |slot: &Slot| self.presence_of(*slot) == Presence::Copying;
+            if self.has_spares && replicas.iter().any(is_copying) {
+                totals.indispensable.extend(replicas.iter().filter(|slot| !is_copying(slot)));
+            }
         }
 
         let voters: Vec<Slot> = self.config.voters().map(|voter| voter.slot).collect();
@@ -274,6 +281,7 @@ mod tests {
         let placement = Placement::current(&config);
         let presence = config.members.iter().map(|member| member.slot).zip(states.iter().copied()).collect();
         RingSnapshot {
+            has_spares: false,
             config: &config,
             replicas: &|partition| placement.replicas_of(partition),
             presence: &presence,

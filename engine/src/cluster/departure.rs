@@ -47,6 +47,13 @@ impl CopyRequirement {
         Self { partition, others, needed }
     }
 
+    /// Also requires the copies beyond a quorum. A keeper that is still recovering may need values that only this node
+    /// has.
+    #[must_use]
+    pub fn of_all(self) -> Self {
+        Self { needed: self.needed.max(self.others.len()), ..self }
+    }
+
     /// The requirement of a node that leaves the ring: all its successors must have a complete copy.
     pub fn for_leave(partition: Partition, successors: Slots) -> Self {
         let needed = successors.len();

@@ -127,6 +127,14 @@ impl Recovery {
         }
     }
 
+    /// Makes a pending partition wait for all reachable sources, because any may have the only copy of a value. Call it
+    /// after each [`Recovery::begin`].
+    pub fn require_values(&mut self, partition: Partition) {
+        if let Some(progress) = self.pending.get_mut(partition) {
+            progress.needs_values = true;
+        }
+    }
+
     /// Marks this node's copy of a pending partition as dating from before this node was offline. The others may have
     /// dropped tombstones since, so it may hold deleted items.
     pub fn mark_stale(&mut self, partition: Partition) {

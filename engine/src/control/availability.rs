@@ -90,7 +90,8 @@ impl AvailabilityTracker {
         let inputs = Some(Inputs { ring: config.ring_id, epoch: config.epoch, write_level: level });
         if inputs != self.inputs || presence != self.presence {
             let replicas = &|partition| layout.replicas(partition);
-            shared.set_availability(RingSnapshot { config, replicas, presence: &presence, level }.availability());
+            let ring = RingSnapshot { config, replicas, presence: &presence, level, has_spares: shared.has_spares() };
+            shared.set_availability(ring.availability());
             self.inputs = inputs;
             self.presence = presence;
         }

@@ -34,6 +34,7 @@ use crate::cluster::ring::RingConsensus;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
 use crate::state::{DrainState, DrainView, Layout, Shared, Topology};
+use crate::store::{DiskRead, LoadOutcome};
 
 /// How often this node announces that it is stopping, because packets get lost.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
@@ -371,6 +372,11 @@ impl Departure {
         }
     }
 
+    /// Handles the result of reading a value from disk, if the handover has requested it.
+    pub(super) fn on_disk_read(&mut self, read: DiskRead, loaded: &LoadOutcome) -> bool {
+        self.values.on_disk_read(read, loaded)
+    }
+
     /// Records that a replica has not taken the values that were handed to it.
     pub(super) fn on_values_refused(&mut self, from: Slot) {
         self.values.on_refused(from);
@@ -422,7 +428,8 @@ fn requirements(
         if !hands_over {
             let others: Slots = replicas.iter().copied().filter(|slot| outlasting.contains(slot)).collect();
             let is_held = shared.roles.is_synced(partition);
-            return is_held.then(|| CopyRequirement::for_stop(partition, replicas.len(), others));
+            let requirement = CopyRequirement::for_stop(partition, replicas.len(), others);
+            return is_held.then(|| if shared.has_spares() { requirement.of_all() } else { requirement });
         }
 
         match layout.next_replicas(partition) {

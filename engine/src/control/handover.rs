@@ -1,21 +1,26 @@
 //! Hands the values that a stopping node keeps to the replicas that become their keepers (`--cold-replicas`).
 //!
-//! The most read items go first. A receiver evicts its least useful items for them, so the cluster loses what a smaller
-//! cache would not hold, and not one node's share of the cold items. A lost message costs only hits, and is not resent.
+//! The items in memory go first, the most read of them first. A pass over the partitions follows, with the values on
+//! disk and those that clients have used meanwhile.
+//!
+//! A receiver evicts its least useful items for them, so the cluster loses what a smaller cache would not hold, and not
+//! one node's share of the cold items. If the nodes save their items, it uses only free space. A lost message costs only
+//! hits, and is not resent.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use litemap::LiteMap;
-use memring_protocol::key::Key;
+use memring_protocol::key::{Key, PARTITIONS, Partition};
 use memring_protocol::limits::{FETCH_REPLY_BYTES, HANDED_VALUES_MAX};
 use memring_protocol::message::{HandedValue, Request};
-use memring_protocol::version::Slot;
+use memring_protocol::version::{Slot, Version};
 
 use super::calls::{CallKind, ControlCalls};
 use crate::effect::Effect;
 use crate::now::Now;
-use crate::state::{Shared, Topology};
-use crate::store::{Handover, HandoverItem};
+use crate::state::{Layout, Shared, Topology};
+use crate::store::{DiskRead, Handover, HandoverItem, LoadOutcome, RemainingValue, StubValue};
 
 /// The most messages without a reply. Two keep a link busy, and little waits in memory.
 const CALLS_MAX: usize = 2;
@@ -23,13 +28,69 @@ const CALLS_MAX: usize = 2;
 /// The most segments of the store that one step reads: at most some milliseconds of the control thread.
 const SEGMENTS_PER_STEP: usize = 256;
 
+/// About how many records one step searches in the pass over the partitions, for the same reason.
+const RECORDS_PER_STEP: u64 = 200_000;
+
+/// The most reads from disk at a time, which leaves the disk's queue to clients.
+const DISK_READS_MAX: usize = 16;
+
 #[derive(Debug, Default)]
 pub(super) struct ValueHandover {
-    cursor: Handover,
-    /// Whether the cursor has passed the whole store.
-    is_read: bool,
-    /// Members that need no values: they have no witness records, or run an earlier release.
+    phase: Phase,
+    /// When the first value was read, in unix seconds.
+    began_s: Option<u32>,
+    /// The values of the last searched partition that are still to be sent.
+    remaining: Vec<RemainingValue>,
+    /// The values that are being read from disk.
+    reads: BTreeMap<DiskRead, OutgoingValue>,
+    /// The values for the next messages.
+    ready: Vec<OutgoingValue>,
+    /// Members that take no more values: they have no witness records or no room, or run an earlier release.
     refusing: BTreeSet<Slot>,
+}
+
+#[derive(Debug)]
+enum Phase {
+    Memory(Handover),
+    /// With the number of the next partition.
+    Partitions(u16),
+    Done,
+}
+
+impl Default for Phase {
+    fn default() -> Self {
+        Self::Memory(Handover::default())
+    }
+}
+
+/// A value with its receiver. Keys are hashed later, outside the shard's lock.
+#[derive(Debug)]
+struct OutgoingValue {
+    to: Slot,
+    key: Bytes,
+    version: Version,
+    value: Bytes,
+}
+
+/// Finds the replica that takes this node's place as a keeper.
+struct Successors<'a> {
+    shared: &'a Shared,
+    layout: &'a Layout,
+    me: Option<Slot>,
+    staying: &'a BTreeSet<Slot>,
+    refusing: BTreeSet<Slot>,
+}
+
+impl Successors<'_> {
+    /// Returns the first remaining replica after the keepers, if this node is one of those.
+    fn of(&self, partition: Partition, key: &[u8]) -> Option<Slot> {
+        let remains = |slot: &&Slot| self.staying.contains(slot) || Some(**slot) == self.me;
+        let replicas = self.layout.replicas(partition).iter().filter(remains);
+        let count = self.shared.keeper_count(key);
+
+        let is_keeper = replicas.clone().take(count).any(|slot| Some(*slot) == self.me);
+        replicas.copied().nth(count).filter(|slot| is_keeper && !self.refusing.contains(slot))
+    }
 }
 
 impl ValueHandover {
@@ -49,58 +110,112 @@ impl ValueHandover {
         }
 
         let open = |calls: &ControlCalls| calls.count(|kind| matches!(kind, CallKind::Handover(_)));
-        if !self.is_read && open(calls) < CALLS_MAX {
-            // If this node is a keeper of the item, the first remaining replica after the keepers takes its place.
-            let successor = |exported: &HandoverItem<'_>| {
-                let remains = |slot: &&Slot| staying.contains(slot) || Some(**slot) == topology.me();
-                let replicas = layout.replicas(exported.partition).iter().filter(remains);
-                let count = shared.keeper_count(exported.key);
-                let is_keeper = replicas.clone().take(count).any(|slot| Some(*slot) == topology.me());
-                replicas.copied().nth(count).filter(|_| is_keeper)
-            };
-
-            for (slot, values) in self.read(now, shared, successor) {
-                let Some(peer) = topology.peer(slot).filter(|_| !self.refusing.contains(&slot)) else { continue };
-                for values in values.chunks(HANDED_VALUES_MAX) {
-                    calls.send(now, peer.address, CallKind::Handover(slot), Request::Values(values.to_vec()), effects);
-                }
-            }
+        if open(calls) >= CALLS_MAX || !self.reads.is_empty() {
+            return false;
         }
 
-        self.is_read && open(calls) == 0
+        // What the last reads from disk have brought goes first, so that the next ones overlap with its transfer.
+        self.send_ready(now, topology, calls, effects);
+
+        let successors = Successors { shared, layout, me: topology.me(), staying, refusing: self.refusing.clone() };
+        self.began_s.get_or_insert(now.cluster.seconds() as u32);
+        self.collect_from_memory(now, &successors);
+        self.collect_from_partitions(now, &successors, effects);
+        self.send_ready(now, topology, calls, effects);
+
+        matches!(self.phase, Phase::Done) && self.reads.is_empty() && open(calls) == 0
     }
 
     pub(super) fn on_refused(&mut self, from: Slot) {
         self.refusing.insert(from);
     }
 
-    /// Reads about a message's worth of values, and groups them by their receivers.
-    fn read(
-        &mut self,
-        now: Now,
-        shared: &Shared,
-        successor: impl Fn(&HandoverItem<'_>) -> Option<Slot>,
-    ) -> LiteMap<Slot, Vec<HandedValue>> {
-        let mut found = Vec::new();
+    /// Takes a value that was read from disk. Returns whether it was the last one that the handover has waited for.
+    pub(super) fn on_disk_read(&mut self, read: DiskRead, loaded: &LoadOutcome) -> bool {
+        let Some(outgoing) = self.reads.remove(&read) else { return false };
+        if let LoadOutcome::Value(value) = loaded {
+            self.ready.push(OutgoingValue { value: value.clone(), ..outgoing });
+        }
+        self.reads.is_empty()
+    }
+
+    /// Collects about a message's worth of the items in memory.
+    fn collect_from_memory(&mut self, now: Now, successors: &Successors<'_>) {
+        let Phase::Memory(cursor) = &mut self.phase else { return };
+
         let mut bytes = 0;
         for _ in 0..SEGMENTS_PER_STEP {
             let collect = |exported: &HandoverItem<'_>| {
-                let Some(slot) = successor(exported) else { return };
-                bytes += exported.key.len() + exported.item.value_len();
-                found.push((slot, exported.key.to_vec(), exported.version, exported.item.to_item().value));
+                let Some(to) = successors.of(exported.partition, exported.key) else { return };
+                let key = Bytes::copy_from_slice(exported.key);
+                let value = exported.item.to_item().value;
+                bytes += key.len() + value.len();
+                self.ready.push(OutgoingValue { to, key, version: exported.version, value });
             };
-            self.is_read = !shared.store.hand_over(now.cluster, &mut self.cursor, collect);
-            if self.is_read || bytes >= FETCH_REPLY_BYTES {
-                break;
+
+            if !successors.shared.store.hand_over(now.cluster, cursor, collect) {
+                self.phase = Phase::Partitions(0);
+                return;
+            }
+            if bytes >= FETCH_REPLY_BYTES {
+                return;
             }
         }
+    }
 
-        // Keys are hashed here, outside the shard's lock.
-        let mut by_receiver = LiteMap::<Slot, Vec<HandedValue>>::new();
-        for (slot, key, version, value) in found {
-            let key = Key::new(key.into()).expect("the store holds keys only");
-            by_receiver.entry(slot).or_default().push(HandedValue { key, version, value });
+    /// Collects about a message's worth of the values that the passes over the memory have left out.
+    fn collect_from_partitions(&mut self, now: Now, successors: &Successors<'_>, effects: &mut Vec<Effect>) {
+        let Phase::Partitions(mut next) = self.phase else { return };
+        let began_s = self.began_s.unwrap_or_default();
+        let stats = successors.shared.store.stats();
+        let partitions_max =
+            (RECORDS_PER_STEP * u64::from(PARTITIONS)).div_ceil(stats.curr_items + stats.witnesses + 1);
+
+        let mut bytes = 0;
+        let mut searched = 0;
+        while bytes < FETCH_REPLY_BYTES && self.reads.len() < DISK_READS_MAX && searched < partitions_max {
+            if let Some(RemainingValue { key, version, value_len, value }) = self.remaining.pop() {
+                let partition = Partition::new(next - 1).expect("it has been searched");
+                let Some(to) = successors.of(partition, &key) else { continue };
+
+                bytes += key.len() + value_len;
+                self.load(OutgoingValue { to, key, version, value: Bytes::new() }, value, effects);
+                continue;
+            }
+
+            let Some(partition) = Partition::new(next) else {
+                self.phase = Phase::Done;
+                return;
+            };
+            self.remaining = successors.shared.store.remaining_values(now.cluster, partition, began_s);
+            next += 1;
+            searched += 1;
         }
-        by_receiver
+        self.phase = Phase::Partitions(next);
+    }
+
+    fn load(&mut self, outgoing: OutgoingValue, value: StubValue, effects: &mut Vec<Effect>) {
+        match value {
+            StubValue::Pending(value) => self.ready.push(OutgoingValue { value, ..outgoing }),
+            StubValue::OnDisk(read) => {
+                self.reads.insert(read, outgoing);
+                effects.push(Effect::ReadDisk(read));
+            }
+        }
+    }
+
+    fn send_ready(&mut self, now: Now, topology: &Topology, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
+        let mut by_receiver = LiteMap::<Slot, Vec<HandedValue>>::new();
+        for OutgoingValue { to, key, version, value } in std::mem::take(&mut self.ready) {
+            let key = Key::new(key).expect("the store holds keys only");
+            by_receiver.entry(to).or_default().push(HandedValue { key, version, value });
+        }
+
+        for (slot, values) in by_receiver {
+            let Some(peer) = topology.peer(slot) else { continue };
+            for values in values.chunks(HANDED_VALUES_MAX) {
+                calls.send(now, peer.address, CallKind::Handover(slot), Request::Values(values.to_vec()), effects);
+            }
+        }
     }
 }

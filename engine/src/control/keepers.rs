@@ -9,14 +9,15 @@ use memring_protocol::entry::{Body, Entry};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::limits::READ_KEYS_MAX;
 use memring_protocol::message::{ReadMode, ReadRequest, ReadResult, Request};
-use memring_protocol::version::Slot;
+use memring_protocol::ring::{MemberStatus, RingMember};
+use memring_protocol::version::{Slot, Stamp};
 
 use super::calls::{CallKind, ControlCalls};
 use crate::cluster::membership::Membership;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
 use crate::state::{Layout, Shared, Topology};
-use crate::store::{KeeperRanks, Rank};
+use crate::store::{KeeperRanks, Rank, ValueOrigin};
 
 /// The bytes of values after which a tick requests no more: 20 MB a second. Hot items are wanted again soon.
 const WANTED_BYTES_PER_TICK: usize = 1 << 20;
@@ -36,6 +37,12 @@ pub(super) struct Keepers {
     /// The processes, by their generations, that have reported complete copies and have been up ever since. A change of
     /// the ring gives them new copies to fetch, but leaves them what they keep.
     were_complete: LiteMap<Slot, u64>,
+    /// The members that have stopped with complete copies and save them, until these count again. With each, the latest
+    /// stamp when its stop began.
+    saving: LiteMap<Slot, Stamp>,
+    /// The last known generation of each member, and the latest stamp when one of them changed.
+    generations: LiteMap<Slot, u64>,
+    restarted_at: Stamp,
     /// Whether the search under way has left a spare copy in an ordinary queue.
     has_left_spares: bool,
     search_at: Option<Mono>,
@@ -55,6 +62,10 @@ struct OtherMembers {
     up: Vec<Slot>,
     /// Those of them that answer, and have complete copies.
     complete: Vec<Slot>,
+    /// See [`Keepers::saving`].
+    saving: LiteMap<Slot, Stamp>,
+    has_stopping: bool,
+    restarted_at: Stamp,
 }
 
 impl Keepers {
@@ -121,14 +132,25 @@ impl Keepers {
         let stopping: Vec<_> =
             membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
         for member in layout.config.members.iter().filter(|member| Some(member.slot) != topology.me()) {
-            if !topology.is_up(member.slot) || stopping.contains(&member.name) {
+            let is_stopping = topology.is_up(member.slot) && stopping.contains(&member.name);
+            others.has_stopping |= is_stopping;
+
+            if is_stopping || topology.has_stopped(member.slot) {
+                self.note_stop(shared, member, were_complete.contains_key(&member.slot));
+                continue;
+            }
+            if !topology.is_up(member.slot) {
                 continue;
             }
             others.up.push(member.slot);
 
             let generation = shared.cluster.ping_report(&member.name).map(|report| report.generation);
             let Some(generation) = generation else { continue };
-            if shared.has_synced(member, layout) || were_complete.get(&member.slot) == Some(&generation) {
+            if self.generations.insert(member.slot, generation).is_some_and(|before| before != generation) {
+                self.restarted_at = shared.clock.latest();
+            }
+
+            if shared.has_synced_lately(member, layout) || were_complete.get(&member.slot) == Some(&generation) {
                 self.were_complete.insert(member.slot, generation);
                 if shared.is_usable(topology, member.slot) {
                     others.complete.push(member.slot);
@@ -136,22 +158,46 @@ impl Keepers {
             }
         }
 
+        // A member that fails or is removed does not bring its saved copies back.
+        let is_expected = |slot: Slot| {
+            let stays = layout.config.member(slot).is_some_and(|member| member.standing != MemberStatus::Leaving);
+            stays && (topology.is_up(slot) || topology.has_stopped(slot))
+        };
+        self.saving.retain(|slot, _| is_expected(*slot) && !self.were_complete.contains_key(slot));
+
+        others.saving = self.saving.clone();
+        others.restarted_at = self.restarted_at;
         others.up.sort_unstable();
         others.complete.sort_unstable();
         others
     }
+
+    /// Members are set up alike, so if this one saves its items at a stop, the other does too.
+    fn note_stop(&mut self, shared: &Shared, member: &RingMember, was_complete: bool) {
+        if was_complete && shared.settings().keeps_items {
+            self.saving.insert(member.slot, shared.clock.latest());
+        }
+    }
 }
 
 fn publish_ranks(shared: &Shared, layout: &Layout, me: Slot, others: &OtherMembers) {
+    let mut with_saving: Vec<Slot> = others.complete.iter().chain(others.saving.keys()).copied().collect();
+    with_saving.sort_unstable();
+
     let rank = |partition| Rank {
         among_up: rank_among(layout, partition, me, &others.up),
         among_complete: rank_among(layout, partition, me, &others.complete),
+        among_saving: rank_among(layout, partition, me, &with_saving),
     };
 
     shared.store.set_keeper_ranks(KeeperRanks {
         ranks: Partition::all().map(rank).collect(),
         keepers: shared.keepers.by_namespace().into(),
         complete: others.complete.as_slice().into(),
+        restarted_at: others.restarted_at,
+        members: layout.config.members.len(),
+        saved_until: others.saving.values().min().copied().unwrap_or_default(),
+        has_stopping: others.has_stopping,
         replicas: layout.replica_count(),
     });
 }
@@ -205,7 +251,7 @@ fn request_wanted(now: Now, shared: &Shared, topology: &Topology, calls: &mut Co
 pub(super) fn on_values(now: Now, shared: &Shared, keys: &[Key], results: &[ReadResult]) {
     for (key, result) in keys.iter().zip(results) {
         if let ReadResult::Found(Entry { version, body: Body::Item(item) }, _) = result {
-            shared.store.restore_value(now.cluster, key, *version, &item.value, false);
+            shared.store.restore_value(now.cluster, key, *version, &item.value, ValueOrigin::Fetched);
         }
     }
 }

@@ -94,6 +94,7 @@ impl Control {
         }
 
         self.drop_ring_state();
+        self.shared.telemetry.counters.control.ring_merges.increment();
         if merge.flush == MergeFlush::Always {
             tracing::warn!(
                 "merging into ring {}: clients have written to both rings, so the cache is emptied",

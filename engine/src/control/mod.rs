@@ -191,6 +191,9 @@ impl Control {
     /// Handles the result of reading a value from disk.
     pub fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &LoadOutcome, effects: &mut Vec<Effect>) {
         self.copies.on_disk_read(now, read, loaded, effects);
+        if self.departure.on_disk_read(read, loaded) && !self.is_sealed {
+            self.advance_departure(now, effects);
+        }
     }
 
     /// Accounts for what this machine's own clocks show. Call it about once a second.

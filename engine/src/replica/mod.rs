@@ -38,7 +38,7 @@ use smallvec::SmallVec;
 use self::compare::compare_versions;
 pub(crate) use self::fetch::answer_fetch;
 use crate::state::{Shared, Topology};
-use crate::store::{ApplyOutcome, KnownEntries, PREFETCH_KEYS_MAX, Store, StoredEntry};
+use crate::store::{ApplyOutcome, KnownEntries, PREFETCH_KEYS_MAX, RestoreOutcome, Store, StoredEntry, ValueOrigin};
 
 /// A read's reply ends after this many bytes of values, which one value may exceed. The peer requests the rest again.
 pub(crate) const READ_REPLY_BYTES: usize = FRAME_BYTES_MAX / 4;
@@ -70,6 +70,19 @@ pub(crate) fn admit(topology: &Topology, epoch: Epoch, partition: Partition) -> 
     if is_replica { Ok(()) } else { Err(Refusal::NotReplica) }
 }
 
+/// Stores the values that a stopping keeper hands over. Refuses, which ends the handover, when there is no more room.
+fn take_values(shared: &Shared, now: UnixMillis, values: &[HandedValue]) -> ControlReply {
+    // Members are set up alike, so if this one saves its items at a stop, the sender does too.
+    let origin = if shared.settings().keeps_items { ValueOrigin::Lent } else { ValueOrigin::HandedOver };
+
+    let restore =
+        |handed: &HandedValue| shared.store.restore_value(now, &handed.key, handed.version, &handed.value, origin);
+    let outcomes: Vec<RestoreOutcome> = values.iter().map(restore).collect();
+
+    let is_full = outcomes.contains(&RestoreOutcome::NoSpace) && !outcomes.contains(&RestoreOutcome::Stored);
+    if is_full { ControlReply::Refused(Refusal::Busy) } else { ControlReply::Done }
+}
+
 /// Answers a request from the local copy. Returns `None` for those that others handle: writes (the leader), statistics
 /// (`report`), and pings, ring messages and recovery (the control thread). Also `None` for handed values if this node
 /// has no witness record to fill.
@@ -96,12 +109,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
             Some(Reply::Control(ControlReply::Done))
         }
         Request::Values(_) if shared.store.stats().witnesses == 0 => None,
-        Request::Values(values) => {
-            for HandedValue { key, version, value } in &values {
-                shared.store.restore_value(now, key, *version, value, true);
-            }
-            Some(Reply::Control(ControlReply::Done))
-        }
+        Request::Values(values) => Some(Reply::Control(take_values(shared, now, &values))),
         Request::Explain(key) => Some(Reply::Explain(Box::new(shared.key_report(topology, now, &key)))),
         Request::Prefixes(request) => Some(Reply::Prefixes(shared.answer_prefix_request(&request))),
         Request::AntiEntropy(request) => Some(Reply::AntiEntropy(anti_entropy::answer(shared, topology, now, request))),

@@ -81,7 +81,7 @@ use self::shard::Shard;
 pub use self::shard::{
     AccessState, CurrentEntry, EntryPage, HandoverItem, KnownEntries, MissingValue, TOMBSTONE_TTL_MS,
 };
-pub(crate) use self::shard::{WitnessState, bucket_of};
+pub(crate) use self::shard::{RemainingValue, RestoreOutcome, StubValue, ValueOrigin, WitnessState, bucket_of};
 use self::stats::ShardNamespaces;
 pub use self::stats::{ClassStats, HotKey, NamespaceStats, StoreStats};
 use self::sync::{Mutex, MutexGuard};

@@ -62,6 +62,8 @@ pub(super) struct PartitionRecovery {
     pub(super) is_stale: bool,
     /// This node becomes a replica only when the current ring change ends, so it can wait for sources that recover too.
     pub(super) is_incoming: bool,
+    /// A cold item's value may be on any one source, so none that can be reached is left out.
+    pub(super) needs_values: bool,
     /// Set if this node restored its copy from a planned stop: the replicas that can send the writes it has missed.
     pub(super) saved_quorum: Option<SavedCopyQuorum>,
     /// Changes when the copy starts again, so that replies to earlier fetches can be recognized.
@@ -168,9 +170,10 @@ impl PartitionRecovery {
         });
 
         // Tokens exist only if a source has evicted. It cannot vouch for some entries then, so the others are needed.
-        let awaits_voucher = self.token_count() > 0 && self.awaits(SourceStatus::Reachable, status_of);
+        let needs_all = self.token_count() > 0 || self.needs_values;
+        let awaits_source = needs_all && self.awaits(SourceStatus::Reachable, status_of);
         let has_enough_sources = self.finished_sources().count() >= self.sources_needed;
-        (has_enough_sources && !awaits_voucher) || are_sources_exhausted
+        (has_enough_sources && !awaits_source) || are_sources_exhausted
     }
 }
 

@@ -264,7 +264,7 @@ impl RingConsensus {
             self.gossip_at = now.after(self.jitter(GOSSIP_PERIOD));
             self.note_absent(now);
             self.gossip(out);
-            self.report_replicas(out);
+            self.report_replicas(now, out);
             self.forget_old_joins(now);
         }
 

@@ -64,7 +64,7 @@ impl RingConsensus {
             return Some(join);
         }
 
-        let replicas = self.replica_count.next_step(now, &ring.config, &self.own.name)?;
+        let replicas = self.replica_count.next_step(now, &ring.config)?;
         Some(RingMove::Replicas(self.own.name.clone(), replicas))
     }
 
@@ -173,13 +173,18 @@ impl RingConsensus {
         }
     }
 
-    /// Sends this node's number of replicas to the first member, if the ring has another one.
-    pub(super) fn report_replicas(&self, out: &mut Vec<RingEffect>) {
-        let Some(RingState { config, .. }) = &self.ring else { return };
+    /// Sends this node's number of replicas to the first member, if the ring has another one and this node is synced.
+    pub(super) fn report_replicas(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
+        let Some(RingState { config, synced, .. }) = &self.ring else { return };
         let Some(replicas) = self.replica_count.wanted(config) else { return };
         let Some(first) = config.members.first() else { return };
+        if !synced.contains(&self.own.name) {
+            return;
+        }
 
-        if self.is_alive(&first.name) {
+        if first.name == self.own.name {
+            self.replica_count.on_report(now, config, &first.name, replicas);
+        } else if self.is_alive(&first.name) {
             out.push(send(&first.name, RingMessage::WantsReplicas { ring: config.ring_id, replicas }));
         }
     }

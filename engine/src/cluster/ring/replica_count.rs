@@ -1,7 +1,8 @@
 //! When the ring changes its number of replicas: once all members were restarted with the same new `--replicas`.
 //!
-//! Each member whose `--replicas` differs from the ring's reports it to the ring's first member, which proposes the
-//! change. A member without the option, or of an earlier release, reports nothing, and so prevents the change.
+//! Each member whose `--replicas` differs from the ring's reports it to the ring's first member, once its copies are
+//! complete. That member proposes the change. A member without the option, or of an earlier release, reports nothing, and
+//! so prevents the change.
 //!
 //! Each change adds or drops one replica. A node may still read from the old replicas when others have completed the
 //! change, and only for a step of one does every old majority overlap every new one. Unlike other ring changes, this
@@ -17,6 +18,10 @@ use crate::now::Mono;
 /// How long a report counts: several gossip periods.
 const REPORT_LIFETIME: Duration = Duration::from_secs(5);
 
+/// How long a member must have reported before the change begins. The others learn meanwhile that its copies are
+/// complete, and can then drop their spare copies of its values to make room for the new ones.
+const REPORTING_MIN: Duration = Duration::from_secs(1);
+
 /// The numbers of replicas that the members were started with.
 #[derive(Debug, Default)]
 pub(super) struct ReplicaCount {
@@ -29,6 +34,7 @@ pub(super) struct ReplicaCount {
 #[derive(Debug)]
 struct WantedReplicas {
     replicas: u8,
+    first_received_at: Mono,
     received_at: Mono,
 }
 
@@ -44,7 +50,8 @@ impl ReplicaCount {
 
     pub(super) fn on_report(&mut self, now: Mono, config: &RingConfig, from: &NodeName, replicas: u8) {
         if config.member_named(from).is_some() {
-            self.reports.insert(from.clone(), WantedReplicas { replicas, received_at: now });
+            let first_received_at = self.reports.get(from).map_or(now, |report| report.first_received_at);
+            self.reports.insert(from.clone(), WantedReplicas { replicas, first_received_at, received_at: now });
         }
     }
 
@@ -54,11 +61,12 @@ impl ReplicaCount {
     }
 
     /// The ring's number of replicas plus or minus one, towards the wanted number, if all members want the same.
-    pub(super) fn next_step(&self, now: Mono, config: &RingConfig, me: &NodeName) -> Option<u8> {
+    pub(super) fn next_step(&self, now: Mono, config: &RingConfig) -> Option<u8> {
         let wanted = self.wanted(config)?;
         let agrees = |name: &NodeName| {
             let report = self.reports.get(name).filter(|report| now.since(report.received_at) < REPORT_LIFETIME);
-            name == me || report.is_some_and(|report| report.replicas == wanted)
+            report
+                .is_some_and(|report| report.replicas == wanted && now.since(report.first_received_at) >= REPORTING_MIN)
         };
 
         let step = wanted.clamp(config.replicas - 1, config.replicas.saturating_add(1));

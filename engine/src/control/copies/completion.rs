@@ -78,7 +78,8 @@ impl LocalCopies {
         if mark != EvictionMark::NONE {
             // This also evicts the entries that have too few vouchers.
             let is_proven = |token: Token, version: Version| vouchers.proves(token, version);
-            self.shared.store.inherit_eviction_mark(partition, mark, &is_proven);
+            let dropped = self.shared.store.inherit_eviction_mark(partition, mark, &is_proven);
+            self.shared.telemetry.counters.control.unproven_dropped.add(dropped);
         }
 
         self.states[partition.index()].was_synced = true;

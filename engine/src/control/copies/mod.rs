@@ -181,9 +181,13 @@ impl LocalCopies {
         // A replica that becomes a keeper needs the values of the cold items. But if all others have stopped, they have
         // handed their values over, and waiting for them would only delay the move.
         let me = topology.me();
-        let rank = |replicas: &[Slot]| replicas.iter().position(|slot| Some(*slot) == me);
-        let becomes_keeper =
-            rank(replicas).zip(rank(next)).is_some_and(|(from, to)| self.shared.keepers.is_gained(from, to));
+        let gains_rank = |counts: &dyn Fn(Slot) -> bool| {
+            let rank =
+                |replicas: &[Slot]| replicas.iter().filter(|slot| counts(**slot)).position(|slot| Some(*slot) == me);
+            rank(replicas).zip(rank(next)).is_some_and(|(from, to)| self.shared.keepers.is_gained(from, to))
+        };
+        // It may also stand in for a next keeper that is away.
+        let becomes_keeper = gains_rank(&|_| true) || gains_rank(&|slot| Some(slot) == me || topology.is_up(slot));
         let has_source = || replicas.iter().any(|slot| Some(*slot) != me && !topology.has_stopped(*slot));
 
         loses_replica || (becomes_keeper && has_source())
@@ -211,6 +215,9 @@ impl LocalCopies {
         };
         self.recovery.require_vouchers(partition, vouchers);
 
+        if self.shared.has_spares() {
+            self.recovery.require_values(partition);
+        }
         if let Some(quorum) = self.saved.quorum(partition) {
             self.recovery.require_cover(partition, quorum.clone());
         }

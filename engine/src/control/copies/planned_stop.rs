@@ -100,6 +100,7 @@ impl LocalCopies {
             }
             SavedCopyVerdict::Drop(partitions, reason) => {
                 tracing::warn!("dropping the saved items of {} partitions: {reason}", partitions.len());
+                self.shared.telemetry.counters.control.saved_partitions_dropped.add(partitions.len() as u64);
                 partitions
             }
         };
@@ -113,6 +114,7 @@ impl LocalCopies {
     pub(super) fn discard_saved(&mut self, partition: Partition) {
         if self.saved.is_candidate(partition) {
             self.log.on_dropped();
+            self.shared.telemetry.counters.control.saved_partitions_dropped.increment();
             self.start_empty(partition);
         }
     }

@@ -90,8 +90,7 @@ impl LocalCopies {
                 continue;
             }
 
-            // "Cold" means that no client has requested the value, so it may go straight to a disk.
-            store.apply_cold(now.cluster, key, None, entry);
+            store.apply_recovered(now.cluster, key, entry, popularity.unwrap_or_default());
             // Raise the popularity now, because storing the rest of the page may evict the item.
             if let Some(popularity) = popularity {
                 store.raise_popularity(token, popularity);

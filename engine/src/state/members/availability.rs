@@ -46,6 +46,16 @@ impl Shared {
         report.is_some_and(|report| report.synced_permille == ALL_SYNCED && report.epoch == layout.config.epoch)
     }
 
+    /// Like [`Shared::has_synced`], or for the config before. A move ends as soon as its last member has complete copies,
+    /// so that member's report is already one config old when it arrives.
+    pub(crate) fn has_synced_lately(&self, member: &RingMember, layout: &Layout) -> bool {
+        let configs_back = if member.standing == MemberStatus::Joining { 0 } else { 1 };
+        let epochs = layout.config.epoch.0.saturating_sub(configs_back)..=layout.config.epoch.0;
+
+        let report = self.cluster.ping_report(&member.name);
+        report.is_some_and(|report| report.synced_permille == ALL_SYNCED && epochs.contains(&report.epoch.0))
+    }
+
     /// What this node waits for while it has no ring and wants one.
     pub fn waiting(&self) -> Option<Arc<WaitReason>> {
         self.cluster.waiting.load_full()

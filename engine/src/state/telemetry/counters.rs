@@ -241,6 +241,12 @@ counters! {
         ("partitions_compared", "memring_partitions_compared_total") counted in partitions_compared;
         /// Compared partitions that differed.
         ("partitions_differing", "memring_partitions_differing_total") counted in partitions_differing;
+        /// Items and witness records dropped because the replicas could not prove their value to be the newest.
+        (_, "memring_unproven_dropped_total") counted in unproven_dropped;
+        /// Saved copies of partitions that were dropped because too few replicas could confirm them.
+        (_, "memring_saved_partitions_dropped_total") counted in saved_partitions_dropped;
+        /// Merges into another ring, in which this node dropped its items.
+        (_, "memring_ring_merges_total") counted in ring_merges;
         /// Copies emptied on return, because others had forgotten deletions.
         ("partitions_emptied", "memring_partitions_emptied_total") counted in partitions_emptied;
         /// Entries that wait to be sent to replicas that lack them.

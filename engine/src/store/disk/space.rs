@@ -150,6 +150,11 @@ impl DiskSpace {
         self.segments.keys().copied().collect()
     }
 
+    /// Whether another segment can be opened without making [`DiskSpace::next_victim`] free one.
+    pub(super) fn has_free_regions(&self) -> bool {
+        self.free.range(..self.regions_end).nth(FREE_MIN).is_some()
+    }
+
     pub(super) fn admits(&self, stream: WriteStream) -> bool {
         stream.promoted || !self.promoted_only.contains(&stream.pool)
     }

@@ -173,6 +173,11 @@ impl DiskTier {
         true
     }
 
+    /// Returns whether more values can be written before the disk evicts any.
+    pub(crate) fn has_free_space(&self) -> bool {
+        self.lock().space.has_free_regions()
+    }
+
     /// Queues a stub's value for writing and returns its extent, which has one reference. Returns `None` if no segment
     /// is free.
     pub(crate) fn append(

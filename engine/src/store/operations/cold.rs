@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use memring_protocol::entry::{EntryRef, UnixMillis, ValueRef};
+use memring_protocol::entry::{Entry, EntryRef, UnixMillis, ValueRef};
 use memring_protocol::key::{Key, KeyRef, Partition, Token};
+use memring_protocol::popularity::Popularity;
 use memring_protocol::version::Version;
 
 use crate::store::Store;
 use crate::store::change::ApplyOutcome;
 use crate::store::memory::allocation;
 use crate::store::replication::KeeperRanks;
-use crate::store::shard::WitnessState;
+use crate::store::shard::{RemainingValue, RestoreOutcome, ValueOrigin, WitnessState};
 
 impl Store {
     /// Sets which copies are spare. [`Store::gather_spares`] applies that to the stored ones.
@@ -54,6 +55,11 @@ impl Store {
         left
     }
 
+    /// Returns the number of items in the queues of spare copies.
+    pub(crate) fn spare_count(&self) -> u64 {
+        self.shards.iter().map(|shard| shard.lock().table().logs().spare_count() as u64).sum()
+    }
+
     /// Records that the keepers have stored a version that this node has written.
     pub(crate) fn mark_held_elsewhere(&self, key: &KeyRef<'_>, version: Version) {
         self.lock(key.partition()).mark_held_elsewhere(key, version);
@@ -70,12 +76,29 @@ impl Store {
         self.with_shard(now, key.partition(), |shard, ctx| shard.apply_witness(ctx, key, entry, state))
     }
 
-    /// Gives a witness record of exactly this version its value back. With `keeps` the item enters the ordinary queues
-    /// even if it is a spare copy, because its keeper is about to stop.
-    pub(crate) fn restore_value(&self, now: UnixMillis, key: &Key, version: Version, value: &Bytes, keeps: bool) {
+    /// Like [`Store::apply_cold`], for an entry that recovery has fetched. A spare copy may lose its value.
+    pub(crate) fn apply_recovered(&self, now: UnixMillis, key: &Key, entry: &Entry, popularity: Popularity) {
+        self.with_shard(now, key.partition(), |shard, ctx| shard.apply_recovered(ctx, &key.into(), entry, popularity));
+    }
+
+    /// Gives a witness record of exactly this version its value back.
+    pub(crate) fn restore_value(
+        &self,
+        now: UnixMillis,
+        key: &Key,
+        version: Version,
+        value: &Bytes,
+        origin: ValueOrigin,
+    ) -> RestoreOutcome {
         self.with_shard(now, key.partition(), |shard, ctx| {
-            shard.restore_value(ctx, &key.into(), version, ValueRef::Shared(value), keeps);
-        });
+            shard.restore_value(ctx, &key.into(), version, ValueRef::Shared(value), origin)
+        })
+    }
+
+    /// Returns the items of a partition that [`Store::hand_over`] may have missed since the second `began_s`.
+    pub(crate) fn remaining_values(&self, now: UnixMillis, partition: Partition, began_s: u32) -> Vec<RemainingValue> {
+        let ctx = self.context(now);
+        self.lock(partition).remaining_values(ctx, partition, began_s)
     }
 
     /// Returns the keys of the witness records that have become wanted since the last call, with their values' lengths.

@@ -120,13 +120,14 @@ impl Store {
 
     /// Adopts the eviction mark of the replicas that a partition was copied from. Evicts the entries that `is_current`
     /// rejects, because those replicas may have evicted a newer version of them.
+    /// Returns how many items and witness records it has dropped.
     pub fn inherit_eviction_mark(
         &self,
         partition: Partition,
         mark: EvictionMark,
         is_current: &dyn Fn(Token, Version) -> bool,
-    ) {
-        self.lock(partition).inherit_eviction_mark(partition, mark, is_current);
+    ) -> u64 {
+        self.lock(partition).inherit_eviction_mark(partition, mark, is_current)
     }
 
     /// Removes a partition's entries, promised ballot and eviction mark.

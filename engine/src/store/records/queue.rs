@@ -169,6 +169,10 @@ impl Logs {
         self.item_queues().filter(|queue| queue.is_spare()).map(|queue| self[queue].weight()).sum()
     }
 
+    pub(crate) fn spare_count(&self) -> usize {
+        self.item_queues().filter(|queue| queue.is_spare()).map(|queue| self[queue].len()).sum()
+    }
+
     /// The light queues come first. So a restart, which reads the saved items backwards, has seen large ones by then.
     pub(super) fn item_queues(&self) -> impl Iterator<Item = Queue> + use<> {
         let others = (Queue::SMALL.0..(self.first.len() + self.more.len()) as u16).map(Queue);

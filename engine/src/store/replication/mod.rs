@@ -12,6 +12,6 @@ mod watermarks;
 
 pub use self::popularity::Heat;
 pub(super) use self::popularity::{PopularityReports, heat_of, popularity_of, raise_popularity};
-pub(super) use self::ranks::Spares;
 pub(crate) use self::ranks::{KeeperRanks, Rank};
+pub(super) use self::ranks::{Spares, is_worth_dropping};
 pub(super) use self::watermarks::WatermarkTable;

@@ -8,7 +8,7 @@
 use std::sync::Arc;
 
 use memring_protocol::key::{Partition, Token};
-use memring_protocol::version::Slot;
+use memring_protocol::version::{Slot, Stamp};
 
 use crate::store::memory::allocation;
 use crate::store::records::{FIXED_BYTES, Record};
@@ -26,6 +26,8 @@ pub(crate) struct Rank {
     pub(crate) among_up: u8,
     /// Those that also have complete copies, and so hold what was written while they were away.
     pub(crate) among_complete: u8,
+    /// Those with complete copies, and those that have saved theirs at a planned stop, or are about to.
+    pub(crate) among_saving: u8,
 }
 
 /// Where this node stands among the replicas of each partition, and so which of its copies are spare.
@@ -39,6 +41,14 @@ pub(crate) struct KeeperRanks {
     pub(crate) keepers: Box<[u8]>,
     /// The other members that are up and have complete copies, sorted.
     pub(crate) complete: Box<[Slot]>,
+    /// The latest stamp when a member last restarted. It may have lost the earlier writes that it had acknowledged.
+    pub(crate) restarted_at: Stamp,
+    /// The members that save their items at a stop have the writes up to this stamp.
+    pub(crate) saved_until: Stamp,
+    /// Whether another member is stopping, and may be handing its values over.
+    pub(crate) has_stopping: bool,
+    /// The number of members.
+    pub(crate) members: usize,
     /// The number of replicas of a partition.
     pub(crate) replicas: usize,
 }
@@ -53,14 +63,26 @@ pub(crate) struct Spares {
     witness_reads: u32,
     /// The segment at which the search for spare copies in the ordinary queues continues, if one is under way.
     search_from: Option<u32>,
+    /// The bytes that members which are stopping now have handed over, including the spare copies of their values.
+    handed_bytes: usize,
+}
+
+/// A value that is shorter than a witness record keeps all its copies, because dropping it would save less than half.
+pub(crate) fn is_worth_dropping(key_len: usize, value_len: usize) -> bool {
+    value_len >= FIXED_BYTES + key_len
 }
 
 impl KeeperRanks {
-    /// Whether this node's copy of an item is spare. It never is if the value is shorter than a witness record, because
-    /// dropping it would save less than half.
+    /// Whether this node's copy of an item is spare.
     pub(crate) fn is_spare(&self, partition: Partition, namespace: usize, key_len: usize, value_len: usize) -> bool {
-        let is_worth_dropping = value_len >= FIXED_BYTES + key_len;
-        is_worth_dropping && self.ranks[partition.index()].among_up >= self.keepers[namespace]
+        is_worth_dropping(key_len, value_len) && self.ranks[partition.index()].among_up >= self.keepers[namespace]
+    }
+
+    /// Whether the keepers of an item with this stamp have it, if those count that are away for a planned restart.
+    pub(crate) fn is_saved(&self, partition: Partition, namespace: usize, stamp: Stamp) -> bool {
+        let rank = self.ranks[partition.index()];
+        let keepers = self.keepers[namespace];
+        rank.among_complete < keepers && keepers <= rank.among_saving && stamp <= self.saved_until
     }
 
     /// Whether enough of the replicas before this node have complete copies.
@@ -74,7 +96,7 @@ impl Spares {
     pub(crate) const BYTES: usize = allocation(size_of::<Self>()) + allocation(WANTED_MAX * size_of::<Token>());
 
     pub(crate) fn new(ranks: Arc<KeeperRanks>) -> Self {
-        Self { ranks, wanted: Vec::with_capacity(WANTED_MAX), witness_reads: 0, search_from: None }
+        Self { ranks, wanted: Vec::with_capacity(WANTED_MAX), witness_reads: 0, search_from: None, handed_bytes: 0 }
     }
 
     #[inline]
@@ -82,8 +104,21 @@ impl Spares {
         &self.ranks
     }
 
-    pub(crate) fn set_ranks(&mut self, ranks: Arc<KeeperRanks>) {
+    /// `spare_bytes` is the memory of the shard's spare copies, of which each other member keeps about an equal part.
+    pub(crate) fn set_ranks(&mut self, ranks: Arc<KeeperRanks>, spare_bytes: usize) {
+        if !self.ranks.has_stopping {
+            self.handed_bytes = spare_bytes / ranks.members.saturating_sub(1).max(1);
+        }
         self.ranks = ranks;
+    }
+
+    /// Counts a value that is handed over, and returns whether it is within the stopping member's part of `memory`.
+    ///
+    /// All members' items then shrink alike. With more or less for this one, a later stop of a rolling restart would
+    /// overfill one node while another has space.
+    pub(crate) fn count_handed(&mut self, bytes: usize, memory: usize) -> bool {
+        self.handed_bytes += bytes;
+        self.handed_bytes <= memory / self.ranks.members.max(1)
     }
 
     /// Starts the search for spare copies at the first segment.

@@ -5,10 +5,11 @@ use memring_protocol::entry::{Entry, EntryRef};
 use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::version::Version;
 
+use super::stubs::StubValue;
 use super::write::WriteKind;
 use super::{Shard, WitnessState};
 use crate::store::change::ApplyOutcome;
-use crate::store::records::{AccessContext, AccessHistory, ItemView, NONE, set_history};
+use crate::store::records::{AccessContext, AccessHistory, ItemView, NONE, Record, set_history};
 use crate::store::replication::{Heat, heat_of};
 
 /// The access history of a stored item, as eviction uses it.
@@ -36,6 +37,15 @@ pub struct HandoverItem<'a> {
     pub access: AccessState,
     /// Its value and metadata.
     pub item: ItemView<'a>,
+}
+
+/// An item that the passes of an export may have missed.
+#[derive(Debug)]
+pub(crate) struct RemainingValue {
+    pub(crate) key: Bytes,
+    pub(crate) version: Version,
+    pub(crate) value_len: usize,
+    pub(crate) value: StubValue,
 }
 
 /// The items that one pass of an export visits.
@@ -91,6 +101,31 @@ impl Shard {
                 item: ItemView::new(table, addr, ctx.now),
             });
         }
+    }
+
+    /// Returns a partition's live items that are on disk, or were used since the second `began_s` and so may have
+    /// changed their queue or heat.
+    pub(crate) fn remaining_values(
+        &self,
+        ctx: AccessContext,
+        partition: Partition,
+        began_s: u32,
+    ) -> Vec<RemainingValue> {
+        let is_remaining = |record: Record<'_>| {
+            record.is_on_disk_only() || (record.has_value() && record.history().accessed_s >= began_s)
+        };
+        let addrs = self.table.members_where(partition, |record| is_remaining(record) && !ctx.is_dead(record));
+
+        let remaining = |addr| {
+            let record = self.record(addr);
+            RemainingValue {
+                key: Bytes::copy_from_slice(record.key()),
+                version: self.version(addr),
+                value_len: self.table.value_len(record),
+                value: self.locate_value(addr).unwrap_or_else(|| StubValue::Pending(self.table.value(addr))),
+            }
+        };
+        addrs.into_iter().map(remaining).collect()
     }
 
     /// Reclaims a partition's dead entries, and then visits those that have no value in memory.

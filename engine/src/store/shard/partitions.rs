@@ -74,13 +74,17 @@ impl Shard {
         partition: Partition,
         mark: EvictionMark,
         is_current: &dyn Fn(Token, Version) -> bool,
-    ) {
+    ) -> u64 {
+        let mut dropped = 0;
         for addr in self.table.members_where(partition, |_| true) {
             if !is_current(self.record(addr).token(), self.version(addr)) {
+                dropped += u64::from(!self.record(addr).is_tombstone());
                 self.discard(addr);
             }
         }
+
         self.watermarks.raise_eviction_mark(partition, mark);
+        dropped
     }
 
     /// Evicts the entry with this token if `should_evict` accepts its version. `version` then counts as evicted too.

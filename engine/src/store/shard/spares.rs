@@ -13,8 +13,8 @@ use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::version::Version;
 
 use super::Shard;
-use crate::store::records::set_held_elsewhere;
-use crate::store::replication::{KeeperRanks, Spares};
+use crate::store::records::{Queue, set_held_elsewhere};
+use crate::store::replication::{KeeperRanks, Spares, is_worth_dropping};
 
 /// What a witness record knows beyond its entry.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -28,7 +28,8 @@ pub(crate) struct WitnessState {
 impl Shard {
     pub(crate) fn set_keeper_ranks(&mut self, ranks: Arc<KeeperRanks>, ranks_bytes: usize) {
         if let Some(spares) = &mut self.spares {
-            spares.set_ranks(ranks);
+            let weight = |queue| self.table.logs()[queue].weight();
+            spares.set_ranks(ranks, weight(Queue::SPARE_SMALL) + weight(Queue::SPARE_MAIN));
             return;
         }
 
@@ -78,6 +79,23 @@ impl Shard {
         Some(WitnessState { value_len: record.witness_value_len(), is_promoted, frequency: record.frequency() })
     }
 
+    /// Whether the keeper of a record's item is restarting, and has saved the value. This copy then serves reads while
+    /// memory is free, but displaces no item of which this node has the last copy.
+    pub(super) fn is_saved_by_keeper(&self, addr: u32) -> bool {
+        let record = self.record(addr);
+
+        // The keeper may never return, so a disk with free space takes the value like any other.
+        if self.table.has_disks() && self.table.disks().tier_for(record.partition()).has_free_space() {
+            return false;
+        }
+
+        let value_len = if record.is_witness() { record.witness_value_len() } else { self.table.value_len(record) };
+        let is_saved = |spares: &Spares| {
+            spares.ranks().is_saved(record.partition(), self.namespace_of(record.key()), record.stamp())
+        };
+        is_worth_dropping(record.key_len(), value_len) && self.spares.as_deref().is_some_and(is_saved)
+    }
+
     /// Whether an item is a spare copy whose value another replica keeps.
     ///
     /// The replica that has made a version keeps the value until the keepers have acknowledged it. So the others may
@@ -88,10 +106,16 @@ impl Shard {
         let key = record.key();
         let Some(ranks) = self.spares.as_deref().map(Spares::ranks) else { return false };
 
-        let is_on_keepers = || {
-            ranks.are_keepers_complete(partition, self.namespace_of(key))
-                && (self.watermarks.is_settled(record) || ranks.complete.contains(&record.stamp().slot()))
-        };
-        self.is_spare(partition, key, self.table.value_len(record)) && (record.is_held_elsewhere() || is_on_keepers())
+        if !self.is_spare(partition, key, self.table.value_len(record)) {
+            return false;
+        }
+
+        // A keeper that is still recovering has only what it has acknowledged since its start.
+        if !ranks.are_keepers_complete(partition, self.namespace_of(key)) {
+            return record.is_held_elsewhere() && record.stamp() > ranks.restarted_at;
+        }
+        record.is_held_elsewhere()
+            || self.watermarks.is_settled(record)
+            || ranks.complete.contains(&record.stamp().slot())
     }
 }

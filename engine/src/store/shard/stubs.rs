@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, ValueRef};
 use memring_protocol::key::KeyRef;
-use memring_protocol::version::{Ballot, Version};
+use memring_protocol::version::{Ballot, EvictionMark, Version};
 
 use super::Shard;
 use super::demotion::is_worth_writing;
@@ -23,7 +23,8 @@ pub(super) struct LiveStub {
 }
 
 /// How to get the value of a stub.
-pub(super) enum StubValue {
+#[derive(Debug)]
+pub(crate) enum StubValue {
     /// It still waits in memory to be written.
     Pending(Bytes),
     /// This read fetches it, or fails if it is lost.
@@ -203,16 +204,50 @@ impl Shard {
     /// if no disk admits it, if it would be a spare copy, or if the entry is superseded.
     fn write_cold(&self, ctx: AccessContext, key: &KeyRef<'_>, entry: &Entry) -> Option<Extent> {
         let Body::Item(item) = &entry.body else { return None };
-        if !self.config.evict || !self.table.has_disks() {
+        if !self.table.has_disks()
+            || self.is_outdated(ctx, key, self.find(key), entry.version)
+            || self.is_spare(key.partition(), key.as_bytes(), item.value.len())
+        {
             return None;
         }
+        self.queue_value(ctx, key, entry.version, item)
+    }
 
+    /// Replaces the witness record at `addr` by a stub, if a disk takes its value without evicting another.
+    pub(super) fn restore_on_disk(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        addr: u32,
+        value: ValueRef<'_>,
+    ) -> bool {
+        if !self.table.has_disks() || !self.table.disks().tier_for(key.partition()).has_free_space() {
+            return false;
+        }
+
+        let version = self.version(addr);
+        let stub = self.table.entry_with(addr, Bytes::new());
+        let Body::Item(item) = &stub.body else { return false };
+        let item = Item { value: value.to_bytes(), ..item.clone() };
+        let Some(at) = self.queue_value(ctx, key, version, &item) else { return false };
+
+        // A stub must not inherit the record's access history, which holds the length of the value.
+        self.remove(addr);
+        let is_stored = self.put_on_disk(ctx, key, None, &(&stub).into(), at);
+        self.table.disks().tier_at(at).release(at);
+        if !is_stored {
+            self.watermarks.raise_eviction_mark(key.partition(), EvictionMark::of(version));
+        }
+        is_stored
+    }
+
+    /// Queues a value for a disk, and returns its extent with one reference. Returns `None` if no disk admits it.
+    fn queue_value(&self, ctx: AccessContext, key: &KeyRef<'_>, version: Version, item: &Item) -> Option<Extent> {
         let tier = self.table.disks().tier_for(key.partition());
         let now_s = second_of(ctx.now);
         let value_len = item.value.len();
         let stream = WriteStream { pool: self.pool_of(key.as_bytes()), promoted: false };
-        if self.is_outdated(ctx, key, self.find(key), entry.version)
-            || self.is_spare(key.partition(), key.as_bytes(), value_len)
+        if !self.config.evict
             || !is_worth_writing(tier, value_len, item.expiry, now_s)
             || !tier.admits(stream, key.len(), value_len)
         {
@@ -221,7 +256,7 @@ impl Shard {
 
         let item = Item { value: Bytes::copy_from_slice(&item.value), ..item.clone() };
         let unassigned = Extent { addr: DiskAddr(0), value_len: value_len as u32 };
-        let stub = Stub { key: Bytes::copy_from_slice(key.as_bytes()), version: entry.version, item, at: unassigned };
+        let stub = Stub { key: Bytes::copy_from_slice(key.as_bytes()), version, item, at: unassigned };
         tier.append(stream, stub, WriteReason::Evicted, now_s)
     }
 

@@ -10,7 +10,7 @@
 //! follows the number of this node's own values on disk.
 
 use bytes::Bytes;
-use memring_protocol::entry::{BodyRef, EntryRef, ItemRef, ValueRef};
+use memring_protocol::entry::{BodyRef, Entry, EntryRef, ItemRef, ValueRef};
 use memring_protocol::key::{KeyRef, Partition, Token};
 use memring_protocol::popularity::Popularity;
 use memring_protocol::version::{EvictionMark, Version};
@@ -20,6 +20,28 @@ use super::write::WriteKind;
 use super::{Shard, WitnessState};
 use crate::store::change::ApplyOutcome;
 use crate::store::records::{AccessContext, AccessHistory, Draft, Queue, RecordLayout, ValueSize, item_of};
+
+/// Why the value of a witness record arrives.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ValueOrigin {
+    /// This node has requested it, because clients read it.
+    Fetched,
+    /// This node has become its keeper, and copies it from another replica.
+    Recovered,
+    /// Its keeper stops, and forgets it.
+    HandedOver,
+    /// Its keeper stops and saves it too, so it is worth only free space.
+    Lent,
+}
+
+/// What has become of the value of a witness record.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum RestoreOutcome {
+    Stored,
+    /// The key has no witness record of that version.
+    Needless,
+    NoSpace,
+}
 
 impl Shard {
     /// Like [`Shard::apply`], for a witness record. Without memory for it, its version counts as evicted.
@@ -52,32 +74,108 @@ impl Shard {
         ApplyOutcome::OutOfMemory
     }
 
+    /// Like [`Shard::apply_cold`], for an entry that is copied from another replica. That replica still has the value, so
+    /// a spare copy that nobody reads becomes a witness record, and not a reason to evict a last copy.
+    pub(crate) fn apply_recovered(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        entry: &Entry,
+        popularity: Popularity,
+    ) -> ApplyOutcome {
+        let Popularity { frequency, is_promoted } = popularity;
+        let value_len = entry.value_len();
+        let full = EntryRef::from(entry);
+
+        if self.spares.is_some()
+            && !self.table.has_disks()
+            && let BodyRef::Item(item) = full.body
+            && !self.make_space_without_loss(ctx, key.len() + value_len)
+            && frequency == 0
+            && self.is_spare(key.partition(), key.as_bytes(), value_len)
+        {
+            let witness = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Borrowed(&[]), ..item }), ..full };
+            return self.apply_witness(ctx, key, &witness, WitnessState { value_len, is_promoted, frequency });
+        }
+        self.apply_cold(ctx, key, None, entry)
+    }
+
     /// Takes the value of an entry that has arrived again, if this node is a keeper and has only its witness record.
     #[cold]
     pub(super) fn restore_if_keeper(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &EntryRef<'_>) {
         if let BodyRef::Item(item) = &entry.body
             && self.find(key).is_some_and(|addr| self.is_keeper_of_witness(addr))
         {
-            self.restore_value(ctx, key, entry.version, item.value, true);
+            self.restore_value(ctx, key, entry.version, item.value, ValueOrigin::Recovered);
         }
     }
 
-    /// Gives a witness record of exactly this version its value back. With `keeps` this node acts as its keeper.
+    /// Gives a witness record of exactly this version its value back.
     pub(crate) fn restore_value(
         &mut self,
         ctx: AccessContext,
         key: &KeyRef<'_>,
         version: Version,
         value: ValueRef<'_>,
-        keeps: bool,
-    ) {
-        let Some(addr) = self.find_live(ctx, key, false).filter(|addr| self.version(*addr) == version) else { return };
-        let Some(witness) = self.witness_state(addr).filter(|witness| witness.value_len == value.len()) else { return };
-        if key.len() + value.len() > self.config.item_bytes_max {
-            return;
+        origin: ValueOrigin,
+    ) -> RestoreOutcome {
+        let Some(addr) = self.find_witness(ctx, key, version, value.len()) else { return RestoreOutcome::Needless };
+
+        // No client waits for a value that changes its keeper, and in memory it would displace items that are read.
+        if origin != ValueOrigin::Fetched && self.restore_on_disk(ctx, key, addr, value) {
+            self.counters.count_restored_value();
+            return RestoreOutcome::Stored;
+        }
+        if !self.is_worth_evicting_for(addr, origin) && !self.make_space_without_loss(ctx, key.len() + value.len()) {
+            return RestoreOutcome::NoSpace;
         }
 
-        let is_spare = !keeps && !self.is_keeper_of_witness(addr);
+        // Either step may have moved the record.
+        let Some(addr) = self.find_witness(ctx, key, version, value.len()) else { return RestoreOutcome::Needless };
+        let is_spare = origin == ValueOrigin::Fetched && !self.is_keeper_of_witness(addr);
+        self.restore_in_memory(ctx, key, addr, value, is_spare)
+    }
+
+    /// Whether other items should go for the value of the witness record at `addr`.
+    fn is_worth_evicting_for(&mut self, addr: u32, origin: ValueOrigin) -> bool {
+        match origin {
+            ValueOrigin::Fetched | ValueOrigin::Recovered => true,
+            ValueOrigin::Lent => false,
+            ValueOrigin::HandedOver => {
+                let record = self.record(addr);
+                let bytes = record.len() + record.witness_value_len();
+                let was_read = record.frequency() > 0 || self.table.queue(addr).is_main();
+
+                let memory = self.budget.share().saturating_sub(self.overhead() + self.headroom());
+                let is_within_part = self.spares.as_mut().is_none_or(|spares| spares.count_handed(bytes, memory));
+                was_read || is_within_part
+            }
+        }
+    }
+
+    /// Returns the address of a key's live witness record, if it stands for this value and that is within the limit.
+    fn find_witness(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        version: Version,
+        value_len: usize,
+    ) -> Option<u32> {
+        let addr = self.find_live(ctx, key, false).filter(|addr| self.version(*addr) == version)?;
+        let witness = self.witness_state(addr)?;
+        (witness.value_len == value_len && key.len() + value_len <= self.config.item_bytes_max).then_some(addr)
+    }
+
+    fn restore_in_memory(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        addr: u32,
+        value: ValueRef<'_>,
+        is_spare: bool,
+    ) -> RestoreOutcome {
+        let version = self.version(addr);
+        let witness = self.witness_state(addr).expect("the caller has found a witness record");
         let Placement { queue, frequency } = self.place_restored(addr, witness, is_spare);
 
         let ItemRef { flags, cas, expiry, marks, .. } = item_of(self.record(addr));
@@ -92,12 +190,15 @@ impl Shard {
         };
         let draft = Draft { key, entry, term, layout, size, disk: None, history };
 
-        if self.append_to(ctx, queue, Some(addr), draft) {
-            self.counters.count_restored_value();
-            if queue.is_spare() {
-                self.mark_held_elsewhere(key, version);
-            }
+        if !self.append_to(ctx, queue, Some(addr), draft) {
+            return RestoreOutcome::NoSpace;
         }
+
+        self.counters.count_restored_value();
+        if queue.is_spare() {
+            self.mark_held_elsewhere(key, version);
+        }
+        RestoreOutcome::Stored
     }
 
     /// Writes a record at the head of a queue. Returns false if there is no memory for it.

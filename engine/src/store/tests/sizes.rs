@@ -198,9 +198,9 @@ fn witness_records_last_as_long_as_their_items_do_on_the_keeper() {
     let stores = [0, 1].map(|parity| {
         let store = Store::new(config());
         let ranks = Partition::all().map(|partition| u8::from(partition.index() % 2 == parity));
-        let ranks = ranks.map(|rank| Rank { among_up: rank, among_complete: rank }).collect();
+        let ranks = ranks.map(|rank| Rank { among_up: rank, among_complete: rank, among_saving: rank }).collect();
         let complete = [version_at(at(0)).stamp.slot()].into();
-        store.set_keeper_ranks(KeeperRanks { ranks, keepers: [1].into(), complete, replicas: 2 });
+        store.set_keeper_ranks(KeeperRanks { ranks, keepers: [1].into(), complete, replicas: 2, ..Default::default() });
         write_groups(&store, 0..3 * GROUPS);
         store
     });

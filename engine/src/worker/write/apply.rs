@@ -135,6 +135,10 @@ impl<'a> OrderedWrite<'a, '_> {
         note_interest(held, &request.mutation, item.is_some(), &outcome);
 
         let drops_unproven = change == KeyChange::Keep && certainty.must_stay_absent(&request.mutation);
+        if drops_unproven && held.version().or(findings.newest_elsewhere).is_some() {
+            ctx.counters.unproven_dropped.increment();
+        }
+
         let change = if drops_unproven { KeyChange::Delete } else { change };
         let counts_as_read = change == KeyChange::MarkRead;
         if matches!(change, KeyChange::Put(_) | KeyChange::Delete) {

@@ -54,6 +54,8 @@ pub(super) struct EvictionWork {
     pub(super) for_tombstone: bool,
     /// Whether this is work in advance, which stops instead of evicting when the quota is used up.
     pub(super) is_in_advance: bool,
+    /// Whether only copies may go that a running replica also has.
+    pub(super) is_lossless: bool,
 }
 
 impl EvictionWork {
@@ -114,6 +116,12 @@ impl Shard {
 
         let queue = self.excess_spares().or_else(|| self.any_spares());
         queue.map_or(TailStep::Empty, |queue| self.step_tail(ctx, work, queue))
+    }
+
+    /// Does one step among the spare copies. Returns false if they are within their share.
+    #[cold]
+    pub(super) fn shed_spare(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+        self.excess_spares().is_some_and(|queue| self.step_tail(ctx, work, queue) == TailStep::Done)
     }
 
     /// Does one step of eviction in one of several pools.
@@ -189,7 +197,7 @@ impl Shard {
             frequency: to.frequency,
         });
         if self.spares.is_some() {
-            match self.spare_action(addr, reinsertion, work.is_exhausted()) {
+            match self.spare_action(addr, reinsertion, work) {
                 SpareAction::Proceed(proceeding) => reinsertion = proceeding,
                 SpareAction::Drop => return Fate::DropValue,
             }
@@ -207,7 +215,12 @@ impl Shard {
     }
 
     fn reinsert(&mut self, ctx: AccessContext, work: &mut EvictionWork, addr: u32, to: Placement) {
-        work.bytes += self.record(addr).len();
+        // A long run of copies that have become the last ones would use up the quota, and the next would be evicted
+        // although spare copies follow. So only the number of such moves is limited.
+        let is_last_copy = self.table.queue(addr).is_spare() && !to.queue.is_spare();
+        if !is_last_copy {
+            work.bytes += self.record(addr).len();
+        }
         work.moves += 1;
 
         self.counters.count_move(&self.table, addr, to.queue);

@@ -109,6 +109,9 @@ impl Shard {
         if is_spare {
             return Placement { queue: Queue::SPARE_MAIN, frequency: 0 };
         }
+        if self.is_saved_by_keeper(addr) {
+            return Placement { queue: Queue::SPARE_SMALL, frequency: witness.frequency };
+        }
 
         let queue = if witness.is_promoted { self.main_queue_for(addr) } else { self.probation_queue_of(addr) };
         Placement { queue, frequency: witness.frequency }

@@ -28,6 +28,9 @@ const RESCUE_BYTES_MIN: usize = 256 << 10;
 /// The part of the slack that a write must leave for the moves of the next one.
 const RESERVE_SEGMENTS: usize = 2;
 
+/// The most segments in which one arriving value looks for spare copies, so that the shard's lock is held briefly.
+const SEARCHED_SEGMENTS_MAX: usize = 8;
+
 /// Examining a segment for waste, or dropping a record, takes about as long as copying this many bytes.
 const STEP_COST_BYTES: usize = 512;
 
@@ -105,6 +108,37 @@ impl Shard {
 
         self.fit_ghost(items);
         Some(work.changed)
+    }
+
+    /// Frees `len` bytes by compaction and by dropping spare copies. Returns false if only an eviction would do.
+    pub(in crate::store::shard) fn make_space_without_loss(&mut self, ctx: AccessContext, len: usize) -> bool {
+        let mut work = EvictionWork {
+            quota: WORK_FACTOR * len + RESCUE_BYTES_MIN,
+            compaction_left: self.compaction_limit(len),
+            is_in_advance: true,
+            is_lossless: true,
+            ..EvictionWork::default()
+        };
+
+        let mut searches_left = SEARCHED_SEGMENTS_MAX;
+        while !self.has_free_memory_for(len) {
+            if self.shed_spare(ctx, &mut work) {
+                continue;
+            }
+
+            // Values can arrive faster than the ticks find the copies that have just become spare.
+            if searches_left > 0 && self.gather_spares(ctx).is_some() {
+                searches_left -= 1;
+                continue;
+            }
+
+            let Some(cost_max) = self.compaction_cost_max(ctx) else { return false };
+            let search_max = if Self::is_compaction_due(cost_max) { usize::MAX } else { len.div_ceil(STEP_COST_BYTES) };
+            if !self.try_compact(ctx, &mut work, CompactionEffort { cost_max, search_max }) {
+                return false;
+            }
+        }
+        true
     }
 
     /// Shrinks towards a lower budget, with the work of dropping up to `records_max` records. Returns true once the

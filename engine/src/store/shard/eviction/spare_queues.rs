@@ -3,6 +3,7 @@
 
 use memring_protocol::popularity::Popularity;
 
+use super::evict::EvictionWork;
 use super::placement::Placement;
 use crate::store::records::{AccessContext, Draft, Queue};
 use crate::store::shard::Shard;
@@ -23,8 +24,8 @@ pub(super) enum SpareAction {
 }
 
 impl Shard {
-    /// Moves a spare copy that may be dropped out of the ordinary queues. If its own queue has no space, it is dropped
-    /// unless it is hot.
+    /// Moves a spare copy that may be dropped out of the ordinary queues. If its own queue has no space, it is dropped,
+    /// because it would displace a last copy. Reads fetch a hot value again.
     #[inline]
     pub(in crate::store::shard) fn requeue_spare(&mut self, ctx: AccessContext, addr: u32) {
         let record = self.record(addr);
@@ -39,7 +40,7 @@ impl Shard {
             self.counters.count_remove(&self.table, addr);
             let moved = self.table.relocate(ctx, addr, Queue::SPARE_SMALL);
             self.counters.count_insert(&self.table, moved);
-        } else if frequency < 2 && self.config.evict {
+        } else if self.config.evict {
             self.drop_spare(ctx, addr);
         }
     }
@@ -88,15 +89,21 @@ impl Shard {
     }
 
     /// Decides on the oldest record of a queue. `ordinary` is what would happen to it if it were no spare copy.
-    /// `must_free` means that the write may move no more records.
     #[cold]
-    pub(super) fn spare_action(&self, addr: u32, ordinary: Option<Placement>, must_free: bool) -> SpareAction {
+    pub(super) fn spare_action(&self, addr: u32, ordinary: Option<Placement>, work: &EvictionWork) -> SpareAction {
         let (record, queue) = (self.record(addr), self.table.queue(addr));
         let frequency = record.frequency();
         if !record.has_value() {
-            return SpareAction::Proceed(ordinary);
+            // A value that is handed over starts at the head of a queue, and is of no use without its witness records.
+            let is_handover = self.spares.as_ref().is_some_and(|spares| spares.ranks().has_stopping);
+            return SpareAction::Proceed(ordinary.or(is_handover.then_some(Placement { queue, frequency })));
         }
-        if !self.may_drop(addr) {
+        let is_saved = self.is_saved_by_keeper(addr);
+        if is_saved && work.is_lossless {
+            // It was handed over before the value that needs the room, so it is read more.
+            return SpareAction::Proceed(Some(Placement { queue, frequency }));
+        }
+        if !is_saved && !self.may_drop(addr) {
             let to = if queue.is_main() { self.main_queue_for(addr) } else { self.probation_queue_of(addr) };
             return SpareAction::Proceed(if queue.is_spare() {
                 Some(Placement { queue: to, frequency })
@@ -106,7 +113,8 @@ impl Shard {
         }
         // A copy needs two reads to enter the main queue of spare copies, and one to stay there.
         let reads_needed = if queue == Queue::SPARE_MAIN { 1 } else { 2 };
-        if frequency >= reads_needed && !must_free && self.table.can_move_to(Queue::SPARE_MAIN, record.len()) {
+        if frequency >= reads_needed && !work.is_exhausted() && self.table.can_move_to(Queue::SPARE_MAIN, record.len())
+        {
             return SpareAction::Proceed(Some(Placement { queue: Queue::SPARE_MAIN, frequency: frequency - 1 }));
         }
         SpareAction::Drop
