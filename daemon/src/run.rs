@@ -11,6 +11,7 @@
 pub(crate) mod acceptor;
 pub(crate) mod banner;
 mod identity;
+mod loading;
 mod ownership;
 mod persistence;
 mod preflight;
@@ -175,8 +176,14 @@ async fn run(
     tokio::task::spawn_local(admin::serve(sockets.admin, process.admin(config, handle), Rc::clone(&tls)));
     tokio::task::spawn_local(log::report_suppressed());
     process.spawn_reloader(config, hangups);
+    let gossip = SecureGossipSocket::new(sockets.gossip, Arc::clone(&security), clock, &config.engine.cluster);
+    let gossip = gossip.map_err(|error| format!("cannot seal gossip: {error}"))?;
     // Phase 2: restore. A stop signal during it ends the process.
-    if !process.restore_items(config, dir.as_ref(), &mut signals).await? {
+    let is_restored = tokio::select! {
+        restored = process.restore_items(config, dir.as_ref(), &mut signals) => restored?,
+        never = process.report_loading(config, &gossip) => match never {},
+    };
+    if !is_restored {
         return Ok(());
     }
     // Phase 3: start the threads. Connections queue in the listen backlog meanwhile.
@@ -188,8 +195,6 @@ async fn run(
     let disk = dir.as_ref().map(HintDisk::start).transpose();
     let (disk, hint_answers) = disk.map_err(|error| format!("cannot use the data directory: {error}"))?.unzip();
     let (exit, must_exit) = oneshot::channel();
-    let gossip = SecureGossipSocket::new(sockets.gossip, Arc::clone(&security), clock, &config.engine.cluster);
-    let gossip = gossip.map_err(|error| format!("cannot seal gossip: {error}"))?;
     let effects = ControlEffects::new(Rc::new(gossip), disk, Arc::clone(&process.context), exit);
     let control = control_loop(&process, effects)?;
     if let Some(hint_answers) = hint_answers {

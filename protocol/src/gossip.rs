@@ -68,6 +68,15 @@ impl foca::Identity for NodeId {
     }
 }
 
+/// What a node that is loading its saved items sends to its `--join`, so that no ring is founded without it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct LoadingNotice {
+    /// The node's name.
+    pub name: NodeName,
+    /// Its progress. It starts again at 0 with each kind of file.
+    pub percent: u8,
+}
+
 /// foca's codec: bincode within a packet.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct GossipCodec;

@@ -301,7 +301,7 @@ fn unreachable(here: IpAddr, advertised: IpAddr, there: IpAddr) -> Option<String
         .then(|| format!("cannot be reached from {here}, the peer address of this node (set --peer-listen ::)"))
 }
 
-async fn resolve(target: &JoinTarget, port: u16) -> std::io::Result<Vec<SocketAddr>> {
+pub(crate) async fn resolve(target: &JoinTarget, port: u16) -> std::io::Result<Vec<SocketAddr>> {
     let lookup = tokio::net::lookup_host((target.host.as_str(), target.port.unwrap_or(port)));
     let found = tokio::time::timeout(LOOKUP_TIMEOUT, lookup)
         .await

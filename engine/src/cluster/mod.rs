@@ -27,6 +27,7 @@ pub mod quorum;
 pub mod read;
 pub mod recovery;
 pub mod repair;
+pub mod restart;
 pub mod ring;
 pub mod saved_copies;
 pub mod slow_peers;

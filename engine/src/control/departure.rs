@@ -99,6 +99,8 @@ pub(super) struct Departure {
     has_logged_wait: bool,
     /// Whether it has requested to leave the ring.
     is_leaving: bool,
+    /// Whether it has done so in order to stop, and not for a drain.
+    leaves_for_stop: bool,
     /// Since when it is no member.
     out_since: Option<Mono>,
     /// How many partitions need copies on other nodes, and how many of those still lack them.
@@ -114,6 +116,11 @@ impl Departure {
 
     pub(super) fn is_stopping(&self) -> bool {
         self.give_up_at.is_some()
+    }
+
+    /// Whether this node has handed its share over in order to stop, and so is expected back.
+    pub(super) fn has_left_for_stop(&self) -> bool {
+        self.leaves_for_stop && self.out_since.is_some()
     }
 
     /// Begins a stop that waits for the others for at most `wait`.
@@ -182,6 +189,7 @@ impl Departure {
         let starts_leave = hands_over && !self.is_leaving && (moves_itself || !layout.config.is_in_transition());
         if starts_leave {
             self.is_leaving = true;
+            self.leaves_for_stop = true;
             let reason = match layout.replica_count() {
                 1 => "this node has the only copy of some data",
                 _ => "the other member would have no majority alone",

@@ -135,9 +135,9 @@ impl Control {
             }
             (CallKind::Fetch(slot, fetch), _) => self.copies.on_fetch_refused(now, slot, &fetch),
             (CallKind::LastStop(name), Some(Reply::Control(ControlReply::LastStop(stop)))) => {
-                self.copies.on_last_stop(name, *stop);
+                self.on_last_stop(now, name, *stop, effects);
             }
-            (CallKind::LastStop(name), _) => self.copies.on_last_stop(name, LastStop::Unknown),
+            (CallKind::LastStop(name), _) => self.on_last_stop(now, name, LastStop::Unknown, effects),
 
             (CallKind::Copies(slot), Some(Reply::AntiEntropy(reply))) => {
                 self.on_departure_reply(now, slot, Some(reply), effects);

@@ -32,6 +32,7 @@ mod peers;
 mod popularity;
 mod prefixes;
 mod repair;
+mod restart;
 mod ring;
 mod ring_log;
 mod saved_copies;
@@ -41,11 +42,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use memring_protocol::gossip::NodeId;
-use memring_protocol::message::{RecoveryRequest, Request};
 use memring_protocol::ring::Share;
 
 use self::availability::AvailabilityTracker;
-use self::calls::{CallKind, ControlCalls};
+use self::calls::ControlCalls;
 use self::clocks::TimeSync;
 use self::copies::LocalCopies;
 use self::departure::Departure;
@@ -58,6 +58,7 @@ use self::peers::PeerMonitor;
 use self::prefixes::PrefixSync;
 use self::repair::AntiEntropy;
 use crate::cluster::membership::{JoinKind, JoinList, Membership, MembershipConfig};
+use crate::cluster::restart::ClusterRestart;
 use crate::cluster::ring::{ConsensusConfig, RingConsensus};
 use crate::effect::Effect;
 use crate::now::{LocalClock, Mono, Now};
@@ -84,6 +85,8 @@ pub struct Control {
     shared: Arc<Shared>,
     membership: Membership,
     consensus: RingConsensus,
+    /// Until this node is a member, if it saves its items.
+    restart: Option<ClusterRestart>,
     rings: RingChanges,
     calls: ControlCalls,
     time: TimeSync,
@@ -131,14 +134,16 @@ impl Control {
         }
 
         let is_standalone = !settings.joining && saved.is_none();
+        let copies = LocalCopies::new(Arc::clone(&shared), saved);
         Self {
             membership,
             consensus,
+            restart: restart::new_restart(settings, copies.last_stop()),
             rings: RingChanges::default(),
             calls: ControlCalls::default(),
             time: TimeSync::new(is_standalone),
             peers: PeerMonitor::new(Arc::clone(&shared)),
-            copies: LocalCopies::new(Arc::clone(&shared), saved),
+            copies,
             repair: AntiEntropy::new(Arc::clone(&shared)),
             keepers: Keepers::default(),
             leader_transfer: LeaderTransfer::new(Arc::clone(&shared)),
@@ -241,6 +246,7 @@ impl Control {
 
         self.sync_time(now, effects);
         self.watch_rings(now);
+        self.advance_restart(now, effects);
         self.publish_wait_reason(now);
 
         self.peers.check_pause(now);
@@ -300,10 +306,7 @@ impl Control {
         }
 
         for name in self.copies.poll_last_stops(now) {
-            if let Some(peer) = self.address_of(&name) {
-                let request = Request::Recovery(Box::new(RecoveryRequest::LastStop));
-                self.calls.send(now, peer, CallKind::LastStop(name), request, effects);
-            }
+            self.query_last_stop(now, name, effects);
         }
 
         self.copies.send_fetches(now, &mut self.calls, effects);
@@ -322,7 +325,7 @@ impl Control {
     /// Returns what a member of a larger ring must save beside its items, and then ignores all input: its copies and
     /// its ring config must stay as they are saved. Call it at a planned stop, after the workers have exited.
     pub fn seal(&mut self, now: Now) -> Option<SavedCopies> {
-        let saved = self.copies.to_saved(now, self.peers.majority_seen_at())?;
+        let saved = self.copies.to_saved(now, self.peers.majority_seen_at(), self.departure.has_left_for_stop())?;
         self.is_sealed = true;
         Some(saved)
     }

@@ -48,6 +48,11 @@ impl Control {
                         tracing::warn!("ignoring gossip of another ring, {ring}, from {} at {}", from.name, from.peer);
                     }
                 }
+                MembershipEffect::Loading { notice, at } => {
+                    if let Some(restart) = &mut self.restart {
+                        restart.on_loading(at, notice.name, notice.percent);
+                    }
+                }
                 MembershipEffect::InOldRing(name) => self.rings.in_old_ring.push(name),
                 MembershipEffect::Merge(merge) => self.rings.merge = Some(merge),
             }
@@ -170,6 +175,7 @@ impl Control {
         let visible: Vec<_> = self.refresh_members(now).into_iter().map(visible).collect();
 
         self.time.update_sources(now, &self.membership, &mut self.consensus);
+        self.note_restarting_nodes(now, &visible, effects);
         self.with_consensus(now, effects, |consensus, out| consensus.on_members(now.mono, &visible, out));
         self.availability.update(now.mono, &self.shared, &self.membership);
     }

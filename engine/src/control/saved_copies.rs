@@ -120,8 +120,9 @@ impl SavedCopyTracker {
             return self.decide(SavedPlacement::in_same_ring(&saved.config, config), layout, me);
         }
 
-        // Another ring inherits saved copies only if it was just founded (epoch 1), with this node as a founder.
-        if config.epoch != Epoch(1) || config.member_named(me).is_none() {
+        // Another ring inherits saved copies only if this node is one of its first members, and no move has ended since.
+        // The first move begins at once if other nodes wait to join.
+        if config.epoch > Epoch(2) || config.voters().all(|voter| voter.name != *me) {
             return self.drop_all(SavedCopyError::OtherRing);
         }
         if saved.wall_ahead_ms < -WALL_BEHIND_MAX_MS {
@@ -129,7 +130,7 @@ impl SavedCopyTracker {
         }
 
         self.query = Some(LastStopQuery {
-            founders: config.members.iter().map(|member| member.name.clone()).collect(),
+            founders: config.voters().map(|member| member.name.clone()).collect(),
             stops: LiteMap::from_iter([(me.clone(), self.last_stop.clone())]),
             request_at: now,
             give_up_at: now.after(INQUIRY_TIMEOUT),

@@ -8,7 +8,7 @@
 use bytes::{Buf, BufMut};
 
 use super::rings::{PacketOrigin, RingTag};
-use super::{Packet, decode_exact};
+use super::{LoadingNotice, Packet, decode_exact};
 use crate::codec::{CodecError, encode_limited};
 use crate::key::Token;
 use crate::ring::RingId;
@@ -104,6 +104,7 @@ const KIND_PROBE: u8 = 4;
 const KIND_PROBE_REPLY: u8 = 5;
 const KIND_REACHES: u8 = 6;
 const KIND_DISSOLVED: u8 = 7;
+const KIND_LOADING: u8 = 8;
 
 /// Wraps and unwraps the packets of one cluster. Packets of clusters with other names are rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -197,6 +198,20 @@ impl Envelope {
         };
         body.expect("two identities fit a packet");
         bytes
+    }
+
+    /// Encodes a [`LoadingNotice`]. It is no [`Packet`], because its sender takes no part in gossip yet.
+    pub fn seal_loading(&self, notice: &LoadingNotice) -> Vec<u8> {
+        let mut bytes = vec![MAGIC_AND_VERSION, self.features, KIND_LOADING];
+        bytes.put_u64(self.cluster);
+        encode_limited::<GOSSIP_BYTES_MAX, _>(notice, &mut bytes).expect("a name fits a packet");
+        bytes
+    }
+
+    /// Decodes a [`LoadingNotice`] of this cluster, which [`Envelope::open`] refuses as an unknown kind.
+    pub fn open_loading(&self, bytes: &[u8]) -> Option<LoadingNotice> {
+        let is_notice = self.open(bytes) == Err(PacketError::Kind(KIND_LOADING));
+        is_notice.then(|| decode_exact(&bytes[ENVELOPE_BYTES..]).ok())?
     }
 
     /// Decodes a received packet.

@@ -32,7 +32,7 @@ impl SecureGossipSocket {
     }
 
     /// Sends a packet at once, or not at all.
-    pub(crate) fn try_send_to(&self, packet: &[u8], to: SocketAddr) -> io::Result<()> {
+    pub fn try_send_to(&self, packet: &[u8], to: SocketAddr) -> io::Result<()> {
         if self.may_send_plain(to) {
             self.socket.try_send_to(packet, to)?;
         }
@@ -43,7 +43,7 @@ impl SecureGossipSocket {
     }
 
     /// Receives the next valid packet, and returns its length and sender.
-    pub(crate) async fn recv_from(&self, packet: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+    pub async fn recv_from(&self, packet: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         loop {
             let (length, from) = self.socket.recv_from(packet).await?;
             let sealed = &packet[..length];

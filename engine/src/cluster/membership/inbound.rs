@@ -22,7 +22,10 @@ impl Membership {
             return;
         }
         let Ok(packet) = self.envelope.open(bytes) else {
-            self.packets_refused += 1;
+            match self.envelope.open_loading(bytes) {
+                Some(notice) => out.push(MembershipEffect::Loading { notice, at: now }),
+                None => self.packets_refused += 1,
+            }
             return;
         };
 

@@ -45,7 +45,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use foca::{Foca, State};
-use memring_protocol::gossip::{Envelope, GossipCodec, NodeId, Packet, PacketFlags, Rumour};
+use memring_protocol::gossip::{Envelope, GossipCodec, LoadingNotice, NodeId, Packet, PacketFlags, Rumour};
 use memring_protocol::ring::{MemberState, NodeName, RingId};
 use memring_protocol::version::SLOTS_MAX;
 use parking_lot::Mutex;
@@ -104,6 +104,13 @@ pub enum MembershipEffect {
         from: NodeId,
         /// Whether it is the first packet of that ring.
         is_first: bool,
+    },
+    /// A node that takes no part in gossip yet is loading its saved items.
+    Loading {
+        /// Its name and progress.
+        notice: LoadingNotice,
+        /// When the notice has arrived.
+        at: Mono,
     },
     /// This member has not heard that the ring continues under a new id.
     InOldRing(NodeName),

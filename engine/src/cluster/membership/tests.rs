@@ -121,6 +121,7 @@ impl World {
                 MembershipEffect::NameContested(_)
                 | MembershipEffect::ForeignPacket { .. }
                 | MembershipEffect::InOldRing(_)
+                | MembershipEffect::Loading { .. }
                 | MembershipEffect::Merge(_) => {}
                 MembershipEffect::NameLost { .. } => self.nodes[node].machine = None,
             }
@@ -651,6 +652,7 @@ fn hostile_packets_do_no_harm_beyond_their_limits() {
                 MembershipEffect::NameLost { .. } => gave_way = true,
                 MembershipEffect::ForeignPacket { .. }
                 | MembershipEffect::InOldRing(_)
+                | MembershipEffect::Loading { .. }
                 | MembershipEffect::Merge(_) => {}
             }
         }

@@ -213,7 +213,7 @@ impl RingConsensus {
 
     /// Begins or continues an attempt to found a ring, if that is up to this node.
     fn try_to_found(&mut self, now: Mono, out: &mut Vec<RingEffect>) {
-        if self.founding_held {
+        if self.is_founding_held() {
             if let Some(search) = &mut self.search {
                 search.abandon_founding();
             }
@@ -265,8 +265,9 @@ impl RingConsensus {
 
         let smallest = self.other_joiners().into_iter().next();
         let knows_smaller = self.own.name < *from || smallest.is_some_and(|name| name < *from);
+        let is_held = self.is_founding_held();
         let Some(search) = &mut self.search else { return };
-        if self.founding_held || knows_smaller || search.is_bound_to_another(from, now) {
+        if is_held || knows_smaller || search.is_bound_to_another(from, now) {
             return;
         }
 
@@ -284,7 +285,7 @@ impl RingConsensus {
         consenter: Consenter,
         out: &mut Vec<RingEffect>,
     ) {
-        if self.founding_held {
+        if self.is_founding_held() {
             return;
         }
 
@@ -298,6 +299,10 @@ impl RingConsensus {
             founding.consenters.entry(from.clone()).or_insert(consenter);
             self.found_if_all_consent(now, out);
         }
+    }
+
+    fn is_founding_held(&self) -> bool {
+        self.founding_held || !self.founders.are_chosen()
     }
 
     fn founding_mut(&mut self) -> Option<&mut FoundingAttempt> {
@@ -315,26 +320,23 @@ impl RingConsensus {
         }
     }
 
-    /// Makes the first config of a ring. All consenting nodes are members and may vote at once.
+    /// Makes the first config of a ring. The members that have consented may vote at once.
     pub(super) fn found_with(
         &mut self,
         now: Mono,
         ring_id: RingId,
-        mut founders: LiteMap<NodeName, Consenter>,
+        mut consenters: LiteMap<NodeName, Consenter>,
         out: &mut Vec<RingEffect>,
     ) {
         debug_assert!(self.ring.is_none(), "a node that knows a ring founds no other");
 
         let own = Consenter { generation: self.generation, share: self.own.share.clone() };
-        founders.insert(self.own.name.clone(), own);
+        consenters.insert(self.own.name.clone(), own);
 
-        let numbered = (0..SLOTS_MAX).filter_map(Slot::new).zip(&founders);
-        let members = numbered.map(|(slot, (name, founder))| RingMember {
-            name: name.clone(),
-            slot,
-            share: founder.share.clone(),
-            standing: MemberStatus::Active,
-        });
+        let shares = consenters.iter().map(|(name, consenter)| (name.clone(), consenter.share.clone()));
+        let numbered = (0..SLOTS_MAX).filter_map(Slot::new).zip(self.founders.members(shares.collect()));
+        let members =
+            numbered.map(|(slot, (name, share))| RingMember { name, slot, share, standing: MemberStatus::Active });
         let config = RingConfig {
             ring_id,
             epoch: Epoch(1),
@@ -345,8 +347,8 @@ impl RingConsensus {
         };
         debug_assert_eq!(config.check(), Ok(()), "the first config is valid");
 
-        let generations: Generations =
-            config.members.iter().map(|member| (member.slot, founders[&member.name].generation)).collect();
+        let generation = |member: &RingMember| Some((member.slot, consenters.get(&member.name)?.generation));
+        let generations: Generations = config.members.iter().filter_map(generation).collect();
         self.adopt(now, config.clone(), out);
         self.vote_as_founder(&generations);
         self.announce(now, RingMessage::Founded { config, generations }, out);

@@ -6,6 +6,7 @@
 //!
 //! ```text
 //! bootstrap       a node that is no member searches for a ring, founds one, or requests to join
+//! founders        which nodes become the first members
 //! state           what a node knows of its ring, and how decided configs spread
 //! agreement       who proposes a move and when, and the vote on it
 //! next_move       which move this node proposes next
@@ -21,6 +22,7 @@ mod agreement;
 mod bootstrap;
 mod cancel;
 mod change;
+mod founders;
 mod next_move;
 mod operator;
 mod proposal;
@@ -45,6 +47,7 @@ use rand::{Rng, SeedableRng};
 
 pub use self::bootstrap::JoinFindings;
 use self::bootstrap::RingSearch;
+pub use self::founders::{Awaited, Founders};
 use self::replica_count::ReplicaCount;
 use self::state::RingState;
 pub use self::successor::inherits_copies;
@@ -140,6 +143,7 @@ pub struct RingConsensus {
     rng: StdRng,
     /// Whether it must not found a ring, nor consent to one.
     founding_held: bool,
+    founders: Founders,
     visible: LiteMap<NodeName, GossipState>,
     /// The ring that this node knows. It may not be a member yet.
     ring: Option<RingState>,
@@ -173,6 +177,7 @@ impl RingConsensus {
             generation: config.generation,
             rng: StdRng::seed_from_u64(seed),
             founding_held: false,
+            founders: Founders::All,
             visible: LiteMap::new(),
             ring: None,
             search: None,
@@ -202,6 +207,11 @@ impl RingConsensus {
     /// Sets whether this node must not found a ring for now, nor consent to one. At first it may.
     pub fn hold_founding(&mut self, held: bool) {
         self.founding_held = held;
+    }
+
+    /// Sets who becomes a member of a ring that is founded now. While they are not chosen, none is founded.
+    pub fn set_founders(&mut self, founders: Founders) {
+        self.founders = founders;
     }
 
     /// The newest decided config, whether or not this node is in it.

@@ -7,8 +7,8 @@ use std::fmt;
 use memring_protocol::level::majority;
 use memring_protocol::ring::{NodeName, RingConfig};
 
-use super::RingConsensus;
 use super::bootstrap::{RING_SILENCE, RingSearch};
+use super::{Awaited, Founders, RingConsensus};
 use crate::now::Mono;
 
 /// The most names in a sentence.
@@ -71,6 +71,10 @@ impl RingConsensus {
         names.sort_unstable();
         let present = names.len();
 
+        if let Founders::Awaited(awaited) = &self.founders {
+            return waiting_for_saved_items(now, awaited, names);
+        }
+
         let expected = self.own.expect.filter(|expected| *expected > 1);
         let reason = match expected {
             Some(expected) => format!("{present} of {expected} expected nodes {} here", are(present)),
@@ -100,6 +104,25 @@ impl RingConsensus {
             0 => "a ring is being founded".to_owned(),
             seconds => format!("a ring is founded in {seconds} s, unless this node finds one"),
         }
+    }
+}
+
+fn waiting_for_saved_items(now: Mono, awaited: &Awaited, present: Vec<NodeName>) -> WaitReason {
+    let Awaited { loading, missing, until } = awaited;
+    let names: Vec<NodeName> = loading.keys().chain(missing).cloned().collect();
+
+    let progress = loading.iter().take(NAMED_MAX).map(|(name, percent)| format!("; {name} has loaded {percent} %"));
+    let mut details: String = progress.collect();
+    if !missing.is_empty() {
+        let seconds = until.since(now).as_millis().div_ceil(1000);
+        details += &format!("; the wait for {} ends in {seconds} s (--start-wait)", listed(missing));
+    }
+
+    WaitReason {
+        knows_ring: false,
+        present,
+        reason: format!("waiting for the saved items of {}", listed(&names)),
+        details,
     }
 }
 

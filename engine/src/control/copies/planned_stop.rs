@@ -20,10 +20,15 @@ use crate::state::saved::SavedCopies;
 const CLOCK_MARGIN: Duration = Duration::from_secs(2);
 
 impl LocalCopies {
-    /// What to save beside the items at a planned stop; `None` unless this node shares a ring with other members.
-    pub(in crate::control) fn to_saved(&self, now: Now, majority_seen_at: Mono) -> Option<SavedCopies> {
+    /// What to save beside the items at a planned stop; `None` unless this node shares a ring with other members, or
+    /// `has_left` one in order to stop. It then has no copies, but its config says who has them.
+    pub(in crate::control) fn to_saved(&self, now: Now, majority_seen_at: Mono, has_left: bool) -> Option<SavedCopies> {
         let topology = Arc::clone(&self.shared.topology());
-        let layout = topology.layout().filter(|layout| topology.me().is_some() && layout.config.members.len() > 1)?;
+        let layout = topology.layout()?;
+        let shares_ring = topology.me().is_some() && layout.config.members.len() > 1;
+        if !shares_ring && !has_left {
+            return None;
+        }
 
         let partitions: Vec<_> = Partition::all().filter(|owned| self.shared.roles.is_synced(*owned)).collect();
         let counted_until = self.counted_until(now, majority_seen_at);

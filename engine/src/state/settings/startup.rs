@@ -116,6 +116,8 @@ pub struct Settings {
     pub rejoin_empty: bool,
     /// How long other replicas wait for a failed one before the complete copies that are left count as the truth.
     pub refound_after: Duration,
+    /// How long a cluster that was stopped waits for its earlier members before it founds a ring without them.
+    pub start_wait: Duration,
     /// How long a prefix flush is kept after every member has it: [`PREFIX_RETENTION`], except in simulations.
     pub prefix_retention: Duration,
     /// How long a member must have failed before the others remove it from the ring; `None`: never.
@@ -224,6 +226,7 @@ impl Default for Settings {
             nodes_total: None,
             rejoin_empty: false,
             refound_after: Duration::from_secs(30),
+            start_wait: Duration::from_secs(60),
             prefix_retention: PREFIX_RETENTION,
             remove_after: Some(Duration::from_secs(15 * 60)),
             hint_memory_bytes: 64 << 20,

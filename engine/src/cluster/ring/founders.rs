@@ -1,0 +1,55 @@
+//! Which of the nodes that consent to a new ring become its first members.
+
+use std::collections::BTreeSet;
+
+use litemap::LiteMap;
+use memring_protocol::ring::{NodeName, Share};
+
+use crate::now::Mono;
+
+/// The first members of a ring. After a stop of the whole cluster, [`restart`](crate::cluster::restart) chooses them.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum Founders {
+    /// All nodes that are present.
+    #[default]
+    All,
+    /// None yet: the nodes are finding out what they have saved.
+    Undecided,
+    /// None yet: other nodes may bring saved items.
+    Awaited(Awaited),
+    /// The members of the ring that has stopped. The other nodes join afterwards.
+    Earlier {
+        /// Those that are up.
+        present: BTreeSet<NodeName>,
+        /// Those that become members although they are down.
+        absent: LiteMap<NodeName, Share>,
+    },
+}
+
+/// The nodes for which the founding of a ring waits.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Awaited {
+    /// Those that are loading their items, with their progress in per cent.
+    pub loading: LiteMap<NodeName, u8>,
+    /// The members of the earlier ring that have not been heard of.
+    pub missing: Vec<NodeName>,
+    /// When the wait for the missing ones ends.
+    pub until: Mono,
+}
+
+impl Founders {
+    pub(super) fn are_chosen(&self) -> bool {
+        matches!(self, Self::All | Self::Earlier { .. })
+    }
+
+    /// Returns the first members, given the nodes that have consented.
+    pub(super) fn members(&self, mut consenters: LiteMap<NodeName, Share>) -> LiteMap<NodeName, Share> {
+        if let Self::Earlier { present, absent } = self
+            && present.iter().all(|name| consenters.contains_key(name))
+        {
+            consenters.retain(|name, _| present.contains(name));
+            consenters.extend(absent.clone());
+        }
+        consenters
+    }
+}
