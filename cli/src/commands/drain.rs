@@ -73,8 +73,8 @@ pub(crate) fn command() -> Command {
         .arg(tls::token_argument())
         .arg(json::argument("Print one JSON object per line: one per change; the last one has the state drained"))
         .after_help(
-            "No item is lost: the node serves clients until the other nodes hold all its data. Then it leaves the ring, and\n\
-             forwards requests until you stop it. If you start it again with --join, it joins as a new member. The node\n\
+            "The node serves clients until the other nodes hold all its data, so no item is lost that they have room for. Then it leaves\n\
+             the ring, and forwards requests until you stop it. If you start it again with --join, it joins as a new member. The node\n\
              continues if this command stops. Run the command again to watch the progress. --force and --cancel need the admin port.\n\
              With --disable-drain on the node, every drain does. To remove a node that is down, use memring remove.\n\n\
              Examples:\n  memring drain\n  memring drain --cancel\n  memring drain --server memring-2:11211 --json",
@@ -145,6 +145,12 @@ impl DrainTarget {
         admin.map_err(|error| format!("{}: {error}", self.server))
     }
 
+    /// The most items that have their only copy on the node. `None` if it does not say.
+    async fn only_copies(&self) -> Option<u64> {
+        let stats = self.servers.connect(&self.server).await.ok()?.stats("").await.ok()?;
+        stats.into_iter().find(|(name, _)| name == "only_copies")?.1.parse().ok()
+    }
+
     /// Starts the drain, and returns the endpoint on which to watch it.
     async fn begin(&self, force: bool) -> Result<DrainEndpoint<'_>, String> {
         let Self { servers, server, .. } = self;
@@ -167,7 +173,13 @@ impl DrainTarget {
 
 async fn drain(target: &DrainTarget, force: bool, style: ProgressStyle) -> Result<ExitCode, Failure> {
     let DrainTarget { name, server, .. } = target;
+    let only_copies = target.only_copies().await;
     let endpoint = target.begin(force).await?;
+    if let Some(count @ 1..) = only_copies {
+        outcome::print_error(&format!(
+            "{name} has the only copy of up to {count} items; nodes that are full evict other items for them"
+        ));
+    }
     if style != ProgressStyle::Json && !endpoint.poll().await.is_ok_and(|drain| drain.state == "drained") {
         print(&format!("draining {name} ({server}); memring drain --cancel takes it back\n"));
     }

@@ -1,6 +1,7 @@
 //! `memring export`: writes the items of a cache to a file or to standard output.
 //!
-//! A file is written under a temporary name, and renamed when it is complete.
+//! A file is written under a temporary name, and renamed when it is complete. One that may lack items replaces no earlier
+//! export.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, ErrorKind, IsTerminal};
@@ -49,6 +50,8 @@ pub(crate) fn command() -> Command {
              The file has each item of the cluster once, with checksums. In a full cluster the nodes evict different keys, so the\n\
              command collects the keys of all nodes and reads each item like a get. Items that only a minority of the replicas\n\
              hold come last, because reading them can copy them to a full node.\n\n\
+             The exit code is 1 if items may be missing, as when a node with the only copies of some is away. An existing FILE then\n\
+             stays as it is, and the new one is FILE.partial.\n\n\
              With - as FILE, the progress and the result go to standard error, and the list of keys to TMPDIR. If the command\n\
              fails, an object store still keeps the partial stream. Use set -o pipefail, and a new name for each export.\n\n\
              Examples:\n  memring export items.memring\n  memring export sessions.memring --prefix session: --server memring-0\n  \
@@ -72,7 +75,7 @@ impl Drop for TempFile {
 struct ExportSummary {
     items: u64,
     counts: CopyCounts,
-    /// Whether all servers listed their keys.
+    /// Whether all servers listed their keys, and no item was refused or has gone with its node.
     is_complete: bool,
 }
 
@@ -97,7 +100,7 @@ async fn export(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         false => format!("{items} exported, {gone} gone meanwhile\n"),
     });
     counts.reasons().for_each(|reason| outcome::print_error(&reason));
-    Ok(if is_complete && counts.refusals() == 0 { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
+    Ok(if is_complete { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
 }
 
 /// Ctrl-C keeps its default action: there is nothing to clean up, and a write to a pipe can block this thread.
@@ -128,7 +131,18 @@ async fn to_file(
         _ = tokio::signal::ctrl_c() => return Ok(None),
     };
     out.sync_all().map_err(|error| format!("{name}: {error}"))?;
-    fs::rename(&new.0, &path).map_err(|error| format!("{}: {error}", path.display()))?;
+
+    let keeps_earlier = !exported.is_complete && path.exists();
+    let destination = if keeps_earlier { with_suffix(&path, ".partial") } else { path.clone() };
+    fs::rename(&new.0, &destination).map_err(|error| format!("{}: {error}", destination.display()))?;
+    if keeps_earlier {
+        progress.end();
+        outcome::print_error(&format!(
+            "items may be missing, so {} is unchanged; the new export is {}",
+            path.display(),
+            destination.display()
+        ));
+    }
     Ok(Some(exported))
 }
 
@@ -176,6 +190,9 @@ async fn write(
     }
     let count = items.count;
     items.finish().map_err(with_name)?;
+
+    // The items of a node that has stopped since the listing look as if they were deleted.
+    let is_complete = is_complete && counts.refusals() == 0 && (counts.gone == 0 || cache.has_all_copies().await);
     Ok(ExportSummary { items: count, counts, is_complete })
 }
 

@@ -35,6 +35,8 @@ struct RemovalPlan {
     quorum: bool,
     partitions_lost: usize,
     partitions_at_risk: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partitions_without_keeper: Option<usize>,
     #[serde(skip_serializing)]
     error: Option<String>,
 }
@@ -187,6 +189,11 @@ fn consequences(plan: &RemovalPlan) -> Vec<String> {
         lines.push(format!(
             "  {share} % of the keys may lose their last writes and deletes, so older values can return"
         ));
+    }
+    if let Some(partitions @ 1..) = plan.partitions_without_keeper {
+        let share = share(partitions);
+        lines
+            .push(format!("  {share} % of the keys may be lost if they are rarely read: their cold replicas are down"));
     }
     if !plan.quorum {
         lines.push(format!(

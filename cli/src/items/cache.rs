@@ -177,16 +177,35 @@ impl Cache {
             // How many nodes must list a value for it to be trusted without a read: a majority of its replicas, or
             // fewer if all the missing nodes could be among them. With 0, all replicas of some keys may be missing.
             let copies = replicas.saturating_sub(missing.len()).min(replicas / 2 + 1);
-            // Replicas evict independently. So once a cluster has evicted items, a running node that we cannot reach
-            // may hold the only copy of any item.
-            if copies == 0 || !missing.is_empty() && self.evictions(origin).await.is_some_and(|count| count > 0) {
+            if copies == 0 || (!missing.is_empty() && self.may_have_single_copies(origin).await) {
                 is_complete = false;
-                let names = missing.join(", ");
-                outcome::print_error(&format!("{names}: no answer; items whose copies are all there are left out"));
+                warn_of_missing(&missing);
             }
             groups.push(DumpGroup { origin, servers, copies });
         }
         Listing::new(self.servers.clone(), groups.into(), is_complete)
+    }
+
+    /// Whether no node that may have the only copy of an item is away now. Warns on standard error if one is.
+    pub(crate) async fn has_all_copies(&self) -> bool {
+        for (origin, Origin { ring, .. }) in self.origins.iter().enumerate() {
+            let Some(ring) = ring.as_ref().filter(|ring| ring.nodes.len() > 1) else { continue };
+            let (_, missing) = self.reachable(ring).await;
+            if missing.len() >= ring.replicas || (!missing.is_empty() && self.may_have_single_copies(origin).await) {
+                warn_of_missing(&missing);
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Whether any node of a ring may hold the only copy of an item. Replicas evict independently, and with
+    /// `--cold-replicas` some have only witness records.
+    async fn may_have_single_copies(&self, origin: usize) -> bool {
+        let has_witnesses =
+            |stats: BTreeMap<String, String>| stats.get("witness_records").is_some_and(|count| count != "0");
+        self.evictions(origin).await.is_some_and(|count| count > 0)
+            || self.stats_once(origin, "cluster").await.is_ok_and(has_witnesses)
     }
 
     /// The addresses of the nodes that answer, and the names of the others.
@@ -204,6 +223,10 @@ impl Cache {
         }
         (reached, missing)
     }
+}
+
+fn warn_of_missing(nodes: &[&str]) {
+    outcome::print_error(&format!("{}: no answer; items whose copies are all there are left out", nodes.join(", ")));
 }
 
 /// Whether a server runs, but cannot serve this request now.

@@ -17,6 +17,10 @@ struct SafeToStopResponse<'a> {
     safe: bool,
     /// Why it is not safe to stop.
     reason: Option<&'a str>,
+    /// With one cold replica: the most items that have their only copy here. A stop keeps those that it saves, or that
+    /// the other nodes have room for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    only_copies: Option<u64>,
 }
 
 /// Answers 200 or 503, so that `curl -f` can wait for it.
@@ -26,5 +30,6 @@ pub(super) async fn safe_to_stop(State(admin): State<Arc<Admin>>) -> Response {
     let safe = admin.shared.topology().me().is_none() || availability.safe_to_stop.contains(name);
     let reason = availability.stop_blocker.as_deref().filter(|_| !safe);
     let status = if safe { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    (status, Json(SafeToStopResponse { node: name.as_str(), safe, reason })).into_response()
+    let only_copies = admin.shared.only_copies();
+    (status, Json(SafeToStopResponse { node: name.as_str(), safe, reason, only_copies })).into_response()
 }

@@ -27,6 +27,9 @@ pub struct RemovalPlan {
     pub partitions_lost: usize,
     /// Other partitions with a majority of replicas down: their last writes and deletes may be lost.
     pub partitions_at_risk: usize,
+    /// With `--cold-replicas`: partitions with a replica that is up, but no keeper. Their cold items may be lost.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub partitions_without_keeper: Option<usize>,
 }
 
 /// Why members are not removed.
@@ -86,8 +89,17 @@ impl Control {
             }
         }
 
-        let losses = if quorum { count_losses(layout, is_missing) } else { count_losses(layout, is_down) };
-        Ok(RemovalPlan { remove, remain, quorum, partitions_lost: losses.lost, partitions_at_risk: losses.at_risk })
+        let keepers = self.shared.keepers.by_namespace().iter().min().map_or(usize::MAX, |count| usize::from(*count));
+        let losses =
+            if quorum { count_losses(layout, keepers, is_missing) } else { count_losses(layout, keepers, is_down) };
+        Ok(RemovalPlan {
+            remove,
+            remain,
+            quorum,
+            partitions_lost: losses.lost,
+            partitions_at_risk: losses.at_risk,
+            partitions_without_keeper: self.shared.has_spares().then_some(losses.without_keeper),
+        })
     }
 
     /// Starts to remove members that are down. With `force` and without a quorum, the members that are up continue as a
@@ -184,9 +196,11 @@ struct Losses {
     lost: usize,
     /// How many others have a majority that is down.
     at_risk: usize,
+    /// How many have a replica that is up, but no keeper.
+    without_keeper: usize,
 }
 
-fn count_losses(layout: &Layout, is_down: impl Fn(Slot) -> bool) -> Losses {
+fn count_losses(layout: &Layout, keepers: usize, is_down: impl Fn(Slot) -> bool) -> Losses {
     let mut losses = Losses::default();
     for replicas in Partition::all().map(|partition| layout.replicas(partition)) {
         let down = replicas.iter().filter(|slot| is_down(**slot)).count();
@@ -194,6 +208,10 @@ fn count_losses(layout: &Layout, is_down: impl Fn(Slot) -> bool) -> Losses {
             losses.lost += 1;
         } else if down >= majority(replicas.len()) {
             losses.at_risk += 1;
+        }
+
+        if down < replicas.len() && replicas.iter().take(keepers).all(|slot| is_down(*slot)) {
+            losses.without_keeper += 1;
         }
     }
     losses

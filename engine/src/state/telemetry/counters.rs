@@ -181,6 +181,8 @@ counters! {
         ("spares_dropped", "memring_spares_dropped_total") = Summed(|node| node.store.spares_dropped);
         /// Witness records held: versions of items whose values only other replicas keep.
         ("witness_records", "memring_witness_records") = Summed(|node| node.store.witnesses);
+        /// With one cold replica: the most items that have their only copy on this node.
+        ("only_copies", "memring_only_copies") = PerNode(|node| node.shared.only_copies().unwrap_or(0));
         /// Bytes of the witness records.
         ("witness_bytes", "memring_witness_bytes") = Summed(|node| node.store.witness_bytes);
         /// Witness records that got their values back.
