@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use crate::real::{Node, capture, eventually, signal, unused_port};
+use crate::real::{Node, capture, copy_environment, eventually, memring, signal, unused_port};
 use crate::text_client::send_and_quit;
 
 /// Requests that are sent before their answers are read.
@@ -23,14 +23,19 @@ struct Cluster {
     ports: [u16; 3],
     /// `{}` stands for a path of the node's own.
     arguments: Vec<String>,
+    file_bytes_max: Option<usize>,
     nodes: Vec<Node>,
 }
 
 impl Cluster {
     fn start(arguments: &[&str]) -> Self {
+        Self::start_with_limit(arguments, None)
+    }
+
+    fn start_with_limit(arguments: &[&str], file_bytes_max: Option<usize>) -> Self {
         let (folder, ports) = (tempfile::tempdir().expect("a folder"), [(); 3].map(|()| unused_port()));
         let arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
-        let mut cluster = Self { folder, ports, arguments, nodes: Vec::new() };
+        let mut cluster = Self { folder, ports, arguments, file_bytes_max, nodes: Vec::new() };
         cluster.start_all();
         cluster
     }
@@ -45,7 +50,14 @@ impl Cluster {
         let own: Vec<String> = self.arguments.iter().map(|argument| argument.replace("{}", &path)).collect();
         let mut arguments = vec!["--name", &name, "--join", &join, "--expect", "3", "-t", "1", "--unmet", "error"];
         arguments.extend(own.iter().map(String::as_str));
-        Node::start_at(&self.ports[node].to_string(), &arguments)
+        let peer_port = self.ports[node].to_string();
+        let Some(bytes) = self.file_bytes_max else { return Node::start_at(&peer_port, &arguments) };
+
+        let serve = memring(&["serve", "--port", "0", "--peer-port", &peer_port, "--admin-port", "0"]);
+        let mut limited = Command::new("sh");
+        limited.args(["-c", &format!("trap '' XFSZ; ulimit -f {}; exec \"$0\" \"$@\"", bytes / 512)]);
+        copy_environment(&serve, &mut limited);
+        Node::run(limited.arg(serve.get_program()).args(serve.get_args()).args(arguments))
     }
 
     fn start_all(&mut self) {
@@ -232,4 +244,48 @@ fn a_damaged_snapshot_costs_its_member_a_copy_and_the_cluster_nothing() {
     cluster.start_all();
     assert_eq!(cluster.hits(0..300), 300);
     assert!(stat(&cluster.nodes[2], "recovery_bytes") >= 300 * 5000 && !path.exists());
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn members_whose_volumes_are_too_small_keep_the_partitions_that_fit() {
+    // The kernel refuses to write more than half of the items, as if the volume were full.
+    let mut cluster = Cluster::start_with_limit(&["--data-dir", "{}"], Some(4 << 20));
+    cluster.set(0..1000, 8000);
+    cluster.stop(0..3, "TERM");
+    let mut log = cluster.nodes[0].log.by_ref().map(|line| line.expect("text"));
+    assert!(log.any(|line| line.contains("saved only") && line.contains("of 1000 items")));
+
+    cluster.start_all();
+    let hits = cluster.hits(0..1000);
+    assert!((300..525).contains(&hits), "{hits} items are kept");
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_cluster_of_one_copy_whose_nodes_stopped_in_turn_returns_warm() {
+    let mut cluster = Cluster::start(&["--data-dir", "{}", "--replicas", "1"]);
+    cluster.set(0..300, 100);
+    (0..3).for_each(|node| cluster.stop(node..node + 1, "TERM"));
+
+    cluster.start_all();
+    assert_eq!(cluster.hits(0..300), 300);
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn an_export_without_the_keeper_of_some_items_fails_and_leaves_the_last_one() {
+    let mut cluster = Cluster::start(&["-m", "8", "--cold-replicas", "1", "--data-dir", "{}"]);
+    cluster.set(0..1900, 8000);
+    let address = cluster.nodes[0].address.clone();
+    let folder = cluster.folder.path().to_owned();
+    let run = |words: &[&str]| capture(memring(words).args(["--server", &address]).current_dir(&folder));
+    assert_eq!(run(&["export", "backup", "--rate", "0"]).0, Some(0));
+    let whole = std::fs::read(folder.join("backup")).expect("a file");
+
+    cluster.stop(2..3, "TERM");
+    assert_eq!(run(&["keys"]).0, Some(1));
+    let (code, _, error) = run(&["export", "backup", "--rate", "0"]);
+    assert!(code == Some(1) && error.contains("n2: no answer") && error.contains("backup.partial"), "{error}");
+    assert!(std::fs::read(folder.join("backup")).expect("a file") == whole && folder.join("backup.partial").exists());
 }

@@ -211,6 +211,7 @@ async fn run(
     tokio::task::spawn_local(acceptor::accept_peers(peers, peer_acceptor));
     control::spawn_tasks(&control, calls);
     process.spawn_stats_publisher();
+    process.watch_volume(config, dir.as_ref());
     if !config.join.is_empty() {
         tokio::task::spawn_local(joiner.run());
     }
@@ -256,6 +257,7 @@ impl Process {
             backlog: Backlog::new(shared.settings().store.memory_limit_bytes),
             partial_requests: Backlog::new(shared.settings().store.memory_limit_bytes),
             overload: OverloadSeconds::default(),
+            snapshot_missing_bytes: AtomicU64::new(0),
             rates: RateLimits::new(&config.limits),
             conn_limit: connections_max(config.conn_limit),
             security: Arc::clone(&security),

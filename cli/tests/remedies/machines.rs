@@ -15,6 +15,7 @@ const FAULTS: &str = r#"
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
+#include <sys/statvfs.h>
 #include <sys/uio.h>
 #include <time.h>
 #include <unistd.h>
@@ -31,6 +32,11 @@ ssize_t pwritev64(int file, const struct iovec *parts, int count, off64_t offset
   if (has("disk-full")) return errno = ENOSPC, -1;
   if (has("disk-failing")) return errno = EIO, -1;
   return REAL(pwritev64)(file, parts, count, offset);
+}
+int statvfs64(const char *path, struct statvfs64 *volume) {
+  int result = REAL(statvfs64)(path, volume);
+  if (has("volume-small")) volume->f_bavail = 1;
+  return result;
 }
 ssize_t pread64(int file, void *into, size_t length, off64_t offset) {
   if (has("disk-slow")) sleep(1);
@@ -101,6 +107,19 @@ pub(super) fn a_wrong_clock_is_set() -> Prescribed {
 
 pub(super) fn a_full_file_system_gets_space() -> Prescribed {
     Machine::repair_writes("disk-full", Remedy::FreeDiskSpace, "values")
+}
+
+pub(super) fn a_volume_that_is_too_small_for_the_items_is_enlarged() -> Prescribed {
+    let machine = Machine::new();
+    machine.set("volume-small", true);
+    let mut node = machine.start(&["-m", "64", "-I", "1m", "--data-dir", "data"]);
+    fill(&node);
+    let remedy = prescribed(|| doctor(&[&node]), Remedy::GrowVolume);
+    assert!(node.log.any(|line| line.expect("text").contains("a planned stop would not save all of them")));
+
+    machine.set("volume-small", false);
+    are_healthy(&[&node]);
+    remedy
 }
 
 pub(super) fn a_failing_disk_is_replaced() -> Prescribed {

@@ -92,6 +92,10 @@ remedies! {
     }
     Remedy::SetClocks => { machines::a_wrong_clock_is_set }
     Remedy::FreeDiskSpace => { machines::a_full_file_system_gets_space }
+    Remedy::GrowVolume => {
+        #[ignore = "slow: make test-all PARTS=slow-tests"]
+        machines::a_volume_that_is_too_small_for_the_items_is_enlarged
+    }
     Remedy::ReplaceDisk => { machines::a_failing_disk_is_replaced }
     Remedy::UseFasterDisk => {
         #[ignore = "slow: make test-all PARTS=slow-tests"]

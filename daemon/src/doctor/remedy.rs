@@ -49,6 +49,8 @@ pub enum Remedy {
     KeepOneColdReplica,
     /// For a full file system.
     FreeDiskSpace,
+    /// For a volume that is too small for the snapshot.
+    GrowVolume,
     /// For a disk that fails reads or writes.
     ReplaceDisk,
     /// For a slow disk.
@@ -102,6 +104,9 @@ impl fmt::Display for Remedy {
             Self::KeepOneColdReplica => "Set --cold-replicas 1 on all nodes, if a crash may lose rarely read items.",
             Self::FreeDiskSpace => {
                 "Free some space, or give --disk a smaller size, and restart the node. Its log names the file."
+            }
+            Self::GrowVolume => {
+                "Before the next stop, enlarge the volume that the node's log names, or free space on it."
             }
             Self::ReplaceDisk => {
                 "Repair or replace the disk, and restart the node. Its log names the file and the cause."

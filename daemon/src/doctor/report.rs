@@ -9,8 +9,16 @@ use memring_engine::report::EstimateView;
 use serde::{Deserialize, Serialize};
 
 /// The statistics of `stats` that the rules read, apart from the counters of `recent`.
-pub(crate) const STATS: [&str; 7] =
-    ["pid", "time", "clock_offset_ms", "curr_connections", "max_connections", "disks_full", "disks_failing"];
+pub(crate) const STATS: [&str; 8] = [
+    "pid",
+    "time",
+    "clock_offset_ms",
+    "curr_connections",
+    "max_connections",
+    "disks_full",
+    "disks_failing",
+    "snapshot_missing_bytes",
+];
 
 /// The lines of `stats settings` that the rules read.
 pub(crate) const SETTINGS: [&str; 7] =

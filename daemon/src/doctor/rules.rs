@@ -187,6 +187,11 @@ fn disks(report: &NodeReport) -> Vec<DoctorFinding> {
     if report.stat("disks_full") > 0 {
         found.push(finding(node, format!("the file system of a disk of {node} is full"), Remedy::FreeDiskSpace));
     }
+    if let missing @ 1.. = report.stat("snapshot_missing_bytes") {
+        let text =
+            format!("{node} lacks {} MiB of space to save its items at a planned stop", missing.div_ceil(1 << 20));
+        found.push(finding(node, text, Remedy::GrowVolume));
+    }
     if report.stat("disks_failing") > 0 {
         found.push(finding(node, format!("a disk of {node} cannot be written"), Remedy::ReplaceDisk));
     }

@@ -4,12 +4,15 @@
 //! already in a `--disk` file stay there, and the snapshot refers to them.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use memring_config::Config;
 use memring_config::DataDir;
 use memring_engine::now::Mono;
 use memring_server::node::control::ControlLoop;
+use memring_server::node::volume;
 use memring_server::runtime::signals::Signals;
+use memring_server::runtime::threads;
 use memring_server::storage::job::JobRunner;
 use memring_server::storage::snapshot::{SnapshotContent, SnapshotFile};
 
@@ -27,7 +30,7 @@ impl Process {
         signals: &mut Signals,
     ) {
         let mut snapshot_content = SnapshotContent::Nothing;
-        if let Some(location) = dir.map(SnapshotFile::in_data_dir).or_else(|| self.beside_disk(config)) {
+        if let Some(location) = self.snapshot_file(config, dir) {
             let mut saved = None;
             if let Some(control) = control {
                 // Sealing freezes the control state, and returns what a ring member must save beside its items.
@@ -61,6 +64,19 @@ impl Process {
         let Some(location) = location else { return Ok(true) };
         let restored = location.restore(&self.shared, &self.restore_progress, self.job_runner(signals)).await;
         restored.map_err(|error| format!("cannot start a thread: {error}"))
+    }
+
+    /// Starts to check that the items would fit into their snapshot, if the node writes one.
+    pub(super) fn watch_volume(&self, config: &Config, dir: Option<&DataDir>) {
+        let Some(file) = self.snapshot_file(config, dir) else { return };
+        let context = Arc::downgrade(&self.context);
+        if let Err(error) = threads::spawn("volume".to_owned(), move || volume::watch(&file, &context)) {
+            tracing::warn!("cannot check the space for saving the items: {error}");
+        }
+    }
+
+    fn snapshot_file(&self, config: &Config, dir: Option<&DataDir>) -> Option<SnapshotFile> {
+        dir.map(SnapshotFile::in_data_dir).or_else(|| self.beside_disk(config))
     }
 
     fn beside_disk(&self, config: &Config) -> Option<SnapshotFile> {

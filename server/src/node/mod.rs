@@ -3,3 +3,4 @@
 pub mod context;
 pub mod control;
 pub mod resources;
+pub mod volume;

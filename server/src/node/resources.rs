@@ -1,6 +1,7 @@
 //! The limits and counters that all connections share, and the process statistics that are derived from them.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use memring_engine::state::{ProcessStats, Shared};
@@ -30,6 +31,8 @@ pub struct Resources {
     pub partial_requests: Arc<Backlog>,
     pub link_budget: Arc<LinkBudget>,
     pub overload: OverloadSeconds,
+    /// The bytes that the volume of the snapshot lacks for the items.
+    pub snapshot_missing_bytes: AtomicU64,
     pub rates: RateLimits,
     pub conn_limit: usize,
     pub security: Arc<Security>,
@@ -97,6 +100,7 @@ impl Resources {
             overload_cpu_limit_s: self.overload.cpu_limit.value(),
             overload_threads_s: self.overload.threads.value(),
             overload_nodes_s: self.overload.nodes.value(),
+            snapshot_missing_bytes: self.snapshot_missing_bytes.load(Ordering::Relaxed),
             tls_handshake_errors: self.security.failed_handshakes.value(),
             tls_protocol_errors: self.security.protocol_errors.value(),
             certificate_age_s: self.security.seconds_since_read(),

@@ -20,3 +20,18 @@ tests:
     asserts:
       - notMatchRegexRaw:
           pattern: image.registry
+
+  - it: warns of a volume that cannot hold the items
+    set:
+      memory: 4Gi
+      persistence.enabled: true
+    asserts:
+      - matchRegexRaw:
+          pattern: Set `persistence.size=8192Mi`
+
+  - it: accepts a volume of twice the memory
+    set:
+      persistence.enabled: true
+    asserts:
+      - notMatchRegexRaw:
+          pattern: cannot hold the items

@@ -29,3 +29,12 @@ pub struct SavedCopies {
     /// The complete copies, in order.
     pub(crate) partitions: Vec<Partition>,
 }
+
+impl SavedCopies {
+    /// Keeps this share of the partitions, and returns how many those are. All members keep the lowest, so that the
+    /// saved copies of a partition can confirm each other.
+    pub fn keep_share(&mut self, share: f64) -> usize {
+        self.partitions.truncate((self.partitions.len() as f64 * share) as usize);
+        self.partitions.len()
+    }
+}

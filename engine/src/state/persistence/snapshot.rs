@@ -94,6 +94,12 @@ impl Shared {
         self.store.stats().curr_items
     }
 
+    /// About how many bytes a snapshot of the present items would take.
+    pub fn snapshot_bytes(&self) -> u64 {
+        let stats = self.store.stats();
+        stats.bytes + stats.witness_bytes
+    }
+
     /// The flushes that the node knows, by the wall clock.
     pub fn flush_state(&self) -> FlushState {
         let ahead = self.wall_ahead();

@@ -70,6 +70,8 @@ pub struct ProcessStats {
     pub overload_threads_s: u64,
     /// The other seconds of overload.
     pub overload_nodes_s: u64,
+    /// The bytes that the volume of the snapshot lacks for the items.
+    pub snapshot_missing_bytes: u64,
     /// TLS handshakes that failed.
     pub tls_handshake_errors: u64,
     /// Clients closed for an error of TLS after their handshakes.

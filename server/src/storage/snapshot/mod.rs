@@ -7,7 +7,8 @@
 //!
 //! A ring's only member writes version 2. Damaged pages are skipped and reported, and if the node then finds a ring
 //! with other members, the engine drops the items. Any other member writes version 3, which is restored completely or
-//! not at all. The engine decides which of its partitions (ranges of keys) are still valid.
+//! not at all, and has only some of its partitions (ranges of keys) if space or time were short. The engine decides
+//! which of them are still valid.
 //!
 //! Until the items are restored, only the admin port is open: clients and peers are refused instead of waiting. Other
 //! threads do the file I/O, while the calling thread answers probes.
@@ -25,6 +26,7 @@
 //! All numbers are little-endian.
 
 mod header;
+mod pace;
 mod read;
 mod write;
 
@@ -92,6 +94,22 @@ impl SnapshotFile {
     pub fn beside_disk(disk: &Path, id: u64) -> Option<Self> {
         disk.is_file()
             .then(|| Self { path: with_suffix(disk, DISK_SUFFIX), location: SnapshotLocation::BesideDisk { id } })
+    }
+
+    /// Whether a planned stop would write items to this file now. A node that is alone writes them to its disk instead.
+    pub fn takes_items(&self, shared: &Shared) -> bool {
+        matches!(self.location, SnapshotLocation::InDataDir { .. }) || !shared.is_only_member()
+    }
+
+    /// Returns the bytes that the file system has for the snapshot, with those of one that is still being deleted.
+    pub fn available_bytes(&self) -> io::Result<u64> {
+        let discarded = std::fs::metadata(with_suffix(&self.path, DISCARDED_SUFFIX)).map_or(0, |file| file.len());
+        let volume = rustix::fs::statvfs(self.directory())?;
+        Ok(volume.f_bavail.saturating_mul(volume.f_frsize).saturating_add(discarded))
+    }
+
+    pub fn directory(&self) -> &Path {
+        self.path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
     }
 
     /// Saves the node's items, until the deadline or the next stop signal at most. `saved` is set for a member of a
@@ -162,7 +180,7 @@ impl SnapshotFile {
         let (path, discarded) = (&self.path, with_suffix(&self.path, DISCARDED_SUFFIX));
         if std::fs::rename(path, &discarded).is_ok() {
             // A power failure must not bring it back.
-            let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+            let dir = self.directory();
             if let Err(error) = File::open(dir).and_then(|dir| dir.sync_all()) {
                 tracing::warn!("cannot sync {}: {error}", dir.display());
             }

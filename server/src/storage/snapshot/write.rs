@@ -15,6 +15,13 @@ use memring_engine::state::snapshot::{SnapshotCursor, SnapshotPage};
 
 use super::FileJob;
 use super::header::{self, SnapshotHeader};
+use super::pace::{OutOfTime, Pace};
+
+/// How often a member begins its file, each time with fewer partitions.
+const ATTEMPTS_MAX: usize = 4;
+
+/// The next attempt plans with this part of the items that the last one has shown to fit.
+const RETRY_MARGIN: f64 = 0.9;
 
 struct WriteSummary {
     items: u64,
@@ -30,7 +37,8 @@ pub(super) fn write_items(path: &Path, shared: &Shared, job: &FileJob, deadline:
         SnapshotHeader::new(&shared.settings().cluster, shared.wall_ahead().to_wall(now), held, shared.flush_state());
     let mut snapshot = SnapshotCursor::default();
     let mut pages = std::iter::from_fn(|| shared.next_snapshot_page(now, &mut snapshot));
-    let written = write_file(path, header, &mut pages, job, deadline);
+    let in_time = |_| if job.clock.mono() > deadline { Err(OutOfTime) } else { Ok(()) };
+    let written = write_file(path, header, &mut pages, job, in_time);
     if shared.pending_prefixes().is_some_and(|table| table.next_due().is_some())
         && let Err(error) = append_prefix_flushes(path, shared, &written)
     {
@@ -58,25 +66,49 @@ fn append_prefix_flushes(path: &Path, shared: &Shared, written: &io::Result<Writ
     write_page(&mut File::options().append(true).open(path)?, &table).map(drop)
 }
 
-/// Writes the items of a member of a larger ring, and returns the id of the file. An incomplete file is removed,
-/// because the other nodes rely on a restored member having every item that it had.
+/// Writes the items of a member of a larger ring, and returns the id of the file.
+///
+/// The other nodes rely on a restored copy having every item that it had. So if space or time runs short, the file is
+/// begun again with fewer partitions, and an incomplete one is removed.
 pub(super) fn write_copies(
     path: &Path,
     shared: &Shared,
-    saved: SavedCopies,
+    mut saved: SavedCopies,
     job: &FileJob,
     deadline: Mono,
 ) -> Option<u64> {
     let written_at = shared.wall_ahead().to_wall(job.clock.now().cluster);
-    let header = SnapshotHeader::of_member(&shared.settings().cluster, written_at, shared.keys_held());
-    let why = match write_file(path, header, &mut SectionWriter::new(shared, saved), job, deadline) {
-        Ok(WriteSummary { items, bytes, truncation: None }) => {
-            log_saved(path, items, bytes, job);
-            return Some(header.id());
+    let held = shared.keys_held();
+    let mut expected = held;
+    let mut shortage: Option<String> = None;
+
+    for _ in 0..ATTEMPTS_MAX {
+        let header = SnapshotHeader::of_member(&shared.settings().cluster, written_at, expected);
+        let mut pace = Pace::new(job.clock.mono(), deadline, expected);
+        let mut sections = SectionWriter::new(shared, saved.clone());
+        let written = write_file(path, header, &mut sections, job, |items| pace.check(job.clock.mono(), items));
+
+        let (items, why) = match written {
+            Ok(WriteSummary { items, bytes, truncation: None }) => {
+                match shortage {
+                    Some(why) => tracing::error!("saved only {items} of {held} items to {}: {why}", path.display()),
+                    None => log_saved(path, items, bytes, job),
+                }
+                return Some(header.id());
+            }
+            Ok(WriteSummary { items, truncation: Some(why), .. }) => (items, why),
+            Err(error) => (0, error.to_string()),
+        };
+        shortage.get_or_insert(why);
+
+        let share = RETRY_MARGIN * (pace.feasible_items().unwrap_or(items) as f64 / expected.max(1) as f64).min(1.0);
+        expected = (expected as f64 * share) as u64;
+        if job.is_cancelled() || saved.keep_share(share) == 0 {
+            break;
         }
-        Ok(WriteSummary { truncation: Some(why), .. }) => why,
-        Err(error) => error.to_string(),
-    };
+    }
+
+    let why = shortage.unwrap_or_default();
     tracing::error!("cannot save the items to {}: {why}; the next start fetches them from other nodes", path.display());
     // If this fails, the next start finds the file incomplete.
     let _ = std::fs::remove_file(path);
@@ -88,13 +120,13 @@ fn log_saved(path: &Path, items: u64, bytes: u64, job: &FileJob) {
 }
 
 /// Writes the header, the pages and the trailer. A failure to write a page is reported as truncation, and not as an
-/// error.
+/// error. `check_time` receives the number of items so far, before each page.
 fn write_file(
     path: &Path,
     header: SnapshotHeader,
     pages: &mut dyn Iterator<Item = SnapshotPage>,
     job: &FileJob,
-    deadline: Mono,
+    mut check_time: impl FnMut(u64) -> Result<(), OutOfTime>,
 ) -> io::Result<WriteSummary> {
     // Only the owner may read the file, because it holds what clients have stored.
     let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?;
@@ -103,7 +135,7 @@ fn write_file(
     for page in pages {
         let result = if job.is_cancelled() {
             Err("the node has to stop at once".to_owned())
-        } else if job.clock.mono() > deadline {
+        } else if let Err(OutOfTime) = check_time(written.items) {
             Err("the time of --stop-wait is over".to_owned())
         } else {
             write_page(&mut file, &page).map_err(|error| error.to_string())
