@@ -177,8 +177,8 @@ mutant evicted_witness_leaves_no_mark cold_replicas/an_outdated_value engine/src
   'self.discard(addr);' \
   'self.remove(addr);'
 mutant witness_takes_any_value cold_replicas/a_stopping_keeper engine/src/store/shard/witnesses.rs \
-  '.filter(|addr| self.version(*addr) == version) else' \
-  ' else'
+  '.filter(|addr| self.version(*addr) == version)?' \
+  '.filter(|addr| self.version(*addr) == version || true)?'
 mutant popularity_not_reported evictions/what_is_read engine/src/control/popularity.rs \
   'if popular.is_empty() {' \
   'if !popular.is_empty() {'
@@ -653,5 +653,49 @@ mutant losses_ignored uses/jobs_that engine/src/policy/losses.rs \
 mutant served_miss_is_a_loss uses/a_miss_is_no_loss engine/src/worker/read/gather.rs \
   'if op.has_missed() && self.is_access {' \
   'if !self.is_access {'
+
+# Planned operations that lose values.
+mutant keeper_asks_one_source sim/no_planned_operation engine/src/cluster/recovery/progress.rs \
+  '|| self.needs_values' \
+  '|| (false && self.needs_values)'
+mutant stand_in_fetches_nothing cold_replicas/a_drain_gives_the_values engine/src/control/copies/mod.rs \
+  'Some(slot) == me || topology.is_up(slot)' \
+  'Some(slot) == me || true'
+mutant restarted_keeper_trusted sim/no_planned_operation engine/src/store/shard/spares.rs \
+  'record.stamp() > ranks.restarted_at' \
+  '(true || record.stamp() > ranks.restarted_at)'
+mutant disk_not_handed_over cold_replicas/a_stopping_keeper_hands engine/src/store/shard/handover.rs \
+  'record.is_on_disk_only() ||' \
+  'false ||'
+mutant saved_values_stay cold_replicas/values_that_their engine/src/store/replication/ranks.rs \
+  'stamp <= self.saved_until' \
+  'false && stamp <= self.saved_until'
+mutant handed_values_get_no_memory cold_replicas/a_rolling_restart_of_a_full engine/src/store/shard/witnesses.rs \
+  'was_read || is_within_part' \
+  'was_read || (false && is_within_part)'
+mutant witnesses_go_in_handover cold_replicas/a_rolling_restart_of_a_full engine/src/store/shard/eviction/spare_queues.rs \
+  'spares.ranks().has_stopping' \
+  'false && spares.ranks().has_stopping'
+mutant recovered_spares_evict cold_replicas/a_further_copy engine/src/store/shard/witnesses.rs \
+  '&& frequency == 0' \
+  '&& false'
+mutant copies_change_at_once cold_replicas/the_number_of_copies engine/src/cluster/ring/next_move.rs \
+  '!synced.contains(&self.own.name)' \
+  'false && !synced.contains(&self.own.name)'
+mutant all_nodes_found planned_stops/a_cluster_whose engine/src/cluster/ring/founders.rs \
+  'present.contains(name)' \
+  'true || present.contains(name)'
+mutant late_members_not_awaited planned_stops/a_cluster_waits_for engine/src/cluster/restart.rs \
+  'now < until' \
+  'false && now < until'
+mutant late_member_left_out planned_stops/a_member_that_comes engine/src/cluster/restart.rs \
+  '!absent.is_empty() &&' \
+  'false &&'
+mutant loading_member_not_awaited planned_stops/a_cluster_waits_longer engine/src/cluster/restart.rs \
+  'now.since(node.changed_at) < PROGRESS_TIMEOUT' \
+  'false && now.since(node.changed_at) < PROGRESS_TIMEOUT'
+mutant lone_node_recovers planned_stops/a_lone_node engine/src/control/peers/isolation.rs \
+  'ring_members(&self.shared.topology()).len() <= 1' \
+  'false'
 
 run_mutants

@@ -1,5 +1,6 @@
 //! `--cold-replicas`: a full cache keeps the values of cold items on their keepers only, and witness records elsewhere.
 
+use memring_protocol::ring::NodeName;
 use memring_protocol::text::Response;
 use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
@@ -237,6 +238,157 @@ fn a_drain_gives_the_cold_items_to_their_next_keepers() {
     cluster.drain(3);
     cluster.await_healthy(&ALL, seconds(60));
     assert_eq!(hits(&mut cluster, 0, ITEMS, "quorum"), ITEMS);
+}
+
+/// Stores items whose values are on their first replicas only, although memory is free.
+fn fill_cold(cluster: &mut Cluster, items: usize) {
+    for number in 0..items {
+        set_cold(cluster, &name(number), &value(number), &[0]);
+    }
+}
+
+fn stop(cluster: &mut Cluster, node: usize) {
+    cluster.terminate(node, seconds(60));
+    cluster.await_exit(&[node], seconds(20));
+}
+
+fn restart_in_turn(cluster: &mut Cluster) {
+    for node in ALL {
+        stop(cluster, node);
+        cluster.start(node);
+        cluster.await_healthy(&ALL, seconds(60));
+        cluster.run_for(seconds(7));
+    }
+}
+
+#[test]
+fn a_new_keeper_asks_every_replica_for_its_values() {
+    let mut cluster = ring(ClusterOptions { nodes: 4, expect: Some(4), ..options() });
+    fill_cold(&mut cluster, 200);
+    cluster.drain(3);
+    cluster.await_healthy(&ALL, seconds(60));
+    assert!(cluster.run_until(seconds(10), |cluster| cluster.shared(3).unwrap().topology().me().is_none()));
+    assert_eq!(hits(&mut cluster, 0, 200, "quorum"), 200);
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_drain_gives_the_values_to_the_replica_that_stands_in_for_an_absent_keeper() {
+    let mut cluster = ring(ClusterOptions { nodes: 5, expect: Some(5), ..options() });
+    fill_cold(&mut cluster, 200);
+    let keys = (0..200).map(name).filter(|key| cluster.replicas_of(0, key)[..2] == [4, 3]);
+    let keys: Vec<String> = keys.collect();
+
+    stop(&mut cluster, 3);
+    cluster.drain(4);
+    assert!(cluster.run_until(seconds(60), |cluster| cluster.shared(4).unwrap().topology().me().is_none()));
+    assert!(!keys.is_empty() && keys.iter().all(|key| cluster.finds(0, key)));
+}
+
+#[test]
+fn a_stopping_keeper_hands_over_the_values_on_its_disk() {
+    let mut cluster = ring(ClusterOptions { value_segments: Some(1024), ..options() });
+    fill_cold(&mut cluster, 100);
+    cluster.move_to_disk(2);
+    stop(&mut cluster, 2);
+    assert_eq!(hits(&mut cluster, 0, 100, "quorum"), 100);
+}
+
+#[test]
+fn a_keeper_that_returns_empty_gets_its_values_before_the_others_drop_theirs() {
+    let mut cluster = ring(ClusterOptions { replicas: 2, ..options() });
+    fill(&mut cluster, 500);
+    restart_in_turn(&mut cluster);
+    assert_eq!(hits(&mut cluster, 0, 500, "one"), 500);
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn values_that_their_keeper_saves_displace_no_last_copy() {
+    let mut cluster = filled(ClusterOptions { has_data_dir: true, ..options() });
+    stop(&mut cluster, 2);
+    assert!(cluster.sum(&[0, 1], "values_restored") > 50, "free memory is used");
+
+    // These writes need memory, which the values of the absent keeper give up.
+    (0..40).for_each(|number| cluster.set(0, &format!("new-{number}"), &value(number)));
+    assert_eq!(cluster.sum(&[0, 1], "evictions"), 0);
+
+    cluster.start(2);
+    cluster.await_healthy(&ALL, seconds(60));
+    assert_eq!(hits(&mut cluster, 0, ITEMS, "quorum"), ITEMS);
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_rolling_restart_of_a_full_cache_keeps_what_two_nodes_hold() {
+    let items = 1100;
+    let mut cluster = ring(options());
+    fill(&mut cluster, items);
+
+    stop(&mut cluster, 2);
+    let on_two = hits(&mut cluster, 0, items, "quorum");
+    cluster.start(2);
+    cluster.await_healthy(&ALL, seconds(60));
+    cluster.run_for(seconds(7));
+
+    restart_in_turn(&mut cluster);
+    let kept = hits(&mut cluster, 0, items, "quorum");
+    assert!(on_two < items && kept * 100 >= on_two * 90, "{kept} items are left of {on_two}");
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_further_copy_displaces_no_item_of_a_nearly_full_cache() {
+    let items = 1120;
+    let mut cluster = ring(ClusterOptions { replicas: 2, has_data_dir: true, ..options() });
+    fill(&mut cluster, items);
+    let before = hits(&mut cluster, 0, items, "quorum");
+
+    cluster.given_replicas.fill(Some(3));
+    for node in ALL {
+        stop(&mut cluster, node);
+        cluster.start(node);
+        assert!(cluster.run_until(seconds(60), |cluster| cluster.shared(node).unwrap().is_settled()));
+    }
+    assert!(cluster.run_until(seconds(60), |cluster| cluster.replicas_of(0, "any").len() == 3));
+    cluster.await_healthy(&ALL, seconds(60));
+
+    let kept = hits(&mut cluster, 0, items, "quorum");
+    assert!(kept * 100 >= before * 99, "{kept} items are left of {before}");
+}
+
+#[test]
+fn the_number_of_copies_changes_only_when_the_last_restarted_node_has_recovered() {
+    let mut cluster = ring(ClusterOptions { replicas: 2, ..options() });
+    fill(&mut cluster, 200);
+    cluster.given_replicas.fill(Some(3));
+    for node in ALL {
+        cluster.await_healthy(&ALL, seconds(60));
+        stop(&mut cluster, node);
+        cluster.start(node);
+    }
+    cluster.network.slow_down(2, 100_000);
+
+    let is_moving = |cluster: &Cluster| {
+        cluster.shared(0).unwrap().topology().layout().is_some_and(|layout| layout.config.is_in_transition())
+    };
+    assert!(cluster.run_until(seconds(60), |cluster| cluster.is_synced(2) || is_moving(cluster)));
+    assert!(!is_moving(&cluster));
+    assert!(cluster.run_until(seconds(10), is_moving));
+}
+
+#[test]
+fn operators_learn_which_items_have_only_one_copy() {
+    let mut cluster = filled(options());
+    let single = (0..ITEMS).filter(|number| holders(&cluster, &name(*number)) == [2]).count() as u64;
+    assert!(single > 100 && (single..ITEMS as u64 / 2).contains(&cluster.count(2, "only_copies")));
+
+    cluster.crash(2);
+    cluster.run_for(seconds(5));
+    let name = NodeName::new("n3").expect("a legal name");
+    let plan = cluster.operate(0, |control, _, _| control.plan_removal(&[name])).expect("it runs").expect("n3 is down");
+    assert_eq!(plan.partitions_lost, 0);
+    assert!(plan.partitions_without_keeper.is_some_and(|partitions| (4000..7000).contains(&partitions)), "{plan:?}");
 }
 
 #[test]

@@ -1,7 +1,9 @@
 //! What members keep over planned stops, and how much recovery copies.
 
+use memring_protocol::gossip::{Envelope, LoadingNotice};
+use memring_protocol::ring::NodeName;
 use memring_protocol::text::Response;
-use memring_tests::sim::steps::{ALL, millis, seconds};
+use memring_tests::sim::steps::{ALL, is_error, millis, seconds};
 use memring_tests::sim::value_disk::SimValueFile;
 use memring_tests::sim::{Cluster, ClusterOptions};
 
@@ -83,6 +85,96 @@ fn a_whole_cluster_returns_warm_with_any_number_of_copies() {
         start(&mut cluster, &ALL);
         assert_eq!(hits(&mut cluster, 0), KEYS, "{replicas} copies");
     }
+}
+
+fn five() -> Cluster {
+    filled(ClusterOptions { nodes: 5, expect: Some(5), ..options(3) })
+}
+
+fn awaited_by(cluster: &Cluster, node: usize) -> Option<String> {
+    cluster.shared(node)?.waiting().map(|waiting| waiting.to_string())
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_cluster_whose_nodes_stopped_in_turn_returns_warm() {
+    let mut cluster = five();
+    for node in 0..5 {
+        cluster.terminate(node, seconds(8));
+        cluster.await_exit(&[node], seconds(20));
+    }
+
+    start(&mut cluster, &[0, 1, 2, 3, 4]);
+    assert_eq!(hits(&mut cluster, 0), KEYS);
+}
+
+#[test]
+fn a_cluster_waits_for_members_that_start_late_and_says_so() {
+    let mut cluster = five();
+    stop(&mut cluster, &[0, 1, 2, 3, 4]);
+    cluster.start_all(&[0, 1, 2]);
+    cluster.run_for(millis(20_500));
+
+    let expected = "waiting for the saved items of n4, n5; the wait for n4, n5 ends in 40 s (--start-wait)";
+    assert_eq!(awaited_by(&cluster, 0).as_deref(), Some(expected));
+    let (answer, took) = cluster.timed(0, "set k0 0 0 1\r\nx");
+    assert!(answer.as_ref().is_some_and(is_error) && took < millis(100), "{answer:?} after {took:?}");
+
+    start(&mut cluster, &[3, 4]);
+    assert_eq!(hits(&mut cluster, 0), KEYS);
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_member_that_comes_after_the_wait_keeps_the_items_that_are_still_current() {
+    let mut cluster = filled(options(3));
+    stop(&mut cluster, &ALL);
+    cluster.start_all(&[0, 1]);
+    assert!(cluster.run_until(seconds(65), |cluster| cluster.is_synced(0) && cluster.is_synced(1)));
+    assert_eq!(hits(&mut cluster, 0), KEYS);
+
+    set(&mut cluster, 0, "k0", "new");
+    assert_eq!(cluster.call(0, "delete k1"), Some(Response::Deleted));
+    start(&mut cluster, &[2]);
+    assert!(cluster.count(2, "recovery_bytes") < 2 * VALUE_BYTES as u64);
+    assert_eq!(["k1", "k2"].map(|key| cluster.holds(2, key)), [false, true]);
+    assert_eq!(cluster.held(2, "k0"), cluster.held(0, "k0"));
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_cluster_waits_longer_for_a_member_that_is_loading_its_items() {
+    let mut cluster = filled(options(2));
+    stop(&mut cluster, &ALL);
+    cluster.start_all(&[0, 1]);
+
+    let envelope = Envelope::new(&cluster.shared(0).unwrap().settings().cluster);
+    let from = cluster.address_of(2);
+    for percent in 0..10 {
+        let packet = envelope.seal_loading(&LoadingNotice { name: NodeName::new("n3").unwrap(), percent });
+        cluster.operate(1, |control, now, effects| control.on_packet(now, from, &packet, effects));
+        cluster.run_for(seconds(10));
+    }
+    assert_eq!(awaited_by(&cluster, 1).as_deref(), Some("waiting for the saved items of n3; n3 has loaded 9 %"));
+
+    start(&mut cluster, &[2]);
+    assert_eq!(hits(&mut cluster, 0), KEYS);
+}
+
+#[test]
+fn a_lone_node_that_was_paused_keeps_serving_its_items() {
+    let mut cluster = filled(ClusterOptions { nodes: 2, expect: Some(2), ..options(1) });
+    cluster.drain(1);
+    assert!(cluster.run_until(seconds(60), |cluster| cluster.shared(1).unwrap().topology().me().is_none()));
+    cluster.crash(1);
+
+    cluster.pause(0);
+    cluster.run_for(seconds(40));
+    cluster.resume(0);
+    cluster.run_for(seconds(2));
+
+    assert_eq!(cluster.count(0, "partitions_refounded"), 0, "its copies have stopped counting");
+    assert_eq!(hits(&mut cluster, 0), KEYS);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use memring_tests::sim::connection::ENTRY_POINTS;
 use memring_tests::sim::disk_runs::{self, run_on_bad_disks, run_on_disks};
 use memring_tests::sim::duplicate_names::{self, one_name_twice};
 use memring_tests::sim::faults::COVERAGE;
+use memring_tests::sim::planned_operations::{self, operate_without_loss};
 use memring_tests::sim::planned_stops::{self, stop_and_return};
 use memring_tests::sim::prefix_flushes::{self, flush_prefixes_through_faults};
 use memring_tests::sim::runs::{run_contention, run_faults, run_leases};
@@ -45,6 +46,13 @@ fn nothing_returns_from_a_planned_stop_that_was_overwritten_deleted_flushed_or_e
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = run_seeds("sim planned stops", count, stop_and_return);
     assert_coverage("sim planned stops", &met, &planned_stops::COVERAGE, count >= MEETS_ALL);
+}
+
+#[test]
+fn no_planned_operation_loses_a_cold_item() {
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
+    let met = run_seeds("sim planned operations", count, operate_without_loss);
+    assert_coverage("sim planned operations", &met, &planned_operations::COVERAGE, count >= MEETS_ALL);
 }
 
 #[test]

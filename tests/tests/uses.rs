@@ -62,8 +62,9 @@ fn every_kind_of_use_keeps_a_key_on_all_replicas() {
     for round in 0..CAPACITY / 4 {
         (0..4).for_each(|number| set(&mut cluster, &format!("scan-{round}-{number}")));
         for (key, command) in keys.iter().zip(USES) {
-            cluster.call(round % 3, &command.replace("KEY", key).replace("VALUE", &value()));
+            // The check comes first, because the command would bring an evicted key back.
             assert_eq!(ALL.map(|node| cluster.holds(node, key)), [true; 3], "round {round}: {command}");
+            cluster.call(round % 3, &command.replace("KEY", key).replace("VALUE", &value()));
         }
     }
 

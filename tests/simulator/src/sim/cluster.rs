@@ -457,6 +457,16 @@ impl Cluster {
         }
     }
 
+    /// Lets the disks of all nodes write the values that are queued for them.
+    pub fn write_disks(&mut self) {
+        for node in 0..self.size() {
+            let now = self.node_now(node);
+            if let Some(SimProcess { values: Some(disk), .. }) = &mut self.hosts[node].running {
+                disk.write(now);
+            }
+        }
+    }
+
     /// Shuts a node down cleanly: it first saves hints, items and values, if it has disks for them.
     pub fn shut_down(&mut self, node: usize) {
         self.operate(node, |control, now, effects| control.save_hints(now, effects));

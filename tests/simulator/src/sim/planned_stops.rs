@@ -22,7 +22,7 @@ use crate::check::evictable::Memory;
 use crate::check::registers::Violation;
 
 /// The cases that a long run of seeds must cover.
-pub const COVERAGE: [&str; 13] = [
+pub const COVERAGE: [&str; 14] = [
     "quorum",
     "level one",
     "sloppy",
@@ -32,6 +32,7 @@ pub const COVERAGE: [&str; 13] = [
     "minutes apart",
     "crash",
     "late return",
+    "return after the wait",
     "isolation",
     "storm",
     "flush",
@@ -131,9 +132,10 @@ impl PlannedStopRun {
         stopping.shuffle(&mut self.random);
         for (index, node) in stopping.iter().enumerate() {
             if is_all && index + 1 == all.len() && self.maybe("late return", 0.25) {
-                // The others found a ring without it, and serve.
-                self.cluster.run_for(Duration::from_secs(13));
-                loses = true;
+                // After `--start-wait` the others found a ring without it, and serve.
+                let is_too_late = self.maybe("return after the wait", 0.5);
+                self.cluster.run_for(seconds(if is_too_late { 75 } else { 13 }));
+                loses |= is_too_late && self.mode != WriteMode::Quorum;
                 self.write(KEYS / 2);
             }
             self.cluster.start(*node);
