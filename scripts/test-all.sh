@@ -5,7 +5,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
-all=(test lint slow-tests simulator hostile-input schedules licences semver instructions quick-build tls-cost io-cost abuse import shares
+all=(test lint slow-tests simulator hostile-input schedules licences semver instructions quick-build tls-cost io-cost abuse import shares planned
   chart interface e2e client epoll mutants old-kernel page top container packages large-values pods idle short-faults faults upgrade fuzz)
 
 if [ "${1:-}" = list ]; then
@@ -99,6 +99,7 @@ run_part_with_binary() {
       step "half a million items, copied" scripts/import.py "$MEMRING_BIN" .tools/bin/memcached
       ;;
     shares) step "a scan beside a share of the memory" scripts/shares.py "$MEMRING_BIN" ;;
+    planned) step "planned operations with the chart's values" scripts/planned.sh ;;
     e2e) step "end to end, and against memcached" env COMMANDS=200000 scripts/e2e.sh ;;
     client)
       step "memcached" scripts/install-tools.sh memcached

@@ -1,0 +1,107 @@
+"""What planned operations keep on real nodes under load. Started by scripts/planned.sh.
+
+An operation should keep 99 % of the items where the remaining nodes have room for them or save them. Otherwise it should
+keep 95 % of what those nodes can hold, and 99 % of the items that are read. A result below these goals is printed as MISSED.
+"""
+
+import os
+import sys
+import time
+
+import load
+from ring import NODES, Ring
+
+# Keys of the cold items of each product.
+PREFIXES = {"loki": b"fake/57f628c7f6d57aad/", "mimir": b"subrange:01KDVDNA00ABYZR1S1G9JMY5HZ:", "tempo": b"page:"}
+
+# More items than three nodes hold.
+TOO_MANY = 14_000
+
+# How full the nodes that must hold all items are. Partitions are not spread evenly, so one of them is fuller.
+FILL = 0.85
+
+KEPT_GOAL = 0.99
+CAPACITY_KEPT_GOAL = 0.95
+
+# Restarts of nearly full nodes are known to miss the goals (docs/cold-replicas.md), so they fail only this far below.
+RESTART_SHORTFALL_MAX = 0.1
+
+# Spare copies go some seconds after their keepers have returned.
+SETTLE_SECONDS = 6
+
+WITH_ALL_NODES = (Ring.join, Ring.change_weight, Ring.cancel_drain, Ring.drain, Ring.replace)
+WITH_RESTARTS = (Ring.restart_in_turn, Ring.change_copies)
+
+
+def keys_of(product, count):
+    return [b"%s%06d" % (PREFIXES[product], number) for number in range(count)]
+
+
+def refill(ring, keys):
+    """Stores the keys that are missing, and returns all that hit then."""
+    held = load.found(ring.members[0], keys)
+    load.store(ring.members[0], [key for key in keys if key not in held])
+    time.sleep(2)
+    return load.found(ring.members[0], keys)
+
+
+def capacity_of_one_node(ring, product):
+    """Overfills the ring, and leaves it empty."""
+    keys = keys_of(product, TOO_MANY)
+    with load.running(ring, keys):
+        held = len(refill(ring, keys))
+    ring.run(ring.members[0], "flush")
+    return held // NODES
+
+
+def check(label, ring, keys, operations, capacity=None):
+    """Performs the operations, and returns how many have kept too little. `capacity` limits what they can keep."""
+    failures = 0
+    with load.running(ring, keys):
+        for operation in operations:
+            before = refill(ring, keys)
+            operation(ring)
+            ring.await_calm()
+            time.sleep(SETTLE_SECONDS)
+            kept = before & load.found(ring.members[0], keys)
+
+            hot = before.intersection(load.hot_of(keys))
+            hot_share = len(hot & kept) / len(hot)
+            share = len(kept) / (capacity or len(before))
+            shortfall = max((CAPACITY_KEPT_GOAL if capacity else KEPT_GOAL) - share, KEPT_GOAL - hot_share)
+            is_known_miss = (capacity or ring.has_data_dir) and shortfall <= RESTART_SHORTFALL_MAX
+            verdict = "ok" if shortfall <= 0 else "MISSED" if is_known_miss else "FAIL"
+            failures += verdict == "FAIL"
+
+            whole = f"the {capacity} items that two nodes hold" if capacity else f"{len(before)} items"
+            print(f"planned: {verdict} {label}, {operation.__name__}: {share:.1%} of {whole}, {hot_share:.1%} of those read")
+    return failures
+
+
+def check_product(binary, product):
+    failures = 0
+    with Ring(binary, product, has_data_dir=False) as ring:
+        per_node = capacity_of_one_node(ring, product)
+        for_two = keys_of(product, int(FILL * (NODES - 1) * per_node))
+        for_three = keys_of(product, int(FILL * NODES * per_node))
+
+        failures += check(product, ring, for_two, WITH_RESTARTS[:1])
+        failures += check(product, ring, for_three, WITH_ALL_NODES)
+        failures += check(f"{product}, no room", ring, for_three, WITH_RESTARTS, capacity=(NODES - 1) * per_node)
+
+    with Ring(binary, product, has_data_dir=True) as ring:
+        failures += check(f"{product}, --data-dir", ring, for_three, (Ring.restart_all, *WITH_ALL_NODES, *WITH_RESTARTS))
+    return failures
+
+
+def main(products):
+    if unknown := set(products) - set(PREFIXES):
+        sys.exit(f"planned: {', '.join(unknown)}: expected any of {', '.join(PREFIXES)}")
+
+    failures = sum(check_product(os.environ["MEMRING_BIN"], product) for product in products or PREFIXES)
+    print(f"planned: {failures} failed")
+    return 1 if failures else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
