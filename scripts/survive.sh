@@ -2,8 +2,8 @@
 # What clients see while nodes come and go, memring beside memcached: scripts/survive.sh [--write|--smoke|--report].
 # WRITE=1 is --write: the full run, after which docs/survive.md and its plots are written; SMOKE=1 is --smoke: some
 # seconds an event, with checks. Without either, a look. These choose what is measured:
-#   SERVERS "3 2 1 memcached": memring with so many copies, and memcached   SETUPS "service list"
-#   EVENTS  "kill pause roll scale outage"   RUNS of all of it   OUT folder of the figures
+#   SERVERS "3 2 1 loki memcached": memring with so many copies or with the chart's values for Loki, and memcached
+#   SETUPS "service list"   EVENTS "kill pause roll scale outage"   RUNS of all of it   OUT folder of the figures
 #   CALM AFTER DOWN RESTART PAUSE HOLD OUTAGE seconds   RATE operations a second   KEYS VALUE_BYTES TIMEOUT_MS REFRESH and the
 #   others in tests/survive/settings.py
 # MEMRING_BIN names another binary. --report writes the page of what OUT holds, with the paragraph REMARK.

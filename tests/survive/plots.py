@@ -2,7 +2,10 @@
 
 from matplotlib.figure import Figure
 
-COLORS = {"memring N=3": "#1b7837", "memring N=2": "#5aae61", "memring N=1": "#c2a5cf", "memcached": "#d6604d"}
+COLORS = {
+    "memring N=3": "#1b7837", "memring N=2": "#5aae61", "memring N=1": "#c2a5cf", "memring N=2 cold=1": "#2166ac",
+    "memcached": "#d6604d",
+}  # fmt: skip
 SIZE_INCHES, DOTS_PER_INCH = (11, 6), 90
 # Of the height, what the legend leaves.
 ROOM = (0, 0, 1, 0.95)

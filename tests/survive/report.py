@@ -34,6 +34,8 @@ write a missed key again, so only the regular sets bring lost keys back. A kille
 {pause:.0f} s or {outage:.0f} s, each node of a rolling restart is down for {restart:.0f} s, and added nodes stay for {hold:.0f} s.
 
 memring keeps three copies, and clients reach it through one address, as with a Kubernetes Service (*service* in the charts).
+*For Loki* has the chart's values for Loki: two copies, and [one of a cold item](cold-replicas.md), so that it holds about as many items as
+memcached does in the same memory.
 memcached servers do not share keys, so two of three gets would miss behind such an address. Its clients hash over the ready
 servers, which they look up every {refresh:.0f} s (*list*).
 The difference in failed requests comes from these setups: a client with a list also keeps sending to a memring node that is away.
@@ -43,7 +45,7 @@ multi-gets that got an error or timed out. Each figure is the median of the runs
 the figures of other setups.
 """
 # The page's table compares each server as people deploy it.
-COMPARED = (("service", "memring N=3"), ("list", "memcached"))
+COMPARED = (("service", "memring N=3"), ("service", "memring N=2 cold=1"), ("list", "memcached"))
 
 # Each column: its heading, and whether a small number is the worse one. Waits count from an operation's planned start.
 # "The node away" is the one that was killed, stopped or restarted at that moment. "After 100 ms" counts from the start of the event.
@@ -191,7 +193,9 @@ def write(cells):
     """Writes all of docs/survive.md, and docs/survive/*.png."""
     folder = pathlib.Path("docs/survive")
     folder.mkdir(exist_ok=True)
-    table = ["", "| event | memring: hits, % | memcached: hits, % | memring: failed | memcached: failed |", "|---" * 5 + "|"]
+    servers = ("memring", "for Loki", "memcached")
+    head = ["event", *(f"{server}: {figure}" for figure in ("hits, %", "failed") for server in servers)]
+    table = ["", f"| {' | '.join(head)} |", "|---" * len(head) + "|"]
     charts = []
     for event, title in TITLES.items():
         groups = grouped(cells, event)

@@ -24,10 +24,14 @@ DRAIN_SECONDS_MAX = 60
 POLL_SECONDS = 0.05
 # Sets that `overfill` sends before it reads their replies.
 OVERFILL_BATCH = 1000
+# As in deploy/chart/memring/values/loki.yaml.
+LOKI_COPIES, LOKI_COLD_COPIES = 2, 1
 
 
 def make(word, binary, memory):
     """The server that a word of SERVERS stands for."""
+    if word == "loki":
+        return Memring(binary, LOKI_COPIES, memory, LOKI_COLD_COPIES)
     return Memcached(memory) if word == "memcached" else Memring(binary, int(word), memory)
 
 
@@ -102,9 +106,12 @@ class Memring(Nodes, Cluster):
 
     hands_over = True
 
-    def __init__(self, binary, replicas, memory):
+    def __init__(self, binary, replicas, memory, cold_replicas=None):
         self.label = f"memring N={replicas}"
         more = ("--replicas", str(replicas))
+        if cold_replicas:
+            self.label += f" cold={cold_replicas}"
+            more += ("--cold-replicas", str(cold_replicas))
         super().__init__(binary, f"{memory}m", more=more, base=free_base_port(NODES_MAX))
 
     def ready_address(self, node):
