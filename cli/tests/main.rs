@@ -62,6 +62,7 @@ mod ring;
 mod rings;
 mod secure;
 mod serve;
+mod sizing;
 mod stats;
 mod stopping;
 mod tls;

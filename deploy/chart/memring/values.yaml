@@ -43,7 +43,7 @@ copies: 3
 # -- [Copies that a rarely read item keeps](README.md#copies-of-cold-items) when memory is full, from 1 to `copies`. A change restarts the pods. Images older than this chart do not start with it
 # @default -- as `copies`
 coldCopies: null
-# -- Memory for items per node, in MiB or with `Mi` or `Gi`
+# -- [Memory for items](../../../docs/operations.md#sizing) per node, in MiB or with `Mi` or `Gi`
 memory: 1Gi
 # -- Largest key and value together, at most half of `memory`
 maxItemSize: 5m
