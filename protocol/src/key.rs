@@ -22,7 +22,7 @@ pub struct Token(pub u64);
 impl Token {
     /// The token of any bytes.
     pub fn of(bytes: &[u8]) -> Self {
-        Self(KeyDigest::of(bytes).token)
+        Self(hashing::first_bits(bytes))
     }
 
     /// The arc of the ring that this point lies in.
@@ -86,12 +86,53 @@ pub struct KeyDigest {
 impl KeyDigest {
     /// Hashes once; everything else reads from the result.
     pub fn of(bytes: &[u8]) -> Self {
-        Self { token: hashing::first_bits(bytes) }
+        Self::from_hash(hashing::first_bits(bytes))
     }
 
     /// The key's point on the ring.
     pub fn token(self) -> Token {
         Token(self.token)
+    }
+
+    #[inline(always)]
+    fn from_hash(token: u64) -> Self {
+        #[cfg(feature = "_token-mask")]
+        let token = token & TOKEN_MASK.get();
+
+        Self { token }
+    }
+}
+
+#[cfg(feature = "_token-mask")]
+thread_local! {
+    static TOKEN_MASK: std::cell::Cell<u64> = const { std::cell::Cell::new(u64::MAX) };
+}
+
+/// For tests: while it exists, the keys that this thread hashes keep only some bits of their tokens, so that they collide.
+///
+/// [`Token::of`] keeps all bits, because it also places vnodes and makes ids. So the engine must take the token of a
+/// key from its [`KeyDigest`].
+#[cfg(feature = "_token-mask")]
+#[doc(hidden)]
+#[must_use = "the mask ends when this is dropped"]
+pub struct TokenMask {
+    previous: u64,
+    /// It must be dropped on the thread whose mask it has set.
+    not_send: std::marker::PhantomData<*const ()>,
+}
+
+#[cfg(feature = "_token-mask")]
+impl TokenMask {
+    /// Keeps the bits that are set in `mask`.
+    pub fn set(mask: u64) -> Self {
+        Self { previous: TOKEN_MASK.replace(mask), not_send: std::marker::PhantomData }
+    }
+}
+
+#[cfg(feature = "_token-mask")]
+impl Drop for TokenMask {
+    fn drop(&mut self) {
+        TOKEN_MASK.set(self.previous);
     }
 }
 
@@ -219,7 +260,7 @@ impl<'a> KeyRef<'a> {
             }
             let tokens =
                 if count > 1 { hashing::first_bits_of_each(four) } else { [hashing::first_bits(first), 0, 0, 0] };
-            let hashed = |(bytes, token)| Self { bytes, digest: KeyDigest { token } };
+            let hashed = |(bytes, token)| Self { bytes, digest: KeyDigest::from_hash(token) };
             all.extend(four.into_iter().zip(tokens).take(count).map(hashed));
         }
         all

@@ -5,6 +5,7 @@
 mod client;
 mod clocks;
 mod cold_replicas;
+mod collisions;
 mod comparing;
 mod detection;
 mod entry_points;

@@ -1,6 +1,7 @@
 //! Whole clusters through seeded faults. `SIM_SEEDS=n` chooses how many, `SIM_SEED=x` replays one, and
 //! `SIM_FROM=x` leaves out those before it. Even seeds run with full memory, and with `SIM_FULL=1` all.
 
+use memring_protocol::key::TokenMask;
 use memring_tests::sim::connection::ENTRY_POINTS;
 use memring_tests::sim::disk_runs::{self, run_on_bad_disks, run_on_disks};
 use memring_tests::sim::duplicate_names::{self, one_name_twice};
@@ -10,7 +11,7 @@ use memring_tests::sim::planned_stops::{self, stop_and_return};
 use memring_tests::sim::prefix_flushes::{self, flush_prefixes_through_faults};
 use memring_tests::sim::runs::{run_contention, run_faults, run_leases};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
-use memring_tests::sim::{neighbours, single_copy, splits};
+use memring_tests::sim::{collisions, neighbours, single_copy, splits};
 
 /// The seeds of `make test`: one with free memory and one with full. CI runs 20, and `make test-all` 100.
 const SEEDS: u64 = 2;
@@ -84,6 +85,18 @@ fn no_item_of_a_flushed_prefix_returns_and_no_later_write_is_lost() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = run_seeds("sim prefixes", count, flush_prefixes_through_faults);
     assert_coverage("sim prefixes", &met, &prefix_flushes::COVERAGE, count >= MEETS_ALL);
+}
+
+#[test]
+fn colliding_keys_may_miss_but_never_return_another_keys_value_or_an_outdated_one() {
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS).max(collisions::WORKLOADS);
+    let met = run_seeds("sim collisions", count, |seed| {
+        let _mask = TokenMask::set(collisions::mask_of(seed));
+        collisions::run_colliding(seed)
+    });
+
+    let rare: &[&str] = if count >= MEETS_ALL { &collisions::COVERAGE } else { &[] };
+    assert_coverage("sim collisions", &met, &[&[collisions::COLLIDING_HITS], rare].concat(), true);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 //!
 //! Each write stores its own index in the history, and an append adds its index to the value.
 
+use super::evictable::Memory;
 use super::registers::Violation;
 
 /// A request in a history with prefix flushes.
@@ -49,8 +50,8 @@ pub struct FlushReport {
     pub hits_after_flush: u64,
 }
 
-/// Checks each successful read of the history. The cluster must not evict these keys.
-pub fn check_flushes(history: &[FlushOp]) -> FlushReport {
+/// Checks each successful read of the history. With full memory, any read may miss.
+pub fn check_flushes(history: &[FlushOp], memory: Memory) -> FlushReport {
     let mut checked = FlushReport::default();
     let of_kind =
         |action: FlushAction| history.iter().filter(|operation| operation.action == action).collect::<Vec<_>>();
@@ -59,6 +60,9 @@ pub fn check_flushes(history: &[FlushOp]) -> FlushReport {
         let (FlushAction::Read(parts), Some(answered)) = (&read.action, read.succeeded) else { continue };
         let flushes = || all_flushes.iter().filter(|flush| read.key.starts_with(&flush.key));
         let steps: Vec<&FlushOp> = parts.iter().map(|part| &history[*part]).chain([read]).collect();
+        if let Some(foreign) = steps.iter().find(|write| write.key != read.key) {
+            checked.violations.push(Violation(format!("{read:?} saw the value of another key: {foreign:?}")));
+        }
         for pair in steps.windows(2) {
             if let Some(flush) = flushes().find(|flush| pair[0].precedes(flush) && flush.precedes(pair[1])) {
                 checked.violations.push(Violation(format!("{:?} saw {:?} after {flush:?}", pair[1], pair[0])));
@@ -66,12 +70,13 @@ pub fn check_flushes(history: &[FlushOp]) -> FlushReport {
         }
         let Some(set) = all_sets.iter().rfind(|set| set.key == read.key && set.precedes(read)) else { continue };
         let may_be_flushed = flushes().any(|flush| set.began <= flush.covers_until && flush.began <= answered);
-        let is_lost = parts.first().map_or(!may_be_flushed, |first| history[*first].precedes(set));
+        let must_hit = memory == Memory::Free && !may_be_flushed;
+        let is_lost = parts.first().map_or(must_hit, |first| history[*first].precedes(set));
         if is_lost {
             checked.violations.push(Violation(format!("{read:?} has lost {set:?}")));
         }
         checked.flushed_misses += u64::from(parts.is_empty() && may_be_flushed);
-        checked.hits_after_flush += u64::from(!may_be_flushed && flushes().any(|flush| flush.precedes(set)));
+        checked.hits_after_flush += u64::from(must_hit && flushes().any(|flush| flush.precedes(set)));
     }
     checked
 }
@@ -82,11 +87,15 @@ mod tests {
 
     /// The number of violations if these operations succeed one after the other.
     fn violations(operations: &[(FlushAction, &str)]) -> usize {
+        violations_with(Memory::Free, operations)
+    }
+
+    fn violations_with(memory: Memory, operations: &[(FlushAction, &str)]) -> usize {
         let operation = |(began, (action, key)): (u64, &(FlushAction, &str))| {
             let (action, key) = (action.clone(), (*key).to_owned());
             FlushOp { action, key, began, succeeded: Some(began + 1), covers_until: began + 1 }
         };
-        check_flushes(&(0..).step_by(10).zip(operations).map(operation).collect::<Vec<_>>()).violations.len()
+        check_flushes(&(0..).step_by(10).zip(operations).map(operation).collect::<Vec<_>>(), memory).violations.len()
     }
 
     #[test]
@@ -100,5 +109,15 @@ mod tests {
         assert_eq!(violations(&[flush("a"), set(), read(&[])]), 1);
         assert_eq!(violations(&[set(), flush("b"), read(&[])]), 1);
         assert_eq!(violations(&[set(), set(), read(&[0])]), 1);
+    }
+
+    #[test]
+    fn full_memory_excuses_a_miss_but_no_outdated_value_nor_that_of_another_key() {
+        let set = |key| (FlushAction::Set, key);
+        let read = |parts: &[usize]| (FlushAction::Read(parts.to_vec()), "a");
+
+        assert_eq!(violations_with(Memory::Full, &[set("a"), read(&[])]), 0);
+        assert_eq!(violations_with(Memory::Full, &[set("a"), set("a"), read(&[0])]), 1);
+        assert_eq!(violations_with(Memory::Full, &[set("a"), set("b"), read(&[1])]), 1);
     }
 }

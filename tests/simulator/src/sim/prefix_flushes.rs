@@ -43,10 +43,15 @@ const UNANSWERED_US: u64 = 12_000_000;
 
 /// Runs a cluster through the faults that `seed` chooses.
 pub fn flush_prefixes_through_faults(seed: u64) -> SimReport {
+    run_flushes(seed, Memory::Free).0
+}
+
+/// Also returns the clients' history. With `Memory::Full`, replicas drop values at random, and any read may miss.
+pub(super) fn run_flushes(seed: u64, memory: Memory) -> (SimReport, Vec<FlushOp>) {
     let mut random = StdRng::seed_from_u64(seed ^ 0x7072_6566_6978);
     let mut cluster = start(&mut random, seed);
     let mut faults = FaultInjector::new(&mut cluster, (0..3).collect(), 3);
-    let mut clients = FlushClients::new(seed);
+    let mut clients = FlushClients::new(seed, memory);
     clients.run(&mut cluster, Duration::from_millis(1000));
     faults.run_episode(&mut cluster, &mut random, &mut |cluster, time| clients.run(cluster, time));
     MemoryPressure::end(&mut cluster);
@@ -62,7 +67,7 @@ pub fn flush_prefixes_through_faults(seed: u64) -> SimReport {
     cluster.run_for(Duration::from_secs(1));
     clients.read_all(&mut cluster, &state.members);
 
-    let checked = check_flushes(&clients.history);
+    let checked = check_flushes(&clients.history, memory);
     violations.extend(checked.violations);
     print_violations(seed, &violations, &state);
     let succeeded = || clients.history.iter().filter(|operation| operation.succeeded.is_some());
@@ -74,14 +79,15 @@ pub fn flush_prefixes_through_faults(seed: u64) -> SimReport {
     let counts = [flushes, slow, clients.expired, checked.flushed_misses, checked.hits_after_flush, from_disk];
     state.coverage.extend(COVERAGE.into_iter().zip(counts));
     let (done, searched) = (succeeded().count(), GROUPS.len() * KEYS_PER_GROUP);
-    SimReport {
+    let report = SimReport {
         violations,
         done,
         failed: clients.history.len() - done,
         searched,
         undecided: 0,
         coverage: state.coverage,
-    }
+    };
+    (report, clients.history)
 }
 
 /// Three members with full memory and disks. In some seeds a fourth node may join.
@@ -110,6 +116,7 @@ fn pending(cluster: &Cluster, node: usize) -> usize {
 
 struct FlushClients {
     random: StdRng,
+    memory: Memory,
     history: Vec<FlushOp>,
     /// The probability that a request is a flush. If it is low, a flush can expire before its prefix is flushed again.
     flush_probability: f64,
@@ -119,10 +126,10 @@ struct FlushClients {
 }
 
 impl FlushClients {
-    fn new(seed: u64) -> Self {
+    fn new(seed: u64, memory: Memory) -> Self {
         let mut random = StdRng::seed_from_u64(seed ^ 0x6173_6b73);
         let flush_probability = [0.003, 0.01, 0.03][random.random_range(0..3)];
-        Self { random, history: Vec::new(), flush_probability, expired: 0, longest_table: 0 }
+        Self { random, memory, history: Vec::new(), flush_probability, expired: 0, longest_table: 0 }
     }
 
     fn run(&mut self, cluster: &mut Cluster, time: Duration) {
@@ -131,6 +138,9 @@ impl FlushClients {
             let node = self.random.random_range(0..cluster.size());
             let group = GROUPS[self.random.random_range(0..GROUPS.len())];
             let key = format!("{group}{}", self.random.random_range(0..KEYS_PER_GROUP));
+            if self.memory == Memory::Full {
+                self.drop_a_recent_value(cluster);
+            }
             let (kind, key) = match self.random.random_range(0..10) {
                 _ if self.random.random_bool(self.flush_probability) => {
                     (FlushAction::Flush, PREFIXES[self.random.random_range(0..PREFIXES.len())].to_owned())
@@ -148,6 +158,17 @@ impl FlushClients {
             let longest = (0..cluster.size()).map(|node| pending(cluster, node)).max().unwrap_or(0);
             self.expired += u64::from(longest == 0 && self.longest_table > 0);
             self.longest_table = longest;
+        }
+    }
+
+    /// Leaves only a witness record of the last stored key on a random node.
+    fn drop_a_recent_value(&mut self, cluster: &Cluster) {
+        let is_stored = |operation: &&FlushOp| operation.action == FlushAction::Set && operation.succeeded.is_some();
+        let Some(stored) = self.history.iter().rfind(is_stored) else { return };
+
+        let node = self.random.random_range(0..cluster.size());
+        if cluster.is_up(node) && self.random.random_bool(0.5) {
+            cluster.drop_value(node, &stored.key);
         }
     }
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use memring_protocol::key::PARTITIONS;
+use memring_protocol::key::{PARTITIONS, Token};
 use memring_protocol::level::majority;
 use memring_protocol::text::Response;
 use memring_protocol::version::Version;
@@ -39,11 +39,15 @@ const RECENT_KEYS: usize = 8;
 /// How many keys of the working set are checked at the end, in addition to all watched keys.
 const CHECKED_FILLERS: usize = 100;
 
+/// The multiples of this seed run with full memory and `--cold-replicas 1`.
+pub(super) const COLD_SEED: u64 = 4;
+
 /// A key of each partition.
 static NEIGHBOURS: LazyLock<Vec<String>> = LazyLock::new(|| {
     let (mut names, mut left) = (vec![String::new(); usize::from(PARTITIONS)], PARTITIONS);
     for name in (0_u64..).map(|number| format!("neighbour-{number}")) {
-        let slot = &mut names[key_of(&name).partition().index()];
+        // All threads share the names, so a thread's token mask must not apply.
+        let slot = &mut names[Token::of(name.as_bytes()).partition().index()];
         left -= u16::from(slot.is_empty());
         *slot = name;
         if left == 0 {
@@ -84,7 +88,7 @@ impl MemoryPressure {
         let mut random = StdRng::seed_from_u64(seed ^ 0x6675_6c6c);
         let is_unequal = random.random_bool(0.4);
         cluster.memory_bytes.fill_with(|| MEMORY_BYTES[usize::from(is_unequal && random.random_bool(0.5))]);
-        cluster.cold_replicas = (seed.is_multiple_of(4) || env_number("SIM_COLD") == Some(1)).then_some(1);
+        cluster.cold_replicas = (seed.is_multiple_of(COLD_SEED) || env_number("SIM_COLD") == Some(1)).then_some(1);
         let capacity = cluster.memory_bytes.iter().sum::<usize>() / usize::from(cluster.options().replicas);
         let (fillers, eviction_probability) =
             (capacity / VALUE_BYTES * random.random_range(2..=10), random.random_range(0.05..0.9));

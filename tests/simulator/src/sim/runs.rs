@@ -148,7 +148,7 @@ pub fn run_faults(seed: u64) -> SimReport {
 pub(super) struct MixedClients {
     random: StdRng,
     pub(super) workload: RegisterWorkload,
-    contention: KeyWorkload,
+    pub(super) contention: KeyWorkload,
 }
 
 impl MixedClients {
@@ -175,6 +175,25 @@ impl MixedClients {
             self.workload.collect(cluster);
             self.contention.collect(cluster);
         }
+    }
+
+    /// Checks the histories of the registers and the contended keys. With full memory, any read may miss.
+    pub(super) fn check_histories(&self, memory: Memory) -> SimReport {
+        let Self { workload, contention, .. } = self;
+        let may_miss = memory == Memory::Full;
+        let checked =
+            workload.history.iter().filter(|operation| !may_miss || operation.outcome != RegisterOutcome::Saw(None));
+        let mut violations = check_registers(&checked.cloned().collect::<Vec<_>>(), workload.registers());
+        violations.extend(check_monotonic(&workload.history, workload.read_by_quorum()));
+        let (non_linearizable, undecided) = check_keys(&contention.history, contention.keys(), memory);
+        violations.extend(non_linearizable);
+
+        let in_doubt =
+            |outcome: RegisterOutcome| matches!(outcome, RegisterOutcome::InDoubt | RegisterOutcome::ReadFailed);
+        let failed = workload.history.iter().filter(|operation| in_doubt(operation.outcome)).count()
+            + contention.history.iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt).count();
+        let done = workload.history.len() + contention.history.len() - failed;
+        SimReport { violations, done, failed, searched: contention.keys(), undecided, coverage: Coverage::new() }
     }
 }
 
@@ -277,13 +296,10 @@ pub(super) fn verify(seed: u64, cluster: &mut Cluster, state: &FinalState, clien
     let (before, contention_before) = (workload.history.len(), contention.history.len());
     workload.read_everything(cluster);
     contention.read_everything(cluster);
-    let may_miss = cluster.memory() == Memory::Full;
-    let checked =
-        workload.history.iter().filter(|operation| !may_miss || operation.outcome != RegisterOutcome::Saw(None));
-    let mut violations = check_registers(&checked.cloned().collect::<Vec<_>>(), workload.registers());
-    violations.extend(check_monotonic(&workload.history, workload.read_by_quorum()));
-    let (non_linearizable, undecided) = check_keys(&contention.history, contention.keys(), cluster.memory());
-    violations.extend(non_linearizable);
+
+    let mut report = clients.check_histories(cluster.memory());
+    let MixedClients { workload, contention, .. } = clients;
+    let violations = &mut report.violations;
     violations.extend(check_bounds(cluster, &state.members));
     let within = if cluster.options().value_segments.is_some() { CONVERGES_ON_DISKS_WITHIN } else { CONVERGES_WITHIN };
     violations.extend(check_convergence(cluster, state, within));
@@ -300,14 +316,11 @@ pub(super) fn verify(seed: u64, cluster: &mut Cluster, state: &FinalState, clien
     }
     let unanswered = contention.history[contention_before..].iter().filter(|op| op.outcome == KeyOutcome::InDoubt);
     violations.extend(unanswered.map(|op| Violation(format!("a stable cluster did not answer: {op:?}"))));
-    print_violations(seed, &violations, state);
-    let in_doubt = |outcome: RegisterOutcome| matches!(outcome, RegisterOutcome::InDoubt | RegisterOutcome::ReadFailed);
-    let failed = workload.history.iter().filter(|operation| in_doubt(operation.outcome)).count()
-        + contention.history.iter().filter(|operation| operation.outcome == KeyOutcome::InDoubt).count();
-    let done = workload.history.len() + contention.history.len() - failed;
-    let (searched, mut coverage) = (contention.keys(), total_coverage(cluster, state));
-    coverage.insert("stable reads that had to hit", reads);
-    SimReport { violations, done, failed, searched, undecided, coverage }
+    print_violations(seed, violations, state);
+
+    report.coverage = total_coverage(cluster, state);
+    report.coverage.insert("stable reads that had to hit", reads);
+    report
 }
 
 fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &mut LeaseWorkload) -> SimReport {

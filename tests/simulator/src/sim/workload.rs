@@ -29,6 +29,9 @@ const READ_AT_ONE: usize = 2;
 /// A value of this size arrives in a block of its own, and the fast path declines to copy it.
 const LARGE_VALUE_BYTES: usize = COPIED_VALUE_BYTES_MAX + 100;
 
+/// More writes than a register gets in any run.
+const WRITES_MAX: u64 = 1_000_000;
+
 /// A request whose reply is awaited.
 enum OpenRequest {
     Single(RegisterOp),
@@ -61,6 +64,12 @@ impl RegisterWorkload {
             written: vec![0; registers],
             history: Vec::new(),
         }
+    }
+
+    /// Gives each register its own range of numbers, so that the checkers notice the value of another key. Call it before
+    /// the first write.
+    pub(super) fn use_distinct_values(&mut self) {
+        self.written = (1..=self.registers as u64).map(|register| register * WRITES_MAX).collect();
     }
 
     /// Returns the number of registers. The key indexes of counters follow theirs.
