@@ -3,6 +3,7 @@
 # three real nodes run it, replaces them one by one by this tree's program, and back; then runs the fault suite with one and
 # with two of three nodes of the old release. scripts/upgrade.sh [STORY]…: those stories only (see scripts/faults.sh), mixed
 # both ways. RELEASES="0.1.0 c1ad7e1" names some releases, by version or commit.
+# scripts/upgrade.sh witnesses: only the upgrade of full nodes that save witness records, from 8cb21fc by default; needs no root.
 # FAULT_SEED, SECONDS_A_FAULT, WRITES as there; MEMRING_BIN and OLDER_BIN
 # name other programs. Needs git's history, and root for namespaces.
 set -euo pipefail
@@ -33,7 +34,11 @@ if [ -z "${MEMRING_BIN:-}" ]; then
   cargo build --release --locked --quiet --package memring
   MEMRING_BIN=$target/release/memring
 fi
-scripts/install-tools.sh faults
+if [ "$*" = witnesses ]; then
+  RELEASES=${RELEASES:-8cb21fc}
+else
+  scripts/install-tools.sh faults
+fi
 # The program around the tests comes with them, as `make test` builds them.
 cargo test --locked --quiet --test cluster --no-run
 faults() {
@@ -45,9 +50,15 @@ faults() {
 mix() {
   local name=$1 old_nodes
   shift
+  if [ "$*" = witnesses ]; then
+    faults witnesses
+    return
+  fi
   if [ $# -eq 0 ]; then
     echo "upgrade from $name, and back"
     faults upgrade tls
+    # Releases without this option save no witness records.
+    if [[ $("$older" serve --help) == *--cold-replicas* ]]; then faults witnesses; fi
     set -- kills minority partitions relay
   fi
   for old_nodes in 1 2; do

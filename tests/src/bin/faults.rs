@@ -5,10 +5,12 @@
 //! missing.
 //!
 //! With `--older` the first N of the three nodes (one by default) run another release; the scenario `upgrade` replaces
-//! one by the other. Scenarios: `calm`, `weak`, `own`, `kills`, `restarts`, `replace`, `copies`, `disks`, `tls`,
-//! `overload`, `minority`, `partitions`, `relay`, `upgrade`; all but `calm` and `upgrade` by default. `minority` and `partitions`
-//! need root, and run in a copy of this program that is started in a network namespace. Exits with 1 if a guarantee was
-//! violated.
+//! one by the other, and `witnesses` does so with saved witness records.
+//!
+//! Scenarios: `calm`, `weak`, `own`, `kills`, `restarts`, `replace`, `copies`, `disks`, `tls`,
+//! `overload`, `minority`, `partitions`, `relay`, `upgrade`, `witnesses`; all but `calm` and the last two by default.
+//! `minority` and `partitions` need root, and run in a copy of this program that is started in a network namespace.
+//! Exits with 1 if a guarantee was violated.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -22,12 +24,13 @@ use memring_tests::real::overload;
 use memring_tests::real::own_writes;
 use memring_tests::real::reconfiguration;
 use memring_tests::real::restarts;
+use memring_tests::real::saved_witnesses;
 use memring_tests::real::scenarios::{self, FaultOptions};
 use memring_tests::real::tls_migration;
 use memring_tests::real::upgrade;
 
 /// The scenarios in the order in which they run, and whether each needs network namespaces.
-const SCENARIOS: [(&str, bool); 14] = [
+const SCENARIOS: [(&str, bool); 15] = [
     ("calm", false),
     ("weak", false),
     ("own", false),
@@ -42,6 +45,7 @@ const SCENARIOS: [(&str, bool); 14] = [
     ("partitions", true),
     ("relay", false),
     ("upgrade", false),
+    ("witnesses", false),
 ];
 
 /// The scenarios that run if none is named.
@@ -98,7 +102,7 @@ fn arguments() -> Result<FaultArgs, String> {
             "--inside" => parsed.inside = Some(number(value()?)? as u32),
             scenario if SCENARIOS.iter().any(|(name, _)| *name == scenario) => parsed.scenarios.push(arg),
             _ => {
-                let known = "calm, weak, own, kills, restarts, replace, copies, disks, tls, overload, minority, partitions, relay or upgrade";
+                let known = "calm, weak, own, kills, restarts, replace, copies, disks, tls, overload, minority, partitions, relay, upgrade or witnesses";
                 return Err(format!("{arg} is not a scenario: {known}"));
             }
         }
@@ -148,6 +152,7 @@ fn run_scenario(scenario: &str, options: &FaultOptions, namespaces: Option<&NetN
         ("kills", _) => kills::kills(options),
         ("overload", _) => overload::overload(options),
         ("upgrade", _) => upgrade::upgrade(options),
+        ("witnesses", _) => saved_witnesses::upgrade_and_roll_back(options),
         ("disks", _) => disks::disks(options),
         ("restarts", _) => restarts::restarts(options),
         ("replace", _) => reconfiguration::replace(options),

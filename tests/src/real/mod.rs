@@ -10,7 +10,7 @@
 //! clients    wire (one connection), context (shared state), registers, contention, pressure (keeps memory full)
 //! checks     history (runs the checkers), copies (compares the replicas)
 //! scenarios  scenarios (the runner and the short ones), kills, minority, upgrade, restarts, disks, own_writes,
-//!            overload, tls_migration, reconfiguration; routing and loading test the client library
+//!            overload, tls_migration, reconfiguration, saved_witnesses; routing and loading test the client library
 //! ```
 
 pub mod cluster;
@@ -33,6 +33,7 @@ pub mod registers;
 pub mod relay;
 pub mod restarts;
 pub mod routing;
+pub mod saved_witnesses;
 pub mod scenarios;
 pub mod tls_migration;
 pub mod upgrade;
