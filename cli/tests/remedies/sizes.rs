@@ -6,8 +6,8 @@ use std::ops::Range;
 use memring_daemon::doctor::Remedy;
 
 use super::{Prescribed, prescribed};
-use crate::operator::{are_healthy, doctor, node, run, stores};
-use crate::real::{Node, eventually};
+use crate::operator::{are_healthy, doctor, findings, node, run, stores};
+use crate::real::{Node, empty_folder, eventually};
 use crate::text_client::TextClient;
 
 const VALUE_BYTES: usize = 10_000;
@@ -80,9 +80,26 @@ pub(super) fn cold_items_keep_one_copy() -> Prescribed {
     let all = ring(&[]);
     let before = loops(&all[0]);
     let remedy = prescribed(|| doctor(&[&all[1]]), Remedy::KeepOneColdReplica);
+    let names_the_loss = |(text, _): &(String, String)| text.ends_with("lose about 1 in 3 of these items");
+    eventually("doctor names the loss", || findings(doctor(&[&all[1]])).iter().any(names_the_loss).then_some(()));
     drop(all);
-    let one = ring(&["--cold-replicas", "1"]);
+
+    let config = empty_folder("exempt-locks").join("memring.toml");
+    std::fs::write(&config, "[[namespace]]\nprefix = \"lock:\"\ncold_replicas = 3\n").expect("a file");
+    let mut one = ring(&["--cold-replicas", "1", "--config", config.to_str().expect("text")]);
     assert!(loops(&one[0]) > before + 0.05);
     assert!(!one[0].get("/api/cluster").contains("with_one_cold_replica"));
+
+    // The exempt keys outlast a crash, although later writes have made the nodes drop spare copies.
+    let locks: Vec<String> = (0..20).map(|number| format!("lock:{number}")).collect();
+    let mut client = TextClient::connect(&one[0].address);
+    locks.iter().for_each(|lock| client.set(lock, 0, &"v".repeat(VALUE_BYTES)));
+    read_through(&one[0], 1200..1500);
+    drop(one.pop());
+
+    eventually("all locks are read", || {
+        let replies = TextClient::connect(&one[0].address).request(&format!("get {}\r\n", locks.join(" ")));
+        (replies.matches("VALUE ").count() == locks.len()).then_some(())
+    });
     remedy
 }

@@ -101,7 +101,10 @@ impl fmt::Display for Remedy {
                 "Add nodes, raise --memory-limit (-m), or add a --disk. `memring status` shows the gain."
             }
             Self::ShrinkCache => "Lower --memory-limit (-m) or the size of --disk, or remove nodes.",
-            Self::KeepOneColdReplica => "Set --cold-replicas 1 on all nodes, if a crash may lose rarely read items.",
+            Self::KeepOneColdReplica => {
+                "Set --cold-replicas 1 on all nodes, if a crash may lose rarely read items. It costs processor time. \
+                 Exempt locks and sessions with cold_replicas in a [[namespace]]."
+            }
             Self::FreeDiskSpace => {
                 "Free some space, or give --disk a smaller size, and restart the node. Its log names the file."
             }

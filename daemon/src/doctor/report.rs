@@ -21,8 +21,16 @@ pub(crate) const STATS: [&str; 8] = [
 ];
 
 /// The lines of `stats settings` that the rules read.
-pub(crate) const SETTINGS: [&str; 7] =
-    ["node_version", "peer_port", "item_size_max", "maxbytes", "replicas", "read_level", "write_level"];
+pub(crate) const SETTINGS: [&str; 8] = [
+    "node_version",
+    "peer_port",
+    "item_size_max",
+    "maxbytes",
+    "replicas",
+    "cold_replicas",
+    "read_level",
+    "write_level",
+];
 
 /// The result of querying one node.
 #[derive(Clone, PartialEq, Debug)]

@@ -48,8 +48,9 @@ pub fn findings(results: &[NodeResult]) -> Vec<DoctorFinding> {
     found.extend(options(&nodes));
     found.extend(loopback(&nodes));
     // All nodes have the same estimate, but may have received it at different moments.
-    let estimate = nodes.iter().find_map(|(_, report)| report.status.estimate.as_ref());
-    found.extend(estimate.into_iter().flat_map(sizing::findings).map(|(text, remedy)| finding(CLUSTER, text, remedy)));
+    let with_estimate = nodes.iter().map(|(_, report)| *report).find(|report| report.status.estimate.is_some());
+    let sizes = with_estimate.into_iter().flat_map(sizing::findings);
+    found.extend(sizes.map(|(text, remedy)| finding(CLUSTER, text, remedy)));
     found.sort_by_cached_key(|found| (!matches!(found.remedy, Remedy::RestartOrForce(_)), found.clone()));
     found.dedup();
     found
