@@ -7,6 +7,8 @@
 # Two workloads that are not read-through:
 #   scripts/side-by-side.sh hits --parts applications --traces sessions,queue
 # TRACES="FILE:KEY_BYTES:VALUE_BYTES …" has `hits` replay recorded traces: files of big-endian integers, as they are or as .xz.
+# A FILE without sizes gives rows of the production table: a .csv of Twitter's clusters, or lines of `gets KEY:VALUE_BYTES …`. Two rows:
+#   TRACES="thanos.trace.xz twitter-clusters.csv" scripts/side-by-side.sh hits --parts production --traces thanos,twitter-19
 # MEMRING_BIN names another binary; QUICK=1 is --quick: smaller figures, for trying it out.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -35,7 +37,12 @@ else
     set -- "$@" --older "$older"
   fi
   if [ "${1:-}" = hits ]; then
-    for trace in ${TRACES:-}; do set -- "$@" --trace "$trace"; done
+    for trace in ${TRACES:-}; do
+      case ${trace##*/} in
+        *:*) set -- "$@" --trace "$trace" ;;
+        *) set -- "$@" --production "$trace" ;;
+      esac
+    done
   fi
   if [ "${1:-}" = memory ]; then
     scripts/install-tools.sh valkey

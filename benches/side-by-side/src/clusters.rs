@@ -3,10 +3,12 @@
 //! ```text
 //! workloads   traces, cut into phases      crash     calm, and after one node is killed
 //! clients     spread requests over nodes   restart   during a rolling restart
+//! production  the keys, sizes and commands of production systems, calm and after a kill
 //! ```
 
 mod clients;
 pub(crate) mod crash;
+pub(crate) mod production;
 pub(crate) mod restart;
 mod workloads;
 

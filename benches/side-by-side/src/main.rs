@@ -54,9 +54,12 @@ const USAGE: &str =
   hits also takes
   --trace FILE:KEY_BYTES:VALUE_BYTES
                        a recorded trace; may come several times. One node replays it at -m 64, and no generated one
-  --parts LIST         only these tables: one-node,applications,clusters,restart
+  --production FILE    rows of the production table, which ignores --nodes and --setups; may come several times.
+                       A .csv file of Twitter's clusters, or a trace with lines of `gets KEY:VALUE_BYTES …`
+  --parts LIST         only these tables: one-node,applications,clusters,restart,production
   --traces LIST        only these rows of one-node and clusters: zipf,scans,mixed,one-hit,shifting,young, or a FILE's
-                       name up to its first dot; or of applications, as its table names them: sessions,locks,queue,…
+                       name up to its first dot; or of applications, as its table names them: sessions,locks,queue,…;
+                       or of production: thanos,twitter-19,…
   --nodes LIST         sizes of the clusters, from 3 to 6 [3,6]
   --setups LIST        only these kinds of cluster: memcached,all-copies,cold
   overload also takes
@@ -77,6 +80,7 @@ struct Arguments {
     what: String,
     is_quick: bool,
     recordings: Vec<Recording>,
+    production_files: Vec<String>,
     selection: Selection,
     memring: String,
     memcached: String,
@@ -149,7 +153,12 @@ fn run_hits(contestants: &[Contestant], args: &Arguments) -> Result<()> {
     let comparison = clusters::Comparison { memring: &contestants[0], memcached: &contestants[1], plan, selection };
     let crash = if selection.has_part(Part::Clusters) { clusters::crash::run(&comparison, recordings) } else { Ok(()) };
     let restart = if selection.has_part(Part::Restart) { clusters::restart::run(&comparison) } else { Ok(()) };
-    applications.and(crash).and(restart)
+    let production = if selection.has_part(Part::Production) {
+        clusters::production::run(&comparison, &args.production_files)
+    } else {
+        Ok(())
+    };
+    applications.and(crash).and(restart).and(production)
 }
 
 fn request(args: &Arguments) -> speed::Request {
@@ -193,6 +202,7 @@ fn parse_args(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             "--rounds" => args.rounds = Some(words.next()?.parse().ok().filter(|rounds| *rounds > 0)?),
             "--only" => args.only = words.next()?,
             "--trace" => args.recordings.push(words.next()?.parse().ok()?),
+            "--production" => args.production_files.push(words.next()?),
             "--parts" | "--traces" | "--nodes" | "--setups" => args.selection.set(&word, &words.next()?)?,
             "--syscalls" => args.syscalls_alone = true,
             "--redis" => args.redis = words.next()?,

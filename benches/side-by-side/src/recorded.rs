@@ -38,33 +38,38 @@ impl FromStr for Recording {
 }
 
 impl Recording {
-    /// The file's name up to its first dot.
     pub(crate) fn name(&self) -> String {
-        let name = Path::new(&self.file).file_name().unwrap_or_default().to_string_lossy();
-        name.split('.').next().unwrap_or_default().to_owned()
+        name_of(&self.file)
     }
 
     pub(crate) fn trace(&self) -> Result<Trace> {
-        let (requests, keys) = numbered(&self.bytes()?, self.key_bytes);
+        let (requests, keys) = numbered(&read(&self.file)?, self.key_bytes);
         if requests.is_empty() {
             return Err(Error::other(format!("{} has no keys", self.file)));
         }
         let recipe = format!("recorded, {} requests for {keys} keys of {} B", requests.len(), self.value_bytes);
         Ok(Trace { name: self.name(), recipe, seed: 0, keys, sizes: Sizes::Fixed(self.value_bytes), requests })
     }
+}
 
-    fn bytes(&self) -> Result<Vec<u8>> {
-        let named = |error: &dyn std::fmt::Display| Error::other(format!("{}: {error}", self.file));
-        if !self.file.ends_with(".xz") {
-            return std::fs::read(&self.file).map_err(|error| named(&error));
-        }
-        let unpacked = Command::new("xz").args(["-dc", "--", &self.file]).output();
-        let unpacked = unpacked.map_err(|error| named(&format!("cannot run xz: {error}")))?;
-        if unpacked.status.success() {
-            Ok(unpacked.stdout)
-        } else {
-            Err(named(&String::from_utf8_lossy(&unpacked.stderr).trim()))
-        }
+/// Returns the file's name up to its first dot.
+pub(crate) fn name_of(file: &str) -> String {
+    let name = Path::new(file).file_name().unwrap_or_default().to_string_lossy();
+    name.split('.').next().unwrap_or_default().to_owned()
+}
+
+/// Reads a file, and decompresses it if its name ends in `.xz`.
+pub(crate) fn read(file: &str) -> Result<Vec<u8>> {
+    let named = |error: &dyn std::fmt::Display| Error::other(format!("{file}: {error}"));
+    if !file.ends_with(".xz") {
+        return std::fs::read(file).map_err(|error| named(&error));
+    }
+    let unpacked = Command::new("xz").args(["-dc", "--", file]).output();
+    let unpacked = unpacked.map_err(|error| named(&format!("cannot run xz: {error}")))?;
+    if unpacked.status.success() {
+        Ok(unpacked.stdout)
+    } else {
+        Err(named(&String::from_utf8_lossy(&unpacked.stderr).trim()))
     }
 }
 

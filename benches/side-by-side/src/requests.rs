@@ -86,7 +86,8 @@ impl Command {
     }
 }
 
-fn put_value(out: &mut Vec<u8>, value: Value) {
+/// Appends what follows the key in a storage command, without the last line end.
+pub(crate) fn put_value(out: &mut Vec<u8>, value: Value) {
     out.extend_from_slice(b" 0 ");
     put_decimal(out, u64::from(value.seconds));
     out.push(b' ');

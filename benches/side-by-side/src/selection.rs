@@ -11,6 +11,7 @@ pub(crate) enum Part {
     Applications,
     Clusters,
     Restart,
+    Production,
 }
 
 impl FromStr for Part {
@@ -22,6 +23,7 @@ impl FromStr for Part {
             "applications" => Ok(Self::Applications),
             "clusters" => Ok(Self::Clusters),
             "restart" => Ok(Self::Restart),
+            "production" => Ok(Self::Production),
             _ => Err(()),
         }
     }
@@ -50,6 +52,10 @@ impl Selection {
 
     pub(crate) fn has_part(&self, part: Part) -> bool {
         self.parts.is_empty() || self.parts.contains(&part)
+    }
+
+    pub(crate) fn has_chosen_parts(&self) -> bool {
+        !self.parts.is_empty()
     }
 
     pub(crate) fn has_trace(&self, name: &str) -> bool {

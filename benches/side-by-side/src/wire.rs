@@ -209,6 +209,53 @@ impl Client {
         Ok(outcomes)
     }
 
+    /// Sends one `get` for keys of any form, and returns the positions of those that miss.
+    pub(crate) fn missing(&mut self, keys: &[&str]) -> Result<Vec<usize>> {
+        if keys.is_empty() {
+            return Ok(Vec::new());
+        }
+
+        write!(self.out, "get {}\r\n", keys.join(" "))?;
+        self.send()?;
+
+        let mut missed = Vec::new();
+        let mut next = 0;
+        loop {
+            let line = self.replies.line(&mut self.stream)?;
+            if line == b"END" {
+                missed.extend(next..keys.len());
+                return Ok(missed);
+            }
+
+            // Values come in the order of the keys, so the keys before this one have missed.
+            let (found, bytes) = key_and_length(line).ok_or_else(|| unexpected(line))?;
+            let at = (next..keys.len()).find(|at| keys[*at].as_bytes() == found).ok_or_else(|| unexpected(line))?;
+            missed.extend(next..at);
+            next = at + 1;
+
+            self.replies.skip_value(&mut self.stream, bytes)?;
+        }
+    }
+
+    /// Pipelines the writes that `put` encodes, and returns how many were answered with `SERVER_ERROR`.
+    pub(crate) fn write_each<W>(
+        &mut self,
+        writes: impl Iterator<Item = W>,
+        put: impl Fn(&mut Vec<u8>, W),
+    ) -> Result<u64> {
+        let mut refused = 0;
+        let put = |client: &mut Self, write| put(&mut client.out, write);
+        self.pipeline(writes, None, put, |line| {
+            match line {
+                b"STORED" | b"NOT_STORED" | b"DELETED" | b"NOT_FOUND" | b"HD" | b"NS" => {}
+                _ if line.starts_with(b"SERVER_ERROR") => refused += 1,
+                _ => return Err(unexpected(line)),
+            }
+            Ok(())
+        })?;
+        Ok(refused)
+    }
+
     /// Reads the reply to a request.
     fn outcome(&mut self, request: Request) -> Result<bool> {
         if request.command != Command::Get {
@@ -257,6 +304,13 @@ impl Replies {
             return Ok(None);
         }
         let (key, bytes) = key_and_length(line).ok_or_else(|| unexpected(line))?;
+        let key = key_number(key).ok_or_else(|| unexpected(line))?;
+        self.skip_value(stream, bytes)?;
+        Ok(Some((key, bytes)))
+    }
+
+    /// Skips a value of so many bytes, and its line end.
+    fn skip_value(&mut self, stream: &mut impl Read, bytes: usize) -> Result<()> {
         let mut left = bytes + 2;
         while left > self.end - self.start {
             left -= self.end - self.start;
@@ -264,7 +318,7 @@ impl Replies {
             self.read(stream)?;
         }
         self.start += left;
-        Ok(Some((key, bytes)))
+        Ok(())
     }
 
     /// Reads at least one more byte.
@@ -290,10 +344,10 @@ fn miss(key: u32, missed: &mut Vec<u32>) {
     }
 }
 
-/// `VALUE <key> <flags> <bytes>`, of a key that is one of ours.
-fn key_and_length(line: &[u8]) -> Option<(u64, usize)> {
+/// Parses `VALUE <key> <flags> <bytes>`.
+fn key_and_length(line: &[u8]) -> Option<(&[u8], usize)> {
     let mut words = line.strip_prefix(b"VALUE ")?.split(|byte| *byte == b' ');
-    let key = words.next().and_then(key_number)?;
+    let key = words.next()?;
     Some((key, words.nth(1).and_then(decimal)?))
 }
 
@@ -382,6 +436,13 @@ mod tests {
 
         let outcomes = against(&request, &answer, |client| client.exchange(&requests));
         assert_eq!(outcomes.expect("all are answered"), [false, true, false, true, true, false]);
+    }
+
+    #[test]
+    fn a_repeated_key_hits_or_misses_at_each_of_its_positions() {
+        let answer = "VALUE b 0 1\r\nv\r\nVALUE b 0 1\r\nv\r\nEND\r\n";
+        let missed = against("get a b a b c\r\n", answer, |client| client.missing(&["a", "b", "a", "b", "c"]));
+        assert_eq!(missed.expect("an answer"), [0, 2, 4]);
     }
 
     #[test]

@@ -81,6 +81,16 @@ pub(crate) fn run(comparison: &Comparison, recordings: &[Recording]) -> Result<(
     if failures > 0 { Err(Error::other(format!("failed runs of clusters: {failures}"))) } else { Ok(()) }
 }
 
+/// Kills the first server, and waits until each other one has noticed.
+pub(super) fn kill_first(servers: &[Server], has_noticed: &dyn Fn(usize) -> bool) -> Result<()> {
+    signal("KILL", servers[0].pid())?;
+
+    // Without a limit on the rate, all counted requests would fall into the seconds before the failure is detected.
+    let noticed =
+        || (1..servers.len()).all(has_noticed).then_some(()).ok_or_else(|| "the kill is not noticed".to_owned());
+    wait_for(DETECTION_TIME_MAX, noticed).map_err(Error::other)
+}
+
 fn measure(comparison: &Comparison, setup: Setup, size: ClusterSize, workload: &Workload) -> Result<Rates> {
     let nodes = size.nodes;
     let phases = workload.phases(comparison.plan)?;
@@ -93,11 +103,8 @@ fn measure(comparison: &Comparison, setup: Setup, size: ClusterSize, workload: &
             Setup::Memcached => servers.iter().map(Server::slab_bytes).sum::<Result<u64>>()? >> 20,
             Setup::AllCopies | Setup::Cold => size.total_mib,
         };
-        signal("KILL", servers[0].pid())?;
+        kill_first(servers, has_noticed)?;
         client.disconnect(0);
-        // Without a limit on the rate, all counted requests would fall into the seconds before the failure is detected.
-        let noticed = || (1..nodes).all(has_noticed).then_some(()).ok_or_else(|| "the kill is not noticed".to_owned());
-        wait_for(DETECTION_TIME_MAX, noticed).map_err(Error::other)?;
         let after_kill = client.replay(&phases.rest[..comparison.plan.after_kill])?.hit_rate();
         eprintln!(
             "side-by-side: {}, {nodes} nodes, {}: {} / {} % in {:.0} s, {} sets refused",

@@ -1,0 +1,122 @@
+//! Formats the rows of the production table, and judges them together.
+
+use crate::bars::judge;
+use crate::report::percent;
+
+/// Points that a row may be below memcached while all nodes run.
+const BELOW_MEMCACHED_MAX: f64 = 3.0;
+
+/// The share of the rows that must stay within [`BELOW_MEMCACHED_MAX`].
+const ROWS_PERCENT_MIN: usize = 90;
+
+/// Points that memring must be above memcached after a kill, on average.
+const ABOVE_AFTER_KILL_MIN: f64 = 8.0;
+
+const HEADER: [&str; 9] =
+    ["workload", "items", "MiB", "memcached", "memring", "above, calm", "above, kill", "refused", "seconds"];
+
+/// The widths are fixed, because a row is printed before the later ones are known.
+const WIDTHS: [usize; 9] = [10, 36, 3, 13, 13, 11, 11, 7, 7];
+
+#[derive(Default)]
+pub(super) struct Rates {
+    pub(super) calm: f64,
+    pub(super) after_kill: f64,
+    pub(super) refused_writes: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Row {
+    pub(super) name: String,
+    pub(super) recipe: String,
+    pub(super) node_mib: u64,
+    pub(super) memcached: Rates,
+    pub(super) memring: Rates,
+    pub(super) seconds: f64,
+}
+
+impl Row {
+    pub(super) fn line(&self) -> String {
+        let both = |rates: &Rates| format!("{} / {}", percent(rates.calm), percent(rates.after_kill));
+        let mark = if self.is_low() { " low" } else { "" };
+
+        line([
+            self.name.clone(),
+            self.recipe.clone(),
+            self.node_mib.to_string(),
+            both(&self.memcached),
+            both(&self.memring),
+            format!("{:+.2}{mark}", self.calm_points()),
+            format!("{:+.2}", self.points_after_kill()),
+            format!("{} / {}", self.memcached.refused_writes, self.memring.refused_writes),
+            format!("{:.0}", self.seconds),
+        ])
+    }
+
+    fn is_low(&self) -> bool {
+        self.calm_points() < -BELOW_MEMCACHED_MAX
+    }
+
+    fn calm_points(&self) -> f64 {
+        100.0 * (self.memring.calm - self.memcached.calm)
+    }
+
+    fn points_after_kill(&self) -> f64 {
+        100.0 * (self.memring.after_kill - self.memcached.after_kill)
+    }
+}
+
+pub(super) fn print_header(memring: &str, memcached: &str) {
+    println!(
+        "\nHit rates of three full nodes that hold half of the data, in % of the reads: calm / after one node is killed.\n\
+         \"MiB\" is what a node of {memcached} took for items and hash table. It is the -m of {memring},\n\
+         which has --cold-replicas 1. The keys of a dead memcached miss; its rate is computed as the mean of the three possible\n\
+         kills. \"Above\" is memring less memcached, in points. \"Refused\" counts the writes that failed: memcached / memring.\n"
+    );
+    println!("{}", line(HEADER.map(str::to_owned)));
+    println!("{}", line(WIDTHS.map(|width| "-".repeat(width))));
+}
+
+/// The bars apply to the whole table, so fewer than the `available` rows are not judged.
+pub(super) fn verdicts(rows: &[Row], available: usize) -> String {
+    let count = rows.len();
+    let verdict = |name, is_reached| if count == available { judge(name, is_reached) } else { "not judged" };
+
+    let close = rows.iter().filter(|row| !row.is_low()).count();
+    let needed = (count * ROWS_PERCENT_MIN).div_ceil(100);
+    let calm = verdict("hits: production, calm", close >= needed);
+
+    let gain = rows.iter().map(Row::points_after_kill).sum::<f64>() / count as f64;
+    let after_kill = verdict("hits: production, after a kill", gain >= ABOVE_AFTER_KILL_MIN);
+
+    format!(
+        "calm, at most {BELOW_MEMCACHED_MAX} points below memcached: {close} of {count} rows (bar {needed}) {calm}\n\
+         after a kill, on average: {gain:+.2} (bar {ABOVE_AFTER_KILL_MIN:+.1}) {after_kill}"
+    )
+}
+
+fn line(cells: [String; 9]) -> String {
+    let padded: Vec<String> = cells.iter().zip(WIDTHS).map(|(cell, width)| format!("{cell:width$}")).collect();
+    format!("| {} |", padded.join(" | "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Rates, Row, verdicts};
+
+    #[test]
+    fn one_row_of_ten_may_be_low_and_a_selection_is_not_judged() {
+        let row = |calm, after_kill| Row {
+            memcached: Rates { calm: 0.8, after_kill: 0.5, refused_writes: 0 },
+            memring: Rates { calm, after_kill, refused_writes: 0 },
+            ..Row::default()
+        };
+        let mut rows: Vec<Row> = (0..9).map(|_| row(0.771, 0.6)).collect();
+        rows.push(row(0.769, 0.5));
+        assert_eq!(verdicts(&rows, 10).matches(") ok").count(), 2);
+
+        rows[0] = row(0.769, 0.49);
+        assert_eq!(verdicts(&rows, 10).matches("MISSED").count(), 2);
+        assert_eq!(verdicts(&rows, 11).matches("not judged").count(), 2);
+    }
+}

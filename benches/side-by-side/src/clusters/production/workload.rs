@@ -1,0 +1,109 @@
+//! The items and requests of one row, and their encoding in memcached's text protocol.
+
+use crate::items::put_decimal;
+use crate::requests::{self, Value};
+
+pub(super) const NODES: usize = 3;
+
+/// A smaller node spends too much of its memory on tables of a fixed size.
+pub(super) const NODE_MIB_MIN: u64 = 16;
+
+/// The servers run with this limit for an item.
+pub(super) const VALUE_BYTES_MAX: usize = 1 << 20;
+
+/// Every item pays the memory for a time to live. None expires, or hits would depend on the machine's speed.
+const TTL_SECONDS: u32 = 86_400;
+
+pub(super) struct Workload {
+    pub(super) name: String,
+    /// A short description for the table.
+    pub(super) recipe: String,
+    /// The memory limit at which the nodes together hold about half of the items.
+    pub(super) node_mib: u64,
+    pub(super) items: Vec<Item>,
+    /// The command that follows a miss.
+    pub(super) refill: Operation,
+    pub(super) warm_up: Vec<Step>,
+    pub(super) calm: Vec<Step>,
+    pub(super) after_kill: Vec<Step>,
+}
+
+pub(super) struct Item {
+    pub(super) key: String,
+    /// 0 if the application has no value to store after a miss.
+    pub(super) value_bytes: usize,
+}
+
+/// Requests that go out together: first the reads as one `get`, then the refills and the writes.
+pub(super) type Step = Vec<Request>;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Request {
+    pub(super) operation: Operation,
+    /// An index into [`Workload::items`].
+    pub(super) item: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Operation {
+    Get,
+    Set,
+    Add,
+    Replace,
+    /// Prepends one byte.
+    Prepend,
+    /// Increments or creates a counter. It has a key of its own, because the item's value is no number.
+    Incr,
+    Delete,
+}
+
+impl Operation {
+    /// Appends the command for an item.
+    pub(super) fn put(self, out: &mut Vec<u8>, item: &Item) {
+        out.extend_from_slice(self.before_key().as_bytes());
+        out.extend_from_slice(item.key.as_bytes());
+
+        match self {
+            Self::Get | Self::Delete => {}
+            Self::Set | Self::Add | Self::Replace => put_value(out, item.value_bytes),
+            Self::Prepend => put_value(out, 1),
+            Self::Incr => {
+                out.extend_from_slice(b" N");
+                put_decimal(out, u64::from(TTL_SECONDS));
+            }
+        }
+        out.extend_from_slice(b"\r\n");
+    }
+
+    fn before_key(self) -> &'static str {
+        match self {
+            Self::Get => "get ",
+            Self::Set => "set ",
+            Self::Add => "add ",
+            Self::Replace => "replace ",
+            Self::Prepend => "prepend ",
+            Self::Incr => "ma #",
+            Self::Delete => "delete ",
+        }
+    }
+}
+
+fn put_value(out: &mut Vec<u8>, bytes: usize) {
+    requests::put_value(out, Value { bytes, seconds: TTL_SECONDS });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Item, Operation};
+
+    #[test]
+    fn each_command_that_creates_an_item_gives_it_a_time_to_live() {
+        let item = Item { key: "k".to_owned(), value_bytes: 2 };
+        let mut out = Vec::new();
+        for operation in [Operation::Set, Operation::Add, Operation::Incr] {
+            operation.put(&mut out, &item);
+        }
+
+        assert_eq!(out, b"set k 0 86400 2\r\n00\r\nadd k 0 86400 2\r\n00\r\nma #k N86400\r\n");
+    }
+}
