@@ -71,6 +71,11 @@ impl PrefixTable {
         Self { ended, ..Self::default() }
     }
 
+    /// The stamp up to which flushes have ended.
+    pub fn ended(&self) -> Stamp {
+        self.ended
+    }
+
     /// The number of pending flushes, delayed ones included.
     pub fn len(&self) -> usize {
         self.rows.len() + self.delayed.len()

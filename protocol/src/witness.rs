@@ -1,16 +1,19 @@
-//! Witness records in a page of entries: items of which a replica has kept all but the value.
+//! Witness records in a page of entries: items of which a replica has kept all but the key and the value.
+//!
+//! Such an entry has a *placeholder* as its key: the prefix of its namespace, with the token of the real key. Nodes
+//! without [`KEYLESS_WITNESSES`](crate::frame::KEYLESS_WITNESSES) send the real key.
 
 use serde::{Deserialize, Serialize};
 
 use crate::entry::{Body, Entry};
-use crate::key::Key;
+use crate::key::{Key, KeyDigest};
 
 /// Marks an entry of a page as a witness record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct WitnessedValue {
     /// The token of the entry's key.
     pub token: u64,
-    /// The length of the value, which the entry lacks.
+    /// The length of the value, which the entry lacks. It may be rounded up.
     pub value_len: u32,
 }
 
@@ -20,4 +23,9 @@ impl WitnessedValue {
         let index = sorted.binary_search_by_key(&key.digest().token().0, |witnessed| witnessed.token).ok()?;
         matches!(&entry.body, Body::Item(item) if item.value.is_empty()).then_some(sorted[index])
     }
+}
+
+/// Whether the key of a page's entry is a placeholder, from which a receiver could not compute its token.
+pub(crate) fn has_placeholder(key: &Key, entry: &Entry) -> bool {
+    entry.value_len() == 0 && KeyDigest::of(key.as_bytes()) != key.digest()
 }

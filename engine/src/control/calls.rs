@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use memring_protocol::key::{Key, Partition, Token};
+use memring_protocol::key::{Partition, Token};
 use memring_protocol::message::{FetchRange, Message, Request, RequestId};
 use memring_protocol::ring::NodeName;
 use memring_protocol::version::{Ballot, Slot, Version};
@@ -47,7 +47,7 @@ pub(super) enum CallKind {
     /// A departing node's query for which copies of a replica are complete.
     Copies(Slot),
     /// A read of the values of these keys' witness records.
-    Wanted(Vec<Key>),
+    Wanted,
     /// Values that a stopping node hands over.
     Handover(Slot),
     /// The ballots with which a slow leader passes partitions to their successor.

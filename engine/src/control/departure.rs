@@ -23,7 +23,7 @@ use memring_protocol::message::{
     AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, Refusal, Request, VersionList,
 };
 use memring_protocol::ring::{Epoch, MemberStatus, RingMember};
-use memring_protocol::version::{Slot, Stamp};
+use memring_protocol::version::Slot;
 
 use super::calls::{CallKind, ControlCalls};
 use super::handover::ValueHandover;
@@ -373,7 +373,8 @@ impl Departure {
 
             let epoch = topology.epoch();
             let latest = shared.clock.latest();
-            let query = AntiEntropyQuery::Lists(partitions.iter().map(|partition| empty_list(*partition)).collect());
+            let query =
+                AntiEntropyQuery::Lists(partitions.iter().map(|partition| VersionList::empty(*partition)).collect());
             let request = AntiEntropyRequest { epoch, sender: me, latest, query };
             self.queries.insert(slot, CopyQuery { epoch, partitions });
             calls.send(now, peer.address, CallKind::Copies(slot), Request::AntiEntropy(request), effects);
@@ -456,18 +457,4 @@ fn requirements(
 fn keeps_majority(layout: &Layout, me: Slot, outlasting: &BTreeSet<Slot>) -> bool {
     let remaining = layout.config.voters().filter(|voter| voter.slot != me && outlasting.contains(&voter.slot));
     remaining.count() >= needed_to_stop(layout.config.voters().count())
-}
-
-fn empty_list(partition: Partition) -> VersionList {
-    VersionList {
-        partition,
-        buckets: 0,
-        first: 0,
-        last: 0,
-        agreed: Stamp::ZERO,
-        evicted: Stamp::ZERO,
-        upto: Stamp::ZERO,
-        all: false,
-        entries: Vec::new(),
-    }
 }

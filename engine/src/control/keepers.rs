@@ -1,16 +1,21 @@
 //! The control thread's work for `--cold-replicas`: publishes to the store which of its copies are spare, and fetches
 //! the values that it wants back because their items have become hot, or because this node has become their keeper.
+//! It also tells the other replicas which items this node has evicted.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
-use memring_protocol::entry::{Body, Entry};
-use memring_protocol::key::{Key, Partition};
-use memring_protocol::limits::READ_KEYS_MAX;
-use memring_protocol::message::{ReadMode, ReadRequest, ReadResult, Request};
+use memring_protocol::entry::Body;
+use memring_protocol::key::{KEY_BYTES_MAX, Partition, Token};
+use memring_protocol::limits::{FETCH_PARTITIONS_MAX, FETCH_REPLY_BYTES, LISTED_ENTRIES_MAX};
+use memring_protocol::message::{
+    AntiEntropyQuery, AntiEntropyRequest, DeltaQuery, DeltaRequest, FetchReply, HeldEntries, RecoveryRequest, Request,
+    VersionList,
+};
 use memring_protocol::ring::{MemberStatus, RingMember};
-use memring_protocol::version::{Slot, Stamp};
+use memring_protocol::version::{Slot, Stamp, Version};
+use memring_protocol::witness::WitnessedValue;
 
 use super::calls::{CallKind, ControlCalls};
 use crate::cluster::membership::Membership;
@@ -65,10 +70,13 @@ struct OtherMembers {
     /// See [`Keepers::saving`].
     saving: LiteMap<Slot, Stamp>,
     has_stopping: bool,
+    /// See [`KeeperRanks::is_calm`].
+    is_calm: bool,
     restarted_at: Stamp,
 }
 
 impl Keepers {
+    /// Returns whether the store is evicting, and so needs the next tick soon.
     pub(super) fn on_tick(
         &mut self,
         now: Now,
@@ -76,14 +84,14 @@ impl Keepers {
         membership: &Membership,
         calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
-    ) {
+    ) -> bool {
         if !shared.has_spares() {
-            return;
+            return false;
         }
 
         let topology = Arc::clone(&shared.topology());
-        let Some(layout) = topology.layout() else { return };
-        let Some(me) = topology.me() else { return };
+        let Some(layout) = topology.layout() else { return false };
+        let Some(me) = topology.me() else { return false };
 
         let others = self.other_members(shared, &topology, layout, membership);
         let is_current = |inputs: &RankInputs| Arc::ptr_eq(&inputs.layout, layout) && inputs.others == others;
@@ -95,6 +103,7 @@ impl Keepers {
 
         self.gather_spares(now, shared);
         request_wanted(now, shared, &topology, calls, effects);
+        send_notices(now, shared, &topology, calls, effects)
     }
 
     /// Advances the store's search for spare copies, and schedules another if this one has left some.
@@ -165,6 +174,11 @@ impl Keepers {
         };
         self.saving.retain(|slot, _| is_expected(*slot) && !self.were_complete.contains_key(slot));
 
+        let is_active = |member: &RingMember| member.standing == MemberStatus::Active;
+        let members = &layout.config.members;
+        others.is_calm =
+            others.complete.len() + 1 == members.len() && members.iter().all(is_active) && shared.is_settled();
+
         others.saving = self.saving.clone();
         others.restarted_at = self.restarted_at;
         others.up.sort_unstable();
@@ -198,6 +212,7 @@ fn publish_ranks(shared: &Shared, layout: &Layout, me: Slot, others: &OtherMembe
         members: layout.config.members.len(),
         saved_until: others.saving.values().min().copied().unwrap_or_default(),
         has_stopping: others.has_stopping,
+        is_calm: others.is_calm,
         replicas: layout.replica_count(),
     });
 }
@@ -218,18 +233,19 @@ fn rank_among(layout: &Layout, partition: Partition, me: Slot, members: &[Slot])
 fn request_wanted(now: Now, shared: &Shared, topology: &Topology, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
     let wanted = shared.store.take_wanted();
     let Some(layout) = topology.layout() else { return };
-    if wanted.is_empty() || calls.count(|kind| matches!(kind, CallKind::Wanted(_))) >= WANTED_CALLS_MAX {
+    if wanted.is_empty() || calls.count(|kind| matches!(kind, CallKind::Wanted)) >= WANTED_CALLS_MAX {
         return;
     }
 
-    let mut by_source = LiteMap::<Slot, Vec<Key>>::new();
+    let mut by_source = LiteMap::<Slot, Vec<(Token, usize)>>::new();
     let mut bytes = 0;
-    for (key, value_len) in wanted {
-        let usable = layout.replicas(key.partition()).iter().copied().filter(|slot| shared.is_usable(topology, *slot));
+    for (token, value_len) in wanted {
+        let usable =
+            layout.replicas(token.partition()).iter().copied().filter(|slot| shared.is_usable(topology, *slot));
         // If this node is the first replica itself, any of the others may have the value.
         let sources = if usable.clone().next() == topology.me() { usize::MAX } else { 1 };
         for source in usable.filter(|slot| Some(*slot) != topology.me()).take(sources) {
-            by_source.entry(source).or_default().push(key.clone());
+            by_source.entry(source).or_default().push((token, value_len));
             bytes += value_len;
         }
         if bytes >= WANTED_BYTES_PER_TICK {
@@ -237,21 +253,70 @@ fn request_wanted(now: Now, shared: &Shared, topology: &Topology, calls: &mut Co
         }
     }
 
-    for (source, keys) in by_source {
+    for (source, mut wanted) in by_source {
         let Some(peer) = topology.peer(source) else { continue };
-        for keys in keys.chunks(READ_KEYS_MAX) {
-            let read =
-                ReadRequest { epoch: topology.epoch(), mode: ReadMode::Value, is_access: false, keys: keys.to_vec() };
-            calls.send(now, peer.address, CallKind::Wanted(keys.to_vec()), Request::Read(read), effects);
+        while !wanted.is_empty() {
+            let request = DeltaRequest { epoch: topology.epoch(), saved: None, queries: take_queries(&mut wanted) };
+            let request = Request::Recovery(Box::new(RecoveryRequest::Delta(request)));
+            calls.send(now, peer.address, CallKind::Wanted, request, effects);
         }
     }
 }
 
+/// Takes as many wanted values as one page holds. Their keys are unknown, so each is queried as a range of one token.
+fn take_queries(wanted: &mut Vec<(Token, usize)>) -> Vec<(Partition, DeltaQuery)> {
+    let mut queries = Vec::new();
+    let mut bytes = 0;
+    while bytes < FETCH_REPLY_BYTES
+        && queries.len() < FETCH_PARTITIONS_MAX
+        && let Some((token, value_len)) = wanted.pop()
+    {
+        let range = HeldEntries { first: token.0, until: token.0.checked_add(1), ..HeldEntries::default() };
+        queries.push((token.partition(), DeltaQuery::Entries(range)));
+        bytes += KEY_BYTES_MAX + value_len;
+    }
+    queries
+}
+
 /// Stores the values that another replica has returned for witness records.
-pub(super) fn on_values(now: Now, shared: &Shared, keys: &[Key], results: &[ReadResult]) {
-    for (key, result) in keys.iter().zip(results) {
-        if let ReadResult::Found(Entry { version, body: Body::Item(item) }, _) = result {
-            shared.store.restore_value(now.cluster, key, *version, &item.value, ValueOrigin::Fetched);
+pub(super) fn on_values(now: Now, shared: &Shared, mut page: FetchReply) {
+    page.witnesses.sort_unstable_by_key(|witnessed| witnessed.token);
+
+    for (key, entry) in &page.entries {
+        if let Body::Item(item) = &entry.body
+            && WitnessedValue::find(&page.witnesses, key, entry).is_none()
+        {
+            shared.store.restore_value(now.cluster, key, entry.version, &item.value, ValueOrigin::Fetched);
         }
     }
+}
+
+/// Sends the store's eviction notices to the other replicas. Returns whether there were any.
+fn send_notices(
+    now: Now,
+    shared: &Shared,
+    topology: &Topology,
+    calls: &mut ControlCalls,
+    effects: &mut Vec<Effect>,
+) -> bool {
+    let Some(layout) = topology.layout() else { return false };
+    let Some(me) = topology.me() else { return false };
+
+    let mut by_replica = LiteMap::<Slot, Vec<(u64, Version)>>::new();
+    for (token, version) in shared.store.take_eviction_notices() {
+        for replica in layout.all_replicas(token.partition()).into_iter().filter(|slot| *slot != me) {
+            by_replica.entry(replica).or_default().push((token.0, version));
+        }
+    }
+
+    for (replica, notices) in by_replica.iter().filter(|(slot, _)| shared.is_usable(topology, **slot)) {
+        let Some(peer) = topology.peer(*replica) else { continue };
+        for notices in notices.chunks(LISTED_ENTRIES_MAX) {
+            let query = AntiEntropyQuery::Lists(vec![VersionList::of_evictions(notices.to_vec())]);
+            let request =
+                AntiEntropyRequest { epoch: topology.epoch(), sender: me, latest: shared.clock.latest(), query };
+            calls.send(now, peer.address, CallKind::Notification, Request::AntiEntropy(request), effects);
+        }
+    }
+    !by_replica.is_empty()
 }

@@ -150,9 +150,7 @@ impl Control {
             (CallKind::AntiEntropy(slot), Some(_)) => self.repair.on_reply(now, slot, None, &mut self.calls, effects),
             (CallKind::AntiEntropy(slot), None) => self.repair.on_lost(now, slot),
 
-            (CallKind::Wanted(keys), Some(Reply::Read(results))) => {
-                keepers::on_values(now, &self.shared, &keys, &results)
-            }
+            (CallKind::Wanted, Some(Reply::Fetch(page))) => keepers::on_values(now, &self.shared, page),
             (CallKind::Handover(slot), reply) => {
                 if reply != Some(Reply::Control(ControlReply::Done)) {
                     self.departure.on_values_refused(slot);
@@ -166,7 +164,7 @@ impl Control {
                 self.estimator.on_refused(slot)
             }
             (CallKind::Estimate(_), _) => {}
-            (CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::Wanted(_) | CallKind::Notification, _) => {}
+            (CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::Wanted | CallKind::Notification, _) => {}
         }
     }
 
@@ -193,7 +191,7 @@ impl Control {
                 CallKind::Ping { .. }
                 | CallKind::Prefixes { .. }
                 | CallKind::LastStop(_)
-                | CallKind::Wanted(_)
+                | CallKind::Wanted
                 | CallKind::Handover(_)
                 | CallKind::LeaderTransfer(_)
                 | CallKind::Estimate(_)

@@ -263,7 +263,7 @@ impl Control {
 
         self.leader_transfer.on_tick(now, &mut self.calls, effects);
         // Recovery must know of which keys it needs the values.
-        self.keepers.on_tick(now, &self.shared, &self.membership, &mut self.calls, effects);
+        let is_evicting = self.keepers.on_tick(now, &self.shared, &self.membership, &mut self.calls, effects);
         self.recover(now, effects);
         self.repair.on_tick(now, &mut self.calls, effects);
 
@@ -282,7 +282,8 @@ impl Control {
 
         let repairs = self.shared.repair.pending_partitions();
         let has_work = self.copies.is_recovering() || repairs > 0 || self.departure.is_active();
-        self.is_resting = !(has_work || is_pinging || has_reported_reads || is_sampling || is_reclaiming);
+        self.is_resting =
+            !(has_work || is_pinging || has_reported_reads || is_sampling || is_reclaiming || is_evicting);
     }
 
     /// Removes expired items, but only on cluster time: a wrong local clock would expire items restored from disk.

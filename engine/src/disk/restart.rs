@@ -136,7 +136,7 @@ impl DiskWriter {
         scan.count += stubs.len();
         match closed {
             Some(_) => self.shared.restore_stubs(now.cluster, stubs),
-            None => store.add_unverified(&stubs),
+            None => store.add_unverified(&stubs, self.shared.has_spares()),
         }
     }
 

@@ -5,8 +5,8 @@ use super::keys::TrackedKey;
 /// The share of the memory that holds items. The rest is fixed tables, free segments and garbage.
 const USABLE_SHARE: f64 = 0.98;
 
-/// What a replica keeps besides the key when it drops its spare copy.
-const DROPPED_COPY_BYTES: u64 = 40;
+/// What a replica keeps when it drops its spare copy.
+const DROPPED_COPY_BYTES: u64 = 16;
 
 /// The share of the memory that holds the spare copies of hot items while cold items have fewer copies.
 const HOT_COPIES_SHARE: f64 = 0.06;
@@ -48,8 +48,7 @@ impl CacheModel {
     pub(super) fn cost_with(&self, cold_replicas: u8, key: &TrackedKey) -> f64 {
         let copies = cold_replicas.min(self.replicas).max(1);
         let witnesses = self.replicas.saturating_sub(copies);
-        let witness_bytes = u64::from(key.key_len) + DROPPED_COPY_BYTES;
-        (u64::from(copies) * key.size() + u64::from(witnesses) * witness_bytes) as f64
+        (u64::from(copies) * key.size() + u64::from(witnesses) * DROPPED_COPY_BYTES) as f64
     }
 
     /// How many times as many items would fit with one cold replica, if an item costs `cost_ratio` times as much now.

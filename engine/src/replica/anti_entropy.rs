@@ -15,7 +15,7 @@ use memring_protocol::version::{Slot, Version};
 
 use super::admit;
 use crate::cluster::quorum::Slots;
-use crate::cluster::repair::{ListSpec, QueuedEntries, diff_lists};
+use crate::cluster::repair::{ListDiff, ListSpec, QueuedEntries, diff_lists};
 use crate::state::{REPAIR_QUEUE_BYTES_MAX, Shared, Topology};
 use crate::store::VersionPage;
 
@@ -45,6 +45,14 @@ pub(crate) fn answer(
         ),
         AntiEntropyQuery::Buckets(partitions) => {
             AntiEntropyResult::Buckets(partitions.into_iter().map(bucket_digests).collect())
+        }
+        AntiEntropyQuery::Lists(lists) if matches!(&lists[..], [list] if list.is_of_evictions()) => {
+            // A copy that recovers must not raise its eviction mark, or it would refuse what it has yet to fetch.
+            let notices = lists[0].entries.iter().map(|(token, version)| (Token(*token), *version));
+            for (token, version) in notices.filter(|(token, _)| shared.roles.is_synced(token.partition())) {
+                shared.store.on_eviction_notice(now, token, version);
+            }
+            AntiEntropyResult::Accepted
         }
         AntiEntropyQuery::Lists(lists) => AntiEntropyResult::Lists(
             lists.iter().map(|list| compare_list(shared, topology, now, sender, list)).collect(),
@@ -104,10 +112,37 @@ fn compare_list(
     let covered = mine.entries.into_iter().take_while(|(token, _)| token.0 <= list.last);
     let covered: Vec<(u64, Version)> = covered.map(|(token, version)| (token.0, version)).collect();
     let found = diff_lists(list, &covered, mine.evicted);
+    repeat_eviction_notices(shared, topology, now, sender.slot, partition, &found);
 
     let QueuedEntries { count: to_send, deferred, is_complete } =
         queue_repairs(shared, topology, sender.slot, partition, &found.gives, list.all);
     Ok(CopyDifference { missing: found.lacks, to_send, too_recent: found.young, deferred, is_complete })
+}
+
+/// Removes the witness records of items that their first keeper no longer has, if that is one of the two replicas.
+fn repeat_eviction_notices(
+    shared: &Shared,
+    topology: &Topology,
+    now: UnixMillis,
+    sender: Slot,
+    partition: Partition,
+    found: &ListDiff,
+) {
+    let Some(layout) = topology.layout() else { return };
+    if !shared.has_spares() || layout.next_replicas(partition).is_some() {
+        return;
+    }
+
+    let keeper = layout.replicas(partition).first().copied();
+    if keeper == Some(sender) {
+        for (token, version) in &found.gone_there {
+            shared.store.on_eviction_notice(now, Token(*token), *version);
+        }
+    } else if keeper == topology.me() {
+        for (token, version) in &found.gone_here {
+            shared.store.announce_absence(Token(*token), *version);
+        }
+    }
 }
 
 /// What this node remembers of a list until the reply arrives.
@@ -164,9 +199,13 @@ pub(crate) fn queue_repairs(
     let others = replicas.iter().copied().filter(|slot| Some(*slot) != topology.me() && *slot != target);
     let others: Slots = others.filter(|slot| shared.is_usable(topology, *slot)).collect();
 
-    let mut tokens: Vec<Token> = tokens.iter().copied().map(Token).collect();
-    tokens.sort_unstable();
+    let tokens: Vec<Token> = tokens.iter().copied().map(Token).collect();
     let found = shared.store.keys_of(partition, &tokens);
+
+    // A witness record cannot be sent without its key. But if its value is lost, nothing else ends an older one.
+    if found.len() < tokens.len() {
+        tokens.iter().for_each(|token| shared.store.announce_outdated(*token));
+    }
 
     let mut repairs = shared.repair.lock_queue();
     for (key, version) in found {

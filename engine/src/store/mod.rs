@@ -13,6 +13,7 @@
 //!        │    ├─ index     key -> address of its record; digests and promised ballots of partitions
 //!        │    ├─ logs      a small and a main queue for each pool of items, one of tombstones and one of stubs
 //!        │    ├─ segments  equal blocks of memory, each in one log or free
+//!        │    ├─ witnesses entries without key and value, in packed blocks
 //!        │    └─ larges    values too large for a log
 //!        ├─ budget      the memory that it may use
 //!        ├─ counters    statistics
@@ -71,6 +72,7 @@ pub use self::memory::MemoryShare;
 use self::memory::{NamespaceShares, SharedPool};
 use self::operations::SweepState;
 pub use self::operations::{Handover, VersionPage};
+pub(crate) use self::records::WitnessState;
 use self::records::{AccessContext, EvictionWatch, InvalidationLog};
 pub use self::records::{
     CLASSES, Evictions, ItemMetadata, ItemView, MissReason, PREFETCH_KEYS_MAX, class_bytes, class_of, item_size,
@@ -81,7 +83,7 @@ use self::shard::Shard;
 pub use self::shard::{
     AccessState, CurrentEntry, EntryPage, HandoverItem, KnownEntries, MissingValue, TOMBSTONE_TTL_MS,
 };
-pub(crate) use self::shard::{RemainingValue, RestoreOutcome, StubValue, ValueOrigin, WitnessState, bucket_of};
+pub(crate) use self::shard::{RemainingValue, RestoreOutcome, StubValue, ValueOrigin, bucket_of};
 use self::stats::ShardNamespaces;
 pub use self::stats::{ClassStats, HotKey, NamespaceStats, StoreStats};
 use self::sync::{Mutex, MutexGuard};

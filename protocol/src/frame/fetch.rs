@@ -1,6 +1,6 @@
 //! Bodies of fetches, by which a replica copies partitions from another, one page per reply.
 //!
-//! `codec:` marks a part in bincode. Later releases have appended three optional groups to the reply, which the decoder
+//! `codec:` marks a part in bincode. Later releases have appended four optional groups to the reply, which the decoder
 //! detects by the bytes that remain. So a group must be written whenever a later one is.
 //!
 //! ```text
@@ -8,7 +8,8 @@
 //! reply    codec: (partitions, flush state), count u32, entries: key, entry,
 //!          optionally: an eviction mark (as a version) for each partition that is not refused, popular items,
 //!          and after these optionally: codec: the table of prefix flushes and a Delta, each an option,
-//!          and after these optionally: codec: the entries that are witness records
+//!          and after these optionally: codec: the entries that are witness records,
+//!          and after these optionally: codec: index and token of each entry whose key is a placeholder
 //! ```
 
 use std::sync::Arc;
@@ -19,10 +20,11 @@ use super::{FrameError, popularity};
 use crate::codec;
 use crate::entry::Entry;
 use crate::flush::FlushState;
-use crate::key::Key;
+use crate::key::{Key, KeyRef, Token};
 use crate::limits::FETCH_PARTITIONS_MAX;
 use crate::message::{FetchReply, FetchRequest, FetchedPartition};
 use crate::version::{EvictionMark, Version};
+use crate::witness::{WitnessedValue, has_placeholder};
 
 /// The encoded size of an entry in a fetch reply. The sender uses it to decide when a page is full.
 pub fn fetched_entry_len(key: &Key, entry: &Entry) -> usize {
@@ -61,6 +63,35 @@ pub(super) fn put_reply(reply: &FetchReply, writer: &mut Writer<'_>) -> Result<(
     }
     if !reply.witnesses.is_empty() {
         codec::encode(&reply.witnesses, writer.buffer())?;
+        put_tokens(&reply.entries, writer)?;
+    }
+    Ok(())
+}
+
+fn put_tokens(entries: &[(Key, Entry)], writer: &mut Writer<'_>) -> Result<(), FrameError> {
+    let keyless = entries.iter().zip(0..).filter(|((key, entry), _)| has_placeholder(key, entry));
+    let tokens: Vec<(u32, u64)> = keyless.map(|((key, _), index)| (index, key.digest().token().0)).collect();
+    if !tokens.is_empty() {
+        codec::encode(&tokens, writer.buffer())?;
+    }
+    Ok(())
+}
+
+/// Gives the placeholders their tokens. Any other entry would be stored under a wrong token, and is an error.
+fn take_tokens(
+    reader: &mut Reader<'_>,
+    entries: &mut [(Key, Entry)],
+    witnesses: &[WitnessedValue],
+) -> Result<(), FrameError> {
+    let tokens: Vec<(u32, u64)> = codec::decode(reader.rest())?;
+    let mut witnesses = witnesses.to_vec();
+    witnesses.sort_unstable_by_key(|witnessed| witnessed.token);
+
+    for (index, token) in tokens {
+        let invalid = || FrameError::Value { what: "index of a witness record", value: index.into() };
+        let (key, entry) = entries.get_mut(index as usize).ok_or_else(invalid)?;
+        *key = KeyRef::of_token(key.as_bytes(), Token(token)).expect("it was a key before").to_key();
+        WitnessedValue::find(&witnesses, key, entry).ok_or_else(invalid)?;
     }
     Ok(())
 }
@@ -84,5 +115,8 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<FetchReply, FrameErr
         if reader.rest().is_empty() { (None, None) } else { codec::decode(reader.rest())? };
     // An empty list is never sent, so a single byte is left for the caller to refuse as trailing.
     let witnesses = if reader.rest().len() <= 1 { Vec::new() } else { codec::decode(reader.rest())? };
+    if reader.rest().len() > 1 {
+        take_tokens(reader, &mut entries, &witnesses)?;
+    }
     Ok(FetchReply { partitions, entries, flush, popular, witnesses, prefixes: prefixes.map(Arc::new), delta })
 }

@@ -67,6 +67,9 @@ pub const TWO_WAY: u64 = 1 << 12;
 /// Feature: it decodes the log position of a comparison. Every node with it has [`SHORT_WRITES`] too.
 pub const INVALIDATIONS: u64 = 1 << 13;
 
+/// Feature: it decodes witness records without keys. Every node with it has [`INVALIDATIONS`] too.
+pub const KEYLESS_WITNESSES: u64 = 1 << 14;
+
 const RING_BYTES: usize = 1 + 8 + 8;
 
 /// The first message on a link. The dialling side sends one, and gets one back if it supports [`FRAGMENTS`].
@@ -118,7 +121,8 @@ impl Preamble {
                 | DIFFERENCES
                 | SHORT_WRITES
                 | TWO_WAY
-                | INVALIDATIONS,
+                | INVALIDATIONS
+                | KEYLESS_WITNESSES,
             cluster: cluster_hash(cluster_name),
             sender,
             generation,

@@ -11,7 +11,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Refusal;
-use crate::key::Partition;
+use crate::key::{Partition, Token};
 use crate::ring::Epoch;
 use crate::version::{Slot, Stamp, Version};
 
@@ -74,6 +74,34 @@ pub struct VersionList {
     pub all: bool,
     /// The token and version of each entry, except expired and flushed ones.
     pub entries: Vec<(u64, Version)>,
+}
+
+impl VersionList {
+    /// Makes the *eviction notices* for items of any partitions, whose witness records the receiver may drop. The list
+    /// covers no bucket, so earlier releases find nothing to repair.
+    pub fn of_evictions(entries: Vec<(u64, Version)>) -> Self {
+        Self { entries, ..Self::empty(Token(0).partition()) }
+    }
+
+    /// Whether it was made by [`VersionList::of_evictions`].
+    pub fn is_of_evictions(&self) -> bool {
+        self.buckets == 0 && !self.entries.is_empty()
+    }
+
+    /// Makes a list that covers nothing.
+    pub fn empty(partition: Partition) -> Self {
+        Self {
+            partition,
+            buckets: 0,
+            first: 0,
+            last: 0,
+            agreed: Stamp::ZERO,
+            evicted: Stamp::ZERO,
+            upto: Stamp::ZERO,
+            all: false,
+            entries: Vec::new(),
+        }
+    }
 }
 
 /// The answer to a [`AntiEntropyRequest`].

@@ -33,6 +33,20 @@ pub struct HandedValue {
 }
 
 impl Message {
+    /// The message for a peer without [`KEYLESS_WITNESSES`](crate::frame::KEYLESS_WITNESSES), if that differs from this
+    /// one. The witness records count as evicted.
+    #[cold]
+    pub fn without_keyless_witnesses(&self) -> Option<Self> {
+        let Self::Reply(id, Reply::Fetch(page)) = self else { return None };
+        if page.witnesses.is_empty() {
+            return None;
+        }
+
+        let mut page = page.clone();
+        page.evict_witnesses();
+        Some(Self::Reply(*id, Reply::Fetch(page)))
+    }
+
     /// The message for a peer without [`EVICTIONS`](crate::frame::EVICTIONS), if that differs from this one.
     #[cold]
     pub fn without_eviction_fields(&self) -> Option<Self> {
@@ -50,9 +64,7 @@ impl Message {
             Self::Reply(id, Reply::Fetch(page)) if page.has_eviction_fields() => {
                 let mut page = page.clone();
                 page.popular.clear();
-                let mut witnesses = std::mem::take(&mut page.witnesses);
-                witnesses.sort_unstable_by_key(|witnessed| witnessed.token);
-                page.entries.retain(|(key, entry)| WitnessedValue::find(&witnesses, key, entry).is_none());
+                page.evict_witnesses();
                 for state in page.partitions.iter_mut().filter_map(|fetched| fetched.state.as_mut().ok()) {
                     state.eviction_mark = EvictionMark::NONE;
                 }
@@ -64,6 +76,20 @@ impl Message {
 }
 
 impl FetchReply {
+    fn evict_witnesses(&mut self) {
+        let mut witnesses = std::mem::take(&mut self.witnesses);
+        witnesses.sort_unstable_by_key(|witnessed| witnessed.token);
+
+        let removed =
+            self.entries.extract_if(.., |(key, entry)| WitnessedValue::find(&witnesses, key, entry).is_some());
+        for (key, entry) in removed {
+            let of_key = self.partitions.iter_mut().filter(|fetched| fetched.partition == key.partition());
+            for state in of_key.filter_map(|fetched| fetched.state.as_mut().ok()) {
+                state.eviction_mark = state.eviction_mark.merge(EvictionMark::of(entry.version));
+            }
+        }
+    }
+
     pub(crate) fn has_eviction_fields(&self) -> bool {
         let mut states = self.partitions.iter().filter_map(|fetched| fetched.state.ok());
         !self.popular.is_empty()

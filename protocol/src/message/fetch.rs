@@ -48,9 +48,9 @@ pub struct FetchReply {
     pub flush: FlushState,
     /// The popularity of those entries that clients read.
     pub popular: PopularItems,
-    /// Those entries that are witness records, in any order.
+    /// Those entries that are witness records, in any order. Their keys may be [placeholders](crate::witness).
     pub witnesses: Vec<WitnessedValue>,
-    /// The prefix flushes of the answering node, if any is pending.
+    /// The prefix flushes of the answering node, if there ever was one.
     pub prefixes: Option<Arc<PrefixTable>>,
     /// Only in the answer to a [`super::DeltaRequest`].
     pub delta: Option<Box<Delta>>,

@@ -18,6 +18,10 @@ pub struct ListDiff {
     pub lacks: Vec<u64>,
     /// Tokens of entries that the other replica lacks, or has in an older version.
     pub gives: Vec<u64>,
+    /// The entries that only the other replica has, because this one has evicted or flushed them.
+    pub gone_here: Vec<ListedVersion>,
+    /// The entries that only this replica has, for the same reason.
+    pub gone_there: Vec<ListedVersion>,
     /// The number of different entries that are still too young.
     pub young: u32,
 }
@@ -69,6 +73,8 @@ impl ListDiff {
                 self.young += 1;
             } else if version.stamp > absent_up_to(mine, horizon.local) {
                 self.lacks.push(token);
+            } else {
+                self.gone_here.push((token, version));
             }
         }
 
@@ -77,6 +83,8 @@ impl ListDiff {
                 self.young += 1;
             } else if version.stamp > absent_up_to(theirs, horizon.remote) {
                 self.gives.push(token);
+            } else {
+                self.gone_there.push((token, version));
             }
         }
     }
@@ -124,7 +132,7 @@ mod tests {
             all: false,
             entries: theirs.to_vec(),
         };
-        let ListDiff { lacks, gives, young } = diff_lists(&list, mine, Stamp(15));
+        let ListDiff { lacks, gives, young, .. } = diff_lists(&list, mine, Stamp(15));
         (lacks, gives, young)
     }
 

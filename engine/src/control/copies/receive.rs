@@ -5,7 +5,6 @@
 use memring_protocol::entry::Body;
 use memring_protocol::key::Token;
 use memring_protocol::message::{DeltaResult, FetchRange, FetchReply, Refusal};
-use memring_protocol::popularity::Popularity;
 use memring_protocol::version::{EvictionMark, Slot, Stamp, Version};
 use memring_protocol::witness::WitnessedValue;
 
@@ -53,6 +52,7 @@ impl LocalCopies {
         tokens.extend(self.apply_delta(from, &page, &fetch.listed));
         tokens.sort_unstable();
 
+        page.witnesses.sort_unstable_by_key(|witnessed| witnessed.token);
         self.verify_known_values(now, &mut page, &fetch.known);
         self.store_entries(now, &mut page);
 
@@ -75,7 +75,6 @@ impl LocalCopies {
     fn store_entries(&self, now: Now, page: &mut FetchReply) {
         let store = &self.shared.store;
         page.popular.sort_unstable_by_key(|(token, _)| *token);
-        page.witnesses.sort_unstable_by_key(|witnessed| witnessed.token);
 
         for (key, entry) in page.entries.iter().filter(|(key, _)| self.is_owned(key.partition())) {
             self.shared.clock.observe(entry.version.stamp);
@@ -84,8 +83,9 @@ impl LocalCopies {
             let popularity = index.ok().map(|index| page.popular[index].1);
 
             if let Some(WitnessedValue { value_len, .. }) = WitnessedValue::find(&page.witnesses, key, entry) {
-                let Popularity { frequency, is_promoted } = popularity.unwrap_or_default();
-                let state = WitnessState { value_len: value_len as usize, is_promoted, frequency };
+                // If this node has the value on its disk, the stub supersedes the witness record.
+                store.restore_witnessed(now.cluster, token, entry);
+                let state = WitnessState { value_len: value_len as usize, popularity: popularity.unwrap_or_default() };
                 store.apply_witness(now.cluster, &key.into(), &entry.into(), state);
                 continue;
             }
@@ -186,6 +186,7 @@ impl LocalCopies {
         let valueless = page.entries.extract_if(.., |(key, entry)| {
             matches!(entry.body, Body::Item(_))
                 && entry.value_len() == 0
+                && WitnessedValue::find(&page.witnesses, key, entry).is_none()
                 && known.binary_search(&(key.digest().token().0, entry.version)).is_ok()
         });
 

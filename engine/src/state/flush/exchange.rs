@@ -70,6 +70,12 @@ impl Shared {
         (!table.is_empty()).then_some(table)
     }
 
+    /// The table for a page of entries. Its reader must also know how far flushes have ended, to judge witness records.
+    pub(crate) fn prefixes_for_page(&self) -> Option<Arc<PrefixTable>> {
+        let table = Arc::clone(self.store.prefixes().table());
+        (*table != PrefixTable::default()).then_some(table)
+    }
+
     /// Merges the flushes that come with a page of another replica's entries.
     pub(crate) fn merge_flushes_of(&self, page: &FetchReply) {
         self.merge_flush(page.flush);

@@ -4,8 +4,9 @@
 //! section     tag u8, body. A reader that does not know a tag must not use any of the sections.
 //! 1 stop      the first section: codec of SavedCopies
 //! 2 entries   one after another: kind u8 (0 item, 1 tombstone, 2 item whose value is in the file of values, 3 witness
-//!             record), ballot u64, and an item as in `snapshot`, with its times in cluster time. A witness record has
-//!             the length of the value that it lacks in place of the last access.
+//!             record with its key, 4 without), ballot u64, and an item as in `snapshot`, with its times in cluster time.
+//!             A witness record has the length of the value that it lacks in place of the last access. Kind 4 has the
+//!             prefix of its namespace in place of the key, and is followed by its token u64. Kind 3 is only read.
 //! 3 marks     for each saved partition: number u16, promised ballot u64, eviction mark (ballot u64, stamp u64)
 //! ```
 //!
@@ -19,7 +20,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use memring_protocol::codec;
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, ItemMarks, WallOffset};
-use memring_protocol::key::{KeyRef, PARTITIONS, Partition};
+use memring_protocol::key::{KeyRef, PARTITIONS, Partition, Token};
+use memring_protocol::popularity::Popularity;
 use memring_protocol::ring::NodeName;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 use parking_lot::Mutex;
@@ -38,7 +40,8 @@ const MARKS: u8 = 3;
 const ITEM: u8 = 0;
 const TOMBSTONE: u8 = 1;
 const ON_DISK: u8 = 2;
-const WITNESS: u8 = 3;
+const KEYED_WITNESS: u8 = 3;
+const WITNESS: u8 = 4;
 
 /// Bytes of a section with one large value before the head of its item: tag, kind and ballot.
 pub const BEFORE_ITEM_BYTES: usize = 10;
@@ -124,7 +127,7 @@ impl<'a> SectionWriter<'a> {
 
             WriterPhase::Valueless { index } => match saved.partitions.get(*index) {
                 Some(partition) => {
-                    let put = |key: &[u8], entry: &Entry, witness| sections.put_valueless(key, entry, witness);
+                    let put = |key: KeyRef<'_>, entry: &Entry, witness| sections.put_valueless(key, entry, witness);
                     shared.store.hand_over_valueless(saved.at, *partition, put);
                     *index += 1;
                 }
@@ -166,7 +169,7 @@ impl Sections {
         self.close_if_full();
     }
 
-    fn put_valueless(&mut self, key: &[u8], entry: &Entry, witness: Option<WitnessState>) {
+    fn put_valueless(&mut self, key: KeyRef<'_>, entry: &Entry, witness: Option<WitnessState>) {
         let kind = match entry.body {
             Body::Item(_) if witness.is_some() => WITNESS,
             Body::Item(_) => ON_DISK,
@@ -174,7 +177,7 @@ impl Sections {
         };
 
         let bare = ItemHead {
-            key,
+            key: key.as_bytes(),
             stamp: entry.version.stamp,
             reads: witness.map(witness_as_reads).unwrap_or_default(),
             marks: ItemMarks::NONE,
@@ -191,6 +194,9 @@ impl Sections {
         };
 
         put_head(&mut self.open, kind, entry.version.ballot, &head);
+        if kind == WITNESS {
+            self.open.bytes.put_u64_le(key.digest().token().0);
+        }
         self.close_if_full();
     }
 
@@ -221,12 +227,13 @@ fn put_head(section: &mut SnapshotPage, kind: u8, ballot: Ballot, head: &ItemHea
 
 /// Fits a witness record into the head of an item: the length of its value takes the place of the last access.
 fn witness_as_reads(witness: WitnessState) -> AccessState {
-    let WitnessState { value_len, is_promoted, frequency } = witness;
+    let WitnessState { value_len, popularity: Popularity { is_promoted, frequency } } = witness;
     AccessState { promoted: is_promoted, fetched: false, frequency, accessed_s: value_len as u32 }
 }
 
 fn witness_from_reads(reads: AccessState) -> WitnessState {
-    WitnessState { value_len: reads.accessed_s as usize, is_promoted: reads.promoted, frequency: reads.frequency }
+    let popularity = Popularity { is_promoted: reads.promoted, frequency: reads.frequency };
+    WitnessState { value_len: reads.accessed_s as usize, popularity }
 }
 
 fn marks_section(shared: &Shared, partitions: &[Partition]) -> SnapshotPage {
@@ -300,7 +307,10 @@ impl<'a> SectionLoader<'a> {
     fn load_entry<'b>(&self, entries: &mut &'b [u8], value: &'b Bytes, restored: &mut RestoreStats) -> Option<()> {
         let kind = entries.try_get_u8().ok()?;
         let ballot = Ballot(entries.try_get_u64_le().ok()?);
-        let DecodedItem { key, entry, reads } = snapshot::take_item(entries, value)?;
+        let DecodedItem { mut key, entry, reads } = snapshot::take_item(entries, value)?;
+        if kind == WITNESS {
+            key = KeyRef::of_token(key.as_bytes(), Token(entries.try_get_u64_le().ok()?)).ok()?;
+        }
         self.saved.partitions.binary_search(&key.partition()).ok()?;
         let entry = EntryRef { version: Version { ballot, ..entry.version }, ..entry };
 
@@ -310,7 +320,9 @@ impl<'a> SectionLoader<'a> {
             ITEM => store.inherit(now, &key, &entry, reads),
             TOMBSTONE => store.apply(now, key, None, EntryRef { body: BodyRef::Tombstone, ..entry }),
             ON_DISK => self.load_stub(&key, &entry),
-            WITNESS if entry.value_len() == 0 => store.apply_witness(now, &key, &entry, witness_from_reads(reads)),
+            WITNESS | KEYED_WITNESS if entry.value_len() == 0 => {
+                store.apply_witness(now, &key, &entry, witness_from_reads(reads))
+            }
             _ => return None,
         };
         if applied != ApplyOutcome::Stored {

@@ -96,8 +96,11 @@ impl Shared {
 
     /// About how many bytes a snapshot of the present items would take.
     pub fn snapshot_bytes(&self) -> u64 {
+        /// A saved witness record is not packed.
+        const WITNESS_BYTES: u64 = 56;
+
         let stats = self.store.stats();
-        stats.bytes + stats.witness_bytes
+        stats.bytes + stats.witnesses * WITNESS_BYTES
     }
 
     /// The flushes that the node knows, by the wall clock.

@@ -70,6 +70,10 @@ impl NamespaceShares {
         longest_match.map_or(DEFAULT_NAMESPACE, |prefix| prefix.namespace)
     }
 
+    pub(crate) fn prefix_of(&self, namespace: usize) -> Option<&[u8]> {
+        self.prefixes.iter().find(|prefix| prefix.namespace == namespace).map(|prefix| &*prefix.bytes)
+    }
+
     pub(crate) fn of(&self, namespace: usize) -> MemoryShare {
         let ShareAccount { min, max, .. } = &self.accounts[namespace];
         MemoryShare { min: min.load(Ordering::Relaxed), max: max.load(Ordering::Relaxed) }

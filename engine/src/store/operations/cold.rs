@@ -6,21 +6,20 @@ use bytes::Bytes;
 use memring_protocol::entry::{Entry, EntryRef, UnixMillis, ValueRef};
 use memring_protocol::key::{Key, KeyRef, Partition, Token};
 use memring_protocol::popularity::Popularity;
-use memring_protocol::version::Version;
+use memring_protocol::version::{Stamp, Version};
 
 use crate::store::Store;
 use crate::store::change::ApplyOutcome;
-use crate::store::memory::allocation;
+use crate::store::records::{Witness, WitnessState};
 use crate::store::replication::KeeperRanks;
-use crate::store::shard::{RemainingValue, RestoreOutcome, ValueOrigin, WitnessState};
+use crate::store::shard::{RemainingValue, RestoreOutcome, ValueOrigin};
 
 impl Store {
     /// Sets which copies are spare. [`Store::gather_spares`] applies that to the stored ones.
     pub(crate) fn set_keeper_ranks(&self, ranks: KeeperRanks) {
-        let bytes_each = allocation(size_of_val(&*ranks.ranks)) / self.shards.len();
         let ranks = Arc::new(ranks);
         for shard in &self.shards {
-            shard.lock().set_keeper_ranks(Arc::clone(&ranks), bytes_each);
+            shard.lock().set_keeper_ranks(Arc::clone(&ranks), self.shards.len());
         }
     }
 
@@ -101,13 +100,41 @@ impl Store {
         self.lock(partition).remaining_values(ctx, partition, began_s)
     }
 
-    /// Returns the keys of the witness records that have become wanted since the last call, with their values' lengths.
-    pub(crate) fn take_wanted(&self) -> Vec<(Key, usize)> {
+    /// Returns the tokens of the witness records that have become wanted since the last call, with upper bounds of their
+    /// values' lengths.
+    pub(crate) fn take_wanted(&self) -> Vec<(Token, usize)> {
         let mut wanted = Vec::new();
         for shard in &self.shards {
             shard.lock().drain_wanted(&mut wanted);
         }
-        wanted.into_iter().map(|(key, len)| (Key::new(key).expect("the store holds keys only"), len)).collect()
+        wanted
+    }
+
+    /// Returns the *eviction notices* since the last call: the items whose witness records no replica needs any more.
+    pub(crate) fn take_eviction_notices(&self) -> Vec<(Token, Version)> {
+        let mut notices = Vec::new();
+        for shard in &self.shards {
+            shard.lock().drain_notices(&mut notices);
+        }
+        notices
+    }
+
+    /// Queues an eviction notice for an item that this node no longer has.
+    pub(crate) fn announce_absence(&self, token: Token, version: Version) {
+        self.lock(token.partition()).announce_absence(token, version);
+    }
+
+    /// Queues an eviction notice for all versions below that of a token's witness record, if it has one.
+    pub(crate) fn announce_outdated(&self, token: Token) {
+        let mut shard = self.lock(token.partition());
+        if let Some(Witness { version, .. }) = shard.table().witnesses().get(token) {
+            shard.announce_absence(token, Version { stamp: Stamp(version.stamp.0.saturating_sub(1)), ..version });
+        }
+    }
+
+    /// Evicts a token's witness record up to this version, or its item below it.
+    pub(crate) fn on_eviction_notice(&self, now: UnixMillis, token: Token, version: Version) {
+        self.with_shard(now, token.partition(), |shard, _| shard.on_eviction_notice(token, version));
     }
 
     /// Returns the sorted tokens of a partition's witness records for which this node is a keeper.
@@ -116,7 +143,7 @@ impl Store {
     }
 
     /// Replaces an item by a witness record, whichever replica this node is.
-    pub(crate) fn drop_value(&self, now: UnixMillis, key: &Key) {
+    pub fn drop_value(&self, now: UnixMillis, key: &Key) {
         self.with_shard(now, key.partition(), |shard, ctx| shard.drop_value(ctx, &key.into()));
     }
 }

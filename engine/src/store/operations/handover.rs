@@ -9,8 +9,9 @@ use memring_protocol::key::{KeyRef, Partition};
 
 use crate::store::Store;
 use crate::store::change::ApplyOutcome;
+use crate::store::records::WitnessState;
 use crate::store::replication::Heat;
-use crate::store::shard::{AccessState, HandoverItem, HandoverPass, WitnessState};
+use crate::store::shard::{AccessState, HandoverItem, HandoverPass};
 
 /// The passes of an export. The most valuable items come first.
 const PASSES: [HandoverPass; 4] = [
@@ -58,7 +59,7 @@ impl Store {
         &self,
         now: UnixMillis,
         partition: Partition,
-        visit: impl FnMut(&[u8], &Entry, Option<WitnessState>),
+        visit: impl FnMut(KeyRef<'_>, &Entry, Option<WitnessState>),
     ) {
         let ctx = self.context(now);
         self.lock(partition).visit_valueless(ctx, partition, visit);

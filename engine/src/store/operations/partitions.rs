@@ -107,8 +107,7 @@ impl Store {
 
     fn read_page(&self, now: UnixMillis, request: &PageRequest<'_>) -> EntryPage {
         let ctx = self.context(now);
-        let page = self.lock(request.partition).read_page(ctx, request);
-        page.with_keys()
+        self.lock(request.partition).read_page(ctx, request)
     }
 
     /// Returns the leader whose ballot the partition has promised, or `None` if nothing was evicted from the partition.
@@ -143,8 +142,7 @@ impl Store {
     }
 
     /// Lists token and version of the items and tombstones in some buckets of a partition (one bit for each), in token
-    /// order from `first` on. Lists at most `entries_max`, unless more keys than that share one token. Scans the
-    /// partition and reclaims its dead entries.
+    /// order from `first` on. Lists at most `entries_max`, or one. Scans the partition and reclaims its dead entries.
     pub fn versions(
         &self,
         now: UnixMillis,
@@ -162,17 +160,16 @@ impl Store {
         drop(shard);
 
         entries.sort_unstable();
-        let len = version_page_len(&entries, entries_max);
+        let len = entries_max.max(1);
         let next = entries.get(len).map(|(token, _)| *token);
         entries.truncate(len);
         VersionPage { entries, next, evicted }
     }
 
-    /// Returns key and version of the entries with these tokens, which must be sorted. Scans the partition.
+    /// Returns key and version of a partition's entries with these tokens, except for witness records.
     pub fn keys_of(&self, partition: Partition, tokens: &[Token]) -> Vec<(Key, Version)> {
-        let found = self.lock(partition).keys_of(partition, tokens);
-        let with_key = |(bytes, version)| (Key::new(bytes).expect("the store holds keys only"), version);
-        found.into_iter().map(with_key).collect()
+        let own: Vec<Token> = tokens.iter().copied().filter(|token| token.partition() == partition).collect();
+        self.lock(partition).keys_of(&own)
     }
 
     /// Returns a partition's eviction mark. It is empty if the store has never had another replica.
@@ -234,12 +231,4 @@ impl Store {
         let key = key.into();
         self.lock(key.partition()).popularity(&key)
     }
-}
-
-/// Returns how many of the sorted `entries` make a page. The next page starts at a token, so the keys of one token are
-/// never split. A page has at least one token.
-fn version_page_len(entries: &[(Token, Version)], entries_max: usize) -> usize {
-    let Some(&(first_unlisted, _)) = entries.get(entries_max) else { return entries.len() };
-    let before = entries.partition_point(|(token, _)| *token < first_unlisted);
-    if before > 0 { before } else { entries.partition_point(|(token, _)| *token <= first_unlisted) }
 }

@@ -4,7 +4,7 @@
 //! version.
 
 use memring_protocol::entry::{Entry, UnixMillis};
-use memring_protocol::key::{Key, Partition, Token};
+use memring_protocol::key::{Key, KeyRef, Partition, Token};
 use memring_protocol::version::Version;
 
 use crate::store::Store;
@@ -24,12 +24,13 @@ impl Store {
     }
 
     /// Adds values of an earlier run as unverified. Call [`Store::sort_unverified`] after the last.
-    pub(crate) fn add_unverified(&self, stubs: &[Stub]) {
+    pub(crate) fn add_unverified(&self, stubs: &[Stub], needs_keys: bool) {
         let Some(disks) = self.disks.get() else { return };
-        for Stub { key, version, at, .. } in stubs {
-            let value = UnverifiedValue { token: Token::of(key), version: *version, at: *at };
-            disks.tier_at(*at).retain(*at);
-            disks.lock_unverified().add(value);
+        let key_bytes_max = if needs_keys { self.shared_pool.limit_bytes() / STUBS_DIVISOR } else { 0 };
+
+        for stub in stubs {
+            disks.tier_at(stub.at).retain(stub.at);
+            disks.lock_unverified().add(stub, key_bytes_max);
         }
     }
 
@@ -51,17 +52,31 @@ impl Store {
     /// Restores the unverified value of an entry that another replica holds. `entry` has no value. Returns false if the
     /// value is no longer on disk.
     pub(crate) fn restore_unverified(&self, now: UnixMillis, key: &Key, entry: &Entry) -> bool {
+        self.verify(now, key.digest().token(), Some(key.into()), entry)
+    }
+
+    /// Like [`Store::restore_unverified`], for the entry of another replica's witness record.
+    pub(crate) fn restore_witnessed(&self, now: UnixMillis, token: Token, entry: &Entry) {
+        // A flush of a prefix does not find witness records, so one may have outlived the flush of its item.
+        let may_be_flushed = entry.version.stamp <= self.prefixes().table().ended();
+        if !may_be_flushed {
+            self.verify(now, token, None, entry);
+        }
+    }
+
+    fn verify(&self, now: UnixMillis, token: Token, key: Option<KeyRef<'_>>, entry: &Entry) -> bool {
         let Some(disks) = self.disks.get() else { return false };
-        let token = key.digest().token();
         let is_on_disk = |value: &UnverifiedValue| disks.tier_at(value.at).contains(value.at);
 
         let unverified = disks.lock_unverified();
-        let mut of_key = unverified.starting_at(key.partition(), token).iter().take_while(|value| value.token == token);
+        let mut of_key =
+            unverified.starting_at(token.partition(), token).iter().take_while(|value| value.token == token);
         let Some(value) = of_key.find(|value| value.version == entry.version && is_on_disk(value)) else {
             return false;
         };
 
-        self.restore_stub(now, &key.into(), entry, value.at);
+        let Some(key) = key.or_else(|| unverified.key_of(value)) else { return false };
+        self.restore_stub(now, &key, entry, value.at);
         true
     }
 

@@ -1,7 +1,7 @@
 //! The time and flush state that one access to the store works with.
 
 use memring_protocol::entry::UnixMillis;
-use memring_protocol::key::KeyRef;
+use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::version::Stamp;
 
 use super::record::Record;
@@ -27,6 +27,11 @@ impl AccessContext<'_> {
     #[inline]
     pub(crate) fn flushes(self, key: &KeyRef<'_>, stamp: Stamp) -> bool {
         stamp <= self.floors.highest && covers_key(self.floors.register, key, stamp)
+    }
+
+    /// Returns whether an entry with this stamp is flushed, whatever its key.
+    pub(crate) fn flushes_all_keys(self, partition: Partition, stamp: Stamp) -> bool {
+        stamp <= self.floors.highest && stamp <= self.floors.register.floor_of(partition, &[])
     }
 
     /// Returns whether a record is flushed or expired. No reader sees it then, and it stays only until it is reclaimed.

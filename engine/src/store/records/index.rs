@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use hashbrown::HashTable;
-use memring_protocol::key::{KeyRef, PARTITIONS, Partition, Token};
+use memring_protocol::key::{PARTITIONS, Partition, Token};
 use memring_protocol::version::{Ballot, Version};
 
 use super::invalidations::InvalidationLog;
@@ -100,19 +100,6 @@ impl Index {
     }
 
     #[inline(always)]
-    pub(super) fn find(&self, segments: &Segments, key: &KeyRef<'_>) -> Option<u32> {
-        let token = key.digest().token();
-        let table = &self.tables[self.table_of(token)];
-        let hash = self.hash(token);
-
-        // Tokens are 64 bits of SHA-1, so a collision is very unlikely, but possible.
-        let addr = *table.find(hash, |&addr| segments.record(addr).token() == token)?;
-        if segments.record(addr).has_key(key.as_bytes()) {
-            return Some(addr);
-        }
-        Self::find_colliding(table, hash, segments, key)
-    }
-
     pub(super) fn find_token(&self, segments: &Segments, token: Token) -> Option<u32> {
         let table = &self.tables[self.table_of(token)];
         table.find(self.hash(token), |&addr| segments.record(addr).token() == token).copied()
@@ -127,12 +114,7 @@ impl Index {
         self.tables[self.table_of(token)].find(self.hash(token), |_| true).copied()
     }
 
-    #[cold]
-    fn find_colliding(table: &HashTable<u32>, hash: u64, segments: &Segments, key: &KeyRef<'_>) -> Option<u32> {
-        table.find(hash, |&addr| segments.record(addr).has_key(key.as_bytes())).copied()
-    }
-
-    /// Adds a record whose key is not in the index.
+    /// Adds a record whose token is not in the index.
     #[inline(always)]
     pub(super) fn insert(&mut self, segments: &Segments, addr: u32) {
         let token = segments.record(addr).token();

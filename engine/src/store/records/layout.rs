@@ -6,7 +6,7 @@ use memring_protocol::key::KeyRef;
 use super::record::{
     ACCESS_AT, AccessHistory, DISK_ONLY, EXPIRY_BYTES, FETCHED, FIXED_BYTES, FREQUENCY_SHIFT, HAS_BALLOT, HAS_CAS,
     HAS_DISK, HAS_EXPIRY, HAS_FLAGS, HAS_LARGE, HAS_LONG, HAS_MARKS, KEY_LEN_AT, OPTIONAL_BITS, STAMP_AT, TERM_AT,
-    TOKEN_AT, TOMBSTONE, TermRef, VALUE_LEN_AT, WITNESS, optional_len, write_field,
+    TOKEN_AT, TOMBSTONE, TermRef, VALUE_LEN_AT, optional_len, write_field,
 };
 use crate::store::disk::Extent;
 
@@ -90,19 +90,9 @@ impl RecordLayout {
         Self::new(without_value | HAS_DISK | DISK_ONLY, key, 0)
     }
 
-    /// Turns the layout of an item with an empty value into that of a witness record.
-    pub(crate) fn as_witness(self) -> Self {
-        debug_assert!(self.has_value() && self.value_len == 0, "a witness record has only the head of an item");
-        Self { tag: self.tag | WITNESS, ..self }
-    }
-
     /// Whether it is an item whose value is in memory.
     pub(crate) fn has_value(&self) -> bool {
         self.tag & (TOMBSTONE | DISK_ONLY) == 0
-    }
-
-    pub(crate) fn is_witness(&self) -> bool {
-        self.tag & WITNESS == WITNESS
     }
 
     pub(crate) fn expires(&self) -> bool {

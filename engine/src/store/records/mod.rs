@@ -9,6 +9,7 @@
 //! - `expiries`: when the bytes of a segment expire
 //! - `index`, `invalidations`: from a key to its record; the entries that have left the store
 //! - `large`, `terms`: the values and ballots that a record refers to by number
+//! - `witnesses/`: the entries that have neither key nor value
 //! - `context`: whether a record is expired or flushed
 //! - `view`, `metadata`, `size_class`, `watch`: what readers, dumps and watchers see of an item
 
@@ -28,6 +29,7 @@ mod table;
 mod terms;
 mod view;
 mod watch;
+mod witnesses;
 
 pub(super) use self::context::AccessContext;
 pub(super) use self::index::Index;
@@ -46,3 +48,5 @@ pub(super) use self::table::{Draft, RecordTable, STUB_HEAD_BYTES_MAX, Valueless,
 pub use self::view::ItemView;
 pub(super) use self::watch::EvictionWatch;
 pub use self::watch::Evictions;
+pub(crate) use self::witnesses::WitnessState;
+pub(super) use self::witnesses::{WITNESS_GROWTH_BYTES, Witness};

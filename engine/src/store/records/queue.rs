@@ -1,6 +1,6 @@
-//! The queues of a shard and their logs: one each for tombstones, stubs and the witness records of values on other
-//! nodes' disks, and a small and a main one for each pool of items and for spare copies. A pool also has a light
-//! queue: a second small queue, for items that are far smaller than the others.
+//! The queues of a shard and their logs: one each for tombstones and stubs, and a small and a main one for each pool of
+//! items and for spare copies. A pool also has a light queue: a second small queue, for items that are far smaller than
+//! the others.
 //!
 //! A pool holds the items of one namespace that has a share of the memory. The first pool holds all other items. Its
 //! logs are inline in the shard, because every write uses them.
@@ -11,13 +11,13 @@ use super::log::Log;
 use crate::policy::QueueKind;
 use crate::store::memory::allocation;
 
-/// The number of a queue. Among the queues of items, odd numbers are for probation and even ones are main queues.
+/// The number of a queue. Among the queues of items, even numbers are for probation and odd ones are main queues.
 ///
 /// ```text
-/// 0, 1, 2          tombstones, stubs, witness records
-/// 3, 4             small and main queue of pool 0
-/// 5, 6             small and main queue of spare copies
-/// 5 + 2p, 6 + 2p   small and main queue of pool p, from 1 on
+/// 0, 1             tombstones, stubs
+/// 2, 3             small and main queue of pool 0
+/// 4, 5             small and main queue of spare copies
+/// 4 + 2p, 5 + 2p   small and main queue of pool p, from 1 on
 /// LIGHT + 2p       light queue of pool p
 /// ```
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -26,8 +26,6 @@ pub(crate) struct Queue(u16);
 impl Queue {
     pub(crate) const TOMBSTONES: Self = Self(0);
     pub(crate) const STUBS: Self = Self(1);
-    /// The queue of witness records whose items have probably moved to the disk of another replica.
-    pub(crate) const WITNESSES: Self = Self(2);
     pub(crate) const SMALL: Self = Self(Self::ITEMS);
     pub(crate) const MAIN: Self = Self(Self::ITEMS + 1);
     /// The queues of spare copies, which belong to no pool.
@@ -35,10 +33,10 @@ impl Queue {
     pub(crate) const SPARE_MAIN: Self = Self(Self::ITEMS + 3);
 
     /// The first number of a queue of items in memory.
-    const ITEMS: u16 = 3;
+    const ITEMS: u16 = 2;
 
-    /// The number of the first pool's light queue. Those of all light queues are odd, like those of the small ones.
-    const LIGHT: u16 = 1 << 15 | 1;
+    /// The number of the first pool's light queue. Those of all light queues are even, like those of the small ones.
+    const LIGHT: u16 = 1 << 15;
 
     /// Returns a pool's small queue, where new items are on probation.
     pub(crate) const fn small(pool: usize) -> Self {
@@ -82,11 +80,11 @@ impl Queue {
 
     /// Whether its items are on probation, which those of a light queue are too.
     pub(crate) fn is_small(self) -> bool {
-        self.0 & 1 == 1 && self.0 >= Self::ITEMS
+        self.0 & 1 == 0 && self.0 >= Self::ITEMS
     }
 
     pub(crate) fn is_main(self) -> bool {
-        self.0 & 1 == 0 && self.0 >= Self::ITEMS
+        self.0 & 1 == 1 && self.0 >= Self::ITEMS
     }
 
     pub(crate) fn is_spare(self) -> bool {
@@ -109,7 +107,7 @@ impl Queue {
 /// The logs of a shard, indexed by [`Queue`].
 pub(crate) struct Logs {
     /// The logs of records without a value, and of the first pool.
-    first: [Log; 5],
+    first: [Log; 4],
     /// The logs of spare copies, then those of the other pools. Empty if the shard needs neither.
     more: Vec<Log>,
     first_light: Log,
@@ -119,7 +117,7 @@ pub(crate) struct Logs {
 
 impl Logs {
     pub(super) fn new() -> Self {
-        let first = [Queue::TOMBSTONES, Queue::STUBS, Queue::WITNESSES, Queue::SMALL, Queue::MAIN];
+        let first = [Queue::TOMBSTONES, Queue::STUBS, Queue::SMALL, Queue::MAIN];
         Self {
             first: first.map(Log::new),
             more: Vec::new(),

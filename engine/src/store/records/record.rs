@@ -13,13 +13,10 @@
 //! 19  8  stamp
 //! ```
 //!
-//! A [witness record](crate::store::HeldVersion) has the item's head, and keeps the value's length in place of the last
-//! access.
-//!
 //! The layout is private to the store and may change from build to build.
 
 use memring_protocol::entry::{AccessInfo, Expiry, ItemMarks, UnixMillis};
-use memring_protocol::key::{Partition, Token};
+use memring_protocol::key::{KeyRef, Partition, Token};
 use memring_protocol::version::{Ballot, Stamp};
 
 use crate::policy::FREQUENCY_MAX;
@@ -58,9 +55,6 @@ const FREQUENCY_BITS: u16 = 0b11 << FREQUENCY_SHIFT;
 /// The value is on disk. It is also in memory unless `DISK_ONLY` is set.
 pub(super) const HAS_DISK: u16 = 1 << 13;
 pub(super) const DISK_ONLY: u16 = 1 << 14;
-
-/// Both bits together mark a witness record. Like a tombstone, it is no item for statistics and listings.
-pub(super) const WITNESS: u16 = TOMBSTONE | HELD_ELSEWHERE;
 
 /// On an item: the replicas that keep its last copies are known to have stored it.
 const HELD_ELSEWHERE: u16 = 1 << 15;
@@ -113,11 +107,6 @@ pub(crate) struct AccessHistory {
 impl AccessHistory {
     pub(crate) fn fresh(now: UnixMillis) -> Self {
         Self { fetched: false, frequency: 0, accessed_s: second_of(now) }
-    }
-
-    /// Returns the history of a witness record: see [`Record::witness_value_len`].
-    pub(crate) fn of_witness(value_len: usize, frequency: u8) -> Self {
-        Self { fetched: false, frequency, accessed_s: u32::try_from(value_len).unwrap_or(u32::MAX) }
     }
 }
 
@@ -182,8 +171,12 @@ impl<'a> Record<'a> {
         &self.bytes[start..start + self.key_len()]
     }
 
+    pub(crate) fn key_ref(self) -> KeyRef<'a> {
+        KeyRef::of_token(self.key(), self.token()).expect("the store holds keys only")
+    }
+
     #[inline(always)]
-    pub(super) fn has_key(self, key: &[u8]) -> bool {
+    pub(crate) fn has_key(self, key: &[u8]) -> bool {
         let start = self.key_start();
         self.key_len() == key.len() && self.bytes.get(start..start + key.len()) == Some(key)
     }
@@ -250,24 +243,13 @@ impl<'a> Record<'a> {
 
     #[inline]
     pub(crate) fn is_tombstone(self) -> bool {
-        self.tag() & WITNESS == TOMBSTONE
+        self.tag() & TOMBSTONE != 0
     }
 
     /// Whether it is an item, with its value in memory or on disk.
     #[inline]
     pub(crate) fn is_item(self) -> bool {
         self.tag() & TOMBSTONE == 0
-    }
-
-    #[inline]
-    pub(crate) fn is_witness(self) -> bool {
-        self.tag() & WITNESS == WITNESS
-    }
-
-    /// Returns the length of the value that a witness record stands for.
-    pub(crate) fn witness_value_len(self) -> usize {
-        debug_assert!(self.is_witness(), "other records keep their last access in this field");
-        self.accessed_s() as usize
     }
 
     /// Whether [`set_held_elsewhere`] was called for this version.
@@ -286,11 +268,11 @@ impl<'a> Record<'a> {
         if self.tag() & HAS_FLAGS == 0 { 0 } else { self.u32_at(self.offset_of(HAS_FLAGS)) }
     }
 
-    /// The cas token; `None` for a tombstone, but not for a witness record.
+    /// The cas token; `None` for a tombstone.
     #[inline]
     pub(crate) fn cas(self) -> Option<u64> {
         match self.tag() {
-            tag if tag & WITNESS == TOMBSTONE => None,
+            tag if tag & TOMBSTONE != 0 => None,
             tag if tag & HAS_CAS == 0 => Some(self.stamp().0),
             _ => Some(self.u64_at(self.offset_of(HAS_CAS))),
         }
@@ -438,7 +420,7 @@ pub(crate) fn set_disk(bytes: &mut [u8], addr: DiskAddr) {
 
 /// Records that the keepers of the item at the start of `bytes` have stored it.
 pub(crate) fn set_held_elsewhere(bytes: &mut [u8]) {
-    debug_assert!(Record::new(bytes).is_item(), "a tombstone would become a witness record");
+    debug_assert!(Record::new(bytes).is_item(), "only an item has a value to drop");
     set_tag(bytes, Record::new(bytes).tag() | HELD_ELSEWHERE);
 }
 

@@ -4,7 +4,7 @@
 //! decision. The table keeps four invariants for every record that is not removed:
 //!
 //! 1. It is in exactly one log, of a queue that suits its kind.
-//! 2. The [`Index`] has its address, and no other for its key.
+//! 2. The [`Index`] has its address, and no other for its token. Nor has that token a [`Witness`] record.
 //! 3. Its partition's digest includes its version.
 //! 4. It holds one reference to its term, to its large value and to its [`Extent`] on disk, as far as it has them.
 
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition, Token};
+use memring_protocol::popularity::Popularity;
 use memring_protocol::version::{Ballot, Version};
 
 use super::context::AccessContext;
@@ -26,6 +27,7 @@ use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef, expiry_second, 
 use super::segments::{Segment, Segments};
 use super::size_class::item_size;
 use super::terms::TermTable;
+use super::witnesses::{Witness, WitnessTable};
 use crate::buffer_pool;
 use crate::store::disk::{Disks, Extent};
 
@@ -70,7 +72,6 @@ impl Draft<'_> {
 pub(crate) enum Valueless<'a> {
     Tombstone,
     Stub(&'a Extent),
-    Witness { queue: Queue, frequency: u8 },
 }
 
 impl Valueless<'_> {
@@ -79,7 +80,6 @@ impl Valueless<'_> {
         match self {
             Self::Tombstone => Queue::TOMBSTONES,
             Self::Stub(_) => Queue::STUBS,
-            Self::Witness { queue, .. } => queue,
         }
     }
 }
@@ -91,6 +91,7 @@ pub(crate) struct RecordTable {
     larges: LargeValues,
     terms: TermTable,
     index: Index,
+    witnesses: WitnessTable,
     disks: Option<Arc<Disks>>,
 }
 
@@ -102,6 +103,7 @@ impl RecordTable {
             larges: LargeValues::default(),
             terms: TermTable::new(),
             index,
+            witnesses: WitnessTable::default(),
             disks: None,
         }
     }
@@ -118,6 +120,11 @@ impl RecordTable {
         &self.index
     }
 
+    #[inline(always)]
+    pub(crate) fn witnesses(&self) -> &WitnessTable {
+        &self.witnesses
+    }
+
     pub(crate) fn larges(&self) -> &LargeValues {
         &self.larges
     }
@@ -130,13 +137,13 @@ impl RecordTable {
         self.disks.as_ref().expect("only a store with disks has anything on them")
     }
 
-    /// Returns the bytes of the hash tables and the terms, which grow with the contents.
+    /// Returns the bytes of the hash tables, the terms and the witness records, which grow with the contents.
     #[inline]
     pub(crate) fn overhead(&self) -> usize {
-        self.index.tables_bytes() + self.terms.bytes()
+        self.index.tables_bytes() + self.terms.bytes() + self.witnesses.bytes()
     }
 
-    /// Returns the number of records in the queues of items and of stubs, witness records included.
+    /// Returns the number of items, including those whose values are only on disk.
     #[inline]
     pub(crate) fn keys(&self) -> usize {
         self.logs.sum_of_items(Log::len) + self.logs[Queue::STUBS].len()
@@ -159,9 +166,10 @@ impl RecordTable {
     /// Returns the address of a key's record, which may be dead.
     #[inline(always)]
     pub(crate) fn find(&self, key: &KeyRef<'_>) -> Option<u32> {
-        self.index.find(&self.segments, key)
+        self.find_token(key.digest().token()).filter(|addr| self.record(*addr).has_key(key.as_bytes()))
     }
 
+    #[inline(always)]
     pub(crate) fn find_token(&self, token: Token) -> Option<u32> {
         self.index.find_token(&self.segments, token)
     }
@@ -228,7 +236,6 @@ impl RecordTable {
     #[inline]
     pub(crate) fn item(&self, addr: u32) -> Option<Item> {
         let record = self.record(addr);
-        debug_assert!(!record.is_witness(), "a witness record has no value to return");
         let cas = record.cas()?;
         let value = self.value(addr);
         Some(Item { value, flags: record.flags(), cas, expiry: record.expiry(), marks: record.marks() })
@@ -247,13 +254,9 @@ impl RecordTable {
         Entry { version: self.version(addr), body }
     }
 
-    /// Returns an item's metadata, or `None` for a tombstone or a witness record.
+    /// Returns an item's metadata, or `None` for a tombstone.
     pub(crate) fn metadata(&self, addr: u32) -> Option<ItemMetadata> {
         let record = self.record(addr);
-        if !record.is_item() {
-            return None;
-        }
-
         Some(ItemMetadata {
             cas: record.cas()?,
             key: Bytes::copy_from_slice(record.key()),
@@ -420,11 +423,11 @@ impl RecordTable {
         }
     }
 
-    /// Writes a record at the head of a queue, removes `current`, the record of its key, and returns the new address.
-    /// Enough segments must be free.
+    /// Writes a record at the head of a queue, and returns its address. It replaces `current`, the record of its key, or
+    /// else any witness record. Enough segments must be free.
     #[inline(always)]
     pub(crate) fn append(&mut self, ctx: AccessContext, queue: Queue, current: Option<u32>, draft: &Draft<'_>) -> u32 {
-        debug_assert_eq!(self.find(draft.key), current, "a key has one record");
+        debug_assert_eq!(self.find_token(draft.key.digest().token()), current, "a token has one record");
 
         let storage = match &draft.entry.body {
             BodyRef::Item(item) if draft.size.is_large() => ValueStorage::Large(self.larges.insert(item.value)),
@@ -445,6 +448,9 @@ impl RecordTable {
             self.free_record(current);
         } else {
             self.index.insert(&self.segments, addr);
+            if !self.witnesses.is_empty() {
+                self.remove_witness(draft.key.digest().token());
+            }
         }
         addr
     }
@@ -467,10 +473,7 @@ impl RecordTable {
     /// Moves a record to the head of a queue and returns its new address. Segments must be free as for an append.
     #[inline]
     pub(crate) fn relocate(&mut self, ctx: AccessContext, addr: u32, to: Queue) -> u32 {
-        debug_assert!(
-            self.record(addr).is_witness() || self.record(addr).has_value() == (to.is_small() || to.is_main()),
-            "the queue suits the record"
-        );
+        debug_assert!(self.record(addr).has_value() == (to.is_small() || to.is_main()), "the queue suits the record");
 
         let from = self.queue(addr);
         let moved = self.logs[to].append_copy(&mut self.segments, ctx.floors.everywhere, addr);
@@ -499,7 +502,7 @@ impl RecordTable {
         let version = self.version(addr);
         let term = self.acquire_term(version.ballot);
         let record = self.record(addr);
-        let key = KeyRef::of_token(record.key(), record.token()).expect("the store holds keys only");
+        let key = record.key_ref();
         let body = if let Valueless::Tombstone = to { BodyRef::Tombstone } else { BodyRef::Item(item_of(record)) };
         let entry = EntryRef { version, body };
         let mut layout = RecordLayout::of(&key, &entry, term, ValueSize::FitsLog);
@@ -513,10 +516,6 @@ impl RecordTable {
                 // A stub's frequency records whether the value was read since it was written to disk.
                 let was_read = record.disk() == Some(*at);
                 AccessHistory { frequency: was_read.into(), ..record.history() }
-            }
-            Valueless::Witness { frequency, .. } => {
-                layout = layout.as_witness();
-                AccessHistory::of_witness(self.value_len(record), frequency)
             }
         };
 
@@ -538,6 +537,44 @@ impl RecordTable {
         self.index.on_entry_removed(self.record(addr).token(), self.version(addr));
         self.index.remove(&self.segments, addr);
         self.free_record(addr);
+    }
+
+    /// Replaces a record by a witness record of the same version, which leaves the digest as it is.
+    pub(crate) fn replace_by_witness(&mut self, addr: u32, witness: Witness) {
+        debug_assert_eq!((witness.token, witness.version), (self.record(addr).token(), self.version(addr)));
+
+        self.index.remove(&self.segments, addr);
+        self.free_record(addr);
+        self.witnesses.put(witness);
+    }
+
+    /// Stores a witness record in place of any other of its token.
+    pub(crate) fn put_witness(&mut self, witness: Witness) {
+        debug_assert_eq!(self.find_token(witness.token), None, "a token has one entry");
+
+        self.remove_witness(witness.token);
+        self.index.on_entry_stored(witness.token, witness.version);
+        self.witnesses.put(witness);
+    }
+
+    pub(crate) fn set_witness_popularity(&mut self, mut witness: Witness, popularity: Popularity) {
+        debug_assert_eq!(self.witnesses.get(witness.token), Some(witness), "nothing else changes");
+
+        if witness.state.popularity != popularity {
+            witness.state.popularity = popularity;
+            self.witnesses.put(witness);
+        }
+    }
+
+    #[inline(never)]
+    pub(crate) fn remove_witness(&mut self, token: Token) -> Option<Witness> {
+        let removed = self.witnesses.remove(token)?;
+        self.index.on_entry_removed(token, removed.version);
+        Some(removed)
+    }
+
+    pub(crate) fn tighten_witness_bounds(&mut self, token: Token) {
+        self.witnesses.tighten_bounds(token);
     }
 
     /// Frees a record that is no longer in the index.

@@ -4,7 +4,7 @@
 //!
 //! - `watermarks`: what the absence of a key proves, and which tombstones may go
 //! - `popularity`: the reads that replicas report to each other
-//! - `ranks`: which copies are spare, and which values this node wants back
+//! - `ranks`: which copies are spare, which values this node wants back, and which it has evicted
 
 mod popularity;
 mod ranks;
@@ -12,6 +12,6 @@ mod watermarks;
 
 pub use self::popularity::Heat;
 pub(super) use self::popularity::{PopularityReports, heat_of, popularity_of, raise_popularity};
+pub(super) use self::ranks::Spares;
 pub(crate) use self::ranks::{KeeperRanks, Rank};
-pub(super) use self::ranks::{Spares, is_worth_dropping};
 pub(super) use self::watermarks::WatermarkTable;

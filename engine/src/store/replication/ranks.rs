@@ -8,16 +8,22 @@
 use std::sync::Arc;
 
 use memring_protocol::key::{Partition, Token};
-use memring_protocol::version::{Slot, Stamp};
+use memring_protocol::version::{Slot, Stamp, Version};
 
 use crate::store::memory::allocation;
-use crate::store::records::{FIXED_BYTES, Record};
+use crate::store::records::Witness;
 
 /// One in this many reads of often read witness records makes the value wanted.
 const READS_PER_WANTED: u32 = 8;
 
 /// The most values that a shard asks for between two ticks of the control thread.
 const WANTED_MAX: usize = 128;
+
+/// Bytes of a shard per buffered eviction notice: the buffer takes at most 0.3 % of the memory.
+const BYTES_PER_NOTICE: usize = 8192;
+
+/// The most eviction notices of a store between two ticks of the control thread: 650,000 a second.
+const NOTICES_MAX: usize = 32 << 10;
 
 /// How many of a partition's replicas come before this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -47,6 +53,8 @@ pub(crate) struct KeeperRanks {
     pub(crate) saved_until: Stamp,
     /// Whether another member is stopping, and may be handing its values over.
     pub(crate) has_stopping: bool,
+    /// Whether all members are up with complete copies, so that the keepers have every value that is left.
+    pub(crate) is_calm: bool,
     /// The number of members.
     pub(crate) members: usize,
     /// The number of replicas of a partition.
@@ -59,23 +67,27 @@ pub(crate) struct Spares {
     ranks: Arc<KeeperRanks>,
     /// The tokens of witness records whose values this node wants back.
     wanted: Vec<Token>,
+    /// The items whose witness records the other replicas no longer need.
+    notices: Vec<(Token, Version)>,
     /// Counts the reads of witness records, of which some make the value wanted.
     witness_reads: u32,
     /// The segment at which the search for spare copies in the ordinary queues continues, if one is under way.
     search_from: Option<u32>,
     /// The bytes that members which are stopping now have handed over, including the spare copies of their values.
     handed_bytes: usize,
-}
-
-/// A value that is shorter than a witness record keeps all its copies, because dropping it would save less than half.
-pub(crate) fn is_worth_dropping(key_len: usize, value_len: usize) -> bool {
-    value_len >= FIXED_BYTES + key_len
+    /// Whether any witness record has become an item again.
+    has_restored: bool,
 }
 
 impl KeeperRanks {
     /// Whether this node's copy of an item is spare.
-    pub(crate) fn is_spare(&self, partition: Partition, namespace: usize, key_len: usize, value_len: usize) -> bool {
-        is_worth_dropping(key_len, value_len) && self.ranks[partition.index()].among_up >= self.keepers[namespace]
+    pub(crate) fn is_spare(&self, partition: Partition, namespace: usize) -> bool {
+        self.ranks[partition.index()].among_up >= self.keepers[namespace]
+    }
+
+    /// Whether this node is the first keeper of a partition, whose evictions the other replicas follow.
+    pub(crate) fn is_first(&self, partition: Partition) -> bool {
+        self.ranks[partition.index()].among_up == 0
     }
 
     /// Whether the keepers of an item with this stamp have it, if those count that are away for a planned restart.
@@ -92,11 +104,23 @@ impl KeeperRanks {
 }
 
 impl Spares {
-    /// The memory that it takes in a box, without the ranks, which all shards share.
-    pub(crate) const BYTES: usize = allocation(size_of::<Self>()) + allocation(WANTED_MAX * size_of::<Token>());
+    /// Creates the state of one of `shards` shards.
+    pub(crate) fn new(ranks: Arc<KeeperRanks>, shard_bytes: usize, shards: usize) -> Self {
+        Self {
+            ranks,
+            wanted: Vec::with_capacity(WANTED_MAX),
+            notices: Vec::with_capacity((shard_bytes / BYTES_PER_NOTICE).min(NOTICES_MAX / shards)),
+            witness_reads: 0,
+            search_from: None,
+            handed_bytes: 0,
+            has_restored: false,
+        }
+    }
 
-    pub(crate) fn new(ranks: Arc<KeeperRanks>) -> Self {
-        Self { ranks, wanted: Vec::with_capacity(WANTED_MAX), witness_reads: 0, search_from: None, handed_bytes: 0 }
+    /// Returns the memory that it takes in a box, without the ranks, which all shards share.
+    pub(crate) fn bytes(&self) -> usize {
+        let notices = self.notices.capacity() * size_of::<(Token, Version)>();
+        allocation(size_of::<Self>()) + allocation(WANTED_MAX * size_of::<Token>()) + allocation(notices)
     }
 
     #[inline]
@@ -121,6 +145,14 @@ impl Spares {
         self.handed_bytes <= memory / self.ranks.members.max(1)
     }
 
+    pub(crate) fn has_restored(&self) -> bool {
+        self.has_restored
+    }
+
+    pub(crate) fn on_restored(&mut self) {
+        self.has_restored = true;
+    }
+
     /// Starts the search for spare copies at the first segment.
     pub(crate) fn start_search(&mut self) {
         self.search_from = Some(0);
@@ -138,16 +170,35 @@ impl Spares {
         self.wanted.drain(..)
     }
 
+    /// Queues a notice for the other replicas, if they may have witness records of an item that this node evicts.
+    pub(crate) fn announce_eviction(&mut self, token: Token, version: Version, namespace: usize) {
+        let has_witnesses = usize::from(self.ranks.keepers[namespace]) < self.ranks.replicas;
+        if has_witnesses && self.ranks.is_first(token.partition()) && self.notices.len() < self.notices.capacity() {
+            self.notices.push((token, version));
+        }
+    }
+
+    /// Queues a notice about an item that has been gone for a while. These come in bursts, and get half of the buffer.
+    pub(crate) fn announce_absence(&mut self, token: Token, version: Version) {
+        if self.notices.len() < self.notices.capacity() / 2 {
+            self.notices.push((token, version));
+        }
+    }
+
+    pub(crate) fn drain_notices(&mut self, into: &mut Vec<(Token, Version)>) {
+        into.append(&mut self.notices);
+    }
+
     /// Makes the value of a witness record that was just read wanted: always on a keeper, and else now and then.
-    pub(crate) fn on_witness_read(&mut self, record: Record<'_>, is_keeper: bool) {
-        if !is_keeper && record.frequency() <= 1 {
+    pub(crate) fn on_witness_read(&mut self, witness: &Witness, is_keeper: bool) {
+        if !is_keeper && witness.state.popularity.frequency <= 1 {
             return;
         }
 
         self.witness_reads = self.witness_reads.wrapping_add(1);
         let is_wanted = is_keeper || self.witness_reads.is_multiple_of(READS_PER_WANTED);
-        if is_wanted && self.wanted.len() < WANTED_MAX && !self.wanted.contains(&record.token()) {
-            self.wanted.push(record.token());
+        if is_wanted && self.wanted.len() < WANTED_MAX && !self.wanted.contains(&witness.token) {
+            self.wanted.push(witness.token);
         }
     }
 }

@@ -110,7 +110,12 @@ impl WatermarkTable {
     /// Returns whether every replica is known to have this record, or a newer one.
     #[inline]
     pub(crate) fn is_settled(&self, record: Record<'_>) -> bool {
-        record.stamp() <= self.get(record.partition()).settled
+        record.stamp() <= self.settled(record.partition())
+    }
+
+    #[inline]
+    pub(crate) fn settled(&self, partition: Partition) -> Stamp {
+        self.get(partition).settled
     }
 
     /// Records up to which stamp all replicas agree, unless an entry has arrived late since then.

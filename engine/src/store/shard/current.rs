@@ -2,11 +2,12 @@
 
 use std::cell::Cell;
 
-use memring_protocol::entry::{AccessInfo, Entry, EntryRef};
+use memring_protocol::entry::{AccessInfo, Body, Entry, EntryRef};
 use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::version::{Ballot, EvictionMark, Version};
 
 use super::Shard;
+use super::keyless::{KeylessRole, TokenEntry};
 use super::write::{StoredRecord, WriteError, WriteKind};
 use crate::store::change::{EntryChange, MissKind, UpdateOutcome};
 use crate::store::records::AccessContext;
@@ -16,6 +17,7 @@ pub struct CurrentEntry<'a> {
     shard: &'a Shard,
     addr: Option<u32>,
     version: Option<Version>,
+    keyless: Option<KeylessRole>,
     partition: Partition,
     ctx: AccessContext<'a>,
     /// Whether the caller requested the entry and it was expired or flushed.
@@ -34,7 +36,8 @@ enum Interest {
 /// What a [`CurrentEntry`] has found, without its borrow of the shard. It is valid until the shard changes.
 #[derive(Clone, Copy)]
 pub(crate) struct Observation {
-    stored: Option<StoredRecord>,
+    addr: Option<u32>,
+    version: Option<Version>,
     found_dead: bool,
     interest: Interest,
 }
@@ -50,10 +53,14 @@ impl CurrentEntry<'_> {
     /// Returns a copy of the live item or tombstone, or `None` if it is absent, expired, flushed or a witness record.
     /// The value is empty if it is [only on disk](CurrentEntry::is_on_disk_only).
     pub fn entry(&self) -> Option<Entry> {
+        if self.keyless == Some(KeylessRole::Tombstone) {
+            return self.version.map(|version| Entry { version, body: Body::Tombstone });
+        }
+
         let addr = self.addr?;
         let is_dead = self.ctx.is_dead(self.shard.record(addr));
         self.found_dead.set(is_dead);
-        (!is_dead && !self.shard.record(addr).is_witness()).then(|| self.shard.table.entry(addr))
+        (!is_dead).then(|| self.shard.table.entry(addr))
     }
 
     /// Returns whether it is a live item whose value is only on disk.
@@ -64,8 +71,7 @@ impl CurrentEntry<'_> {
 
     /// Returns whether it is a witness record of a live item.
     pub fn is_witness(&self) -> bool {
-        let record = self.addr.map(|addr| self.shard.record(addr));
-        record.is_some_and(|record| record.is_witness() && !self.ctx.is_dead(record))
+        self.keyless == Some(KeylessRole::Witness)
     }
 
     /// Returns a mark that covers every version that was evicted from the key's partition.
@@ -75,12 +81,12 @@ impl CurrentEntry<'_> {
 
     /// Whether the key is absent, and may have had this version or a newer one.
     pub fn may_have_evicted(&self, version: Version) -> bool {
-        self.addr.is_none() && self.shard.watermarks.may_have_evicted(self.partition, version)
+        self.version.is_none() && self.shard.watermarks.may_have_evicted(self.partition, version)
     }
 
     /// Returns whether and when the entry was read.
     pub fn seen(&self) -> AccessInfo {
-        let record = self.addr.map(|addr| self.shard.record(addr)).filter(|record| !record.is_witness());
+        let record = self.addr.map(|addr| self.shard.record(addr));
         record.map_or(AccessInfo::default(), |record| record.seen(self.ctx.now))
     }
 
@@ -101,20 +107,27 @@ impl CurrentEntry<'_> {
 
     #[inline(always)]
     pub(crate) fn observation(&self) -> Observation {
-        let stored = self.addr.zip(self.version).map(|(addr, version)| StoredRecord { addr, version });
-        Observation { stored, found_dead: self.found_dead.get(), interest: self.interest.get() }
+        Observation {
+            addr: self.addr,
+            version: self.version,
+            found_dead: self.found_dead.get(),
+            interest: self.interest.get(),
+        }
     }
 }
 
 impl Shard {
     #[inline(always)]
     pub(crate) fn current_entry<'a>(&'a self, ctx: AccessContext<'a>, key: &KeyRef<'_>) -> CurrentEntry<'a> {
-        let addr = self.table.find(key);
-        let version = addr.map(|addr| self.version(addr));
+        let located = self.locate(key);
+        let addr = located.addr();
+        let keyless = if let TokenEntry::MaybeKeyless = located { self.keyless_entry(ctx, key) } else { None };
+
         CurrentEntry {
             shard: self,
             addr,
-            version,
+            version: addr.map(|addr| self.version(addr)).or(keyless.map(|keyless| keyless.version)),
+            keyless: keyless.map(|keyless| keyless.role),
             partition: key.partition(),
             ctx,
             found_dead: Cell::new(false),
@@ -131,14 +144,15 @@ impl Shard {
         observation: Observation,
         change: &EntryChange<'_>,
     ) -> UpdateOutcome {
-        let Observation { stored, found_dead, interest } = observation;
+        let Observation { addr, version, found_dead, interest } = observation;
+        let stored = addr.zip(version).map(|(addr, version)| StoredRecord { addr, version });
         if found_dead && let Some(stored) = stored {
             self.counters.count_dead(&self.table, ctx, stored.addr);
         }
 
         match (interest, stored) {
             (Interest::Used, Some(stored)) => self.record_use(stored.addr),
-            (Interest::Missed(kind), None) => self.learn_from_miss(key, kind),
+            (Interest::Missed(kind), None) if version.is_none() => self.learn_from_miss(key, kind),
             _ => {}
         }
 
@@ -153,10 +167,10 @@ impl Shard {
             EntryChange::Write(entry) => entry,
             EntryChange::Put(entry) | EntryChange::Amend { entry, .. } => &EntryRef::from(entry),
         };
-        assert!(
-            stored.is_none_or(|stored| entry.version > stored.version),
-            "a new version is above the one it replaces"
-        );
+        assert!(Some(entry.version) > version, "a new version is above the one it replaces");
+        if stored.is_none() && version.is_some() {
+            self.discard_colliding(key);
+        }
 
         let kind = if matches!(change, EntryChange::Amend { .. }) { WriteKind::Amend } else { WriteKind::Replace };
         let bump = matches!(change, EntryChange::Amend { bump: true, .. });

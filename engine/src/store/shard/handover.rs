@@ -1,15 +1,15 @@
 //! Exports a shard's entries for the next run of its process, and imports items there with their access history.
 
 use bytes::Bytes;
-use memring_protocol::entry::{Entry, EntryRef};
+use memring_protocol::entry::{Entry, EntryRef, ValueRef};
 use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::version::Version;
 
+use super::Shard;
 use super::stubs::StubValue;
 use super::write::WriteKind;
-use super::{Shard, WitnessState};
 use crate::store::change::ApplyOutcome;
-use crate::store::records::{AccessContext, AccessHistory, ItemView, NONE, Record, set_history};
+use crate::store::records::{AccessContext, AccessHistory, ItemView, NONE, Record, WitnessState, set_history};
 use crate::store::replication::{Heat, heat_of};
 
 /// The access history of a stored item, as eviction uses it.
@@ -133,11 +133,16 @@ impl Shard {
         &mut self,
         ctx: AccessContext,
         partition: Partition,
-        mut visit: impl FnMut(&[u8], &Entry, Option<WitnessState>),
+        mut visit: impl FnMut(KeyRef<'_>, &Entry, Option<WitnessState>),
     ) {
         self.reclaim_dead_of(ctx, partition);
         for addr in self.table.members_where(partition, |record| !record.has_value()) {
-            visit(self.record(addr).key(), &self.table.entry_with(addr, Bytes::new()), self.witness_state(addr));
+            visit(self.record(addr).key_ref(), &self.table.entry_with(addr, Bytes::new()), None);
+        }
+
+        for witness in self.witnesses_of(partition) {
+            let entry = witness.entry_with(ValueRef::Borrowed(&[])).to_entry();
+            visit(self.placeholder_key(&witness), &entry, Some(witness.state));
         }
     }
 
@@ -155,7 +160,7 @@ impl Shard {
         {
             self.remove(stub.addr);
         }
-        if self.find(key).is_some() || ctx.flushes(key, entry.version.stamp) {
+        if self.version_of_token(key.digest().token()).is_some() || ctx.flushes(key, entry.version.stamp) {
             return ApplyOutcome::Superseded;
         }
 

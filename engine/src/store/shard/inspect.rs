@@ -4,6 +4,7 @@ use memring_protocol::key::{Key, Partition};
 use memring_protocol::key_report::{KeyCopy, KeyReport, UntrackedLoss};
 
 use super::Shard;
+use super::keyless::{KeylessEntry, KeylessRole};
 use super::removal::removal_of;
 use crate::store::records::{AccessContext, Evictions, ItemMetadata, MissReason, NONE, class_of};
 
@@ -73,6 +74,12 @@ impl Shard {
         let remembered = self.removals.find(token);
         let was_evicted = self.was_evicted(token);
         let Some(addr) = self.find(&key.into()) else {
+            if let Some(KeylessEntry { version, role }) = self.keyless_entry(ctx, &key.into()) {
+                let is_witness = role == KeylessRole::Witness;
+                let copy = if is_witness { KeyCopy::Witness(version) } else { KeyCopy::Dead(version) };
+                return KeyReport { copy, removal: remembered.filter(|_| !is_witness), ..KeyReport::default() };
+            }
+
             // A write of the key erases the trace of its eviction. So one that is known came after any other removal.
             let removal = remembered.filter(|_| !was_evicted);
             return KeyReport { removal, was_evicted, untracked: self.untracked_loss(ctx), ..KeyReport::default() };
@@ -81,9 +88,6 @@ impl Shard {
         let record = self.record(addr);
         let version = self.version(addr);
         let is_dead = ctx.is_dead(record);
-        if !is_dead && record.is_witness() {
-            return KeyReport { copy: KeyCopy::Witness(version), ..KeyReport::default() };
-        }
         if !is_dead && record.is_item() {
             let copy = KeyCopy::Item {
                 version,

@@ -6,7 +6,8 @@
 //! | files, the lowest first | job |
 //! |---|---|
 //! | `memory`, `pools`, `reserve` | account for memory: in total, by namespace, and for changes under `-M` |
-//! | `removal` | reclaim dead records, and limit tombstones |
+//! | `keyless` | find what stands for a key that has no record |
+//! | `witness_removal`, `removal` | reclaim dead entries, and limit witness records and tombstones |
 //! | `demotion`, `spares` | move a value to disk; know which copies are spare |
 //! | `sweep`, `compaction` | find dead records, and free the memory of removed ones |
 //! | `no_eviction` | with `-M`, refuse new items while touches and deletes still fit |
@@ -22,6 +23,7 @@ mod demotion;
 pub(super) mod eviction;
 mod handover;
 mod inspect;
+mod keyless;
 mod memory;
 mod no_eviction;
 mod page;
@@ -33,12 +35,13 @@ mod reserve;
 mod spares;
 mod stubs;
 mod sweep;
+mod witness_removal;
 mod witnesses;
 mod write;
 
 use std::sync::Arc;
 
-use memring_protocol::key::KeyRef;
+use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::version::{Stamp, Version};
 
 pub use self::current::CurrentEntry;
@@ -51,7 +54,6 @@ pub(super) use self::page::PageRequest;
 pub use self::page::{EntryPage, KnownEntries, MissingValue};
 pub(crate) use self::partitions::bucket_of;
 pub use self::removal::TOMBSTONE_TTL_MS;
-pub(crate) use self::spares::WitnessState;
 pub(crate) use self::stubs::StubValue;
 pub(crate) use self::witnesses::{RestoreOutcome, ValueOrigin};
 use super::config::StoreConfig;
@@ -92,6 +94,14 @@ struct SweepCursor {
     offset: u32,
 }
 
+/// Where the searches for needless witness records resume.
+struct WitnessSweep {
+    cursor: Token,
+    finds_many_dead: bool,
+    /// The cursor of the search for records of lost values, if one is due.
+    lost_from: Option<Token>,
+}
+
 /// An independently locked part of the store, which holds the entries of some partitions.
 pub(super) struct Shard {
     table: RecordTable,
@@ -109,6 +119,7 @@ pub(super) struct Shard {
     evictions: Evictions,
     compaction: CompactionState,
     sweep_from: SweepCursor,
+    witness_sweep: WitnessSweep,
     /// The segment at which the next maintenance resumes.
     maintain_from: u32,
     /// The options that the store was created with. The memory limit may have changed since.
@@ -154,6 +165,7 @@ impl Shard {
             evictions: Evictions::default(),
             compaction: CompactionState::default(),
             sweep_from: SweepCursor::default(),
+            witness_sweep: WitnessSweep { cursor: Token(0), finds_many_dead: false, lost_from: None },
             maintain_from: 0,
             config: *config,
             fixed_bytes,
@@ -209,8 +221,7 @@ impl Shard {
     #[inline(always)]
     fn size_of_item(&self, addr: u32) -> usize {
         let record = self.record(addr);
-        let value_len = if record.is_witness() { record.witness_value_len() } else { self.table.value_len(record) };
-        record.head_len() + value_len
+        record.head_len() + self.table.value_len(record)
     }
 
     pub(super) fn policies(&self) -> &[Policy] {

@@ -1,7 +1,7 @@
 //! Copies a partition's entries in *pages*, which are ordered by [`Token`].
 
 use bytes::Bytes;
-use memring_protocol::entry::Entry;
+use memring_protocol::entry::{Entry, ValueRef};
 use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::Version;
@@ -10,7 +10,7 @@ use memring_protocol::witness::WitnessedValue;
 use super::Shard;
 use super::stubs::StubValue;
 use crate::store::disk::DiskRead;
-use crate::store::records::AccessContext;
+use crate::store::records::{AccessContext, Witness};
 use crate::store::replication::{Heat, heat_of, popularity_of};
 
 /// The bytes that an entry counts in a page beyond key and value: its version, flags, expiry and lengths on the wire.
@@ -27,7 +27,7 @@ pub struct EntryPage {
     pub disk_reads: Vec<MissingValue>,
     /// The popularity of the entries that have been read.
     pub popular: PopularItems,
-    /// The entries that are witness records, which have empty values.
+    /// The entries that are witness records, which have placeholders as keys, and empty values.
     pub witnesses: Vec<WitnessedValue>,
 }
 
@@ -62,88 +62,99 @@ pub(crate) struct PageRequest<'a> {
     pub(crate) known: KnownEntries<'a>,
 }
 
-/// One page of a partition's entries, with keys that are not hashed yet.
-#[derive(Default)]
-pub(crate) struct RawPage {
-    entries: Vec<(Bytes, Entry)>,
-    next: Option<u64>,
-    disk_reads: Vec<MissingValue>,
-    popular: PopularItems,
-    witnesses: Vec<WitnessedValue>,
-}
-
-impl RawPage {
-    /// Hashes the keys, which is too slow to do under the shard's lock.
-    pub(crate) fn with_keys(self) -> EntryPage {
-        let Self { entries, next, disk_reads, popular, witnesses } = self;
-        let with_key = |(bytes, entry)| (Key::new(bytes).expect("the store holds keys only"), entry);
-        EntryPage { entries: entries.into_iter().map(with_key).collect(), next, disk_reads, popular, witnesses }
-    }
+/// Where an entry of a page is stored.
+enum Candidate {
+    Record(u32),
+    Witness(Witness),
 }
 
 impl Shard {
     /// Reclaims a partition's dead entries, and returns one page of the others.
-    pub(crate) fn read_page(&mut self, ctx: AccessContext, request: &PageRequest<'_>) -> RawPage {
+    pub(crate) fn read_page(&mut self, ctx: AccessContext, request: &PageRequest<'_>) -> EntryPage {
         let PageRequest { partition, cursor, limit_bytes, known, .. } = *request;
         let until = known.until.filter(|until| *until > cursor && Token(*until).partition() == partition);
-        self.reclaim_dead_of(ctx, partition);
+        let mut page = EntryPage::default();
 
-        let mut page = RawPage::default();
+        // A replica fetches the value of a witness record as the page of one token, which needs no scan.
+        let candidates = if until.is_some_and(|until| until - cursor == 1) && Token(cursor).partition() == partition {
+            page.next = until;
+            Vec::from_iter(self.candidate_of(ctx, Token(cursor)))
+        } else {
+            self.reclaim_dead_of(ctx, partition);
+            self.page_candidates(request)
+        };
+
         let mut bytes = 0;
-        let mut last_token = cursor;
-        for addr in self.page_candidates(request) {
-            let record = self.record(addr);
-            let token = record.token().0;
-            // A page ends between tokens only: the next one starts at a token.
-            let is_full = bytes > limit_bytes && token != last_token;
-            if is_full || until.is_some_and(|until| token >= until) {
-                page.next = Some(token);
+        for (token, candidate) in candidates {
+            if bytes > limit_bytes || until.is_some_and(|until| token.0 >= until) {
+                page.next = Some(token.0);
                 break;
             }
 
-            let version = self.version(addr);
-            if known.omits.is_some_and(|omits| omits(Token(token), version)) {
+            let (version, popularity) = match &candidate {
+                Candidate::Record(addr) => (self.version(*addr), popularity_of(&self.table, *addr)),
+                Candidate::Witness(witness) => (witness.version, witness.state.popularity),
+            };
+            if known.omits.is_some_and(|omits| omits(token, version)) {
                 continue;
             }
 
-            let is_known = known.versions.binary_search(&(token, version)).is_ok();
-            let entry =
-                if is_known { self.table.entry_with(addr, Bytes::new()) } else { self.entry_for_page(addr, &mut page) };
-            page.entries.push((Bytes::copy_from_slice(record.key()), entry));
-
-            let popularity = popularity_of(&self.table, addr);
+            bytes += match candidate {
+                Candidate::Record(addr) => self.add_record(addr, known, &mut page),
+                Candidate::Witness(witness) => self.add_witness(&witness, &mut page),
+            };
             if popularity != Popularity::default() {
-                page.popular.push((Token(token), popularity));
+                page.popular.push((token, popularity));
             }
-
-            let value_len = if is_known { 0 } else { self.table.value_len(record) };
-            bytes += PAGE_ENTRY_BYTES + record.key().len() + value_len;
-            last_token = token;
         }
         page
     }
 
-    /// Returns the addresses of the selected records from the cursor on, in the order of pages.
-    #[inline]
-    fn page_candidates(&self, request: &PageRequest<'_>) -> Vec<u32> {
-        let mut addrs = self.table.members_where(request.partition, |record| record.token().0 >= request.cursor);
-        if let Some(heat) = request.heat {
-            addrs.retain(|&addr| heat_of(&self.table, addr) == heat && !self.record(addr).is_witness());
-        }
-        addrs.sort_unstable_by_key(|&addr| (self.record(addr).token().0, self.record(addr).key()));
-        addrs
+    /// Returns the selected entries from the cursor on, in the order of their tokens.
+    fn page_candidates(&self, request: &PageRequest<'_>) -> Vec<(Token, Candidate)> {
+        let has_heat = |addr: &u32| request.heat.is_none_or(|heat| heat_of(&self.table, *addr) == heat);
+        let records = self.table.members(request.partition).filter(has_heat);
+        let records = records.map(|addr| (self.record(addr).token(), Candidate::Record(addr)));
+
+        let witnesses = self.witnesses_of(request.partition).take_while(|_| request.heat.is_none());
+        let witnesses = witnesses.map(|witness| (witness.token, Candidate::Witness(witness)));
+
+        let mut candidates: Vec<_> = records.chain(witnesses).filter(|(token, _)| token.0 >= request.cursor).collect();
+        candidates.sort_unstable_by_key(|(token, _)| *token);
+        candidates
+    }
+
+    fn candidate_of(&mut self, ctx: AccessContext, token: Token) -> Option<(Token, Candidate)> {
+        let addr = match self.table.find_token(token) {
+            Some(addr) if ctx.is_dead(self.record(addr)) => self.reclaim(ctx, addr),
+            addr => addr,
+        };
+        let witness = || self.table.witnesses().get(token).map(Candidate::Witness);
+        Some((token, addr.map(Candidate::Record).or_else(witness)?))
+    }
+
+    /// Returns the bytes that the record counts in the page.
+    fn add_record(&self, addr: u32, known: KnownEntries<'_>, page: &mut EntryPage) -> usize {
+        let record = self.record(addr);
+        let is_known = known.versions.binary_search(&(record.token().0, self.version(addr))).is_ok();
+        let entry = if is_known { self.table.entry_with(addr, Bytes::new()) } else { self.entry_for_page(addr, page) };
+        page.entries.push((record.key_ref().to_key(), entry));
+
+        let value_len = if is_known { 0 } else { self.table.value_len(record) };
+        PAGE_ENTRY_BYTES + record.key_len() + value_len
+    }
+
+    /// Returns the bytes that the witness record counts in the page. Its token and its mark take as much as an entry.
+    fn add_witness(&self, witness: &Witness, page: &mut EntryPage) -> usize {
+        let key = self.placeholder_key(witness);
+        page.witnesses.push(WitnessedValue { token: witness.token.0, value_len: witness.state.value_len as u32 });
+        page.entries.push((key.to_key(), witness.entry_with(ValueRef::Borrowed(&[])).to_entry()));
+        2 * PAGE_ENTRY_BYTES + key.len()
     }
 
     /// Returns the page's next entry. If its value is not in memory, leaves that empty and notes in `page` where it is.
     #[inline]
-    fn entry_for_page(&self, addr: u32, page: &mut RawPage) -> Entry {
-        let record = self.record(addr);
-        if record.is_witness() {
-            let value_len = record.witness_value_len() as u32;
-            page.witnesses.push(WitnessedValue { token: record.token().0, value_len });
-            return self.table.entry_with(addr, Bytes::new());
-        }
-
+    fn entry_for_page(&self, addr: u32, page: &mut EntryPage) -> Entry {
         match self.locate_value(addr) {
             None => self.table.entry(addr),
             Some(StubValue::Pending(value)) => self.table.entry_with(addr, value),

@@ -1,7 +1,6 @@
 //! What replication reads and changes of a partition: its promise, versions and watermarks, and its items' popularity.
 
-use bytes::Bytes;
-use memring_protocol::key::{KeyRef, PARTITIONS, Partition, Token};
+use memring_protocol::key::{Key, KeyRef, PARTITIONS, Partition, Token};
 use memring_protocol::limits::BUCKETS;
 use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
@@ -22,6 +21,10 @@ impl Shard {
         for addr in self.table.members_where(partition, |_| true) {
             self.remove(addr);
         }
+        for witness in Vec::from_iter(self.witnesses_of(partition)) {
+            self.table.remove_witness(witness.token);
+        }
+
         self.table.reset_partition(partition);
         self.watermarks.clear_eviction_mark(partition);
     }
@@ -31,9 +34,8 @@ impl Shard {
         self.reclaim_dead_of(ctx, partition);
 
         let mut digests = [0; BUCKETS];
-        for addr in self.table.members(partition) {
-            let token = self.record(addr).token();
-            digests[bucket_of(token)] ^= entry_digest(token.0, self.version(addr));
+        for (token, version) in self.versions_of(partition) {
+            digests[bucket_of(token)] ^= entry_digest(token.0, version);
         }
         digests
     }
@@ -46,15 +48,18 @@ impl Shard {
         is_wanted: impl Fn(Token) -> bool,
     ) -> Vec<(Token, Version)> {
         self.reclaim_dead_of(ctx, partition);
-        let all = self.table.members(partition).map(|addr| (self.record(addr).token(), self.version(addr)));
-        all.filter(|(token, _)| is_wanted(*token)).collect()
+        self.versions_of(partition).filter(|(token, _)| is_wanted(*token)).collect()
     }
 
-    /// Returns key and version of the entries with these tokens, which must be sorted.
-    pub(crate) fn keys_of(&self, partition: Partition, tokens: &[Token]) -> Vec<(Bytes, Version)> {
-        let addrs = self.table.members(partition);
-        let matching = addrs.filter(|&addr| tokens.binary_search(&self.record(addr).token()).is_ok());
-        matching.map(|addr| (Bytes::copy_from_slice(self.record(addr).key()), self.version(addr))).collect()
+    fn versions_of(&self, partition: Partition) -> impl Iterator<Item = (Token, Version)> {
+        let records = self.table.members(partition).map(|addr| (self.record(addr).token(), self.version(addr)));
+        records.chain(self.witnesses_of(partition).map(|witness| (witness.token, witness.version)))
+    }
+
+    /// Returns key and version of the records with these tokens.
+    pub(crate) fn keys_of(&self, tokens: &[Token]) -> Vec<(Key, Version)> {
+        let addrs = tokens.iter().filter_map(|token| self.table.find_token(*token));
+        addrs.map(|addr| (self.record(addr).key_ref().to_key(), self.version(addr))).collect()
     }
 
     /// Returns a stamp that covers what was evicted from a partition, also in a store that keeps no eviction marks.
@@ -76,10 +81,10 @@ impl Shard {
         is_current: &dyn Fn(Token, Version) -> bool,
     ) -> u64 {
         let mut dropped = 0;
-        for addr in self.table.members_where(partition, |_| true) {
-            if !is_current(self.record(addr).token(), self.version(addr)) {
-                dropped += u64::from(!self.record(addr).is_tombstone());
-                self.discard(addr);
+        for (token, version) in Vec::from_iter(self.versions_of(partition)) {
+            if !is_current(token, version) {
+                dropped += u64::from(self.table.find_token(token).is_none_or(|addr| self.record(addr).is_item()));
+                self.discard_token(token);
             }
         }
 
@@ -89,10 +94,8 @@ impl Shard {
 
     /// Evicts the entry with this token if `should_evict` accepts its version. `version` then counts as evicted too.
     pub(crate) fn evict_if(&mut self, token: Token, version: Version, should_evict: &dyn Fn(Version) -> bool) {
-        if let Some(addr) = self.table.find_token(token)
-            && should_evict(self.version(addr))
-        {
-            self.discard(addr);
+        if self.version_of_token(token).is_some_and(should_evict) {
+            self.discard_token(token);
             self.watermarks.raise_eviction_mark(token.partition(), EvictionMark::of(version));
         }
     }
@@ -129,12 +132,13 @@ impl Shard {
     #[inline]
     pub(crate) fn raise_popularity(&mut self, token: Token, popularity: Popularity) {
         let Some(addr) = self.table.find_token(token) else {
-            self.forgive_miss(token);
+            if !self.on_witness_read(token, Some(popularity)) {
+                self.forgive_miss(token);
+            }
             return;
         };
 
         raise_popularity(&mut self.table, addr, popularity);
-        self.on_read_elsewhere(addr, popularity);
     }
 
     /// Takes back a miss of this shard, or else tells the other replicas, one of which has missed.

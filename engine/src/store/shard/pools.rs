@@ -3,10 +3,12 @@
 //! A pool is the eviction queues of one namespace. Namespaces that need no pool of their own use the first one. The
 //! store's shared pool of memory is a different thing.
 
+use memring_protocol::key::KeyRef;
+
 use super::Shard;
 use crate::policy::Policy;
 use crate::store::memory::DEFAULT_NAMESPACE;
-use crate::store::records::{Log, Queue};
+use crate::store::records::{Log, Queue, Witness};
 use crate::store::stats::ShardNamespaces;
 
 impl Shard {
@@ -35,6 +37,14 @@ impl Shard {
 
     pub(super) fn namespace_of(&self, key: &[u8]) -> usize {
         self.counters.namespaces().map_or(DEFAULT_NAMESPACE, |namespaces| namespaces.shares().namespace_of(key))
+    }
+
+    /// Returns what a page or a snapshot has in place of a witness record's key: the prefix of its namespace, which
+    /// the reader may number differently.
+    pub(super) fn placeholder_key(&self, witness: &Witness) -> KeyRef<'_> {
+        let prefix = self.counters.namespaces().and_then(|namespaces| namespaces.shares().prefix_of(witness.namespace));
+        let key = KeyRef::of_token(prefix.unwrap_or_default(), witness.token);
+        key.or_else(|_| KeyRef::of_token(b" ", witness.token)).expect("one byte is a key")
     }
 
     #[inline]

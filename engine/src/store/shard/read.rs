@@ -1,9 +1,11 @@
 //! Reads one key, and records the read for the statistics, for eviction and for the other replicas.
 
+use memring_protocol::entry::{AccessInfo, Body, Entry};
 use memring_protocol::key::KeyRef;
 use memring_protocol::version::Version;
 
 use super::Shard;
+use super::keyless::{KeylessEntry, KeylessRole};
 use crate::policy::FREQUENCY_MAX;
 use crate::store::change::{HeldVersion, ItemLookup, MissKind, StoredEntry};
 use crate::store::records::{AccessContext, ItemView, Position};
@@ -33,6 +35,11 @@ impl Shard {
             return ItemLookup::Found(found);
         }
 
+        // Another replica answers for a witness record.
+        if !self.table.witnesses().is_empty() && self.table.witnesses().get(key.digest().token()).is_some() {
+            return ItemLookup::Absent;
+        }
+
         self.miss(ctx, addr);
         if addr.is_none() && bump {
             self.learn_from_miss(key, MissKind::Read);
@@ -51,7 +58,13 @@ impl Shard {
         bump: bool,
         view_item: impl FnOnce(&ItemView<'_>) -> Option<R>,
     ) -> (Option<Version>, ItemLookup<R>) {
-        let Some(addr) = self.find_live(ctx, key, bump) else { return (None, ItemLookup::Absent) };
+        let Some(addr) = self.find_live(ctx, key, bump) else {
+            return match self.keyless_entry(ctx, key) {
+                // The read that follows counts the access.
+                Some(KeylessEntry { version, role: KeylessRole::Witness }) => (Some(version), ItemLookup::Declined),
+                _ => (self.read_keyless(ctx, key, bump).map(|held| held.version), ItemLookup::Absent),
+            };
+        };
         let version = Some(self.version(addr));
         if !self.record(addr).has_value() {
             let lookup = if self.record(addr).is_tombstone() { ItemLookup::Absent } else { ItemLookup::Declined };
@@ -71,18 +84,21 @@ impl Shard {
     /// Returns a copy of a key's live entry, or where its value is instead.
     #[inline(always)]
     pub(crate) fn read_in_memory(&mut self, ctx: AccessContext, key: &KeyRef<'_>, bump: bool) -> StoredEntry {
-        let Some(addr) = self.find_live(ctx, key, bump) else { return StoredEntry::Absent };
+        let Some(addr) = self.find_live(ctx, key, bump) else {
+            return match self.read_keyless(ctx, key, bump) {
+                None => StoredEntry::Absent,
+                Some(HeldVersion { version, is_witness: true }) => StoredEntry::Witness(version),
+                Some(HeldVersion { version, .. }) => {
+                    StoredEntry::Found(Entry { version, body: Body::Tombstone }, AccessInfo::default())
+                }
+            };
+        };
         let record = self.record(addr);
         if record.is_on_disk_only() {
             return StoredEntry::OnDisk;
         }
 
-        let found = if record.is_witness() {
-            StoredEntry::Witness(self.version(addr))
-        } else {
-            StoredEntry::Found(self.table.entry(addr), record.seen(ctx.now))
-        };
-
+        let found = StoredEntry::Found(self.table.entry(addr), record.seen(ctx.now));
         if bump {
             self.bump(ctx, addr);
         }
@@ -91,11 +107,11 @@ impl Shard {
 
     #[inline(always)]
     pub(crate) fn held_version(&mut self, ctx: AccessContext, key: &KeyRef<'_>, bump: bool) -> Option<HeldVersion> {
-        let addr = self.find_live(ctx, key, bump)?;
+        let Some(addr) = self.find_live(ctx, key, bump) else { return self.read_keyless(ctx, key, bump) };
         if bump {
             self.bump(ctx, addr);
         }
-        Some(HeldVersion { version: self.version(addr), is_witness: self.record(addr).is_witness() })
+        Some(HeldVersion { version: self.version(addr), is_witness: false })
     }
 
     /// Returns whether the key is live and its value only on disk. A dead stub is reclaimed and counts as a miss.
@@ -132,8 +148,6 @@ impl Shard {
     pub(super) fn bump(&mut self, ctx: AccessContext, addr: u32) {
         if self.record(addr).is_item() {
             self.bump_item(ctx, addr, self.table.item_size(self.record(addr)));
-        } else if self.record(addr).is_witness() {
-            self.bump_witness(addr);
         }
     }
 
@@ -157,11 +171,21 @@ impl Shard {
         }
     }
 
-    /// Like [`Shard::bump`], for a witness record. The keeper has served that read, and reports it to the others.
-    #[cold]
-    fn bump_witness(&mut self, addr: u32) {
-        self.record_use(addr);
-        self.on_witness_read(addr);
+    /// Reads a key that has no live record. A version that is no witness record's acts as a tombstone.
+    #[inline(never)]
+    fn read_keyless(&mut self, ctx: AccessContext, key: &KeyRef<'_>, bump: bool) -> Option<HeldVersion> {
+        let Some(KeylessEntry { version, role }) = self.keyless_entry(ctx, key) else {
+            if bump {
+                self.learn_from_miss(key, MissKind::Read);
+            }
+            return None;
+        };
+
+        let is_witness = role == KeylessRole::Witness;
+        if bump && is_witness {
+            self.on_witness_read(key.digest().token(), None);
+        }
+        (role != KeylessRole::Absent).then_some(HeldVersion { version, is_witness })
     }
 
     /// Records a use for eviction alone. All replicas see a write, so it needs no report.

@@ -4,13 +4,12 @@
 //! until every replica is known to have it. Dropping a live entry raises the [`EvictionMark`], which shows later
 //! readers that an absent key may have had a version up to the mark.
 
-use memring_protocol::key::{KeyRef, Partition};
+use memring_protocol::key::{KeyRef, Partition, Token};
 use memring_protocol::key_report::{KeyEvent, KeyEventKind};
 use memring_protocol::version::{Ballot, EvictionMark};
 
 use super::Shard;
-use crate::store::change::MissKind;
-use crate::store::records::{AccessContext, FIXED_BYTES, Queue, Record, Tail, Valueless};
+use crate::store::records::{AccessContext, FIXED_BYTES, Queue, Record, Tail, Valueless, Witness};
 
 /// How long a tombstone is kept after its stamp, in milliseconds. Ten minutes is far longer than any message is in
 /// flight, so a late write cannot resurrect a deleted item.
@@ -24,14 +23,9 @@ const OLD_TOMBSTONES_MAX: usize = 64;
 
 impl Shard {
     /// Finds a key's record. A dead one is reclaimed. If that leaves a tombstone, the tombstone is returned. With
-    /// `is_client_read`, the statistics count a dead record, and the policy learns of a missing one.
+    /// `is_client_read`, the statistics count a dead record.
     pub(super) fn find_live(&mut self, ctx: AccessContext, key: &KeyRef<'_>, is_client_read: bool) -> Option<u32> {
-        let Some(addr) = self.find(key) else {
-            if is_client_read {
-                self.learn_from_miss(key, MissKind::Read);
-            }
-            return None;
-        };
+        let addr = self.find(key)?;
         if !ctx.is_dead(self.record(addr)) {
             return Some(addr);
         }
@@ -59,14 +53,37 @@ impl Shard {
         if !record.is_tombstone() && !is_flushed && !self.watermarks.is_settled(record) {
             return self.replace_by_tombstone(ctx, addr);
         }
-        self.remove(addr);
+
+        if self.spares.is_some() && !ctx.flushes_all_keys(record.partition(), record.stamp()) {
+            self.remove_former_witness(addr);
+        } else {
+            self.remove(addr);
+        }
         None
+    }
+
+    /// Removes a dead record that may have replaced a witness record, and so goes like one (`witness_removal`). After
+    /// the flush of its prefix, it must still supersede the older entries of other keys with its token.
+    #[cold]
+    fn remove_former_witness(&mut self, addr: u32) {
+        let record = self.record(addr);
+        if !self.watermarks.is_settled(record) {
+            let witness = Witness::expired(record.token(), self.version(addr));
+            self.remove(addr);
+            self.table.put_witness(witness);
+            self.unmap_excess();
+        } else if self.spares.as_ref().is_some_and(|spares| spares.has_restored()) {
+            self.discard(addr);
+        } else {
+            self.remove(addr);
+        }
     }
 
     pub(super) fn reclaim_dead_of(&mut self, ctx: AccessContext, partition: Partition) {
         for addr in self.table.members_where(partition, |record| ctx.is_dead(record)) {
             self.reclaim(ctx, addr);
         }
+        self.reclaim_witnesses_of(ctx, partition);
     }
 
     /// Remembers why a tombstone, or an expired or flushed item, is about to be removed.
@@ -80,6 +97,25 @@ impl Shard {
     pub(super) fn discard(&mut self, addr: u32) {
         self.mark_evicted(addr);
         self.remove(addr);
+    }
+
+    /// Discards a token's entry, of whatever kind and key.
+    #[cold]
+    pub(super) fn discard_token(&mut self, token: Token) {
+        match self.table.find_token(token) {
+            Some(addr) => self.discard(addr),
+            None => self.discard_witness(token),
+        }
+    }
+
+    /// Discards the record of another key with this key's token, before a newer entry takes its place.
+    #[inline(never)]
+    pub(super) fn discard_colliding(&mut self, key: &KeyRef<'_>) {
+        if let Some(addr) = self.table.find_token(key.digest().token())
+            && !self.record(addr).has_key(key.as_bytes())
+        {
+            self.discard(addr);
+        }
     }
 
     /// Raises the eviction mark for a live entry that is about to be dropped.

@@ -9,24 +9,19 @@
 
 use std::sync::Arc;
 
-use memring_protocol::key::{KeyRef, Partition};
-use memring_protocol::version::Version;
+use memring_protocol::key::{KeyRef, Partition, Token};
+use memring_protocol::popularity::Popularity;
+use memring_protocol::version::{Stamp, Version};
 
 use super::Shard;
-use crate::store::records::{Queue, set_held_elsewhere};
-use crate::store::replication::{KeeperRanks, Spares, is_worth_dropping};
-
-/// What a witness record knows beyond its entry.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct WitnessState {
-    pub(crate) value_len: usize,
-    /// Whether the item has outlived the small queue.
-    pub(crate) is_promoted: bool,
-    pub(crate) frequency: u8,
-}
+use crate::policy::FREQUENCY_MAX;
+use crate::store::memory::allocation;
+use crate::store::records::{Queue, Witness, set_held_elsewhere};
+use crate::store::replication::{KeeperRanks, Spares};
 
 impl Shard {
-    pub(crate) fn set_keeper_ranks(&mut self, ranks: Arc<KeeperRanks>, ranks_bytes: usize) {
+    pub(crate) fn set_keeper_ranks(&mut self, ranks: Arc<KeeperRanks>, shards: usize) {
+        self.witness_sweep.lost_from = ranks.is_calm.then_some(Token(0));
         if let Some(spares) = &mut self.spares {
             let weight = |queue| self.table.logs()[queue].weight();
             spares.set_ranks(ranks, weight(Queue::SPARE_SMALL) + weight(Queue::SPARE_MAIN));
@@ -36,8 +31,11 @@ impl Shard {
         // The first call allocates the queues of spare copies.
         self.fixed_bytes -= self.table.logs().bytes();
         self.table.grow_pools(1);
-        self.fixed_bytes += self.table.logs().bytes() + ranks_bytes + Spares::BYTES;
-        self.spares = Some(Box::new(Spares::new(ranks)));
+        self.fixed_bytes += self.table.logs().bytes() + allocation(size_of_val(&*ranks.ranks)) / shards;
+
+        let spares = Spares::new(ranks, self.budget.share(), shards);
+        self.fixed_bytes += spares.bytes();
+        self.spares = Some(Box::new(spares));
     }
 
     pub(crate) fn mark_held_elsewhere(&mut self, key: &KeyRef<'_>, version: Version) {
@@ -50,50 +48,53 @@ impl Shard {
         }
     }
 
-    pub(super) fn is_spare(&self, partition: Partition, key: &[u8], value_len: usize) -> bool {
-        let is_spare =
-            |spares: &Spares| spares.ranks().is_spare(partition, self.namespace_of(key), key.len(), value_len);
-        self.spares.as_deref().is_some_and(is_spare)
+    pub(super) fn is_spare(&self, partition: Partition, key: &[u8]) -> bool {
+        self.spares.as_ref().is_some_and(|spares| spares.ranks().is_spare(partition, self.namespace_of(key)))
     }
 
-    /// Whether the record is a witness record of an item that this node should keep.
-    pub(super) fn is_keeper_of_witness(&self, addr: u32) -> bool {
-        let record = self.record(addr);
-        record.is_witness() && !self.is_spare(record.partition(), record.key(), record.witness_value_len())
+    /// Whether this node should keep the item of a witness record.
+    pub(super) fn is_keeper_of(&self, witness: &Witness) -> bool {
+        self.spares.as_ref().is_none_or(|spares| !spares.ranks().is_spare(witness.token.partition(), witness.namespace))
     }
 
-    pub(super) fn on_witness_read(&mut self, addr: u32) {
-        let is_keeper = self.is_keeper_of_witness(addr);
+    /// Counts a read of a token's witness record: on this node, or on one that has `reported` its popularity. Nothing
+    /// ages that here, so a report replaces it. Returns false if there is no such record.
+    pub(super) fn on_witness_read(&mut self, token: Token, reported: Option<Popularity>) -> bool {
+        let Some(mut witness) = self.table.witnesses().get(token) else { return false };
+        let before = witness.state.popularity;
+        let raised = Popularity { frequency: (before.frequency + 1).min(FREQUENCY_MAX), ..before };
+        let popularity = reported.filter(|reported| *reported != Popularity::default()).unwrap_or(raised);
+
+        self.table.set_witness_popularity(witness, popularity);
+        self.unmap_excess();
+        witness.state.popularity = popularity;
+
+        let is_keeper = self.is_keeper_of(&witness);
         if let Some(spares) = &mut self.spares {
-            spares.on_witness_read(self.table.record(addr), is_keeper);
+            spares.on_witness_read(&witness, is_keeper);
+        }
+        true
+    }
+
+    /// Tells the other replicas that this node is about to evict an item.
+    #[inline(never)]
+    pub(super) fn announce_eviction(&mut self, addr: u32) {
+        let record = self.table.record(addr);
+        let namespace = self.namespace_of(record.key());
+        if let Some(spares) = &mut self.spares {
+            spares.announce_eviction(record.token(), self.table.version(addr), namespace);
         }
     }
 
-    pub(super) fn witness_state(&self, addr: u32) -> Option<WitnessState> {
-        let record = self.record(addr);
-        if !record.is_witness() {
-            return None;
-        }
-
-        let is_promoted = !self.table.queue(addr).is_small();
-        Some(WitnessState { value_len: record.witness_value_len(), is_promoted, frequency: record.frequency() })
-    }
-
-    /// Whether the keeper of a record's item is restarting, and has saved the value. This copy then serves reads while
-    /// memory is free, but displaces no item of which this node has the last copy.
-    pub(super) fn is_saved_by_keeper(&self, addr: u32) -> bool {
-        let record = self.record(addr);
-
+    /// Whether the keeper of an item is restarting, and has saved the value. This copy then serves reads while memory is
+    /// free, but displaces no item of which this node has the last copy.
+    pub(super) fn is_saved_by_keeper(&self, partition: Partition, key: &[u8], stamp: Stamp) -> bool {
         // The keeper may never return, so a disk with free space takes the value like any other.
-        if self.table.has_disks() && self.table.disks().tier_for(record.partition()).has_free_space() {
+        if self.table.has_disks() && self.table.disks().tier_for(partition).has_free_space() {
             return false;
         }
 
-        let value_len = if record.is_witness() { record.witness_value_len() } else { self.table.value_len(record) };
-        let is_saved = |spares: &Spares| {
-            spares.ranks().is_saved(record.partition(), self.namespace_of(record.key()), record.stamp())
-        };
-        is_worth_dropping(record.key_len(), value_len) && self.spares.as_deref().is_some_and(is_saved)
+        self.spares.as_ref().is_some_and(|spares| spares.ranks().is_saved(partition, self.namespace_of(key), stamp))
     }
 
     /// Whether an item is a spare copy whose value another replica keeps.
@@ -106,7 +107,7 @@ impl Shard {
         let key = record.key();
         let Some(ranks) = self.spares.as_deref().map(Spares::ranks) else { return false };
 
-        if !self.is_spare(partition, key, self.table.value_len(record)) {
+        if !self.is_spare(partition, key) {
             return false;
         }
 

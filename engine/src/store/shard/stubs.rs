@@ -6,14 +6,14 @@
 use bytes::Bytes;
 use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, ValueRef};
 use memring_protocol::key::KeyRef;
-use memring_protocol::version::{Ballot, EvictionMark, Version};
+use memring_protocol::version::{Ballot, Version};
 
 use super::Shard;
 use super::demotion::is_worth_writing;
 use super::write::WriteKind;
 use crate::store::change::ApplyOutcome;
 use crate::store::disk::{DiskAddr, DiskRead, Extent, Stub, ValueLocation, WriteReason, WriteStream};
-use crate::store::records::{AccessContext, item_of, second_of, set_disk, set_frequency};
+use crate::store::records::{AccessContext, Witness, item_of, second_of, set_disk, set_frequency};
 
 /// Where a live item's stub is in memory, and its value on disk.
 #[derive(Clone, Copy)]
@@ -134,17 +134,17 @@ impl Shard {
     ) -> ApplyOutcome {
         self.compact_stubs(ctx);
 
-        let current = self.find(key);
-        if self.is_outdated(ctx, key, current, entry.version) {
+        if self.is_outdated(ctx, key, entry.version) {
             return ApplyOutcome::Superseded;
         }
 
         self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
-        if self.put_on_disk(ctx, key, current, entry, at) {
+        self.discard_colliding(key);
+        if self.put_on_disk(ctx, key, self.find(key), entry, at) {
             return ApplyOutcome::Stored;
         }
 
-        self.discard_stale(key);
+        self.discard_token(key.digest().token());
         ApplyOutcome::OutOfMemory
     }
 
@@ -205,39 +205,26 @@ impl Shard {
     fn write_cold(&self, ctx: AccessContext, key: &KeyRef<'_>, entry: &Entry) -> Option<Extent> {
         let Body::Item(item) = &entry.body else { return None };
         if !self.table.has_disks()
-            || self.is_outdated(ctx, key, self.find(key), entry.version)
-            || self.is_spare(key.partition(), key.as_bytes(), item.value.len())
+            || self.is_outdated(ctx, key, entry.version)
+            || self.is_spare(key.partition(), key.as_bytes())
         {
             return None;
         }
         self.queue_value(ctx, key, entry.version, item)
     }
 
-    /// Replaces the witness record at `addr` by a stub, if a disk takes its value without evicting another.
-    pub(super) fn restore_on_disk(
-        &mut self,
-        ctx: AccessContext,
-        key: &KeyRef<'_>,
-        addr: u32,
-        value: ValueRef<'_>,
-    ) -> bool {
+    /// Replaces the witness record of an entry by a stub, if a disk takes its value without evicting another.
+    pub(super) fn restore_on_disk(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &EntryRef<'_>) -> bool {
         if !self.table.has_disks() || !self.table.disks().tier_for(key.partition()).has_free_space() {
             return false;
         }
 
-        let version = self.version(addr);
-        let stub = self.table.entry_with(addr, Bytes::new());
-        let Body::Item(item) = &stub.body else { return false };
-        let item = Item { value: value.to_bytes(), ..item.clone() };
+        let Entry { version, body: Body::Item(item) } = entry.to_entry() else { return false };
         let Some(at) = self.queue_value(ctx, key, version, &item) else { return false };
 
-        // A stub must not inherit the record's access history, which holds the length of the value.
-        self.remove(addr);
+        let stub = Entry { version, body: Body::Item(Item { value: Bytes::new(), ..item }) };
         let is_stored = self.put_on_disk(ctx, key, None, &(&stub).into(), at);
         self.table.disks().tier_at(at).release(at);
-        if !is_stored {
-            self.watermarks.raise_eviction_mark(key.partition(), EvictionMark::of(version));
-        }
         is_stored
     }
 
@@ -274,14 +261,15 @@ impl Shard {
         if let Err(promised) = self.table.promise(key.partition(), to.ballot) {
             return Some(ApplyOutcome::Fenced(promised));
         }
-        let addr = self.find_live(ctx, key, false)?;
+        let Some(addr) = self.find_live(ctx, key, false) else {
+            let witness = self.live_witness(ctx, key).filter(|held| held.version == from || held.version >= to)?;
+            return Some(self.put_witness(ctx, key, Witness { version: to, expiry, ..witness }));
+        };
         if self.version(addr) >= to {
             return Some(ApplyOutcome::Superseded);
         }
 
-        let witness = self.witness_state(addr);
-        let mut entry =
-            if witness.is_some() { self.table.entry_with(addr, Bytes::new()) } else { self.table.entry(addr) };
+        let mut entry = self.table.entry(addr);
         if entry.version != from {
             return None;
         }
@@ -291,10 +279,9 @@ impl Shard {
         entry.version = to;
 
         let entry = EntryRef::from(&entry);
-        Some(match (self.record(addr).disk(), witness) {
-            (Some(at), _) => self.apply_on_disk(ctx, key, &entry, at),
-            (None, Some(witness)) => self.apply_witness(ctx, key, &entry, witness),
-            (None, None) => self.apply(ctx, key, None, &entry, to.stamp),
+        Some(match self.record(addr).disk() {
+            Some(at) => self.apply_on_disk(ctx, key, &entry, at),
+            None => self.apply(ctx, key, None, &entry, to.stamp),
         })
     }
 

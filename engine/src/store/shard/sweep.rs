@@ -104,6 +104,7 @@ impl Shard {
         self.cap_tombstones(ctx);
         self.compact_in_background(ctx, COMPACT_BYTES_MAX);
         self.compact_stubs(ctx);
+        self.sweep_witnesses(ctx);
         self.report_usage();
         self.hot.age_if_due(second_of(ctx.now));
 

@@ -1,25 +1,24 @@
 //! Witness records: what stays of a spare copy (`spares`) when its value is dropped. (Replicas that vote without data:
 //! Pâris, "Voting with Witnesses", ICDCS 1986.)
 //!
-//! A witness record has the key, the version and the metadata. So this replica still counts in quorums for that
-//! version, and proves that it has stored no newer one, while a keeper supplies the value. Evicting the record raises
-//! the eviction mark, like evicting an item.
-//!
-//! The record is needed for as long as the keeper holds the item. So it passes through the same queues as the item does
-//! there, with the same count of reads. Where the item would move to a disk, the record moves to a queue whose length
-//! follows the number of this node's own values on disk.
+//! A witness record has the token, the version and the metadata. So this replica still counts in quorums for that
+//! version, and proves that it has stored no newer one, while a keeper supplies the value. `keyless` explains why it
+//! needs no key, and `witness_removal` when it goes.
 
-use bytes::Bytes;
-use memring_protocol::entry::{BodyRef, Entry, EntryRef, ItemRef, ValueRef};
+use memring_protocol::entry::{BodyRef, Entry, EntryRef, ValueRef};
 use memring_protocol::key::{KeyRef, Partition, Token};
 use memring_protocol::popularity::Popularity;
 use memring_protocol::version::{EvictionMark, Version};
 
-use super::eviction::Placement;
+use super::Shard;
+use super::eviction::{Placement, SpaceRequest};
+use super::no_eviction::Claim;
 use super::write::WriteKind;
-use super::{Shard, WitnessState};
 use crate::store::change::ApplyOutcome;
-use crate::store::records::{AccessContext, AccessHistory, Draft, Queue, RecordLayout, ValueSize, item_of};
+use crate::store::records::{
+    AccessContext, AccessHistory, Draft, Queue, RecordLayout, ValueSize, WITNESS_GROWTH_BYTES, Witness, WitnessState,
+    item_size,
+};
 
 /// Why the value of a witness record arrives.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,7 +43,7 @@ pub(crate) enum RestoreOutcome {
 }
 
 impl Shard {
-    /// Like [`Shard::apply`], for a witness record. Without memory for it, its version counts as evicted.
+    /// Like [`Shard::apply`], for a witness record. `key` may be a placeholder, and gives only token and namespace.
     pub(crate) fn apply_witness(
         &mut self,
         ctx: AccessContext,
@@ -52,26 +51,35 @@ impl Shard {
         entry: &EntryRef<'_>,
         state: WitnessState,
     ) -> ApplyOutcome {
-        let current = self.find(key);
-        let version = entry.version;
-        if self.is_outdated(ctx, key, current, version) {
+        let BodyRef::Item(item) = entry.body else { panic!("only an item has a witness record") };
+        let witness = Witness::new(key.digest().token(), entry.version, item, self.namespace_of(key.as_bytes()), state);
+        self.put_witness(ctx, key, witness)
+    }
+
+    /// Stores a witness record if it is newer than its token's entry. Without memory, its version counts as evicted.
+    pub(super) fn put_witness(&mut self, ctx: AccessContext, key: &KeyRef<'_>, witness: Witness) -> ApplyOutcome {
+        let Witness { token, version, .. } = witness;
+        if self.is_superseded(key, self.version_of_token(token), version, version.stamp)
+            || ctx.flushes_all_keys(key.partition(), version.stamp)
+        {
             return ApplyOutcome::Superseded;
         }
-        self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
+        self.watermarks.unsettle_if_late(ctx.now, key.partition(), &witness.entry_with(ValueRef::Borrowed(&[])));
 
-        let term = self.table.acquire_term(version.ballot);
-        let size = ValueSize::FitsLog;
-        let layout = RecordLayout::of(key, entry, term, size).as_witness();
-        let history = AccessHistory::of_witness(state.value_len, state.frequency);
-        let draft = Draft { key, entry, term, layout, size, disk: None, history };
-        let queue = self.queue_for_witness(key, layout.head_len, state);
-        if self.append_to(ctx, queue, current, draft) {
-            return ApplyOutcome::Stored;
+        let extra = WITNESS_GROWTH_BYTES;
+        let need = SpaceRequest { queue: Queue::STUBS, head_len: 0, len: 0, large: 0, extra, claim: Claim::Any };
+        if self.reserve_space(ctx, &need).is_none() {
+            self.discard_token(token);
+            self.watermarks.raise_eviction_mark(key.partition(), EvictionMark::of(version));
+            return ApplyOutcome::OutOfMemory;
         }
 
-        self.discard_stale(key);
-        self.watermarks.raise_eviction_mark(key.partition(), EvictionMark::of(version));
-        ApplyOutcome::OutOfMemory
+        if let Some(older) = self.table.find_token(token) {
+            self.remove(older);
+        }
+        self.table.put_witness(witness);
+        self.unmap_excess();
+        ApplyOutcome::Stored
     }
 
     /// Like [`Shard::apply_cold`], for an entry that is copied from another replica. That replica still has the value, so
@@ -83,34 +91,37 @@ impl Shard {
         entry: &Entry,
         popularity: Popularity,
     ) -> ApplyOutcome {
-        let Popularity { frequency, is_promoted } = popularity;
         let value_len = entry.value_len();
         let full = EntryRef::from(entry);
 
         if self.spares.is_some()
             && !self.table.has_disks()
-            && let BodyRef::Item(item) = full.body
+            && matches!(full.body, BodyRef::Item(_))
             && !self.make_space_without_loss(ctx, key.len() + value_len)
-            && frequency == 0
-            && self.is_spare(key.partition(), key.as_bytes(), value_len)
+            && popularity.frequency == 0
+            && self.is_spare(key.partition(), key.as_bytes())
         {
-            let witness = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Borrowed(&[]), ..item }), ..full };
-            return self.apply_witness(ctx, key, &witness, WitnessState { value_len, is_promoted, frequency });
+            return self.apply_witness(ctx, key, &full, WitnessState { value_len, popularity });
         }
         self.apply_cold(ctx, key, None, entry)
     }
 
-    /// Takes the value of an entry that has arrived again, if this node is a keeper and has only its witness record.
+    /// Handles an entry that is flushed, or not newer than the stored one.
     #[cold]
-    pub(super) fn restore_if_keeper(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &EntryRef<'_>) {
-        if let BodyRef::Item(item) = &entry.body
-            && self.find(key).is_some_and(|addr| self.is_keeper_of_witness(addr))
+    pub(super) fn on_superseded(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &EntryRef<'_>) {
+        let token = key.digest().token();
+
+        // On its sender it may have replaced another key with this token, which a flush of its prefix does not cover.
+        if self.spares.is_some() && ctx.flushes(key, entry.version.stamp) {
+            self.put_witness(ctx, key, Witness::expired(token, entry.version));
+        } else if let BodyRef::Item(item) = &entry.body
+            && self.table.witnesses().get(token).is_some_and(|witness| self.is_keeper_of(&witness))
         {
             self.restore_value(ctx, key, entry.version, item.value, ValueOrigin::Recovered);
         }
     }
 
-    /// Gives a witness record of exactly this version its value back.
+    /// Gives a witness record of exactly this version its key and its value back.
     pub(crate) fn restore_value(
         &mut self,
         ctx: AccessContext,
@@ -119,33 +130,38 @@ impl Shard {
         value: ValueRef<'_>,
         origin: ValueOrigin,
     ) -> RestoreOutcome {
-        let Some(addr) = self.find_witness(ctx, key, version, value.len()) else { return RestoreOutcome::Needless };
+        let len = key.len() + value.len();
+        let witness = self.live_witness(ctx, key).filter(|witness| witness.version == version);
+        let Some(witness) = witness.filter(|_| len <= self.config.item_bytes_max) else {
+            return RestoreOutcome::Needless;
+        };
 
         // No client waits for a value that changes its keeper, and in memory it would displace items that are read.
-        if origin != ValueOrigin::Fetched && self.restore_on_disk(ctx, key, addr, value) {
-            self.counters.count_restored_value();
-            return RestoreOutcome::Stored;
-        }
-        if !self.is_worth_evicting_for(addr, origin) && !self.make_space_without_loss(ctx, key.len() + value.len()) {
-            return RestoreOutcome::NoSpace;
+        let is_on_disk = origin != ValueOrigin::Fetched && self.restore_on_disk(ctx, key, &witness.entry_with(value));
+        if !is_on_disk {
+            let size = item_size(key.len(), value.len());
+            let has_space =
+                self.is_worth_evicting_for(&witness, size, origin) || self.make_space_without_loss(ctx, len);
+            let is_spare = origin == ValueOrigin::Fetched && !self.is_keeper_of(&witness);
+            if !has_space || !self.restore_in_memory(ctx, key, &witness, value, is_spare) {
+                return RestoreOutcome::NoSpace;
+            }
         }
 
-        // Either step may have moved the record.
-        let Some(addr) = self.find_witness(ctx, key, version, value.len()) else { return RestoreOutcome::Needless };
-        let is_spare = origin == ValueOrigin::Fetched && !self.is_keeper_of_witness(addr);
-        self.restore_in_memory(ctx, key, addr, value, is_spare)
+        self.counters.count_restored_value();
+        if let Some(spares) = &mut self.spares {
+            spares.on_restored();
+        }
+        RestoreOutcome::Stored
     }
 
-    /// Whether other items should go for the value of the witness record at `addr`.
-    fn is_worth_evicting_for(&mut self, addr: u32, origin: ValueOrigin) -> bool {
+    /// Whether other items should go for the item of a witness record, which takes `bytes`.
+    fn is_worth_evicting_for(&mut self, witness: &Witness, bytes: usize, origin: ValueOrigin) -> bool {
         match origin {
             ValueOrigin::Fetched | ValueOrigin::Recovered => true,
             ValueOrigin::Lent => false,
             ValueOrigin::HandedOver => {
-                let record = self.record(addr);
-                let bytes = record.len() + record.witness_value_len();
-                let was_read = record.frequency() > 0 || self.table.queue(addr).is_main();
-
+                let was_read = witness.state.popularity != Popularity::default();
                 let memory = self.budget.share().saturating_sub(self.overhead() + self.headroom());
                 let is_within_part = self.spares.as_mut().is_none_or(|spares| spares.count_handed(bytes, memory));
                 was_read || is_within_part
@@ -153,96 +169,75 @@ impl Shard {
         }
     }
 
-    /// Returns the address of a key's live witness record, if it stands for this value and that is within the limit.
-    fn find_witness(
-        &mut self,
-        ctx: AccessContext,
-        key: &KeyRef<'_>,
-        version: Version,
-        value_len: usize,
-    ) -> Option<u32> {
-        let addr = self.find_live(ctx, key, false).filter(|addr| self.version(*addr) == version)?;
-        let witness = self.witness_state(addr)?;
-        (witness.value_len == value_len && key.len() + value_len <= self.config.item_bytes_max).then_some(addr)
+    /// Returns the witness record of a key's token, unless it has expired or is flushed for this key.
+    pub(super) fn live_witness(&self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<Witness> {
+        let witness = self.table.witnesses().get(key.digest().token())?;
+        (!witness.expiry.is_past(ctx.now) && !ctx.flushes(key, witness.version.stamp)).then_some(witness)
     }
 
+    /// Returns false if there is no memory for the item.
     fn restore_in_memory(
         &mut self,
         ctx: AccessContext,
         key: &KeyRef<'_>,
-        addr: u32,
+        witness: &Witness,
         value: ValueRef<'_>,
         is_spare: bool,
-    ) -> RestoreOutcome {
-        let version = self.version(addr);
-        let witness = self.witness_state(addr).expect("the caller has found a witness record");
-        let Placement { queue, frequency } = self.place_restored(addr, witness, is_spare);
+    ) -> bool {
+        let Placement { queue, frequency } = self.place_restored(key, witness, value.len(), is_spare);
 
-        let ItemRef { flags, cas, expiry, marks, .. } = item_of(self.record(addr));
-        let entry = &EntryRef { version, body: BodyRef::Item(ItemRef { value, flags, cas, expiry, marks }) };
-        let term = self.table.acquire_term(version.ballot);
+        let entry = &witness.entry_with(value);
+        let term = self.table.acquire_term(witness.version.ballot);
         let size = ValueSize::of(value.len(), self.log_value_max);
         let layout = RecordLayout::of(key, entry, term, size);
-        let history = AccessHistory {
-            fetched: witness.is_promoted || witness.frequency > 0,
-            frequency,
-            ..AccessHistory::fresh(ctx.now)
-        };
-        let draft = Draft { key, entry, term, layout, size, disk: None, history };
+        let fetched = witness.state.popularity != Popularity::default();
+        let history = AccessHistory { fetched, frequency, ..AccessHistory::fresh(ctx.now) };
+        let mut draft = Draft { key, entry, term, layout, size, disk: None, history };
 
-        if !self.append_to(ctx, queue, Some(addr), draft) {
-            return RestoreOutcome::NoSpace;
-        }
-
-        self.counters.count_restored_value();
-        if queue.is_spare() {
-            self.mark_held_elsewhere(key, version);
-        }
-        RestoreOutcome::Stored
-    }
-
-    /// Writes a record at the head of a queue. Returns false if there is no memory for it.
-    fn append_to(&mut self, ctx: AccessContext, queue: Queue, current: Option<u32>, mut draft: Draft<'_>) -> bool {
-        let is_stored = self.append_draft(ctx, queue, current, &mut draft, WriteKind::Amend).is_some();
+        let is_stored = self.append_draft(ctx, queue, None, &mut draft, WriteKind::Amend).is_some();
         if !is_stored {
             self.refuse(&draft);
+        } else if queue.is_spare() {
+            self.mark_held_elsewhere(key, witness.version);
         }
+
         self.unmap_excess();
         is_stored
     }
 
-    /// Handles another replica's report that it has served a read of this record's key.
-    pub(super) fn on_read_elsewhere(&mut self, addr: u32, popularity: Popularity) {
-        if self.record(addr).is_witness() {
-            self.on_witness_read(addr);
-        } else {
-            self.follow_promotion(addr, popularity);
+    /// Adds the token and the value's length of each witness record that has become wanted since the last call.
+    pub(crate) fn drain_wanted(&mut self, wanted: &mut Vec<(Token, usize)>) {
+        let Some(spares) = &mut self.spares else { return };
+        let witnesses = spares.drain_wanted().filter_map(|token| self.table.witnesses().get(token));
+        wanted.extend(witnesses.map(|witness| (witness.token, witness.state.value_len)));
+    }
+
+    /// Adds the eviction notices since the last call.
+    pub(crate) fn drain_notices(&mut self, notices: &mut Vec<(Token, Version)>) {
+        if let Some(spares) = &mut self.spares {
+            spares.drain_notices(notices);
         }
     }
 
-    /// Adds the key and the value's length of each witness record that has become wanted since the last call.
-    pub(crate) fn drain_wanted(&mut self, wanted: &mut Vec<(Bytes, usize)>) {
-        let Some(spares) = &mut self.spares else { return };
-        for token in spares.drain_wanted() {
-            let Some(addr) = self.table.find_token(token) else { continue };
-            let record = self.table.record(addr);
-            if record.is_witness() {
-                wanted.push((Bytes::copy_from_slice(record.key()), record.witness_value_len()));
-            }
+    pub(crate) fn announce_absence(&mut self, token: Token, version: Version) {
+        if let Some(spares) = &mut self.spares {
+            spares.announce_absence(token, version);
+        }
+    }
+
+    /// Handles the notice that the item of this version is gone. Its witness record is needless, and an older item is
+    /// outdated.
+    pub(crate) fn on_eviction_notice(&mut self, token: Token, version: Version) {
+        match self.table.find_token(token) {
+            Some(addr) if self.record(addr).is_item() && self.version(addr) < version => self.discard(addr),
+            Some(_) => {}
+            None => self.evict_witness(token, version),
         }
     }
 
     /// Returns the sorted tokens of a partition's witness records for which this node is a keeper.
     pub(crate) fn lacking_values(&self, partition: Partition) -> Vec<Token> {
-        let items_and_witnesses = self.table.keys() + self.log(Queue::WITNESSES).len();
-        if self.counters.items(&self.table) == items_and_witnesses {
-            return Vec::new();
-        }
-
-        let lacking = self.table.members(partition).filter(|addr| self.is_keeper_of_witness(*addr));
-        let mut tokens: Vec<Token> = lacking.map(|addr| self.record(addr).token()).collect();
-        tokens.sort_unstable();
-        tokens
+        self.witnesses_of(partition).filter(|witness| self.is_keeper_of(witness)).map(|witness| witness.token).collect()
     }
 
     /// Replaces a key's item by a witness record, whichever replica this node is.
@@ -250,7 +245,8 @@ impl Shard {
         if let Some(addr) = self.find_live(ctx, key, false)
             && self.record(addr).has_value()
         {
-            self.drop_spare(ctx, addr);
+            self.drop_spare(addr);
+            self.unmap_excess();
         }
     }
 
@@ -274,9 +270,8 @@ impl Shard {
         let mut staying = 0;
         for addr in self.table.addrs_in(number) {
             let record = self.record(addr);
-            let is_spare = !record.is_removed()
-                && record.has_value()
-                && self.is_spare(record.partition(), record.key(), self.table.value_len(record));
+            let is_spare =
+                !record.is_removed() && record.has_value() && self.is_spare(record.partition(), record.key());
             if !is_spare {
                 continue;
             }

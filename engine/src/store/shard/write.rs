@@ -9,6 +9,7 @@ use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::Shard;
 use super::eviction::SpaceRequest;
+use super::keyless::TokenEntry;
 use super::no_eviction::Claim;
 use crate::store::change::ApplyOutcome;
 use crate::store::disk::Extent;
@@ -69,14 +70,21 @@ impl Shard {
             return ApplyOutcome::Fenced(promised);
         }
 
-        let current = self.find(key).map(|addr| StoredRecord { addr, version: self.version(addr) });
-        let stored = current.map(|current| current.version);
+        let located = self.locate(key);
+        let current = located.addr().map(|addr| StoredRecord { addr, version: self.version(addr) });
+        let stored = match located {
+            TokenEntry::MaybeKeyless => self.version_of_token(key.digest().token()),
+            TokenEntry::Record(_) | TokenEntry::None => current.map(|current| current.version),
+        };
         if self.is_superseded(key, stored, entry.version, as_of) || ctx.flushes(key, entry.version.stamp) {
-            self.restore_if_keeper(ctx, key, entry);
+            self.on_superseded(ctx, key, entry);
             return ApplyOutcome::Superseded;
         }
 
         self.watermarks.unsettle_if_late(ctx.now, key.partition(), entry);
+        if current.is_none() && stored.is_some() {
+            self.discard_colliding(key);
+        }
 
         // A leader that only adopts an entry into its term leaves the stamp as it is.
         if let Some(current) = current.filter(|current| current.version.stamp != entry.version.stamp) {
@@ -89,7 +97,8 @@ impl Shard {
         match self.put(ctx, key, current, entry, kind) {
             Ok(_) => ApplyOutcome::Stored,
             Err(error) => {
-                self.discard_stale(key);
+                // A cache may miss, but must not return stale data.
+                self.discard_token(key.digest().token());
                 error.into()
             }
         }
@@ -105,18 +114,10 @@ impl Shard {
         }
     }
 
-    /// Returns whether a version is flushed, or must not replace `current`, the address of its key's record.
-    pub(super) fn is_outdated(&self, ctx: AccessContext, key: &KeyRef<'_>, current: Option<u32>, new: Version) -> bool {
-        let stored = current.map(|addr| self.version(addr));
+    /// Returns whether a version is flushed, or must not replace the entry of its key's token.
+    pub(super) fn is_outdated(&self, ctx: AccessContext, key: &KeyRef<'_>, new: Version) -> bool {
+        let stored = self.version_of_token(key.digest().token());
         self.is_superseded(key, stored, new, new.stamp) || ctx.flushes(key, new.stamp)
-    }
-
-    /// Removes a key's record when a newer entry could not be stored. A cache may miss, but must not return stale data.
-    #[cold]
-    pub(super) fn discard_stale(&mut self, key: &KeyRef<'_>) {
-        if let Some(addr) = self.find(key) {
-            self.discard(addr);
-        }
     }
 
     /// Stores an entry in place of `current`, and returns the new address. On an error nothing has changed except for
@@ -272,7 +273,7 @@ impl Shard {
         // Freeing memory may have moved or evicted this key's record.
         let was_stored = current.is_some();
         let current = if has_changed_records { self.find(draft.key) } else { current };
-        if was_stored && current.is_none() && !draft.layout.is_witness() {
+        if was_stored && current.is_none() {
             draft.history = AccessHistory::fresh(ctx.now);
         }
 

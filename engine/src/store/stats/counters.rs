@@ -8,7 +8,7 @@ use memring_protocol::entry::UnixMillis;
 use super::classes::{ClassStats, Classes, ItemFootprint};
 use super::namespaces::{NamespaceStats, ShardNamespaces};
 use super::totals::StoreStats;
-use crate::store::records::{AccessContext, CLASSES, Position, Queue, Record, RecordTable, class_of, item_size};
+use crate::store::records::{AccessContext, CLASSES, Position, Queue, RecordTable, class_of, item_size};
 
 /// How many of the oldest items of each queue are sampled for their age. They are few, because the lock is held.
 const AGES_MAX: usize = 64;
@@ -48,15 +48,12 @@ impl ShardCounters {
         self.stats.get_hits
     }
 
-    /// Returns the number of items, including those whose values are only on disk.
-    pub(crate) fn items(&self, table: &RecordTable) -> usize {
-        table.keys() + table.logs()[Queue::WITNESSES].len() - self.stats.witnesses as usize
-    }
-
     pub(crate) fn totals(&self, table: &RecordTable, used_bytes: usize) -> StoreStats {
         StoreStats {
-            curr_items: self.items(table) as u64,
+            curr_items: table.keys() as u64,
             spare_bytes: table.logs().spare_bytes() as u64,
+            witnesses: table.witnesses().len() as u64,
+            witness_bytes: table.witnesses().bytes() as u64,
             tombstones: table.logs()[Queue::TOMBSTONES].len() as u64,
             used_bytes: used_bytes as u64,
             index_bytes: table.index().bytes() as u64,
@@ -69,7 +66,7 @@ impl ShardCounters {
     pub(crate) fn total_namespace_stats(&self, table: &RecordTable) -> NamespaceStats {
         let evicted_age_s = self.classes.all().iter().map(|class| class.evicted_time_s).max().unwrap_or_default();
         let StoreStats { bytes, evictions, .. } = self.stats;
-        NamespaceStats { items: self.items(table) as u64, bytes, disk_bytes: 0, evictions, evicted_age_s }
+        NamespaceStats { items: table.keys() as u64, bytes, disk_bytes: 0, evictions, evicted_age_s }
     }
 
     /// Returns the statistics of each class, with the current ages of its oldest items.
@@ -78,7 +75,7 @@ impl ShardCounters {
         for queue in table.item_queues() {
             for addr in table.logs()[queue].oldest_first(table.segments()).take(AGES_MAX) {
                 let record = table.record(addr);
-                if record.is_removed() || record.is_witness() {
+                if record.is_removed() {
                     continue;
                 }
 
@@ -93,8 +90,7 @@ impl ShardCounters {
 
     /// Clears the counters and keeps the gauges.
     pub(crate) fn reset_stats(&mut self) {
-        let StoreStats { bytes, witnesses, witness_bytes, .. } = self.stats;
-        self.stats = StoreStats { bytes, witnesses, witness_bytes, ..StoreStats::default() };
+        self.stats = StoreStats { bytes: self.stats.bytes, ..StoreStats::default() };
 
         self.classes.reset();
         if let Some(namespaces) = &mut self.namespaces {
@@ -182,7 +178,7 @@ impl ShardCounters {
     /// Adds a record that was just written to the gauges.
     #[inline]
     pub(crate) fn count_insert(&mut self, table: &RecordTable, addr: u32) {
-        let Some(footprint) = footprint(table, addr) else { return self.count_witness(table.record(addr), 1) };
+        let Some(footprint) = footprint(table, addr) else { return };
 
         self.stats.bytes += footprint.bytes;
         self.classes.add_item(&footprint);
@@ -200,7 +196,7 @@ impl ShardCounters {
     /// Subtracts a record that is about to be removed from the gauges.
     #[inline]
     pub(crate) fn count_remove(&mut self, table: &RecordTable, addr: u32) {
-        let Some(footprint) = footprint(table, addr) else { return self.count_witness(table.record(addr), -1) };
+        let Some(footprint) = footprint(table, addr) else { return };
 
         self.stats.bytes -= footprint.bytes;
         self.classes.subtract_item(&footprint);
@@ -213,19 +209,6 @@ impl ShardCounters {
                 stats.disk_bytes -= on_disk;
             });
         }
-    }
-
-    /// Adds a record to the gauges of witness records, or with a `sign` of -1 subtracts it, if it is one.
-    #[cold]
-    fn count_witness(&mut self, record: Record<'_>, sign: i64) {
-        if !record.is_witness() {
-            return;
-        }
-
-        let stats = &mut self.stats;
-        stats.witnesses = stats.witnesses.wrapping_add_signed(sign);
-        stats.witness_bytes = stats.witness_bytes.wrapping_add_signed(sign * record.len() as i64);
-        debug_assert_eq!(stats.witnesses == 0, stats.witness_bytes == 0, "only stored witness records are charged");
     }
 
     /// Updates the gauges for an item that was overwritten in place.

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use memring_protocol::key::Partition;
+use memring_protocol::version::Stamp;
 use memring_protocol::version::Version;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -201,13 +202,29 @@ fn witness_records_last_as_long_as_their_items_do_on_the_keeper() {
         let ranks = ranks.map(|rank| Rank { among_up: rank, among_complete: rank, among_saving: rank }).collect();
         let complete = [version_at(at(0)).stamp.slot()].into();
         store.set_keeper_ranks(KeeperRanks { ranks, keepers: [1].into(), complete, replicas: 2, ..Default::default() });
-        write_groups(&store, 0..3 * GROUPS);
+        Partition::all().for_each(|partition| store.set_settled(partition, Stamp::ZERO));
         store
     });
+    for group in 0..3 * GROUPS {
+        let now = at(group as u64);
+        let tiny =
+            (group * TINY_PER_GROUP..(group + 1) * TINY_PER_GROUP).map(|number| (format!("tiny-{number}"), TINY));
+        for (name, size) in [(format!("large-{group}"), LARGE)].into_iter().chain(tiny) {
+            for store in &stores {
+                store.apply(now, &key(&name), None, &item(now, &vec![b'v'; size]));
+            }
+        }
+
+        for (keeper, other) in stores.iter().zip(stores.iter().rev()) {
+            for (token, version) in keeper.take_eviction_notices() {
+                other.on_eviction_notice(now, token, version);
+            }
+        }
+    }
     for store in &stores {
         let has_record = |name: &str, number: usize| {
             let key = key(&format!("{name}-{number}"));
-            store.lock(key.partition()).find(&(&key).into()).is_some()
+            store.version(at(0), &key, false).is_some()
         };
         assert!(store.stats().witnesses as usize > GROUPS * TINY_PER_GROUP, "{:?}", store.stats());
         assert!((0..3 * GROUPS * TINY_PER_GROUP).all(|number| has_record("tiny", number)));

@@ -15,8 +15,8 @@ use std::task::Waker;
 use bytes::{Buf, BytesMut};
 use memring_protocol::frame::{
     self, ACKNOWLEDGEMENTS, AckBatch, CONTEXTS, DIFFERENCES, EVICTIONS, ExpiryFormat, FRAGMENTS, FragmentedMessage,
-    FrameError, INVALIDATIONS, MILLISECONDS, PREFIX_FLUSHES, SHORT_WRITES, SendCredit, TraceContext, put_context,
-    put_credit,
+    FrameError, INVALIDATIONS, KEYLESS_WITNESSES, MILLISECONDS, PREFIX_FLUSHES, SHORT_WRITES, SendCredit, TraceContext,
+    put_context, put_credit,
 };
 use memring_protocol::message::{
     Acknowledgement, CompareRequest, Message, ReplicateRef, Reply, Request, RequestId, WriteRequest,
@@ -72,11 +72,15 @@ impl PeerFeatures {
         matches!(self, Self::Known(features) if features & INVALIDATIONS != 0)
     }
 
+    fn has_keyless_witnesses(self) -> bool {
+        matches!(self, Self::Known(features) if features & KEYLESS_WITNESSES != 0)
+    }
+
     /// Returns a copy of the message without the fields that an older peer cannot decode, or `None` if it has none.
     #[cold]
     fn downgrade(self, message: &Message) -> Option<Message> {
         match message {
-            Message::Request(id, Request::Compare(compare)) if compare.since.is_some() => {
+            Message::Request(id, Request::Compare(compare)) if compare.since.is_some() && !self.has_invalidations() => {
                 return Some(Message::Request(
                     *id,
                     Request::Compare(CompareRequest { since: None, ..compare.clone() }),
@@ -87,6 +91,9 @@ impl PeerFeatures {
             }
             Message::Reply(id, Reply::Differences(_)) if !self.has_differences() => {
                 return Some(Message::Reply(*id, Reply::Compare(false)));
+            }
+            Message::Reply(_, Reply::Fetch(page)) if !page.witnesses.is_empty() => {
+                return message.without_keyless_witnesses();
             }
             _ => {}
         }
@@ -164,7 +171,7 @@ impl Outbox {
 
     /// Queues a message. Everything that is queued in one loop iteration is sent together.
     pub(crate) fn push(&self, message: &Message) {
-        if !self.peer.get().has_invalidations()
+        if !self.peer.get().has_keyless_witnesses()
             && let Some(downgraded) = self.peer.get().downgrade(message)
         {
             return self.push(&downgraded);

@@ -180,7 +180,12 @@ pub(super) fn check_hits(cluster: &mut Cluster, members: &[usize]) -> (Vec<Viola
     for (index, name) in keys.iter().filter(|name| !name.starts_with("all:")).enumerate() {
         let replicas = cluster.replicas_of(members[0], name);
         evict(cluster, replicas[index % replicas.len()], name);
-        let held = copies(cluster, members[0], name);
+        let mut held = copies(cluster, members[0], name);
+        // Witness records follow their keeper's eviction at any moment.
+        if cluster.cold_replicas.is_some() && cluster.held(replicas[0], name).is_none() {
+            let newest = held.iter().map(|(version, _)| *version).max();
+            held.retain(|(version, is_item)| *is_item && Some(*version) == newest);
+        }
         let newest = held.iter().max().filter(|(_, is_item)| *is_item).map(|(version, _)| version);
         if held.iter().filter(|(version, _)| Some(version) == newest).count() < majority(replicas.len()) {
             continue;

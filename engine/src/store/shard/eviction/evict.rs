@@ -15,6 +15,9 @@ const MOVES_MAX: u32 = 256;
 /// The cost of examining a record without moving it, in bytes of work.
 const EXAMINE_COST_BYTES: usize = 32;
 
+/// The cost of scanning a block of witness records, in bytes of work.
+const BLOCK_COST_BYTES: usize = 8 << 10;
+
 /// Skipping a byte of garbage is this many times cheaper than copying a live one.
 const GARBAGE_DISCOUNT: usize = 16;
 
@@ -87,6 +90,11 @@ impl Shard {
         }
 
         if self.config.evict {
+            if !self.table.witnesses().is_empty() && !self.has_excess_spares() && self.shed_witnesses(ctx) {
+                work.bytes += BLOCK_COST_BYTES;
+                return true;
+            }
+
             let step = if self.table.has_one_pool() {
                 self.evict_next(ctx, work, 0)
             } else {
@@ -178,7 +186,7 @@ impl Shard {
                 self.reclaim(ctx, addr);
             }
             Fate::Reinsert(placement) => self.reinsert(ctx, work, addr, placement),
-            Fate::DropValue => self.drop_spare(ctx, addr),
+            Fate::DropValue => self.drop_spare(addr),
             Fate::Evict => self.evict(ctx, addr, queue),
             Fate::Wait => {}
         }
@@ -230,25 +238,23 @@ impl Shard {
 
     /// Evicts a key's item or witness record as if memory were full.
     pub(crate) fn evict_key(&mut self, ctx: AccessContext, key: &KeyRef<'_>) {
-        if let Some(addr) = self.find_live(ctx, key, false)
-            && (self.record(addr).has_value() || self.record(addr).is_witness())
-        {
-            self.evict(ctx, addr, self.table.queue(addr));
+        match self.find_live(ctx, key, false) {
+            Some(addr) if self.record(addr).has_value() => self.evict(ctx, addr, self.table.queue(addr)),
+            Some(_) => {}
+            None => self.discard_witness(key.digest().token()),
         }
     }
 
     /// Evicts an item from memory: to a disk if one admits it, and otherwise entirely.
     fn evict(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
-        if !self.record(addr).has_value() {
-            self.evict_witness(ctx, addr);
-        } else if !self.table.has_disks() || !self.demote(ctx, addr) {
+        if !self.table.has_disks() || !self.demote(ctx, addr) {
             self.record_eviction(ctx, addr, queue);
             self.remove(addr);
         }
     }
 
-    /// Records the imminent eviction of a live item: for watchers, the eviction mark, the statistics and the ghost
-    /// queue.
+    /// Records the imminent eviction of a live item: for watchers, the eviction mark, the other replicas, the
+    /// statistics and the ghost queue.
     #[inline(always)]
     pub(super) fn record_eviction(&mut self, ctx: AccessContext, addr: u32, queue: Queue) {
         if ctx.watches_evictions {
@@ -265,6 +271,10 @@ impl Shard {
                 self.watermarks.eviction_mark(self.record(addr).partition()).stamp >= stamp,
                 "the mark covers what is evicted"
             );
+
+            if self.spares.is_some() {
+                self.announce_eviction(addr);
+            }
         }
 
         self.counters.count_eviction(&self.table, ctx, addr, queue);

@@ -10,8 +10,8 @@
 //! | free memory | `reserve_space` for a [`SpaceRequest`], `shrink_towards` a budget |
 //! | evict a given item | `evict_key`, `drop_stub`, `drop_spare`; `was_evicted` to ask later |
 //! | place an entry | `queue_for`, after `prepare_inherited` for an item of an earlier run |
-//! | place a witness record, or its item | `queue_for_witness`, `place_restored` |
-//! | move a spare copy | `requeue_spare`, `follow_promotion` |
+//! | place the item of a witness record | `place_restored` |
+//! | move a spare copy | `requeue_spare` |
 //! | learn from clients | `learn_from_use`, `learn_from_miss`, `forgive_miss` |
 
 mod evict;

@@ -123,6 +123,7 @@ impl Shard {
         let mut searches_left = SEARCHED_SEGMENTS_MAX;
         while !self.has_free_memory_for(len) {
             if self.shed_spare(ctx, &mut work) {
+                self.unmap_excess();
                 continue;
             }
 

@@ -1,11 +1,9 @@
 //! Evicts spare copies. They have a small and a main queue of their own, which S3-FIFO manages like the others. These
 //! are evicted from first, until they hold only 6 % of the memory.
 
-use memring_protocol::popularity::Popularity;
-
 use super::evict::EvictionWork;
 use super::placement::Placement;
-use crate::store::records::{AccessContext, Draft, Queue};
+use crate::store::records::{AccessContext, Queue};
 use crate::store::shard::Shard;
 
 /// New spare copies may take a shard's memory divided by this. They need only wait for the keeper's acknowledgement.
@@ -28,52 +26,19 @@ impl Shard {
     /// because it would displace a last copy. Reads fetch a hot value again.
     #[inline]
     pub(in crate::store::shard) fn requeue_spare(&mut self, ctx: AccessContext, addr: u32) {
-        let record = self.record(addr);
-        let token = record.token();
-        let len = record.len();
-        let frequency = record.frequency();
-
+        let len = self.record(addr).len();
         if self.has_free_memory_for(len) && self.has_space_in(Queue::SPARE_SMALL, len) {
-            if self.table.queue(addr).is_main() {
-                self.remember_key(token, frequency > 0);
-            }
             self.counters.count_remove(&self.table, addr);
             let moved = self.table.relocate(ctx, addr, Queue::SPARE_SMALL);
             self.counters.count_insert(&self.table, moved);
         } else if self.config.evict {
-            self.drop_spare(ctx, addr);
+            self.drop_spare(addr);
         }
     }
 
-    /// Lets a new spare copy follow its item, if another replica has promoted that.
-    #[inline]
-    pub(in crate::store::shard) fn follow_promotion(&mut self, addr: u32, popularity: Popularity) {
-        if popularity.is_promoted && self.table.queue(addr) == Queue::SPARE_SMALL {
-            // The ghost queue sends the copy's witness record to the main queue.
-            let token = self.record(addr).token();
-            if !self.was_evicted(token) {
-                self.remember_key(token, popularity.frequency > 0);
-            }
-        }
-    }
-
-    /// Returns the queue for an item that is written, or `None` if the ordinary rules choose it.
-    #[cold]
-    pub(super) fn spare_queue_for(&mut self, current: Option<u32>, draft: &mut Draft<'_>) -> Option<Queue> {
-        let witness = current.and_then(|addr| self.witness_state(addr));
-        draft.history.frequency = witness.map_or(draft.history.frequency, |witness| witness.frequency);
-        if !self.is_spare(draft.key.partition(), draft.key.as_bytes(), draft.entry.value_len()) {
-            return None;
-        }
-        match (current.map(|addr| self.table.queue(addr)), witness) {
-            (Some(queue), None) if queue.is_small() || queue.is_main() => return None,
-            // The keeper's item stays in its main queue, and the next witness record must follow it there.
-            (_, Some(witness)) if witness.is_promoted => {
-                self.remember_key(draft.key.digest().token(), witness.frequency > 0);
-            }
-            _ => {}
-        }
-        Some(Queue::SPARE_SMALL)
+    /// Whether the next eviction takes a spare copy.
+    pub(super) fn has_excess_spares(&self) -> bool {
+        self.spares.is_some() && self.excess_spares().is_some()
     }
 
     /// Returns a queue of spare copies that is above its share of the memory.
@@ -93,12 +58,7 @@ impl Shard {
     pub(super) fn spare_action(&self, addr: u32, ordinary: Option<Placement>, work: &EvictionWork) -> SpareAction {
         let (record, queue) = (self.record(addr), self.table.queue(addr));
         let frequency = record.frequency();
-        if !record.has_value() {
-            // A value that is handed over starts at the head of a queue, and is of no use without its witness records.
-            let is_handover = self.spares.as_ref().is_some_and(|spares| spares.ranks().has_stopping);
-            return SpareAction::Proceed(ordinary.or(is_handover.then_some(Placement { queue, frequency })));
-        }
-        let is_saved = self.is_saved_by_keeper(addr);
+        let is_saved = self.is_saved_by_keeper(record.partition(), record.key(), record.stamp());
         if is_saved && work.is_lossless {
             // It was handed over before the value that needs the room, so it is read more.
             return SpareAction::Proceed(Some(Placement { queue, frequency }));

@@ -1,29 +1,31 @@
-//! Turns evicted spare copies into witness records, and evicts witness records and stubs.
+//! Turns evicted spare copies into witness records, and evicts stubs.
 
-use super::placement::Placement;
-use crate::store::records::{AccessContext, Queue, STUB_HEAD_BYTES_MAX, Tail, Valueless, second_of, set_frequency};
+use memring_protocol::popularity::Popularity;
+
+use crate::policy::FREQUENCY_MAX;
+use crate::store::records::{AccessContext, Queue, STUB_HEAD_BYTES_MAX, Tail, Witness, WitnessState, item_of};
+use crate::store::replication::popularity_of;
 use crate::store::shard::Shard;
-use crate::store::shard::demotion::{STUB_MOVES_MAX, STUBS_DIVISOR, is_worth_writing};
-
-/// Witness records of values on other disks may take a shard's memory divided by this, however few its own stubs are.
-const ON_DISK_DIVISOR: usize = 32;
-
-/// The most witness records that move before the oldest is evicted although it was read.
-const MOVES_MAX: usize = 16;
+use crate::store::shard::demotion::{STUB_MOVES_MAX, STUBS_DIVISOR};
 
 impl Shard {
-    /// Replaces an item by a witness record, or evicts it if there is no memory for one.
-    pub(in crate::store::shard) fn drop_spare(&mut self, ctx: AccessContext, addr: u32) {
-        debug_assert!(self.record(addr).has_value(), "only an item in memory becomes a witness record");
+    /// Replaces an item by a witness record. The caller unmaps a segment if their table has outgrown the budget.
+    pub(in crate::store::shard) fn drop_spare(&mut self, addr: u32) {
+        let record = self.record(addr);
+        debug_assert!(record.has_value(), "only an item in memory becomes a witness record");
 
-        let from = self.table.queue(addr);
-        let Placement { queue, frequency } = self.place_dropped_spare(addr, from);
-        if !self.has_space_in(queue, STUB_HEAD_BYTES_MAX) {
-            self.record_eviction(ctx, addr, from);
-            return self.remove(addr);
-        }
-        let witness = self.strip_value(ctx, addr, Valueless::Witness { queue, frequency });
-        self.table.track_expiry(witness, second_of(ctx.now));
+        let popularity = match self.table.queue(addr) {
+            // It was hot here, so the keeper's slower queue has counted as many reads as it can.
+            Queue::SPARE_MAIN => Popularity { frequency: FREQUENCY_MAX, is_promoted: true },
+            _ => popularity_of(&self.table, addr),
+        };
+        let state = WitnessState { value_len: self.table.value_len(record), popularity };
+        let namespace = self.namespace_of(record.key());
+        let witness = Witness::new(record.token(), self.version(addr), item_of(record), namespace, state);
+
+        self.release_touch_reserve(addr);
+        self.counters.count_remove(&self.table, addr);
+        self.table.replace_by_witness(addr, witness);
         self.counters.count_dropped_spare();
     }
 
@@ -38,21 +40,22 @@ impl Shard {
     }
 
     pub(super) fn has_too_many_stubs(&self) -> bool {
-        let segments = self.log(Queue::STUBS).segments() + self.log(Queue::WITNESSES).segments();
-        segments * self.table.segments().size() > self.budget.share() / STUBS_DIVISOR
+        let stub_bytes = self.log(Queue::STUBS).segments() * self.table.segments().size();
+        stub_bytes + self.table.witnesses().bytes() > self.budget.share() / STUBS_DIVISOR
     }
 
     /// Evicts the oldest stub, or skips the garbage before it. Stubs of a namespace below its minimum are reinserted
-    /// instead. Witness records of values on other disks go in step with the stubs. Returns false if neither is left.
+    /// instead. Witness records go first if there are too many, and else last. Returns false if neither is left.
     #[cold]
     pub(super) fn evict_oldest_stub(&mut self, ctx: AccessContext) -> bool {
         if self.has_too_many_witnesses() {
-            return self.evict_oldest_witness(ctx);
+            return self.evict_oldest_witnesses();
         }
+
         let mut moves = 0;
         loop {
             let addr = match self.table.tail(Queue::STUBS) {
-                Tail::Empty => return self.evict_oldest_witness(ctx),
+                Tail::Empty => return self.config.evict && self.evict_oldest_witnesses(),
                 Tail::Garbage(_) => return true,
                 Tail::Live(addr) => addr,
             };
@@ -70,67 +73,8 @@ impl Shard {
     /// memory.
     fn is_below_minimum(&self, key: &[u8]) -> bool {
         let Some(namespaces) = self.counters.namespaces() else { return false };
-        let (namespace, all) = (namespaces.shares().namespace_of(key), self.counters.items(&self.table));
+        let (namespace, all) = (namespaces.shares().namespace_of(key), self.table.keys());
         namespaces.stats()[namespace].items
             < namespaces.shares().of(namespace).scaled(self.budget.pool().limit_bytes(), all).min as u64
-    }
-
-    /// Evicts a witness record, or keeps it for longer if the keeper probably moves the value to a disk.
-    #[cold]
-    pub(super) fn evict_witness(&mut self, ctx: AccessContext, addr: u32) {
-        let (record, from) = (self.record(addr), self.table.queue(addr));
-        debug_assert!(record.is_witness(), "stubs and tombstones have their own eviction");
-        let goes_to_disk = self.table.has_disks() && from != Queue::WITNESSES && {
-            let tier = self.table.disks().tier_for(record.partition());
-            is_worth_writing(tier, record.witness_value_len(), record.expiry(), second_of(ctx.now))
-        };
-        let stamp = record.stamp();
-        if goes_to_disk && self.has_space_in(Queue::WITNESSES, STUB_HEAD_BYTES_MAX) {
-            self.table.relocate(ctx, addr, Queue::WITNESSES);
-            // Two go for the one that came, so that the queue also follows a falling number of stubs.
-            for _ in 0..2 {
-                if self.has_too_many_witnesses() {
-                    self.evict_oldest_witness(ctx);
-                }
-            }
-            return;
-        }
-        self.watermarks.raise_evicted_upto(stamp);
-        self.remember_evicted(addr, from);
-        self.discard(addr);
-    }
-
-    /// Whether the queue of witness records is longer than the other replicas' disks need. These hold at most N − 1
-    /// values for each of this node's, and one more allows for differences between the nodes.
-    fn has_too_many_witnesses(&self) -> bool {
-        let log = self.log(Queue::WITNESSES);
-        let replicas = self.spares.as_ref().map_or(0, |spares| spares.ranks().replicas);
-        log.records() > replicas * self.log(Queue::STUBS).len()
-            && log.segments() * self.table.segments().size() > self.budget.share() / ON_DISK_DIVISOR
-    }
-
-    /// Evicts the oldest witness record of a value on another disk that was not read, or skips the garbage before it.
-    /// Returns false if there is none.
-    fn evict_oldest_witness(&mut self, ctx: AccessContext) -> bool {
-        let mut moves = 0;
-        loop {
-            let addr = match self.table.tail(Queue::WITNESSES) {
-                Tail::Empty => return false,
-                Tail::Garbage(_) => return true,
-                Tail::Live(addr) => addr,
-            };
-            if ctx.is_dead(self.record(addr)) {
-                self.reclaim(ctx, addr);
-                return true;
-            }
-            let was_read = self.record(addr).frequency() > 0;
-            if !was_read || moves == MOVES_MAX || !self.has_space_in(Queue::WITNESSES, STUB_HEAD_BYTES_MAX) {
-                self.evict_witness(ctx, addr);
-                return true;
-            }
-            let moved = self.table.relocate(ctx, addr, Queue::WITNESSES);
-            set_frequency(self.table.bytes_mut(moved), 0);
-            moves += 1;
-        }
     }
 }
