@@ -4,8 +4,8 @@ use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks};
 use memring_protocol::key::KeyRef;
 
 use super::record::{
-    ACCESS_AT, AccessHistory, DISK_ONLY, EXPIRY_BYTES, FETCHED, FIXED_BYTES, FREQUENCY_SHIFT, HAS_BALLOT, HAS_CAS,
-    HAS_DISK, HAS_EXPIRY, HAS_FLAGS, HAS_LARGE, HAS_LONG, HAS_MARKS, KEY_LEN_AT, OPTIONAL_BITS, STAMP_AT, TERM_AT,
+    ACCESS_AT, AccessHistory, DISK_ONLY, EXPIRY_MASK, FETCHED, FIXED_BYTES, FREQUENCY_SHIFT, HAS_BALLOT, HAS_CAS,
+    HAS_DISK, HAS_EXPIRY, HAS_FLAGS, HAS_LARGE, HAS_LONG, HAS_RARE, KEY_LEN_AT, OPTIONAL_BITS, STAMP_AT, TERM_AT,
     TOKEN_AT, TOMBSTONE, TermRef, VALUE_LEN_AT, optional_len, write_field,
 };
 use crate::store::disk::Extent;
@@ -68,7 +68,7 @@ impl RecordLayout {
                     // Every write but a touch makes the cas token equal to the stamp, and then it is not stored.
                     | set(HAS_CAS, item.cas != entry.version.stamp.0)
                     | set(HAS_EXPIRY, item.expiry != Expiry::NEVER)
-                    | set(HAS_MARKS, item.marks != ItemMarks::NONE)
+                    | set(HAS_RARE, item.marks != ItemMarks::NONE || ttl_ms(item.expiry, entry) > u32::MAX.into())
                     | set(HAS_LONG, value_len > usize::from(u16::MAX))
                     | set(HAS_LARGE, size.is_large());
             }
@@ -156,11 +156,13 @@ impl RecordLayout {
         if self.tag & HAS_CAS != 0 {
             put(&item.cas.to_le_bytes());
         }
-        if let Some(millis) = item.expiry.unix_millis() {
-            put(&millis.to_le_bytes()[..EXPIRY_BYTES]);
+        let ttl_ms = ttl_ms(item.expiry, entry);
+        if self.tag & HAS_EXPIRY != 0 {
+            put(&(ttl_ms as u32).to_le_bytes());
         }
-        if self.tag & HAS_MARKS != 0 {
+        if self.tag & HAS_RARE != 0 {
             put(&[item.marks.bits()]);
+            put(&((ttl_ms >> u32::BITS) as u16).to_le_bytes());
         }
         if self.tag & HAS_LONG != 0 {
             put(&((self.value_len >> 16) as u16).to_le_bytes());
@@ -176,6 +178,12 @@ impl RecordLayout {
         }
         into
     }
+}
+
+/// Returns the time from an entry's write to its expiry, or 0 if it never expires.
+#[inline(always)]
+fn ttl_ms(expiry: Expiry, entry: &EntryRef<'_>) -> u64 {
+    expiry.unix_millis().map_or(0, |at_ms| at_ms.wrapping_sub(entry.version.stamp.unix_ms()) & EXPIRY_MASK)
 }
 
 /// The fields of a record's head that do not come from its entry.

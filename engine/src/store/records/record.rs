@@ -5,8 +5,9 @@
 //! ```text
 //!  0  2  tag: kind, which optional fields follow, access bits
 //!  2  1  key length                       optional fields, in this order, each only when its bit is set:
-//!  3  2  value length, the low 16 bits      8 ballot   4 flags   8 cas token   6 expiry, unix ms
-//!  5  4  last access, unix seconds          1 marks    2 value length, the high bits    4 number of a large value
+//!  3  2  value length, the low 16 bits      8 ballot   4 flags   8 cas token   4 time to live, ms after the stamp
+//!  5  4  last access, unix seconds          3 marks, and the high bits of the time to live
+//!                                          2 value length, the high bits    4 number of a large value
 //!                                          12 address and length of the value on disk
 //!  9  8  token
 //! 17  2  number of the ballot's term      then the key, then the value
@@ -39,7 +40,8 @@ pub(super) const HAS_BALLOT: u16 = 1 << 2;
 pub(super) const HAS_FLAGS: u16 = 1 << 3;
 pub(super) const HAS_CAS: u16 = 1 << 4;
 pub(super) const HAS_EXPIRY: u16 = 1 << 5;
-pub(super) const HAS_MARKS: u16 = 1 << 6;
+/// It has marks, or a time to live that is negative or needs more than 32 bits.
+pub(super) const HAS_RARE: u16 = 1 << 6;
 /// Never set in the low byte, so that no record begins like a filler.
 const ALWAYS_ZERO: u16 = 1 << 7;
 /// The value's length needs more than 16 bits.
@@ -60,18 +62,23 @@ pub(super) const DISK_ONLY: u16 = 1 << 14;
 const HELD_ELSEWHERE: u16 = 1 << 15;
 
 pub(super) const OPTIONAL_BITS: u16 =
-    HAS_BALLOT | HAS_FLAGS | HAS_CAS | HAS_EXPIRY | HAS_MARKS | HAS_LONG | HAS_LARGE | HAS_DISK;
+    HAS_BALLOT | HAS_FLAGS | HAS_CAS | HAS_EXPIRY | HAS_RARE | HAS_LONG | HAS_LARGE | HAS_DISK;
 
-/// Six bytes hold the milliseconds since 1970 for eight thousand years.
-pub(super) const EXPIRY_BYTES: usize = 6;
+/// Four bytes hold the milliseconds of 49 days, and memcached's relative times end at 30.
+pub(super) const TTL_BYTES: usize = 4;
+
+pub(super) const RARE_BYTES: usize = 3;
+
+/// An expiry has 48 bits, and a time to live wraps around at the same point.
+pub(super) const EXPIRY_MASK: u64 = (1 << 48) - 1;
 
 /// The bit and the bytes of each optional field.
 const OPTIONAL: [(u16, u8); 8] = [
     (HAS_BALLOT, 8),
     (HAS_FLAGS, 4),
     (HAS_CAS, 8),
-    (HAS_EXPIRY, EXPIRY_BYTES as u8),
-    (HAS_MARKS, 1),
+    (HAS_EXPIRY, TTL_BYTES as u8),
+    (HAS_RARE, RARE_BYTES as u8),
     (HAS_LONG, 2),
     (HAS_LARGE, 4),
     (HAS_DISK, 12),
@@ -285,9 +292,9 @@ impl<'a> Record<'a> {
         }
 
         let at = self.offset_of(HAS_EXPIRY);
-        let mut millis = [0; 8];
-        millis[..EXPIRY_BYTES].copy_from_slice(&self.bytes[at..at + EXPIRY_BYTES]);
-        Expiry::at_millis(u64::from_le_bytes(millis))
+        let high = if self.tag() & HAS_RARE == 0 { 0 } else { self.u16_at(at + TTL_BYTES + 1) };
+        let ttl_ms = u64::from(high) << u32::BITS | u64::from(self.u32_at(at));
+        Expiry::at_millis((self.stamp().unix_ms() + ttl_ms) & EXPIRY_MASK)
     }
 
     #[inline]
@@ -297,18 +304,19 @@ impl<'a> Record<'a> {
 
     #[inline]
     pub(super) fn marks(self) -> ItemMarks {
-        if self.tag() & HAS_MARKS == 0 {
+        if self.tag() & HAS_RARE == 0 {
             return ItemMarks::NONE;
         }
-        ItemMarks::from_bits(self.bytes[self.offset_of(HAS_MARKS)]).expect("they were encoded from marks")
+        ItemMarks::from_bits(self.bytes[self.offset_of(HAS_RARE)]).expect("they were encoded from marks")
     }
 
     /// Returns the bytes that a touch can add: a cas token that is no longer the stamp, and an expiry.
     #[inline(always)]
     pub(crate) fn touch_growth(self) -> usize {
         let cas_bytes = if self.tag() & HAS_CAS == 0 { size_of::<u64>() } else { 0 };
-        let expiry_bytes = if self.tag() & HAS_EXPIRY == 0 { EXPIRY_BYTES } else { 0 };
-        cas_bytes + expiry_bytes
+        let expiry_bytes = if self.tag() & HAS_EXPIRY == 0 { TTL_BYTES } else { 0 };
+        let rare_bytes = if self.tag() & HAS_RARE == 0 { RARE_BYTES } else { 0 };
+        cas_bytes + expiry_bytes + rare_bytes
     }
 
     #[inline]
@@ -474,6 +482,8 @@ mod tests {
             (0, 4, Expiry::NEVER, ItemMarks::NONE),
             (0, stamp, Expiry::at(77), ItemMarks::WON.with(ItemMarks::BINARY_KEY)),
             (u32::MAX, 0, Expiry::at_millis(u64::MAX), ItemMarks::STALE),
+            (0, stamp, Expiry::at_millis(Stamp(stamp).unix_ms() + u64::from(u32::MAX)), ItemMarks::NONE),
+            (0, stamp, Expiry::at_millis(Stamp(stamp).unix_ms() - 1), ItemMarks::NONE),
             (0, stamp, Expiry::at_millis(1_800_000_000_001), ItemMarks::NONE),
         ];
         let replicas = [(ValueStorage::Log, None), (ValueStorage::Large(77), Some(77))];

@@ -23,7 +23,7 @@ use super::layout::{HeadFields, RecordLayout, ValueSize, ValueStorage};
 use super::log::{Compacted, Log, Run, Tail};
 use super::metadata::ItemMetadata;
 use super::queue::{Logs, Queue};
-use super::record::{AccessHistory, FIXED_BYTES, Record, TermRef, expiry_second, second_of};
+use super::record::{AccessHistory, FIXED_BYTES, RARE_BYTES, Record, TTL_BYTES, TermRef, expiry_second, second_of};
 use super::segments::{Segment, Segments};
 use super::size_class::item_size;
 use super::terms::TermTable;
@@ -38,7 +38,8 @@ pub const PREFETCH_KEYS_MAX: usize = 32;
 const PREFETCH_OFFSETS: [usize; 2] = [0, 64];
 
 /// The longest head of a stub: fixed fields, ballot, flags, cas token, expiry, marks, extent and key.
-pub(crate) const STUB_HEAD_BYTES_MAX: usize = FIXED_BYTES + size_of::<Ballot>() + 4 + 8 + 6 + 1 + 12 + KEY_BYTES_MAX;
+pub(crate) const STUB_HEAD_BYTES_MAX: usize =
+    FIXED_BYTES + size_of::<Ballot>() + 4 + 8 + TTL_BYTES + RARE_BYTES + 12 + KEY_BYTES_MAX;
 
 /// An entry about to be written.
 pub(crate) struct Draft<'a> {
