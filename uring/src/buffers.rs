@@ -1,6 +1,9 @@
 //! The provided buffers that all sockets of a ring share. The kernel picks one whenever data arrives.
 //!
 //! A buffer belongs to the kernel until a completion names it, and to the ring from then until it is recycled.
+//!
+//! The kernel uses its buffers in turn, so even one socket makes all of them resident. It therefore starts with a few,
+//! and gets another one whenever it has run out.
 
 use std::alloc::{Layout, alloc_zeroed, dealloc, handle_alloc_error};
 use std::io;
@@ -9,8 +12,11 @@ use std::ptr::NonNull;
 use io_uring::Submitter;
 use io_uring::types::BufRingEntry;
 
-/// The number of buffers, and so of sockets that can have unread data in them. It must be a power of two.
+/// The most buffers, and so the most sockets that can have unread data in them. It must be a power of two.
 pub(crate) const BUFFERS: u16 = 128;
+
+/// The number of buffers that the kernel has at first: enough for a few clients and peers.
+pub(crate) const INITIAL_BUFFERS: u16 = 8;
 
 /// The size of a buffer: enough for several pipelined requests, or an item of the usual size. Pages are touched only
 /// when used.
@@ -47,6 +53,8 @@ pub(crate) struct BufferRing {
     entries: NonNull<BufRingEntry>,
     memory: NonNull<u8>,
     tail: u16,
+    /// The buffers from this number on have never been provided, so their pages are untouched.
+    in_use: u16,
 }
 
 impl BufferRing {
@@ -55,10 +63,10 @@ impl BufferRing {
             // SAFETY: the layout is not empty.
             NonNull::new(unsafe { alloc_zeroed(layout) }).unwrap_or_else(|| handle_alloc_error(layout))
         });
-        let mut buffers = Self { entries: entries.cast(), memory, tail: 0 };
+        let mut buffers = Self { entries: entries.cast(), memory, tail: 0, in_use: 0 };
         // SAFETY: there are `BUFFERS` page-aligned entries, and they outlive the ring, which is dropped first.
         unsafe { submitter.register_buf_ring_with_flags(entries.as_ptr() as u64, BUFFERS, GROUP, 0)? };
-        (0..BUFFERS).for_each(|buffer| buffers.provide(buffer));
+        (0..INITIAL_BUFFERS).for_each(|_| buffers.grow());
         buffers.publish();
         Ok(buffers)
     }
@@ -97,6 +105,15 @@ impl BufferRing {
     /// Returns a buffer, which the kernel may use after the next [`Self::publish`].
     pub(crate) fn recycle(&mut self, filled: FilledBuffer) {
         self.provide(filled.buffer);
+    }
+
+    /// Adds a buffer unless all are in use. The kernel may use it after the next [`Self::publish`].
+    #[cold]
+    pub(crate) fn grow(&mut self) {
+        if self.in_use < BUFFERS {
+            self.provide(self.in_use);
+            self.in_use += 1;
+        }
     }
 
     fn provide(&mut self, buffer: u16) {

@@ -337,6 +337,8 @@ impl Ring {
                 state.is_eof = true;
             }
             _ if result == -libc::ENOBUFS => {
+                self.buffers.grow();
+
                 // A retry fails if unprocessed completions hold the buffers. It keeps its position in the queue.
                 match std::mem::replace(&mut state.receive, ReceiveState::Queued) {
                     ReceiveState::Retried => self.starved.push_front(id),

@@ -1,5 +1,6 @@
 //! Rings with real sockets. Where io_uring is not allowed there is nothing to test.
 
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
@@ -8,6 +9,7 @@ use memring_launcher::prerequisite::{Provider, require};
 use memring_splitmix::SplitMix64;
 
 use super::*;
+use crate::buffers::INITIAL_BUFFERS;
 
 /// So long at most for what is to happen at once.
 const SOON: Duration = Duration::from_secs(5);
@@ -130,6 +132,29 @@ fn more_sockets_than_buffers_are_all_heard() {
 }
 
 #[test]
+fn only_as_many_buffers_are_used_as_sockets_were_ready_together() {
+    for (ready, expected) in [(1, INITIAL_BUFFERS), (20, 20), (BUFFERS + 9, BUFFERS)] {
+        let Some(mut scenario) = scenario() else { return };
+        let mut sockets: Vec<_> = (0..ready).map(|index| scenario.socket(index.into())).collect();
+        let mut addresses = BTreeSet::new();
+
+        for _ in 0..2 * INITIAL_BUFFERS {
+            sockets.iter_mut().for_each(|(_, client)| client.write_all(b"x").expect("sent"));
+            scenario.wait_for_all();
+
+            for _ in 0..ready {
+                let RingEvent::Readable(index) = scenario.next() else { panic!("something else has happened") };
+                let filled = scenario.ring.sockets[index].filled.as_ref().expect("a buffer");
+                addresses.insert(scenario.ring.buffers.bytes(filled).as_ptr());
+                assert_eq!(scenario.read(index, 10), Some(b"x".to_vec()));
+            }
+        }
+
+        assert_eq!(addresses.len(), usize::from(expected), "{ready} sockets");
+    }
+}
+
+#[test]
 fn busy_sockets_share_the_buffers_fairly_and_a_read_costs_two_completions_at_most() {
     const SOCKETS: usize = 3 * BUFFERS as usize + 7;
     const ITERATIONS: usize = 40;
@@ -154,7 +179,7 @@ fn busy_sockets_share_the_buffers_fairly_and_a_read_costs_two_completions_at_mos
 #[test]
 fn a_socket_that_closes_while_it_waits_for_a_buffer_leaves_nothing_to_its_successor() {
     let Some(mut scenario) = scenario() else { return };
-    let mut sockets: Vec<_> = (0..=usize::from(BUFFERS)).map(|index| scenario.socket(index)).collect();
+    let mut sockets: Vec<_> = (0..=usize::from(INITIAL_BUFFERS)).map(|index| scenario.socket(index)).collect();
     sockets.iter_mut().for_each(|(_, client)| client.write_all(b"x").expect("sent"));
     scenario.wait_for_all();
     while let Some(RingEvent::Readable(index)) = scenario.ring.next_event() {
