@@ -63,6 +63,8 @@ impl Input {
         let len = self.received.len();
         if len == 0 {
             self.received = pool.take();
+        } else if self.received.capacity() < READ_BYTES {
+            self.move_to_pooled_buffer(pool);
         }
         // Grow by at most what has already arrived, so that an announced length alone allocates little.
         let space = needed.saturating_sub(len).clamp(READ_BYTES, READ_BYTES.max(len));
@@ -71,6 +73,17 @@ impl Input {
             self.received.add(count);
         }
         Ok(arrived)
+    }
+
+    /// Moves the bytes that were copied out before a wait back into a pooled buffer. Growing the copy instead would add
+    /// a buffer to the pool each time, until the pool is full.
+    #[cold]
+    fn move_to_pooled_buffer(&mut self, pool: &BufferPool<ReadBuffer>) {
+        let partial = std::mem::replace(&mut self.received, pool.take());
+        let len = partial.len();
+
+        self.received.spare_mut(len + READ_BYTES)[..len].copy_from_slice(partial.bytes());
+        self.received.add(len);
     }
 
     /// Whether nothing is buffered and no data is expected.
@@ -238,5 +251,22 @@ mod tests {
         ));
         input.drop_block();
         assert_eq!(large.received_bytes(), 0);
+    }
+
+    #[test]
+    fn commands_that_arrive_in_parts_reuse_one_buffer() {
+        let pool = BufferPool::new(SPARE_INPUT_BYTES_MAX);
+        let (mut socket, mut client) = sockets();
+        let mut input = Input::default();
+
+        for part in [&b"get "[..], b"key", b"\r\n"] {
+            client.write_all(part).expect("sent");
+            assert_eq!(input.read(&mut socket, 1, &pool).expect("read"), ReadResult::Bytes(part.len()));
+            input.release_buffer(&pool);
+        }
+
+        assert_eq!(input.bytes(), b"get key\r\n");
+        assert!(pool.take().capacity() >= READ_BYTES);
+        assert_eq!(pool.take().capacity(), 0);
     }
 }
