@@ -89,6 +89,11 @@ pub fn share(buffer: Vec<u8>) -> Bytes {
     if is_pooled { Bytes::from_owner(PooledBuffer(buffer)) } else { buffer.into() }
 }
 
+/// Frees the buffers in this thread's pool. The shared pool keeps its own.
+pub fn trim() {
+    THREAD_POOL.with_borrow_mut(Vec::clear);
+}
+
 /// A copy that takes no more memory than its length.
 pub fn exact_copy(value: &[u8]) -> Bytes {
     let Some(mut copy) = shared_for(value.len()).and_then(|_| buffer(value.len())) else {
@@ -189,5 +194,17 @@ mod tests {
         assert!(take_newest(&mut pool, 33 << 10).is_some() && pool.len() == 1);
         recycle(&mut pool, Vec::with_capacity(THREAD_BYTES_MAX), THREAD_BYTES_MAX);
         assert_eq!(pool.len(), 1);
+    }
+
+    #[test]
+    fn a_trim_frees_only_the_buffers_that_nobody_reads() {
+        let held = share(vec![7; 100_000]);
+        drop(share(vec![8; 100_000]));
+
+        trim();
+        assert_eq!(THREAD_POOL.with_borrow(Vec::len), 0);
+
+        drop(held);
+        assert_eq!(THREAD_POOL.with_borrow(Vec::len), 1);
     }
 }

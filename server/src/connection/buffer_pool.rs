@@ -63,4 +63,27 @@ impl<B: PooledBuffer> BufferPool<B> {
             self.bytes.set(bytes);
         }
     }
+
+    /// Frees all buffers in the pool.
+    pub(super) fn trim(&self) {
+        self.buffers.borrow_mut().clear();
+        self.bytes.set(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trimmed_pool_is_empty_and_can_be_filled_again() {
+        let pool = BufferPool::new(1000);
+        pool.put(BytesMut::with_capacity(1000));
+
+        pool.trim();
+        assert_eq!(pool.take().capacity(), 0);
+
+        pool.put(BytesMut::with_capacity(1000));
+        assert_eq!(pool.take().capacity(), 1000);
+    }
 }

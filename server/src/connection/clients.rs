@@ -198,4 +198,9 @@ impl EffectHandler for Clients {
             _ => tracing::error!("unexpected effect in a worker"),
         }
     }
+
+    fn trim_buffers(&self) {
+        self.input_pool.trim();
+        self.output_pool.trim();
+    }
 }

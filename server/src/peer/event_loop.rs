@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
+use memring_engine::buffer_pool;
 use memring_engine::effect::Effect;
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{FastAnswer, Worker};
@@ -42,9 +43,16 @@ use crate::telemetry::usage::RequestSampler;
 /// The longest time between two iterations. `/livez` checks it.
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
+/// How often a thread frees its spare buffers, which would otherwise keep the size of the largest burst. Allocating the
+/// needed ones again at this rate saves tracking their use in each request.
+const TRIM_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Performs the effects that only this kind of thread has.
 pub trait EffectHandler: 'static {
     fn perform(&self, now: Now, effect: Effect);
+
+    /// Frees the buffers that are kept for reuse.
+    fn trim_buffers(&self) {}
 }
 
 /// A state machine `M` with its links, its reactor and the handler `S` of its other effects.
@@ -65,6 +73,7 @@ pub struct EventLoop<M, S> {
     holds_queries: Cell<bool>,
     /// When the timers of the machine or of the loop itself are checked next.
     next_timer: Cell<Mono>,
+    next_trim: Cell<Mono>,
     heartbeat: Arc<AtomicU64>,
 }
 
@@ -92,6 +101,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
             lost: RefCell::default(),
             holds_queries: Cell::new(false),
             next_timer: Cell::new(Mono(0)),
+            next_trim: Cell::new(Mono(0)),
             heartbeat,
         })
     }
@@ -229,6 +239,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         self.heartbeat.store(now.mono.0, Ordering::Relaxed);
         self.links.report_queues(now.mono);
         self.sampler.on_timer(now.mono);
+        self.trim_buffers_if_due(now.mono);
         // A separate statement ends the borrow before the machine is called. If the machine sends to a lost peer at
         // once, the new loss is reported in the next iteration, so that it cannot starve the other tasks.
         let lost = std::mem::take(&mut *self.lost.borrow_mut());
@@ -241,6 +252,17 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         let heartbeat = now.mono.after(HEARTBEAT);
         let deadline = self.machine.borrow().next_deadline();
         self.next_timer.set(deadline.map_or(heartbeat, |deadline| deadline.min(heartbeat)));
+    }
+
+    fn trim_buffers_if_due(&self, now: Mono) {
+        if now < self.next_trim.get() {
+            return;
+        }
+        self.next_trim.set(now.after(TRIM_INTERVAL));
+
+        self.handler.trim_buffers();
+        self.links.trim_buffers();
+        buffer_pool::trim();
     }
 }
 

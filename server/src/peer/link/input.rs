@@ -61,6 +61,11 @@ impl InputBuffers {
         }
     }
 
+    /// Frees the large buffers that no link has borrowed.
+    pub(super) fn trim(&self) {
+        self.spare.borrow_mut().clear();
+    }
+
     fn append(&self, input: &mut BytesMut, bytes: &[u8]) {
         let needed = input.len() + bytes.len();
         if (READ_BYTES / 2..=LARGE_BYTES).contains(&needed) && !input.try_reclaim(bytes.len()) {
@@ -108,5 +113,15 @@ mod tests {
         input.advance(input.len());
         buffers.release(&mut input);
         assert_eq!((input.capacity(), buffers.spare.borrow().len()), (0, 0));
+    }
+
+    #[test]
+    fn a_trim_frees_the_spare_buffers() {
+        let buffers = InputBuffers::default();
+        buffers.release(&mut BytesMut::with_capacity(LARGE_BYTES));
+        assert_eq!(buffers.spare.borrow().len(), 1);
+
+        buffers.trim();
+        assert!(buffers.spare.borrow().is_empty());
     }
 }

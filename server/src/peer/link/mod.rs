@@ -184,6 +184,13 @@ impl Links {
         *self.queues.lock() = outgoing.iter().map(|(peer, outbox)| (*peer, outbox.queued_bytes())).collect();
     }
 
+    /// Frees the spare read buffers and the empty send buffers.
+    pub(crate) fn trim_buffers(&self) {
+        self.input.trim();
+        self.outgoing.borrow().values().for_each(|outbox| outbox.trim());
+        self.incoming.borrow().values().for_each(|outbox| outbox.trim());
+    }
+
     fn add_incoming(&self, outbox: &Rc<Outbox>) -> LinkId {
         let link = LinkId(self.next_link.replace(self.next_link.get() + 1));
         self.incoming.borrow_mut().insert(link, Rc::clone(outbox));

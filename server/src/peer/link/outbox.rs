@@ -340,6 +340,14 @@ impl Outbox {
         self.unsent_bytes() > 0 || self.long.borrow().iter().any(is_sendable)
     }
 
+    /// Frees the buffer for complete frames if it is empty.
+    pub(super) fn trim(&self) {
+        let mut unsent = self.unsent.borrow_mut();
+        if unsent.is_empty() {
+            *unsent = BytesMut::new();
+        }
+    }
+
     /// Closes the link, and discards whatever is queued.
     pub(super) fn close(&self) {
         self.closed.set(true);

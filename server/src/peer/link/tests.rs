@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use memring_config::Config;
+use memring_engine::buffer_pool::{buffer, share};
 use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::PeerAddresses;
@@ -539,4 +540,36 @@ fn frames(mut bytes: &[u8]) -> Option<Vec<u8>> {
         bytes = bytes.get(HEADER_BYTES + u32::from_le_bytes(*length) as usize..)?;
     }
     bytes.is_empty().then_some(kinds)
+}
+
+#[test]
+fn a_trim_keeps_what_is_not_sent_yet() {
+    on_one_thread(async {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let peer = listener.local_addr().expect("an address");
+        let (machine, _notes) = machine();
+        assert!(send_request(&machine, peer, &request(1)));
+
+        let unsent = || machine.links.outgoing.borrow()[&peer].unsent_bytes();
+        let before = unsent();
+        machine.links.trim_buffers();
+        assert!(before > 0 && unsent() == before);
+    });
+}
+
+#[test]
+fn an_idle_thread_frees_its_spare_buffers() {
+    on_one_thread(async {
+        // The buffer returns to the pool, where a smaller request finds it.
+        let capacity_for = |bytes| {
+            let taken = buffer(bytes).expect("there is memory");
+            let capacity = taken.capacity();
+            drop(share(taken));
+            capacity
+        };
+        assert_eq!([100_000, 90_000].map(capacity_for), [100_000; 2]);
+
+        let _machine = machine();
+        until(|| capacity_for(90_000) == 90_000).await;
+    });
 }
