@@ -4,14 +4,16 @@ use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
-use memring_launcher::flood::Flood;
+use memring_launcher::flood::{Flood, FloodSize};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::operator::{finds, stores, three};
 use crate::real::{Node, eventually};
 
+const FLOOD: FloodSize = FloodSize { connections: 600, pipeline_sets: 100 };
+
 /// Runs `meanwhile` once the connections of a flood wait for admission to this node.
-pub(crate) fn while_overloaded<T>(node: &Node, meanwhile: impl FnOnce(&Flood) -> T) -> T {
+pub(crate) fn while_overloaded<T>(node: &Node, size: FloodSize, meanwhile: impl FnOnce(&Flood) -> T) -> T {
     let run = |flood: &Flood| {
         eventually("connections wait", || {
             (metric(node, "memring_admission_waiting_connections") > 200.0).then_some(())
@@ -22,7 +24,7 @@ pub(crate) fn while_overloaded<T>(node: &Node, meanwhile: impl FnOnce(&Flood) ->
     // Several floods may run at once in this process.
     let limit = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
-    Flood::during(&[node.address.parse().unwrap()], 600, run).unwrap()
+    Flood::during(&[node.address.parse().unwrap()], size, run).unwrap()
 }
 
 fn metric(node: &Node, name: &str) -> f64 {
@@ -47,7 +49,7 @@ fn under_overload_nothing_fails_and_a_half_closed_client_gets_its_replies() {
     let _within_a_value: Vec<_> = (0..20).map(|_| send(node, "set stalled 0 0 9000\r\nhalf")).collect();
     let _not_reading: Vec<_> = (0..10).map(|_| send(node, &"get long\r\n".repeat(1000))).collect();
 
-    while_overloaded(node, |flood| {
+    while_overloaded(node, FLOOD, |flood| {
         let half_closed = send(node, "get kept\r\n");
         half_closed.shutdown(Shutdown::Write).unwrap();
 
@@ -65,7 +67,7 @@ fn a_connection_that_is_reset_while_it_waits_loses_its_reads_and_keeps_its_write
     let node = &nodes[0];
     stores(node, "written", "no");
 
-    while_overloaded(node, |_| {
+    while_overloaded(node, FLOOD, |_| {
         // A close with an unread reply is a reset.
         let mut client = send(node, "version\r\n");
         client.read_exact(&mut [0]).unwrap();

@@ -4,12 +4,16 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use memring_daemon::doctor::Remedy;
+use memring_launcher::flood::FloodSize;
 use memring_launcher::prerequisite::{Provider, require};
 
 use super::{Prescribed, prescribed};
 use crate::operator::{are_healthy, doctor, node, sees, serve, stores};
 use crate::overload::while_overloaded;
 use crate::real::{Node, copy_environment, memring, serve_command};
+
+/// A lone node serves millions of sets a second, and counts as overloaded only if its clients wait for 50 ms.
+const FLOOD: FloodSize = FloodSize { connections: 2000, pipeline_sets: 1000 };
 
 /// A control group with a CPU limit. It is removed when dropped, after its process.
 struct CpuLimit(PathBuf);
@@ -48,7 +52,7 @@ fn alone_under(wrapper: &[&str]) -> Node {
 }
 
 fn prescribed_under_load(node: &Node, remedy: Remedy) -> Prescribed {
-    while_overloaded(node, |_| prescribed(|| doctor(&[node]), remedy))
+    while_overloaded(node, FLOOD, |_| prescribed(|| doctor(&[node]), remedy))
 }
 
 pub(super) fn a_cpu_limit_is_removed() -> Prescribed {

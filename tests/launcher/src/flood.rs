@@ -7,13 +7,22 @@ use std::time::Duration;
 
 use crate::clock::pause;
 
-const PIPELINE_SETS: usize = 100;
+const STORED: &[u8] = b"STORED\r\n";
 
 /// The number of different pipelines, which bounds the memory that the items take.
 const PIPELINES: usize = 20;
 
 /// The pause between two passes over all connections. It leaves the processor to the servers.
 const PASS_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How much a flood has in flight.
+#[derive(Clone, Copy, Debug)]
+pub struct FloodSize {
+    /// The number of connections.
+    pub connections: usize,
+    /// The sets that each of them sends before it waits for their replies.
+    pub pipeline_sets: usize,
+}
 
 /// The replies that the connections have got so far.
 #[derive(Debug, Default)]
@@ -27,6 +36,8 @@ struct FloodConnection {
     stream: TcpStream,
     pipeline: Vec<u8>,
     sent_bytes: usize,
+    /// The replies if all sets succeed.
+    expected: Vec<u8>,
     replies: Vec<u8>,
 }
 
@@ -35,9 +46,11 @@ struct StopOnDrop<'a>(&'a Flood);
 
 impl Flood {
     /// Floods the servers while `meanwhile` runs. A connection that breaks is not opened again.
-    pub fn during<T>(servers: &[SocketAddr], connections: usize, meanwhile: impl FnOnce(&Self) -> T) -> io::Result<T> {
-        let open = |number: usize| FloodConnection::open(servers[number % servers.len()], number % PIPELINES);
-        let mut connections = (0..connections).map(open).collect::<io::Result<Vec<_>>>()?;
+    pub fn during<T>(servers: &[SocketAddr], size: FloodSize, meanwhile: impl FnOnce(&Self) -> T) -> io::Result<T> {
+        let open = |number: usize| {
+            FloodConnection::open(servers[number % servers.len()], number % PIPELINES, size.pipeline_sets)
+        };
+        let mut connections = (0..size.connections).map(open).collect::<io::Result<Vec<_>>>()?;
         let flood = Self::default();
 
         std::thread::scope(|scope| {
@@ -67,12 +80,13 @@ impl Flood {
 }
 
 impl FloodConnection {
-    fn open(server: SocketAddr, number: usize) -> io::Result<Self> {
+    fn open(server: SocketAddr, number: usize, sets: usize) -> io::Result<Self> {
         let stream = TcpStream::connect(server)?;
         stream.set_nonblocking(true)?;
 
         let set = |key| format!("set flood-{number}-{key} 0 0 5\r\nvalue\r\n").into_bytes();
-        Ok(Self { stream, pipeline: (0..PIPELINE_SETS).flat_map(set).collect(), sent_bytes: 0, replies: Vec::new() })
+        let pipeline = (0..sets).flat_map(set).collect();
+        Ok(Self { stream, pipeline, sent_bytes: 0, expected: STORED.repeat(sets), replies: Vec::new() })
     }
 
     fn advance(&mut self, flood: &Flood) -> io::Result<()> {
@@ -86,17 +100,23 @@ impl FloodConnection {
     }
 
     fn receive(&mut self, flood: &Flood) -> io::Result<()> {
-        let mut buffer = [0; 4096];
+        let mut buffer = [0; 16 << 10];
         match self.stream.read(&mut buffer)? {
             0 => return Err(ErrorKind::UnexpectedEof.into()),
             count => self.replies.extend_from_slice(&buffer[..count]),
         }
 
-        let replies = String::from_utf8_lossy(&self.replies);
-        if replies.matches('\n').count() == PIPELINE_SETS {
-            let stored = replies.lines().filter(|line| *line == "STORED").count();
+        // Without optimisation, splitting the replies into lines takes longer than a server needs for the sets.
+        let (stored, failed) = if self.expected.starts_with(&self.replies) {
+            (self.replies.len() / STORED.len(), 0)
+        } else {
+            let lines = self.replies.split_inclusive(|byte| *byte == b'\n').filter(|line| line.ends_with(b"\n"));
+            (lines.clone().filter(|line| *line == STORED).count(), lines.filter(|line| *line != STORED).count())
+        };
+
+        if stored + failed == self.expected.len() / STORED.len() {
             flood.stored.fetch_add(stored as u64, Ordering::Relaxed);
-            flood.failed.fetch_add((PIPELINE_SETS - stored) as u64, Ordering::Relaxed);
+            flood.failed.fetch_add(failed as u64, Ordering::Relaxed);
 
             self.replies.clear();
             self.sent_bytes = 0;

@@ -1,7 +1,7 @@
 //! The scenario `overload`: many more requests than the nodes can serve, first alone, then with a kill and a restart.
 
 use memring_launcher::clock::{now_us, seconds_since};
-use memring_launcher::flood::Flood;
+use memring_launcher::flood::{Flood, FloodSize};
 use rand::RngExt;
 
 use super::cluster::{NODES, Networking, RealCluster};
@@ -25,7 +25,8 @@ pub fn overload(options: &FaultOptions) -> Result<(), String> {
 
     let (histories, ()) = with_clients(&ctx, || {
         let phases = |flood: &Flood| run_phases(options, &mut cluster, &mut monitor, flood);
-        Flood::during(&ctx.clients, CONNECTIONS, phases).map_err(|error| format!("opening the connections: {error}"))?
+        Flood::during(&ctx.clients, FloodSize { connections: CONNECTIONS, pipeline_sets: 100 }, phases)
+            .map_err(|error| format!("opening the connections: {error}"))?
     })?;
     verify("overload", &mut cluster, &ctx, histories, monitor)
 }
