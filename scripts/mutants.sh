@@ -173,12 +173,12 @@ mutant witnessed_version_ignored cold_replicas/an_outdated_value engine/src/clus
 mutant leader_trusts_its_witness_record cold_replicas/writes_that_need engine/src/worker/write/certainty.rs \
   ' && !held.is_witness(),' \
   ','
-mutant evicted_witness_leaves_no_mark cold_replicas/an_outdated_value engine/src/store/shard/eviction/valueless.rs \
-  'self.discard(addr);' \
-  'self.remove(addr);'
+mutant evicted_witness_leaves_no_mark cold_replicas/an_outdated_value engine/src/store/shard/witness_removal.rs \
+  'self.watermarks.raise_eviction_mark(token.partition(), EvictionMark::of(version));' \
+  'let _ = version;'
 mutant witness_takes_any_value cold_replicas/a_stopping_keeper engine/src/store/shard/witnesses.rs \
-  '.filter(|addr| self.version(*addr) == version)?' \
-  '.filter(|addr| self.version(*addr) == version || true)?'
+  'witness.version == version' \
+  'witness.version == version || true'
 mutant popularity_not_reported evictions/what_is_read engine/src/control/popularity.rs \
   'if popular.is_empty() {' \
   'if !popular.is_empty() {'
@@ -673,11 +673,8 @@ mutant saved_values_stay cold_replicas/values_that_their engine/src/store/replic
 mutant handed_values_get_no_memory cold_replicas/a_rolling_restart_of_a_full engine/src/store/shard/witnesses.rs \
   'was_read || is_within_part' \
   'was_read || (false && is_within_part)'
-mutant witnesses_go_in_handover cold_replicas/a_rolling_restart_of_a_full engine/src/store/shard/eviction/spare_queues.rs \
-  'spares.ranks().has_stopping' \
-  'false && spares.ranks().has_stopping'
 mutant recovered_spares_evict cold_replicas/a_further_copy engine/src/store/shard/witnesses.rs \
-  '&& frequency == 0' \
+  '&& popularity.frequency == 0' \
   '&& false'
 mutant copies_change_at_once cold_replicas/the_number_of_copies engine/src/cluster/ring/next_move.rs \
   '!synced.contains(&self.own.name)' \
@@ -697,5 +694,52 @@ mutant loading_member_not_awaited planned_stops/a_cluster_waits_longer engine/sr
 mutant lone_node_recovers planned_stops/a_lone_node engine/src/control/peers/isolation.rs \
   'ring_members(&self.shared.topology()).len() <= 1' \
   'false'
+
+# Witness records without keys.
+mutant colliding_value_served collisions/no_command_sees_the_value_of_a_colliding_key_in_a_ring engine/src/store/records/table.rs \
+  'self.record(*addr).has_key(key.as_bytes())' \
+  '(self.record(*addr).has_key(key.as_bytes()) || true)'
+mutant colliding_value_changed collisions/no_command_sees_the_value_of_a_colliding_key_in_a_ring engine/src/store/shard/keyless.rs \
+  'self.record(addr).has_key(key.as_bytes())' \
+  'true'
+mutant flush_forgets_colliding collisions/an_old_value_stays_gone engine/src/store/shard/removal.rs \
+  'self.table.put_witness(witness);' \
+  'let _ = witness;'
+mutant late_entry_replaces_witness witness_records/a_late_write engine/src/store/shard/write.rs \
+  'TokenEntry::MaybeKeyless => self.version_of_token(key.digest().token()),' \
+  'TokenEntry::MaybeKeyless => None,'
+mutant evictions_not_announced witness_records/records_go_when engine/src/store/shard/eviction/evict.rs \
+  'self.announce_eviction(addr);' \
+  ''
+mutant notice_ignores_version witness_records/a_late_notice engine/src/store/shard/witness_removal.rs \
+  'witness.version <= upto' \
+  '(witness.version <= upto || true)'
+mutant repair_keeps_own_witnesses witness_records/repair_removes engine/src/replica/anti_entropy.rs \
+  'keeper == Some(sender)' \
+  'false'
+mutant repair_repeats_no_notice witness_records/repair_removes engine/src/replica/anti_entropy.rs \
+  'keeper == topology.me()' \
+  'false'
+mutant outdated_outlives_witness witness_records/repair_ends engine/src/replica/anti_entropy.rs \
+  'found.len() < tokens.len()' \
+  'false'
+mutant dead_witnesses_stay witness_records/records_go_after engine/src/store/shard/sweep.rs \
+  'self.sweep_witnesses(ctx);' \
+  ''
+mutant witnesses_of_lost_values_stay witness_records/the_records_of_values engine/src/store/shard/spares.rs \
+  'ranks.is_calm.then_some(Token(0))' \
+  'None'
+mutant witness_verifies_flushed witness_records/a_record_does_not_bring engine/src/store/operations/unverified.rs \
+  'if !may_be_flushed {' \
+  'if !may_be_flushed || true {'
+mutant expired_witness_no_tombstone witness_records/an_expired_record engine/src/store/shard/current.rs \
+  'self.keyless == Some(KeylessRole::Tombstone)' \
+  'false'
+mutant expired_witness_goes_early witness_records/an_expired_record engine/src/store/shard/witness_removal.rs \
+  'stamp <= self.watermarks.settled(partition)' \
+  'true'
+mutant expired_witness_no_mark witness_records/an_expired_record engine/src/store/shard/witness_removal.rs \
+  'self.discard_witness(*token);' \
+  'self.table.remove_witness(*token);'
 
 run_mutants

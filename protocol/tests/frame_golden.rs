@@ -13,7 +13,7 @@ use memring_protocol::frame::{
     AckBatch, ExpiryFormat, Preamble, SendCredit, decode, decode_preamble, encode, encode_or_fragment, encode_preamble,
     encode_unfragmented, put_credit,
 };
-use memring_protocol::key::{Key, Partition, Token};
+use memring_protocol::key::{Key, KeyRef, Partition, Token};
 use memring_protocol::key_report::{KeyCopy, KeyEvent, KeyEventKind, KeyReport, UntrackedLoss};
 use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 use memring_protocol::message::{
@@ -630,6 +630,41 @@ fn recovery_requests_and_their_answers() {
     );
     check_request(Request::Recovery(Box::new(RecoveryRequest::LastStop)), "0100000001130000 01");
     check_reply(Reply::Control(ControlReply::LastStop(Box::new(LastStop::Alone))), "0200000001850000 0701");
+}
+
+#[test]
+fn a_witness_record_without_a_key_keeps_its_token_and_is_evicted_for_an_earlier_release() {
+    let version = Version { ballot: Ballot(3), stamp: Stamp(5) };
+    let item = Item { value: Bytes::new(), flags: 0, cas: 5, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
+    let entry = (KeyRef::of_token(b"S:", Token(7)).unwrap().to_key(), Entry { version, body: Body::Item(item) });
+    let page = |entries, witnesses, eviction_mark| {
+        let state = Ok(PartitionState { promised: Ballot(3), digest: 0, dropped: Stamp::ZERO, eviction_mark });
+        let partitions = vec![FetchedPartition { partition: Token(7).partition(), state, cursor: None }];
+        let popular = Vec::new();
+        Reply::Fetch(FetchReply {
+            partitions,
+            entries,
+            flush: flush(),
+            popular,
+            witnesses,
+            prefixes: None,
+            delta: None,
+        })
+    };
+    let witnessed = |token| page(vec![entry.clone()], vec![WitnessedValue { token, value_len: 9 }], EvictionMark::NONE);
+
+    let evicted = Message::Reply(ID, page(Vec::new(), Vec::new(), EvictionMark::of(version)));
+    assert_eq!(Message::Reply(ID, witnessed(7)).without_keyless_witnesses(), Some(evicted));
+
+    let mut bytes = BytesMut::new();
+    encode(&Message::Reply(ID, witnessed(8)), &mut bytes).unwrap();
+    assert!(decode(&mut bytes).is_err(), "only a witness record may name its token");
+
+    check_reply(
+        witnessed(7),
+        "5a00000001840000 01000003000000060107fbe803010508fa0100000002533a03000000000000000500000000000000020000000\
+         0050000000000000000000000000000000000000000000000000000000000000000000000000000010709010007",
+    );
 }
 
 #[test]

@@ -8,28 +8,28 @@ use memring_tests::sim::{Cluster, ClusterOptions};
 const VALUE_BYTES: usize = 8000;
 
 /// So many items fill two thirds of three nodes with one copy, and twice the memory with three.
-const ITEMS: usize = 750;
+pub(crate) const ITEMS: usize = 750;
 
-fn options() -> ClusterOptions {
+pub(crate) fn options() -> ClusterOptions {
     ClusterOptions { adjust: |settings| settings.cold_replicas = Some(1), ..ClusterOptions::default() }
 }
 
-fn ring(options: ClusterOptions) -> Cluster {
+pub(crate) fn ring(options: ClusterOptions) -> Cluster {
     let mut cluster = Cluster::started(options, 1);
     // The nodes learn from pings that the others' copies are complete.
     cluster.run_for(seconds(3));
     cluster
 }
 
-fn name(number: usize) -> String {
+pub(crate) fn name(number: usize) -> String {
     format!("item-{number}")
 }
 
-fn value(number: usize) -> String {
+pub(crate) fn value(number: usize) -> String {
     format!("{number:x>VALUE_BYTES$}")
 }
 
-fn fill(cluster: &mut Cluster, items: usize) {
+pub(crate) fn fill(cluster: &mut Cluster, items: usize) {
     (0..items).for_each(|number| cluster.set(0, &name(number), &value(number)));
     cluster.run_for(millis(200));
 }
@@ -49,12 +49,12 @@ fn hits(cluster: &mut Cluster, node: usize, items: usize, level: &str) -> usize 
     (0..items).filter(|number| is_hit(number)).count()
 }
 
-fn holders(cluster: &Cluster, key: &str) -> Vec<usize> {
+pub(crate) fn holders(cluster: &Cluster, key: &str) -> Vec<usize> {
     (0..cluster.size()).filter(|node| cluster.is_running(*node) && cluster.holds(*node, key)).collect()
 }
 
 /// Stores an item, and leaves its value on these ranks of its replicas only. Returns the replicas.
-fn set_cold(cluster: &mut Cluster, key: &str, value: &str, ranks: &[usize]) -> Vec<usize> {
+pub(crate) fn set_cold(cluster: &mut Cluster, key: &str, value: &str, ranks: &[usize]) -> Vec<usize> {
     cluster.set(0, key, value);
     cluster.run_for(millis(20));
     let replicas = cluster.replicas_of(0, key);
@@ -241,13 +241,13 @@ fn a_drain_gives_the_cold_items_to_their_next_keepers() {
 }
 
 /// Stores items whose values are on their first replicas only, although memory is free.
-fn fill_cold(cluster: &mut Cluster, items: usize) {
+pub(crate) fn fill_cold(cluster: &mut Cluster, items: usize) {
     for number in 0..items {
         set_cold(cluster, &name(number), &value(number), &[0]);
     }
 }
 
-fn stop(cluster: &mut Cluster, node: usize) {
+pub(crate) fn stop(cluster: &mut Cluster, node: usize) {
     cluster.terminate(node, seconds(60));
     cluster.await_exit(&[node], seconds(20));
 }

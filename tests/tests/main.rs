@@ -39,4 +39,5 @@ mod statistics;
 mod tidy;
 mod uses;
 mod value_disks;
+mod witness_records;
 mod zones;

@@ -18,6 +18,7 @@ mod shares;
 mod sizes;
 mod threads;
 mod watermarks;
+mod witnesses;
 
 use bytes::Bytes;
 use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
