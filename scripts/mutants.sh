@@ -676,6 +676,9 @@ mutant handed_values_get_no_memory cold_replicas/a_rolling_restart_of_a_full eng
 mutant recovered_spares_evict cold_replicas/a_further_copy engine/src/store/shard/witnesses.rs \
   '&& popularity.frequency == 0' \
   '&& false'
+mutant saved_spares_stay cold_replicas/saved_spare_copies engine/src/control/copies/receive.rs \
+  'self.release_saved_spares(from, partition, &shared);' \
+  ''
 mutant copies_change_at_once cold_replicas/the_number_of_copies engine/src/cluster/ring/next_move.rs \
   '!synced.contains(&self.own.name)' \
   'false && !synced.contains(&self.own.name)'

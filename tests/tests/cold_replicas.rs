@@ -378,6 +378,27 @@ fn the_number_of_copies_changes_only_when_the_last_restarted_node_has_recovered(
 }
 
 #[test]
+fn saved_spare_copies_may_go_as_soon_as_recovery_has_found_them_on_their_keeper() {
+    let mut cluster = ring(ClusterOptions { has_data_dir: true, ..options() });
+    // Node 2 orders these writes, so only acknowledgements have shown that the keepers hold them.
+    let is_spare = |cluster: &Cluster, number: &usize| cluster.replicas_of(0, &name(*number))[..2] == [0, 2];
+    let spares: Vec<usize> = (ITEMS..3 * ITEMS).filter(|number| is_spare(&cluster, number)).take(200).collect();
+    stop(&mut cluster, 0);
+    spares.iter().for_each(|number| cluster.set(2, &name(*number), &value(*number)));
+    cluster.start(0);
+    cluster.await_healthy(&ALL, seconds(60));
+
+    stop(&mut cluster, 2);
+    cluster.start(2);
+    cluster.await_healthy(&ALL, seconds(60));
+    cluster.run_for(seconds(1));
+
+    let own: Vec<usize> = (0..ITEMS).filter(|number| cluster.replicas_of(0, &name(*number))[0] == 2).collect();
+    own.iter().for_each(|number| cluster.set(2, &name(*number), &value(*number)));
+    assert_eq!(cluster.count(2, "evictions"), 0);
+}
+
+#[test]
 fn operators_learn_which_items_have_only_one_copy() {
     let mut cluster = filled(options());
     let single = (0..ITEMS).filter(|number| holders(&cluster, &name(*number)) == [2]).count() as u64;

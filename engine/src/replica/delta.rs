@@ -104,17 +104,16 @@ pub(crate) fn build_queries(
     (queries, listed)
 }
 
-/// Which tokens the source holds but did not send: the withheld ones, and those of `listed` that do not differ.
-pub(crate) fn tokens_found(result: &DeltaResult, listed: &[Token]) -> Vec<Token> {
+/// Returns the tokens of `listed` of which the source holds the same version.
+pub(crate) fn tokens_shared(result: &DeltaResult, listed: &[Token]) -> Vec<Token> {
     match result {
         DeltaResult::Refused | DeltaResult::Rebuilt => Vec::new(),
         DeltaResult::Differing(buckets) => {
             listed.iter().copied().filter(|token| !is_in_buckets(*token, *buckets)).collect()
         }
-        DeltaResult::Compared { shared, withheld } => {
+        DeltaResult::Compared { shared, .. } => {
             let is_shared = |index: usize| shared.get(index / 8).is_some_and(|byte| byte >> (index % 8) & 1 == 1);
-            let shared = listed.iter().enumerate().filter(|(index, _)| is_shared(*index)).map(|(_, token)| *token);
-            shared.chain(withheld.iter().map(|(token, _)| Token(*token))).collect()
+            listed.iter().enumerate().filter(|(index, _)| is_shared(*index)).map(|(_, token)| *token).collect()
         }
     }
 }

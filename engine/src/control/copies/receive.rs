@@ -3,7 +3,7 @@
 //! A page leaves out what the request has stated, so it is read together with its [`PendingFetch`].
 
 use memring_protocol::entry::Body;
-use memring_protocol::key::Token;
+use memring_protocol::key::{Partition, Token};
 use memring_protocol::message::{DeltaResult, FetchRange, FetchReply, Refusal};
 use memring_protocol::version::{EvictionMark, Slot, Stamp, Version};
 use memring_protocol::witness::WitnessedValue;
@@ -156,17 +156,34 @@ impl LocalCopies {
                     for (token, version) in withheld.iter().map(|(token, version)| (Token(*token), *version)) {
                         self.evict_if_contested(token, version);
                         self.shared.store.evict_if(token, version, &|held| held < version);
+                        tokens.push(token);
                     }
                 }
                 DeltaResult::Refused => {}
             }
-            tokens.extend(delta::tokens_found(result, listed));
+
+            let shared = delta::tokens_shared(result, listed);
+            self.release_saved_spares(from, partition, &shared);
+            tokens.extend(shared);
         }
 
         for (key, entry) in &page.entries {
             self.evict_if_contested(key.digest().token(), entry.version);
         }
         tokens
+    }
+
+    /// Lets the store drop the saved spare copies that their keeper holds too. They would otherwise displace last copies
+    /// until repair has compared the partition.
+    fn release_saved_spares(&self, source: Slot, partition: Partition, shared: &[Token]) {
+        if !self.shared.has_spares() || !self.saved.is_candidate(partition) {
+            return;
+        }
+
+        let topology = self.shared.topology();
+        if topology.layout().is_some_and(|layout| layout.replicas(partition).first() == Some(&source)) {
+            self.shared.store.mark_tokens_held_elsewhere(partition, shared);
+        }
     }
 
     /// Evicts an entry of a saved copy if it is unclear whether it or the source's version `other` was written later.

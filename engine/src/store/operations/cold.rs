@@ -61,7 +61,13 @@ impl Store {
 
     /// Records that the keepers have stored a version that this node has written.
     pub(crate) fn mark_held_elsewhere(&self, key: &KeyRef<'_>, version: Version) {
-        self.lock(key.partition()).mark_held_elsewhere(key, version);
+        self.lock(key.partition()).mark_held_elsewhere(key.digest().token(), Some(version));
+    }
+
+    /// Records that the keeper of a partition holds the entries with these tokens too.
+    pub(crate) fn mark_tokens_held_elsewhere(&self, partition: Partition, tokens: &[Token]) {
+        let mut shard = self.lock(partition);
+        tokens.iter().for_each(|token| shard.mark_held_elsewhere(*token, None));
     }
 
     /// Stores a witness record for an item that has an empty value in `entry`, if it is newer than the stored entry.

@@ -9,7 +9,7 @@
 
 use std::sync::Arc;
 
-use memring_protocol::key::{KeyRef, Partition, Token};
+use memring_protocol::key::{Partition, Token};
 use memring_protocol::popularity::Popularity;
 use memring_protocol::version::{Stamp, Version};
 
@@ -38,11 +38,12 @@ impl Shard {
         self.spares = Some(Box::new(spares));
     }
 
-    pub(crate) fn mark_held_elsewhere(&mut self, key: &KeyRef<'_>, version: Version) {
+    /// Records that the keepers hold a token's item, if it has this version or none is given.
+    pub(crate) fn mark_held_elsewhere(&mut self, token: Token, version: Option<Version>) {
         if self.spares.is_some()
-            && let Some(addr) = self.find(key)
+            && let Some(addr) = self.table.find_token(token)
             && self.record(addr).is_item()
-            && self.version(addr) == version
+            && version.is_none_or(|version| self.version(addr) == version)
         {
             set_held_elsewhere(self.table.bytes_mut(addr));
         }

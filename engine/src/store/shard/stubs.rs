@@ -196,7 +196,7 @@ impl Shard {
         }
 
         let applied = self.apply(ctx, key, None, &full, entry.version.stamp);
-        self.mark_held_elsewhere(key, entry.version);
+        self.mark_held_elsewhere(key.digest().token(), Some(entry.version));
         applied
     }
 

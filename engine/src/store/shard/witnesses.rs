@@ -198,7 +198,7 @@ impl Shard {
         if !is_stored {
             self.refuse(&draft);
         } else if queue.is_spare() {
-            self.mark_held_elsewhere(key, witness.version);
+            self.mark_held_elsewhere(witness.token, Some(witness.version));
         }
 
         self.unmap_excess();
