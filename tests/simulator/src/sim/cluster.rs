@@ -921,7 +921,8 @@ impl Cluster {
         if self.hosts[receiver].paused {
             if matches!(event, SimEvent::Clock { .. }) {
                 self.push(CLOCK_READ_US, event);
-            } else if !self.hosts[receiver].frozen && !matches!(event, SimEvent::Wake { .. } | SimEvent::Packet { .. })
+            } else if matches!(event, SimEvent::HintDisk { .. } | SimEvent::DiskRead { .. })
+                || (!self.hosts[receiver].frozen && !matches!(event, SimEvent::Wake { .. } | SimEvent::Packet { .. }))
             {
                 self.push(5_000, event);
             }
