@@ -724,7 +724,7 @@ mutant repair_repeats_no_notice witness_records/repair_removes engine/src/replic
   'keeper == topology.me()' \
   'false'
 mutant outdated_outlives_witness witness_records/repair_ends engine/src/replica/anti_entropy.rs \
-  'found.len() < tokens.len()' \
+  'queued.announced > 0' \
   'false'
 mutant dead_witnesses_stay witness_records/records_go_after engine/src/store/shard/sweep.rs \
   'self.sweep_witnesses(ctx);' \

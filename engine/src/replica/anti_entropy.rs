@@ -114,9 +114,12 @@ fn compare_list(
     let found = diff_lists(list, &covered, mine.evicted);
     repeat_eviction_notices(shared, topology, now, sender.slot, partition, &found);
 
-    let QueuedEntries { count: to_send, deferred, is_complete } =
+    let QueuedEntries { count: to_send, deferred, is_complete, announced } =
         queue_repairs(shared, topology, sender.slot, partition, &found.gives, list.all);
-    Ok(CopyDifference { missing: found.lacks, to_send, too_recent: found.young, deferred, is_complete })
+
+    // Like a young entry, an announced one must be compared again.
+    let too_recent = found.young + announced;
+    Ok(CopyDifference { missing: found.lacks, to_send, too_recent, deferred, is_complete })
 }
 
 /// Removes the witness records of items that their first keeper no longer has, if that is one of the two replicas.
@@ -190,7 +193,7 @@ pub(crate) fn queue_repairs(
     tokens: &[u64],
     all: bool,
 ) -> QueuedEntries {
-    let mut queued = QueuedEntries { count: 0, deferred: 0, is_complete: true };
+    let mut queued = QueuedEntries { count: 0, deferred: 0, is_complete: true, announced: 0 };
     if tokens.is_empty() {
         return queued;
     }
@@ -203,7 +206,8 @@ pub(crate) fn queue_repairs(
     let found = shared.store.keys_of(partition, &tokens);
 
     // A witness record cannot be sent without its key. But if its value is lost, nothing else ends an older one.
-    if found.len() < tokens.len() {
+    queued.announced = (tokens.len() - found.len()) as u32;
+    if queued.announced > 0 {
         tokens.iter().for_each(|token| shared.store.announce_outdated(*token));
     }
 

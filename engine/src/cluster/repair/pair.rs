@@ -105,6 +105,8 @@ pub struct QueuedEntries {
     pub deferred: u32,
     /// Whether all entries to send fit into the queue.
     pub is_complete: bool,
+    /// How many have no record to send. They are announced by notices, which can get lost.
+    pub announced: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -166,7 +166,7 @@ impl ReplicaPair {
         };
 
         pass.has_deliveries |= found.to_send > 0 || queued.count > 0;
-        pass.has_young |= found.too_recent > 0;
+        pass.has_young |= found.too_recent > 0 || queued.announced > 0;
         pass.has_deferred |= found.deferred > 0 || queued.deferred > 0;
         pass.is_complete &= found.is_complete && queued.is_complete;
 
@@ -192,7 +192,7 @@ impl ReplicaPair {
             self.rechecks.push_back((at, partition));
         }
 
-        // Young entries and deferred ones need another pass, even if the digests stay the same.
+        // Young, announced and deferred entries need another pass, even if the digests stay the same.
         let is_clean = !pass.has_young && !pass.has_deferred;
         state.clean_digests = is_clean.then_some(pass.digests);
     }

@@ -11,7 +11,7 @@ use memring_protocol::version::{Slot, Stamp};
 use super::{QueuedEntries, RepairQuery, RepairScheduler, ReplicaPair, SETTLED_AFTER};
 use crate::now::Mono;
 
-const NOTHING: QueuedEntries = QueuedEntries { count: 0, deferred: 0, is_complete: true };
+const NOTHING: QueuedEntries = QueuedEntries { count: 0, deferred: 0, is_complete: true, announced: 0 };
 
 fn partition(number: u16) -> Partition {
     Partition::new(number).unwrap()
@@ -116,6 +116,19 @@ fn a_stamp_settles_before_anything_is_judged_by_it() {
     scenario.differ(&[0], (7, 8));
     let (agreed, upto, _) = scenario.reach_lists(0);
     assert!(agreed == 0 && upto > 0);
+}
+
+#[test]
+fn an_entry_that_was_only_announced_is_compared_again_although_no_digest_changes() {
+    let mut scenario = Scenario::marked(1);
+    scenario.digests();
+    scenario.differ(&[0], (7, 8));
+    scenario.reach_lists(0);
+    scenario.found(0, is_complete(), QueuedEntries { announced: 1, ..NOTHING });
+
+    scenario.digests();
+    scenario.differ(&[0], (7, 8));
+    assert_eq!(scenario.next_query(), Some(RepairQuery::Buckets(vec![partition(0)])));
 }
 
 #[test]
