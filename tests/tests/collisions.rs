@@ -246,7 +246,12 @@ fn check_old_value_stays_gone(lose_a: impl Fn(&mut Cluster, &[Pair])) {
         cluster.isolate(OUTDATED);
         cluster.run_for(seconds(3));
 
-        replace_b_by_a(&mut cluster, &pairs);
+        // A replica that has only a witness record of B cannot tell that A is another key.
+        store(&mut cluster, pairs.iter().map(|pair| &pair.b), NEW_VALUE_OF_B);
+        for pair in &pairs[pairs.len() / 2..] {
+            CURRENT.iter().for_each(|node| cluster.drop_value(*node, &pair.b));
+        }
+        store(&mut cluster, pairs.iter().map(|pair| &pair.a), VALUE_OF_A);
         lose_a(&mut cluster, &pairs);
         // Expired and flushed items are removed in the background.
         cluster.run_for(seconds(3));
