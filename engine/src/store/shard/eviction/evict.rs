@@ -59,6 +59,8 @@ pub(super) struct EvictionWork {
     pub(super) is_in_advance: bool,
     /// Whether only copies may go that a running replica also has.
     pub(super) is_lossless: bool,
+    /// Whether a search for needless witness records has found none.
+    pub(super) keeps_witnesses: bool,
 }
 
 impl EvictionWork {
@@ -90,8 +92,7 @@ impl Shard {
         }
 
         if self.config.evict {
-            if !self.table.witnesses().is_empty() && !self.has_excess_spares() && self.shed_witnesses(ctx) {
-                work.bytes += BLOCK_COST_BYTES;
+            if !self.table.witnesses().is_empty() && self.try_shed_witnesses(ctx, work) {
                 return true;
             }
 
@@ -111,6 +112,20 @@ impl Shard {
             return true;
         }
         !work.is_in_advance && (self.config.evict || work.for_tombstone) && self.evict_oldest_tombstone()
+    }
+
+    /// Removes needless witness records before an item goes. After a futile search, the write tries no other.
+    #[cold]
+    fn try_shed_witnesses(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+        if work.keeps_witnesses || self.has_excess_spares() {
+            return false;
+        }
+
+        work.keeps_witnesses = !self.shed_witnesses(ctx);
+        if !work.keeps_witnesses {
+            work.bytes += BLOCK_COST_BYTES;
+        }
+        !work.keeps_witnesses
     }
 
     /// Does one step of eviction among the spare copies if they are above their share, or else in a pool.
