@@ -12,7 +12,7 @@
 //! - Light items are admitted in proportion to the bytes of the others. The rest are treated like any item, so that a
 //!   scan of tiny items does not displace large ones.
 //!
-//! Only the sizes of writes count. All replicas see those, so they make about the same choices.
+//! Only the sizes of writes count. The replicas that keep the items see those, and make about the same choices.
 
 use super::{Mode, NewItem, ONE_COPY};
 

@@ -221,13 +221,15 @@ fn witness_records_last_as_long_as_their_items_do_on_the_keeper() {
             }
         }
     }
+    assert!(Partition::all().all(|partition| stores[0].digest(partition) == stores[1].digest(partition)));
     for store in &stores {
         let has_record = |name: &str, number: usize| {
             let key = key(&format!("{name}-{number}"));
             store.version(at(0), &key, false).is_some()
         };
         assert!(store.stats().witnesses as usize > GROUPS * TINY_PER_GROUP, "{:?}", store.stats());
-        assert!((0..3 * GROUPS * TINY_PER_GROUP).all(|number| has_record("tiny", number)));
+        // A keeper takes items for light once it has kept a large one.
+        assert!((10 * TINY_PER_GROUP..3 * GROUPS * TINY_PER_GROUP).all(|number| has_record("tiny", number)));
         assert!(!(0..GROUPS / 2).any(|number| has_record("large", number)));
     }
 }
