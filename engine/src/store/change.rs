@@ -8,7 +8,7 @@ use memring_protocol::version::{Ballot, Version};
 pub struct HeldVersion {
     /// The version of the item or tombstone.
     pub version: Version,
-    /// Whether it is a *witness record*: an item without its value, which only other replicas hold.
+    /// Whether it is a *witness record*: an item without its key and value, which only other replicas hold.
     pub is_witness: bool,
 }
 
