@@ -13,22 +13,8 @@ MEMRING_BIN=$(realpath "$MEMRING_BIN")
 exposure_max=1.5
 work=$(mktemp -d)
 server=
-passed=0 failed=0
+. scripts/checks.sh
 trap 'if [ -n "$server" ]; then kill -KILL "$server" 2>/dev/null || true; fi; rm -rf "$work"' EXIT
-
-# check NAME COMMAND…: it succeeds.
-check() {
-  local name=$1
-  shift
-  if "$@" >"$work/log" 2>&1; then
-    passed=$((passed + 1))
-    echo "packages: ok $name"
-  else
-    failed=$((failed + 1))
-    echo "packages: FAILED $name"
-    sed 's/^/    /' "$work/log"
-  fi
-}
 
 free_port() { python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'; }
 
@@ -119,5 +105,4 @@ check "a release is newer than what is built before it" dpkg --compare-versions 
 check "the package's node serves by its configuration" serves "$work/unpacked/usr/bin/memring" "$work/unpacked/etc/memring/memring.toml"
 check "it takes memcached's name for no other package" bash -c "! ls '$work/unpacked/usr/bin/memcached' 2>/dev/null"
 echo "packages: $(dpkg-deb --show --showformat '${Package} ${Version} ${Architecture}, depends on ${Depends}' "$work/memring.deb")"
-echo "$passed passed, $failed failed"
-[ "$failed" = 0 ]
+report_checks

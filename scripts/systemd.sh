@@ -44,7 +44,9 @@ work=$(mktemp -d)
 root=$work/root
 units=$root/etc/systemd/system
 group=$groups$(sed -n 's/^0:://p' /proc/self/cgroup)/memring-test-$$
-init='' passed=0 failed=0
+init=''
+# shellcheck source=scripts/checks.sh
+. scripts/checks.sh
 
 clean_up() {
   if [ -n "$init" ]; then kill -KILL "$init" || true; fi
@@ -58,17 +60,15 @@ inside() { timeout 300 nsenter --target "$init" --mount --pid --net "$@"; }
 property() { inside systemctl show --value --property "$2" "$1"; }
 is_filled() { inside curl --noproxy '*' -fsS "http://127.0.0.$1:11213/startupz?strict"; }
 
-# check FUNCTION: it succeeds.
-check() {
-  if "$1" >"$work/log" 2>&1; then
-    passed=$((passed + 1))
-    echo "systemd: ok ${1//_/ }"
-  else
-    failed=$((failed + 1))
-    echo "systemd: FAILED ${1//_/ }"
-    tail -n 12 "$work/log" "$root"/*.log | sed 's/^/    /'
-  fi
+# with_logs FUNCTION: if it fails, prints what the nodes logged last.
+with_logs() {
+  if "$1"; then return; fi
+
+  tail -n 12 "$root"/*.log
+  return 1
 }
+
+scenario() { check "${1//_/ }" with_logs "$1"; }
 
 # install_unit NAME: the unit with its own configuration and state. Its timeouts are so short that the node must extend them.
 install_unit() {
@@ -174,12 +174,11 @@ for name in memring n1 n2 n3; do install_unit "$name"; done
 for host in 1 2 3; do configure "$host"; done
 start_systemd
 
-check a_mount_in_place_of_the_link_fails_as_the_manual_says
-check disks_mounted_as_the_manual_says_are_used
-check hosts_start_one_after_the_other
-check each_restart_ends_with_a_filled_node
-check an_invalid_option_fails_the_restart
-check a_wrong_cluster_name_fails_the_restart
-check a_stop_that_waits_for_another_host_outlasts_the_timeout
-echo "$passed passed, $failed failed"
-[ "$failed" = 0 ]
+scenario a_mount_in_place_of_the_link_fails_as_the_manual_says
+scenario disks_mounted_as_the_manual_says_are_used
+scenario hosts_start_one_after_the_other
+scenario each_restart_ends_with_a_filled_node
+scenario an_invalid_option_fails_the_restart
+scenario a_wrong_cluster_name_fails_the_restart
+scenario a_stop_that_waits_for_another_host_outlasts_the_timeout
+report_checks
