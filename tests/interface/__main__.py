@@ -83,12 +83,15 @@ def check(binary, parts):
     def observation(part, run):
         return observe(binary, PARTS[part]) if run else first_runs[part]
 
+    changelog = (ROOT / "CHANGELOG.md").read_text()
+    guide = (ROOT / "docs/upgrading.md").read_text()
+
     passed = 0
     failures = []
     for release in sorted(RELEASES.glob("*")):
         recorded = {path.stem: facts.read(path) for path in release.glob("*.txt")}
         problems = [f"{part}: no such part" for part in recorded if part not in PARTS]
-        problems += changed_defaults.apply(release, recorded, (ROOT / "CHANGELOG.md").read_text())
+        problems += changed_defaults.apply(release, recorded, changelog, guide)
 
         for part in parts:
             held, broken = check_part(part, recorded.get(part), observation)

@@ -6,12 +6,17 @@ import tomllib
 FILE = "changed-defaults.toml"
 
 
-def apply(release, parts, changelog):
+def apply(release, parts, changelog, guide):
     """Puts the permitted new values into `parts`, the facts of each part, and returns why the others are refused."""
     if not (release / FILE).exists():
         return []
 
-    upgrading = upgrading_since(release.name, changelog)
+    row = re.search(rf"(?m)^\| ([^|]+) \| {release.name} \|", changelog)
+    if not row:
+        return [f"CHANGELOG.md has no row for {release.name} in its table of releases"]
+
+    heading = f"From {row[1]}"
+    upgrading = sections_through(heading, guide)
     defaults = {
         f"{part} [{section}] {name}": (facts, (section, name))
         for part, facts in parts.items()
@@ -22,7 +27,7 @@ def apply(release, parts, changelog):
     refusals = []
     for setting, values in tomllib.loads((release / FILE).read_text()).items():
         if f"`{setting}`" not in upgrading:
-            refusals.append(f'CHANGELOG.md has no `{setting}` under "Upgrading" above the heading of {release.name}')
+            refusals.append(f'docs/upgrading.md has no `{setting}` under "{heading}" or a later release')
             continue
 
         for label, value in values.items():
@@ -38,8 +43,12 @@ def apply(release, parts, changelog):
     return [f"{FILE}: {refusal}" for refusal in refusals]
 
 
-def upgrading_since(commit, changelog):
-    """An entry that the release itself had cannot announce a later change."""
-    heading = re.search(rf"(?m)^## .*{commit[:7]}", changelog)
-    newer = changelog[: heading.start()] if heading else ""
-    return "".join(re.findall(r"(?ms)^### Upgrading$(.*?)(?=^##|\Z)", newer))
+def sections_through(heading: str, guide: str) -> str:
+    """The guide lists the newest release first. The section of an older one cannot announce a later change."""
+    text = ""
+    for title, body in re.findall(r"(?ms)^## (From [^\n]+)$(.*?)(?=^## |\Z)", guide):
+        text += body
+        if title == heading:
+            return text
+
+    return ""
