@@ -6,7 +6,7 @@ PREFIX ?= /usr/local
 DESTDIR ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help run install deb image check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade interface semver advisories shuttle fuzz bench bench-rooms bench-memory bench-hits bench-overload bench-size soak bench-disk e2e chart survive kubernetes page dskit clean
+.PHONY: help run install deb image release check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade interface semver advisories shuttle fuzz bench bench-rooms bench-memory bench-hits bench-overload bench-size soak bench-disk e2e chart survive kubernetes page dskit clean
 
 ##@ Every day
 
@@ -53,6 +53,9 @@ deb: ## build, then make a Debian package in target/debian
 image: ## build, then make the container image as an OCI archive, target/image/memring.tar (needs no Docker)
 	$(if $(MEMRING_BIN),,$(CARGO) build --profile dist --locked --package memring)
 	scripts/image.py $(or $(MEMRING_BIN),$${CARGO_TARGET_DIR:-target}/dist/memring) target/image/memring.tar
+
+release: ## build archives, packages, image and chart, with checksums, into target/memring-VERSION (publishes nothing)
+	scripts/release.sh
 
 clean: ## remove what was built and installed here
 	$(CARGO) clean

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Packages the crates that can be published. Each must build from its archive, and contain both licences.
+# scripts/crates.sh --pack FOLDER only writes the archives into that folder.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-target}/crates
@@ -13,6 +14,11 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 # cargo's own verification caches the crates by version, and would build the client against the protocol of an earlier run.
 cargo package --locked --allow-dirty --no-verify --exclude-lockfile --target-dir "$work/target" "${names[@]/#/--package=}"
+
+if [ "${1:-}" = --pack ]; then
+  cp --target-directory "${2:?--pack needs a folder}" "$work"/target/package/*.crate
+  exit
+fi
 
 printf '[workspace]\nresolver = "3"\nmembers = ["memring-*"]\n[patch.crates-io]\n' >"$work/Cargo.toml"
 for name in "${names[@]}"; do

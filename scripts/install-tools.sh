@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs, once, what the tests need beyond Rust: scripts/install-tools.sh
 # [clients|fuzzing|counting|memcached|memcached-tls|charts|debian-memcached|nutcracker|redis|valkey|prometheus|tracing|faults|survive|container|packages|
-# dskit|licences|browser|qemu|terminal|linters|kubernetes|semver|interface|java|arm|musl|macos]…, by default the first five.
+# dskit|licences|browser|qemu|terminal|linters|kubernetes|semver|interface|helm|java|arm|musl|macos]…, by default the first five.
 #   clients  libmemcached, its tools and a C compiler, php-memcached, iproute2, Node where there is none (Debian),
 #            Dalli, and the caches of Rails and Symfony (Debian), pymemcache, pylibmc, python-binary-memcached and PyYAML (PyPI, in a
 #            venv of our own), Go (the machine's, else from conda-forge), memcached and memjs (npm), memcached_exporter (Go), mtop (crates.io),
@@ -34,6 +34,7 @@
 #            (Debian, unpacked), in .tools/kubernetes
 #   semver   cargo-semver-checks (crates.io), which takes minutes to build
 #   interface  PyYAML (PyPI, in .tools/interface), and Helm 3 as for charts
+#   helm     only Helm 3, as for charts
 #   java     a JDK and Maven (Debian) where there are none; they are large, so clients does not install them
 #   arm      a C compiler for Arm, qemu's user mode and faketime (Debian), and the source of Rust's standard library (conda-forge)
 #   musl     musl and a C++ compiler (Debian), and that source
@@ -529,7 +530,7 @@ install_rust_components() {
 
 for part in $parts; do
   case $part in
-    clients | fuzzing | counting | memcached | memcached-tls | charts | debian-memcached | nutcracker | redis | valkey | prometheus | tracing | faults | survive | container | packages | dskit | licences | browser | qemu | terminal | linters | kubernetes | semver | interface | java | arm | musl | macos) ;;
+    clients | fuzzing | counting | memcached | memcached-tls | charts | debian-memcached | nutcracker | redis | valkey | prometheus | tracing | faults | survive | container | packages | dskit | licences | browser | qemu | terminal | linters | kubernetes | semver | interface | helm | java | arm | musl | macos) ;;
     *)
       echo "install-tools: unknown part $part: see the head of scripts/install-tools.sh" >&2
       exit 2
@@ -562,7 +563,7 @@ fi
 if wants memcached-tls; then
   install_memcached_tls
 fi
-if wants charts || wants interface; then
+if wants charts || wants interface || wants helm; then
   install_helm "$helm_3_version"
 fi
 if wants charts; then

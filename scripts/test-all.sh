@@ -7,7 +7,7 @@ cd "$(dirname "$0")/.."
 # In the order of a full run. Those that only compute start early, and run beside the others.
 all=(test lint slow-tests simulator hostile-input schedules licences semver instructions quick-build tls-cost io-cost abuse import shares planned
   chart interface e2e client epoll mutants old-kernel page top container packages systemd large-values pods idle short-faults faults soak upgrade fuzz
-  mirror mirror-bench crates cargo-install arm musl macos)
+  mirror mirror-bench crates release cargo-install arm musl macos)
 
 if [ "${1:-}" = list ]; then
   printf '%s\n' "${all[@]}"
@@ -132,6 +132,7 @@ run_part_with_binary() {
     container) step "container image" scripts/container.sh ;;
     systemd) step "the unit under systemd" scripts/systemd.sh ;;
     packages) step "installed, and as a package" scripts/packages.sh ;;
+    release) step "make release" scripts/test-release.sh ;;
     short-faults) step "short fault run" env WRITES=30000 SECONDS_A_FAULT=3 scripts/faults.sh kills minority ;;
     faults) step "faults" scripts/faults.sh ;;
     soak)
