@@ -45,6 +45,15 @@ exposure() {
 # The unit names a binary that is not there, which alone is worth a word from it.
 verifies() { sed "s|/usr/bin/memring|$MEMRING_BIN|" "$1" >"$work/memring.service" && systemd-analyze verify --man=no "$work/memring.service"; }
 
+# sorts_by_version PACKAGE: to Debian, a development version comes before its release.
+sorts_by_version() {
+  local version relation=eq
+  version=$("$MEMRING_BIN" --version | cut -d ' ' -f 2)
+  if [[ $version == *-* ]]; then relation=lt; fi
+
+  dpkg --compare-versions "$(dpkg-deb --field "$1" Version)" "$relation" "${version%%-*}-1"
+}
+
 # system_calls NAME…: these, with the members of groups (@…) in their place.
 system_calls() {
   local name
@@ -100,8 +109,7 @@ check "the package has binary, unit, configuration, licences, manual and complet
   usr/lib/systemd/system/memring.service etc/memring/memring.toml usr/share/doc/memring/copyright usr/share/doc/memring/README.md \
   usr/share/man/man1/memring.1* usr/share/bash-completion/completions/memring usr/share/zsh/vendor-completions/_memring \
   usr/share/fish/vendor_completions.d/memring.fish"
-check "a release is newer than what is built before it" dpkg --compare-versions \
-  "$(dpkg-deb --field "$work/memring.deb" Version)" lt "$("$MEMRING_BIN" --version | sed 's/^memring //; s/-.*//')-1"
+check "a release is newer than what is built before it" sorts_by_version "$work/memring.deb"
 check "the package's node serves by its configuration" serves "$work/unpacked/usr/bin/memring" "$work/unpacked/etc/memring/memring.toml"
 check "it takes memcached's name for no other package" bash -c "! ls '$work/unpacked/usr/bin/memcached' 2>/dev/null"
 echo "packages: $(dpkg-deb --show --showformat '${Package} ${Version} ${Architecture}, depends on ${Depends}' "$work/memring.deb")"
