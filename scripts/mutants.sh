@@ -618,8 +618,8 @@ mutant old_requests_hold_window overload/requests_that_wait engine/src/worker/re
 mutant distance_is_congestion overload/distance_between engine/src/worker/runtime/peer_load.rs \
   '2 * round_trip_us + QUEUED_US' \
   '0 * round_trip_us + QUEUED_US'
-mutant unbounded_lag overload/at_level_one_a_slow engine/src/worker/write/replication.rs \
-  '!ctx.calls.peers.is_lagging(slot)' \
+mutant unbounded_lag overload/at_level_one_a_slow engine/src/worker/runtime/context.rs \
+  '!self.calls.peers.is_lagging(slot)' \
   'true'
 mutant busy_replica_asked_again overload/a_busy_replica engine/src/worker/read/compare.rs \
   'if is_busy &&' \

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use memring_protocol::message::{Acknowledgement, Message, Replicate, RequestId};
+use memring_protocol::partial::Omission;
 use memring_protocol::text::Response;
 use smallvec::SmallVec;
 
@@ -28,6 +29,19 @@ pub struct LinkId(pub u64);
 /// Peers with the ids of the requests to them: the other replicas of a partition, usually two.
 pub type Receivers = SmallVec<[(SocketAddr, RequestId); 2]>;
 
+/// A replicate request that needs only a part of its value.
+#[derive(Clone, PartialEq, Debug)]
+pub struct PartialSend {
+    /// The receiver's peer address.
+    pub peer: SocketAddr,
+    /// The id of the request.
+    pub id: RequestId,
+    /// The complete request, which a peer of an earlier release gets.
+    pub replicate: Replicate,
+    /// What any other peer does not get.
+    pub omission: Omission,
+}
+
 /// One action for the server or the simulator.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Effect {
@@ -45,6 +59,8 @@ pub enum Effect {
     /// Send a [`Request::Replicate`](memring_protocol::message::Request::Replicate) to each of these, like
     /// [`Effect::Send`].
     Replicate(Receivers, Replicate),
+    /// Send a partial entry, like [`Effect::Send`].
+    SendPartial(Box<PartialSend>),
     /// Send a gossip packet by UDP from the peer port. Control thread only.
     Packet(SocketAddr, Vec<u8>),
     /// Change or read files of hints, in the order of these effects, and report the result. Control thread only.

@@ -106,6 +106,10 @@ impl<'a> Tracer<'a> {
                         self.log(format_args!("requests of {peer} ({:x}): replicate {key}", id.0));
                     }
                 }
+                Effect::SendPartial(send) => {
+                    let key = self.keys([send.replicate.key.as_bytes()].into_iter());
+                    self.log(format_args!("requests of {} ({:x}): replicate {key} in part", send.peer, send.id.0));
+                }
                 Effect::ReadDisk(read) => self.log(format_args!("reads {} bytes from disk", read.value_len())),
                 Effect::Send(..)
                 | Effect::Answer(..)

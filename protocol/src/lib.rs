@@ -34,6 +34,8 @@ pub mod level;
 pub mod limits;
 #[cfg(feature = "peer")]
 pub mod message;
+#[cfg(feature = "peer")]
+pub mod partial;
 pub mod popularity;
 #[cfg(feature = "peer")]
 pub mod prefix_flush;

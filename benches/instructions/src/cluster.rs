@@ -269,6 +269,7 @@ impl Ring {
                 }
                 Effect::Time(_) => {}
                 Effect::Packet(to, bytes) => parcels.push_back(InFlight::Packet { from, to: node_at(to), bytes }),
+                Effect::SendPartial(_) => panic!("plain sets of all copies have complete entries"),
                 Effect::Event(event) => panic!("nobody watches: {event:?}"),
                 Effect::Exit(reason) => panic!("nobody has another's name: {reason}"),
                 Effect::HintDisk(call) => panic!("nobody has a disk: {call:?}"),

@@ -67,6 +67,16 @@ pub fn is_idempotent(mutation: &Mutation) -> bool {
     }
 }
 
+/// Whether an item that the mutation changes still contains all of its old value.
+pub fn keeps_value(mutation: &Mutation) -> bool {
+    match mutation {
+        Mutation::Store(store) => matches!(store.mode, StoreMode::Append | StoreMode::Prepend),
+        Mutation::Remove(remove) => remove.invalidate.is_some_and(|invalidate| invalidate.empty.is_none()),
+        Mutation::Confirm | Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_) => true,
+        Mutation::Arithmetic(_) => false,
+    }
+}
+
 /// Whether the mutation counts as a `cas` command.
 pub fn counts_as_cas(mutation: &Mutation) -> bool {
     match mutation {

@@ -33,6 +33,7 @@ use memring_protocol::message::{
     Acknowledgement, CompareRequest, ControlReply, ControlRequest, FlushNotice, HandedValue, PromiseReply, ReadMode,
     ReadRequest, ReadResult, Refusal, ReplicateRef, Reply, Request, Resend, TouchRequest,
 };
+use memring_protocol::partial::PartialValue;
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp};
 use smallvec::SmallVec;
@@ -270,6 +271,46 @@ pub(crate) fn accept_replicate(
     acknowledge(shared, topology, applied, held)
 }
 
+/// Like [`accept_replicate`], for a partial entry. Refuses with `Busy` if this replica needs the complete one.
+pub(crate) fn accept_partial(
+    shared: &Shared,
+    topology: &Topology,
+    now: UnixMillis,
+    replicate: &ReplicateRef<'_>,
+    value: &PartialValue<'_>,
+) -> Acknowledgement {
+    const NEEDS_VALUE: Acknowledgement = Acknowledgement::Refused(Refusal::Busy);
+
+    let ReplicateRef { epoch, key, fence, entry: Some(entry), resend } = *replicate else { return NEEDS_VALUE };
+    if let Err(refusal) = admit(topology, epoch, key.partition()) {
+        return Acknowledgement::Refused(refusal);
+    }
+
+    // An incomplete copy may be about to be dropped, so nothing builds on it.
+    if !shared.counts_in_quorum(topology, key.partition()) {
+        return NEEDS_VALUE;
+    }
+
+    shared.clock.observe(entry.version.stamp);
+    let as_of = match resend {
+        Some(Resend::Restore(newest_at)) => begin_restore(&shared.store, key, newest_at),
+        Some(Resend::Replay(_)) | None => entry.version.stamp,
+    };
+
+    match shared.store.apply_partial(now, key, fence, &entry, value, as_of) {
+        Some(applied) => acknowledge(shared, topology, applied, Acknowledgement::Held { synced: true }),
+        None => NEEDS_VALUE,
+    }
+}
+
+/// Prepares for an entry that was still the newest at `newest_at`. Returns the first stamp whose eviction is a reason to
+/// refuse it.
+fn begin_restore(store: &Store, key: KeyRef<'_>, newest_at: Stamp) -> Stamp {
+    // The leader sends it for a client's command that has changed nothing, such as an `add` of a held lock.
+    store.record_use(key);
+    Stamp(newest_at.0.saturating_add(1))
+}
+
 /// Logs a change in the feed, if the leader has said so.
 #[cold]
 fn log_reported(shared: &Shared, now: UnixMillis, replicate: &ReplicateRef<'_>) {
@@ -298,12 +339,7 @@ fn apply_resent(
             log_reported(shared, now, replicate);
             applied
         }
-        // The entry was still the newest at `newest_at`, so evictions up to that stamp are no reason to refuse it.
-        Resend::Restore(newest_at) => {
-            // The leader sends it for a client's command that has changed nothing, such as an `add` of a held lock.
-            store.record_use(key);
-            store.apply_as_of(now, key, fence, entry, Stamp(newest_at.0.saturating_add(1)))
-        }
+        Resend::Restore(newest_at) => store.apply_as_of(now, key, fence, entry, begin_restore(store, key, newest_at)),
         Resend::Replay(popularity) => {
             let applied = if store.has_disks() {
                 store.apply_cold(now, &key.to_key(), fence, &entry.to_entry())

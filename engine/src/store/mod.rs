@@ -60,6 +60,7 @@ use std::sync::{Arc, OnceLock};
 
 use memring_protocol::entry::{AccessInfo, Entry, EntryRef, Item, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, Partition, Token};
+use memring_protocol::partial::PartialValue;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 pub use self::change::{ApplyOutcome, EntryChange, HeldVersion, ItemLookup, MissKind, StoredEntry, UpdateOutcome};
@@ -365,6 +366,20 @@ impl Store {
         let applied = shard.apply(ctx, &key, fence, entry, as_of);
         self.unlock(ctx, key.partition(), shard);
         applied
+    }
+
+    /// Like [`Store::apply_as_of`], for an item with an empty value in `entry`. Returns `None`, and stores nothing, if
+    /// this replica needs the complete entry.
+    pub(crate) fn apply_partial(
+        &self,
+        now: UnixMillis,
+        key: KeyRef<'_>,
+        fence: Option<Ballot>,
+        entry: &EntryRef<'_>,
+        value: &PartialValue<'_>,
+        as_of: Stamp,
+    ) -> Option<ApplyOutcome> {
+        self.with_shard(now, key.partition(), |shard, ctx| shard.apply_partial(ctx, &key, fence, entry, value, as_of))
     }
 
     /// Read-modify-write of one key under its shard's lock: `decide` must be short and must not call the store.

@@ -197,6 +197,7 @@ impl Dispatcher {
                 Some(Reply::Replicate(ack)) => writes.leader.on_acknowledgement(ctx, op, from, ack),
                 _ => writes.leader.on_acknowledgement(ctx, op, from, Acknowledgement::Refused(Refusal::Busy)),
             },
+            (Purpose::Partial(op), reply) => writes.leader.on_partial_reply(ctx, op, from, reply),
             (Purpose::Touch(op), reply) => writes.leader.on_touch_reply(ctx, op, from, reply),
             (Purpose::Prepare(partition, ballot), reply) => {
                 writes.leader.on_promise(ctx, partition, ballot, from, reply);
@@ -221,7 +222,7 @@ impl Dispatcher {
                 }
             }
             Purpose::Write(attempt) => self.on_write_progress(ctx, attempt, slot),
-            Purpose::Replicate(op) | Purpose::Lookup(op, _) => self.on_leader_progress(ctx, op),
+            Purpose::Replicate(op) | Purpose::Partial(op) | Purpose::Lookup(op, _) => self.on_leader_progress(ctx, op),
             // These messages and their answers are short.
             Purpose::Compare(..) | Purpose::GetBatch(_) | Purpose::Fetch(_) | Purpose::Touch(_) => {}
             Purpose::Prepare(..) | Purpose::FlushSync(_) | Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => {}

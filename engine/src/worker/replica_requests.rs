@@ -3,11 +3,12 @@
 //! `Refusal::Busy` is also the answer to a request that is unsupported or has implausible stamps.
 
 use memring_protocol::entry::{AccessInfo, Entry};
-use memring_protocol::frame::CompareRequestRef;
+use memring_protocol::frame::{CompareRequestRef, PartialReplicate};
 use memring_protocol::key::Key;
 use memring_protocol::message::{
     Acknowledgement, ControlReply, Message, ReadRequest, ReadResult, Refusal, ReplicateRef, Reply, Request, RequestId,
 };
+use memring_protocol::partial::PartialValue;
 use memring_protocol::text::WatchKinds;
 
 use super::Worker;
@@ -17,7 +18,7 @@ use crate::effect::{Effect, LinkId};
 use crate::now::Now;
 use crate::replica::compare::compare_versions;
 use crate::replica::plausible::is_plausible_replicate;
-use crate::replica::{self, ON_DISK, READ_REPLY_BYTES, ReadOptions, accept_replicate};
+use crate::replica::{self, ON_DISK, READ_REPLY_BYTES, ReadOptions, accept_partial, accept_replicate};
 use crate::trace;
 
 /// Answers a request from this node's own copy.
@@ -109,6 +110,30 @@ impl Worker {
         replicate: &ReplicateRef<'_>,
         effects: &mut Vec<Effect>,
     ) {
+        self.store_and_acknowledge(now, link, id, replicate, None, effects);
+    }
+
+    /// Like [`Worker::on_peer_replicate`], for a partial entry.
+    pub fn on_peer_partial(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        partial: &PartialReplicate<'_>,
+        effects: &mut Vec<Effect>,
+    ) {
+        self.store_and_acknowledge(now, link, partial.id, &partial.replicate, Some(&partial.value), effects);
+    }
+
+    #[inline(always)]
+    fn store_and_acknowledge(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        id: RequestId,
+        replicate: &ReplicateRef<'_>,
+        partial: Option<&PartialValue<'_>>,
+        effects: &mut Vec<Effect>,
+    ) {
         if trace::is_on() {
             self.tracer().keyed(link, id, "replicate", [replicate.key.as_bytes()].into_iter());
         }
@@ -116,7 +141,10 @@ impl Worker {
         let before = effects.len();
         let acknowledgement = if is_plausible_replicate(now.cluster, replicate) {
             let view = self.topology.get_or_insert_with(|| self.shared.follow_topology());
-            accept_replicate(&self.shared, view.load(), now.cluster, replicate)
+            match partial {
+                None => accept_replicate(&self.shared, view.load(), now.cluster, replicate),
+                Some(value) => accept_partial(&self.shared, view.load(), now.cluster, replicate, value),
+            }
         } else {
             Acknowledgement::Refused(Refusal::Busy)
         };

@@ -32,6 +32,9 @@ pub(super) const CONTEXT_KIND: u8 = 0x0b;
 
 pub(super) const ACKNOWLEDGEMENTS_KIND: u8 = 0x88;
 
+/// The kind of a request to store a partial entry, which is only ever decoded in place.
+pub(super) const PARTIAL_KIND: u8 = 0x60;
+
 /// Replies have this bit, requests do not.
 const REPLY_BIT: u8 = 0x80;
 
@@ -247,8 +250,13 @@ impl FrameHeader {
 
     /// Appends a header whose length [`OpenFrame::end`] fills in.
     pub(super) fn begin(kind: FrameKind, id: RequestId, out: &mut BytesMut) -> OpenFrame {
+        Self::begin_with_number(kind as u8, id, out)
+    }
+
+    #[inline]
+    pub(super) fn begin_with_number(kind: u8, id: RequestId, out: &mut BytesMut) -> OpenFrame {
         let start = out.len();
-        put_header(WIRE_VERSION, 0, kind as u8, id, out);
+        put_header(WIRE_VERSION, 0, kind, id, out);
         OpenFrame { start }
     }
 }

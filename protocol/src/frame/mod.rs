@@ -43,6 +43,7 @@
 //!   preamble. The two directions have separate request ids. Other peers get requests only on links that they accept.
 //! - [`INVALIDATIONS`]: a comparison may request the receiver's invalidation log. Other peers get no log position.
 //! - [`KEYLESS_WITNESSES`]: the witness records of a page have no keys (see [`Message::without_keyless_witnesses`]).
+//! - [`PARTIAL_ENTRIES`]: a replicate request may omit the value (see [`encode_partial`]). Other peers get all of it.
 //!
 //! Bodies with keys and values (read, write, replicate, the entries of a fetch) are encoded by hand: fixed fields, then
 //! the raw bytes. The others use `codec`. Keys and values are copied out of the receive buffer, because a slice would
@@ -63,6 +64,7 @@ mod fetch;
 mod fields;
 mod fragment;
 mod header;
+mod partial;
 mod popularity;
 mod preamble;
 mod prefixes;
@@ -95,10 +97,11 @@ pub use self::fetch::fetched_entry_len;
 pub use self::fields::ExpiryFormat;
 pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, FragmentedMessage, SendCredit, put_credit};
 pub use self::header::{HEADER_BYTES, is_for_requester};
+pub use self::partial::{PartialReplicate, decode_partial, encode_partial};
 pub use self::preamble::{
     ACKNOWLEDGEMENTS, CONTEXTS, DIFFERENCES, EVICTIONS, FRAGMENTS, INVALIDATIONS, KEYLESS_WITNESSES, MILLISECONDS,
-    PREAMBLE_BYTES_MAX, PREFIX_FLUSHES, Preamble, PreambleError, SHORT_WRITES, TWO_WAY, cluster_hash, decode_preamble,
-    encode_preamble, is_preamble,
+    PARTIAL_ENTRIES, PREAMBLE_BYTES_MAX, PREFIX_FLUSHES, Preamble, PreambleError, SHORT_WRITES, TWO_WAY, cluster_hash,
+    decode_preamble, encode_preamble, is_preamble,
 };
 pub use self::streams::{DecodedFrame, FrameDecoder};
 pub use self::upcoming::{UpcomingWrite, upcoming_writes};

@@ -70,6 +70,9 @@ pub const INVALIDATIONS: u64 = 1 << 13;
 /// Feature: it decodes witness records without keys. Every node with it has [`INVALIDATIONS`] too.
 pub const KEYLESS_WITNESSES: u64 = 1 << 14;
 
+/// Feature: it decodes [partial entries](crate::partial). Every node with it has [`KEYLESS_WITNESSES`] too.
+pub const PARTIAL_ENTRIES: u64 = 1 << 15;
+
 const RING_BYTES: usize = 1 + 8 + 8;
 
 /// The first message on a link. The dialling side sends one, and gets one back if it supports [`FRAGMENTS`].
@@ -122,7 +125,8 @@ impl Preamble {
                 | SHORT_WRITES
                 | TWO_WAY
                 | INVALIDATIONS
-                | KEYLESS_WITNESSES,
+                | KEYLESS_WITNESSES
+                | PARTIAL_ENTRIES,
             cluster: cluster_hash(cluster_name),
             sender,
             generation,

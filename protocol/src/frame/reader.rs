@@ -142,7 +142,7 @@ impl<'a> Reader<'a> {
         Ok(self.to_bytes(bytes))
     }
 
-    fn value_ref(&mut self) -> Result<&'a [u8], FrameError> {
+    pub(super) fn value_ref(&mut self) -> Result<&'a [u8], FrameError> {
         let length = self.u32()? as usize;
         self.bytes(length)
     }

@@ -3,9 +3,9 @@
 //! The receiver prefetches the memory of their keys together, so that the CPU cache misses overlap. Nothing else depends
 //! on the result: a malformed frame is skipped here, and refused when it is decoded.
 
-use super::header::{FrameHeader, FrameKind, HEADER_BYTES};
+use super::header::{FrameHeader, FrameKind, HEADER_BYTES, PARTIAL_KIND};
 use super::reader::Reader;
-use super::{replicate, write};
+use super::{partial, replicate, write};
 use crate::limits::FRAME_BYTES_MAX;
 use crate::message::RequestId;
 
@@ -35,6 +35,7 @@ pub fn upcoming_writes(mut buffer: &[u8]) -> impl Iterator<Item = Option<Upcomin
         Some(match header.kind {
             WRITE | WRITE_MS => write::peek_key(&mut reader).ok().map(UpcomingWrite::Key),
             REPLICATE | REPLICATE_MS => replicate::peek_key(&mut reader).ok().map(UpcomingWrite::Key),
+            PARTIAL_KIND => partial::peek_key(&mut reader).ok().map(UpcomingWrite::Key),
             WRITE_REPLY | WRITE_REPLY_MS if write::is_ordered(&mut reader) => Some(UpcomingWrite::Ordered(header.id)),
             _ => None,
         })

@@ -163,6 +163,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
                         self.send(peer, |outbox| outbox.push_replicate(id, &replicate));
                     }
                 }
+                Effect::SendPartial(send) => self.send(send.peer, |outbox| outbox.push_partial(&send)),
                 Effect::Time(time) => self.clock.set_time(time),
                 Effect::Acknowledge(link, id, ack) => self.links.acknowledge(link, id, ack),
                 other => self.handler.perform(now, other),

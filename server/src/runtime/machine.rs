@@ -9,8 +9,8 @@ use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{Causes, Worker};
-use memring_protocol::frame::{Acknowledgements, CompareRequestRef, UpcomingWrite};
-use memring_protocol::message::{ReplicateRef, Reply, Request, RequestId};
+use memring_protocol::frame::{Acknowledgements, CompareRequestRef, PartialReplicate, UpcomingWrite};
+use memring_protocol::message::{Acknowledgement, Refusal, ReplicateRef, Reply, Request, RequestId};
 
 /// A state machine that reacts to peers and timers by returning effects.
 pub trait Machine: 'static {
@@ -29,6 +29,11 @@ pub trait Machine: 'static {
         fx: &mut Vec<Effect>,
     ) {
         self.on_peer_request(now, link, id, Request::Replicate(replicate.to_replicate()), fx);
+    }
+
+    /// Handles a partial entry. The default asks for the complete one.
+    fn on_peer_partial(&mut self, _now: Now, link: LinkId, partial: &PartialReplicate<'_>, fx: &mut Vec<Effect>) {
+        fx.push(Effect::Acknowledge(link, partial.id, Acknowledgement::Refused(Refusal::Busy)));
     }
 
     /// Handles a comparison that borrows from the link's buffer. The default copies it into an ordinary request.
@@ -98,6 +103,10 @@ impl Machine for Worker {
         fx: &mut Vec<Effect>,
     ) {
         Self::on_peer_replicate(self, now, link, id, replicate, fx);
+    }
+
+    fn on_peer_partial(&mut self, now: Now, link: LinkId, partial: &PartialReplicate<'_>, fx: &mut Vec<Effect>) {
+        Self::on_peer_partial(self, now, link, partial, fx);
     }
 
     fn on_peer_compare(

@@ -201,6 +201,10 @@ counters! {
         ("hedges_refused", "memring_hedges_refused_total") counted in hedges_refused;
         /// Keys of reads that a replica confirmed by its invalidation log, without a lookup.
         ("reads_confirmed_by_log", "memring_reads_confirmed_by_log_total") counted in reads_confirmed_by_log;
+        /// Entries that the node has replicated without their values, or without most of them.
+        ("partial_entries", "memring_partial_entries_total") counted in partial_entries;
+        /// Those of them for which the replica has asked for the value after all.
+        ("partial_entries_refused", "memring_partial_entries_refused_total") counted in partial_entries_refused;
         /// Peers that the node avoids after silence or a lost connection.
         ("peers_avoided", _) = PerNode(|node| node.shared.peers.counts().0 as u64);
         /// Peers that answer much later than the others.

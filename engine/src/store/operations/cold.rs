@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use memring_protocol::entry::{EntryRef, UnixMillis, ValueRef};
 use memring_protocol::key::{Key, KeyRef, Partition, Token};
-use memring_protocol::version::{Stamp, Version};
+use memring_protocol::version::{Slot, Stamp, Version};
 
 use crate::store::Store;
 use crate::store::change::ApplyOutcome;
@@ -65,6 +65,17 @@ impl Store {
     /// Returns the number of items in the queues of spare copies.
     pub(crate) fn spare_count(&self) -> u64 {
         self.shards.iter().map(|shard| shard.lock().table().logs().spare_count() as u64).sum()
+    }
+
+    /// Whether these other replicas would probably drop their spare copies of a stored item at once.
+    pub(crate) fn expects_spares_dropped(
+        &self,
+        now: UnixMillis,
+        key: &Key,
+        others: impl Iterator<Item = Slot>,
+    ) -> bool {
+        let ctx = self.context(now);
+        self.lock(key.partition()).expects_spares_dropped(ctx, &key.into(), others)
     }
 
     /// Records that the keepers have stored a version that this node has written.

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::version::{Slot, Stamp, Version};
 
@@ -15,6 +16,9 @@ use crate::store::records::Witness;
 
 /// One in this many reads of often read witness records makes the value wanted.
 const READS_PER_WANTED: u32 = 8;
+
+/// A shard counts as full for this long after it has evicted an item that was no spare copy.
+const EVICTING_FOR_MS: u64 = 10_000;
 
 /// The most values that a shard asks for between two ticks of the control thread.
 const WANTED_MAX: usize = 128;
@@ -77,6 +81,8 @@ pub(crate) struct Spares {
     handed_bytes: usize,
     /// Whether any witness record has become an item again.
     has_restored: bool,
+    /// See [`EVICTING_FOR_MS`].
+    evicting_until: UnixMillis,
 }
 
 impl KeeperRanks {
@@ -114,6 +120,7 @@ impl Spares {
             search_from: None,
             handed_bytes: 0,
             has_restored: false,
+            evicting_until: UnixMillis(0),
         }
     }
 
@@ -143,6 +150,14 @@ impl Spares {
     pub(crate) fn count_handed(&mut self, bytes: usize, memory: usize) -> bool {
         self.handed_bytes += bytes;
         self.handed_bytes <= memory / self.ranks.members.max(1)
+    }
+
+    pub(crate) fn on_eviction(&mut self, now: UnixMillis) {
+        self.evicting_until = UnixMillis(now.0 + EVICTING_FOR_MS);
+    }
+
+    pub(crate) fn is_evicting(&self, now: UnixMillis) -> bool {
+        now < self.evicting_until
     }
 
     pub(crate) fn has_restored(&self) -> bool {

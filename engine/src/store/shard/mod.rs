@@ -14,6 +14,7 @@
 //! | `eviction/` | place, move and evict records, as the policy decides |
 //! | `read`, `write`, `current` | read, store and modify one key |
 //! | `stubs`, `witnesses` | the same for items whose values are on disk, or on other replicas |
+//! | `partial` | store an entry that arrives without its value |
 //! | `partitions`, `page` | promise, compare and copy a partition |
 //! | `bulk`, `handover`, `inspect` | restarts and reports |
 
@@ -28,6 +29,7 @@ mod keyless;
 mod memory;
 mod no_eviction;
 mod page;
+mod partial;
 mod partitions;
 mod pools;
 mod read;

@@ -125,7 +125,7 @@ impl Shard {
 
     /// Like [`Shard::apply`], for an item whose value is on disk. If `entry` has an empty value, it is stored as a
     /// stub.
-    fn apply_on_disk(
+    pub(super) fn apply_on_disk(
         &mut self,
         ctx: AccessContext,
         key: &KeyRef<'_>,

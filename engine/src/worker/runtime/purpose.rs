@@ -25,6 +25,8 @@ pub(crate) enum Purpose {
     Fetch(OpId),
     /// A write that the leader has sent to another replica.
     Replicate(OpId),
+    /// The same as a partial entry, after which the replica may ask for the complete one.
+    Partial(OpId),
     /// A touch that goes without its value.
     Touch(OpId),
     /// A request to accept this node as the partition's leader.
@@ -88,7 +90,7 @@ impl Purpose {
         match self {
             Self::Read(_) | Self::Compare(..) | Self::GetBatch(_) => true,
             Self::Lookup(..) | Self::Fetch(_) | Self::FlushSync(_) => true,
-            Self::Replicate(_) | Self::Touch(_) | Self::Prepare(..) | Self::Replay(..) => true,
+            Self::Replicate(_) | Self::Partial(_) | Self::Touch(_) | Self::Prepare(..) | Self::Replay(..) => true,
             Self::Write(_) | Self::FlushProbe(_) | Self::FlushCommit(_) => false,
             Self::Sum(_) | Self::List(_) | Self::Explain(_) => false,
         }
@@ -108,7 +110,7 @@ pub(crate) fn hops_of<'a>(counters: &'a Counters, purpose: &Purpose) -> &'a Coun
         Purpose::Compare(..) | Purpose::GetBatch(_) => &counters.hops_compare,
         Purpose::Lookup(..) => &counters.hops_look,
         Purpose::Write(_) => &counters.hops_forward,
-        Purpose::Replicate(_) | Purpose::Touch(_) => &counters.hops_replicate,
+        Purpose::Replicate(_) | Purpose::Partial(_) | Purpose::Touch(_) => &counters.hops_replicate,
         Purpose::Prepare(..) => &counters.hops_promise,
         Purpose::FlushSync(_) => &counters.hops_touch,
         Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => &counters.hops_flush,

@@ -14,7 +14,7 @@ use memring_protocol::message::{Mutation, MutationOutcome, StoreMode, StoreMutat
 use memring_protocol::version::{EvictionMark, Slot, Stamp, Version};
 
 use super::certainty::{Certainty, Findings, LeaderLookup, knows_newest};
-use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, mutate, with_token};
+use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, keeps_value, mutate, with_token};
 use crate::state::copies::Term;
 use crate::store::EntryChange::{self, Keep};
 use crate::store::{CurrentEntry, MissKind, UpdateOutcome};
@@ -30,7 +30,7 @@ pub(super) enum ApplyResult {
     OnDisk,
     /// The key has this new entry, which the other replicas must hold. Even a touch is a change, because a client may
     /// see its effect although a retry then finds no item.
-    Changed(MutationOutcome, Entry),
+    Changed(MutationOutcome, ChangedEntry),
     /// The other replicas must acknowledge the term, and hold the key's entry if it has one.
     Unchanged(MutationOutcome, Option<UnchangedEntry>),
     /// A read has found no provable version, although one may exist on a replica that has not answered.
@@ -39,10 +39,20 @@ pub(super) enum ApplyResult {
     Absent(MutationOutcome),
 }
 
+/// An entry that a write has made.
+#[derive(Clone, Debug)]
+pub(super) struct ChangedEntry {
+    pub(super) entry: Entry,
+    /// The version before it, if the new value contains all of that one's.
+    pub(super) base: Option<Version>,
+}
+
 /// An entry that a write has found and left as it was.
 #[derive(Clone, Debug)]
 pub(super) struct UnchangedEntry {
     pub(super) entry: Entry,
+    /// Its version before it got this term's ballot.
+    pub(super) base: Version,
     /// The time at which it was the newest of its key.
     pub(super) newest_at: Stamp,
 }
@@ -155,7 +165,10 @@ impl<'a> OrderedWrite<'a, '_> {
                 if drops_unproven {
                     ctx.shared.telemetry.dropped_keys.note(&request.key, entry.version.stamp);
                 }
-                (change, ApplyResult::Changed(outcome, entry))
+
+                let has_old_value = item.is_some() && keeps_value(&request.mutation);
+                let base = base.as_ref().filter(|_| has_old_value).map(|base| base.version);
+                (change, ApplyResult::Changed(outcome, ChangedEntry { entry, base }))
             }
             KeyUpdate::Same(outcome) if certainty == Certainty::NoCopy => (Keep, ApplyResult::Absent(outcome)),
             KeyUpdate::Same(outcome) if certainty == Certainty::Incomplete => {
@@ -183,6 +196,7 @@ impl<'a> OrderedWrite<'a, '_> {
             debug_assert!(!counts_as_read, "only an item can count as read");
             return (Keep, ApplyResult::Unchanged(outcome, None));
         };
+        let base = entry.version;
         entry.version.ballot = self.term.ballot;
 
         // Background work must not undo an eviction.
@@ -199,7 +213,7 @@ impl<'a> OrderedWrite<'a, '_> {
         self.ctx.shared.roles.begin_change(self.request.key.partition());
 
         let newest_at = self.ctx.shared.clock.latest();
-        (change, ApplyResult::Unchanged(outcome, Some(UnchangedEntry { entry, newest_at })))
+        (change, ApplyResult::Unchanged(outcome, Some(UnchangedEntry { entry, base, newest_at })))
     }
 }
 

@@ -14,6 +14,7 @@ mod feed;
 mod flush_sync;
 pub(crate) mod leader;
 mod lookup;
+mod omission;
 mod on_disk;
 mod operation;
 mod own_copy;

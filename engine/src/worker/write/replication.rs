@@ -14,17 +14,18 @@ use memring_protocol::entry::Entry;
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::{
-    Acknowledgement, Mutation, MutationOutcome, Refusal, Replicate, Request, Resend, TouchRequest, WriteReply,
-    WriteRequest,
+    Acknowledgement, Mutation, MutationOutcome, Refusal, Replicate, ReplicateRef, Reply, Request, Resend, TouchRequest,
+    WriteReply, WriteRequest,
 };
 use memring_protocol::version::{Ballot, Slot, Version};
 
-use super::apply::UnchangedEntry;
+use super::apply::{ChangedEntry, UnchangedEntry};
 use super::feed::Applied;
 use super::leader::{Leader, WritePhase};
+use super::omission::OmissionPlan;
 use crate::cluster::mutation::is_idempotent;
 use crate::cluster::quorum::{Quorum, QuorumState, Slots};
-use crate::effect::{Effect, Receivers};
+use crate::effect::{Effect, PartialSend, Receivers};
 use crate::now::Mono;
 use crate::state::Topology;
 use crate::worker::runtime::context::Context;
@@ -47,7 +48,7 @@ const RESENDS_MAX: u8 = 60;
 #[derive(Clone, Debug)]
 enum Payload {
     /// The key's new entry.
-    Changed(Entry),
+    Changed(ChangedEntry),
     /// A touch whose value is on disk.
     Touched(Box<TouchVersions>),
     /// The write changed nothing. The replicas acknowledge the term, and restore their copies if there is an entry.
@@ -78,6 +79,8 @@ pub(crate) struct Replication {
     resends: u8,
     /// The coordinator, if it stores the entry itself (`short`). Its vote is assumed here, and checked by it.
     stored_by: Option<Slot>,
+    /// The replicas that may have acknowledged with a witness record.
+    witnesses: Slots,
 }
 
 impl Replication {
@@ -92,6 +95,7 @@ impl Replication {
             fenced: false,
             resends: 0,
             stored_by: None,
+            witnesses: Slots::new(),
         }
     }
 
@@ -106,7 +110,19 @@ impl Replication {
     #[inline]
     fn entry(&self) -> Option<&Entry> {
         match &self.payload {
-            Payload::Changed(entry) | Payload::Unchanged(Some(UnchangedEntry { entry, .. })) => Some(entry),
+            Payload::Changed(ChangedEntry { entry, .. }) | Payload::Unchanged(Some(UnchangedEntry { entry, .. })) => {
+                Some(entry)
+            }
+            Payload::Touched(_) | Payload::Unchanged(None) => None,
+        }
+    }
+
+    /// The version whose value the entry contains, and which the other replicas probably hold.
+    #[inline]
+    fn base(&self) -> Option<Version> {
+        match &self.payload {
+            Payload::Changed(changed) => changed.base,
+            Payload::Unchanged(Some(unchanged)) => Some(unchanged.base),
             Payload::Touched(_) | Payload::Unchanged(None) => None,
         }
     }
@@ -134,6 +150,11 @@ impl Replication {
         let has_changed = !matches!(self.payload, Payload::Unchanged(_));
         let applied = Applied { request, outcome: &self.outcome, entry: self.entry(), has_changed };
         replicate.resend = applied.log(ctx).or(replicate.resend);
+    }
+
+    /// Whether a replica's vote does not show that it has the value.
+    fn may_lack_value(&self, slot: Slot) -> bool {
+        self.stored_by == Some(slot) || self.witnesses.contains(&slot)
     }
 
     /// When to resend or to keep hints. A coordinator that waits needs its answer by `deadline`.
@@ -227,7 +248,7 @@ impl Leader {
         id: OpId,
         ballot: Ballot,
         outcome: MutationOutcome,
-        entry: Entry,
+        entry: ChangedEntry,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
         let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));
@@ -260,7 +281,7 @@ impl Leader {
         answered: bool,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
-        let replication = Replication::new(quorum, None, outcome, Payload::Changed(entry));
+        let replication = Replication::new(quorum, None, outcome, Payload::Changed(ChangedEntry { entry, base: None }));
         self.send_replication(ctx, id, Replication { answered, ..replication });
     }
 
@@ -302,7 +323,8 @@ impl Leader {
             replication.quorum.yes(coordinator);
         }
 
-        let replicas = replication.quorum.replicas();
+        let mut replicas = replication.quorum.replicas();
+        let may_omit_value = replication.base().is_some() || ctx.shared.has_spares();
         let is_touch = matches!(replication.payload, Payload::Touched(_));
         let mut replicate = replication.build_replicate(ctx.topology, &write.request);
         if ctx.shared.feed.is_on() {
@@ -320,6 +342,9 @@ impl Leader {
         }
         if is_touch {
             return self.send_touch(ctx, id, &replicas);
+        }
+        if may_omit_value {
+            self.send_partial(ctx, id, &mut replicas, &replicate);
         }
         self.send_replicate(ctx, id, &replicas, stored_by, replicate);
     }
@@ -344,6 +369,70 @@ impl Leader {
         self.check_quorum(ctx, id);
     }
 
+    /// Sends partial entries to those of `replicas` that probably need no more, and removes them from that list.
+    #[inline(never)]
+    fn send_partial(&mut self, ctx: &mut Context<'_>, id: OpId, replicas: &mut Slots, replicate: &Replicate) {
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let WritePhase::Replicate(replication) = &mut write.phase else { return };
+        let Some(entry) = &replicate.entry else { return };
+
+        // Replicas log only complete entries in their feeds.
+        if ReplicateRef::from(replicate).reported().is_some() {
+            return;
+        }
+
+        let copies = if replication.answered { 1 } else { replication.quorum.needed() };
+        let Some(plan) = OmissionPlan::of(ctx, &write.request, entry, replication.base(), copies) else { return };
+
+        // The value stays in memory until the acknowledgement, so it counts towards the replica's lag.
+        let bytes = write_bytes(entry.value_len());
+
+        replicas.retain(|&mut slot| {
+            let is_receiver = !replication.quorum.is_held_by(slot) && ctx.accepts_writes(slot);
+            let Some(omission) = plan.for_replica(slot).filter(|_| is_receiver) else { return true };
+            let Ok((peer, id)) = ctx.open_call(slot, Purpose::Partial(id), bytes) else { return true };
+
+            if omission.allows_witness {
+                replication.witnesses.push(slot);
+            }
+
+            let send = PartialSend { peer, id, replicate: replicate.clone(), omission };
+            ctx.effects.push(Effect::SendPartial(Box::new(send)));
+            ctx.counters.partial_entries.increment();
+            false
+        });
+    }
+
+    /// Counts a replica's vote on a partial entry, or sends it the complete one. `reply` is `None` if it was lost.
+    pub(crate) fn on_partial_reply(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
+        match reply {
+            Some(Reply::Replicate(Acknowledgement::Refused(Refusal::Busy))) => self.send_complete(ctx, id, from),
+            Some(Reply::Replicate(ack)) => self.on_acknowledgement(ctx, id, from, ack),
+            _ => self.on_replicate_lost(ctx, id, from),
+        }
+    }
+
+    #[cold]
+    fn send_complete(&mut self, ctx: &mut Context<'_>, id: OpId, to: Slot) {
+        let Some(write) = self.writes.get(id) else { return };
+        let WritePhase::Replicate(replication) = &write.phase else { return };
+
+        ctx.counters.partial_entries_refused.increment();
+        let mut replicate = replication.build_replicate(ctx.topology, &write.request);
+
+        // If the key keeps changing, only its latest entry gives the replica the base of the next one.
+        if replication.base().is_some()
+            && let Some(latest) = ctx.shared.store.peek(ctx.cluster_time(), &replicate.key)
+            && Some(latest.version) > replication.version()
+            && Some(latest.version.ballot) == replication.fence
+        {
+            replicate.entry = Some(latest);
+            replicate.resend = None;
+        }
+
+        self.send_replicate(ctx, id, &[to], None, replicate);
+    }
+
     /// Sends one message to all `replicas` but this node and the coordinator of a short write.
     #[inline]
     fn send_replicate(
@@ -360,7 +449,7 @@ impl Leader {
         let mut receivers = Receivers::new();
         let mut avoided = Slots::new();
         for &slot in replicas.iter().filter(|slot| Some(**slot) != me && Some(**slot) != stored_by) {
-            if ctx.shared.is_usable(ctx.topology, slot) && !ctx.calls.peers.is_lagging(slot) {
+            if ctx.accepts_writes(slot) {
                 self.replicate_to(ctx, id, slot, bytes, &mut receivers);
             } else {
                 avoided.push(slot);
@@ -433,7 +522,7 @@ impl Leader {
                 if ctx.shared.has_spares()
                     && let Some(version) = replication.version()
                 {
-                    let has_stored = |slot| replication.quorum.is_held_by(slot);
+                    let has_stored = |slot| replication.quorum.is_held_by(slot) && !replication.may_lack_value(slot);
                     ctx.shared.release_if_kept(ctx.topology, &write.request.key, version, has_stored);
                 }
             }
@@ -558,7 +647,7 @@ fn quorum_of(topology: &Topology, request: &WriteRequest) -> Option<Quorum> {
 }
 
 /// Returns the coordinator if it has offered to store the entry, and its copy and this node's meet the level in a
-/// stable ring. With spare copies, the leader must know who really holds the entry.
+/// stable ring.
 fn accepted_offer(ctx: &Context<'_>, request: &WriteRequest) -> Option<Slot> {
     let coordinator = request.offered_by?;
     let topology = ctx.topology;
@@ -570,7 +659,13 @@ fn accepted_offer(ctx: &Context<'_>, request: &WriteRequest) -> Option<Slot> {
     let is_enough = request.copies == 2 && majority(replicas.len()) == 2 && coordinator != me;
     let is_stable = layout.next_replicas(partition).is_none() && topology.agrees(request.epoch, partition);
     let are_replicas = replicas.contains(&me) && replicas.contains(&coordinator);
-    (is_enough && is_stable && are_replicas && !ctx.shared.has_spares()).then_some(coordinator)
+
+    // A leader whose copy is spare must learn when the keepers really hold the entry.
+    let is_keeper =
+        |slot| replicas.iter().take(ctx.shared.keeper_count(request.key.as_bytes())).any(|one| *one == slot);
+    let needs_acknowledgement = ctx.shared.has_spares() && is_keeper(coordinator) && !is_keeper(me);
+
+    (is_enough && is_stable && are_replicas && !needs_acknowledgement).then_some(coordinator)
 }
 
 /// Returns a partition's replica if it has only one, and that is another node.

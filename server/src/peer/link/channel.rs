@@ -16,8 +16,8 @@ use bytes::{Buf, BytesMut};
 use memring_engine::now::{Mono, Now};
 use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_protocol::frame::{
-    BorrowedMessage, DecodedFrame, FrameError, Preamble, TWO_WAY, TraceContext, UpcomingWrite, decode_borrowed,
-    decode_preamble, is_for_requester, is_preamble, upcoming_writes,
+    BorrowedMessage, DecodedFrame, FrameError, PartialReplicate, Preamble, TWO_WAY, TraceContext, UpcomingWrite,
+    decode_borrowed, decode_partial, decode_preamble, is_for_requester, is_preamble, upcoming_writes,
 };
 use memring_protocol::message::{ControlReply, Message, Refusal, Reply, RequestId};
 use smallvec::SmallVec;
@@ -92,6 +92,8 @@ pub(super) enum LinkEvent<'a> {
     Message(Message),
     /// A message that borrows from the read buffer.
     InPlace(BorrowedMessage<'a>),
+    /// A partial entry, which borrows from it too.
+    Partial(&'a PartialReplicate<'a>),
     /// A request to refuse: one of a newer version, or one too many.
     Refusable(RequestId),
     /// A write to refuse, because only a newer release knows its mutation.
@@ -115,6 +117,7 @@ impl LinkEvent<'_> {
             | Self::Progress(_) => Some(Role::Requester),
             Self::Message(Message::Request(..))
             | Self::InPlace(BorrowedMessage::Replicate(..) | BorrowedMessage::Compare(..))
+            | Self::Partial(_)
             | Self::Refusable(_)
             | Self::UnknownMutation(_)
             | Self::Trace(..) => Some(Role::Server),
@@ -300,6 +303,12 @@ impl Channel {
                 self.input.advance(frame_len);
                 continue;
             }
+            if let Some((partial, frame_len)) = decode_partial(&self.input)? {
+                sink.deliver(LinkEvent::Partial(&partial))?;
+                self.input.advance(frame_len);
+                continue;
+            }
+
             if !self.decode_owned(now, sink)? {
                 break;
             }

@@ -159,6 +159,9 @@ pub(super) fn deliver<M: Machine, S: EffectHandler>(
             let replicate = |machine: &mut M, now, fx: &mut _| machine.on_peer_replicate(now, link, id, &replicate, fx);
             thread.call_at(now, replicate, |_effects| {});
         }
+        LinkEvent::Partial(partial) => {
+            thread.call_at(now, |machine, now, fx| machine.on_peer_partial(now, link, partial, fx), |_effects| {});
+        }
         LinkEvent::InPlace(BorrowedMessage::Compare(id, compare)) => {
             let compare = |machine: &mut M, now, fx: &mut _| machine.on_peer_compare(now, link, id, &compare, fx);
             thread.call_at(now, compare, |_effects| {});

@@ -13,11 +13,12 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use bytes::{Buf, BytesMut};
+use memring_engine::effect::PartialSend;
 use memring_protocol::entry::Entry;
 use memring_protocol::frame::{
     self, ACKNOWLEDGEMENTS, AckBatch, CONTEXTS, DIFFERENCES, EVICTIONS, ExpiryFormat, FRAGMENTS, FragmentedMessage,
-    FrameError, INVALIDATIONS, KEYLESS_WITNESSES, MILLISECONDS, PREFIX_FLUSHES, SHORT_WRITES, SendCredit, TraceContext,
-    put_context, put_credit,
+    FrameError, INVALIDATIONS, KEYLESS_WITNESSES, MILLISECONDS, PARTIAL_ENTRIES, PREFIX_FLUSHES, SHORT_WRITES,
+    SendCredit, TraceContext, put_context, put_credit,
 };
 use memring_protocol::message::{
     Acknowledgement, CompareRequest, Message, ReplicateRef, Reply, Request, RequestId, WriteRequest,
@@ -75,6 +76,10 @@ impl PeerFeatures {
 
     fn has_keyless_witnesses(self) -> bool {
         matches!(self, Self::Known(features) if features & KEYLESS_WITNESSES != 0)
+    }
+
+    fn has_partial_entries(self) -> bool {
+        matches!(self, Self::Known(features) if features & PARTIAL_ENTRIES != 0)
     }
 
     /// Returns a copy of the message without the fields that an older peer cannot decode, or `None` if it has none.
@@ -206,6 +211,17 @@ impl Outbox {
         let start = unsent.len();
         let encoded = frame::encode_replicate(id, replicate, peer.expiry_format(), unsent);
         self.finish_push(unsent, start, encoded, message);
+    }
+
+    /// Queues a partial entry, or the complete one unless the peer is known to support that.
+    pub(crate) fn push_partial(&self, send: &PartialSend) {
+        let replicate = ReplicateRef::from(&send.replicate);
+        if !self.peer.get().has_partial_entries() {
+            return self.push_replicate(send.id, &replicate);
+        }
+
+        frame::encode_partial(send.id, replicate, &send.omission, &mut self.unsent.borrow_mut());
+        self.wake_to_send();
     }
 
     /// Queues the trace context of the next request, if the peer is known to support that. It is sent with the request.

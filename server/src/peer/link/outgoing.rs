@@ -201,6 +201,7 @@ pub(super) fn deliver<M: Machine, S: EffectHandler>(
             Ok(())
         }
         LinkEvent::Message(Message::Request(..))
+        | LinkEvent::Partial(_)
         | LinkEvent::Refusable(_)
         | LinkEvent::UnknownMutation(_)
         | LinkEvent::Trace(..)

@@ -161,6 +161,9 @@ impl Tracer {
                         self.open_call(open, machine, *receiver, REPLICATE, now, &mut propagate);
                     }
                 }
+                Effect::SendPartial(send) => {
+                    self.open_call(open, machine, (send.peer, send.id), REPLICATE, now, &mut propagate);
+                }
                 // An interim reply: the request goes on, so its span stays open.
                 Effect::Answer(_, Message::Reply(_, Reply::Control(ControlReply::Working))) => {}
                 Effect::Answer(link, Message::Reply(id, reply)) => {

@@ -12,7 +12,7 @@ use memring_engine::cluster::departure::StopWait;
 use memring_engine::cluster::hints::HintDiskResult;
 use memring_engine::cluster::membership::JoinList;
 use memring_engine::control::Control;
-use memring_engine::effect::{Effect, FinishedJob, LinkId, RecoveryJob};
+use memring_engine::effect::{Effect, FinishedJob, LinkId, PartialSend, RecoveryJob};
 use memring_engine::now::{ClusterTime, LocalClock, Mono, Now};
 use memring_engine::report::{ClusterView, DumpCursor, cluster_view, dump};
 use memring_engine::state::{Admission, Namespace, Settings, Shared, UnmetPolicy};
@@ -1051,6 +1051,12 @@ impl Cluster {
                 ThreadMachine::Worker(node) => node.on_peer_replicate(now, link, id, &replicate, effects),
             });
         }
+        if let Ok(Some((partial, _))) = frame::decode_partial(&bytes) {
+            return self.on_thread(receiver, |machine, now, effects| match machine {
+                ThreadMachine::Control(_) => panic!("a control thread replicates nothing"),
+                ThreadMachine::Worker(node) => node.on_peer_partial(now, link, &partial, effects),
+            });
+        }
         if let Ok(Some((BorrowedMessage::Compare(id, mut compare), _))) = frame::decode_borrowed(&bytes) {
             compare.since = compare.since.filter(|_| !self.is_old_release[to]);
             return self.on_thread(receiver, |machine, now, effects| match machine {
@@ -1177,6 +1183,7 @@ impl Cluster {
                         self.send(from, peer, &Message::Request(id, Request::Replicate(replicate.clone())));
                     }
                 }
+                Effect::SendPartial(send) => self.send_partial(from, *send),
                 Effect::Acknowledge(link, id, acks) => {
                     let (mut batch, mut bytes) = (AckBatch::default(), BytesMut::new());
                     batch.push(id, acks, &mut bytes);
@@ -1257,6 +1264,24 @@ impl Cluster {
         self.read_messages += u64::from(matches!(message, Message::Request(_, Request::Read(_))));
         self.comparisons += u64::from(matches!(message, Message::Request(_, Request::Compare(_))));
         let Some(to) = node_at(peer).filter(|to| *to < self.hosts.len()) else { return };
+
+        // TCP never delivers twice, and a write is the only frame that is not idempotent.
+        let copies_max = if matches!(message, Message::Request(_, Request::Write(_))) { 1 } else { usize::MAX };
+        self.send_frame(from, to, encode(message, self.expiry_precision(from.node, to)), copies_max);
+    }
+
+    fn send_partial(&mut self, from: ThreadAddr, PartialSend { peer, id, replicate, omission }: PartialSend) {
+        let Some(to) = node_at(peer).filter(|to| *to < self.hosts.len()) else { return };
+        if self.is_old_release[from.node] || self.is_old_release[to] {
+            return self.send(from, peer, &Message::Request(id, Request::Replicate(replicate)));
+        }
+
+        let mut bytes = BytesMut::new();
+        frame::encode_partial(id, (&replicate).into(), &omission, &mut bytes);
+        self.send_frame(from, to, bytes, usize::MAX);
+    }
+
+    fn send_frame(&mut self, from: ThreadAddr, to: usize, bytes: BytesMut, copies_max: usize) {
         let link = self.link(from);
         let delivery = self.network.frame(from.node, to);
         if self.hosts[to].running.is_none() {
@@ -1271,13 +1296,9 @@ impl Cluster {
         let ring = self.shared(from.node).map(|shared| shared.addresses().own_ring());
         match delivery {
             Delivery::Arrives(mut delays) => {
-                if matches!(message, Message::Request(_, Request::Write(_))) {
-                    // TCP never delivers twice, and a write is the only frame that is not idempotent.
-                    delays.truncate(1);
-                }
-                for delay in delays {
+                delays.truncate(copies_max);
+                for (bytes, delay) in std::iter::repeat_n(bytes, delays.len()).zip(delays) {
                     self.network.record_arrival(from.node, to, self.now_us + delay);
-                    let bytes = encode(message, self.expiry_precision(from.node, to));
                     self.sent_bytes += bytes.len() as u64;
                     self.sent_frames += 1;
                     let delay = delay + self.sending_us(from.node, from.thread, bytes.len());

@@ -262,6 +262,10 @@ impl Shard {
 
     /// Evicts an item from memory: to a disk if one admits it, and otherwise entirely.
     fn evict(&mut self, ctx: AccessContext, addr: Addr, queue: Queue) {
+        if let Some(spares) = &mut self.spares {
+            spares.on_eviction(ctx.now);
+        }
+
         if !self.table.has_disks() || !self.demote(ctx, addr) {
             self.record_eviction(ctx, addr, queue);
             self.remove(addr);
