@@ -144,7 +144,7 @@ impl Worker {
     }
 
     /// Starts a request that the fast path has not answered. Returns false, and starts nothing, if it declines a long
-    /// get.
+    /// get or a queued write.
     #[inline]
     pub fn start_request(
         &mut self,
@@ -156,6 +156,9 @@ impl Worker {
         match *request {
             WorkerRequest::Command(command) => self.on_request(now, ticket, command, effects),
             WorkerRequest::LongGet(command) => return self.on_long_get(now, ticket, command, effects),
+            WorkerRequest::Queued { command, after } => {
+                return self.on_queued_write(now, ticket, command, after, effects);
+            }
             WorkerRequest::TlsDiscovery(command) => self.on_tls_discovery(now, ticket, command, effects),
             WorkerRequest::Large { command, frame } => self.on_large_request(now, ticket, command, frame, effects),
             WorkerRequest::Rejected { why, key, removes } => {
@@ -172,6 +175,27 @@ impl Worker {
             self.tracer().command(ticket, command);
         }
         self.run_step(now, effects, |dispatcher, ctx| dispatcher.commands.start(ctx, ticket, command));
+    }
+
+    /// Like [`Worker::on_request`], for a write that must follow the write `after`. Returns false if it was not queued.
+    #[inline(never)]
+    fn on_queued_write(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        command: &Command<'_>,
+        after: Ticket,
+        effects: &mut Vec<Effect>,
+    ) -> bool {
+        let mut is_queued = false;
+        self.run_step(now, effects, |dispatcher, ctx| {
+            is_queued = dispatcher.commands.queue_write(ctx, ticket, command, after);
+        });
+
+        if is_queued && trace::is_on() {
+            self.tracer().command(ticket, command);
+        }
+        is_queued
     }
 
     /// Like [`Worker::on_request`], for a `config get` over TLS.

@@ -1,13 +1,28 @@
 //! Computes a command's [`Footprint`], which decides whether it may run concurrently with other commands.
 
+use memring_engine::worker::WorkerRequest;
 use memring_protocol::key::KEY_BYTES_MAX;
-use memring_protocol::text::{Access, Command, CommandKeys, MetaKey};
+use memring_protocol::text::{Access, Command, CommandKeys, MetaKey, StoreVerb};
 use twox_hash::XxHash64;
 
 use super::pipeline::{Footprint, KeyHash};
 
-pub(super) fn of(command: &Command<'_>) -> Footprint {
+pub(super) fn of_request(request: &WorkerRequest<'_>) -> Footprint {
+    match request {
+        WorkerRequest::Command(command)
+        | WorkerRequest::LongGet(command)
+        | WorkerRequest::TlsDiscovery(command)
+        | WorkerRequest::Queued { command, .. }
+        | WorkerRequest::Large { command, .. } => of(command),
+        WorkerRequest::Rejected { key, .. } => of_meta(key, true),
+    }
+}
+
+fn of(command: &Command<'_>) -> Footprint {
     let writes = match command {
+        Command::Store { verb: StoreVerb::Set, key, .. } | Command::Delete { key, .. } => {
+            return Footprint::Overwrite(hash_key(key));
+        }
         // Any `mg` may take a lease, which changes the item.
         Command::MetaGet(request) => return of_meta(&request.key(), true),
         Command::Version
@@ -34,7 +49,7 @@ pub(super) fn of(command: &Command<'_>) -> Footprint {
     }
 }
 
-pub(super) fn of_meta(key: &MetaKey<'_>, writes: bool) -> Footprint {
+fn of_meta(key: &MetaKey<'_>, writes: bool) -> Footprint {
     let mut scratch = [0; KEY_BYTES_MAX];
     Footprint::Keys { hashes: [hash_key(key.bytes(&mut scratch))].into_iter().collect(), writes }
 }

@@ -2,6 +2,7 @@
 //!
 //! Replies are sent in the order of the requests. A command may start while earlier ones run only if no client can
 //! notice: neither it nor any of them is a barrier, and it shares no key with one of them if either writes.
+//! Plain sets and deletes of one key are the exception: the worker queues them, so that they hold up no other command.
 
 use std::collections::VecDeque;
 
@@ -28,24 +29,31 @@ pub(crate) enum Footprint {
         /// Whether the command may change them.
         writes: bool,
     },
+    /// One key, which a plain set or delete overwrites.
+    Overwrite(KeyHash),
     /// Everything: the command runs alone.
     Barrier,
 }
 
 impl Footprint {
-    fn key_count(&self) -> usize {
+    fn hashes(&self) -> &[KeyHash] {
         match self {
-            Self::Keys { hashes, .. } => hashes.len(),
-            Self::Nothing | Self::Barrier => 0,
+            Self::Keys { hashes, .. } => hashes,
+            Self::Overwrite(hash) => std::slice::from_ref(hash),
+            Self::Nothing | Self::Barrier => &[],
         }
     }
 
+    fn key_count(&self) -> usize {
+        self.hashes().len()
+    }
+
     fn writes(&self) -> bool {
-        matches!(self, Self::Keys { writes: true, .. })
+        matches!(self, Self::Keys { writes: true, .. } | Self::Overwrite(_))
     }
 
     fn has_any_of(&self, keys: &[KeyHash]) -> bool {
-        matches!(self, Self::Keys { hashes, .. } if hashes.iter().any(|hash| keys.contains(hash)))
+        self.hashes().iter().any(|hash| keys.contains(hash))
     }
 }
 
@@ -128,14 +136,28 @@ impl<T: Copy, R> Pipeline<T, R> {
         match footprint {
             Footprint::Nothing => true,
             Footprint::Barrier => self.in_flight == 0,
-            Footprint::Keys { hashes, writes } => {
+            Footprint::Keys { .. } | Footprint::Overwrite(_) => {
+                let hashes = footprint.hashes();
+                let writes = footprint.writes();
                 let fits = self.in_flight == 0 || self.keys_in_flight + hashes.len() <= PIPELINE_KEYS_MAX;
                 // The limits keep this search short, and it is cheaper than a table that each request must update.
                 let running = || self.slots.iter().filter_map(|slot| slot.footprint.as_ref());
-                let conflicts = |other: &Footprint| (*writes || other.writes()) && other.has_any_of(hashes);
-                fits && !((*writes || self.writers > 0) && running().any(conflicts))
+                let conflicts = |other: &Footprint| (writes || other.writes()) && other.has_any_of(hashes);
+                fits && !((writes || self.writers > 0) && running().any(conflicts))
             }
         }
+    }
+
+    /// Returns the oldest request in flight that overwrites the same key, if another may queue behind it.
+    pub(crate) fn queue_head(&self, footprint: &Footprint) -> Option<u64> {
+        let has_room = self.slots.len() < PIPELINE_REQUESTS_MAX && self.keys_in_flight < PIPELINE_KEYS_MAX;
+        if !has_room || !matches!(footprint, Footprint::Overwrite(_)) {
+            return None;
+        }
+
+        // While that one runs, no barrier and no other command of its key can have started.
+        let index = self.slots.iter().position(|slot| slot.footprint.as_ref() == Some(footprint))?;
+        Some(self.next_reply() + index as u64)
     }
 
     pub(crate) fn awaits(&self, sequence: u64) -> bool {

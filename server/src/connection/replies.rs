@@ -158,6 +158,10 @@ impl Replies {
         self.pipeline.may_start(footprint)
     }
 
+    pub(super) fn queue_head(&self, footprint: &Footprint) -> Option<u64> {
+        self.pipeline.queue_head(footprint)
+    }
+
     /// Takes over the unsent remainder of a reply from the fast path. Nothing else may be unsent.
     pub(super) fn set_unsent(&mut self, remainder: BytesMut) {
         debug_assert!(self.unsent() == 0);

@@ -94,21 +94,18 @@ impl Connection {
     /// request must be answered first, or too many are in flight.
     fn start_operation(&self, now: Now, part: ReplyPart, request: &WorkerRequest<'_>) -> Result<bool, Stall> {
         let command = request.command();
-        let footprint = || match request {
-            WorkerRequest::Command(command)
-            | WorkerRequest::LongGet(command)
-            | WorkerRequest::TlsDiscovery(command)
-            | WorkerRequest::Large { command, .. } => footprint::of(command),
-            WorkerRequest::Rejected { key, .. } => footprint::of_meta(key, true),
-        };
-
         let replies = self.mailbox.replies.borrow();
         let ticket = Ticket { connection: self.id, sequence: replies.next_sequence() };
         // The footprint (the keys that the request touches) decides whether it may overlap earlier requests. With none
         // in flight it is computed only if needed, since most requests are answered before `call_at` returns.
-        let early_footprint = if replies.is_idle() { None } else { Some(footprint()) };
-        if early_footprint.as_ref().is_some_and(|footprint| !replies.may_start(footprint)) {
-            return Err(Stall::InFlight);
+        let early_footprint = if replies.is_idle() { None } else { Some(footprint::of_request(request)) };
+        if let Some(footprint) = &early_footprint
+            && !matches!(request, WorkerRequest::Queued { .. })
+            && !replies.may_start(footprint)
+        {
+            let head = replies.queue_head(footprint);
+            drop(replies);
+            return self.queue_write(now, part, request, head.ok_or(Stall::InFlight)?);
         }
         drop(replies);
 
@@ -146,7 +143,7 @@ impl Connection {
                     clients.traffic.count_started();
                     let share = command.map(|command| window.borrow_mut().start(command)).unwrap_or_default();
                     let pending = PendingReply { part, label: label.get(), started: now.mono, share };
-                    replies.start(pending, early_footprint.unwrap_or_else(footprint));
+                    replies.start(pending, early_footprint.unwrap_or_else(|| footprint::of_request(request)));
                     clients
                         .slow_candidates
                         .on_start(now.mono, ticket, || RequiredAccess::of(timed_command?).first_key());
@@ -154,6 +151,16 @@ impl Connection {
             },
         );
         Ok(started.get())
+    }
+
+    /// Queues a plain set or delete in the worker, behind the request with the sequence number `head`.
+    #[inline(never)]
+    fn queue_write(&self, now: Now, part: ReplyPart, request: &WorkerRequest<'_>, head: u64) -> Result<bool, Stall> {
+        let WorkerRequest::Command(command) = request else { return Err(Stall::InFlight) };
+
+        let after = Ticket { connection: self.id, sequence: head };
+        let is_queued = self.start_operation(now, part, &WorkerRequest::Queued { command, after })?;
+        if is_queued { Ok(true) } else { Err(Stall::InFlight) }
     }
 
     fn latency_label(&self, command: &Command<'_>, worker: &mut Worker) -> Option<CommandLabel> {

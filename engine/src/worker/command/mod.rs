@@ -15,6 +15,9 @@ mod meta;
 pub(crate) mod meta_answers;
 mod node_list;
 mod parent;
+mod write_queue;
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use memring_protocol::entry::Expiry;
@@ -34,7 +37,8 @@ use self::flush::{FlushOp, FlushSchedule, FlushSender};
 use self::node_list::{ListFormat, NodeListOps};
 pub use self::parent::RejectReason;
 pub(crate) use self::parent::{Requester, WriteParent};
-use super::read::{KeyRead, ReadUnmet, Reads, ReplyShape, key_of};
+use self::write_queue::{QueuedWrite, WriteQueue};
+use super::read::{KeyRead, ReadUnmet, Reads, ReplyShape, is_observed, key_of};
 use super::runtime::context::Context;
 use super::runtime::ops::Ops;
 use super::runtime::purpose::KeyReadId;
@@ -52,6 +56,8 @@ use crate::state::Transport;
 pub(crate) struct Commands {
     pub(crate) reads: Reads<MetaCall>,
     pub(crate) writes: Writes<WriteParent>,
+    /// By the ticket of the write that each waits for.
+    write_queues: BTreeMap<Ticket, WriteQueue>,
     flushes: Ops<FlushOp>,
     sums: Ops<SumOp>,
     pub(crate) lists: NodeListOps,
@@ -66,6 +72,7 @@ impl Commands {
         Self {
             reads: Reads::new(),
             writes: Writes::new(),
+            write_queues: BTreeMap::new(),
             flushes: Ops::new(Timer::Flush),
             sums: Ops::new(Timer::Sum),
             lists: NodeListOps::new(),
@@ -129,7 +136,8 @@ impl Commands {
 
         let WriteOp { key, mutation, parent, .. } = write;
         match parent.requester {
-            Requester::Client(ticket) => answer_write(ctx, ticket, &mutation, end),
+            Requester::Client(ticket) if self.write_queues.is_empty() => answer_write(ctx, ticket, &mutation, end),
+            Requester::Client(ticket) => self.answer_and_advance_queue(ctx, ticket, &mutation, end),
             Requester::Meta(call) => self.answer_meta(ctx, &key, &mutation, &call, end),
             Requester::Refused(ticket, reason) => answer_rejected(ctx, ticket, reason),
             Requester::Read(read_id) => {
@@ -151,6 +159,59 @@ impl Commands {
         }
     }
 
+    /// Queues a plain set or delete behind the write `after`, which is in flight. Returns false if it must wait instead.
+    pub(crate) fn queue_write(
+        &mut self,
+        ctx: &Context<'_>,
+        ticket: Ticket,
+        command: &Command<'_>,
+        after: Ticket,
+    ) -> bool {
+        // Watchers and mirrors must see each write, and with `-M` any set may fail.
+        if is_observed(ctx.shared) || ctx.shared.feed.is_on() || !ctx.shared.settings().store.evict {
+            return false;
+        }
+
+        let (key, mutation) = match command {
+            Command::Store { verb: StoreVerb::Set, key, flags, exptime, value, .. } => {
+                let expiry = ctx.shared.exptimes(ctx.cluster_time())(*exptime);
+                let (key, value) = receive_value(ctx, key, value);
+                (key, Mutation::Store(store_of(StoreVerb::Set, *flags, expiry, value)))
+            }
+            Command::Delete { key, .. } => (key_of(key), Mutation::Remove(RemoveMutation::default())),
+            _ => return false,
+        };
+
+        self.write_queues.entry(after).or_default().push(QueuedWrite { ticket, key, mutation });
+        true
+    }
+
+    /// Answers a client's write and those that it stood for, and starts the next one of its queue.
+    #[inline(never)]
+    fn answer_and_advance_queue(
+        &mut self,
+        ctx: &mut Context<'_>,
+        ticket: Ticket,
+        mutation: &Mutation,
+        end: WriteResult,
+    ) {
+        let mut queue = self.write_queues.remove(&ticket).unwrap_or_default();
+
+        if !queue.has_merged() {
+            drop(queue.take_ended());
+            answer_write(ctx, ticket, mutation, end);
+        } else if matches!(end, WriteResult::Done(MutationOutcome::TooLarge | MutationOutcome::OutOfMemory)) {
+            queue.stop_merging();
+        } else {
+            answer_merged(ctx, queue.take_ended(), &end);
+        }
+
+        if let Some(QueuedWrite { ticket, key, mutation }) = queue.start_next(ctx.cluster_time()) {
+            self.write_queues.insert(ticket, queue);
+            self.start_write(ctx, WriteTarget::of(key), mutation, Requester::Client(ticket), None);
+        }
+    }
+
     /// Starts a client's command, or answers it at once. The match has no wildcard, so that a new command needs an arm.
     pub(crate) fn start(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
         let expiry = ctx.shared.exptimes(ctx.cluster_time());
@@ -162,12 +223,8 @@ impl Commands {
                 self.start_touching_reads(ctx, ticket, keys, expiry(*exptime), *with_cas);
             }
             Command::Store { verb, key, flags, exptime, value, .. } => {
-                ctx.tally.count_store(key.len(), value.len());
-                ctx.shared.telemetry.details.note_store(key);
-
-                let expiry = expiry(*exptime);
-                let (key, value) = ctx.owned_with_key(key, value);
-                let store = store_of(*verb, *flags, expiry, value);
+                let (key, value) = receive_value(ctx, key, value);
+                let store = store_of(*verb, *flags, expiry(*exptime), value);
                 self.start_write(ctx, WriteTarget::of(key), Mutation::Store(store), client, None);
             }
             Command::Arithmetic { direction, key, delta, .. } => {
@@ -334,6 +391,14 @@ fn count_ended_write(ctx: &Context<'_>, write: &WriteOp<WriteParent>, end: &Writ
     }
 }
 
+/// Counts a classic storage command, and returns its key and value in owned form.
+#[inline(always)]
+fn receive_value(ctx: &Context<'_>, key: &[u8], value: &[u8]) -> (Key, Bytes) {
+    ctx.tally.count_store(key.len(), value.len());
+    ctx.shared.telemetry.details.note_store(key);
+    ctx.owned_with_key(key, value)
+}
+
 fn respond(ctx: &mut Context<'_>, ticket: Ticket, response: Response) {
     ctx.effects.push(Effect::Respond(ticket, response));
 }
@@ -371,6 +436,29 @@ fn answer_write(ctx: &mut Context<'_>, ticket: Ticket, mutation: &Mutation, end:
         }
     };
     ctx.effects.push(Effect::Respond(ticket, response));
+}
+
+/// Answers writes of which only the last was carried out, with the result `end`.
+fn answer_merged(ctx: &mut Context<'_>, mut writes: impl ExactSizeIterator<Item = QueuedWrite>, end: &WriteResult) {
+    let mut previous = None;
+
+    while let Some(write) = writes.next() {
+        let end = match *end {
+            WriteResult::Done(ref actual) => WriteResult::Done(write.outcome_after(previous.as_ref(), actual)),
+            WriteResult::Unmet { acknowledged, needed } => WriteResult::Unmet { acknowledged, needed },
+        };
+
+        // The leader has counted only the last one in its size class.
+        if let WriteResult::Done(outcome) = &end
+            && writes.len() > 0
+        {
+            let old_len = previous.as_ref().and_then(QueuedWrite::value_len);
+            ctx.tally.count_ordered(write.key.len(), &write.mutation, old_len, outcome);
+        }
+
+        answer_write(ctx, write.ticket, &write.mutation, end);
+        previous = Some(write);
+    }
 }
 
 fn store_of(verb: StoreVerb, flags: u32, expiry: Expiry, value: Bytes) -> StoreMutation {

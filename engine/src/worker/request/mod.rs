@@ -8,6 +8,7 @@
 //! binary request that parse_fast takes  Worker::answer_binary   Worker::on_request
 //! other binary request                  Worker::on_request
 //! `config get` over TLS                 Worker::on_tls_discovery
+//! set or delete behind one of its key   Worker::on_queued_write  waits, and starts like any other
 //! value that needs a large block        Worker::on_large_request
 //! value that the node has discarded     Worker::on_rejected_value
 //! ```
@@ -25,6 +26,7 @@ use memring_protocol::text::{Command, MetaKey};
 pub use self::long_get::{GetLimit, LongGet, LongGetBatch};
 pub use self::window::{RequestWindow, WindowShare, value_bytes};
 use super::command::RejectReason;
+use crate::effect::Ticket;
 
 /// The most reply bytes that are produced together: enough for two hundred of the largest items at the default `-I`.
 /// Large values count although they are not copied. A single reply may exceed it.
@@ -38,6 +40,13 @@ pub enum WorkerRequest<'a> {
     LongGet(&'a Command<'a>),
     /// A `config get` of a client with TLS, which must get ports with TLS.
     TlsDiscovery(&'a Command<'a>),
+    /// A plain set or delete that must follow others of its connection. The worker may decline it.
+    Queued {
+        /// The command.
+        command: &'a Command<'a>,
+        /// The oldest of those writes that has no answer yet.
+        after: Ticket,
+    },
     /// A command with a large value, which the worker keeps without copying.
     Large {
         /// The command, whose value is a slice of `frame`.
@@ -94,6 +103,7 @@ impl<'a> WorkerRequest<'a> {
             Self::Command(command)
             | Self::LongGet(command)
             | Self::TlsDiscovery(command)
+            | Self::Queued { command, .. }
             | Self::Large { command, .. } => Some(command),
             Self::Rejected { .. } => None,
         }

@@ -803,6 +803,11 @@ impl Cluster {
         })
     }
 
+    /// Like [`Cluster::request_together`], for sets and deletes of one key that one client has pipelined.
+    pub fn request_overwrites(&mut self, node: usize, first: u64, lines: &[&str]) -> bool {
+        self.serve(node, |iteration| iteration.receive_overwrites(first, lines))
+    }
+
     /// Runs one loop iteration of a random worker, in which clients' requests arrive.
     fn serve(&mut self, node: usize, receive: impl FnOnce(&mut Iteration<'_>)) -> bool {
         if !self.is_up(node) || self.unreachable.contains(&node) {

@@ -173,6 +173,18 @@ impl Iteration<'_> {
         }
     }
 
+    /// Serves sets and deletes of one key that a client has sent together. The first must need another node.
+    pub(super) fn receive_overwrites(&mut self, first: u64, lines: &[&str]) {
+        self.receive_text(first, lines[0]);
+        let after = Ticket { connection: self.connections.opened, sequence: 0 };
+
+        for (operation, line) in (first..).zip(lines).skip(1) {
+            let frame = wire::text_request(line);
+            self.open(operation);
+            self.submit(&WorkerRequest::Queued { command: &wire::command_of(&frame, &self.limits), after });
+        }
+    }
+
     /// Serves a command that is parsed already.
     pub(super) fn receive_command(&mut self, operation: u64, command: &Command<'_>) {
         self.open(operation);
@@ -300,6 +312,7 @@ impl RequestSource for Iteration<'_> {
         self.count(match request {
             WorkerRequest::Command(_) => "on_request",
             WorkerRequest::TlsDiscovery(_) => "on_tls_discovery",
+            WorkerRequest::Queued { .. } => "on_queued_write",
             WorkerRequest::LongGet(_) => "on_long_get",
             WorkerRequest::Large { .. } => "on_large_request",
             WorkerRequest::Rejected { .. } => "on_rejected_value",
