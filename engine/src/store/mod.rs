@@ -301,6 +301,13 @@ impl Store {
         self.read(now, key, false).map(|(entry, _)| entry)
     }
 
+    /// Returns the length of the value in a key's record, which may be dead, or 0 without one.
+    pub(crate) fn value_len(&self, key: &Key) -> usize {
+        let shard = self.lock(key.partition());
+        let table = shard.table();
+        shard.find(&key.into()).map_or(0, |addr| table.value_len(table.record(addr)))
+    }
+
     /// The version of a key's live record of any kind, without a copy of the value.
     pub fn version<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, bump: bool) -> Option<Version> {
         self.held_version(now, key, bump).map(|held| held.version)

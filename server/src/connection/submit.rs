@@ -14,7 +14,7 @@ use std::slice;
 use bytes::BytesMut;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Now;
-use memring_engine::worker::{AnswerStatus, FastAnswer, RequestSource, Worker, WorkerRequest};
+use memring_engine::worker::{AnswerStatus, FastAnswer, OUTPUT_BYTES_MAX, RequestSource, Worker, WorkerRequest};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::text::{Command, CommandKeys};
@@ -51,6 +51,12 @@ impl RequestSource for Submission<'_> {
         if matches!(request, WorkerRequest::Command(Command::Stats { .. })) {
             let context = self.connection.context();
             context.resources.publish_stats(&context.shared);
+        }
+
+        if let WorkerRequest::LongGet(Command::Get { keys, .. }) = request
+            && self.connection.thread.handler.admission.window.borrow().expected_bytes(keys.count()) > OUTPUT_BYTES_MAX
+        {
+            return Ok(false);
         }
 
         if self.connection.mailbox.replies.borrow().output_limit() < SLICE_OUTPUT_BYTES

@@ -29,9 +29,9 @@
 //!    - *Condition:* several keys, whose local copies can all be compared.
 //!    - *Reason:* the reply is encoded at once, and a replica confirms a hundred keys with one short message.
 //!    - *Falls back* to path 4 with all keys, if a value is large or not in memory, the reply grows too long, or any
-//!      key is not confirmed in time. A long get that cannot start here is split (`worker/request/long_get.rs`).
+//!      key is not confirmed in time.
 //! 4. **Key by key** ([`Reads::start`], `gather.rs`, `cluster/read.rs`).
-//!    - *Condition:* none.
+//!    - *Condition:* none. A long get whose values may be too large is split first (`worker/request/long_get.rs`).
 //!    - *Reason:* only this path fetches values from peers or disks, resolves differences, and reports to observers.
 //!    - *Falls back* to a read repair for a key whose replicas differ. If too few replicas answer, the key is unmet.
 //!
@@ -53,9 +53,13 @@ use memring_protocol::text::Keys;
 
 use super::Reads;
 use super::rules::is_observed;
-use super::values::reads_of;
+use super::values::{local_value_bytes, reads_of};
 use crate::effect::Ticket;
 use crate::worker::runtime::context::Context;
+
+/// The most that one get could gather if all its values on other nodes had the largest size. Their real sizes are unknown
+/// at its start, so the connection also limits it by those of recent replies.
+const GATHERED_BYTES_MAX: usize = 256 << 20;
 
 /// The path that a get tries after the fast path. It is chosen before any key is hashed, so a shortcut finds out by
 /// itself whether this node has the keys.
@@ -81,8 +85,8 @@ impl<M> Reads<M> {
         self.start_key_by_key(ctx, ticket, reads_of(keys), with_cas);
     }
 
-    /// Starts a get whose reply could exceed the output limit, and returns whether it did. Only a compared get knows
-    /// the size of its reply at the start.
+    /// Starts a get whose reply could exceed `reply_bytes_max`, unless this node's own values already do. Returns whether
+    /// it has started.
     #[inline]
     pub(crate) fn start_long_get(
         &mut self,
@@ -90,11 +94,24 @@ impl<M> Reads<M> {
         ticket: Ticket,
         keys: &Keys<'_>,
         with_cas: bool,
+        reply_bytes_max: usize,
     ) -> bool {
-        match self.path_of_get(ctx, keys) {
-            GetPath::Compared => self.start_comparing(ctx, ticket, keys, with_cas),
-            GetPath::Batched { .. } | GetPath::KeyByKey => false,
+        if matches!(self.path_of_get(ctx, keys), GetPath::Compared) && self.start_comparing(ctx, ticket, keys, with_cas)
+        {
+            return true;
         }
+
+        if keys.count() * ctx.shared.settings().store.item_bytes_max > GATHERED_BYTES_MAX {
+            return false;
+        }
+
+        let reads = reads_of(keys);
+        if local_value_bytes(ctx, &reads) > reply_bytes_max {
+            return false;
+        }
+
+        self.start_key_by_key(ctx, ticket, reads, with_cas);
+        true
     }
 
     #[inline(always)]

@@ -7,6 +7,8 @@ use memring_protocol::text::{Keys, Response};
 
 use super::gather::{KeyRead, KeyReads};
 use super::rules::count_answered_key;
+use crate::replica::prefetch;
+use crate::store::PREFETCH_KEYS_MAX;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::tally::ReadKind;
 
@@ -54,6 +56,18 @@ pub(super) fn reads_of(keys: &Keys<'_>) -> KeyReads {
         reads.push(KeyRead::of(Key::new(bytes).expect(KEY_IS_LEGAL)));
     }
     reads
+}
+
+/// Returns the size of the values that this node holds for these keys, in memory or on disk.
+pub(super) fn local_value_bytes(ctx: &Context<'_>, reads: &[KeyRead]) -> usize {
+    let store = &ctx.shared.store;
+    let mut bytes = 0;
+
+    for batch in reads.chunks(PREFETCH_KEYS_MAX) {
+        prefetch(store, batch.iter().map(|read| &read.key));
+        bytes += batch.iter().map(|read| store.value_len(&read.key)).sum::<usize>();
+    }
+    bytes
 }
 
 /// Copies the keys into one buffer, without separators.
