@@ -599,7 +599,10 @@ impl RecordTable {
     pub(crate) fn put_witness(&mut self, witness: Witness) {
         debug_assert_eq!(self.find_token(witness.token), None, "a token has one entry");
 
-        self.remove_witness(witness.token);
+        if let Some(older) = self.witnesses.get(witness.token) {
+            self.index.on_entry_removed(older.token, older.version);
+        }
+
         self.index.on_entry_stored(witness.token, witness.version);
         self.witnesses.put(witness);
     }

@@ -9,6 +9,7 @@ mod row;
 #[cfg(test)]
 mod tests;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use memring_protocol::entry::UnixMillis;
@@ -38,6 +39,8 @@ pub(crate) struct WitnessTable {
     blocks: BTreeMap<Token, Box<Block>>,
     len: usize,
     bytes: usize,
+    /// The result of the last lookup. One request looks its token up several times.
+    last_lookup: Cell<Option<(Token, Option<Witness>)>>,
 }
 
 #[derive(Debug)]
@@ -65,6 +68,18 @@ impl WitnessTable {
 
     #[inline(never)]
     pub(crate) fn get(&self, token: Token) -> Option<Witness> {
+        if let Some((last, found)) = self.last_lookup.get()
+            && last == token
+        {
+            return found;
+        }
+
+        let found = self.find(token);
+        self.last_lookup.set(Some((token, found)));
+        found
+    }
+
+    fn find(&self, token: Token) -> Option<Witness> {
         let (_, block) = self.blocks.range(token..).next()?;
         let index = block.rows.search(token.0).ok()?;
         Some(Witness::from_row(block.rows.get(index)))
@@ -86,6 +101,8 @@ impl WitnessTable {
 
     /// Stores a record in place of any with its token.
     pub(super) fn put(&mut self, witness: Witness) {
+        self.last_lookup.set(None);
+
         let row = witness.to_row();
         let Some((&end, block)) = self.blocks.range_mut(witness.token..).next() else {
             return self.add_block(Token(u64::MAX), &[row]);
@@ -112,6 +129,10 @@ impl WitnessTable {
     }
 
     pub(super) fn remove(&mut self, token: Token) -> Option<Witness> {
+        if matches!(self.last_lookup.take(), Some((last, None)) if last == token) {
+            return None;
+        }
+
         let (&end, block) = self.blocks.range_mut(token..).next()?;
         let index = block.rows.search(token.0).ok()?;
         let removed = Witness::from_row(block.rows.get(index));

@@ -3,6 +3,11 @@
 //!
 //! All rows have the same length, so any of them is read without decoding the others.
 
+use std::cmp::Ordering;
+
+/// After so many probes a search bisects, because the numbers are not spread evenly.
+const INTERPOLATED_PROBES: u32 = 6;
+
 /// A field is read and written as 128 bits, which may reach this far beyond the last row.
 const PADDING_BYTES: usize = size_of::<u128>();
 
@@ -15,6 +20,9 @@ pub(super) struct PackedRows<const COLUMNS: usize> {
     bases: [u64; COLUMNS],
     /// The bits of each column, 0 if all rows have the same number there.
     widths: [u8; COLUMNS],
+    /// Bounds of the first column, which only guide the search.
+    lowest: u64,
+    highest: u64,
     row_bytes: u8,
     len: u16,
 }
@@ -35,7 +43,8 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
         }
 
         let row_bytes = widths.iter().map(|width| usize::from(*width)).sum::<usize>().div_ceil(8);
-        let mut packed = Self { bytes: Vec::new(), bases, widths, row_bytes: row_bytes as u8, len: 0 };
+        let mut packed =
+            Self { bytes: Vec::new(), bases, widths, lowest: u64::MAX, highest: 0, row_bytes: row_bytes as u8, len: 0 };
         packed.set_len(rows.len());
         for (index, row) in rows.iter().enumerate() {
             packed.set(index, row);
@@ -52,16 +61,39 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
     }
 
     /// Like [`slice::binary_search`], for rows that are sorted by their first column.
+    ///
+    /// Those numbers are mostly spread evenly, so the first probes interpolate. They land within a cache line or two of
+    /// the row, where bisection reads seven.
     pub(super) fn search(&self, first: u64) -> Result<usize, usize> {
         let mut candidates = 0..self.len();
+        let mut lowest = self.lowest;
+        let mut highest = self.highest;
+        let mut probes = 0;
+
         while !candidates.is_empty() {
-            let middle = candidates.start.midpoint(candidates.end);
-            match self.field(self.start_of(middle) * 8, 0).cmp(&first) {
-                std::cmp::Ordering::Less => candidates.start = middle + 1,
-                std::cmp::Ordering::Equal => return Ok(middle),
-                std::cmp::Ordering::Greater => candidates.end = middle,
+            let share = if probes < INTERPOLATED_PROBES {
+                first.saturating_sub(lowest) as f32 / (highest.saturating_sub(lowest) as f32 + 1.0)
+            } else {
+                0.5
+            };
+            let offset = (share * candidates.len() as f32) as usize;
+            let index = candidates.start + offset.min(candidates.len() - 1);
+
+            let found = self.field(self.start_of(index) * 8, 0);
+            match found.cmp(&first) {
+                Ordering::Less => {
+                    candidates.start = index + 1;
+                    lowest = found;
+                }
+                Ordering::Equal => return Ok(index),
+                Ordering::Greater => {
+                    candidates.end = index;
+                    highest = found;
+                }
             }
+            probes += 1;
         }
+
         Err(candidates.start)
     }
 
@@ -85,6 +117,9 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
     /// Overwrites a row with one that [fits](PackedRows::fits).
     pub(super) fn set(&mut self, index: usize, row: &[u64; COLUMNS]) {
         debug_assert!(self.fits(row), "a field would spill into the next");
+
+        self.lowest = self.lowest.min(row[0]);
+        self.highest = self.highest.max(row[0]);
 
         let start = self.start_of(index);
         self.bytes[start..start + usize::from(self.row_bytes)].fill(0);
