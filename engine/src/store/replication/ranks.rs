@@ -17,6 +17,9 @@ use crate::store::records::Witness;
 /// One in this many reads of often read witness records makes the value wanted.
 const READS_PER_WANTED: u32 = 8;
 
+/// The same once each value that comes back displaces another hot one. Most of them would only take turns.
+const READS_PER_DISPLACING: u32 = 64;
+
 /// A shard counts as full for this long after it has evicted an item that was no spare copy.
 const EVICTING_FOR_MS: u64 = 10_000;
 
@@ -211,13 +214,14 @@ impl Spares {
     }
 
     /// Makes the value of a witness record that was just read wanted: always on a keeper, and else now and then.
-    pub(crate) fn on_witness_read(&mut self, witness: &Witness, is_keeper: bool) {
+    pub(crate) fn on_witness_read(&mut self, witness: &Witness, is_keeper: bool, would_displace: bool) {
         if !is_keeper && witness.state.popularity.frequency <= 1 {
             return;
         }
 
         self.witness_reads = self.witness_reads.wrapping_add(1);
-        let is_wanted = is_keeper || self.witness_reads.is_multiple_of(READS_PER_WANTED);
+        let period = if would_displace { READS_PER_DISPLACING } else { READS_PER_WANTED };
+        let is_wanted = is_keeper || self.witness_reads.is_multiple_of(period);
         if is_wanted && self.wanted.len() < WANTED_MAX && !self.wanted.contains(&witness.token) {
             self.wanted.push(witness.token);
         }

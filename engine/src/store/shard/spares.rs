@@ -19,6 +19,10 @@ use crate::store::memory::allocation;
 use crate::store::records::{Addr, Queue, Witness, set_held_elsewhere};
 use crate::store::replication::{KeeperRanks, Spares};
 
+/// Hot spare copies may take a shard's memory divided by this. Hits grow with about the logarithm of the memory, so
+/// this costs a calm cache less than one point, and saves over half of the hits that a crash would lose.
+pub(super) const HOT_SPARES_DIVISOR: usize = 20;
+
 impl Shard {
     pub(crate) fn set_keeper_ranks(&mut self, ranks: Arc<KeeperRanks>, shards: usize) {
         self.witness_sweep.lost_from = ranks.is_calm.then_some(Token(0));
@@ -71,8 +75,14 @@ impl Shard {
         witness.state.popularity = popularity;
 
         let is_keeper = self.is_keeper_of(&witness);
+
+        // Evictions keep a full queue a little below its share.
+        let hot_bytes = self.spares.as_ref().map_or(0, |_| self.log(Queue::SPARE_MAIN).weight());
+        let would_displace =
+            hot_bytes + hot_bytes / 8 + witness.state.value_len > self.budget.share() / HOT_SPARES_DIVISOR;
+
         if let Some(spares) = &mut self.spares {
-            spares.on_witness_read(&witness, is_keeper);
+            spares.on_witness_read(&witness, is_keeper, would_displace);
         }
         true
     }

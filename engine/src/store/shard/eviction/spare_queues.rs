@@ -5,13 +5,10 @@ use super::evict::EvictionWork;
 use super::placement::Placement;
 use crate::store::records::{AccessContext, Addr, Queue};
 use crate::store::shard::Shard;
+use crate::store::shard::spares::HOT_SPARES_DIVISOR;
 
 /// New spare copies may take a shard's memory divided by this. They need only wait for the keeper's acknowledgement.
 const SMALL_DIVISOR: usize = 100;
-
-/// Hot spare copies may take a shard's memory divided by this. Hits grow with about the logarithm of the memory, so
-/// this costs a calm cache less than one point, and saves over half of the hits that a crash would lose.
-const MAIN_DIVISOR: usize = 20;
 
 /// What the rules of spare copies make of the oldest record of a queue.
 pub(super) enum SpareAction {
@@ -44,7 +41,7 @@ impl Shard {
     /// Returns a queue of spare copies that is above its share of the memory.
     pub(super) fn excess_spares(&self) -> Option<Queue> {
         let is_above = |queue, divisor| self.log(queue).weight() > self.budget.share() / divisor;
-        let shares = [(Queue::SPARE_SMALL, SMALL_DIVISOR), (Queue::SPARE_MAIN, MAIN_DIVISOR)];
+        let shares = [(Queue::SPARE_SMALL, SMALL_DIVISOR), (Queue::SPARE_MAIN, HOT_SPARES_DIVISOR)];
         shares.into_iter().find(|(queue, divisor)| is_above(*queue, *divisor)).map(|(queue, _)| queue)
     }
 
