@@ -38,25 +38,32 @@ pub(crate) struct Term {
     pub(crate) digests_match: bool,
 }
 
-/// One atomic per partition in each list, so that all threads read them without a lock.
+/// Each list has atomics for every partition, so that all threads read them without a lock.
 #[derive(Debug)]
 pub(crate) struct PartitionRoles {
     /// Whether the copy is *synced*: it is complete, and needs no recovery.
     synced: Box<[AtomicBool]>,
     copy_ids: Box<[AtomicU64]>,
-    /// The fields of this node's [`Term`]. The ballot is [`Ballot::NONE`] if it leads none.
-    ballots: Box<[AtomicU64]>,
-    digests_match: Box<[AtomicBool]>,
-    /// Whether a thread holds the claim to take the partition over.
-    taking_over: Box<[AtomicBool]>,
-    /// The replica that answered the last write of this node's clients, and when: see [`LastWriter`].
-    writer: Box<[AtomicU64]>,
-    /// How many changes this node has ordered, and how many of them it has answered. Both wrap around.
-    changes_begun: Box<[AtomicU32]>,
-    changes_ended: Box<[AtomicU32]>,
-    /// How often a peer has consulted the copy to learn its newest versions. It wraps around.
-    consultations: Box<[AtomicU32]>,
+    writes: Box<[WriteState]>,
     lost_copies: AtomicU64,
+}
+
+/// What a write needs to know of its partition, in one cache line.
+#[derive(Debug, Default)]
+#[repr(align(32))]
+struct WriteState {
+    /// The fields of this node's [`Term`]. The ballot is [`Ballot::NONE`] if it leads none.
+    ballot: AtomicU64,
+    digests_match: AtomicBool,
+    /// Whether a thread holds the claim to take the partition over.
+    taking_over: AtomicBool,
+    /// The replica that answered the last write of this node's clients, and when: see [`LastWriter`].
+    writer: AtomicU64,
+    /// How many changes this node has ordered, and how many of them it has answered. Both wrap around.
+    changes_begun: AtomicU32,
+    changes_ended: AtomicU32,
+    /// How often a peer has consulted the copy to learn its newest versions. It wraps around.
+    consultations: AtomicU32,
 }
 
 /// The replica that takes a partition's writes, as far as this node knows, and when it last answered one.
@@ -88,20 +95,12 @@ impl LastWriter {
 
 impl PartitionRoles {
     pub(in crate::state) fn new() -> Self {
-        let flags = || (0..PARTITIONS).map(|_| AtomicBool::new(false)).collect();
-        let numbers = || (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect();
-        let counters = || (0..PARTITIONS).map(|_| AtomicU32::new(0)).collect();
+        let write_state = |_| WriteState { writer: AtomicU64::new(NO_WRITER), ..WriteState::default() };
 
         Self {
-            synced: flags(),
-            copy_ids: numbers(),
-            ballots: numbers(),
-            digests_match: flags(),
-            taking_over: flags(),
-            writer: (0..PARTITIONS).map(|_| AtomicU64::new(NO_WRITER)).collect(),
-            changes_begun: counters(),
-            changes_ended: counters(),
-            consultations: counters(),
+            synced: (0..PARTITIONS).map(|_| AtomicBool::new(false)).collect(),
+            copy_ids: (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect(),
+            writes: (0..PARTITIONS).map(write_state).collect(),
             lost_copies: AtomicU64::new(0),
         }
     }
@@ -136,8 +135,8 @@ impl PartitionRoles {
 
     /// The term that this node leads, as far as it knows. The store refuses its writes if it is over.
     pub(crate) fn term(&self, partition: Partition) -> Option<Term> {
-        let ballot = Ballot(self.ballots[partition.index()].load(Ordering::Acquire));
-        let digests_match = self.digests_match[partition.index()].load(Ordering::Acquire);
+        let ballot = Ballot(self.writes[partition.index()].ballot.load(Ordering::Acquire));
+        let digests_match = self.writes[partition.index()].digests_match.load(Ordering::Acquire);
         (ballot != Ballot::NONE).then_some(Term { ballot, digests_match })
     }
 
@@ -150,27 +149,27 @@ impl PartitionRoles {
             "a new term has a higher ballot than the one that it replaces"
         );
 
-        self.digests_match[partition.index()].store(term.digests_match, Ordering::Release);
-        self.ballots[partition.index()].store(term.ballot.0, Ordering::Release);
+        self.writes[partition.index()].digests_match.store(term.digests_match, Ordering::Release);
+        self.writes[partition.index()].ballot.store(term.ballot.0, Ordering::Release);
     }
 
     /// The term `ballot` is over. A later term that another thread has begun stays.
     pub(crate) fn end_term(&self, partition: Partition, ballot: Ballot) {
-        let current = &self.ballots[partition.index()];
+        let current = &self.writes[partition.index()].ballot;
         let _ = current.compare_exchange(ballot.0, Ballot::NONE.0, Ordering::AcqRel, Ordering::Acquire);
     }
 
     /// This node is no longer a replica of the partition, and leads no term of it.
     pub(crate) fn forget(&self, partition: Partition) {
-        self.ballots[partition.index()].store(Ballot::NONE.0, Ordering::Release);
-        self.digests_match[partition.index()].store(false, Ordering::Release);
-        self.writer[partition.index()].store(NO_WRITER, Ordering::Relaxed);
+        self.writes[partition.index()].ballot.store(Ballot::NONE.0, Ordering::Release);
+        self.writes[partition.index()].digests_match.store(false, Ordering::Release);
+        self.writes[partition.index()].writer.store(NO_WRITER, Ordering::Relaxed);
     }
 
     /// True for the one thread that may take the partition over. False also if this node already leads a term above
     /// `above`: another thread may have gained it, and a second takeover would refuse its writes.
     pub(crate) fn claim_takeover(&self, partition: Partition, above: Ballot) -> bool {
-        let was_claimed = self.taking_over[partition.index()].swap(true, Ordering::AcqRel);
+        let was_claimed = self.writes[partition.index()].taking_over.swap(true, Ordering::AcqRel);
         if was_claimed {
             return false;
         }
@@ -186,21 +185,21 @@ impl PartitionRoles {
     /// Releases the claim, whether or not a term has begun.
     pub(crate) fn end_takeover(&self, partition: Partition) {
         debug_assert!(self.is_claimed(partition), "a takeover claim is released once, by its holder");
-        self.taking_over[partition.index()].store(false, Ordering::Release);
+        self.writes[partition.index()].taking_over.store(false, Ordering::Release);
     }
 
     fn is_claimed(&self, partition: Partition) -> bool {
-        self.taking_over[partition.index()].load(Ordering::Acquire)
+        self.writes[partition.index()].taking_over.load(Ordering::Acquire)
     }
 
     /// Counts a change that this node orders, or an entry whose copies it restores. Call it before the change is stored.
     pub(crate) fn begin_change(&self, partition: Partition) {
-        self.changes_begun[partition.index()].fetch_add(1, Ordering::SeqCst);
+        self.writes[partition.index()].changes_begun.fetch_add(1, Ordering::SeqCst);
     }
 
     /// Counts a change that is on a majority, was left to its coordinator, or was given up.
     pub(crate) fn end_change(&self, partition: Partition) {
-        let ended_before = self.changes_ended[partition.index()].fetch_add(1, Ordering::SeqCst);
+        let ended_before = self.writes[partition.index()].changes_ended.fetch_add(1, Ordering::SeqCst);
 
         // The begun changes are read last, so other threads can only raise the difference. Both counts wrap around.
         debug_assert!(
@@ -211,25 +210,25 @@ impl PartitionRoles {
 
     /// The number of ended changes. As long as `changes_begun` equals it, no change has been in flight since this call.
     pub(crate) fn changes_ended(&self, partition: Partition) -> u32 {
-        self.changes_ended[partition.index()].load(Ordering::SeqCst)
+        self.writes[partition.index()].changes_ended.load(Ordering::SeqCst)
     }
 
     pub(crate) fn changes_begun(&self, partition: Partition) -> u32 {
-        self.changes_begun[partition.index()].load(Ordering::SeqCst)
+        self.writes[partition.index()].changes_begun.load(Ordering::SeqCst)
     }
 
     /// Counts a leader's lookup or a recovering replica's fetch. Call it before the copy is read.
     pub(crate) fn note_consultation(&self, partition: Partition) {
-        self.consultations[partition.index()].fetch_add(1, Ordering::SeqCst);
+        self.writes[partition.index()].consultations.fetch_add(1, Ordering::SeqCst);
     }
 
     pub(crate) fn consultations(&self, partition: Partition) -> u32 {
-        self.consultations[partition.index()].load(Ordering::SeqCst)
+        self.writes[partition.index()].consultations.load(Ordering::SeqCst)
     }
 
     /// The replica that took the partition's writes when this node last heard: its leader, if there is one.
     pub(crate) fn writer(&self, partition: Partition) -> Option<LastWriter> {
-        LastWriter::unpack(self.writer[partition.index()].load(Ordering::Relaxed))
+        LastWriter::unpack(self.writes[partition.index()].writer.load(Ordering::Relaxed))
     }
 
     /// Records the leader that another replica has named.
@@ -240,7 +239,7 @@ impl PartitionRoles {
     /// Records that a replica has answered a write of this node's clients.
     pub(crate) fn note_written(&self, partition: Partition, slot: Slot, now: Mono) {
         let writer = LastWriter { slot, answered: now };
-        self.writer[partition.index()].store(writer.pack(), Ordering::Relaxed);
+        self.writes[partition.index()].writer.store(writer.pack(), Ordering::Relaxed);
     }
 }
 
