@@ -159,6 +159,7 @@ impl Worker {
             WorkerRequest::Queued { command, after } => {
                 return self.on_queued_write(now, ticket, command, after, effects);
             }
+            WorkerRequest::BinaryTouch(command) => self.on_binary_touch(now, ticket, command, effects),
             WorkerRequest::TlsDiscovery(command) => self.on_tls_discovery(now, ticket, command, effects),
             WorkerRequest::Large { command, frame } => self.on_large_request(now, ticket, command, frame, effects),
             WorkerRequest::Rejected { why, key, removes } => {
@@ -196,6 +197,15 @@ impl Worker {
             self.tracer().command(ticket, command);
         }
         is_queued
+    }
+
+    /// Like [`Worker::on_request`], for a binary touch.
+    #[inline(never)]
+    fn on_binary_touch(&mut self, now: Now, ticket: Ticket, command: &Command<'_>, effects: &mut Vec<Effect>) {
+        if trace::is_on() {
+            self.tracer().command(ticket, command);
+        }
+        self.run_step(now, effects, |dispatcher, ctx| dispatcher.commands.start_binary_touch(ctx, ticket, command));
     }
 
     /// Like [`Worker::on_request`], for a `config get` over TLS.

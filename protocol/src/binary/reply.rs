@@ -35,6 +35,11 @@ impl BinaryResponder {
         Some(Self { opcode_byte: header.opcode, opcode, is_quiet, opaque: header.opaque, key })
     }
 
+    /// Whether the request is a touch, whose response has an item's metadata and not its value.
+    pub fn is_touch(&self) -> bool {
+        self.opcode == Some(Opcode::Touch)
+    }
+
     fn header(&self, status: Status) -> ResponseHeader {
         let (opcode, opaque) = (self.opcode_byte, self.opaque);
         ResponseHeader { opcode, opaque, status, key_len: 0, extras_len: 0, value_len: 0, cas: 0 }

@@ -19,6 +19,8 @@ mod prefixes;
 mod recovery;
 mod valueless;
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 
 pub use self::anti_entropy::{
@@ -213,7 +215,8 @@ pub struct WriteRequest {
     /// The write may be ordered only in a term up to this ballot. A retry uses higher terms, so this attempt has no
     /// effect if it arrives after the retry.
     pub upto: Ballot,
-    /// How long the sender will wait, in milliseconds. The leader gives up after that.
+    /// How long the sender will wait, in milliseconds. The leader gives up after that. The top bit is a flag, so read
+    /// it with [`WriteRequest::timeout`].
     pub timeout_ms: u32,
     /// Whether the write is background work: an export, a replay or a mirror's delete. The leader then restores no
     /// evicted copy, because that would evict other items.
@@ -221,6 +224,24 @@ pub struct WriteRequest {
     /// The sender, if it is a replica that offers to store the entry itself. The leader may then answer with
     /// [`WriteReply::Ordered`].
     pub offered_by: Option<Slot>,
+}
+
+impl WriteRequest {
+    /// The bit of `timeout_ms` that asks for an item without its value. Only peers with
+    /// [`PARTIAL_ENTRIES`](crate::frame::PARTIAL_ENTRIES) get it.
+    pub const WITHOUT_VALUE: u32 = 1 << 31;
+
+    /// How long the sender will wait.
+    #[inline]
+    pub fn timeout(&self) -> Duration {
+        Duration::from_millis(u64::from(self.timeout_ms & !Self::WITHOUT_VALUE))
+    }
+
+    /// Whether the sender needs the value of an item in the reply.
+    #[inline]
+    pub fn wants_value(&self) -> bool {
+        self.timeout_ms & Self::WITHOUT_VALUE == 0
+    }
 }
 
 /// The answer to a [`WriteRequest`].

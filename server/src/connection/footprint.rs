@@ -12,6 +12,7 @@ pub(super) fn of_request(request: &WorkerRequest<'_>) -> Footprint {
         WorkerRequest::Command(command)
         | WorkerRequest::LongGet(command)
         | WorkerRequest::TlsDiscovery(command)
+        | WorkerRequest::BinaryTouch(command)
         | WorkerRequest::Queued { command, .. }
         | WorkerRequest::Large { command, .. } => of(command),
         WorkerRequest::Rejected { key, .. } => of_meta(key, true),

@@ -101,6 +101,10 @@ impl Replies {
         self.binary.iter_mut().for_each(|requests| requests.next = request.clone());
     }
 
+    pub(super) fn is_next_a_binary_touch(&self) -> bool {
+        self.binary.as_ref().and_then(|requests| requests.next.as_ref()).is_some_and(Request::is_touch)
+    }
+
     /// Sets whether the bytes of further replies are counted for rate limits, and which prefix is stripped from their
     /// keys.
     pub(super) fn set_filter(&mut self, are_limited: bool, port_prefix: Option<KeyPrefix>) {

@@ -49,6 +49,9 @@ impl Connection {
             Command::Stats { arguments } if FeedRequest::is_named_by(arguments) => {
                 self.start_feed(now, command, arguments)
             }
+            Command::GetAndTouch { .. } if self.mailbox.replies.borrow().is_next_a_binary_touch() => {
+                self.start(now, ReplyPart::Whole, &WorkerRequest::BinaryTouch(command))
+            }
             Command::RefreshCerts => self.answer_when_idle(Self::refresh_certificates),
             Command::Shutdown { mode, quiet } => self.shut_down(*mode, *quiet),
             Command::Watch(kinds) => self.start_watch(*kinds),

@@ -22,7 +22,7 @@ use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
 use crate::state::UnmetPolicy;
 use crate::store::MissReason;
-use crate::worker::read::{KeyRead, KeyReads, ReadHit, ReadUnmet, ReplyShape};
+use crate::worker::read::{KeyRead, KeyReads, ReadHit, ReadUnmet, ReplyShape, is_observed};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::tally::ReadKind;
 use crate::worker::write::{WriteResult, WriteTarget};
@@ -48,6 +48,10 @@ impl Commands {
             token: request.token(),
             is_peek: request.is_peek(),
         };
+
+        // The flag `s` and watchers need the size of the value.
+        let wants_value = new_expiry.is_none() || request.has_any(b"vs") || is_observed(ctx.shared);
+        let target = WriteTarget { wants_value, ..target };
         self.start_write(ctx, target, Mutation::MetaGet(get), Requester::Meta(call), None);
     }
 

@@ -220,7 +220,8 @@ impl Commands {
         match command {
             Command::Get { keys, with_cas } => self.reads.start_get(ctx, ticket, keys, *with_cas),
             Command::GetAndTouch { exptime, keys, with_cas } => {
-                self.start_touching_reads(ctx, ticket, keys, expiry(*exptime), *with_cas);
+                let wants_value = true;
+                self.start_touching_reads(ctx, ticket, keys, expiry(*exptime), *with_cas, wants_value);
             }
             Command::Store { verb, key, flags, exptime, value, .. } => {
                 let (key, value) = receive_value(ctx, key, value);
@@ -318,6 +319,15 @@ impl Commands {
         }
     }
 
+    /// Starts the `gats` that stands for a binary touch.
+    pub(crate) fn start_binary_touch(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
+        let Command::GetAndTouch { exptime, keys, with_cas } = command else { unreachable!("a touch parses as gats") };
+
+        let expiry = ctx.shared.exptimes(ctx.cluster_time())(*exptime);
+        let wants_value = is_observed(ctx.shared);
+        self.start_touching_reads(ctx, ticket, keys, expiry, *with_cas, wants_value);
+    }
+
     /// Starts a `gat` or `gats`. Each key is a write, and a gather collects their results.
     fn start_touching_reads(
         &mut self,
@@ -326,6 +336,7 @@ impl Commands {
         keys: &Keys<'_>,
         expiry: Expiry,
         with_cas: bool,
+        wants_value: bool,
     ) {
         let keys: Vec<Key> = keys.iter().map(key_of).collect();
         ctx.counters.cmd_touch.add(keys.len() as u64);
@@ -335,7 +346,8 @@ impl Commands {
 
         for (index, key) in keys.into_iter().enumerate() {
             let parent = Requester::Gather(KeyReadId { gather, index: index as u32 });
-            self.start_write(ctx, WriteTarget::of(key), Mutation::GetAndTouch(expiry), parent, None);
+            let target = WriteTarget { wants_value, ..WriteTarget::of(key) };
+            self.start_write(ctx, target, Mutation::GetAndTouch(expiry), parent, None);
         }
     }
 

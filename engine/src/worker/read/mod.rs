@@ -310,7 +310,7 @@ impl<M> Reads<M> {
                 let Some(gather) = self.gathers.get(read_id.gather) else { return };
                 // The keys of one request share their bytes. A written key lives longer and needs its own.
                 let key = key_of(gather.reads[read_id.index as usize].key.as_bytes());
-                let target = WriteTarget { key, level: gather.level, is_background: !gather.is_access };
+                let target = WriteTarget { is_background: !gather.is_access, ..WriteTarget::at(key, gather.level) };
 
                 ctx.counters.read_repairs.increment();
                 self.disputed.push_back(DisputedRead { read_id, target, deadline: gather.deadline });

@@ -6,6 +6,7 @@
 //! text command                          Worker::answer_batch    Worker::on_request
 //! get above the GetLimit                Worker::answer_batch    Worker::on_long_get, then shorter gets (LongGet)
 //! binary request that parse_fast takes  Worker::answer_binary   Worker::on_request
+//! binary touch                          Worker::on_binary_touch
 //! other binary request                  Worker::on_request
 //! `config get` over TLS                 Worker::on_tls_discovery
 //! set or delete behind one of its key   Worker::on_queued_write  waits, and starts like any other
@@ -40,6 +41,8 @@ pub enum WorkerRequest<'a> {
     LongGet(&'a Command<'a>),
     /// A `config get` of a client with TLS, which must get ports with TLS.
     TlsDiscovery(&'a Command<'a>),
+    /// The `gats` that stands for a binary touch. Its response may lack the value.
+    BinaryTouch(&'a Command<'a>),
     /// A plain set or delete that must follow others of its connection. The worker may decline it.
     Queued {
         /// The command.
@@ -103,6 +106,7 @@ impl<'a> WorkerRequest<'a> {
             Self::Command(command)
             | Self::LongGet(command)
             | Self::TlsDiscovery(command)
+            | Self::BinaryTouch(command)
             | Self::Queued { command, .. }
             | Self::Large { command, .. } => Some(command),
             Self::Rejected { .. } => None,

@@ -54,8 +54,15 @@ impl CommandCounters<'_> {
         let class = self.counters.class_of(item_size(key_len, value_len));
         match kind {
             ReadKind::Get => class.get_hits.increment(),
+            // The value may have been left out, so the leader has counted it.
+            ReadKind::Touch if value_len == 0 => {}
             ReadKind::Touch => class.touch_hits.increment(),
         }
+    }
+
+    /// Counts at the leader a touch whose result has an empty value.
+    pub(crate) fn count_touch_in_class(self, key_len: usize, value_len: usize) {
+        self.counters.class_of(item_size(key_len, value_len)).touch_hits.increment();
     }
 
     /// Counts a write as a hit or a miss of its command, at its coordinator.

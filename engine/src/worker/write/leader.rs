@@ -131,7 +131,7 @@ impl Leader {
             return self.answer(ctx, origin, WriteReply::Refused(refusal));
         }
 
-        let timeout = Duration::from_millis(u64::from(request.timeout_ms)).min(WRITE_TIMEOUT_MAX);
+        let timeout = request.timeout().min(WRITE_TIMEOUT_MAX);
         let deadline = ctx.mono().after(timeout);
 
         // Writes that wait for news of flushes came first, so they must be ordered first.

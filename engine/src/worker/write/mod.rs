@@ -132,7 +132,7 @@ impl<P> Writes<P> {
         parent: P,
         deadline: Option<Mono>,
     ) {
-        let WriteTarget { key, level, is_background } = target;
+        let WriteTarget { key, level, is_background, wants_value } = target;
         let replicas = ctx.current_replicas(key.partition()).len();
         let level = level.unwrap_or_else(|| ctx.shared.write_level(ctx.topology, key.as_bytes()));
         let copies = ctx.shared.copies_needed(ctx.topology, &key, level, &mutation);
@@ -151,6 +151,7 @@ impl<P> Writes<P> {
             redirect: None,
             not_found_at: 0,
             is_background,
+            wants_value,
             redirects: 0,
             takeover: false,
             attempt: 0,
@@ -429,6 +430,7 @@ fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destination: Dest
     write.short =
         if may_offer { ShortWrite::offer(ctx, &write.key, &write.mutation, write.copies_requested) } else { None };
 
+    let value_flag = if write.wants_value { 0 } else { WriteRequest::WITHOUT_VALUE };
     WriteRequest {
         epoch: ctx.topology.epoch(),
         key: write.key.clone(),
@@ -439,7 +441,7 @@ fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destination: Dest
         is_background: write.is_background,
         offered_by: write.short.and(ctx.topology.me()),
         upto: write.upto,
-        timeout_ms: write.deadline.since(ctx.mono()).as_millis() as u32,
+        timeout_ms: write.deadline.since(ctx.mono()).as_millis() as u32 | value_flag,
     }
 }
 

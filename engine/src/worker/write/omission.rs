@@ -4,8 +4,9 @@
 //! bytes, or it would drop the value, because it is full and no keeper. Both are guesses. A replica that needs the
 //! complete entry says so, and gets it.
 
+use bytes::Bytes;
 use memring_protocol::entry::{Body, Entry};
-use memring_protocol::message::{Mutation, StoreMode, WriteRequest};
+use memring_protocol::message::{GetMutation, ItemResult, Mutation, StoreMode, WriteRequest};
 use memring_protocol::partial::{ADDED_BYTES_MAX, Omission};
 use memring_protocol::version::{Slot, Version};
 
@@ -57,6 +58,21 @@ impl OmissionPlan {
     pub(super) fn for_replica(&self, slot: Slot) -> Option<Omission> {
         let allows_witness = self.witnesses.contains(&slot);
         (allows_witness || self.omission.base.is_some()).then(|| Omission { allows_witness, ..self.omission.clone() })
+    }
+}
+
+/// Removes the value from the result of a touch whose coordinator has no use for it.
+#[cold]
+pub(super) fn trim_result(ctx: &Context<'_>, request: &WriteRequest, found: &mut ItemResult) {
+    let value_len = found.item.value.len();
+    if !request.wants_value() {
+        found.item.value = Bytes::new();
+    }
+
+    let is_touch =
+        matches!(request.mutation, Mutation::GetAndTouch(_) | Mutation::MetaGet(GetMutation { expiry: Some(_), .. }));
+    if is_touch && found.item.value.is_empty() {
+        ctx.tally.count_touch_in_class(request.key.len(), value_len);
     }
 }
 

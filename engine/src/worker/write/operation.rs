@@ -25,6 +25,8 @@ pub(crate) struct WriteTarget {
     pub(crate) level: Option<Level>,
     /// Whether the write is for an export, a replay or a mirror, and so must not restore evicted copies.
     pub(crate) is_background: bool,
+    /// False for a touch whose client does not get the item's value.
+    pub(crate) wants_value: bool,
 }
 
 impl WriteTarget {
@@ -34,7 +36,7 @@ impl WriteTarget {
     }
 
     pub(crate) fn at(key: Key, level: Option<Level>) -> Self {
-        Self { key, level, is_background: false }
+        Self { key, level, is_background: false, wants_value: true }
     }
 }
 
@@ -61,6 +63,7 @@ pub(crate) struct WriteOp<P> {
     /// The replicas at which a delete has found nothing: a bit for each, by its position among the key's replicas.
     pub(super) not_found_at: u64,
     pub(super) is_background: bool,
+    pub(super) wants_value: bool,
     /// Counts the redirects, and wraps around.
     pub(super) redirects: u8,
     /// Whether the next replica must make itself the leader, because the present one seems unreachable.

@@ -22,7 +22,7 @@ use memring_protocol::version::{Ballot, Slot, Version};
 use super::apply::{ChangedEntry, UnchangedEntry};
 use super::feed::Applied;
 use super::leader::{Leader, WritePhase};
-use super::omission::OmissionPlan;
+use super::omission::{OmissionPlan, trim_result};
 use crate::cluster::mutation::is_idempotent;
 use crate::cluster::quorum::{Quorum, QuorumState, Slots};
 use crate::effect::{Effect, PartialSend, Receivers};
@@ -188,6 +188,9 @@ impl Replication {
             QuorumState::Pending => None,
             QuorumState::Reached => {
                 self.mark_answered(ctx, partition);
+                if let MutationOutcome::Item(found) = &mut self.outcome {
+                    trim_result(ctx, request, found);
+                }
                 Some(self.success_reply())
             }
             QuorumState::Impossible => {

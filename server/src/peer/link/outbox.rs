@@ -95,10 +95,14 @@ impl PeerFeatures {
             Message::Request(id, Request::Write(write)) if write.offered_by.is_some() && !self.has_short_writes() => {
                 return Some(Message::Request(*id, Request::Write(WriteRequest { offered_by: None, ..write.clone() })));
             }
+            Message::Request(id, Request::Write(write)) if !write.wants_value() => {
+                let timeout_ms = write.timeout_ms & !WriteRequest::WITHOUT_VALUE;
+                return Some(Message::Request(*id, Request::Write(WriteRequest { timeout_ms, ..write.clone() })));
+            }
             Message::Reply(id, Reply::Differences(_)) if !self.has_differences() => {
                 return Some(Message::Reply(*id, Reply::Compare(false)));
             }
-            Message::Reply(_, Reply::Fetch(page)) if !page.witnesses.is_empty() => {
+            Message::Reply(_, Reply::Fetch(page)) if !page.witnesses.is_empty() && !self.has_keyless_witnesses() => {
                 return message.without_keyless_witnesses();
             }
             _ => {}
@@ -177,7 +181,7 @@ impl Outbox {
 
     /// Queues a message. Everything that is queued in one loop iteration is sent together.
     pub(crate) fn push(&self, message: &Message) {
-        if !self.peer.get().has_keyless_witnesses()
+        if !self.peer.get().has_partial_entries()
             && let Some(downgraded) = self.peer.get().downgrade(message)
         {
             if self.peer.get() == PeerFeatures::Unknown && message.concerns_feed() {

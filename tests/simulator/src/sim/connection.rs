@@ -313,6 +313,7 @@ impl RequestSource for Iteration<'_> {
             WorkerRequest::Command(_) => "on_request",
             WorkerRequest::TlsDiscovery(_) => "on_tls_discovery",
             WorkerRequest::Queued { .. } => "on_queued_write",
+            WorkerRequest::BinaryTouch(_) => "on_binary_touch",
             WorkerRequest::LongGet(_) => "on_long_get",
             WorkerRequest::Large { .. } => "on_large_request",
             WorkerRequest::Rejected { .. } => "on_rejected_value",
