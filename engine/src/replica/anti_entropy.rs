@@ -17,7 +17,7 @@ use super::admit;
 use crate::cluster::quorum::Slots;
 use crate::cluster::repair::{ListDiff, ListSpec, QueuedEntries, diff_lists};
 use crate::state::{REPAIR_QUEUE_BYTES_MAX, Shared, Topology};
-use crate::store::{CopyDigests, STEP_ENTRIES, VersionPage};
+use crate::store::{CopyDigests, PREFETCH_KEYS_MAX, STEP_ENTRIES, VersionPage};
 
 /// A new list is only started if the message can take this many more entries.
 const LIST_ENTRIES_MIN: usize = 64;
@@ -50,11 +50,7 @@ pub(crate) fn answer(
             AntiEntropyResult::Buckets(budget.limit(partitions).map(bucket_digests).collect())
         }
         AntiEntropyQuery::Lists(lists) if matches!(&lists[..], [list] if list.is_of_evictions()) => {
-            // A copy that recovers must not raise its eviction mark, or it would refuse what it has yet to fetch.
-            let notices = lists[0].entries.iter().map(|(token, version)| (Token(*token), *version));
-            for (token, version) in notices.filter(|(token, _)| shared.roles.is_synced(token.partition())) {
-                shared.store.on_eviction_notice(now, token, version);
-            }
+            follow_eviction_notices(shared, now, &lists[0].entries);
             AntiEntropyResult::Accepted
         }
         AntiEntropyQuery::Lists(lists) => AntiEntropyResult::Lists(
@@ -70,6 +66,18 @@ pub(crate) fn answer(
 
     // Read the clock last, so that every entry that this node stamps after the comparison is above `latest`.
     AntiEntropyReply { latest: shared.clock.latest(), result }
+}
+
+fn follow_eviction_notices(shared: &Shared, now: UnixMillis, notices: &[(u64, Version)]) {
+    for batch in notices.chunks(PREFETCH_KEYS_MAX) {
+        let batch = batch.iter().map(|(token, version)| (Token(*token), *version));
+        shared.store.prefetch_tokens::<PREFETCH_KEYS_MAX>(batch.clone().map(|(token, _)| token));
+
+        // A copy that recovers must not raise its eviction mark, or it would refuse what it has yet to fetch.
+        for (token, version) in batch.filter(|(token, _)| shared.roles.is_synced(token.partition())) {
+            shared.store.on_eviction_notice(now, token, version);
+        }
+    }
 }
 
 /// Checks that both nodes are replicas of the partition, and that the local copy is complete.

@@ -107,8 +107,11 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
             holes.is_empty().then_some(Reply::Fetch(page))
         }
         Request::Popular(items) => {
-            for (token, popularity) in items {
-                shared.store.raise_popularity(token, popularity);
+            for batch in items.chunks(PREFETCH_KEYS_MAX) {
+                shared.store.prefetch_tokens::<PREFETCH_KEYS_MAX>(batch.iter().map(|(token, _)| *token));
+                for &(token, popularity) in batch {
+                    shared.store.raise_popularity(token, popularity);
+                }
             }
             Some(Reply::Control(ControlReply::Done))
         }

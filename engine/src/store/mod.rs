@@ -431,10 +431,15 @@ impl Store {
 
     /// Like [`Store::prefetch`], for the first `N` keys.
     pub(crate) fn prefetch_up_to<const N: usize>(&self, keys: &[KeyRef<'_>]) {
-        let keys = &keys[..keys.len().min(N)];
-        let lookups = &mut [PlannedLookup { shard: 0, token: Token(0) }; N][..keys.len()];
-        for (lookup, key) in lookups.iter_mut().zip(keys) {
-            *lookup = PlannedLookup { shard: self.shard_of(key.partition()), token: key.digest().token() };
+        self.prefetch_tokens::<N>(keys.iter().map(|key| key.digest().token()));
+    }
+
+    /// Like [`Store::prefetch`], for the first `N` tokens.
+    #[inline(always)]
+    pub(crate) fn prefetch_tokens<const N: usize>(&self, tokens: impl ExactSizeIterator<Item = Token>) {
+        let lookups = &mut [PlannedLookup { shard: 0, token: Token(0) }; N][..tokens.len().min(N)];
+        for (lookup, token) in lookups.iter_mut().zip(tokens) {
+            *lookup = PlannedLookup { shard: self.shard_of(token.partition()), token };
         }
 
         lookups.sort_unstable_by_key(|lookup| lookup.shard);

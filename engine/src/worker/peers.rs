@@ -90,6 +90,9 @@ impl Worker {
             UpcomingWrite::Ordered(id) => self.key_of_write(*id),
         }));
 
+        for key in &keys {
+            self.shared.roles.prefetch(key.partition());
+        }
         self.prefetch(&keys);
     }
 

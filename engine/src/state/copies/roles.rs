@@ -6,6 +6,7 @@
 //!   thread may end one.
 //! - `begin_change` and `end_change`. While their counts differ, a write of the partition is in flight.
 
+use std::hint::black_box;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -108,6 +109,12 @@ impl PartitionRoles {
     #[inline]
     pub(crate) fn is_synced(&self, partition: Partition) -> bool {
         self.synced[partition.index()].load(Ordering::Acquire)
+    }
+
+    /// Brings a partition's state for writes into the processor's cache.
+    #[inline]
+    pub(crate) fn prefetch(&self, partition: Partition) {
+        black_box(self.writes[partition.index()].ballot.load(Ordering::Relaxed));
     }
 
     pub(crate) fn set_synced(&self, partition: Partition, synced: bool) {

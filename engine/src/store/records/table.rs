@@ -336,11 +336,16 @@ impl RecordTable {
         // Their buckets.
         let mut addrs = [0; PREFETCH_KEYS_MAX];
         let mut count = 0;
-        for addr in tokens.filter_map(|token| self.index.probe(token)) {
+        for addr in tokens.clone().filter_map(|token| self.index.probe(token)) {
             addrs[count] = addr;
             count += 1;
         }
         let addrs = &addrs[..count];
+
+        if !self.witnesses.is_empty() {
+            touched +=
+                self.witnesses.prefetch::<PREFETCH_KEYS_MAX>(tokens.filter(|token| self.index.probe(*token).is_none()));
+        }
 
         // The descriptors of the segments.
         touched += addrs.iter().map(|&addr| usize::from(self.segments.queue(addr).is_main())).sum::<usize>();

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Token;
 use memring_protocol::version::Stamp;
+use smallvec::SmallVec;
 
 use self::packed::PackedRows;
 use self::row::{COLUMNS, Row, SPARE_BITS};
@@ -83,6 +84,17 @@ impl WitnessTable {
         let (_, block) = self.blocks.range(token..).next()?;
         let index = block.rows.search(token.0).ok()?;
         Some(Witness::from_row(block.rows.get(index)))
+    }
+
+    /// Reads what lookups of up to `N` tokens will need, so that their cache misses overlap. The result only keeps the reads
+    /// alive.
+    #[inline(never)]
+    pub(super) fn prefetch<const N: usize>(&self, tokens: impl Iterator<Item = Token>) -> usize {
+        let with_block = |token| Some((token, &**self.blocks.range(token..).next()?.1));
+        let blocks: SmallVec<[(Token, &Block); N]> = tokens.filter_map(with_block).collect();
+
+        let headers: usize = blocks.iter().map(|(_, block)| block.rows.len() + block.rows.allocated_bytes()).sum();
+        headers + blocks.iter().map(|(token, block)| block.rows.prefetch(token.0)).sum::<usize>()
     }
 
     /// Returns the records from `first` to the end of its partition.

@@ -8,6 +8,9 @@ use std::cmp::Ordering;
 /// After so many probes a search bisects, because the numbers are not spread evenly.
 const INTERPOLATED_PROBES: u32 = 6;
 
+/// The first probe is usually wrong by fewer than ten rows, which are these cache lines around it.
+const PREFETCH_OFFSETS: [isize; 5] = [-128, -64, 0, 64, 128];
+
 /// A field is read and written as 128 bits, which may reach this far beyond the last row.
 const PADDING_BYTES: usize = size_of::<u128>();
 
@@ -71,13 +74,11 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
         let mut probes = 0;
 
         while !candidates.is_empty() {
-            let share = if probes < INTERPOLATED_PROBES {
-                first.saturating_sub(lowest) as f32 / (highest.saturating_sub(lowest) as f32 + 1.0)
+            let index = if probes < INTERPOLATED_PROBES {
+                candidates.start + interpolate(first, lowest, highest, candidates.len())
             } else {
-                0.5
+                candidates.start.midpoint(candidates.end)
             };
-            let offset = (share * candidates.len() as f32) as usize;
-            let index = candidates.start + offset.min(candidates.len() - 1);
 
             let found = self.field(self.start_of(index) * 8, 0);
             match found.cmp(&first) {
@@ -95,6 +96,15 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
         }
 
         Err(candidates.start)
+    }
+
+    /// Reads the cache lines that a search for `first` will probably need. The result only keeps the reads alive.
+    #[inline]
+    pub(super) fn prefetch(&self, first: u64) -> usize {
+        let likely = self.start_of(interpolate(first, self.lowest, self.highest, self.len()));
+        let byte = |offset: &isize| self.bytes.get(likely.wrapping_add_signed(*offset)).copied().unwrap_or(0);
+
+        PREFETCH_OFFSETS.iter().map(byte).map(usize::from).sum()
     }
 
     pub(super) fn get(&self, index: usize) -> [u64; COLUMNS] {
@@ -170,6 +180,15 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
         let offset = (word >> (bit % 8)) as u64 & mask(self.widths[column]);
         self.bases[column].wrapping_add(offset)
     }
+}
+
+/// Returns the likely index of `number` among `len` sorted ones that are spread evenly between the bounds.
+#[inline]
+fn interpolate(number: u64, lowest: u64, highest: u64, len: usize) -> usize {
+    let step = highest.saturating_sub(lowest) / len.max(1) as u64;
+    let index = number.saturating_sub(lowest) / step.max(1);
+
+    (index as usize).min(len.saturating_sub(1))
 }
 
 #[inline]
