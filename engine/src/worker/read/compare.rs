@@ -34,6 +34,30 @@ use crate::worker::runtime::tally::ReadKind;
 /// The most bytes of values that wait here; a larger get is read key by key.
 const BLOCKS_BYTES_MAX: usize = 2 * 1024 * 1024;
 
+/// The most multi-gets in a row that are not tried here.
+const SKIPPED_GETS_MAX: u8 = 31;
+
+/// Skips attempts while they keep failing. In a full cache with cold replicas, nearly every multi-get has a value on
+/// another node, and an attempt would hash and look up its keys in vain.
+#[derive(Debug, Default)]
+pub(super) struct CompareBackoff {
+    failures_in_a_row: u8,
+    skips_left: u8,
+}
+
+impl CompareBackoff {
+    fn should_skip(&mut self) -> bool {
+        let should_skip = self.skips_left > 0;
+        self.skips_left -= u8::from(should_skip);
+        should_skip
+    }
+
+    fn on_failure(&mut self) {
+        self.skips_left = self.failures_in_a_row;
+        self.failures_in_a_row = (self.failures_in_a_row + 1).min(SKIPPED_GETS_MAX);
+    }
+}
+
 /// A get whose reply is ready and waits for the other replicas' confirmation.
 #[derive(Debug)]
 pub(crate) struct ComparedGet {
@@ -69,7 +93,7 @@ type CompareBatches = SmallVec<[CompareBatch; 2]>;
 
 impl<M> Reads<M> {
     /// Starts a compared get, if this node has complete copies of all keys and enough other replicas are usable.
-    /// Otherwise returns false and has no effect.
+    /// Otherwise returns false and starts nothing.
     pub(super) fn start_comparing(
         &mut self,
         ctx: &mut Context<'_>,
@@ -77,6 +101,10 @@ impl<M> Reads<M> {
         keys: &Keys<'_>,
         with_cas: bool,
     ) -> bool {
+        if self.compare_backoff.should_skip() {
+            return false;
+        }
+
         let keys_bytes = concatenated(keys);
         let mut reader = LocalReader {
             ctx,
@@ -93,9 +121,12 @@ impl<M> Reads<M> {
         let succeeded = reader.read_all(keys);
         let LocalReader { blocks, rows, batches, expiry, .. } = reader;
         if !succeeded {
+            self.compare_backoff.on_failure();
             self.reply_buffers.put_back(blocks);
             return false;
         }
+
+        self.compare_backoff = CompareBackoff::default();
 
         let waiting = batches.len();
         debug_assert!(waiting > 0, "a compared get needs at least one other replica");

@@ -26,7 +26,7 @@
 //!    - *Falls back* to path 4, each get by itself: if no other get joins it, its local copy cannot be compared, its
 //!      value is large or not in memory, or no replica confirms it in time.
 //! 3. **Compared multi-get** (`compare.rs`).
-//!    - *Condition:* several keys, whose local copies can all be compared.
+//!    - *Condition:* several keys, whose local copies can all be compared. After repeated failures it is tried rarely.
 //!    - *Reason:* the reply is encoded at once, and a replica confirms a hundred keys with one short message.
 //!    - *Falls back* to path 4 with all keys, if a value is large or not in memory, the reply grows too long, or any
 //!      key is not confirmed in time.

@@ -30,7 +30,7 @@ use memring_protocol::text::{Response, WatchKinds};
 use memring_protocol::version::Slot;
 
 use self::batches::QueryBatches;
-use self::compare::ComparedGet;
+use self::compare::{CompareBackoff, ComparedGet};
 use self::confirmed::ConfirmedVersions;
 use self::gather::{Gather, KeyReadState, KeyReader, NextStep};
 pub(crate) use self::gather::{KeyRead, KeyReads, ReadHit};
@@ -89,6 +89,7 @@ pub(crate) type MetaReadResult<M> = (Key, M, Result<ReadHit, ReadUnmet>);
 pub(crate) struct Reads<M> {
     gathers: Ops<Gather<M>>,
     comparisons: Ops<ComparedGet>,
+    compare_backoff: CompareBackoff,
     held_gets: HeldGets,
     get_batches: Ops<GetBatch>,
     confirmed: ConfirmedVersions,
@@ -106,6 +107,7 @@ impl<M> Reads<M> {
         Self {
             gathers: Ops::new(Timer::Gather),
             comparisons: Ops::new(Timer::Compare),
+            compare_backoff: CompareBackoff::default(),
             held_gets: HeldGets::default(),
             get_batches: Ops::new(Timer::GetBatch),
             confirmed: ConfirmedVersions::default(),
