@@ -760,4 +760,39 @@ mutant expired_witness_no_mark witness_records/an_expired_record engine/src/stor
   'self.discard_witness(*token);' \
   'self.table.remove_witness(*token);'
 
+# Partial entries and merged writes.
+mutant partial_on_any_base partial_entries/a_replica_with_another engine/src/store/shard/partial.rs \
+  'value.base.is_some() && stored == value.base' \
+  'value.base.is_some()'
+mutant partial_not_fenced partial_entries/a_replaced_leader engine/src/store/shard/partial.rs \
+  'return Some(ApplyOutcome::Fenced(promised));' \
+  'let _ = promised;'
+mutant refused_partial_counts partial_entries/a_failed_add_brings engine/src/worker/write/replication.rs \
+  'self.send_complete(ctx, id, from)' \
+  'self.on_acknowledgement(ctx, id, from, Acknowledgement::Held { synced: true })'
+mutant restore_by_witness partial_entries/a_failed_add_restores engine/src/store/shard/partial.rs \
+  'stored.is_none() && as_of != entry.version.stamp' \
+  'false'
+mutant witness_despite_free_memory partial_entries/a_replica_with_free engine/src/store/shard/partial.rs \
+  '(is_hot || self.has_room_for_spares())' \
+  'is_hot'
+mutant witness_without_keeper partial_entries/a_replica_that_cannot engine/src/store/shard/partial.rs \
+  '!self.may_do_without_value(key, entry.version)' \
+  'false'
+mutant witness_counts_as_value partial_entries/a_write_with_two engine/src/worker/write/omission.rs \
+  'keepers.min(copies)' \
+  '1'
+mutant absent_keeper_not_replaced partial_entries/the_next_replica engine/src/worker/write/omission.rs \
+  'ctx.accepts_writes(*slot)' \
+  'ctx.topology.is_up(*slot)'
+mutant first_delete_merged_into_set merged_writes/every_pipeline engine/src/worker/command/write_queue.rs \
+  'if first.value_len().is_some() {' \
+  'if true {'
+mutant expired_set_merged merged_writes/every_pipeline engine/src/worker/command/write_queue.rs \
+  '&& !is_expired(write)' \
+  '&& (true || !is_expired(write))'
+mutant refused_set_stands_for_others merged_writes/the_writes_run engine/src/worker/command/mod.rs \
+  'queue.stop_merging();' \
+  'answer_merged(ctx, queue.take_ended(), &end);'
+
 run_mutants

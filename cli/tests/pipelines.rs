@@ -26,3 +26,28 @@ fn pipelined_gets_are_answered_in_order_and_see_the_writes_between_them() {
         assert!(compared.is_some_and(|line| !line.ends_with(" 0")), "{compared:?}");
     }
 }
+
+#[test]
+fn a_cluster_answers_a_pipeline_of_writes_to_few_keys_like_a_single_node() {
+    let mut random = 1_u64;
+    let mut requests = String::from("delete k0 noreply\r\ndelete k1 noreply\r\ndelete k2 noreply\r\n");
+    for number in 1000..2500 {
+        random = random * 48_271 % 0x7fff_ffff;
+        let key = format!("k{}", random % 3);
+
+        requests += &match random / 3 % 20 {
+            0 => format!("get {key}\r\n"),
+            1 => format!("append {key} 0 0 1\r\n1\r\n"),
+            2 => format!("set {key} 0 0 4 noreply\r\n{number}\r\n"),
+            3..12 => format!("set {key} 0 0 4\r\n{number}\r\n"),
+            _ => format!("delete {key}\r\n"),
+        };
+    }
+
+    let single = ring(1, &[]);
+    let expected = TextClient::connect(&single[0].address).request(&requests);
+
+    for node in &ring(3, &[]) {
+        assert!(TextClient::connect(&node.address).request(&requests) == expected, "through {}", node.address);
+    }
+}

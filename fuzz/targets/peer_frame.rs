@@ -5,7 +5,8 @@ use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
 use memring_protocol::frame::{
     AckBatch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, FrameError, HEADER_BYTES, PREAMBLE_BYTES_MAX,
-    WIRE_VERSION, decode, decode_borrowed, decode_preamble, encode_preamble, encode_unfragmented, upcoming_writes,
+    WIRE_VERSION, decode, decode_borrowed, decode_partial, decode_preamble, encode_preamble, encode_unfragmented,
+    upcoming_writes,
 };
 use memring_protocol::message::{Message, Request};
 
@@ -102,6 +103,8 @@ fn check_stream(bytes: &[u8]) {
 
 /// A borrowed message must equal the decoded one, and acknowledgements must survive a round trip.
 fn check_borrowed(bytes: &[u8]) {
+    assert!(decode_partial(bytes).err().is_none_or(|error| error.is_fatal()));
+
     match decode_borrowed(bytes) {
         Ok(Some((BorrowedMessage::Replicate(id, view), frame_len))) => {
             let message = Message::Request(id, Request::Replicate(view.to_replicate()));

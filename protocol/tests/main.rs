@@ -13,6 +13,7 @@ mod frame_context;
 mod frame_fragments;
 mod frame_golden;
 mod frame_hostile;
+mod frame_partial;
 mod frame_properties;
 mod frame_upcoming;
 mod text_answers;

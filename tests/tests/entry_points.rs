@@ -136,6 +136,21 @@ fn all_forms_of_a_get_agree_with_a_single_copy() {
 }
 
 #[test]
+fn a_long_get_of_values_on_other_nodes_takes_one_message_to_each() {
+    let options = ClusterOptions { replicas: 1, item_bytes_max: 1 << 20, ..ClusterOptions::default() };
+    let mut cluster = Cluster::started(options, 1);
+    let keys: Vec<String> = (0..100).map(|number| format!("key-{number}")).collect();
+    keys.iter().for_each(|key| cluster.set(0, key, "value"));
+
+    let before = cluster.read_messages();
+    let answer = cluster.call(0, &format!("get {}", keys.join(" ")));
+
+    assert!(matches!(answer, Some(Response::Values { values, .. }) if values.len() == 100));
+    assert_eq!(cluster.read_messages() - before, 2);
+    assert!(!cluster.entry_points().contains_key("long get in batches"));
+}
+
+#[test]
 fn a_local_miss_at_level_one_asks_another_replica() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 1);
     for key in ["all:text", "all:meta", "all:binary"] {

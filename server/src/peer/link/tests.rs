@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use memring_config::Config;
 use memring_engine::buffer_pool::{buffer, share};
-use memring_engine::effect::{Effect, LinkId};
+use memring_engine::effect::{Effect, LinkId, PartialSend};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::PeerAddresses;
 use memring_engine::store::PREFETCH_KEYS_MAX;
@@ -27,6 +27,7 @@ use memring_protocol::message::{
     Acknowledgement, ControlReply, ControlRequest, Message, Mutation, ReadResult, Refusal, Replicate, Reply, Request,
     RequestId, WriteReply, WriteRequest,
 };
+use memring_protocol::partial::Omission;
 use memring_protocol::ring::{Epoch, NodeName};
 use memring_protocol::version::{Ballot, Version};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -492,6 +493,34 @@ fn a_peer_that_supports_milliseconds_gets_them_from_the_first_expiry_on() {
             assert!(send_request(&requester, address, &ending(4, 3_000_000, exact)));
             until(|| notes.borrow().replies.len() == 4).await;
             assert_eq!(seen.borrow().ends.last(), Some(&second), "in fragments");
+        }
+    });
+}
+
+#[test]
+fn only_a_peer_that_is_known_to_support_partial_entries_gets_them() {
+    on_one_thread(async {
+        for (features, complete) in [(None, 1), (Some(FRAGMENTS | ACKNOWLEDGEMENTS), 2)] {
+            let (listener, peer) = listener().await;
+            let (requester, notes) = machine();
+            let send_partial = |id| {
+                let Message::Request(id, Request::Replicate(replicate)) = large(id, 10) else { unreachable!() };
+                let omission = Omission { range: 0..10, base: None, allows_witness: true };
+                assert!(send(&requester, peer, |outbox| outbox.push_partial(&PartialSend {
+                    peer,
+                    id,
+                    replicate,
+                    omission
+                })));
+            };
+
+            send_partial(1);
+            let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), features).await;
+            until(|| notes.borrow().replies.len() == 1).await;
+
+            send_partial(2);
+            until(|| notes.borrow().replies.len() == 2).await;
+            assert_eq!(seen.borrow().values.len(), complete);
         }
     });
 }

@@ -162,8 +162,9 @@ impl RegisterWorkload {
         let first = self.random.random_range(0..self.registers - 1);
         let keys = if self.random.random_bool(0.5) { [first, first + 1] } else { [first + 1, first] };
         let count = match self.random.random_range(0..200) {
-            0 => self.random.random_range(205..300),
-            1..30 => self.random.random_range(17..24),
+            0 => self.random.random_range(205..257),
+            1..3 => self.random.random_range(257..300),
+            3..30 => self.random.random_range(17..24),
             _ => self.random.random_range(2..5),
         };
 
