@@ -570,9 +570,9 @@ mutant multi_get_trusts_a_refusal sim engine/src/worker/read/compare.rs \
   'if unconfirmed.is_none_or(|indexes| !indexes.is_empty()) {' \
   'if unconfirmed.is_some_and(|indexes| !indexes.is_empty()) {'
 mutant long_get_omits_cas_tokens entry_points/all_forms_of_a_get_agree_at_quorum engine/src/worker/mod.rs \
-  'start_long_get(ctx, ticket, keys, *with_cas);' \
-  'start_long_get(ctx, ticket, keys, false);'
-mutant declined_batch_is_dropped entry_points/all_forms_of_a_get_agree_at_level_one engine/src/worker/request/long_get.rs \
+  'start_long_get(ctx, ticket, keys, *with_cas, OUTPUT_BYTES_MAX);' \
+  'start_long_get(ctx, ticket, keys, false, OUTPUT_BYTES_MAX);'
+mutant declined_batch_is_dropped entry_points/a_long_get_of_large engine/src/worker/request/long_get.rs \
   'return Ok(false);' \
   'let _ = ();'
 mutant large_value_is_cut sim engine/src/worker/runtime/context.rs \
@@ -774,7 +774,7 @@ mutant restore_by_witness partial_entries/a_failed_add_restores engine/src/store
   'stored.is_none() && as_of != entry.version.stamp' \
   'false'
 mutant witness_despite_free_memory partial_entries/a_replica_with_free engine/src/store/shard/partial.rs \
-  '(is_hot || self.has_room_for_spares())' \
+  '(is_hot || self.has_space_for_spares())' \
   'is_hot'
 mutant witness_without_keeper partial_entries/a_replica_that_cannot engine/src/store/shard/partial.rs \
   '!self.may_do_without_value(key, entry.version)' \

@@ -151,6 +151,18 @@ fn a_long_get_of_values_on_other_nodes_takes_one_message_to_each() {
 }
 
 #[test]
+fn a_long_get_of_large_values_is_split_until_its_batches_fit() {
+    let mut cluster = Cluster::started(ClusterOptions { item_bytes_max: 1 << 20, ..ClusterOptions::default() }, 1);
+    cluster.set(0, "key", &"x".repeat(100_000));
+    cluster.run_for(millis(10));
+
+    let answer = cluster.call(0, &format!("get{}", " key".repeat(100)));
+
+    assert!(matches!(answer, Some(Response::Values { values, .. }) if values.len() == 100));
+    assert!(cluster.entry_points()["on_long_get"] >= 5, "10 MB need five replies");
+}
+
+#[test]
 fn a_local_miss_at_level_one_asks_another_replica() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 1);
     for key in ["all:text", "all:meta", "all:binary"] {

@@ -290,7 +290,8 @@ pub(crate) fn accept_partial(
     }
 
     // An incomplete copy may be about to be dropped, so nothing builds on it.
-    if !shared.counts_in_quorum(topology, key.partition()) {
+    let synced = shared.counts_in_quorum(topology, key.partition());
+    if !synced {
         return NEEDS_VALUE;
     }
 
@@ -301,7 +302,7 @@ pub(crate) fn accept_partial(
     };
 
     match shared.store.apply_partial(now, key, fence, &entry, value, as_of) {
-        Some(applied) => acknowledge(shared, topology, applied, Acknowledgement::Held { synced: true }),
+        Some(applied) => acknowledge(shared, topology, applied, Acknowledgement::Held { synced }),
         None => NEEDS_VALUE,
     }
 }

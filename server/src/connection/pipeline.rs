@@ -150,8 +150,8 @@ impl<T: Copy, R> Pipeline<T, R> {
 
     /// Returns the oldest request in flight that overwrites the same key, if another may queue behind it.
     pub(crate) fn queue_head(&self, footprint: &Footprint) -> Option<u64> {
-        let has_room = self.slots.len() < PIPELINE_REQUESTS_MAX && self.keys_in_flight < PIPELINE_KEYS_MAX;
-        if !has_room || !matches!(footprint, Footprint::Overwrite(_)) {
+        let has_space = self.slots.len() < PIPELINE_REQUESTS_MAX && self.keys_in_flight < PIPELINE_KEYS_MAX;
+        if !has_space || !matches!(footprint, Footprint::Overwrite(_)) {
             return None;
         }
 

@@ -13,7 +13,7 @@ use crate::store::records::{AccessContext, Addr, Queue, WitnessState, item_of};
 
 /// New spare copies are worth storing while they can take a shard's memory divided by this. They then stay long enough
 /// to serve reads, also after a crash of their keeper.
-const ROOM_DIVISOR: usize = 20;
+const SPACE_DIVISOR: usize = 20;
 
 impl Shard {
     /// Like [`Shard::apply`], for an item with an empty value in `entry`. Returns `None`, and stores nothing, if this
@@ -58,7 +58,7 @@ impl Shard {
         }
 
         let is_hot = item.is_some_and(|addr| self.table.queue(addr) == Queue::SPARE_MAIN);
-        if !has_base && (is_hot || self.has_room_for_spares()) {
+        if !has_base && (is_hot || self.has_space_for_spares()) {
             return None;
         }
 
@@ -79,7 +79,7 @@ impl Shard {
         spares.is_evicting(ctx.now)
             && others.all(|slot| spares.ranks().complete.contains(&slot))
             && self.find(key).is_some_and(|addr| self.record(addr).frequency() < FREQUENCY_MAX)
-            && !self.has_room_for_spares()
+            && !self.has_space_for_spares()
     }
 
     /// Completes an entry with the value of its base version, which is at `addr`, and stores it.
@@ -120,10 +120,10 @@ impl Shard {
             && ranks.complete.contains(&version.stamp.slot())
     }
 
-    fn has_room_for_spares(&self) -> bool {
+    fn has_space_for_spares(&self) -> bool {
         let unclaimed = self.budget.share().saturating_sub(self.budget.bytes());
         let free = (self.slack(0) + unclaimed).saturating_sub(self.headroom());
 
-        free + self.log(Queue::SPARE_SMALL).weight() > self.budget.share() / ROOM_DIVISOR
+        free + self.log(Queue::SPARE_SMALL).weight() > self.budget.share() / SPACE_DIVISOR
     }
 }
