@@ -74,8 +74,9 @@ pub struct EventLoop<M, S> {
     holds_queries: Cell<bool>,
     /// When the timers of the machine or of the loop itself are checked next.
     next_timer: Cell<Mono>,
-    /// `next_timer` as the last run of the timers has set it, but never before that run.
+    /// `next_timer` as it was last postponed, but never before the last run of the timers.
     timers_due: Cell<Mono>,
+    next_heartbeat: Cell<Mono>,
     next_trim: Cell<Mono>,
     heartbeat: Arc<AtomicU64>,
 }
@@ -105,6 +106,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
             holds_queries: Cell::new(false),
             next_timer: Cell::new(Mono(0)),
             timers_due: Cell::new(clock.mono()),
+            next_heartbeat: Cell::new(Mono(0)),
             next_trim: Cell::new(Mono(0)),
             heartbeat,
         })
@@ -193,6 +195,11 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
     /// Runs one iteration, waiting for work at most until `until` if there is none.
     #[inline]
     pub(crate) fn run_once(self: &Rc<Self>, until: Mono) -> io::Result<()> {
+        // Most timers are cancelled by a reply, and must not wake the thread then.
+        if self.next_timer.get() < self.next_heartbeat.get() {
+            self.schedule_timers();
+        }
+
         self.run_until(if self.has_lost() { Mono(0) } else { self.next_timer.get().min(until) })
     }
 
@@ -257,12 +264,20 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         if now.mono >= self.next_timer.get() {
             self.call_at(now, Machine::on_timer, |_effects| {});
         }
-        let heartbeat = now.mono.after(HEARTBEAT);
-        let deadline = self.machine.borrow().next_deadline();
-        self.next_timer.set(deadline.map_or(heartbeat, |deadline| deadline.min(heartbeat)));
 
-        self.timers_due.set(self.next_timer.get().max(now.mono));
+        self.next_heartbeat.set(now.mono.after(HEARTBEAT));
+        self.timers_due.set(now.mono);
+        self.schedule_timers();
         steps::begin(Work::Messages);
+    }
+
+    /// Sets the next run of the timers to the machine's first deadline, or to the heartbeat if that is earlier.
+    fn schedule_timers(&self) {
+        let heartbeat = self.next_heartbeat.get();
+        let next = self.machine.borrow().next_deadline().map_or(heartbeat, |deadline| deadline.min(heartbeat));
+
+        self.next_timer.set(next);
+        self.timers_due.set(self.timers_due.get().max(next));
     }
 
     fn trim_buffers_if_due(&self, now: Mono) {
@@ -331,5 +346,67 @@ impl<S: EffectHandler> EventLoop<Worker, S> {
     /// Whether the worker can currently answer any command from its own store, without other nodes.
     pub(crate) fn has_fast_path(&self) -> bool {
         self.machine.borrow_mut().has_fast_path()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use memring_config::Config;
+    use memring_engine::effect::LinkId;
+    use memring_protocol::message::{Reply, Request, RequestId};
+    use memring_protocol::ring::NodeName;
+
+    use super::*;
+    use crate::peer::link::LinkBudget;
+    use crate::security::Security;
+
+    /// A machine with one timer, which records when it is called.
+    #[derive(Default)]
+    struct Alarm {
+        deadline: Option<Mono>,
+        calls: Vec<Mono>,
+    }
+
+    impl Machine for Alarm {
+        fn on_peer_request(&mut self, _: Now, _: LinkId, _: RequestId, _: Request, _: &mut Vec<Effect>) {}
+        fn on_peer_reply(&mut self, _: Now, _: SocketAddr, _: RequestId, _: Reply, _: &mut Vec<Effect>) {}
+        fn on_peer_progress(&mut self, _: Now, _: SocketAddr, _: RequestId, _: &mut Vec<Effect>) {}
+        fn on_peer_lost(&mut self, _: Now, _: SocketAddr, _: &mut Vec<Effect>) {}
+
+        fn on_timer(&mut self, now: Now, _: &mut Vec<Effect>) {
+            self.calls.push(now.mono);
+        }
+
+        fn next_deadline(&self) -> Option<Mono> {
+            self.deadline
+        }
+    }
+
+    struct NoEffects;
+
+    impl EffectHandler for NoEffects {
+        fn perform(&self, _: Now, _: Effect) {}
+    }
+
+    #[test]
+    fn a_cancelled_timer_does_not_wake_the_thread_and_the_next_one_does() {
+        let (clock, name) = (Clock::start(), NodeName::new("n1").expect("legal"));
+        let security = Arc::new(Security::new(&Config::default(), &name, clock).expect("there are no files"));
+        let links = Links::new(Bytes::new(), security, Arc::new(LinkBudget::new(1 << 20, 1 << 26)), 1);
+        let poller = Poller::new().expect("a poller");
+        let parts = LoopParts { clock, links, poller, tracer: None, heartbeat: Arc::default() };
+        let thread = EventLoop::new(Alarm::default(), NoEffects, parts);
+        thread.run_once(Mono(0)).expect("the first heartbeat");
+
+        let [cancelled, kept] = [1, 50].map(|ms| thread.reactor.now().mono.after(Duration::from_millis(ms)));
+        for deadline in [cancelled, kept] {
+            thread.call(|alarm, _, _| *alarm = Alarm { deadline: Some(deadline), calls: Vec::new() });
+        }
+        while thread.reactor.now().mono < kept {
+            thread.run_once(Mono(u64::MAX)).expect("an iteration");
+        }
+
+        assert_eq!(thread.machine.borrow().calls, [thread.reactor.now().mono]);
     }
 }
