@@ -77,3 +77,4 @@ mod traces;
 mod usage;
 mod waiting;
 mod wall_clock;
+mod workers;

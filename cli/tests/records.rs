@@ -102,6 +102,26 @@ fn a_lone_node_answers_record_by_record() {
 }
 
 #[test]
+fn a_session_continues_on_another_worker() {
+    let files = Authority::new();
+    write_key(&files, '1');
+    sign(&files, "n1");
+
+    for io in ["auto", "epoll"] {
+        let options = ["--io", io, "--replicas", "1", "--threads", "2"];
+        let node = TlsNode::start("n1", &files.path(""), serve(&files, "n1").args(options));
+
+        eventually("a move", || {
+            let mut client = Client::connect(&node, &files);
+            for _ in 0..20 {
+                client.assert_records(&["mn\r\nmn\r\n", "mn\r\n"], &["MN\r\nMN\r\n", "MN\r\n"]);
+            }
+            (node.metric("memring_connections_moved_total") > 0).then_some(())
+        });
+    }
+}
+
+#[test]
 fn a_cluster_answers_record_by_record() {
     let cluster = TlsCluster::start_beside("", |files, name| {
         let mut serve = serve(files, name);

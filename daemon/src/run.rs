@@ -38,6 +38,7 @@ use self::identity::Identity;
 pub use self::preflight::{StartCheck, check_start};
 use memring_config::DataDir;
 use memring_config::{BoundAddresses, Config};
+use memring_server::limits::active_workers::ActiveWorkers;
 use memring_server::limits::backlog::Backlog;
 use memring_server::limits::connections::{Connections, Traffic};
 use memring_server::limits::large_values::LargeValueBudget;
@@ -260,6 +261,7 @@ impl Process {
             link_budget: Arc::clone(&link_budget),
             connections: Arc::clone(&connections),
             traffic: traffic.clone(),
+            active_workers: ActiveWorkers::new(workers),
             large: LargeValueBudget::new(
                 shared.settings().store.item_bytes_max,
                 shared.settings().store.memory_limit_bytes,

@@ -13,6 +13,7 @@ mod large;
 mod limits;
 mod listeners;
 mod metrics;
+mod migration;
 mod one_node;
 mod page;
 mod probes;

@@ -1,6 +1,6 @@
 //! A worker thread: the engine's worker with its clients and its links to peers.
 //!
-//! Each worker thread runs its own event loop, and shares no connection or link with another.
+//! Each worker thread runs its own event loop, and each connection or link belongs to one worker at a time.
 
 use std::io;
 use std::rc::Rc;
@@ -8,20 +8,20 @@ use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
 
-use bytes::BytesMut;
 use memring_engine::now::Mono;
 use memring_engine::report::StatusFormatter;
 use memring_engine::state::Shared;
 use memring_engine::worker::Worker;
-use memring_tls::Session;
-use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 
 use crate::connection::{self, Clients, WorkerLoop};
-use crate::limits::connections::{ConnectionPermit, Traffic};
-use crate::net::reactor::RawStream;
+pub use crate::connection::{Handoff, WorkerHandle};
+use crate::limits::active_workers::{LOAD_PERIOD, WorkerLoad};
+use crate::limits::connections::Traffic;
 use crate::node::context::ServerContext;
 use crate::peer::event_loop::{EventLoop, LoopParts};
 use crate::peer::link;
+use crate::runtime::clock::thread_cpu_time;
 use crate::runtime::steps::{self, ThreadKind};
 use crate::telemetry::latency::{Latencies, LatencyRecorder};
 
@@ -34,14 +34,6 @@ const HANDOFF_BATCH_MAX: usize = 64;
 
 /// How long clients' requests in flight may take to finish when the node stops.
 pub const STOP_GRACE: Duration = Duration::from_secs(1);
-
-/// A socket that is passed to a worker, as a type of the standard library because it changes runtimes.
-pub enum Handoff {
-    /// A client's connection, with its TLS session if it has one.
-    Client(RawStream, Option<Session>, ConnectionPermit),
-    /// A peer's link, with the bytes that followed the preamble.
-    Peer(std::net::TcpStream, link::Caller, BytesMut, OwnedSemaphorePermit),
-}
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Phase {
@@ -63,7 +55,16 @@ pub struct WorkerThread {
     /// Where the worker reports whether io_uring could be set up; if not, it uses epoll. `None` selects epoll.
     pub uring_setup: Option<SyncSender<io::Result<()>>>,
     pub handoffs: mpsc::Receiver<Handoff>,
+    /// All workers of the node, by their numbers.
+    pub workers: Arc<[WorkerHandle]>,
     pub phase: watch::Receiver<Phase>,
+}
+
+/// The period of a worker's next report of its load.
+struct LoadPeriod {
+    began: Mono,
+    ends: Mono,
+    cpu_time_before: Duration,
 }
 
 impl WorkerThread {
@@ -71,13 +72,20 @@ impl WorkerThread {
     pub fn run(mut self, parts: LoopParts) -> io::Result<()> {
         let latency = LatencyRecorder::new(self.latencies.take());
         let (traffic, context) = (Arc::clone(&self.traffic), Arc::clone(&self.context));
-        let clients = Clients::new(self.shared.settings().store.item_bytes_max, traffic, latency, context, self.number);
+        let item_bytes_max = self.shared.settings().store.item_bytes_max;
+        let clients = Clients::new(item_bytes_max, traffic, latency, context, self.number, Arc::clone(&self.workers));
         let mut worker = Worker::new(Arc::clone(&self.shared), self.number);
         worker.set_status_formatter(Arc::clone(&self.status_text));
         let thread = EventLoop::new(worker, clients, parts);
         if let Some(uring_setup) = self.uring_setup.take() {
+            let setup = thread.reactor.enable_uring();
+            if setup.is_err() {
+                // Without a ring, this worker could not take over what another worker's ring has received.
+                self.context.resources.active_workers.keep_all();
+            }
+
             // Nobody listens if the start has failed already.
-            let _ = uring_setup.send(thread.reactor.enable_uring());
+            let _ = uring_setup.send(setup);
         }
         steps::measure_thread(ThreadKind::Worker, thread.clock);
         let result = self.serve(&thread);
@@ -88,6 +96,7 @@ impl WorkerThread {
 
     fn serve(&mut self, thread: &Rc<WorkerLoop>) -> io::Result<()> {
         let mut admission_due = Mono(u64::MAX);
+        let mut period = self.begin_period(thread);
         loop {
             if thread.reactor.remote().take_notified() {
                 self.accept_handoffs(thread);
@@ -105,7 +114,33 @@ impl WorkerThread {
             // Peers and replies come first, and then the clients that had to wait.
             thread.run_once(admission_due)?;
             admission_due = thread.handler.admission.end_iteration(thread);
+
+            if thread.reactor.now().mono >= period.ends {
+                period = self.report_load(thread, &period);
+            }
         }
+    }
+
+    fn begin_period(&self, thread: &WorkerLoop) -> LoadPeriod {
+        let began = thread.clock.mono();
+        let ends = if self.workers.len() > 1 { began.after(LOAD_PERIOD) } else { Mono(u64::MAX) };
+        LoadPeriod { began, ends, cpu_time_before: thread_cpu_time() }
+    }
+
+    /// Reports the load of a period, and returns the next one.
+    #[cold]
+    fn report_load(&self, thread: &WorkerLoop, period: &LoadPeriod) -> LoadPeriod {
+        let next = self.begin_period(thread);
+        let load = WorkerLoad {
+            worker: self.number.into(),
+            since: period.began,
+            cpu_time: next.cpu_time_before.saturating_sub(period.cpu_time_before),
+            connections: thread.handler.connections(),
+            has_waiting: self.traffic.admission.waiting() > 0,
+        };
+
+        self.context.resources.active_workers.on_load(next.began, load);
+        next
     }
 
     fn deliver_disk_reads(&self, thread: &Rc<WorkerLoop>) {
@@ -128,6 +163,7 @@ impl WorkerThread {
 fn accept_handoff(thread: &Rc<WorkerLoop>, handoff: Handoff) {
     match handoff {
         Handoff::Client(stream, session, permit) => connection::serve(thread, stream, session, permit),
+        Handoff::Moved(client) => client.resume(thread),
         Handoff::Peer(stream, caller, input, permit) => link::serve(thread, stream, caller, input, permit),
     }
 }

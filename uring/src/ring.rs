@@ -105,6 +105,12 @@ impl Ring {
         self.sockets[index] = SocketState { generation, fd: socket.as_fd().as_raw_fd(), ..SocketState::default() };
     }
 
+    /// Makes reads begin with the bytes that another ring has received on this socket. Call it before [`Ring::begin`].
+    pub fn restore(&mut self, index: usize, unread: Vec<u8>) {
+        debug_assert!(!self.is_receiving(index) && !self.is_readable(index));
+        self.sockets[index].held = unread;
+    }
+
     /// Starts receiving on a connected socket. Does nothing while a receive is in flight or unread, because the result
     /// of a second one would replace that of the first.
     pub fn begin(&mut self, index: usize) {
@@ -168,7 +174,7 @@ impl Ring {
     /// directly, with [`Ring::await_readable`], until it next calls [`Ring::read`]. Returns `None` while a receive is
     /// in flight.
     pub fn take_rest(&mut self, index: usize, into: &mut Vec<u8>, max: usize) -> Option<usize> {
-        if self.sockets[index].receive != ReceiveState::Idle {
+        if self.is_receiving(index) {
             return None;
         }
         self.hold(index);
@@ -201,6 +207,11 @@ impl Ring {
     /// Whether a read would find something.
     pub fn is_readable(&self, index: usize) -> bool {
         self.sockets[index].has_result()
+    }
+
+    /// Whether a receive is in flight.
+    pub fn is_receiving(&self, index: usize) -> bool {
+        self.sockets[index].receive != ReceiveState::Idle
     }
 
     /// Whether the connection is broken, as far as is known.

@@ -24,6 +24,10 @@ impl Ring {
         match self.0 {}
     }
 
+    pub fn restore(&mut self, _index: usize, _unread: Vec<u8>) {
+        match self.0 {}
+    }
+
     pub fn begin(&mut self, _index: usize) {
         match self.0 {}
     }
@@ -45,6 +49,10 @@ impl Ring {
     }
 
     pub fn is_readable(&self, _index: usize) -> bool {
+        match self.0 {}
+    }
+
+    pub fn is_receiving(&self, _index: usize) -> bool {
         match self.0 {}
     }
 

@@ -1,4 +1,5 @@
-//! Accepts connections and distributes them to the workers round robin, as memcached does.
+//! Accepts connections and distributes them to the workers round robin, as memcached does. A worker may later move a
+//! client to another.
 //!
 //! With `SO_REUSEPORT` the kernel would distribute them by hash, and a few clients would leave workers idle.
 
@@ -14,16 +15,16 @@ use memring_engine::state::{Admission, PeerAddresses, Shared};
 use memring_protocol::frame::Preamble;
 use memring_server::limits::connections::Connections;
 use memring_server::net::listener::ClientListener;
-use memring_server::net::reactor::{RawStream, ThreadWaker};
+use memring_server::net::reactor::RawStream;
 use memring_server::node::control::ControlLoop;
 use memring_server::peer::link::handshake::{PEER_LINKS_MAX, first_byte, handshake, refusal, send_refusal};
 use memring_server::peer::link::{self, CONTROL_LINK, Caller};
 use memring_server::runtime::clock::Clock;
 use memring_server::security::handshakes::{TlsAcceptor, has_hung_up};
-use memring_server::worker::{Handoff, Phase};
+use memring_server::worker::{Handoff, Phase, WorkerHandle};
 use memring_tls::{SecureStream, TLS_HANDSHAKE};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 /// How long to wait when the system has no file descriptor or memory for another connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -32,18 +33,12 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 const TOO_MANY: &[u8] = b"ERROR Too many open connections\r\n";
 
 pub(crate) struct Dispatcher {
-    workers: Vec<WorkerHandle>,
+    workers: Arc<[WorkerHandle]>,
     next: Cell<usize>,
 }
 
-/// The channel and the waker with which sockets are passed to one worker.
-pub(crate) struct WorkerHandle {
-    pub(crate) handoffs: mpsc::Sender<Handoff>,
-    pub(crate) remote: Arc<ThreadWaker>,
-}
-
 impl Dispatcher {
-    pub(crate) fn new(workers: Vec<WorkerHandle>) -> Self {
+    pub(crate) fn new(workers: Arc<[WorkerHandle]>) -> Self {
         Self { workers, next: Cell::new(0) }
     }
 

@@ -15,17 +15,16 @@ use memring_server::peer::link::handshake::preamble;
 use memring_server::peer::link::{CONTROL_LINK, Links};
 use memring_server::runtime::clock::Clock;
 use memring_server::runtime::threads;
-use memring_server::worker::{HANDOFFS_MAX, WorkerThread};
+use memring_server::worker::{HANDOFFS_MAX, WorkerHandle, WorkerThread};
 use rustix::io::Errno;
 use tokio::sync::mpsc;
 
 use super::Process;
 use crate::admin;
-use crate::run::acceptor::WorkerHandle;
 use crate::telemetry::otlp::Traces;
 
 /// The handles for passing sockets to the workers, and those for joining their threads.
-pub(super) type Workers = (Vec<WorkerHandle>, Vec<JoinHandle<io::Result<()>>>);
+pub(super) type Workers = (Arc<[WorkerHandle]>, Vec<JoinHandle<io::Result<()>>>);
 
 /// Whether workers are to use io_uring: a container may be forbidden to.
 pub(super) fn may_use_uring(io: IoBackend, clock: Clock) -> Result<bool, String> {
@@ -82,15 +81,23 @@ pub(super) fn start_workers(process: &Process, io: IoBackend, traces: Option<&Tr
     let use_uring = may_use_uring(io, process.clock)?;
     let (uring_setup, uring_setups) = sync_channel(process.shared.settings().workers.into());
     let failed = |error: io::Error| format!("cannot start a worker: {error}");
-    let (mut worker_handles, mut handles) = (Vec::new(), Vec::new());
+
+    // Each worker gets the handles of all, so those are made first.
+    let (mut worker_handles, mut receivers) = (Vec::new(), Vec::new());
     for number in 0..process.shared.settings().workers {
-        let index = usize::from(number);
         let (sender, handoffs) = mpsc::channel(HANDOFFS_MAX);
         let poller = Poller::new().map_err(failed)?;
+        worker_handles.push(WorkerHandle { handoffs: sender, remote: Arc::clone(poller.remote()) });
+        receivers.push((number, handoffs, poller));
+    }
+    let worker_handles: Arc<[WorkerHandle]> = worker_handles.into();
+
+    let mut handles = Vec::new();
+    for (number, handoffs, poller) in receivers {
+        let index = usize::from(number);
         let remote = Arc::clone(poller.remote());
         process.wakers.borrow_mut().push(Arc::clone(&remote));
         if let Some(disks) = &process.context.disks {
-            let remote = Arc::clone(&remote);
             disks.register(index, Box::new(move || remote.notify()));
         }
         let worker = WorkerThread {
@@ -102,6 +109,7 @@ pub(super) fn start_workers(process: &Process, io: IoBackend, traces: Option<&Tr
             status_text: admin::status_text(Arc::clone(&process.join_problems), Arc::clone(&process.context)),
             uring_setup: use_uring.then(|| uring_setup.clone()),
             handoffs,
+            workers: Arc::clone(&worker_handles),
             phase: process.phase.subscribe(),
         };
         // Links are made on the thread they belong to.
@@ -116,7 +124,6 @@ pub(super) fn start_workers(process: &Process, io: IoBackend, traces: Option<&Tr
             let links = Links::new(preamble, security, link_budget, seed).with_addresses(worker.shared.addresses());
             worker.run(LoopParts { clock, links, poller, tracer, heartbeat })
         };
-        worker_handles.push(WorkerHandle { handoffs: sender, remote });
         handles.push(threads::spawn(format!("worker-{number}"), work).map_err(failed)?);
     }
     drop(uring_setup);

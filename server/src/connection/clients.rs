@@ -16,6 +16,7 @@ use memring_protocol::text::TextLimits;
 
 use super::admission::Admission;
 use super::buffer_pool::BufferPool;
+use super::handoff::WorkerHandle;
 use super::input::SPARE_INPUT_BYTES_MAX;
 use super::prefetch::PrefetchBatch;
 use super::read_buffer::ReadBuffer;
@@ -96,7 +97,8 @@ pub(crate) struct Clients {
     limits_generation: Cell<u64>,
     /// The number up to which retired connections were notified.
     last_retired: Cell<u64>,
-    worker: u16,
+    pub(super) worker: u16,
+    pub(super) workers: Arc<[WorkerHandle]>,
 }
 
 impl Clients {
@@ -106,6 +108,7 @@ impl Clients {
         latency: LatencyRecorder,
         context: Arc<ServerContext>,
         worker: u16,
+        workers: Arc<[WorkerHandle]>,
     ) -> Self {
         Self {
             mailboxes: RefCell::default(),
@@ -123,7 +126,12 @@ impl Clients {
             last_retired: Cell::new(0),
             context,
             worker,
+            workers,
         }
+    }
+
+    pub(crate) fn connections(&self) -> usize {
+        self.mailboxes.borrow().len()
     }
 
     /// Makes every connection send its pending replies and close.

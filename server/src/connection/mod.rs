@@ -25,10 +25,12 @@ mod fast_path;
 mod feed;
 mod footprint;
 mod guard;
+mod handoff;
 mod input;
 mod large_block;
 mod login;
 mod long_get;
+mod migration;
 mod output;
 mod pending;
 mod pipeline;
@@ -53,6 +55,7 @@ use memring_protocol::text::{LineScanner, WatchKinds};
 use memring_tls::{Session, TLS_HANDSHAKE, TlsError};
 
 pub(crate) use self::clients::Clients;
+pub use self::handoff::{Handoff, WorkerHandle};
 use memring_config::Rights;
 
 use self::clients::Mailbox;
@@ -63,6 +66,7 @@ use self::input::Input;
 use self::large_block::BlockWait;
 use self::login::Login;
 use self::long_get::LongLine;
+use self::migration::Affinity;
 use self::output::Output;
 use self::prefetch::PrefetchIndex;
 use self::timeouts::Timeouts;
@@ -88,7 +92,8 @@ struct Client {
     connection: Connection,
 }
 
-/// The state of one client. Each part that has a type of its own keeps its fields private to its file.
+/// The state of one client. Each part that has a type of its own keeps its fields private to its file. What outlasts a
+/// request must also be in a [`MovedClient`](migration::MovedClient).
 struct Connection {
     thread: Rc<WorkerLoop>,
     socket: Socket,
@@ -107,6 +112,7 @@ struct Connection {
     login: Login,
     timeouts: Timeouts,
     turn: Turn,
+    affinity: Affinity,
     output: Output,
     mode: Mode,
     /// The client has sent the command at the front without waiting for the previous reply.
@@ -165,6 +171,7 @@ pub(crate) fn serve(thread: &Rc<WorkerLoop>, stream: RawStream, session: Option<
             None => socket,
         };
         let mut connection = Connection::new(Rc::clone(thread), socket, waker, permit);
+        connection.context().watchers.publish_opened(connection.id, connection.entry().from());
         if connection.login.is_complete() {
             connection.set_rights(Rights::default());
         }
@@ -179,11 +186,18 @@ impl Task for Client {
     fn run(&mut self, now: Now, ready: Readiness) -> Schedule {
         let Self { input, connection } = self;
         connection.socket.add_readiness(ready);
+        let bytes_before = connection.affinity.can_move().then(|| connection.thread.handler.traffic.total_bytes());
+
         let next = connection.poll(now, input).unwrap_or_else(|error| connection.abort(&error));
-        if next == Schedule::Done {
-            connection.deregister();
+
+        if let Some(before) = bytes_before {
+            connection.affinity.on_slice(connection.thread.handler.traffic.total_bytes() - before);
         }
         next
+    }
+
+    fn finish(self: Box<Self>) {
+        self.move_or_close();
     }
 }
 
@@ -191,7 +205,6 @@ impl Connection {
     fn new(thread: Rc<WorkerLoop>, socket: Socket, waker: Rc<LocalWaker>, permit: ConnectionPermit) -> Self {
         socket.begin();
         let (clients, id) = (&thread.handler, permit.entry().number());
-        clients.context.watchers.publish_opened(id, permit.entry().from());
         Self {
             socket,
             id,
@@ -205,6 +218,7 @@ impl Connection {
             timeouts: Timeouts::new(thread.reactor.now().mono),
             output: Output::new(&clients.context.resources.backlog),
             turn: Turn::default(),
+            affinity: Affinity::new(clients.worker),
             mode: Mode::Opening,
             pipelined: false,
             guard: None,
@@ -242,6 +256,9 @@ impl Connection {
         let prefetch = self.prefetch.take();
         if prefetch.is_some() || self.wants_input && self.socket.is_readable() {
             if prefetch.is_none() {
+                if let Some(next) = self.poll_move(now, input)? {
+                    return Ok(next);
+                }
                 self.read(input)?;
             }
             // Try the fast path, which answers a single command of an idle client from the local store.

@@ -43,6 +43,8 @@ pub struct Connections {
     pub(crate) slow_readers: SharedCounter,
     /// Closed so that their clients reconnect to other nodes.
     pub retired: SharedCounter,
+    /// Moves from one worker to another.
+    pub moved: SharedCounter,
     pub(crate) logins: SharedCounter,
     pub(crate) failed_logins: SharedCounter,
     /// Logins that were delayed because others from their address had failed.
@@ -230,6 +232,11 @@ impl Traffic {
         // The worker may finish requests between the two loads.
         let finished = self.finished.value();
         self.started.value().saturating_sub(finished)
+    }
+
+    #[inline]
+    pub(crate) fn total_bytes(&self) -> u64 {
+        self.read.value() + self.written.value()
     }
 
     /// Returns the bytes read and the bytes written.

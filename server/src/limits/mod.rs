@@ -1,5 +1,6 @@
-//! Limits on clients: connections, memory, rates and logins.
+//! Limits on clients: connections, memory, rates, logins, and the workers that serve them.
 
+pub mod active_workers;
 pub mod backlog;
 pub(crate) mod bounded_map;
 pub mod connections;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use memring_engine::state::{ProcessStats, Shared};
 use memring_protocol::entry::WallOffset;
 
+use crate::limits::active_workers::ActiveWorkers;
 use crate::limits::backlog::Backlog;
 use crate::limits::connections::{Connections, Traffic};
 use crate::limits::large_values::LargeValueBudget;
@@ -25,6 +26,7 @@ pub struct Resources {
     pub connections: Arc<Connections>,
     /// The counters of each worker.
     pub traffic: Vec<Arc<Traffic>>,
+    pub active_workers: ActiveWorkers,
     pub large: Arc<LargeValueBudget>,
     pub backlog: Arc<Backlog>,
     /// The bytes of partly received requests.

@@ -74,6 +74,8 @@ const ALWAYS: &[Metric] = &[
     Metric("process_resident_memory_bytes", "Resident memory of the process.", One(|_| process::resident_bytes())),
     Metric("memring_control_group_memory_limit_bytes", "Memory limit of the process's control group. 0 means no limit.",
         One(|_| cgroup::limit_bytes().unwrap_or(0))),
+    Metric("memring_active_workers", "Worker threads that serve the connections with small requests. It follows the load.",
+        One(|s| s.context.resources.active_workers.count() as u64)),
     Metric("memring_thread_stalls_total", "Stalls of threads that lock the store.", Any(&["thread", "cause"], |_| {
         ThreadKind::ALL.into_iter().flat_map(|kind| {
             split(kind.name(), [("busy", kind.stats().busy_stalls()), ("blocked", kind.stats().blocked_stalls())])
@@ -108,6 +110,8 @@ const ALWAYS: &[Metric] = &[
             ("ascii", |s| s.context.resources.connections.spoke_text.value()),
             ("binary", |s| s.context.resources.connections.spoke_binary.value()),
         ])),
+    Metric("memring_connections_moved_total", "Moves of client connections from one worker thread to another.",
+        One(|s| s.context.resources.connections.moved.value())),
     Metric("memring_connections_closed_total", "Client connections closed by the node.", By("reason", &[
         ("idle", |s| s.node.process.idle_kicks),
         ("slow_sender", |s| s.node.process.slow_senders_closed),

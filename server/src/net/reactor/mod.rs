@@ -31,7 +31,7 @@ use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 
 use self::registration::Registration;
-pub(crate) use self::socket::RemoteState;
+pub(crate) use self::socket::{DetachedSocket, RemoteState};
 pub use self::socket::{RawStream, ReadResult, Readiness, Socket};
 use self::tasks::Tasks;
 use self::tls::TlsBuffers;
@@ -56,6 +56,9 @@ const REMOTE: Token = Token(usize::MAX);
 pub(crate) trait Task {
     /// Does what is possible without blocking, and returns when to run again.
     fn run(&mut self, now: Now, ready: Readiness) -> Schedule;
+
+    /// Consumes the task after it has returned [`Schedule::Done`].
+    fn finish(self: Box<Self>) {}
 }
 
 /// When a task is to run again.
@@ -67,7 +70,7 @@ pub(crate) enum Schedule {
     Yield,
     /// Later in this iteration, in a batch with the other deferred tasks.
     Defer,
-    /// Never: the task is dropped.
+    /// Never: the task has ended.
     Done,
 }
 
@@ -179,6 +182,32 @@ impl Reactor {
         let task = task(socket, waker);
         self.tasks.borrow_mut().fill(index, task);
         Ok(())
+    }
+
+    /// Takes the socket of an ended task out of this reactor. It must be flushed, and [`Socket::can_detach`] must hold.
+    pub(crate) fn detach(&self, socket: Socket) -> DetachedSocket {
+        let detached = socket.detach();
+        if self.uring.get().is_none() {
+            // A failure only causes spurious runs.
+            let _ = self.poll.borrow().registry().deregister(&mut SourceFd(&detached.stream.as_fd().as_raw_fd()));
+        }
+        detached
+    }
+
+    /// Like [`Self::register`], for a socket of another reactor. Both must use io_uring, or neither.
+    pub(crate) fn attach(
+        &self,
+        detached: DetachedSocket,
+        task: impl FnOnce(Socket, Rc<LocalWaker>) -> Box<dyn Task>,
+    ) -> io::Result<()> {
+        let DetachedSocket { stream, session, unread } = detached;
+        self.register(stream, |mut socket, waker| {
+            socket.restore(unread);
+            match session {
+                Some(session) => task(socket.with_tls(session, &self.tls_buffers), waker),
+                None => task(socket, waker),
+            }
+        })
     }
 
     /// Runs one iteration: waits for an event, at most until `until`, and runs every task that is ready. If it
@@ -323,7 +352,7 @@ impl Reactor {
             Schedule::Done => {
                 tasks.free(index);
                 drop(tasks);
-                drop(task);
+                task.finish();
             }
         }
     }

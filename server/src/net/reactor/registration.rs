@@ -22,6 +22,10 @@ impl Registration {
         Self { ring: Rc::clone(ring), index }
     }
 
+    pub(super) fn restore(&self, unread: Vec<u8>) {
+        self.ring.borrow_mut().restore(self.index, unread);
+    }
+
     pub(super) fn begin(&self) {
         self.ring.borrow_mut().begin(self.index);
     }
@@ -59,6 +63,10 @@ impl Registration {
 
     pub(super) fn is_flushed(&self) -> bool {
         self.ring.borrow_mut().is_flushed(self.index)
+    }
+
+    pub(super) fn is_receiving(&self) -> bool {
+        self.ring.borrow().is_receiving(self.index)
     }
 
     pub(super) fn is_broken(&self) -> bool {

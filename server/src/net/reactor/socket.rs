@@ -120,6 +120,14 @@ pub struct Socket {
     pub(super) tls: Option<Box<TlsLayer>>,
 }
 
+/// A socket that belongs to no reactor, and so can change threads.
+pub(crate) struct DetachedSocket {
+    pub(super) stream: RawStream,
+    pub(super) session: Option<Session>,
+    /// What io_uring has received and nobody has read.
+    pub(super) unread: Vec<u8>,
+}
+
 impl Socket {
     /// Wraps a stream, which is assumed to be writable.
     pub(crate) fn new(stream: RawStream) -> Self {
@@ -137,6 +145,30 @@ impl Socket {
         }
         self.tls = Some(Box::new(TlsLayer::new(session, scratch)));
         self
+    }
+
+    /// Whether the socket can leave its reactor without losing input or an error.
+    pub(crate) fn can_detach(&self) -> bool {
+        !self.is_disconnected() && !self.registration.as_ref().is_some_and(Registration::is_receiving)
+    }
+
+    pub(super) fn detach(self) -> DetachedSocket {
+        debug_assert!(self.can_detach() && self.is_flushed());
+
+        let mut unread = Vec::new();
+        if let Some(registration) = self.registration {
+            registration.take_rest(&mut unread, usize::MAX);
+        }
+        DetachedSocket { stream: self.stream, session: self.tls.map(|tls| tls.into_session()), unread }
+    }
+
+    /// Makes a socket that was detached readable, beginning with the bytes that it had left unread.
+    pub(super) fn restore(&mut self, unread: Vec<u8>) {
+        match &self.registration {
+            Some(registration) => registration.restore(unread),
+            None => assert!(unread.is_empty(), "a socket does not move from io_uring to epoll"),
+        }
+        self.ready = self.ready.with(Readiness::READ);
     }
 
     pub(crate) fn session(&self) -> Option<&Session> {

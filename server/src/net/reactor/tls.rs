@@ -52,6 +52,10 @@ impl TlsLayer {
         &self.session
     }
 
+    pub(super) fn into_session(self) -> Session {
+        self.session
+    }
+
     /// Reads and decrypts once. `socket` is the underlying socket.
     pub(super) fn read(&mut self, socket: &mut Socket, buffer: &mut [u8]) -> io::Result<ReadResult> {
         if self.session.has_plaintext() {
