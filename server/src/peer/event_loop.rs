@@ -212,6 +212,9 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         loop {
             self.run_until(Mono(0))?;
             steps::begin(Work::Other);
+
+            // The checks below find all work of which the iteration has notified itself.
+            self.reactor.run_queue().clear_notified();
             if self.has_lost() || self.reactor.has_more() {
                 tokio::task::yield_now().await;
                 continue;

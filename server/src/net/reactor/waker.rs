@@ -44,6 +44,10 @@ impl RunQueue {
         }
     }
 
+    pub(crate) fn clear_notified(&self) {
+        self.is_notified.set(false);
+    }
+
     /// Is ready once for all notifications since it was last ready.
     pub(crate) fn poll_notified(&self, cx: &Context<'_>) -> Poll<()> {
         if self.is_notified.replace(false) {
