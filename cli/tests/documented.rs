@@ -1,7 +1,8 @@
 //! What the pages name is there: headings behind links, flags, variables, metrics, chart values, make targets and
 //! source files.
 //!
-//! `tests/tests/tidy.rs` holds links to files, and the promises of docs/consistency.md.
+//! `tests/tests/tidy.rs` holds links to files, and the promises of docs/consistency.md. `tests/manual` runs the
+//! procedures.
 
 use std::collections::BTreeSet;
 
@@ -79,6 +80,31 @@ fn each_alert_links_to_its_runbook() {
 }
 
 #[test]
+fn each_runbook_says_when_its_alert_fires() {
+    let (alerts, runbooks) = (read("deploy/grafana/alerts.yaml"), read("docs/runbooks.md"));
+
+    for rule in alerts.split("- alert: ").skip(1) {
+        let name = rule.lines().next().expect("a name");
+        let (_, runbook) = runbooks.split_once(&format!("# {name}\n\n**Fires when**")).expect(name);
+        let trigger = runbook.split("\n\n").next().expect("a paragraph").replace('\n', " ");
+
+        if let Some(wait) = rule.lines().find_map(|line| line.trim().strip_prefix("for: ")) {
+            let wait = wait.replace('m', " minute").replace('h', " hour");
+            assert!(trigger.contains(&format!("for {wait}")), "{name} waits for {wait}, but fires when{trigger}");
+        }
+    }
+}
+
+#[test]
+fn the_index_lists_each_page_of_the_manual() {
+    let index = read("docs/README.md");
+
+    for name in pages().iter().filter_map(|page| page.path.strip_prefix("docs/")) {
+        assert!(name == "README.md" || index.contains(&format!("]({name})")), "docs/README.md lacks {name}");
+    }
+}
+
+#[test]
 fn links_to_headings_find_them() {
     let slug = |heading: &str| -> String {
         let text = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
@@ -93,7 +119,8 @@ fn links_to_headings_find_them() {
             };
             let other = (!file.is_empty()).then(|| std::fs::read_to_string(folder.join(file)).unwrap_or_default());
             let text = other.as_ref().unwrap_or(&page.text);
-            if !text.lines().any(|line| line.starts_with('#') && slug(line) == heading) {
+            let is_heading = text.lines().any(|line| line.starts_with('#') && slug(line) == heading);
+            if !is_heading && !text.contains(&format!("<a id=\"{heading}\">")) {
                 violations.push(format!("{}: {link}", page.path));
             }
         }
@@ -116,7 +143,8 @@ fn flags_in_the_pages_exist() {
     assert!(flags.contains("--join") && flags.contains("--rate"), "{flags:?}");
     hold(&pages(), |code| {
         // Flags alone are memring's; a command is another program's unless it says so.
-        let first = code.text.split_whitespace().find(|word| !word.contains('=')).unwrap_or_default();
+        let is_prompt_or_variable = |word: &str| word.ends_with(['$', '#']) || word.contains('=');
+        let first = code.text.split_whitespace().find(|word| !is_prompt_or_variable(word)).unwrap_or_default();
         let is_ours = first.starts_with("--") || first.ends_with("memring") || first.ends_with("memcached");
         let named = words(&code.text).filter(|word| is_ours && word.starts_with("--") && word.len() > 2);
         named.filter(|flag| !flags.contains(flag)).map(str::to_owned).collect()

@@ -108,8 +108,8 @@ struct Formula {
 
 impl Formula {
     fn from_manual() -> Self {
-        let manual = repository::read("docs/operations.md");
-        let (_, section) = manual.split_once("\n## Sizing\n").expect("the section exists");
+        let manual = repository::read("docs/sizing.md");
+        let (_, section) = manual.split_once("\n## Memory for items\n").expect("the section exists");
         let (_, block) = section.split_once("```text\n").expect("it has a formula");
         let (block, _) = block.split_once("```").expect("the formula ends");
         let text = block.split_whitespace().collect::<Vec<_>>().join(" ");

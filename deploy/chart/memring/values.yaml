@@ -43,13 +43,13 @@ copies: 3
 # -- [Copies that a rarely read item keeps](README.md#copies-of-cold-items) when memory is full, from 1 to `copies`. A change restarts the pods. Images older than this chart do not start with it
 # @default -- as `copies`
 coldCopies: null
-# -- [Memory for items](../../../docs/operations.md#sizing) per node, in MiB or with `Mi` or `Gi`
+# -- [Memory for items](../../../docs/sizing.md) per node, in MiB or with `Mi` or `Gi`
 memory: 1Gi
 # -- Largest key and value together, at most half of `memory`
 maxItemSize: 5m
 # -- Maximum number of client connections per node
 connectionLimit: 16384
-# -- [Spread client connections](../../../docs/operations.md#spread-connections) again after a rollout or a scale-out. Each closed connection can fail a request. No effect with `service.headless`. Images before 0.3 do not start with it
+# -- [Spread client connections](../../../docs/scaling.md#spread-connections) again after a rollout or a scale-out. Each closed connection can fail a request. No effect with `service.headless`. Images before 0.3 do not start with it
 spreadConnections: false
 # -- Worker threads per node
 threads: 4

@@ -29,13 +29,13 @@ pub(in crate::admin) struct MetricDefinition {
 /// What the pages add to the help text of a metric or statistic: links, and details that are too long for a scrape.
 #[rustfmt::skip]
 const NOTES: &[(&str, &str)] = &[
-    ("memring_trace_spans_total", "Those that it rejects count as dropped. See [traces](operations.md#trace-a-request)."),
+    ("memring_trace_spans_total", "Those that it rejects count as dropped. See [traces](monitoring.md#trace-a-request)."),
     ("memring_requests_limited_total",
         "`limit` says what the [rate limit](security.md#rate-limits) is for, such as `user=web`. Only with such limits."),
     ("memring_commands_denied_total", "See [users and roles](security.md#users-and-roles)."),
     ("memring_estimated_hit_ratio",
-        "All nodes have the same [estimate](operations.md#would-more-memory-help), so take `max`, not `sum`."),
-    ("memring_namespace_share_bytes", "Only where a [share](operations.md#share-the-memory-between-kinds-of-data) is set."),
+        "All nodes have the same [estimate](sizing.md#would-more-memory-help), so take `max`, not `sum`."),
+    ("memring_namespace_share_bytes", "Only where a [share](sizing.md#share-the-memory-between-kinds-of-data) is set."),
     ("memring_hedged_reads_total", "A read is slow if it takes longer than 95 % of all reads."),
     ("memring_hedges_refused_total", "The limit is 5 % of all reads."),
     ("memring_recovery_bytes_total", "A node copies them after a start or a change of the ring."),

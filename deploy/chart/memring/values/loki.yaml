@@ -1,5 +1,5 @@
 # One cache for Loki's chunks (both cache levels, L1 and L2) and results.
-# Set `memory` by docs/operations.md#sizing. docs/query-tiers.md has Loki's settings.
+# Set `memory` by docs/sizing.md. docs/query-tiers.md has Loki's settings.
 # Chunks and results never change, so two copies at level `one`, the default for two copies, are enough.
 copies: 2
 # When memory is full, rarely read items keep one copy. A crash then costs reads from the object store.

@@ -1,5 +1,5 @@
 # One cache for Mimir's chunks, index, metadata and results.
-# Set `memory` by docs/operations.md#sizing. docs/query-tiers.md has Mimir's settings.
+# Set `memory` by docs/sizing.md. docs/query-tiers.md has Mimir's settings.
 # Mimir deletes and locks metadata, so all nodes must agree on it: three copies and a quorum.
 copies: 3
 maxItemSize: 5m

@@ -1,5 +1,5 @@
 # One cache for all of Tempo's roles: bloom filters, Parquet pages and indexes, search results.
-# Set `memory` by docs/operations.md#sizing. docs/query-tiers.md has Tempo's settings.
+# Set `memory` by docs/sizing.md. docs/query-tiers.md has Tempo's settings.
 # Cached data never changes, so two copies at level `one`, the default for two copies, are enough.
 copies: 2
 # When memory is full, rarely read items keep one copy. A crash then costs reads from the object store.

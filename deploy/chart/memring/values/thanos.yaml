@@ -1,5 +1,5 @@
 # One cache for the index cache and the caching bucket of Thanos's store gateway.
-# Set `memory` by docs/operations.md#sizing. docs/query-tiers.md has Thanos's settings.
+# Set `memory` by docs/sizing.md. docs/query-tiers.md has Thanos's settings.
 # Blocks never change, and Thanos lets metadata expire instead of deleting it. So two copies at level `one` are enough.
 copies: 2
 # When memory is full, rarely read items keep one copy. A crash then costs reads from the object store.
