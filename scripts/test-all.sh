@@ -6,8 +6,8 @@ cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
 all=(test lint slow-tests simulator hostile-input schedules licences semver instructions quick-build tls-cost io-cost abuse import shares planned
-  chart interface e2e client epoll mutants old-kernel page top container packages systemd large-values pods idle short-faults faults soak upgrade fuzz
-  mirror mirror-bench crates release cargo-install arm musl macos)
+  chart interface e2e client epoll mutants old-kernel page top container packages systemd manual large-values pods idle short-faults faults soak
+  upgrade fuzz mirror mirror-bench crates release cargo-install arm musl macos)
 
 if [ "${1:-}" = list ]; then
   printf '%s\n' "${all[@]}"
@@ -131,6 +131,10 @@ run_part_with_binary() {
     top) step "top in a terminal" scripts/top.sh ;;
     container) step "container image" scripts/container.sh ;;
     systemd) step "the unit under systemd" scripts/systemd.sh ;;
+    manual)
+      install_prerequisites
+      step "procedures of the manual" python3 -uB tests/manual "$MEMRING_BIN" .tools/bin/memcached
+      ;;
     packages) step "installed, and as a package" scripts/packages.sh ;;
     release) step "make release" scripts/test-release.sh ;;
     short-faults) step "short fault run" env WRITES=30000 SECONDS_A_FAULT=3 scripts/faults.sh kills minority ;;
