@@ -4,7 +4,6 @@ import os
 import pathlib
 import platform
 import statistics
-import subprocess
 import textwrap
 
 import plots
@@ -25,8 +24,8 @@ PAGE_WIDTH = 120
 PREFACE = """\
 # What clients see while nodes come and go
 
-This page compares memring with memcached while nodes fail, restart, join and leave. `make survive` generated it at commit
-{commit}, {where}. The servers and the load share the machine.
+This page compares memring with memcached while nodes fail, restart, join and leave. `make survive` generated it
+{where}. The servers and the load share the machine.
 
 Three nodes with `-m {memory}` are filled until they evict, and then get {keys:,} keys of {value_bytes} bytes. grafana/gomemcache sends {rate:,} operations a second,
 {set_share:.0%} of them sets, and reads {batch_keys} keys at once every {batch_ms} ms. Its timeout is {timeout_ms} ms. It does not
@@ -207,14 +206,9 @@ def write(cells):
     print("survive: docs/survive.md is written", flush=True)
 
 
-def git(*arguments):
-    return subprocess.run(["git", *arguments], capture_output=True, text=True, check=True).stdout.strip()
-
-
 def preface(settings):
     """The first lines: the method, and the meaning of the columns."""
-    changes = " with changes" if git("status", "--porcelain", "--untracked-files=no", ":!docs") else ""
     where = f"on {os.cpu_count()} cores, {platform.machine()}, Linux {platform.release()}"
-    facts = settings | {"where": where, "commit": git("rev-parse", "--short", "HEAD") + changes}
+    facts = settings | {"where": where}
     paragraphs = PREFACE.format(**facts).split("\n\n") + [text for text in [os.environ.get("REMARK", "")] if text]
     return "\n\n".join(textwrap.fill(text, PAGE_WIDTH) for text in paragraphs).splitlines()

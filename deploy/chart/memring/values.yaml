@@ -40,7 +40,7 @@ image:
 replicas: 3
 # -- Copies of each item. A cluster with fewer nodes keeps one copy per node. A change takes effect when all pods are replaced
 copies: 3
-# -- [Copies that a rarely read item keeps](README.md#copies-of-cold-items) when memory is full, from 1 to `copies`. A change restarts the pods. Images older than this chart do not start with it
+# -- [Copies that a rarely read item keeps](README.md#copies-of-cold-items) when memory is full, from 1 to `copies`. A change restarts the pods
 # @default -- as `copies`
 coldCopies: null
 # -- [Memory for items](../../../docs/sizing.md) per node, in MiB or with `Mi` or `Gi`
@@ -49,7 +49,7 @@ memory: 1Gi
 maxItemSize: 5m
 # -- Maximum number of client connections per node
 connectionLimit: 16384
-# -- [Spread client connections](../../../docs/scaling.md#spread-connections) again after a rollout or a scale-out. Each closed connection can fail a request. No effect with `service.headless`. Images before 0.3 do not start with it
+# -- [Spread client connections](../../../docs/scaling.md#spread-connections) again after a rollout or a scale-out. Each closed connection can fail a request. No effect with `service.headless`
 spreadConnections: false
 # -- Worker threads per node
 threads: 4

@@ -81,8 +81,8 @@ pub(crate) fn command() -> Command {
              Enter shows the hot keys, slow requests and statistics of a node. If users have roles, hot keys, slow requests and\n\
              usage need the role admin. Servers without a cluster, such as memcached, get a row each.\n\n\
              ITEMS and MEMORY count the copies of each node. OPS/S is commands for keys, HITS/S gets that found a value, and\n\
-             EVICT/S evicted items, all per second. P99 is the 99th percentile of the latency in the last ten seconds; earlier\n\
-             releases do not report it. DISK is the use of the --disk files, or failing.\n\n\
+             EVICT/S evicted items, all per second. P99 is the 99th percentile of the latency in the last ten seconds.\n\
+             DISK is the use of the --disk files, or failing.\n\n\
              A node is failed if it refuses connections or its cluster counts it as failed, and silent after two seconds without\n\
              an answer. It is unreachable if its cluster sees it alive, but this computer cannot connect or log in. Its row then\n\
              comes from another node, without P99 and evictions.\n\n\
