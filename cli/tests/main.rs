@@ -78,3 +78,4 @@ mod usage;
 mod waiting;
 mod wall_clock;
 mod workers;
+mod zones;

@@ -112,8 +112,12 @@ CLUSTER = (
     ("timeseries", 8, "Hints delivered and dropped", RATE, [
         (total(rate("memring_hints_replayed_total")), "delivered"), (total(rate("memring_hints_dropped_total")), "dropped"),
     ]),
-    ("timeseries", 12, "Evictions by queue", RATE, [(total(rate("memring_evictions_total"), "queue"), "{{queue}}")]),
-    ("timeseries", 12, "Requests to other nodes", RATE, [(total(rate("memring_hops_total"), "kind"), "{{kind}}")]),
+    ("timeseries", 8, "Evictions by queue", RATE, [(total(rate("memring_evictions_total"), "queue"), "{{queue}}")]),
+    ("timeseries", 8, "Requests to other nodes", RATE, [(total(rate("memring_hops_total"), "kind"), "{{kind}}")]),
+    ("timeseries", 8, "Traffic between nodes", "Bps", [
+        (total(rate("memring_peer_received_bytes_total")), "all"),
+        (total(rate("memring_peer_cross_zone_received_bytes_total")), "between zones"),
+    ]),
 )  # fmt: skip
 NODES = (
     ("timeseries", 8, "Commands", RATE, [(total(rate("memcached_commands_total"), "instance"), "{{instance}}")]),

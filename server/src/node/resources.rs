@@ -99,6 +99,8 @@ impl Resources {
             large_bytes_out: self.large.sent_bytes() as u64,
             large_reads_missed: self.large.missed.value(),
             links_given_up: self.link_budget.links_given_up.value(),
+            peer_bytes_read: self.link_budget.traffic.received_bytes(),
+            cross_zone_bytes_read: self.link_budget.traffic.cross_zone_bytes(),
             overload_cpu_limit_s: self.overload.cpu_limit.value(),
             overload_threads_s: self.overload.threads.value(),
             overload_nodes_s: self.overload.nodes.value(),

@@ -373,6 +373,7 @@ impl PeerMonitor {
 
         let refreshed = topology.with_peers(&peers);
         drop(topology);
+        self.shared.addresses().set_in_other_zones(refreshed.addresses_outside(&self.shared.settings().zone));
         self.shared.set_topology(refreshed);
         self.note_absent(now);
 

@@ -21,9 +21,10 @@ use parking_lot::Mutex;
 /// The address of the process that owns each node name, and this node's ring. Shared by all threads.
 #[derive(Debug, Default)]
 pub struct PeerAddresses {
-    /// Rises with each change of an owner or of the ring, so that links know when to check again.
+    /// Rises with each change of an owner, a zone or the ring, so that links know when to check again.
     changes: AtomicU64,
     by_name: Mutex<LiteMap<NodeName, SocketAddr>>,
+    in_other_zones: Mutex<Vec<SocketAddr>>,
     ring: Mutex<LinkRing>,
     /// How often this node has left a ring.
     rings_left: AtomicU64,
@@ -96,6 +97,25 @@ impl PeerAddresses {
             self.changes.fetch_add(1, Ordering::Release);
         }
     }
+
+    /// A number that rises whenever an owner, a zone or the ring changes.
+    #[inline]
+    pub fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Acquire)
+    }
+
+    /// Whether the member at this address is known to be in another zone than this node.
+    pub fn is_in_other_zone(&self, address: SocketAddr) -> bool {
+        self.in_other_zones.lock().contains(&address)
+    }
+
+    pub(crate) fn set_in_other_zones(&self, addresses: Vec<SocketAddr>) {
+        let mut known = self.in_other_zones.lock();
+        if *known != addresses {
+            *known = addresses;
+            self.changes.fetch_add(1, Ordering::Release);
+        }
+    }
 }
 
 /// Permits a link as long as the process behind it owns its name.
@@ -116,6 +136,11 @@ impl LinkPermit {
     #[must_use]
     pub fn in_ring(self, ring: Option<LinkRing>) -> Self {
         Self { ring, ..self }
+    }
+
+    /// The address that the caller has named.
+    pub fn address(&self) -> Option<SocketAddr> {
+        self.address
     }
 
     /// What the link may carry now.
@@ -143,7 +168,7 @@ impl LinkPermit {
     /// Whether the process still has its name, and is in this node's ring.
     #[inline]
     pub fn is_valid(&self) -> bool {
-        let changes = self.addresses.changes.load(Ordering::Acquire);
+        let changes = self.addresses.changes();
         self.checked_at.get() == Some(changes) || self.revalidate(changes)
     }
 

@@ -218,6 +218,15 @@ impl Topology {
         self.far.get(slot.index()).is_some_and(|far| *far)
     }
 
+    /// Returns the addresses of the members in other zones than this one. A node without a zone could be in any.
+    pub(crate) fn addresses_outside(&self, zone: &str) -> Vec<SocketAddr> {
+        let Some(layout) = self.layout.as_ref().filter(|_| !zone.is_empty()) else { return Vec::new() };
+
+        let is_outside = |member: &&RingMember| !member.share.zone.is_empty() && member.share.zone != zone;
+        let outside = layout.config.members.iter().filter(is_outside);
+        outside.filter_map(|member| Some(self.peer(member.slot)?.address)).collect()
+    }
+
     /// Whether the sender of a request, whose config is `epoch`, has this partition on the same replicas.
     #[inline]
     pub(crate) fn agrees(&self, epoch: Epoch, partition: Partition) -> bool {

@@ -279,6 +279,11 @@ counters! {
         ("large_reads_missed", "memring_large_reads_missed_total") = SinceReset(|process| process.large_reads_missed);
         /// Links to peers closed because too much data waited.
         ("links_given_up", "memring_links_given_up_total") = Summed(|node| node.shared.telemetry.process().links_given_up);
+        /// Bytes of messages received from other nodes.
+        ("peer_bytes_read", "memring_peer_received_bytes_total") = SinceReset(|process| process.peer_bytes_read);
+        /// Bytes of messages received from nodes in other zones.
+        ("cross_zone_bytes_read", "memring_peer_cross_zone_received_bytes_total")
+            = SinceReset(|process| process.cross_zone_bytes_read);
         /// Connections refused because there were too many from one address.
         ("rejected_by_address", _) = SinceReset(|process| process.rejected_by_address);
         /// Logins that waited, after many failed ones from the same address.

@@ -64,6 +64,10 @@ pub struct ProcessStats {
     pub large_reads_missed: u64,
     /// Links to peers that were closed because too many bytes waited for them.
     pub links_given_up: u64,
+    /// Bytes of messages received from other nodes.
+    pub peer_bytes_read: u64,
+    /// The part of them that came from other zones.
+    pub cross_zone_bytes_read: u64,
     /// Seconds of overload in which the control group's CPU limit has throttled the process.
     pub overload_cpu_limit_s: u64,
     /// Seconds of overload in which all workers were busy, and there were cores for more.

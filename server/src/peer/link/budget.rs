@@ -12,6 +12,7 @@ use memring_protocol::limits::{ITEM_BYTES_MAX, MESSAGE_BYTES_MAX};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
+use super::traffic::LinkTraffic;
 use crate::runtime::counter::SharedCounter;
 
 /// The size of a message beyond its largest item: that item's fields, and a page of smaller items.
@@ -31,6 +32,7 @@ pub struct LinkBudget {
     requests_bytes_max: usize,
     /// Links that were closed, and their queued messages refused, because the peer did not read enough.
     pub(crate) links_given_up: SharedCounter,
+    pub(crate) traffic: LinkTraffic,
     /// The send queue lengths of each thread.
     queues: Mutex<Vec<Arc<PeerQueues>>>,
 }
@@ -49,6 +51,7 @@ impl LinkBudget {
             replies_bytes: AtomicUsize::new(0),
             requests_bytes_max: largest.max(memory_limit_bytes / 4),
             links_given_up: SharedCounter::default(),
+            traffic: LinkTraffic::default(),
             queues: Mutex::default(),
         }
     }

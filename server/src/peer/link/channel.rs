@@ -27,6 +27,7 @@ use super::inbox::{Acceptance, Inbox};
 use super::input::{READ_BYTES, SHORT_READ_BYTES};
 use super::outbox::Outbox;
 use super::role::{ByRole, Role};
+use super::traffic::Meter;
 use super::{LINK_REPLY_BYTES_MAX, LINK_UNSENT_BYTES_MAX, Links};
 use crate::net::reactor::{ReadResult, Readiness, Schedule, Socket};
 
@@ -161,6 +162,7 @@ pub(super) struct Channel {
     /// The peer has not sent its preamble or a first reply yet.
     is_negotiating: bool,
     started: Mono,
+    meter: Meter,
 }
 
 /// The long messages of one role, in both directions.
@@ -191,7 +193,10 @@ impl Channel {
         side: Side,
         now: Now,
         input: BytesMut,
+        mut meter: Meter,
     ) -> Self {
+        meter.count(input.len());
+
         Self {
             socket,
             outbox: Rc::clone(outbox),
@@ -207,6 +212,7 @@ impl Channel {
             parked: VecDeque::new(),
             is_negotiating: side == Side::Dialled,
             started: now.mono,
+            meter,
         }
     }
 
@@ -231,7 +237,11 @@ impl Channel {
             }
         }
         if self.socket.is_readable() && !self.has_too_much_unsent() {
-            match self.read(links)? {
+            let read = self.read(links)?;
+            if let ReadResult::Bytes(count) = read {
+                self.meter.count(count);
+            }
+            match read {
                 ReadResult::Eof => return Err(LinkError::Closed),
                 // With io_uring, only a full read shows that more is waiting.
                 ReadResult::Bytes(count) if count >= READ_BYTES || self.socket.is_readable() => {

@@ -76,7 +76,8 @@ pub fn serve<M: Machine, S: EffectHandler>(
         // An older peer would not understand a preamble here.
         let first = if features & FRAGMENTS != 0 { &preamble[..] } else { &[] };
         let outbox = Rc::new(Outbox::for_replies(first, features, &links.budget, waker));
-        let channel = Channel::new(socket, &outbox, &links.budget, Side::Serving, thread.reactor.now(), input);
+        let meter = links.meter(pass.address());
+        let channel = Channel::new(socket, &outbox, &links.budget, Side::Serving, thread.reactor.now(), input, meter);
         let link = links.add_incoming(&outbox);
         if let Some(peer) = adopted {
             links.adopt(peer, &outbox);

@@ -27,6 +27,7 @@ mod long_queue;
 mod outbox;
 mod outgoing;
 mod role;
+mod traffic;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -48,6 +49,7 @@ pub use self::incoming::{Caller, serve};
 use self::input::InputBuffers;
 pub(crate) use self::outbox::Outbox;
 pub(crate) use self::outgoing::send;
+use self::traffic::{Meter, ReceivedBytes};
 use crate::net::reactor::Socket;
 use crate::runtime::rng::Rng;
 use crate::security::Security;
@@ -117,6 +119,7 @@ pub struct Links {
     has_backlog: Cell<bool>,
     queues: Arc<PeerQueues>,
     queues_reported: Cell<Option<Mono>>,
+    received: Arc<ReceivedBytes>,
     rng: Rng,
 }
 
@@ -138,6 +141,7 @@ impl Links {
             input: InputBuffers::default(),
             queues: budget.add_queues(),
             queues_reported: Cell::new(None),
+            received: budget.traffic.add_thread(),
             budget,
             outgoing: RefCell::default(),
             retired: RefCell::default(),
@@ -189,6 +193,10 @@ impl Links {
         self.input.trim();
         self.outgoing.borrow().values().for_each(|outbox| outbox.trim());
         self.incoming.borrow().values().for_each(|outbox| outbox.trim());
+    }
+
+    fn meter(&self, peer: Option<SocketAddr>) -> Meter {
+        Meter::new(&self.received, &self.addresses, peer)
     }
 
     fn add_incoming(&self, outbox: &Rc<Outbox>) -> LinkId {

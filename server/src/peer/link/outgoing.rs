@@ -156,7 +156,9 @@ impl<M: Machine, S: EffectHandler> OutgoingLink<M, S> {
             }
             tracing::debug!(%peer, "link up");
             set_socket_options(&dialled);
-            let channel = Channel::new(dialled, outbox, &thread.links.budget, Side::Dialled, now, BytesMut::new());
+            let meter = thread.links.meter(Some(*peer));
+            let channel =
+                Channel::new(dialled, outbox, &thread.links.budget, Side::Dialled, now, BytesMut::new(), meter);
             *state = DialState::Up { since: now.mono, channel: Box::new(channel) };
         }
         let DialState::Up { channel, .. } = state else { return Ok(Schedule::Yield) };

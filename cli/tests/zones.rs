@@ -1,0 +1,80 @@
+//! What real nodes count of the bytes between them, and between their zones.
+
+use crate::real::{Node, eventually, unused_port};
+use crate::text_client::TextClient;
+
+const VALUES: u64 = 40;
+
+/// A value of the first size fits into a frame, and one of the second travels in fragments.
+const VALUE_BYTES: [u64; 2] = [10_000, 600_000];
+
+const RECEIVED: &str = "memring_peer_received_bytes_total";
+const CROSS_ZONE: &str = "memring_peer_cross_zone_received_bytes_total";
+
+/// Starts two nodes, both of which hold each value. An empty name stands for a node without a zone.
+fn pair(zones: [&str; 2]) -> [Node; 2] {
+    let first_port = unused_port().to_string();
+    let seed = format!("127.0.0.1:{first_port}");
+    let start = |name, port, zone: &str| {
+        let mut arguments = vec!["--name", name, "--join", &seed, "--expect", "2", "--replicas", "2"];
+        arguments.extend(["--write", "all", "-t", "2", "-I", "1m", "-m", "256"]);
+        if !zone.is_empty() {
+            arguments.extend(["--zone", zone]);
+        }
+        Node::start_at(port, &arguments)
+    };
+
+    let nodes = [start("n1", &first_port, zones[0]), start("n2", "0", zones[1])];
+    eventually("a whole ring", || nodes.iter().all(|node| node.is_synced() && node.members() == 2).then_some(()));
+    nodes
+}
+
+fn write_through(node: &Node, value_bytes: u64) {
+    let mut client = TextClient::connect(&node.address);
+    let value = "v".repeat(value_bytes as usize);
+    for number in 0..VALUES {
+        client.set(&format!("key-{number}"), 0, &value);
+    }
+}
+
+fn number_after(text: &str, name: &str) -> u64 {
+    let number = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+    number.unwrap_or_else(|| panic!("no {name} in {text}"))
+}
+
+fn metric(node: &Node, name: &str) -> u64 {
+    number_after(&node.get("/metrics"), name)
+}
+
+#[test]
+fn a_value_from_another_zone_is_counted_once_by_its_receiver() {
+    let [first, second] = pair(["a", "b"]);
+
+    for value_bytes in VALUE_BYTES {
+        for (sender, receiver) in [(&first, &second), (&second, &first)] {
+            let before = metric(receiver, CROSS_ZONE);
+            write_through(sender, value_bytes);
+
+            let counted = metric(receiver, CROSS_ZONE) - before;
+            assert!(counted >= VALUES * value_bytes, "{counted} bytes for values of {value_bytes}");
+        }
+    }
+
+    // A value that goes to its leader may come back as a copy. Counting at both ends would double the sum.
+    let written = 2 * VALUES * VALUE_BYTES.iter().sum::<u64>();
+    let stats = TextClient::connect(&first.address).request("stats cluster\r\n");
+    for name in ["STAT peer_bytes_read", "STAT cross_zone_bytes_read"] {
+        assert_eq!(number_after(&stats, name) / written, 1, "{stats}");
+    }
+}
+
+#[test]
+fn nothing_crosses_zones_unless_both_nodes_name_different_ones() {
+    for zones in [["a", "a"], ["a", ""]] {
+        let [first, second] = pair(zones);
+        write_through(&first, VALUE_BYTES[0]);
+
+        assert!(metric(&second, RECEIVED) >= VALUES * VALUE_BYTES[0], "{zones:?}");
+        assert_eq!([metric(&first, CROSS_ZONE), metric(&second, CROSS_ZONE)], [0, 0], "{zones:?}");
+    }
+}
