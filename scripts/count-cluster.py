@@ -7,13 +7,11 @@ One request is in flight at a time, through each node in turn. The figures are t
 A worker also wakes by the clock, and that can only add instructions, so the least of several rounds counts.
 """
 
-import re
-import subprocess
+import functools
 import sys
-import tempfile
-from pathlib import Path
 
-from local_cluster import Node, cluster
+from callgrind_cluster import counted_cluster
+from local_cluster import Node
 
 NODES = 3
 ROUNDS = 5
@@ -35,35 +33,12 @@ def send(nodes: list[Node], verb: str) -> None:
             sys.exit(f"count-cluster: {verb} was answered with {reply[:80]!r}")
 
 
-def take_count(nodes: list[Node], folder: Path) -> int:
-    """Returns the instructions of the workers since the last call."""
-    dumps = [subprocess.Popen(["vgdb", f"--pid={node.pid}", "dump"], stderr=subprocess.DEVNULL) for node in nodes]
-    if any(dump.wait(60) for dump in dumps):
-        sys.exit("count-cluster: vgdb cannot reach a node")
-    totals = []
-    for path in folder.glob("counts.*"):
-        profile = path.read_text(errors="replace")
-        path.unlink()
-        if "memring_server::connection::Client" in profile:
-            totals += [int(total) for total in re.findall(r"^totals: (\d+)", profile, re.MULTILINE)]
-    if len(totals) != NODES:
-        sys.exit(f"count-cluster: {len(totals)} threads have served clients, not {NODES}")
-    return sum(totals)
-
-
 def main(binary: str) -> None:
-    with tempfile.TemporaryDirectory() as folder:
-        valgrind = ["valgrind", "--tool=callgrind", "--separate-threads=yes", f"--callgrind-out-file={folder}/counts.%p"]
-        # valgrind does not know io_uring, and makes a node many times slower.
-        with cluster([*valgrind, binary], NODES, ["--io", "epoll", "--request-timeout", "20s"]) as nodes:
-            send(nodes, "set")
-            take_count(nodes, Path(folder))
-            for verb in ("get", "set"):
-                counts = []
-                for _ in range(ROUNDS):
-                    send(nodes, verb)
-                    counts.append(take_count(nodes, Path(folder)) // REQUESTS)
-                print(verb, min(counts))
+    with counted_cluster([binary], NODES, []) as (nodes, meter):
+        send(nodes, "set")
+        for verb in ("get", "set"):
+            counts = meter([functools.partial(send, nodes, verb)] * ROUNDS)
+            print(verb, min(counts) // REQUESTS)
 
 
 if __name__ == "__main__":

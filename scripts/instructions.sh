@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Counts the instructions and allocations of reading one request, of one call of the store, of gets and sets at quorum on
 # three nodes, and of plain requests of a real server, under valgrind's callgrind; fails above the limits. Each case runs TIMES
-# and twice TIMES times; the difference, by TIMES, is the cost of one, so start-up cancels out.
+# and twice TIMES times; the difference, by TIMES, is the cost of one, so start-up cancels out. In a full cluster it also counts page faults.
 #
 # `scripts/instructions.sh COMMIT` counts that commit's programs instead, to compare with.
 #
@@ -95,6 +95,11 @@ plain_rounds=20000
 # of its own. The limits are a tenth above the counts, which depend a little on how the nodes are scheduled.
 real_cluster_get_max=25000
 real_cluster_set_max=36800
+# Three full nodes with --cold-replicas 1, as scripts/count-full-cluster.py counts them: the instructions of one request, copies
+# included, and the page faults of 100. Batching and compaction depend on timing, so the limits are about a fifth above the counts.
+declare -A full_cluster_max=([refill]=190000 [delete]=46000 [large_refill]=550000 [forward]=65000)
+# The low limits only allow for the allocator's noise. A value that is mapped anew adds 400 at 16 KB, and 6,300 at 256 KB.
+declare -A full_cluster_faults_max=([refill]=300 [delete]=30 [large_refill]=40000 [forward]=1000)
 # memcached's figure is only shown.
 yardstick_rounds=2000
 
@@ -235,6 +240,17 @@ real_cluster() {
   done <"$counts/cluster"
 }
 
+# full_cluster: see scripts/count-full-cluster.py.
+full_cluster() {
+  local name count faults limit faults_limit
+  scripts/count-full-cluster.py "$server" >"$counts/full"
+  while read -r name count faults; do
+    limit=${full_cluster_max[$name]} faults_limit=${full_cluster_faults_max[$name]}
+    echo "instructions: three full nodes: $name $count (limit $limit), page faults of 100: $faults (limit $faults_limit)"
+    if [ "$count" -gt "$limit" ] || [ "$faults" -gt "$faults_limit" ]; then failed=1; fi
+  done <"$counts/full"
+}
+
 check copy "a copy of 36 bytes, to see that allocations are counted:" - 1
 check digest "SHA-1 of a 30-byte key, without the processor's instructions for it:" - 0
 digest=$instructions
@@ -288,6 +304,7 @@ a_request memring get 32 "$timing_rounds_of_many"
 time_gets "a real server: one of 32 such gets that come together" "$timing_rounds_of_many" 32 "$request"
 plain set "$plain_set_max"
 real_cluster
+full_cluster
 if [ "$failed" != 0 ]; then
   echo "instructions: above a limit" >&2
   exit 1
