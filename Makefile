@@ -6,7 +6,7 @@ PREFIX ?= /usr/local
 DESTDIR ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help run install deb image release check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade interface semver advisories shuttle fuzz bench bench-rooms bench-memory bench-hits bench-overload bench-size soak bench-disk e2e chart survive kubernetes page dskit clean
+.PHONY: help run install deb image release check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade interface semver advisories shuttle fuzz bench bench-production bench-rooms bench-memory bench-hits bench-overload bench-size soak bench-disk e2e chart survive kubernetes page dskit clean
 
 ##@ Every day
 
@@ -131,9 +131,12 @@ cycles: ## count the cycles of imports and calls between files of the engine
 
 ##@ Benchmarks
 
-bench: ## processor time beside memcached's, written into docs/performance.md, and latency (QUICK=1: a look, not written)
+bench: bench-production ## bench-production, then the processor time of single commands, written into docs/performance.md, and latency (QUICK=1: a look, not written)
 	scripts/side-by-side.sh speed --write docs/performance.md
 	scripts/latency.py "$${MEMRING_BIN:-$${CARGO_TARGET_DIR:-target}/dist/memring}" .tools/bin/memcached
+
+bench-production: ## hits, processor time, traffic and p99 of full clusters, beside memcached and twemproxy (TRACES: recorded ones; OPTIONS choose rows)
+	scripts/side-by-side.sh production --write docs/performance.md $(OPTIONS)
 
 bench-memory: ## memring's memory beside memcached's, through the protocol (QUICK=1: smaller figures)
 	scripts/side-by-side.sh memory
@@ -141,7 +144,7 @@ bench-memory: ## memring's memory beside memcached's, through the protocol (QUIC
 bench-hits: ## memring's hit rates beside memcached's, of one node and of clusters (QUICK=1: smaller figures; TRACES: recorded ones; OPTIONS choose rows)
 	scripts/side-by-side.sh hits $(OPTIONS)
 
-bench-overload: ## throughput, errors and memory with 15 to 5,000 connections, beside memcached (QUICK=1: fewer steps; OPTIONS choose rows)
+bench-overload: ## throughput, errors and memory with 15 to 5,000 connections, beside memcached and twemproxy (QUICK=1: fewer steps; OPTIONS choose rows)
 	scripts/side-by-side.sh overload $(OPTIONS)
 
 bench-size: ## three full nodes of 3 GB through crash, restart, join, drain, flush and expiry (OPTIONS="--megabytes 500 --phases crash")

@@ -2,12 +2,15 @@
 # `make bench`, `make bench-memory` and `make bench-hits`: scripts/side-by-side.sh speed|memory|hits|overload [--quick] compares memring
 # with memcached 1.6.45, and with Debian's where that can be had, through the protocol; `memory` with Valkey, too, and `speed` with
 # Redis. Tables go to standard output.
+# `production`, the first step of `make bench`, compares full clusters with memcached and twemproxy. Two rows, and a rolling restart:
+#   scripts/side-by-side.sh production --traces web,loki
+#   scripts/side-by-side.sh hits --parts restart
 # `speed` and `hits` take more options; without a binary, the program it runs lists them all. One row of the clusters' table:
 #   scripts/side-by-side.sh hits --parts clusters --traces zipf --nodes 3 --setups memcached,cold
 # Two workloads that are not read-through:
 #   scripts/side-by-side.sh hits --parts applications --traces sessions,queue
 # TRACES="FILE:KEY_BYTES:VALUE_BYTES …" has `hits` replay recorded traces: files of big-endian integers, as they are or as .xz.
-# A FILE without sizes gives rows of the production table: a .csv of Twitter's clusters, or lines of `gets KEY:VALUE_BYTES …`. Two rows:
+# A FILE without sizes gives rows of both production tables: a .csv of Twitter's clusters, or lines of `gets KEY:VALUE_BYTES …`. Two rows:
 #   TRACES="thanos.trace.xz twitter-clusters.csv" scripts/side-by-side.sh hits --parts production --traces thanos,twitter-19
 # `make bench-size` and `make soak` are `size [--megabytes N] [--phases LIST]` and `soak [--megabytes N] [--minutes N]`.
 # MEMRING_BIN names another binary; QUICK=1 is --quick: smaller figures, for trying it out.
@@ -20,30 +23,33 @@ if [ -z "${MEMRING_BIN:-}" ]; then
   MEMRING_BIN=${CARGO_TARGET_DIR:-target}/dist/memring
 fi
 cargo build --profile dist --locked --quiet --package memring-side-by-side
-if [ "${1:-}" = speed ]; then
-  scripts/install-tools.sh nutcracker tracing counting redis
-  # Ten thousand connections, of which both ends are here.
-  ulimit -n "$(ulimit -Hn)"
+if [[ ${1:-} =~ ^(production|speed|hits|overload)$ ]]; then
+  scripts/install-tools.sh nutcracker
   proxy=$PWD/.tools/nutcracker/nutcracker
   if [ -x "$proxy" ]; then set -- "$@" --nutcracker "$proxy"; fi
+fi
+if [ "${1:-}" = production ] || [ "${1:-}" = hits ]; then
+  for trace in ${TRACES:-}; do
+    case ${trace##*/} in
+      *:*) set -- "$@" --trace "$trace" ;;
+      *) set -- "$@" --production "$trace" ;;
+    esac
+  done
+fi
+if [ "${1:-}" = speed ]; then
+  scripts/install-tools.sh tracing counting redis
+  # Ten thousand connections, of which both ends are here.
+  ulimit -n "$(ulimit -Hn)"
   if [ -x .tools/redis/redis-server ]; then set -- "$@" --redis "$PWD/.tools/redis/redis-server"; fi
   set -- "$@" --counter "$PWD/scripts/count-server.py"
 elif [ "${1:-}" = overload ]; then
   ulimit -n "$(ulimit -Hn)"
-elif [ "${1:-}" != size ] && [ "${1:-}" != soak ]; then
+elif [ "${1:-}" = hits ] || [ "${1:-}" = memory ]; then
   scripts/install-tools.sh debian-memcached
   older=$PWD/.tools/debian-memcached/memcached
   # A column of its own only if it is another memcached.
   if [ -x "$older" ] && [ "$("$older" --version)" != "$(.tools/bin/memcached --version)" ]; then
     set -- "$@" --older "$older"
-  fi
-  if [ "${1:-}" = hits ]; then
-    for trace in ${TRACES:-}; do
-      case ${trace##*/} in
-        *:*) set -- "$@" --trace "$trace" ;;
-        *) set -- "$@" --production "$trace" ;;
-      esac
-    done
   fi
   if [ "${1:-}" = memory ]; then
     scripts/install-tools.sh valkey

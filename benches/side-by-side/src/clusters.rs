@@ -1,23 +1,21 @@
-//! The part of `hits` that compares clusters of equal total memory.
+//! Compares clusters of equal total memory.
 //!
 //! ```text
-//! workloads   traces, cut into phases      crash     calm, and after one node is killed
-//! clients     spread requests over nodes   restart   during a rolling restart
-//! production  the keys, sizes and commands of production systems, calm and after a kill
+//! workloads   traces, cut into phases      crash       hits on these traces: calm, and after one node is killed
+//! clients     spread requests over nodes   production  the keys, sizes and commands of production systems
+//! cluster     the processes of a setup
 //! ```
 
 mod clients;
+mod cluster;
 pub(crate) mod crash;
 pub(crate) mod production;
-pub(crate) mod restart;
 mod workloads;
 
-use std::io::Result;
 use std::ops::RangeInclusive;
-use std::path::Path;
 use std::str::FromStr;
 
-use crate::ring::Ring;
+use crate::proxy::Proxy;
 use crate::selection::Selection;
 use crate::servers::{Contestant, ServerSettings};
 
@@ -31,20 +29,27 @@ pub(crate) const NODES_RANGE: RangeInclusive<usize> = 3..=6;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Setup {
     Memcached,
-    /// memring with its defaults: three copies of every item.
+    /// The same servers behind one proxy.
+    Twemproxy,
+    /// memring with its default: all copies of every item.
     AllCopies,
     /// memring with one copy of a cold item.
     Cold,
 }
 
 impl Setup {
-    const ALL: [Self; 3] = [Self::Memcached, Self::AllCopies, Self::Cold];
+    const ALL: [Self; 4] = [Self::Memcached, Self::Twemproxy, Self::AllCopies, Self::Cold];
+
+    fn is_memring(self) -> bool {
+        matches!(self, Self::AllCopies | Self::Cold)
+    }
 
     fn title(self) -> &'static str {
         match self {
             Self::Memcached => "memcached",
-            Self::AllCopies => "all copies",
-            Self::Cold => "--cold-replicas 1",
+            Self::Twemproxy => "twemproxy",
+            Self::AllCopies => "memring",
+            Self::Cold => "memring --cold-replicas 1",
         }
     }
 }
@@ -52,9 +57,10 @@ impl Setup {
 impl FromStr for Setup {
     type Err = ();
 
-    fn from_str(word: &str) -> std::result::Result<Self, ()> {
+    fn from_str(word: &str) -> Result<Self, ()> {
         match word {
             "memcached" => Ok(Self::Memcached),
+            "twemproxy" => Ok(Self::Twemproxy),
             "all-copies" => Ok(Self::AllCopies),
             "cold" => Ok(Self::Cold),
             _ => Err(()),
@@ -85,19 +91,16 @@ impl Plan {
 pub(crate) struct Comparison<'a> {
     pub(crate) memring: &'a Contestant,
     pub(crate) memcached: &'a Contestant,
+    pub(crate) proxy: Option<&'a Proxy>,
     pub(crate) plan: Plan,
     pub(crate) selection: &'a Selection,
 }
 
 impl Comparison<'_> {
-    /// Starts memring nodes. With `data`, each has a data directory in that directory.
-    fn start_ring(&self, setup: Setup, size: ClusterSize, data: Option<&Path>) -> Result<Ring> {
-        let cold = if setup == Setup::Cold { "--cold-replicas 1" } else { "" };
-        let options = |node| match data {
-            Some(data) => format!("{cold} --data-dir {}/{node}", data.display()),
-            None => cold.to_owned(),
-        };
-        Ring::start(self.memring, &size.node_settings(), size.nodes, &options)
+    /// Returns the chosen setups whose programs are there.
+    fn setups(&self) -> Vec<Setup> {
+        let is_installed = |setup: &Setup| *setup != Setup::Twemproxy || self.proxy.is_some();
+        Setup::ALL.into_iter().filter(is_installed).filter(|setup| self.selection.has_setup(*setup)).collect()
     }
 }
 

@@ -8,9 +8,10 @@
 //! traces, zipf,   sequences of requests      policies   LRU, S3-FIFO, Belady's, without a server
 //! recorded                                   report     tables
 //! items, random   keys, sizes, seeds         clock      a stopwatch
-//! clusters        `hits` of several nodes    ring       nodes that form a cluster
+//! clusters        `production`, and `hits`   ring       nodes that form a cluster
 //! selection       the rows of `hits` to run  bars       misses, and the exit code
 //! overload        thousands of connections   requests   the commands of `applications`
+//! page            docs/performance.md        proxy      twemproxy
 //! applications    `hits` of sessions, locks, queues and other keys that nobody refills
 //! drills          `size` and `soak`: a full cluster through faults and planned operations
 //! ```
@@ -28,8 +29,10 @@ mod items;
 mod memory;
 mod memory_report;
 mod overload;
+mod page;
 mod policies;
 mod protocols;
+mod proxy;
 mod random;
 mod recorded;
 mod report;
@@ -49,13 +52,20 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clock::Stopwatch;
+use clusters::{Comparison, production};
 use drills::{size, soak};
+use page::Destination;
+use proxy::Proxy;
 use recorded::Recording;
 use selection::{Part, Selection};
 use servers::{Contestant, ServerKind};
 
 const USAGE: &str =
-    "memring-side-by-side memory|hits|speed|overload|size|soak [--quick] --memring BINARY --memcached BINARY [--older BINARY]
+    "memring-side-by-side production|memory|hits|speed|overload|size|soak [--quick] --memring BINARY --memcached BINARY [--older BINARY]
+  production also takes
+  --traces LIST        only these rows: web,mimir,loki,loki-six,twitter-14,…, or a FILE's name up to its first dot
+  --production FILE    more rows, as for hits
+  --setups LIST        only these beside memcached: twemproxy,all-copies,cold
   hits also takes
   --trace FILE:KEY_BYTES:VALUE_BYTES
                        a recorded trace; may come several times. One node replays it at -m 64, and no generated one
@@ -66,9 +76,9 @@ const USAGE: &str =
                        name up to its first dot; or of applications, as its table names them: sessions,locks,queue,…;
                        or of production: thanos,twitter-19,…
   --nodes LIST         sizes of the clusters, from 3 to 6 [3,6]
-  --setups LIST        only these kinds of cluster: memcached,all-copies,cold
+  --setups LIST        only these kinds of cluster: memcached,all-copies,cold; for restart also twemproxy
   overload also takes
-  --only NAME          only rows whose name holds this, such as 'quorum, epoll' or 'surge'
+  --only NAME          only rows whose name holds this, such as 'quorum, epoll' or 'sets|surge'
   size and soak also take
   --megabytes NUMBER   -m of each node, from 40 [3072 for size, 64 for soak]
   size also takes
@@ -82,7 +92,9 @@ const USAGE: &str =
   --only NAME          only rows whose name holds this
   --syscalls           only counts system calls
   --counter SCRIPT     counts instructions by scripts/count-server.py
-  --nutcracker BINARY  a column of this proxy beside the cluster of three nodes
+  production, hits, overload and speed also take
+  --nutcracker BINARY  compares clusters with this twemproxy, too
+  production and speed also take
   --write FILE         also puts the tables of a whole run into this page, between its marks";
 
 /// A tenth of the smallest still holds the largest item several times. The largest is a TiB.
@@ -145,10 +157,21 @@ fn run(args: &Arguments) -> Result<()> {
     if !args.redis.is_empty() {
         contestants.push(Contestant::new(ServerKind::Redis, Path::new(&args.redis))?);
     }
+
+    let proxy = (!args.nutcracker.is_empty()).then(|| Proxy::new(Path::new(&args.nutcracker))).transpose()?;
+    let comparison = Comparison {
+        memring: &contestants[0],
+        memcached: &contestants[1],
+        proxy: proxy.as_ref(),
+        plan: if args.is_quick { clusters::Plan::QUICK } else { clusters::Plan::FULL },
+        selection: &args.selection,
+    };
+
     match (args.what.as_str(), args.is_quick) {
+        ("production", _) => production::costs::run(&comparison, &args.production_files, &destination(args)),
         ("memory", false) => memory_report::run(&contestants, memory::Plan::FULL),
         ("memory", true) => memory_report::run(&contestants, memory::Plan::QUICK),
-        ("overload", is_quick) => overload::run(&contestants[0], &contestants[1], &args.only, is_quick),
+        ("overload", is_quick) => overload::run(&contestants[0], &contestants[1], proxy.as_ref(), &args.only, is_quick),
         ("size", is_quick) => {
             let cap_mib = args.megabytes.unwrap_or(if is_quick { size::QUICK_CAP_MIB } else { size::CAP_MIB });
             size::run(&contestants[0], cap_mib, &args.phases)
@@ -158,12 +181,12 @@ fn run(args: &Arguments) -> Result<()> {
             let cap_mib = args.megabytes.unwrap_or(soak::CAP_MIB);
             soak::run(&contestants[0], &contestants[1], cap_mib, Duration::from_secs(60 * minutes))
         }
-        ("speed", _) => speed::run(&contestants, &request(args)),
-        _ => run_hits(&contestants, args),
+        ("speed", _) => speed::run(&contestants, &request(args, proxy)),
+        _ => run_hits(&contestants, &comparison, args),
     }
 }
 
-fn run_hits(contestants: &[Contestant], args: &Arguments) -> Result<()> {
+fn run_hits(contestants: &[Contestant], comparison: &Comparison, args: &Arguments) -> Result<()> {
     let Arguments { selection, recordings, is_quick, .. } = args;
     if selection.has_part(Part::OneNode) {
         if recordings.is_empty() {
@@ -178,34 +201,36 @@ fn run_hits(contestants: &[Contestant], args: &Arguments) -> Result<()> {
     let applications =
         if selection.has_part(Part::Applications) { applications::run(contestants, plan, selection) } else { Ok(()) };
 
-    let plan = if *is_quick { clusters::Plan::QUICK } else { clusters::Plan::FULL };
-    let comparison = clusters::Comparison { memring: &contestants[0], memcached: &contestants[1], plan, selection };
-    let crash = if selection.has_part(Part::Clusters) { clusters::crash::run(&comparison, recordings) } else { Ok(()) };
-    let restart = if selection.has_part(Part::Restart) { clusters::restart::run(&comparison) } else { Ok(()) };
+    let crash = if selection.has_part(Part::Clusters) { clusters::crash::run(comparison, recordings) } else { Ok(()) };
+    let restart = if selection.has_part(Part::Restart) { production::restart::run(comparison) } else { Ok(()) };
     let production = if selection.has_part(Part::Production) {
-        clusters::production::run(&comparison, &args.production_files)
+        production::hits::run(comparison, &args.production_files)
     } else {
         Ok(())
     };
     applications.and(crash).and(restart).and(production)
 }
 
-fn request(args: &Arguments) -> speed::Request {
+fn request(args: &Arguments, proxy: Option<Proxy>) -> speed::Request {
     let plan = if args.is_quick { speed::Plan::QUICK } else { speed::Plan::FULL };
     speed::Request {
         plan: speed::Plan { rounds: args.rounds.unwrap_or(plan.rounds), ..plan },
         only: args.only.clone(),
         syscalls_alone: args.syscalls_alone,
         counter: args.counter.clone(),
-        nutcracker: args.nutcracker.clone(),
-        page: page(args),
-        command: command(args),
+        proxy,
+        destination: destination(args),
     }
+}
+
+fn destination(args: &Arguments) -> Destination {
+    Destination { page: page(args), command: command(args) }
 }
 
 /// Only a whole run is worth keeping.
 fn page(args: &Arguments) -> String {
-    let is_complete = !args.is_quick && args.only.is_empty() && !args.syscalls_alone;
+    let has_all_rows = args.only.is_empty() && args.selection == Selection::default();
+    let is_complete = has_all_rows && !args.is_quick && !args.syscalls_alone;
     if !is_complete && !args.page.is_empty() {
         eprintln!("side-by-side: {} stays as it is: this is not the whole run", args.page);
     }
@@ -214,7 +239,12 @@ fn page(args: &Arguments) -> String {
 
 /// What to type for the same tables, on any machine.
 fn command(args: &Arguments) -> String {
-    let mut command = "scripts/side-by-side.sh speed".to_owned();
+    let mut command = format!("scripts/side-by-side.sh {}", args.what);
+    if !args.production_files.is_empty() {
+        let names: Vec<&str> = args.production_files.iter().filter_map(|file| file.rsplit('/').next()).collect();
+        command = format!("TRACES='{}' {command}", names.join(" "));
+    }
+
     let rounds = args.rounds.map(|rounds| format!(" --rounds {rounds}"));
     let only = (!args.only.is_empty()).then(|| format!(" --only '{}'", args.only));
     let flag = |is_given: bool, flag: &str| is_given.then(|| flag.to_owned());
@@ -252,7 +282,7 @@ fn parse_args(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
         }
     }
     let is_complete = !args.memring.is_empty() && !args.memcached.is_empty();
-    (["speed", "memory", "hits", "overload", "size", "soak"].contains(&args.what.as_str()) && is_complete)
+    (["production", "speed", "memory", "hits", "overload", "size", "soak"].contains(&args.what.as_str()) && is_complete)
         .then_some(args)
 }
 
@@ -277,13 +307,16 @@ mod tests {
         let found = args(line).expect("an order");
         assert_eq!(command(&found), "scripts/side-by-side.sh speed --quick --rounds 9 --only 'GET'");
         assert_eq!((found.page.as_str(), found.syscalls_alone), ("/page", false));
+
+        let found = args("production --memring /a --memcached /b --production /c/d.xz").expect("an order");
+        assert_eq!(command(&found), "TRACES='d.xz' scripts/side-by-side.sh production");
     }
 
     #[test]
     fn a_page_keeps_whole_runs_alone() {
         let line = "speed --memring /a --memcached /b --write /page";
         assert_eq!(page(&args(line).expect("an order")), "/page");
-        for more in ["--quick", "--only GET", "--syscalls"] {
+        for more in ["--quick", "--only GET", "--traces web", "--setups cold", "--syscalls"] {
             assert_eq!(page(&args(&format!("{line} {more}")).expect("an order")), "", "{more}");
         }
     }

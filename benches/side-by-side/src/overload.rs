@@ -14,6 +14,7 @@ use self::clients::Clients;
 use self::cluster::{Cluster, Health, MEMORY_MIB, Setup};
 use self::workloads::Workload;
 use crate::bars::judge;
+use crate::proxy::Proxy;
 use crate::report::Table;
 use crate::servers::Contestant;
 
@@ -45,10 +46,18 @@ struct Curve {
     socket_bytes: u64,
 }
 
-/// Runs the rows of memring whose name contains `only`, and those of memcached for the same workloads.
-pub(crate) fn run(memring: &Contestant, memcached: &Contestant, only: &str, is_quick: bool) -> Result<()> {
+/// Runs the rows of memring whose name contains one of the texts that `|` separates in `only`, and those of memcached and
+/// the proxy for the same workloads.
+pub(crate) fn run(
+    memring: &Contestant,
+    memcached: &Contestant,
+    proxy: Option<&Proxy>,
+    only: &str,
+    is_quick: bool,
+) -> Result<()> {
     let steps: &[usize] = if is_quick { &QUICK_STEPS } else { &STEPS };
-    let is_chosen = |setup: &Setup, workload: Workload| row_name(setup, workload).contains(only);
+    let is_chosen =
+        |setup: &Setup, workload: Workload| only.split('|').any(|text| row_name(setup, workload).contains(text));
     let setups = Setup::all();
 
     let mut header = vec!["servers: load".to_owned()];
@@ -65,6 +74,14 @@ pub(crate) fn run(memring: &Contestant, memcached: &Contestant, only: &str, is_q
         yardsticks.push((workload, curve.kept()));
     }
     drop(cluster);
+
+    if let Some(proxy) = proxy {
+        for (workload, _) in &yardsticks {
+            let cluster = Cluster::start_proxied(proxy, memcached, *workload)?;
+            let curve = measure(&cluster, *workload, steps)?;
+            table.row(curve.row(&format!("twemproxy: {}", workload.name()), ""));
+        }
+    }
 
     let mut recoveries = Table::new(["servers", "normal again after, s", "bar"].map(str::to_owned).into());
     for setup in &setups {

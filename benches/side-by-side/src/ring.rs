@@ -2,6 +2,7 @@
 
 use std::io::{Error, Result};
 use std::net::Ipv4Addr;
+use std::process::Stdio;
 use std::time::Duration;
 
 use memring_launcher::clock::{Deadline, pause};
@@ -45,6 +46,10 @@ impl Ring {
         &self.servers
     }
 
+    pub(crate) fn peer_ports(&self) -> Vec<u16> {
+        self.ports.iter().map(|[_, peers, _]| *peers).collect()
+    }
+
     pub(crate) fn into_servers(self) -> Vec<Server> {
         self.servers
     }
@@ -55,7 +60,8 @@ impl Ring {
 
     /// Starts a node that has exited, and does not wait for it.
     pub(crate) fn relaunch(&mut self, node: usize) -> Result<()> {
-        self.servers[node] = self.contestant.launch(&self.settings, self.ports[node], &self.options[node])?;
+        self.servers[node] =
+            self.contestant.launch_with_log(&self.settings, self.ports[node], &self.options[node], Stdio::null())?;
         Ok(())
     }
 
@@ -85,8 +91,10 @@ impl Ring {
         let ports = free_ports_of(nodes)?;
         let joined: Vec<String> = ports.iter().map(|[_, peers, _]| format!("127.0.0.1:{peers}")).collect();
         let shared = format!("--advertise 127.0.0.1 --join {} --expect {nodes}", joined.join(","));
-        let options: Vec<String> = (0..nodes).map(|node| format!("{shared} {}", more(node))).collect();
-        let launch = |node: usize| contestant.launch(settings, ports[node], &options[node]);
+        // With the same names, each run puts the same keys on a node.
+        let options: Vec<String> =
+            (0..nodes).map(|node| format!("--name side-{node} {shared} {}", more(node))).collect();
+        let launch = |node: usize| contestant.launch_with_log(settings, ports[node], &options[node], Stdio::null());
         let servers = (0..nodes).map(launch).collect::<Result<_>>()?;
         let mut ring = Self { contestant: contestant.clone(), settings: *settings, ports, options, servers };
         let deadline = Deadline::after(TOGETHER_TIME_MAX);

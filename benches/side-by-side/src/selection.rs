@@ -1,4 +1,4 @@
-//! The options of `hits` that choose tables, rows and columns. An empty list chooses all.
+//! The options of `hits` and `production` that choose tables, rows and columns. An empty list chooses all.
 
 use std::str::FromStr;
 
@@ -56,6 +56,10 @@ impl Selection {
 
     pub(crate) fn has_chosen_parts(&self) -> bool {
         !self.parts.is_empty()
+    }
+
+    pub(crate) fn traces(&self) -> &[String] {
+        &self.traces
     }
 
     pub(crate) fn has_trace(&self, name: &str) -> bool {

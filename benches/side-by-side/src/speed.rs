@@ -6,14 +6,13 @@
 //! requests    written once, patched        targets       servers, clusters, proxies
 //! replies     checked as they come         processes     processor time, cores
 //! syscalls    by strace                    idle          memory of idle connections
-//! page        docs/performance.md          instructions  of real servers
+//!                                          instructions  of real servers
 //! ```
 
 mod compared;
 mod generator;
 mod idle;
 mod instructions;
-mod page;
 pub(crate) mod processes;
 mod replies;
 mod requests;
@@ -24,8 +23,9 @@ mod workloads;
 
 use std::collections::BTreeSet;
 use std::io::{Error, Result};
-use std::path::Path;
 
+use crate::page::{self, Destination};
+use crate::proxy::Proxy;
 use crate::servers::{Contestant, ServerSettings};
 use compared::{MeasuredRow, Row, measured};
 pub(crate) use rounds::Plan;
@@ -64,12 +64,10 @@ pub(crate) struct Request {
     pub(crate) only: String,
     /// Only the counts of system calls.
     pub(crate) syscalls_alone: bool,
-    /// Programs that may be missing, and the page to write; each empty if there is none.
+    /// The script that counts instructions; empty if there is none.
     pub(crate) counter: String,
-    pub(crate) nutcracker: String,
-    pub(crate) page: String,
-    /// The command that repeats this run.
-    pub(crate) command: String,
+    pub(crate) proxy: Option<Proxy>,
+    pub(crate) destination: Destination,
 }
 
 /// The first contestant is memring, the second the yardstick. Whatever answers wrongly ends the run with an error.
@@ -94,13 +92,10 @@ pub(crate) fn run(contestants: &[Contestant], request: &Request) -> Result<()> {
     let names: Vec<String> = contestants.iter().map(|contestant| contestant.name.clone()).collect();
     let text = |table: fn(&Section) -> Option<&String>| {
         let with_heading = |part: &Section| Some(format!("\n### {}\n\n{}", part.title, table(part)?));
-        page::facts(&names, &request.command) + &parts.iter().filter_map(with_heading).collect::<String>()
+        page::facts(&names, &request.destination.command) + &parts.iter().filter_map(with_heading).collect::<String>()
     };
     println!("{}", text(|part| Some(&part.details)));
-    if request.page.is_empty() {
-        return Ok(());
-    }
-    page::write(Path::new(&request.page), &text(|part| part.summary.as_ref()))
+    request.destination.write("speed", &text(|part| part.summary.as_ref()))
 }
 
 /// One table of results.
@@ -186,10 +181,8 @@ fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Secti
         let ours = Target::cluster(&contestants[0], &SETTINGS, nodes, more)?.named(CLUSTER);
         let by_epoll = Target::cluster(&contestants[0], &SETTINGS, nodes, &format!("{more} --io epoll"))?;
         let mut targets = vec![ours, Target::alone(&contestants[1], &SETTINGS)?, by_epoll.named(BY_EPOLL)];
-        if is_proxied && request.nutcracker.is_empty() {
-            eprintln!("side-by-side: no nutcracker: a column less");
-        } else if is_proxied {
-            let proxied = Target::proxied(Path::new(&request.nutcracker), &contestants[1], &SETTINGS)?;
+        if is_proxied && let Some(proxy) = &request.proxy {
+            let proxied = Target::proxied(proxy, &contestants[1], &SETTINGS)?;
             names.push(proxied.name.clone());
             targets.push(proxied);
         }

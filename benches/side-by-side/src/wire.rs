@@ -2,7 +2,7 @@
 //!
 //! Any unexpected reply is an error that quotes it.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{Error, Read, Result, Write};
 use std::net::TcpStream;
 use std::time::Duration;
@@ -209,30 +209,27 @@ impl Client {
         Ok(outcomes)
     }
 
-    /// Sends one `get` for keys of any form, and returns the positions of those that miss.
-    pub(crate) fn missing(&mut self, keys: &[&str]) -> Result<Vec<usize>> {
-        if keys.is_empty() {
-            return Ok(Vec::new());
-        }
-
+    /// Sends one `get` for keys of any form. [`Self::missing`] reads its reply.
+    pub(crate) fn send_get(&mut self, keys: &[&str]) -> Result<()> {
         write!(self.out, "get {}\r\n", keys.join(" "))?;
-        self.send()?;
+        self.send()
+    }
 
-        let mut missed = Vec::new();
-        let mut next = 0;
+    /// Returns the positions of the keys that have missed, or `None` if the reply is a `SERVER_ERROR`.
+    pub(crate) fn missing(&mut self, keys: &[&str]) -> Result<Option<Vec<usize>>> {
+        // A proxy does not keep the order of the keys.
+        let mut has_hit: BTreeMap<&[u8], bool> = keys.iter().map(|key| (key.as_bytes(), false)).collect();
         loop {
             let line = self.replies.line(&mut self.stream)?;
             if line == b"END" {
-                missed.extend(next..keys.len());
-                return Ok(missed);
+                return Ok(Some((0..keys.len()).filter(|at| !has_hit[keys[*at].as_bytes()]).collect()));
+            }
+            if line.starts_with(b"SERVER_ERROR") {
+                return Ok(None);
             }
 
-            // Values come in the order of the keys, so the keys before this one have missed.
-            let (found, bytes) = key_and_length(line).ok_or_else(|| unexpected(line))?;
-            let at = (next..keys.len()).find(|at| keys[*at].as_bytes() == found).ok_or_else(|| unexpected(line))?;
-            missed.extend(next..at);
-            next = at + 1;
-
+            let (key, bytes) = key_and_length(line).ok_or_else(|| unexpected(line))?;
+            *has_hit.get_mut(key).ok_or_else(|| unexpected(line))? = true;
             self.replies.skip_value(&mut self.stream, bytes)?;
         }
     }
@@ -439,10 +436,15 @@ mod tests {
     }
 
     #[test]
-    fn a_repeated_key_hits_or_misses_at_each_of_its_positions() {
-        let answer = "VALUE b 0 1\r\nv\r\nVALUE b 0 1\r\nv\r\nEND\r\n";
-        let missed = against("get a b a b c\r\n", answer, |client| client.missing(&["a", "b", "a", "b", "c"]));
-        assert_eq!(missed.expect("an answer"), [0, 2, 4]);
+    fn values_may_come_in_any_order_and_a_repeated_key_misses_at_each_of_its_positions() {
+        let keys = ["a", "b", "a", "b", "c"];
+        let get = |client: &mut Client| client.send_get(&keys).and_then(|()| client.missing(&keys));
+        let missed = |answer| against("get a b a b c\r\n", answer, get);
+
+        let answer = "VALUE c 0 1\r\nv\r\nVALUE b 0 1\r\nv\r\nVALUE b 0 1\r\nv\r\nEND\r\n";
+        assert_eq!(missed(answer).expect("an answer"), Some(vec![0, 2]));
+        assert_eq!(missed("SERVER_ERROR Connection refused\r\n").expect("an answer"), None);
+        assert!(missed("VALUE d 0 1\r\nv\r\nEND\r\n").is_err());
     }
 
     #[test]

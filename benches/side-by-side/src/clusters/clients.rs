@@ -57,7 +57,7 @@ impl ClusterClient {
         Ok(client)
     }
 
-    pub(super) fn connect(&mut self, node: usize, server: &Server) -> Result<()> {
+    fn connect(&mut self, node: usize, server: &Server) -> Result<()> {
         self.connections[node] = Some(Client::new(server.connect()?, ServerProtocol::Memcached, self.sizes.most())?);
         Ok(())
     }
@@ -75,8 +75,8 @@ impl ClusterClient {
         requests.chunks(STEP_KEYS).map(|step| self.step(step)).sum()
     }
 
-    /// Sends the sets, then the gets. A connection that fails is closed, and not used until the next `connect`.
-    pub(super) fn step(&mut self, requests: &[Request]) -> Result<Counts> {
+    /// Sends the sets, then the gets.
+    fn step(&mut self, requests: &[Request]) -> Result<Counts> {
         let groups = self.pending.len();
         let group_of = |key| (hash(u64::from(key)) % groups as u64) as usize;
         let mut reads = vec![Vec::new(); groups];
@@ -95,10 +95,7 @@ impl ClusterClient {
         let sets = std::mem::take(&mut self.pending[group]);
         let Some(connection) = &mut self.connections[node] else { return Ok(0) };
         let answer = connection.read_through(keys, self.sizes, &sets, &mut self.pending[group]);
-        let (hits, stored) = answer.map_err(|error| {
-            self.disconnect(node);
-            Error::other(format!("node {node}: {error}"))
-        })?;
+        let (hits, stored) = answer.map_err(|error| Error::other(format!("node {node}: {error}")))?;
         self.refused_sets += stored.refused;
         Ok(hits)
     }

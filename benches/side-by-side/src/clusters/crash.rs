@@ -1,12 +1,9 @@
 //! Hit rates of clusters while all nodes run, and right after one of them is killed.
 
 use std::io::{Error, Result};
-use std::time::Duration;
 
-use memring_launcher::clock::wait_for;
-use memring_launcher::signal;
-
-use super::clients::{ClusterClient, Routing};
+use super::clients::ClusterClient;
+use super::cluster::Cluster;
 use super::workloads::Workload;
 use super::{ClusterSize, Comparison, Plan, Setup, TOTAL_MIB};
 use crate::bars::{judge, judge_points};
@@ -17,9 +14,6 @@ use crate::servers::Server;
 
 /// Points that memring with one cold copy may be below memcached on a trace, while all nodes run.
 const BELOW_MEMCACHED_MAX: f64 = 1.0;
-
-/// The other nodes declare a killed node failed within this time, or the run is given up.
-const DETECTION_TIME_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy)]
 struct Rates {
@@ -81,53 +75,39 @@ pub(crate) fn run(comparison: &Comparison, recordings: &[Recording]) -> Result<(
     if failures > 0 { Err(Error::other(format!("failed runs of clusters: {failures}"))) } else { Ok(()) }
 }
 
-/// Kills the first server, and waits until each other one has noticed.
-pub(super) fn kill_first(servers: &[Server], has_noticed: &dyn Fn(usize) -> bool) -> Result<()> {
-    signal("KILL", servers[0].pid())?;
-
-    // Without a limit on the rate, all counted requests would fall into the seconds before the failure is detected.
-    let noticed =
-        || (1..servers.len()).all(has_noticed).then_some(()).ok_or_else(|| "the kill is not noticed".to_owned());
-    wait_for(DETECTION_TIME_MAX, noticed).map_err(Error::other)
-}
-
 fn measure(comparison: &Comparison, setup: Setup, size: ClusterSize, workload: &Workload) -> Result<Rates> {
     let nodes = size.nodes;
     let phases = workload.phases(comparison.plan)?;
     let watch = Stopwatch::start();
-    let replay = |servers: &[Server], routing, has_noticed: &dyn Fn(usize) -> bool| {
-        let mut client = ClusterClient::new(servers, routing, workload.sizes)?;
-        client.replay(phases.warm_up)?;
-        let calm = client.replay(phases.calm)?.hit_rate();
-        let total_mib = match setup {
-            Setup::Memcached => servers.iter().map(Server::slab_bytes).sum::<Result<u64>>()? >> 20,
-            Setup::AllCopies | Setup::Cold => size.total_mib,
-        };
-        kill_first(servers, has_noticed)?;
-        client.disconnect(0);
-        let after_kill = client.replay(&phases.rest[..comparison.plan.after_kill])?.hit_rate();
-        eprintln!(
-            "side-by-side: {}, {nodes} nodes, {}: {} / {} % in {:.0} s, {} sets refused",
-            workload.name,
-            setup.title(),
-            percent(calm),
-            percent(after_kill),
-            watch.seconds(),
-            client.refused_sets()
-        );
-        Ok(Rates { calm, after_kill, total_mib })
-    };
-    if setup == Setup::Memcached {
-        let start = |_| comparison.memcached.start(&size.node_settings(), "");
-        replay(&(0..nodes).map(start).collect::<Result<Vec<_>>>()?, Routing::ByKey, &|_| true)
+    let mut cluster = Cluster::start(comparison, setup, size, &|_| String::new())?;
+    let mut client = ClusterClient::new(cluster.nodes(), cluster.routing(), workload.sizes)?;
+
+    client.replay(phases.warm_up)?;
+    let calm = client.replay(phases.calm)?.hit_rate();
+    let total_mib = if setup.is_memring() {
+        size.total_mib
     } else {
-        let ring = comparison.start_ring(setup, size, None)?;
-        replay(ring.servers(), Routing::RoundRobin, &|node| ring.sees_failure(node))
-    }
+        cluster.nodes().iter().map(Server::slab_bytes).sum::<Result<u64>>()? >> 20
+    };
+
+    cluster.kill_first()?;
+    client.disconnect(0);
+    let after_kill = client.replay(&phases.rest[..comparison.plan.after_kill])?.hit_rate();
+    eprintln!(
+        "side-by-side: {}, {nodes} nodes, {}: {} / {} % in {:.0} s, {} sets refused",
+        workload.name,
+        setup.title(),
+        percent(calm),
+        percent(after_kill),
+        watch.seconds(),
+        client.refused_sets()
+    );
+    Ok(Rates { calm, after_kill, total_mib })
 }
 
 fn table(rows: &[Row]) -> Table {
-    let header = ["trace", "nodes"].into_iter().chain(Setup::ALL.map(Setup::title));
+    let setups = [Setup::Memcached, Setup::AllCopies, Setup::Cold];
+    let header = ["trace", "nodes"].into_iter().chain(setups.map(Setup::title));
     let mut table = Table::new(header.chain(["above, calm", "above, after the kill"]).map(str::to_owned).collect());
     let both = |rates: Rates| {
         let excess = if rates.total_mib > TOTAL_MIB { format!(" ({} MiB)", rates.total_mib) } else { String::new() };

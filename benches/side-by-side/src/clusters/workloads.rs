@@ -38,13 +38,13 @@ pub(super) struct Phases<'a> {
 impl Workload {
     /// The five traces of the comparison on one node, and `young`.
     pub(super) fn all_generated(plan: Plan) -> impl Iterator<Item = Self> {
-        let five = GENERATORS.into_iter().map(move |generate| Self::generated(generate, plan, plan.after_kill));
+        let five = GENERATORS.into_iter().map(move |generate| Self::generated(generate, plan));
         five.chain(std::iter::once_with(move || Self::young(plan)))
     }
 
-    /// A generated trace that has `rest` requests after the calm phase.
-    pub(super) fn generated(generate: Generator, plan: Plan, rest: usize) -> Self {
-        let trace = generate(Scale { requests: (plan.warm_up + plan.calm + rest) as u32, divisor: plan.divisor });
+    fn generated(generate: Generator, plan: Plan) -> Self {
+        let requests = (plan.warm_up + plan.calm + plan.after_kill) as u32;
+        let trace = generate(Scale { requests, divisor: plan.divisor });
         let factor = value_factor(plan);
         let recipe = format!("{}; values {factor} times as large; seed {}", trace.recipe, trace.seed);
         Self::of(Trace { recipe, sizes: trace.sizes.times(factor), ..trace })

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::clients::ReplyCounter;
 use super::workloads::{Request, Requests, Workload, filler};
+use crate::proxy::Proxy;
 use crate::ring::Ring;
 use crate::servers::{Contestant, Server, ServerKind, ServerSettings};
 
@@ -33,6 +34,8 @@ enum Servers {
     Memring(Ring),
     /// Each holds all keys, so that a client can ask any of them.
     Memcached(Vec<Server>),
+    /// The first is a proxy, which divides the keys among the others.
+    Proxied(Vec<Server>),
 }
 
 /// The worst that the checks during one workload have found.
@@ -75,14 +78,27 @@ impl Setup {
 impl Cluster {
     /// Starts the servers, and fills their memory.
     pub(super) fn start(contestant: &Contestant, setup: &Setup) -> Result<Self> {
-        let settings = ServerSettings { connections_max: 4096, ..ServerSettings::of_cap(MEMORY_MIB) };
         let servers = if contestant.kind == ServerKind::Memring {
-            Servers::Memring(Ring::start(contestant, &settings, NODES, &|_| setup.options())?)
+            Servers::Memring(Ring::start(contestant, &settings(), NODES, &|_| setup.options())?)
         } else {
-            Servers::Memcached((0..NODES).map(|_| contestant.start(&settings, "")).collect::<Result<_>>()?)
+            Servers::Memcached(start_memcached(contestant)?)
         };
 
-        let distinct_nodes = if setup.has_one_cold_replica { NODES } else { 1 };
+        Self::filled(servers, if setup.has_one_cold_replica { NODES } else { 1 })
+    }
+
+    /// Starts memcached servers behind a proxy that is set up for the workload, and fills their memory.
+    pub(super) fn start_proxied(proxy: &Proxy, memcached: &Contestant, workload: Workload) -> Result<Self> {
+        // twemproxy's README advises small buffers for many connections. Its default of 16 KB suits large values.
+        let options = if workload == Workload::Large { "" } else { "--mbuf-size 512" };
+
+        let mut servers = start_memcached(memcached)?;
+        servers.insert(0, proxy.start(&servers, None, options)?);
+        Self::filled(Servers::Proxied(servers), NODES)
+    }
+
+    /// The servers hold `distinct_nodes` times as many different values as one of them.
+    fn filled(servers: Servers, distinct_nodes: usize) -> Result<Self> {
         let cluster = Self { servers, capacity_bytes: (distinct_nodes * MEMORY_MIB as usize) << 20 };
 
         // Small items come first, so that memcached has pages for them, and memring a leader for their partitions.
@@ -93,7 +109,8 @@ impl Cluster {
     }
 
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
-        self.servers().iter().map(Server::address).collect()
+        let endpoints = if matches!(self.servers, Servers::Proxied(_)) { 1 } else { NODES };
+        self.servers()[..endpoints].iter().map(Server::address).collect()
     }
 
     /// Stores the keys of a workload, and reads them so that they are not the first to be evicted.
@@ -106,7 +123,7 @@ impl Cluster {
 
     /// Sends the requests one at a time, and returns how many keys of each have succeeded.
     pub(super) fn send_each(&self, requests: &[Request]) -> Result<Vec<usize>> {
-        let receivers = if matches!(self.servers, Servers::Memring(_)) { 1 } else { NODES };
+        let receivers = if matches!(self.servers, Servers::Memcached(_)) { NODES } else { 1 };
         let mut succeeded = vec![usize::MAX; requests.len()];
         let mut buffer = vec![0; 256 * 1024];
 
@@ -167,7 +184,15 @@ impl Cluster {
     fn servers(&self) -> &[Server] {
         match &self.servers {
             Servers::Memring(ring) => ring.servers(),
-            Servers::Memcached(servers) => servers,
+            Servers::Memcached(servers) | Servers::Proxied(servers) => servers,
         }
     }
+}
+
+fn settings() -> ServerSettings {
+    ServerSettings { connections_max: 4096, ..ServerSettings::of_cap(MEMORY_MIB) }
+}
+
+fn start_memcached(memcached: &Contestant) -> Result<Vec<Server>> {
+    (0..NODES).map(|_| memcached.start(&settings(), "")).collect()
 }

@@ -3,14 +3,13 @@
 
 use std::io::{Error, Result};
 use std::net::SocketAddr;
-use std::path::Path;
-use std::process;
 use std::time::Duration;
 
 use memring_launcher::clock::{Deadline, pause};
 
+use crate::proxy::Proxy;
 use crate::ring::Ring;
-use crate::servers::{Contestant, Server, ServerKind, ServerSettings, free_ports, launch};
+use crate::servers::{Contestant, Server, ServerKind, ServerSettings};
 use crate::speed::generator::{Generator, Keys};
 use crate::speed::replies::Order;
 use crate::speed::workloads::{Command, Items, Workload};
@@ -59,22 +58,13 @@ impl Target {
         Ok(Self::of(contestant.name.clone(), addresses, servers, Order::AsRequested))
     }
 
-    /// A nutcracker in front of three servers, each of which keeps a third of the items.
-    pub(crate) fn proxied(proxy: &Path, contestant: &Contestant, settings: &ServerSettings) -> Result<Self> {
+    /// A proxy in front of three servers, each of which keeps a third of the items.
+    pub(crate) fn proxied(proxy: &Proxy, contestant: &Contestant, settings: &ServerSettings) -> Result<Self> {
         let behind: Vec<Server> = (0..PROXIED).map(|_| contestant.start(settings, "")).collect::<Result<_>>()?;
-        let [port, statistics, _] = free_ports()?;
-        let addresses: Vec<SocketAddr> = behind.iter().map(Server::address).collect();
-        let file = std::env::temp_dir().join(format!("side-by-side-{}-{port}.yml", process::id()));
-        std::fs::write(&file, proxy_file(port, &addresses))?;
-        let line =
-            format!("{} -c {} -s {statistics} -a 127.0.0.1 -i 3600000 -o /dev/null", proxy.display(), file.display());
-        let started = launch(line.split_ascii_whitespace(), settings.cores, port).and_then(Server::ready);
-        // It has been read.
-        std::fs::remove_file(&file)?;
-        let server = started?;
+        let server = proxy.start(&behind, settings.cores, "")?;
         let address = server.address();
         let servers = std::iter::once(server).chain(behind).collect();
-        let name = format!("{} and {PROXIED} {}", proxy_version(proxy), contestant.name);
+        let name = format!("{} and {PROXIED} {}", proxy.name, contestant.name);
         Ok(Self::of(name, vec![address], servers, Order::Any))
     }
 
@@ -133,33 +123,4 @@ fn send_all(workload: &Workload, address: SocketAddr, order: Order) -> Result<()
     let items = workload.items;
     let mut generator = Generator::connect(workload, &[address], order, Keys::in_order(items))?;
     generator.run_batches(u64::from(items.count) / workload.batch.keys() as u64)
-}
-
-fn proxy_file(port: u16, servers: &[SocketAddr]) -> String {
-    let servers: String = servers.iter().map(|server| format!("   - {server}:1\n")).collect();
-    format!(
-        "side:\n  listen: 127.0.0.1:{port}\n  hash: fnv1a_64\n  distribution: ketama\n  auto_eject_hosts: false\n  \
-         servers:\n{servers}"
-    )
-}
-
-/// It prints its version to standard error: `This is nutcracker-0.5.0`.
-fn proxy_version(proxy: &Path) -> String {
-    let output = process::Command::new(proxy).arg("--version").output();
-    let text = output.map(|output| String::from_utf8_lossy(&output.stderr).into_owned()).unwrap_or_default();
-    let word = text.split_ascii_whitespace().find(|word| word.starts_with("nutcracker-"));
-    word.unwrap_or("nutcracker").replace('-', " ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::proxy_file;
-
-    #[test]
-    fn a_proxys_file_names_its_servers() {
-        let servers = ["127.0.0.1:7".parse().expect("an address"), "127.0.0.1:8".parse().expect("an address")];
-        let file = proxy_file(9, &servers);
-        assert!(file.starts_with("side:\n  listen: 127.0.0.1:9\n"), "{file}");
-        assert!(file.ends_with("  servers:\n   - 127.0.0.1:7:1\n   - 127.0.0.1:8:1\n"), "{file}");
-    }
 }

@@ -1,10 +1,14 @@
 //! Sends the steps of a workload to a cluster, and stores each item that it misses.
 
 use std::collections::BTreeSet;
-use std::io::Result;
+use std::io::{Error, Result};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
 
 use super::workload::{Operation, Request, Step, Workload};
+use crate::clock::Stopwatch;
 use crate::clusters::clients::{Counts, Routing};
+use crate::clusters::cluster::Cluster;
 use crate::protocols::ServerProtocol;
 use crate::random::hash;
 use crate::servers::Server;
@@ -13,58 +17,150 @@ use crate::wire::Client;
 pub(super) struct WorkloadClient<'a> {
     workload: &'a Workload,
     routing: Routing,
-    connections: Vec<Client>,
-    refused_writes: u64,
+    proxy: Option<SocketAddr>,
+    connections: Vec<Option<Client>>,
+    /// The connection of the last step.
+    turn: usize,
+    /// Why the first connection that has failed did so.
+    error: Option<Error>,
+    /// How long each step has waited for all its reads.
+    pub(super) latencies: Vec<Duration>,
+    /// Reads that got an error, or had no connection. They also count as misses.
+    pub(super) failed_reads: u64,
+    pub(super) refused_writes: u64,
+}
+
+/// The part of a step that goes to one server.
+#[derive(Clone, Default)]
+struct Batch<'a> {
+    keys: Vec<&'a str>,
+    /// The item of each key.
+    reads: Vec<usize>,
+    missed: Vec<usize>,
+    writes: Vec<Request>,
 }
 
 impl<'a> WorkloadClient<'a> {
-    pub(super) fn new(servers: &[Server], routing: Routing, workload: &'a Workload) -> Result<Self> {
-        let connect = |server: &Server| Client::new(server.connect()?, ServerProtocol::Memcached, 0);
-        let connections = servers.iter().map(connect).collect::<Result<_>>()?;
-        Ok(Self { workload, routing, connections, refused_writes: 0 })
+    pub(super) fn new(cluster: &Cluster, workload: &'a Workload) -> Result<Self> {
+        let open = |server: &Server| connect(server.address()).map(Some);
+        Ok(Self {
+            workload,
+            routing: cluster.routing(),
+            proxy: cluster.proxy().map(Server::address),
+            connections: cluster.endpoints().iter().map(open).collect::<Result<_>>()?,
+            turn: 0,
+            error: None,
+            latencies: Vec::new(),
+            failed_reads: 0,
+            refused_writes: 0,
+        })
     }
 
-    pub(super) fn disconnect_first(&mut self) {
-        self.connections.remove(0);
+    pub(super) fn reconnect(&mut self, node: usize, server: &Server) -> Result<()> {
+        self.connections[node] = Some(connect(server.address())?);
+        Ok(())
     }
 
-    pub(super) fn refused_writes(&self) -> u64 {
-        self.refused_writes
+    pub(super) fn disconnect(&mut self, node: usize) {
+        self.connections[node] = None;
     }
 
+    /// Sends the steps as fast as they are answered. Fails if a connection does.
     pub(super) fn replay(&mut self, steps: &[Step]) -> Result<Counts> {
-        steps.iter().enumerate().map(|(turn, step)| self.step(turn, step)).sum()
+        let send = |step: &Step| {
+            let counts = self.step(step);
+            self.error.take().map_or(Ok(counts), Err)
+        };
+        steps.iter().map(send).sum()
     }
 
-    fn step(&mut self, turn: usize, step: &[Request]) -> Result<Counts> {
+    /// Sends one step. A node whose connection fails is not used again until [`Self::reconnect`].
+    pub(super) fn step(&mut self, step: &[Request]) -> Counts {
+        let failed_before = self.failed_reads;
+        let mut batches = self.route(step);
+        let counts = self.read(&mut batches);
+
+        for (node, batch) in batches.into_iter().enumerate() {
+            self.write(node, batch);
+        }
+
+        // twemproxy closes the connection of a client whose request it could not forward.
+        let has_failed = self.failed_reads > failed_before || self.error.is_some();
+        if has_failed && let Some(proxy) = self.proxy {
+            self.error = connect(proxy).map(|connection| self.connections[0] = Some(connection)).err();
+        }
+        counts
+    }
+
+    fn route(&mut self, step: &[Request]) -> Vec<Batch<'a>> {
         let nodes = self.connections.len();
-        if self.routing == Routing::RoundRobin {
-            return self.send(turn % nodes, step);
-        }
+        let mut following = (1..=nodes).map(|ahead| (self.turn + ahead) % nodes);
+        self.turn = following.find(|node| self.connections[*node].is_some()).unwrap_or(0);
 
-        let mut groups = vec![Vec::new(); nodes];
+        let mut batches = vec![Batch::default(); nodes];
         for request in step {
-            groups[hash(request.item as u64) as usize % nodes].push(*request);
+            let batch = match self.routing {
+                Routing::ByKey => &mut batches[hash(request.item as u64) as usize % nodes],
+                Routing::RoundRobin => &mut batches[self.turn],
+            };
+
+            if request.operation == Operation::Get {
+                batch.keys.push(&self.workload.items[request.item].key);
+                batch.reads.push(request.item);
+            } else {
+                batch.writes.push(*request);
+            }
         }
-        groups.iter().enumerate().map(|(node, group)| self.send(node, group)).sum()
+        batches
     }
 
-    fn send(&mut self, node: usize, requests: &[Request]) -> Result<Counts> {
+    /// Asks all servers before it waits for any of them, as clients that hash keys do.
+    fn read(&mut self, batches: &mut [Batch]) -> Counts {
+        let watch = Stopwatch::start();
+        let asked: Vec<_> = batches.iter_mut().enumerate().filter(|(_, batch)| !batch.keys.is_empty()).collect();
+        for (node, batch) in &asked {
+            self.with_connection(*node, |connection| connection.send_get(&batch.keys));
+        }
+
+        let mut counts = Counts::default();
+        for (node, batch) in asked {
+            let reads = batch.keys.len() as u64;
+            counts.reads += reads;
+
+            let Some(Some(missed)) = self.with_connection(node, |connection| connection.missing(&batch.keys)) else {
+                self.failed_reads += reads;
+                continue;
+            };
+            counts.hits += reads - missed.len() as u64;
+            batch.missed = missed.into_iter().map(|at| batch.reads[at]).collect();
+        }
+
+        if counts.reads > 0 {
+            self.latencies.push(watch.elapsed());
+        }
+        counts
+    }
+
+    fn write(&mut self, node: usize, batch: Batch) {
         let Workload { items, refill, .. } = self.workload;
-        let connection = &mut self.connections[node];
-        let (reads, writes): (Step, Step) = requests.iter().partition(|request| request.operation == Operation::Get);
-
-        let keys: Vec<&str> = reads.iter().map(|read| items[read.item].key.as_str()).collect();
-        let missed = connection.missing(&keys)?;
-
         let mut refilled = BTreeSet::new();
-        let refills = missed
-            .iter()
-            .map(|at| Request { operation: *refill, item: reads[*at].item })
-            .filter(|request| items[request.item].value_bytes > 0 && refilled.insert(request.item));
-        let put = |out: &mut Vec<u8>, write: Request| write.operation.put(out, &items[write.item]);
-        self.refused_writes += connection.write_each(refills.chain(writes), put)?;
+        let missed = batch.missed.into_iter().filter(|item| items[*item].value_bytes > 0 && refilled.insert(*item));
+        let writes = missed.map(|item| Request { operation: *refill, item }).chain(batch.writes);
 
-        Ok(Counts { reads: reads.len() as u64, hits: (reads.len() - missed.len()) as u64 })
+        let put = |out: &mut Vec<u8>, write: Request| write.operation.put(out, &items[write.item]);
+        self.refused_writes += self.with_connection(node, |connection| connection.write_each(writes, put)).unwrap_or(0);
     }
+
+    fn with_connection<T>(&mut self, node: usize, call: impl FnOnce(&mut Client) -> Result<T>) -> Option<T> {
+        let result = call(self.connections[node].as_mut()?);
+        if let Err(error) = &result {
+            self.disconnect(node);
+            self.error.get_or_insert(Error::other(format!("node {node}: {error}")));
+        }
+        result.ok()
+    }
+}
+
+fn connect(address: SocketAddr) -> Result<Client> {
+    Client::new(TcpStream::connect(address)?, ServerProtocol::Memcached, 0)
 }

@@ -26,7 +26,18 @@ pub(super) fn parse(name: String, text: &str, plan: Plan) -> Result<Workload> {
     }
 
     let recipe = format!("recorded, {} keys, {total_mib} MiB", items.len());
-    Ok(Workload { name, recipe, node_mib, items, refill: Operation::Set, warm_up: steps, calm, after_kill })
+    Ok(Workload {
+        name,
+        recipe,
+        nodes: NODES,
+        node_mib,
+        options: "",
+        items,
+        refill: Operation::Set,
+        warm_up: steps,
+        calm,
+        after_kill,
+    })
 }
 
 fn parse_lines(text: &str) -> Result<(Vec<Item>, Vec<Step>)> {

@@ -13,6 +13,17 @@ use crate::zipf::Zipf;
 
 const HEADER: &str = "cluster,key_bytes,value_bytes,zipf_alpha,one_hit_percent,operations,times_to_live";
 
+/// Six clusters with different mixes of commands, without their times to live. The authors publish these statistics at
+/// <https://github.com/twitter/cache-trace>, under CC BY 4.0.
+const BUILT_IN: [&str; 6] = [
+    "14,96,414,1.2959,10.94,get:0.65 delete:0.22 set:0.13,",
+    "19,42,101,0.735,7.46,get:0.75 set:0.25,",
+    "23,35,224,0.274,1.17,set:0.31 get:0.36 incr:0.30 delete:0.02,",
+    "45,10,120,0.6372,48.74,add:0.15 get:0.85,",
+    "52,20,273,1.2117,19.36,get:0.91 add:0.04 gets:0.02 cas:0.02,",
+    "53,36,9213,1.2061,13.19,get:0.89 set:0.03 prepend:0.09,",
+];
+
 /// A key must hold the digits of any rank, and a counter's key is one byte longer.
 const KEY_BYTES_RANGE: RangeInclusive<usize> = 7..=249;
 
@@ -43,6 +54,10 @@ pub(super) struct Shape {
     exponent: f64,
     /// Has each operation once for each per cent of the requests.
     mix: Vec<Operation>,
+}
+
+pub(super) fn built_in() -> impl Iterator<Item = Shape> {
+    BUILT_IN.into_iter().map(|row| Shape::parse(row).expect("a valid row"))
 }
 
 /// Returns the rows that have reads.
@@ -87,7 +102,18 @@ impl Shape {
 
         let recipe = format!("{key_bytes} + {value_bytes} B, zipf {exponent:.2}, {:.0} % reads", 100.0 * read_share);
         let refill = if self.mix.contains(&Operation::Add) { Operation::Add } else { Operation::Set };
-        Workload { name: self.name.clone(), recipe, node_mib: NODE_MIB_MIN, items, refill, warm_up, calm, after_kill }
+        Workload {
+            name: self.name.clone(),
+            recipe,
+            nodes: NODES,
+            node_mib: NODE_MIB_MIN,
+            options: "",
+            items,
+            refill,
+            warm_up,
+            calm,
+            after_kill,
+        }
     }
 
     fn parse(line: &str) -> Option<Self> {

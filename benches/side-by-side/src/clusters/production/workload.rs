@@ -3,6 +3,7 @@
 use crate::items::put_decimal;
 use crate::requests::{self, Value};
 
+/// The size of the clusters for shapes and traces.
 pub(super) const NODES: usize = 3;
 
 /// A smaller node spends too much of its memory on tables of a fixed size.
@@ -14,12 +15,16 @@ pub(super) const VALUE_BYTES_MAX: usize = 1 << 20;
 /// Every item pays the memory for a time to live. None expires, or hits would depend on the machine's speed.
 const TTL_SECONDS: u32 = 86_400;
 
+#[derive(Clone)]
 pub(super) struct Workload {
     pub(super) name: String,
     /// A short description for the table.
     pub(super) recipe: String,
-    /// The memory limit at which the nodes together hold about half of the items.
+    pub(super) nodes: usize,
+    /// The memory limit of a memcached. All of them together hold only a part of the items.
     pub(super) node_mib: u64,
+    /// The copies and levels of memring, if they are not the defaults.
+    pub(super) options: &'static str,
     pub(super) items: Vec<Item>,
     /// The command that follows a miss.
     pub(super) refill: Operation,
@@ -28,6 +33,7 @@ pub(super) struct Workload {
     pub(super) after_kill: Vec<Step>,
 }
 
+#[derive(Clone)]
 pub(super) struct Item {
     pub(super) key: String,
     /// 0 if the application has no value to store after a miss.
@@ -55,6 +61,12 @@ pub(super) enum Operation {
     /// Increments or creates a counter. It has a key of its own, because the item's value is no number.
     Incr,
     Delete,
+}
+
+impl Workload {
+    pub(super) fn has_meta_commands(&self) -> bool {
+        self.calm.iter().flatten().any(|request| request.operation == Operation::Incr)
+    }
 }
 
 impl Operation {

@@ -1,7 +1,18 @@
-//! Formats the rows of the production table, and judges them together.
+//! Compares the hits of `--cold-replicas 1` with memcached's on many workloads, and judges them together.
 
+use std::io::{Error, Result};
+
+use parking_lot::Mutex;
+
+use super::measure::{Outcome, measure};
+use super::source::Source;
 use crate::bars::judge;
+use crate::clock::Stopwatch;
+use crate::clusters::{Comparison, Setup};
 use crate::report::percent;
+
+/// A row waits for its ring to form and to notice the kill. The other rows use the processors meanwhile.
+const CONCURRENT_ROWS: usize = 3;
 
 /// Points that a row may be below memcached while all nodes run.
 const BELOW_MEMCACHED_MAX: f64 = 3.0;
@@ -18,26 +29,84 @@ const HEADER: [&str; 9] =
 /// The widths are fixed, because a row is printed before the later ones are known.
 const WIDTHS: [usize; 9] = [10, 36, 3, 13, 13, 11, 11, 7, 7];
 
-#[derive(Default)]
-pub(super) struct Rates {
-    pub(super) calm: f64,
-    pub(super) after_kill: f64,
-    pub(super) refused_writes: u64,
+/// Prints each row when it is measured, and then the verdicts. A row that fails does not stop the others.
+pub(crate) fn run(comparison: &Comparison, files: &[String]) -> Result<()> {
+    let mut sources = Source::read_all(files, comparison.plan)?;
+    let available = sources.len();
+    sources.retain(|source| comparison.selection.has_trace(source.name()));
+    if sources.is_empty() {
+        let reason = "the production table has no row: name its files in TRACES or by --production, and check --traces";
+        if comparison.selection.has_chosen_parts() {
+            return Err(Error::other(reason));
+        }
+        eprintln!("side-by-side: {reason}");
+        return Ok(());
+    }
+
+    print_header(&comparison.memring.name, &comparison.memcached.name);
+    let rows = measure_all(comparison, &sources);
+    if rows.len() < sources.len() {
+        return Err(Error::other(format!("failed rows of the production table: {}", sources.len() - rows.len())));
+    }
+
+    println!("\n{}", verdicts(&rows, available));
+    Ok(())
+}
+
+fn measure_all(comparison: &Comparison, sources: &[Source]) -> Vec<Row> {
+    let queue = Mutex::new(sources.iter());
+    let next_source = || queue.lock().next();
+    let rows = Mutex::new(Vec::new());
+
+    let work = || {
+        while let Some(source) = next_source() {
+            match measure_row(comparison, source) {
+                Ok(row) => {
+                    println!("{}", row.line());
+                    rows.lock().push(row);
+                }
+                Err(error) => eprintln!("side-by-side: {}: {error}", source.name()),
+            }
+        }
+    };
+
+    std::thread::scope(|scope| {
+        for _ in 0..CONCURRENT_ROWS {
+            scope.spawn(work);
+        }
+    });
+    rows.into_inner()
+}
+
+fn measure_row(comparison: &Comparison, source: &Source) -> Result<Row> {
+    let watch = Stopwatch::start();
+    let workload = source.workload(comparison.plan);
+    let measured = measure(comparison, &workload, &[Setup::Cold])?;
+    let outcome = |setup| measured.outcome(setup).expect("both setups are measured");
+
+    Ok(Row {
+        name: workload.name.clone(),
+        recipe: workload.recipe.clone(),
+        node_mib: measured.node_mib,
+        memcached: outcome(Setup::Memcached),
+        memring: outcome(Setup::Cold),
+        seconds: watch.seconds(),
+    })
 }
 
 #[derive(Default)]
-pub(super) struct Row {
-    pub(super) name: String,
-    pub(super) recipe: String,
-    pub(super) node_mib: u64,
-    pub(super) memcached: Rates,
-    pub(super) memring: Rates,
-    pub(super) seconds: f64,
+struct Row {
+    name: String,
+    recipe: String,
+    node_mib: u64,
+    memcached: Outcome,
+    memring: Outcome,
+    seconds: f64,
 }
 
 impl Row {
-    pub(super) fn line(&self) -> String {
-        let both = |rates: &Rates| format!("{} / {}", percent(rates.calm), percent(rates.after_kill));
+    fn line(&self) -> String {
+        let both = |rates: &Outcome| format!("{} / {}", percent(rates.calm), percent(rates.after_kill));
         let mark = if self.is_low() { " low" } else { "" };
 
         line([
@@ -66,7 +135,7 @@ impl Row {
     }
 }
 
-pub(super) fn print_header(memring: &str, memcached: &str) {
+fn print_header(memring: &str, memcached: &str) {
     println!(
         "\nHit rates of three full nodes that hold half of the data, in % of the reads: calm / after one node is killed.\n\
          \"MiB\" is what a node of {memcached} took for items and hash table. It is the -m of {memring},\n\
@@ -78,7 +147,7 @@ pub(super) fn print_header(memring: &str, memcached: &str) {
 }
 
 /// The bars apply to the whole table, so fewer than the `available` rows are not judged.
-pub(super) fn verdicts(rows: &[Row], available: usize) -> String {
+fn verdicts(rows: &[Row], available: usize) -> String {
     let count = rows.len();
     let verdict = |name, is_reached| if count == available { judge(name, is_reached) } else { "not judged" };
 
@@ -102,13 +171,13 @@ fn line(cells: [String; 9]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Rates, Row, verdicts};
+    use super::{Outcome, Row, verdicts};
 
     #[test]
     fn one_row_of_ten_may_be_low_and_a_selection_is_not_judged() {
         let row = |calm, after_kill| Row {
-            memcached: Rates { calm: 0.8, after_kill: 0.5, refused_writes: 0 },
-            memring: Rates { calm, after_kill, refused_writes: 0 },
+            memcached: Outcome { calm: 0.8, after_kill: 0.5, ..Outcome::default() },
+            memring: Outcome { calm, after_kill, ..Outcome::default() },
             ..Row::default()
         };
         let mut rows: Vec<Row> = (0..9).map(|_| row(0.771, 0.6)).collect();

@@ -1,0 +1,204 @@
+//! Runs one workload on several clusters. They take turns, so that other work on the machine affects all alike.
+
+use std::io::{Error, Result};
+use std::thread::ScopedJoinHandle;
+use std::time::Duration;
+
+use memring_launcher::clock::pause;
+
+use super::client::WorkloadClient;
+use super::traffic::bytes_at;
+use super::workload::{Step, Workload};
+use crate::clusters::clients::Counts;
+use crate::clusters::cluster::Cluster;
+use crate::clusters::{ClusterSize, Comparison, Setup};
+use crate::speed::processes::cpu_seconds;
+
+const ROUNDS: usize = 7;
+
+/// A turn lasts this much longer than its requests, so that it includes the work that follows the replies.
+const SETTLE_TIME: Duration = Duration::from_millis(50);
+
+/// The results of one workload.
+pub(super) struct Measured {
+    pub(super) name: String,
+    /// The `-m` of memring.
+    pub(super) node_mib: u64,
+    /// The first is memcached's.
+    pub(super) outcomes: Vec<(Setup, Outcome)>,
+}
+
+/// The results of one cluster. Costs are those of the calm phase.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Outcome {
+    pub(super) calm: f64,
+    pub(super) after_kill: f64,
+    pub(super) refused_writes: u64,
+    pub(super) cpu_seconds: f64,
+    pub(super) client_bytes: u64,
+    pub(super) internal_bytes: u64,
+    pub(super) get_p99: Duration,
+}
+
+/// A cluster with its client.
+pub(super) struct Run<'a> {
+    pub(super) cluster: Cluster,
+    pub(super) client: WorkloadClient<'a>,
+    setup: Setup,
+    workload: &'a Workload,
+    turns: Vec<Counts>,
+    outcome: Outcome,
+}
+
+impl Measured {
+    pub(super) fn outcome(&self, setup: Setup) -> Option<Outcome> {
+        self.outcomes.iter().find(|(measured, _)| *measured == setup).map(|(_, outcome)| *outcome)
+    }
+}
+
+/// Measures memcached, which is the yardstick for memory and time, and the `others`.
+pub(super) fn measure(comparison: &Comparison, workload: &Workload, others: &[Setup]) -> Result<Measured> {
+    let start = |setup, node_mib| Run::start(comparison, setup, workload, node_mib, &|_| String::new());
+    let memcached = start(Setup::Memcached, workload.node_mib)?.warmed_up()?;
+    let node_mib = memcached.allocated_mib()?;
+
+    // Only the calm phase is timed, so the others run concurrently. A server ends with the thread that has started it.
+    let mut runs = std::thread::scope(|scope| {
+        let mut warming = Vec::new();
+        for setup in others {
+            let run = start(*setup, node_mib)?;
+            warming.push(scope.spawn(|| run.warmed_up()));
+        }
+        join_all(warming)
+    })?;
+    runs.insert(0, memcached);
+
+    for steps in workload.calm.chunks(workload.calm.len().div_ceil(ROUNDS)) {
+        for run in &mut runs {
+            run.take_turn(steps).map_err(failure_of(run.setup))?;
+        }
+    }
+
+    let outcomes = std::thread::scope(|scope| {
+        let finish = |mut run: Run| Ok((run.setup, run.finish().map_err(failure_of(run.setup))?));
+        join_all(runs.into_iter().map(|run| scope.spawn(move || finish(run))).collect())
+    })?;
+    Ok(Measured { name: workload.name.clone(), node_mib, outcomes })
+}
+
+impl<'a> Run<'a> {
+    /// Starts an empty cluster. Only memring's nodes get `memring_mib`, and the options that `more` has for their index.
+    pub(super) fn start(
+        comparison: &Comparison,
+        setup: Setup,
+        workload: &'a Workload,
+        memring_mib: u64,
+        more: &dyn Fn(usize) -> String,
+    ) -> Result<Self> {
+        let node_mib = if setup.is_memring() { memring_mib } else { workload.node_mib };
+        let size = ClusterSize { nodes: workload.nodes, total_mib: node_mib * workload.nodes as u64 };
+
+        // Most containers forbid io_uring.
+        let options = |node| format!("--io epoll {} {}", workload.options, more(node));
+        let cluster = Cluster::start(comparison, setup, size, &options).map_err(failure_of(setup))?;
+
+        let client = WorkloadClient::new(&cluster, workload)?;
+        Ok(Self { cluster, client, setup, workload, turns: Vec::new(), outcome: Outcome::default() })
+    }
+
+    /// Fails unless every node is full afterwards.
+    pub(super) fn warmed_up(mut self) -> Result<Self> {
+        let failed = failure_of(self.setup);
+        self.client.replay(&self.workload.warm_up).map_err(&failed)?;
+        self.client.latencies.clear();
+
+        for (node, server) in self.cluster.nodes().iter().enumerate() {
+            if server.stat("stats", "evictions")? == 0 {
+                return Err(failed(Error::other(format!("node {node} has evicted nothing during the warm-up"))));
+            }
+        }
+        Ok(self)
+    }
+
+    /// Returns the mean memory of memcached's items and hash table, rounded up. memring's `-m` includes its index too.
+    pub(super) fn allocated_mib(&self) -> Result<u64> {
+        let mut bytes = 0;
+        for server in self.cluster.nodes() {
+            bytes += server.slab_bytes()? + server.stat("stats", "hash_bytes")?;
+        }
+        Ok(bytes.div_ceil((self.workload.nodes as u64) << 20))
+    }
+
+    fn take_turn(&mut self, steps: &[Step]) -> Result<()> {
+        let Self { cluster, client, turns, outcome, .. } = self;
+        let client_bytes_before = bytes_at(&cluster.client_ports())?;
+        let internal_bytes_before = bytes_at(&cluster.internal_ports())?;
+        let cpu_seconds_before = cpu_seconds(&cluster.pids())?;
+
+        turns.push(client.replay(steps)?);
+        pause(SETTLE_TIME);
+
+        outcome.cpu_seconds += cpu_seconds(&cluster.pids())? - cpu_seconds_before;
+        outcome.client_bytes += bytes_since(client_bytes_before, &cluster.client_ports())?;
+        outcome.internal_bytes += bytes_since(internal_bytes_before, &cluster.internal_ports())?;
+        Ok(())
+    }
+
+    fn finish(&mut self) -> Result<Outcome> {
+        if self.client.failed_reads > 0 {
+            return Err(Error::other(format!("{} reads have failed while all nodes ran", self.client.failed_reads)));
+        }
+
+        let calm = self.turns.iter().copied().sum::<Counts>().hit_rate();
+        let get_p99 = p99(&mut self.client.latencies);
+        let after_kill = self.hit_rate_after_kill()?;
+        Ok(Outcome { calm, after_kill, get_p99, refused_writes: self.client.refused_writes, ..self.outcome })
+    }
+
+    fn hit_rate_after_kill(&mut self) -> Result<f64> {
+        let Workload { nodes, after_kill, .. } = self.workload;
+
+        // With a high skew, a real kill would mostly show which server has the hottest key.
+        // The servers are independent, so this is the exact mean of all possible kills.
+        if self.setup == Setup::Memcached {
+            let surviving_share = (nodes - 1) as f64 / *nodes as f64;
+            return Ok(self.client.replay(after_kill)?.hit_rate() * surviving_share);
+        }
+
+        self.cluster.kill_first()?;
+        if self.cluster.proxy().is_none() {
+            self.client.disconnect(0);
+        }
+        Ok(self.client.replay(after_kill)?.hit_rate())
+    }
+}
+
+fn bytes_since(before: u64, ports: &[u16]) -> Result<u64> {
+    let bytes = bytes_at(ports)?.checked_sub(before);
+    bytes.ok_or_else(|| Error::other("a connection has closed while its bytes were counted"))
+}
+
+/// Returns the least latency that 99 % of them do not exceed.
+fn p99(latencies: &mut [Duration]) -> Duration {
+    latencies.sort_unstable();
+    latencies.iter().rev().nth(latencies.len() / 100).copied().unwrap_or_default()
+}
+
+fn failure_of(setup: Setup) -> impl Fn(Error) -> Error {
+    move |error| Error::other(format!("{}: {error}", setup.title()))
+}
+
+fn join_all<T>(threads: Vec<ScopedJoinHandle<Result<T>>>) -> Result<Vec<T>> {
+    threads.into_iter().map(|thread| thread.join().expect("a client does not panic")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Duration, p99};
+
+    #[test]
+    fn one_latency_of_a_hundred_is_above_the_p99() {
+        let mut latencies: Vec<Duration> = (1..=200).rev().map(Duration::from_millis).collect();
+        assert_eq!(p99(&mut latencies), Duration::from_millis(198));
+    }
+}
