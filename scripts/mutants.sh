@@ -570,8 +570,8 @@ mutant multi_get_trusts_a_refusal sim engine/src/worker/read/compare.rs \
   'if unconfirmed.is_none_or(|indexes| !indexes.is_empty()) {' \
   'if unconfirmed.is_some_and(|indexes| !indexes.is_empty()) {'
 mutant long_get_omits_cas_tokens entry_points/all_forms_of_a_get_agree_at_quorum engine/src/worker/mod.rs \
-  'start_long_get(ctx, ticket, keys, *with_cas, OUTPUT_BYTES_MAX);' \
-  'start_long_get(ctx, ticket, keys, false, OUTPUT_BYTES_MAX);'
+  'start_long_get(ctx, ticket, keys, *with_cas);' \
+  'start_long_get(ctx, ticket, keys, false);'
 mutant declined_batch_is_dropped entry_points/a_long_get_of_large engine/src/worker/request/long_get.rs \
   'return Ok(false);' \
   'let _ = ();'
@@ -794,5 +794,8 @@ mutant expired_set_merged merged_writes/every_pipeline engine/src/worker/command
 mutant refused_set_stands_for_others merged_writes/the_writes_run engine/src/worker/command/mod.rs \
   'queue.stop_merging();' \
   'answer_merged(ctx, queue.take_ended(), &end);'
+mutant gathered_keys_end_the_get comparing/a_get_with_a_remote engine/src/worker/read/compare.rs \
+  'if get.waiting == 0 {' \
+  'if true {'
 
 run_mutants

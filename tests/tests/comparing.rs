@@ -70,6 +70,46 @@ fn one_message_confirms_all_keys_where_the_copies_agree() {
 }
 
 #[test]
+fn values_on_other_nodes_take_their_places_in_the_same_round_trip() {
+    let mut cluster = filled(1);
+    cluster.network.conditions.delay_min_us = 500;
+    cluster.network.conditions.delay_max_us = 500;
+    cluster.call(0, "set c 7 0 2\r\nc1");
+    cluster.run_for(millis(10));
+
+    let line = "gets a b nothing c d b e";
+    let expected = cluster.call(0, line);
+    cluster.drop_value(0, "b");
+    cluster.drop_value(0, "e");
+
+    let comparisons = cluster.comparisons();
+    let (answer, took) = cluster.timed(0, line);
+    assert_eq!(answer, expected);
+    assert!(took < millis(2) && cluster.comparisons() > comparisons, "{took:?}");
+    assert_eq!(["get_hits", "get_misses"].map(|name| cluster.count(0, name)), [12, 2]);
+}
+
+#[test]
+fn a_get_with_a_remote_value_still_waits_for_the_confirmation_of_its_local_ones() {
+    for slow in [1, 2] {
+        let mut cluster = filled(1);
+        let key_of = |node| {
+            (0..).map(|n| format!("key-{n}")).filter(|key| cluster.replicas_of(0, key)[0] == node).take(2).collect()
+        };
+        let keys: Vec<String> = key_of(3 - slow);
+        keys.iter().for_each(|key| cluster.set(0, key, "old"));
+        cluster.drop_value(0, &keys[0]);
+
+        cluster.network.cut(3 - slow, 0);
+        cluster.set(3 - slow, &keys[1], "new");
+        cluster.network.heal();
+
+        cluster.network.slow_link(slow, 0, 20_000);
+        assert_eq!(get(&mut cluster, 0, "get", &[&keys[0], &keys[1]])[1].1, "new");
+    }
+}
+
+#[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_replica_that_missed_a_write_answers_with_it_all_the_same() {
     for seed in 0..20 {

@@ -69,6 +69,7 @@ impl Worker {
         let ticket = match self.dispatcher.commands.reads.shape(gather)? {
             ReplyShape::Values { ticket, .. } => *ticket,
             ReplyShape::Meta(call) => call.ticket(),
+            ReplyShape::Compared(get) => self.dispatcher.commands.reads.compared_for(*get)?,
         };
         Some(Cause::Client(ticket))
     }

@@ -296,7 +296,7 @@ impl Worker {
 
         let mut started = false;
         self.run_step(now, effects, |dispatcher, ctx| {
-            started = dispatcher.commands.reads.start_long_get(ctx, ticket, keys, *with_cas, OUTPUT_BYTES_MAX);
+            started = dispatcher.commands.reads.start_long_get(ctx, ticket, keys, *with_cas);
         });
         started
     }

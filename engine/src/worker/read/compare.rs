@@ -1,5 +1,6 @@
-//! Compared gets: a shortcut for a multi-get whose keys all have a copy on this node. The reply is built from the local
-//! copies at once, and is sent if the other replicas confirm that they hold the same versions.
+//! Compared gets: a shortcut for the keys of a multi-get that have a copy on this node. The reply is built from the
+//! local copies at once, and is sent if the other replicas confirm that they hold the same versions. Any other keys are
+//! *gathered* meanwhile: they are read key by key, and take their places in the reply at the end.
 //!
 //! A replica confirms a hundred keys with one short message. This node keeps only each key's offset in that message,
 //! and the key's hash travels along, so that a key is hashed once in the cluster. Reading versions key by key took
@@ -7,6 +8,7 @@
 //! back to reading each key separately, which resolves differences.
 
 use bytes::{Bytes, BytesMut};
+use memring_protocol::entry::{Expiry, Item, ItemMarks};
 use memring_protocol::key::{Key, KeyRef, Token};
 use memring_protocol::limits::{COMPARED_KEYS_MAX, COPIED_VALUE_BYTES_MAX};
 use memring_protocol::message::{KeyVersions, Reply};
@@ -14,14 +16,15 @@ use memring_protocol::text::{Keys, Response};
 use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;
 
-use super::Reads;
 use super::confirmation::{Confirmation, LocalCopy};
 use super::confirmed::{Comparison, EarliestExpiry};
-use super::gather::KeyRead;
+use super::gather::{KeyRead, KeyReads};
 use super::hedging::{BUSY_WAIT_MAX, HEDGE_AFTER_MAX};
 use super::key_group::KeyGroup;
-use super::rules::count_answered_key;
-use super::values::concatenated;
+use super::rules::{REPLY_BYTES_MAX, count_answered_key};
+use super::values::{concatenated, fit_one_reply};
+use super::{Reads, ReplyShape};
+
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
@@ -30,33 +33,6 @@ use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 use crate::worker::runtime::tally::ReadKind;
-
-/// The most bytes of values that wait here; a larger get is read key by key.
-const BLOCKS_BYTES_MAX: usize = 2 * 1024 * 1024;
-
-/// The most multi-gets in a row that are not tried here.
-const SKIPPED_GETS_MAX: u8 = 31;
-
-/// Skips attempts while they keep failing. In a full cache with cold replicas, nearly every multi-get has a value on
-/// another node, and an attempt would hash and look up its keys in vain.
-#[derive(Debug, Default)]
-pub(super) struct CompareBackoff {
-    failures_in_a_row: u8,
-    skips_left: u8,
-}
-
-impl CompareBackoff {
-    fn should_skip(&mut self) -> bool {
-        let should_skip = self.skips_left > 0;
-        self.skips_left -= u8::from(should_skip);
-        should_skip
-    }
-
-    fn on_failure(&mut self) {
-        self.skips_left = self.failures_in_a_row;
-        self.failures_in_a_row = (self.failures_in_a_row + 1).min(SKIPPED_GETS_MAX);
-    }
-}
 
 /// A get whose reply is ready and waits for the other replicas' confirmation.
 #[derive(Debug)]
@@ -69,6 +45,7 @@ pub(crate) struct ComparedGet {
     keys: Bytes,
     /// One for each key, in the same order.
     rows: Vec<ComparedKey>,
+    gathered: Gathered,
     requests: SmallVec<[Comparison; 1]>,
     /// The number of compare requests without a reply so far.
     waiting: usize,
@@ -79,8 +56,32 @@ pub(crate) struct ComparedGet {
 struct ComparedKey {
     token: Token,
     key_len: u8,
-    /// `None` for a miss.
-    value_len: Option<u32>,
+    result: KeyResult,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum KeyResult {
+    Miss,
+    Hit(EncodedItem),
+    Gathered,
+}
+
+/// An item whose value is in the encoded reply.
+#[derive(Clone, Copy, Debug)]
+struct EncodedItem {
+    value_end: u32,
+    value_len: u32,
+    flags: u32,
+    cas: u64,
+}
+
+/// The state of the keys that this node cannot answer from its own copies.
+#[derive(Debug)]
+enum Gathered {
+    None,
+    Waiting,
+    /// One result for each of those keys, in their order.
+    Done(Vec<Option<Item>>),
 }
 
 /// The keys of one compare request. A replica gets several requests if its keys do not fit into one.
@@ -92,8 +93,8 @@ struct CompareBatch {
 type CompareBatches = SmallVec<[CompareBatch; 2]>;
 
 impl<M> Reads<M> {
-    /// Starts a compared get, if this node has complete copies of all keys and enough other replicas are usable.
-    /// Otherwise returns false and starts nothing.
+    /// Starts a compared get. Returns false, and starts nothing, if its reply may be too long or too few replicas are
+    /// usable.
     pub(super) fn start_comparing(
         &mut self,
         ctx: &mut Context<'_>,
@@ -101,16 +102,13 @@ impl<M> Reads<M> {
         keys: &Keys<'_>,
         with_cas: bool,
     ) -> bool {
-        if self.compare_backoff.should_skip() {
-            return false;
-        }
-
         let keys_bytes = concatenated(keys);
         let mut reader = LocalReader {
             ctx,
             with_cas,
             blocks: self.reply_buffers.take(),
             rows: Vec::with_capacity(keys.count()),
+            gathered: KeyReads::new(),
             batches: CompareBatches::new(),
             queried: Slots::new(),
             keys_bytes: &keys_bytes,
@@ -119,25 +117,27 @@ impl<M> Reads<M> {
         };
 
         let succeeded = reader.read_all(keys);
-        let LocalReader { blocks, rows, batches, expiry, .. } = reader;
+        let LocalReader { blocks, rows, gathered, batches, expiry, .. } = reader;
         if !succeeded {
-            self.compare_backoff.on_failure();
             self.reply_buffers.put_back(blocks);
             return false;
         }
 
-        self.compare_backoff = CompareBackoff::default();
+        if batches.is_empty() {
+            self.reply_buffers.put_back(blocks);
+            self.start_key_by_key(ctx, ticket, gathered, with_cas);
+            return true;
+        }
 
-        let waiting = batches.len();
-        debug_assert!(waiting > 0, "a compared get needs at least one other replica");
         let get = ComparedGet {
             ticket,
             with_cas,
             blocks,
             keys: keys_bytes,
             rows,
+            gathered: if gathered.is_empty() { Gathered::None } else { Gathered::Waiting },
             requests: SmallVec::new(),
-            waiting,
+            waiting: batches.len(),
             sent_at: ctx.mono(),
         };
         let id = self.comparisons.insert(get);
@@ -150,8 +150,13 @@ impl<M> Reads<M> {
 
             if !ctx.call(replica, Purpose::Compare(id, index), request) {
                 self.fall_back(ctx, id);
-                break;
+                return true;
             }
+        }
+
+        if !gathered.is_empty() {
+            let is_access = true;
+            self.start(ctx, ReplyShape::Compared(id), gathered, None, is_access);
         }
         true
     }
@@ -165,36 +170,46 @@ impl<M> Reads<M> {
         }
 
         get.waiting -= 1;
+        if get.waiting == 0 && !matches!(get.gathered, Gathered::Waiting) {
+            self.finish_comparing(ctx, id);
+        }
+    }
+
+    /// Takes the results of the gathered keys, or the error that answers the whole get.
+    pub(super) fn on_gathered(&mut self, ctx: &mut Context<'_>, id: OpId, reads: KeyReads, error: Option<Response>) {
+        let Some(get) = self.comparisons.get_mut(id) else { return };
+        if let Some(error) = error {
+            ctx.effects.push(Effect::Respond(get.ticket, error));
+            return self.comparisons.discard(id, ctx);
+        }
+
+        let items = reads.into_iter().map(|read| read.state.into_hit().map(|(item, _)| item));
+        get.gathered = Gathered::Done(items.collect());
         if get.waiting == 0 {
             self.finish_comparing(ctx, id);
         }
     }
 
-    /// Counts the keys and sends the prepared reply.
+    /// Counts the keys and sends the reply.
     fn finish_comparing(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(get) = self.comparisons.close(id, ctx) else { return };
-
         debug_assert_eq!(get.waiting, 0, "the reply is sent only when all requests are confirmed");
 
-        let mut hits = 0;
-        let mut at = 0;
-        for row in &get.rows {
-            let end = at + usize::from(row.key_len);
-            count_answered_key(ctx, row.token, &get.keys[at..end], row.value_len.map(|len| len as usize));
-            if row.value_len.is_some() {
-                hits += 1;
-            }
-            at = end;
-        }
-        ctx.tally.count_reads(ReadKind::Get, hits, get.rows.len() as u64 - hits);
+        get.count_keys(ctx);
+        let ComparedGet { ticket, with_cas, blocks, keys, rows, gathered, .. } = get;
+        let blocks = self.reply_buffers.freeze(blocks);
 
-        let response = Response::Blocks(self.reply_buffers.freeze(get.blocks));
-        ctx.effects.push(Effect::Respond(get.ticket, response));
+        let response = match gathered {
+            Gathered::Done(items) => Response::Values { with_cas, values: merge_values(&keys, &rows, &blocks, items) },
+            Gathered::None | Gathered::Waiting => Response::Blocks(blocks),
+        };
+        ctx.effects.push(Effect::Respond(ticket, response));
     }
 
     /// Falls back because a reply is late, unless a replica is only busy.
     pub(crate) fn on_compare_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(get) = self.comparisons.get(id) else { return };
+        // The gathered keys have a deadline of their own.
+        let Some(get) = self.comparisons.get(id).filter(|get| get.waiting > 0) else { return };
         let now = ctx.mono();
 
         let is_busy = get.requests.iter().any(|request| ctx.calls.peers.is_busy(now, request.replica));
@@ -222,12 +237,61 @@ impl<M> Reads<M> {
     }
 }
 
+impl ComparedGet {
+    fn count_keys(&self, ctx: &Context<'_>) {
+        let mut gathered = if let Gathered::Done(items) = &self.gathered { items.iter() } else { [].iter() };
+        let mut hits = 0;
+        let mut at = 0;
+
+        for row in &self.rows {
+            let value_len = match row.result {
+                KeyResult::Hit(item) => Some(item.value_len as usize),
+                KeyResult::Miss => None,
+                KeyResult::Gathered => gathered.next().and_then(Option::as_ref).map(|item| item.value.len()),
+            };
+
+            let end = at + usize::from(row.key_len);
+            count_answered_key(ctx, row.token, &self.keys[at..end], value_len);
+            hits += u64::from(value_len.is_some());
+            at = end;
+        }
+
+        ctx.tally.count_reads(ReadKind::Get, hits, self.rows.len() as u64 - hits);
+    }
+}
+
+/// Returns the local and the gathered items, in the order of their keys.
+fn merge_values(keys: &Bytes, rows: &[ComparedKey], blocks: &Bytes, gathered: Vec<Option<Item>>) -> Vec<(Bytes, Item)> {
+    let mut gathered = gathered.into_iter();
+    let mut values = Vec::with_capacity(rows.len());
+    let mut at = 0;
+
+    for row in rows {
+        let item = match row.result {
+            KeyResult::Hit(EncodedItem { value_end, value_len, flags, cas }) => {
+                // The reply to a get shows neither the expiry nor the marks.
+                let value = blocks.slice((value_end - value_len) as usize..value_end as usize);
+                Some(Item { value, flags, cas, expiry: Expiry::NEVER, marks: ItemMarks::NONE })
+            }
+            KeyResult::Miss => None,
+            KeyResult::Gathered => gathered.next().flatten(),
+        };
+
+        let end = at + usize::from(row.key_len);
+        values.extend(item.map(|item| (keys.slice(at..end), item)));
+        at = end;
+    }
+
+    values
+}
+
 /// Reads the keys of a get from the local store, and chooses the replicas that must confirm each.
 struct LocalReader<'a, 't> {
     ctx: &'a Context<'t>,
     with_cas: bool,
     blocks: BytesMut,
     rows: Vec<ComparedKey>,
+    gathered: KeyReads,
     batches: CompareBatches,
     /// The replicas of `batches`, each once.
     queried: Slots,
@@ -238,42 +302,49 @@ struct LocalReader<'a, 't> {
 }
 
 impl LocalReader<'_, '_> {
-    /// False if any key cannot be answered this way.
+    /// Returns false if the get cannot be answered this way.
     fn read_all(&mut self, keys: &Keys<'_>) -> bool {
         let mut rest = keys.iter();
         let mut group = KeyGroup::default();
-        while group.refill(self.ctx, &mut rest) {
-            // In a large cluster most gets have a key with other replicas. Find that out before any work.
-            if !group.is_local() {
-                return false;
-            }
 
+        while group.refill(self.ctx, &mut rest) {
             for (key, confirmation) in group.prefetched(self.ctx) {
-                let Some(confirmation) = confirmation else { return false };
-                if !self.read(key, confirmation) || self.blocks.len() > BLOCKS_BYTES_MAX {
+                let Some(result) = self.read(key, confirmation) else { return false };
+                if self.blocks.len() > REPLY_BYTES_MAX {
                     return false;
                 }
+
+                self.key_offset += key.len();
+                self.rows.push(ComparedKey { token: key.digest().token(), key_len: key.len() as u8, result });
             }
         }
-        true
+
+        fit_one_reply(self.ctx, &self.gathered, self.blocks.len())
     }
 
-    /// Appends one key to the reply and to the compare requests. Returns false if the get cannot be compared.
-    fn read(&mut self, key: KeyRef<'_>, confirmation: &Confirmation<'_>) -> bool {
-        let Some(LocalCopy { version, hit: value_len }) = self.append_value(key) else { return false };
+    /// Adds a key to the reply and to the compare requests, or else to the gathered keys. Returns `None` if too few
+    /// replicas are usable.
+    fn read(&mut self, key: KeyRef<'_>, confirmation: Option<&Confirmation<'_>>) -> Option<KeyResult> {
+        let Some(confirmation) = confirmation else { return Some(self.gather(key)) };
+        let Some(LocalCopy { version, hit }) = self.append_value(key) else { return Some(self.gather(key)) };
 
-        let Some(chosen) = confirmation.choose(self.ctx, key, version, &self.queried) else { return false };
-        for replica in &chosen {
+        for replica in &confirmation.choose(self.ctx, key, version, &self.queried)? {
             self.add_to_request(*replica, key, version);
         }
-
-        self.key_offset += key.len();
-        self.rows.push(ComparedKey { token: key.digest().token(), key_len: key.len() as u8, value_len });
-        true
+        Some(hit.map_or(KeyResult::Miss, KeyResult::Hit))
     }
 
-    /// Returns the local version and the value's length; `None` if the value is too large to copy, or on disk.
-    fn append_value(&mut self, key: KeyRef<'_>) -> Option<LocalCopy<u32>> {
+    #[inline(never)]
+    fn gather(&mut self, key: KeyRef<'_>) -> KeyResult {
+        let copy = KeyRef::of_token(&self.keys_bytes[self.key_offset..][..key.len()], key.digest().token());
+
+        self.gathered.reserve(self.rows.capacity() - self.rows.len());
+        self.gathered.push(KeyRead::of(copy.expect("it is the same key").to_key_in(self.keys_bytes)));
+        KeyResult::Gathered
+    }
+
+    /// Returns the local copy, or `None` if its value is too large to copy or is not in memory.
+    fn append_value(&mut self, key: KeyRef<'_>) -> Option<LocalCopy<EncodedItem>> {
         LocalCopy::read(self.ctx, key, &mut self.expiry, |item| {
             let value_len = item.value_len();
             if value_len > COPIED_VALUE_BYTES_MAX {
@@ -281,7 +352,9 @@ impl LocalReader<'_, '_> {
             }
 
             put_block(item, value_len, key, self.with_cas, &mut self.blocks);
-            Some(value_len as u32)
+            let value_end = (self.blocks.len() - b"\r\n".len()) as u32;
+            let cas = if self.with_cas { item.cas() } else { 0 };
+            Some(EncodedItem { value_end, value_len: value_len as u32, flags: item.flags(), cas })
         })
     }
 

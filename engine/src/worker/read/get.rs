@@ -26,10 +26,10 @@
 //!    - *Falls back* to path 4, each get by itself: if no other get joins it, its local copy cannot be compared, its
 //!      value is large or not in memory, or no replica confirms it in time.
 //! 3. **Compared multi-get** (`compare.rs`).
-//!    - *Condition:* several keys, whose local copies can all be compared. After repeated failures it is tried rarely.
+//!    - *Condition:* several keys, of which the first needs several copies.
 //!    - *Reason:* the reply is encoded at once, and a replica confirms a hundred keys with one short message.
-//!    - *Falls back* to path 4 with all keys, if a value is large or not in memory, the reply grows too long, or any
-//!      key is not confirmed in time.
+//!    - *Falls back* to path 4 at once for the keys whose values are large or not in this node's memory, and with all
+//!      keys if any is not confirmed in time.
 //! 4. **Key by key** ([`Reads::start`], `gather.rs`, `cluster/read.rs`).
 //!    - *Condition:* none. A long get whose values may be too large is split first (`worker/request/long_get.rs`).
 //!    - *Reason:* only this path fetches values from peers or disks, resolves differences, and reports to observers.
@@ -53,13 +53,11 @@ use memring_protocol::text::Keys;
 
 use super::Reads;
 use super::rules::is_observed;
-use super::values::{local_value_bytes, reads_of};
+use super::values::{fit_one_reply, reads_of};
 use crate::effect::Ticket;
+use crate::replica::prefetch;
+use crate::store::PREFETCH_KEYS_MAX;
 use crate::worker::runtime::context::Context;
-
-/// The most that one get could gather if all its values on other nodes had the largest size. Their real sizes are unknown
-/// at its start, so the connection also limits it by those of recent replies.
-const GATHERED_BYTES_MAX: usize = 256 << 20;
 
 /// The path that a get tries after the fast path. It is chosen before any key is hashed, so a shortcut finds out by
 /// itself whether this node has the keys.
@@ -85,8 +83,7 @@ impl<M> Reads<M> {
         self.start_key_by_key(ctx, ticket, reads_of(keys), with_cas);
     }
 
-    /// Starts a get whose reply could exceed `reply_bytes_max`, unless this node's own values already do. Returns whether
-    /// it has started.
+    /// Starts a get whose reply could exceed the output limit, unless it is known to. Returns whether it has started.
     #[inline]
     pub(crate) fn start_long_get(
         &mut self,
@@ -94,24 +91,21 @@ impl<M> Reads<M> {
         ticket: Ticket,
         keys: &Keys<'_>,
         with_cas: bool,
-        reply_bytes_max: usize,
     ) -> bool {
-        if matches!(self.path_of_get(ctx, keys), GetPath::Compared) && self.start_comparing(ctx, ticket, keys, with_cas)
-        {
-            return true;
-        }
-
-        if keys.count() * ctx.shared.settings().store.item_bytes_max > GATHERED_BYTES_MAX {
-            return false;
+        if matches!(self.path_of_get(ctx, keys), GetPath::Compared) {
+            return self.start_comparing(ctx, ticket, keys, with_cas);
         }
 
         let reads = reads_of(keys);
-        if local_value_bytes(ctx, &reads) > reply_bytes_max {
-            return false;
+        for batch in reads.chunks(PREFETCH_KEYS_MAX) {
+            prefetch(&ctx.shared.store, batch.iter().map(|read| &read.key));
         }
 
-        self.start_key_by_key(ctx, ticket, reads, with_cas);
-        true
+        let fits = fit_one_reply(ctx, &reads, 0);
+        if fits {
+            self.start_key_by_key(ctx, ticket, reads, with_cas);
+        }
+        fits
     }
 
     #[inline(always)]
@@ -121,20 +115,18 @@ impl<M> Reads<M> {
         if !can_share_message || is_observed(ctx.shared) {
             return GetPath::KeyByKey;
         }
-        if is_multi_get {
-            return GetPath::Compared;
-        }
-
-        match keys.iter().next() {
-            Some(key) if needs_two_copies(ctx, key) => GetPath::Batched { key },
+        let Some(key) = keys.iter().next() else { return GetPath::KeyByKey };
+        match copies_needed(ctx, key) {
+            2.. if is_multi_get => GetPath::Compared,
+            // A batch waits for one other replica.
+            2 => GetPath::Batched { key },
             _ => GetPath::KeyByKey,
         }
     }
 }
 
-/// Whether the key's level is met by this node and the one replica that a batch waits for.
 #[inline(always)]
-fn needs_two_copies(ctx: &Context<'_>, key: &[u8]) -> bool {
-    let Some(layout) = ctx.topology.layout() else { return false };
-    ctx.shared.read_level(ctx.topology, key).needed(layout.replica_count()) == 2
+fn copies_needed(ctx: &Context<'_>, key: &[u8]) -> usize {
+    let Some(layout) = ctx.topology.layout() else { return 0 };
+    ctx.shared.read_level(ctx.topology, key).needed(layout.replica_count())
 }

@@ -18,8 +18,7 @@ pub(super) struct KeyGroup<'k, 'c> {
 }
 
 impl<'k, 'c> KeyGroup<'k, 'c> {
-    /// Replaces the group by the next keys, and returns whether there were any. It ends early after a key that this node
-    /// cannot answer from its own copy, because a multi-get then has no use for the rest.
+    /// Replaces the group by the next keys, and returns whether there were any.
     pub(super) fn refill(&mut self, ctx: &Context<'c>, rest: &mut impl Iterator<Item = &'k [u8]>) -> bool {
         self.keys.clear();
         self.confirmations.clear();
@@ -32,15 +31,10 @@ impl<'k, 'c> KeyGroup<'k, 'c> {
             debug_assert!(self.keys.len() <= GROUP_KEYS_MAX, "a group holds a whole number of hashed batches");
 
             let is_last = hashed.len() < PREFETCH_KEYS_MAX;
-            if is_last || self.keys.len() == GROUP_KEYS_MAX || !self.is_local() {
+            if is_last || self.keys.len() == GROUP_KEYS_MAX {
                 return !self.keys.is_empty();
             }
         }
-    }
-
-    /// Whether all keys can be answered from this node's copies.
-    pub(super) fn is_local(&self) -> bool {
-        self.confirmations.iter().all(Option::is_some)
     }
 
     /// Prefetches the keys, and returns each with what its read needs.

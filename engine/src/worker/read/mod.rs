@@ -30,7 +30,7 @@ use memring_protocol::text::{Response, WatchKinds};
 use memring_protocol::version::Slot;
 
 use self::batches::QueryBatches;
-use self::compare::{CompareBackoff, ComparedGet};
+use self::compare::ComparedGet;
 use self::confirmed::ConfirmedVersions;
 use self::gather::{Gather, KeyReadState, KeyReader, NextStep};
 pub(crate) use self::gather::{KeyRead, KeyReads, ReadHit};
@@ -67,6 +67,8 @@ pub(crate) enum ReplyShape<M> {
     Values { ticket: Ticket, with_cas: bool, kind: ReadKind },
     /// One key of a meta command, which gets the result.
     Meta(M),
+    /// Some keys of a compared get, which gets the results.
+    Compared(OpId),
 }
 
 /// The replicas of a key differ, or may differ: its leader must make them agree.
@@ -89,7 +91,6 @@ pub(crate) type MetaReadResult<M> = (Key, M, Result<ReadHit, ReadUnmet>);
 pub(crate) struct Reads<M> {
     gathers: Ops<Gather<M>>,
     comparisons: Ops<ComparedGet>,
-    compare_backoff: CompareBackoff,
     held_gets: HeldGets,
     get_batches: Ops<GetBatch>,
     confirmed: ConfirmedVersions,
@@ -107,7 +108,6 @@ impl<M> Reads<M> {
         Self {
             gathers: Ops::new(Timer::Gather),
             comparisons: Ops::new(Timer::Compare),
-            compare_backoff: CompareBackoff::default(),
             held_gets: HeldGets::default(),
             get_batches: Ops::new(Timer::GetBatch),
             confirmed: ConfirmedVersions::default(),
@@ -389,13 +389,13 @@ impl<M> Reads<M> {
                     ctx.emit_fetch(ticket, &read.key, size.ok_or(*why));
                 }
 
-                let response = if unmet && ctx.shared.levels.unmet() == UnmetPolicy::Error {
-                    Response::Unmet(ctx.shared.unmet_text(ctx.topology, None))
-                } else {
-                    values_response(ctx, reads, with_cas, kind)
+                let response = match unmet_error(ctx, unmet) {
+                    Some(error) => error,
+                    None => values_response(ctx, reads, with_cas, kind),
                 };
                 ctx.effects.push(Effect::Respond(ticket, response));
             }
+            ReplyShape::Compared(get) => self.on_gathered(ctx, get, reads, unmet_error(ctx, unmet)),
             ReplyShape::Meta(call) => {
                 if let Some(KeyRead { key, state, .. }) = reads.pop() {
                     let result = if unmet { Err(ReadUnmet) } else { Ok(state.into_hit()) };
@@ -404,4 +404,11 @@ impl<M> Reads<M> {
             }
         }
     }
+}
+
+/// Returns the error that answers a get, unless all its keys have met their level or count as misses.
+#[inline]
+fn unmet_error(ctx: &Context<'_>, is_unmet: bool) -> Option<Response> {
+    let is_error = is_unmet && ctx.shared.levels.unmet() == UnmetPolicy::Error;
+    is_error.then(|| Response::Unmet(ctx.shared.unmet_text(ctx.topology, None)))
 }

@@ -7,6 +7,9 @@ use crate::state::{Shared, Topology};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::tally::ReadKind;
 
+/// The most bytes of this node's values in the reply to one get. A longer get is split.
+pub(super) const REPLY_BYTES_MAX: usize = 2 * 1024 * 1024;
+
 /// Whether a client watches requests or counts them by prefix. The shortcuts do not report to such a client.
 #[inline(always)]
 pub(crate) fn is_observed(shared: &Shared) -> bool {

@@ -6,11 +6,13 @@ use memring_protocol::key::Key;
 use memring_protocol::text::{Keys, Response};
 
 use super::gather::{KeyRead, KeyReads};
-use super::rules::count_answered_key;
-use crate::replica::prefetch;
-use crate::store::PREFETCH_KEYS_MAX;
+use super::rules::{REPLY_BYTES_MAX, count_answered_key};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::tally::ReadKind;
+
+/// The most that one get could gather if all its values on other nodes had the largest size. Their real sizes are unknown
+/// at its start, so the connection also limits it by those of recent replies.
+const GATHERED_BYTES_MAX: usize = 256 << 20;
 
 const KEY_IS_LEGAL: &str = "the grammar lets only keys of 1 to 250 bytes pass";
 
@@ -58,16 +60,15 @@ pub(super) fn reads_of(keys: &Keys<'_>) -> KeyReads {
     reads
 }
 
-/// Returns the size of the values that this node holds for these keys, in memory or on disk.
-pub(super) fn local_value_bytes(ctx: &Context<'_>, reads: &[KeyRead]) -> usize {
-    let store = &ctx.shared.store;
-    let mut bytes = 0;
-
-    for batch in reads.chunks(PREFETCH_KEYS_MAX) {
-        prefetch(store, batch.iter().map(|read| &read.key));
-        bytes += batch.iter().map(|read| store.value_len(&read.key)).sum::<usize>();
+/// Whether these keys may be gathered for a reply that has `reply_bytes` already. Their records should be prefetched.
+pub(super) fn fit_one_reply(ctx: &Context<'_>, reads: &[KeyRead], reply_bytes: usize) -> bool {
+    let bytes_max = reads.len() * ctx.shared.settings().store.item_bytes_max;
+    if reply_bytes + bytes_max <= REPLY_BYTES_MAX {
+        return true;
     }
-    bytes
+
+    let local_bytes: usize = reads.iter().map(|read| ctx.shared.store.value_len(&read.key)).sum();
+    bytes_max <= GATHERED_BYTES_MAX && reply_bytes + local_bytes <= REPLY_BYTES_MAX
 }
 
 /// Copies the keys into one buffer, without separators.
