@@ -7,10 +7,11 @@ use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
 /// So many seeds meet everything.
 const MEETS_ALL: u64 = 150;
 
-/// Thirty nodes take some ten times as long to simulate as six.
+/// Thirty nodes take some ten times as long to simulate as six. Fewer than three seeds have so few keys that a single
+/// undecided one would exceed the allowed share.
 fn seeds(of_thirty: bool) -> u64 {
     let some = env_number("SIM_SEEDS").unwrap_or(20) / 6;
-    env_number("SIM_EVENTS").unwrap_or(if of_thirty { some.div_ceil(6) } else { some })
+    env_number("SIM_EVENTS").unwrap_or(if of_thirty { some.div_ceil(6).max(3) } else { some })
 }
 
 #[test]
