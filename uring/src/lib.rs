@@ -8,6 +8,7 @@
 
 #[cfg(target_os = "linux")]
 mod buffers;
+mod direct;
 #[cfg(target_os = "linux")]
 mod ring;
 #[cfg(target_os = "linux")]
@@ -17,6 +18,7 @@ mod unsupported;
 #[cfg(target_os = "linux")]
 mod writes;
 
+pub use direct::read_append;
 #[cfg(target_os = "linux")]
 pub use ring::Ring;
 #[cfg(not(target_os = "linux"))]

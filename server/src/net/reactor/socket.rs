@@ -83,8 +83,7 @@ const HALF_CLOSED: PollFlags = PollFlags::RDHUP;
 #[cfg(not(target_os = "linux"))]
 const HALF_CLOSED: PollFlags = PollFlags::empty();
 
-/// A non-blocking TCP or Unix stream. These are not mio's types, through which a large value's memory is zeroed before
-/// each read, and filled in small pieces.
+/// A non-blocking TCP or Unix stream.
 #[derive(Debug)]
 pub enum RawStream {
     Tcp(TcpStream),
@@ -317,25 +316,22 @@ impl Socket {
                 None => return self.on_read_error(ErrorKind::WouldBlock.into()),
             }
         }
-        let before = buffer.len();
-        let read = match &mut self.stream {
-            RawStream::Tcp(stream) => stream.take(max as u64).read_to_end(buffer),
-            RawStream::Unix(stream) => stream.take(max as u64).read_to_end(buffer),
-        };
-        let count = buffer.len() - before;
-        match read {
+        match memring_uring::read_append(&self.stream, buffer, max) {
+            Ok(0) => Ok(ReadResult::Eof),
+            Ok(count) => {
+                if count < max {
+                    // A short read has drained the socket, which saves the call that would block.
+                    self.ready = self.ready.without(Readiness::READ);
+                    self.registration.iter().for_each(Registration::await_readable);
+                }
+                Ok(ReadResult::Bytes(count))
+            }
             Err(error) => {
                 if error.kind() == ErrorKind::WouldBlock {
                     self.registration.iter().for_each(Registration::await_readable);
                 }
-                match self.on_read_error(error)? {
-                    // Report the bytes that were read before the error.
-                    ReadResult::WouldBlock if count > 0 => Ok(ReadResult::Bytes(count)),
-                    nothing => Ok(nothing),
-                }
+                self.on_read_error(error)
             }
-            Ok(_) if count == 0 => Ok(ReadResult::Eof),
-            Ok(_) => Ok(ReadResult::Bytes(count)),
         }
     }
 
