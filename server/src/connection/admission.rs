@@ -80,6 +80,11 @@ impl Admission {
         self.waiting.get() == 0 && self.take_turn(reactor)
     }
 
+    /// Whether a connection may read more in the turn that it has.
+    pub(super) fn has_room(&self) -> bool {
+        self.waiting.get() == 0 && self.window.borrow().is_open()
+    }
+
     pub(super) fn enqueue(&self, waker: &Rc<LocalWaker>, since: Mono, priority: Priority) -> Rc<Waiter> {
         let waiter = Rc::new(Waiter { waker: Rc::clone(waker), since, is_admitted: Cell::new(false) });
 

@@ -26,7 +26,7 @@ pub(super) const PARTIAL_BYTES_MAX: usize = 2 * 1024;
 pub(super) const SPARE_INPUT_BYTES_MAX: usize = 32 * READ_BYTES;
 
 /// The most bytes of a large data block that are read in one time slice.
-const BLOCK_READ_BYTES: usize = 128 * 1024;
+const BLOCK_READ_BYTES: usize = 256 * 1024;
 
 #[derive(Default)]
 pub(super) struct Input {

@@ -1,6 +1,6 @@
 //! A client connection: parses commands, passes them to the engine's worker, and sends the replies in order.
 //!
-//! Each run by the reactor is one *time slice*: the connection reads once, starts every complete command that may
+//! Each run by the reactor is one *time slice*: the connection reads, starts every complete command that may
 //! start, and writes once. A command's *footprint* is the keys that it reads or writes; it waits for earlier commands
 //! that conflict with it. Memory is bounded: the parser limits the input, [`SLICE_OUTPUT_BYTES`] the unsent replies,
 //! and `pipeline` the commands in flight. `admission` limits those of all connections. At a limit the connection stops
@@ -62,7 +62,7 @@ use self::clients::Mailbox;
 use self::closing::Closing;
 use self::dump::{DUMP_AHEAD_BYTES, Dump};
 use self::guard::AccessGuard;
-use self::input::Input;
+use self::input::{Input, PARTIAL_BYTES_MAX};
 use self::large_block::BlockWait;
 use self::login::Login;
 use self::long_get::LongLine;
@@ -84,6 +84,12 @@ pub(crate) type WorkerLoop = EventLoop<Worker, Clients>;
 /// The amount of unsent replies at which a connection stops starting commands. More would delay other clients, and many
 /// clients that do not read would fill the memory. A single reply may exceed it.
 const SLICE_OUTPUT_BYTES: usize = 256 * 1024;
+
+/// The most further reads of pipelined values in one time slice: about as many bytes as it may send.
+const SLICE_READS_MAX: usize = 16;
+
+/// With so many requests in flight, more would save little of the cost of each.
+const BATCH_REQUESTS: usize = 32;
 
 /// The reactor's task for one client. The input is separate so that a command can borrow it while the connection is
 /// mutated.
@@ -276,6 +282,9 @@ impl Connection {
             self.on_timeout(now, timeout, input)?;
         }
         let mut stall = self.advance_received(now, input)?;
+        if self.socket.is_readable() {
+            stall = self.advance_values(now, input, stall)?;
+        }
         if self.mailbox.has_notice() {
             if self.mailbox.take_change() {
                 self.renew_limits();
@@ -384,6 +393,27 @@ impl Connection {
     fn advance_received(&mut self, now: Now, input: &mut Input) -> io::Result<Stall> {
         let stall = self.advance(now, input);
         if self.socket.is_tls() { self.advance_records(now, input, stall) } else { Ok(stall) }
+    }
+
+    /// Goes on reading pipelined values, of which one read holds few, so that they share their writes to peers and to
+    /// the client. One longer read would leave more bytes in a connection that then has to wait.
+    #[inline(never)]
+    fn advance_values(&mut self, now: Now, input: &mut Input, mut stall: Stall) -> io::Result<Stall> {
+        for _ in 0..SLICE_READS_MAX {
+            let is_batch_small = match self.mailbox.replies.borrow().in_flight() {
+                0 => self.bytes_needed > PARTIAL_BYTES_MAX && input.lacks_data(self.bytes_needed),
+                requests => requests < BATCH_REQUESTS,
+            };
+            let can_read = stall == Stall::Input && self.socket.is_readable() && !self.closing.has_begun();
+            // A large data block fills a time slice by itself.
+            if !is_batch_small || !can_read || input.has_block() || !self.thread.handler.admission.has_room() {
+                break;
+            }
+
+            self.read(input)?;
+            stall = self.advance_received(now, input)?;
+        }
+        Ok(stall)
     }
 
     /// Ends the replies to one TLS record, and continues with the other records of the same read, so that all replies

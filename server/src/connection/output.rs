@@ -13,7 +13,7 @@ use crate::net::reactor::Socket;
 
 /// The most bytes that a connection sends in one time slice, so that a fast reader of a large value cannot monopolise
 /// the thread.
-const SLICE_BYTES: usize = 128 * 1024;
+const SLICE_BYTES: usize = 512 * 1024;
 
 pub(super) struct Output {
     /// When the client last accepted bytes, while some are unsent.
