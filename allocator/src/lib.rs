@@ -6,8 +6,8 @@
 //! values of 64 KB to 1 MB would come near `vm.max_map_count` (65,530), and beyond it the kernel refuses even to unmap.
 //! jemalloc keeps some dozens of large mappings and gives back pages within them.
 //!
-//! The price is a page fault for each page that is needed again. So the engine keeps the buffers of values above 32 KB
-//! that only pass through (`engine/src/buffer_pool.rs`, `worker/runtime/reply_buffers.rs`). Must not know who allocates what.
+//! The price is a page fault for each page that is needed again. So the engine keeps the buffers of values above 14 KB
+//! for reuse (`engine/src/buffer_pool.rs`, `worker/runtime/reply_buffers.rs`). Must not know who allocates what.
 
 use tikv_jemalloc_ctl::{Access, Name};
 use tikv_jemallocator::Jemalloc;

@@ -47,6 +47,7 @@ mod operator_log;
 mod otlp;
 mod overload;
 mod ownership;
+mod page_faults;
 mod pipelines;
 mod prestop;
 mod profile;

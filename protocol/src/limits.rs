@@ -63,6 +63,10 @@ pub const FRAME_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The largest body that a node sends as one frame to a peer that knows fragments: small enough not to hold up others.
 pub const UNFRAGMENTED_BYTES_MAX: usize = 256 * 1024;
 
+/// The same for the reply to a read. A client waits for it, and a credit would cost a second round trip. Every release
+/// accepts such a frame.
+pub const UNFRAGMENTED_READ_BYTES_MAX: usize = 512 * 1024;
+
 /// The largest fragment frame, including its header. This bounds how long a small message waits behind a large one.
 pub const FRAGMENT_FRAME_BYTES_MAX: usize = 256 * 1024;
 
@@ -88,6 +92,10 @@ const _: () = assert!(FETCH_REPLY_BYTES * 2 <= 1024 * 1024);
 /// The largest bincode body: a ring config of a thousand members with long names fits.
 pub const CONTROL_BYTES_MAX: usize = 1024 * 1024;
 
-/// The longest value, in bytes, that is copied into a reply. A longer one is sent by reference, because copying it
-/// would cost more than the system calls saved.
+/// A value of more bytes that is already outside the store is sent from where it lies, as one piece of a vectored write.
+/// Copying a shorter one costs less than a piece.
+pub const INLINE_VALUE_BYTES_MAX: usize = 8 * 1024;
+
+/// The longest value, in bytes, that is copied from the store into a reply. A longer one is sent by reference, because
+/// copying it would cost more than the system calls saved.
 pub const COPIED_VALUE_BYTES_MAX: usize = 64 * 1024;

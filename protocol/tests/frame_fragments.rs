@@ -6,7 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
 use memring_protocol::frame::{
     DecodedFrame, ExpiryFormat, FRAGMENT_FIELDS_BYTES, FragmentedMessage, FrameDecoder, FrameError, HEADER_BYTES,
-    SendCredit, decode, encode, encode_or_fragment, put_credit,
+    SendCredit, ValueBuffers, decode, encode, encode_or_fragment, put_credit,
 };
 use memring_protocol::key::Key;
 use memring_protocol::limits::{
@@ -340,7 +340,7 @@ fn a_credit_comes_back_and_a_malformed_one_ends_the_link() {
 
 #[test]
 fn the_reply_to_a_read_refers_to_its_large_values_even_in_one_frame() {
-    let values = [100, 40_000, 40_000, 100_000].map(|len| Bytes::from(vec![b'v'; len]));
+    let values = [100, 8000, 9000, 400_000].map(|len| Bytes::from(vec![b'v'; len]));
     let found = |value: &Bytes| ReadResult::Found(entry(value), AccessInfo::default());
     let reply = |values: &[Bytes]| Message::Reply(RequestId(3), Reply::Read(values.iter().map(found).collect()));
     let short = encode_or_fragment(&reply(&values[..2]), ExpiryFormat::Milliseconds, &mut BytesMut::new());
@@ -352,6 +352,34 @@ fn the_reply_to_a_read_refers_to_its_large_values_even_in_one_frame() {
     let is_shared = |value: &Bytes| frame.iter().any(|part| part.as_ptr() == value.as_ptr());
     assert_eq!(values.each_ref().map(is_shared), [false, false, true, true]);
     assert_eq!(decode(&mut BytesMut::from(&frame.concat()[..])), Ok(Some(reply(&values))));
+}
+
+#[test]
+fn all_values_of_a_read_reply_are_slices_of_it_unless_its_buffer_is_declined() {
+    const GRANTS: ValueBuffers = ValueBuffers { take: |bytes| Some(Vec::with_capacity(bytes)), share: Bytes::from };
+    const DECLINES: ValueBuffers = ValueBuffers { take: |_| None, ..GRANTS };
+
+    let found = |len| ReadResult::Found(entry(&Bytes::from(vec![b'v'; len])), AccessInfo::default());
+    let sent = [100, 16_000, 200_000, 200_000].map(found).to_vec();
+    let frame = messages::encoded(&Message::Reply(RequestId(3), Reply::Read(sent.clone())));
+
+    for (buffers, slices) in [(&GRANTS, 4), (&DECLINES, 0)] {
+        let mut decoder = FrameDecoder::default().with_reply_buffers(buffers);
+        assert!(decoder.begin_direct(&mut BytesMut::from(&frame[..100])));
+        let (buffer, _) = decoder.direct_buffer().expect("it has begun");
+        buffer.extend_from_slice(&frame[100..]);
+        let filled = buffer.as_ptr_range();
+
+        let Ok(Some(DecodedFrame::Message(Message::Reply(_, Reply::Read(results))))) = decoder.finish_direct() else {
+            panic!("a read reply was sent")
+        };
+        let is_slice = |result: &&ReadResult| match result {
+            ReadResult::Found(Entry { body: Body::Item(item), .. }, _) => filled.contains(&item.value.as_ptr()),
+            _ => false,
+        };
+        assert!(results == sent);
+        assert_eq!(results.iter().filter(is_slice).count(), slices);
+    }
 }
 
 fn long(message: &Message) -> FragmentedMessage {

@@ -7,12 +7,14 @@
 //! the mark `WON` on the item shows that it is taken. The mark `STALE` means that a client has invalidated the item,
 //! which is still served until it is refilled.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use memring_protocol::entry::{AccessInfo, Expiry, Item, ItemMarks};
 use memring_protocol::message::{
     ArithmeticMutation, ArithmeticResult, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation,
     MutationOutcome, NewValue, RemoveMutation, StoreMode, StoreMutation,
 };
+
+use crate::buffer_pool;
 
 /// What a mutation does to its key.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -221,10 +223,8 @@ fn concatenate(
         return (MutationOutcome::NotStored, KeyChange::Keep);
     }
 
-    let mut value = BytesMut::with_capacity(first.len() + second.len());
-    value.put_slice(first);
-    value.put_slice(second);
-    put(Item { value: value.freeze(), marks: ItemMarks::NONE, ..item.clone() }, command.token)
+    let value = buffer_pool::concat(first, second);
+    put(Item { value, marks: ItemMarks::NONE, ..item.clone() }, command.token)
 }
 
 /// incr, decr and ma: flags and expiry stay.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 /// A smaller value is not worth a reused buffer, because allocators cache those sizes themselves.
-pub(super) const REUSED_BYTES_MIN: usize = 32 * 1024;
+const REUSED_BYTES_MIN: usize = 14 * 1024;
 
 /// A source of buffers for values and for fragmented messages. The default is the allocator.
 #[derive(Clone, Copy, Debug)]

@@ -9,7 +9,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::FrameError;
 use crate::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, ItemRef, ValueRef};
 use crate::key::{KEY_BYTES_MAX, KeyRef};
-use crate::limits::{FIRST_FRAGMENT_BYTES_MAX, FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
+use crate::limits::{FRAME_BYTES_MAX, INLINE_VALUE_BYTES_MAX, MESSAGE_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
 use crate::message::Refusal;
 use crate::version::Version;
 
@@ -61,17 +61,12 @@ pub(super) fn entry_len(entry: &Entry) -> usize {
     }
 }
 
-/// A value of up to this size is always copied, which costs less than sending it as a piece of its own.
-const EXTERNAL_BYTES_MIN: usize = 16 * 1024;
-
 pub(super) struct Writer<'a> {
     out: &'a mut BytesMut,
     start: usize,
     /// Large values that are not copied, with their offsets in `out`. `None` if the body must be contiguous.
     external: Option<&'a mut Vec<ExternalValue>>,
     external_bytes: usize,
-    /// Whether smaller values are external too, once the body exceeds a first fragment.
-    avoids_copies: bool,
     expiry_format: ExpiryFormat,
     /// Whether an expiry was rounded up to a whole second.
     is_rounded: bool,
@@ -89,16 +84,12 @@ impl<'a> Writer<'a> {
     pub(super) fn new(out: &'a mut BytesMut) -> Self {
         let start = out.len();
         let expiry_format = ExpiryFormat::Seconds;
-        Self { out, start, external: None, external_bytes: 0, avoids_copies: false, expiry_format, is_rounded: false }
+        Self { out, start, external: None, external_bytes: 0, expiry_format, is_rounded: false }
     }
 
-    /// Like `new`, but values larger than [`UNFRAGMENTED_BYTES_MAX`] go into `external` and are not copied.
-    pub(super) fn with_external_values(
-        out: &'a mut BytesMut,
-        external: &'a mut Vec<ExternalValue>,
-        avoids_copies: bool,
-    ) -> Self {
-        Self { external: Some(external), avoids_copies, ..Self::new(out) }
+    /// Like `new`, but large values go into `external` and are not copied.
+    pub(super) fn with_external_values(out: &'a mut BytesMut, external: &'a mut Vec<ExternalValue>) -> Self {
+        Self { external: Some(external), ..Self::new(out) }
     }
 
     pub(super) fn with_expiry_format(self, expiry_format: ExpiryFormat) -> Self {
@@ -112,7 +103,9 @@ impl<'a> Writer<'a> {
     /// Fails if an expiry was rounded although the format forbids that.
     pub(super) fn finish(self) -> Result<(), FrameError> {
         if self.is_rounded && self.expiry_format == ExpiryFormat::WholeSecondsOnly {
-            return Err(FrameError::Fraction(self.out.len() - self.start));
+            // A message that fits one frame counts in full against the limit of the queue in which it waits.
+            let is_long = self.body_len() > UNFRAGMENTED_BYTES_MAX;
+            return Err(FrameError::Fraction(if is_long { self.out.len() - self.start } else { self.body_len() }));
         }
         Ok(())
     }
@@ -153,9 +146,9 @@ impl<'a> Writer<'a> {
     }
 
     fn value_bytes(&mut self, value: ValueRef<'_>) {
-        let is_large = value.len() > EXTERNAL_BYTES_MIN
-            && (value.len() > UNFRAGMENTED_BYTES_MAX
-                || (self.avoids_copies && self.body_len() + value.len() > FIRST_FRAGMENT_BYTES_MAX));
+        // A borrowed value must be copied either way.
+        let is_large = value.len() > INLINE_VALUE_BYTES_MAX
+            && (matches!(value, ValueRef::Shared(_)) || value.len() > UNFRAGMENTED_BYTES_MAX);
         match &mut self.external {
             Some(external) if is_large => {
                 self.external_bytes += value.len();

@@ -24,7 +24,10 @@ use super::header::{
 };
 use super::reader::Reader;
 use super::{FrameError, WIRE_VERSION};
-use crate::limits::{FIRST_FRAGMENT_BYTES_MAX, FRAGMENT_FRAME_BYTES_MAX, FRAME_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
+use crate::limits::{
+    FIRST_FRAGMENT_BYTES_MAX, FRAGMENT_FRAME_BYTES_MAX, FRAME_BYTES_MAX, UNFRAGMENTED_BYTES_MAX,
+    UNFRAGMENTED_READ_BYTES_MAX,
+};
 use crate::message::{Acknowledgement, ControlReply, Message, Refusal, Reply, RequestId, WriteReply};
 
 /// The overhead of a fragment in bytes: the frame header and the fragment's own fields.
@@ -102,7 +105,7 @@ impl FragmentedMessage {
 
     /// Whether it is short enough for [`FragmentedMessage::into_frame`] with any peer, which needs no credit.
     pub fn fits_one_frame(&self) -> bool {
-        self.body_len <= UNFRAGMENTED_BYTES_MAX
+        self.body_len <= if self.kind.is_read_reply() { UNFRAGMENTED_READ_BYTES_MAX } else { UNFRAGMENTED_BYTES_MAX }
     }
 
     /// The number of bytes not yet returned in a fragment.

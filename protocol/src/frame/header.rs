@@ -152,6 +152,10 @@ impl FrameKind {
         }
     }
 
+    pub(super) fn is_read_reply(self) -> bool {
+        matches!(self, Self::ReadReply | Self::ReadReplyMs)
+    }
+
     pub(super) fn of_request(request: &Request) -> Self {
         match request {
             Request::Read(_) => Self::ReadRequest,

@@ -28,7 +28,8 @@
 //! - Votes on cancelling a member's departure have their own kind, so that an older node refuses only them.
 //! - Unknown flags 0..8 are ignored. Flags 8..16 change how the body is decoded, so an unknown one closes the link.
 //! - A new field in a hot-path body needs a new kind, announced by a feature bit in the [`Preamble`].
-//! - [`FRAGMENTS`]: a body larger than `limits::UNFRAGMENTED_BYTES_MAX` is sent in fragments.
+//! - [`FRAGMENTS`]: a body larger than `limits::UNFRAGMENTED_BYTES_MAX` is sent in fragments, a read's reply only above
+//!   `limits::UNFRAGMENTED_READ_BYTES_MAX`.
 //! - [`ACKNOWLEDGEMENTS`]: acknowledgements are batched into one frame.
 //! - [`MILLISECONDS`]: kinds with bit 0x40 encode expiry times in milliseconds and not in seconds, and their pongs
 //!   include the sender's wall clock.
@@ -47,9 +48,9 @@
 //!
 //! Bodies with keys and values (read, write, replicate, the entries of a fetch) are encoded by hand: fixed fields, then
 //! the raw bytes. The others use `codec`. Keys and values are copied out of the receive buffer, because a slice would
-//! pin the entire buffer for as long as one small item is stored. There are two exceptions. Replicate and compare
-//! requests are borrowed (see `borrowed`). A value that makes up most of a fragmented message or of a long read reply is a
-//! slice of it, because such a message has its own allocation.
+//! pin the entire buffer for as long as one small item is stored. There are three exceptions. Replicate and compare
+//! requests are borrowed (see `borrowed`). A value that makes up most of a long message is a slice of it, because such
+//! a message has its own allocation. So are all values of a long read reply, with [`FrameDecoder::with_reply_buffers`].
 
 mod acknowledgements;
 mod anti_entropy;
@@ -78,14 +79,14 @@ mod valueless;
 mod values;
 mod write;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 
 use self::fields::Writer;
 use self::header::{FrameHeader, FrameKind};
 use self::reader::Reader;
 use crate::codec::CodecError;
 use crate::key::KeyLengthError;
-use crate::limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
+use crate::limits::{FRAME_BYTES_MAX, INLINE_VALUE_BYTES_MAX, MESSAGE_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
 use crate::message::{Message, ReplicateRef, Reply, Request, RequestId};
 
 pub use self::acknowledgements::{AckBatch, Acknowledgements};
@@ -172,8 +173,8 @@ pub enum FrameError {
     /// A bincode body is malformed or exceeds its limit.
     #[error(transparent)]
     Codec(#[from] CodecError),
-    /// An expiry is not a whole second, which [`ExpiryFormat::WholeSecondsOnly`] requires. Holds the size that the body
-    /// would have without its large values.
+    /// An expiry is not a whole second, which [`ExpiryFormat::WholeSecondsOnly`] requires. Holds the size of the body,
+    /// without its large values if it needs fragments.
     #[error("an item's expiry is not a whole second")]
     Fraction(usize),
     /// A fragment violates the protocol.
@@ -228,7 +229,7 @@ pub fn encode_replicate(
 }
 
 /// Appends the message as one frame if its body is at most [`UNFRAGMENTED_BYTES_MAX`]. Otherwise leaves `out` unchanged
-/// and returns the message, to be sent in fragments. A read's reply with large values is returned too, even if it
+/// and returns the message, to be sent in fragments. A message with large values is returned too, even if it
 /// [fits one frame](FragmentedMessage::fits_one_frame), so that they are not copied. Fails, also without changing `out`, if the message exceeds a limit
 /// or `expiry_format` cannot express it.
 pub fn encode_or_fragment(
@@ -254,21 +255,31 @@ fn encode_or_fragment_body(
     let (kind, start) = (kind_for(kind, expiry_format), out.len());
     let frame = FrameHeader::begin(kind, id, out);
     let mut external = Vec::new();
-    let is_read_reply = matches!(kind, FrameKind::ReadReply | FrameKind::ReadReplyMs);
-    let mut writer = Writer::with_external_values(out, &mut external, is_read_reply).with_expiry_format(expiry_format);
+    let mut writer = Writer::with_external_values(out, &mut external).with_expiry_format(expiry_format);
     let body = put(&mut writer).and_then(|()| writer.finish());
     if body.is_ok() && external.is_empty() && out.len() - start - HEADER_BYTES <= UNFRAGMENTED_BYTES_MAX {
         return frame.end(out).map(|()| None);
     }
     // The body has failed or needs fragments. Either way, take it out of `out` again before an error is returned.
-    let written = out.split_off(start);
+    let written = take_frame(out, start);
     body?;
-    let message =
-        FragmentedMessage::new(kind, id, written.freeze().slice(HEADER_BYTES..), external, start + HEADER_BYTES);
+    let message = FragmentedMessage::new(kind, id, written.slice(HEADER_BYTES..), external, start + HEADER_BYTES);
     if message.unsent_bytes() > MESSAGE_BYTES_MAX {
         return Err(FrameError::TooLong(message.unsent_bytes()));
     }
     Ok(Some(message))
+}
+
+/// Removes the frame that begins at `start`. A short one is copied, so that `out` keeps its capacity.
+#[cold]
+fn take_frame(out: &mut BytesMut, start: usize) -> Bytes {
+    if out.len() - start > INLINE_VALUE_BYTES_MAX {
+        return out.split_off(start).freeze();
+    }
+
+    let frame = Bytes::copy_from_slice(&out[start..]);
+    out.truncate(start);
+    frame
 }
 
 /// Decodes and consumes one frame from the front of `buffer`, or returns `None` if it is incomplete.

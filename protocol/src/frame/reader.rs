@@ -15,10 +15,17 @@ use crate::message::Refusal;
 use crate::ring::Epoch;
 use crate::version::{Ballot, Slot, Stamp, Version};
 
+/// A body with an allocation of its own. A slice keeps all of it allocated.
+pub(super) struct SharedBody {
+    pub(super) bytes: Bytes,
+    /// A longer value is returned as a slice.
+    pub(super) copied_bytes_max: usize,
+}
+
 pub(super) struct Reader<'a> {
     rest: &'a [u8],
     /// The body, if it has its own allocation, which a large value may share.
-    shared: Option<&'a Bytes>,
+    shared: Option<&'a SharedBody>,
     buffers: &'static ValueBuffers,
     has_millis: bool,
 }
@@ -28,9 +35,9 @@ impl<'a> Reader<'a> {
         Self { rest: body, shared: None, buffers: ValueBuffers::ALLOCATOR, has_millis: false }
     }
 
-    /// Creates a reader that returns a value as a slice of `body`, without copying, if it is more than half of it.
-    pub(super) fn from_shared(body: &'a Bytes) -> Self {
-        Self { shared: Some(body), ..Self::new(body) }
+    /// Creates a reader that returns values as slices of `body`, as far as that allows.
+    pub(super) fn from_shared(body: &'a SharedBody) -> Self {
+        Self { shared: Some(body), ..Self::new(&body.bytes) }
     }
 
     #[inline]
@@ -150,8 +157,7 @@ impl<'a> Reader<'a> {
     /// Converts a slice of the body into owned bytes.
     fn to_bytes(&self, bytes: &[u8]) -> Bytes {
         match self.shared {
-            // A slice keeps the whole body allocated, so only a value that is most of the body may share it.
-            Some(shared) if bytes.len() > shared.len() / 2 => shared.slice_ref(bytes),
+            Some(shared) if bytes.len() > shared.copied_bytes_max => shared.bytes.slice_ref(bytes),
             _ => self.buffers.copy(bytes),
         }
     }

@@ -8,22 +8,26 @@
 //! The rest of a long frame can be read *directly*: from the socket into the allocation of its message, so that a large
 //! value is not copied. See [`FrameDecoder::begin_direct`].
 
-use std::collections::BTreeMap;
+use std::collections::btree_map::{BTreeMap, Entry};
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BytesMut};
 
-use super::buffers::{REUSED_BYTES_MIN, ValueBuffers};
+use super::buffers::ValueBuffers;
 use super::context::{CONTEXT_BYTES_MAX, TraceContext, take_context};
 use super::fragment::{ReceivedFragment, SendCredit, take_credit, take_fragment};
 use super::header::{
     ACKNOWLEDGEMENTS_KIND, CONTEXT_KIND, FrameHeader, FrameKind, HEADER_BYTES, KIND_OFFSET, REPLY_CREDIT_KIND,
     REPLY_FRAGMENT_KIND, REQUEST_CREDIT_KIND, REQUEST_FRAGMENT_KIND,
 };
+use super::reader::SharedBody;
 use super::{FrameError, Reader, decode_into, take_body};
 use crate::limits::{
-    FIRST_FRAGMENT_BYTES_MAX, FRAGMENT_FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX, UNFRAGMENTED_BYTES_MAX,
+    FIRST_FRAGMENT_BYTES_MAX, FRAGMENT_FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX, UNFRAGMENTED_READ_BYTES_MAX,
 };
 use crate::message::{Message, RequestId};
+
+/// The shortest body that is read directly. Copying a shorter one costs less than the system calls.
+const DIRECT_BYTES_MIN: usize = 32 * 1024;
 
 /// The result of decoding one frame.
 #[derive(Clone, PartialEq, Debug)]
@@ -45,6 +49,7 @@ pub enum DecodedFrame {
 #[derive(Debug)]
 pub struct FrameDecoder {
     buffers: &'static ValueBuffers,
+    reply_buffers: Option<&'static ValueBuffers>,
     open: BTreeMap<RequestId, PartialMessage>,
     direct: Option<DirectFrame>,
 }
@@ -64,6 +69,8 @@ struct PartialMessage {
     body_len: usize,
     has_credit: bool,
     body: Vec<u8>,
+    /// The source of `body`, if it is a buffer for read replies.
+    reply_buffers: Option<&'static ValueBuffers>,
 }
 
 impl PartialMessage {
@@ -94,7 +101,13 @@ impl Default for FrameDecoder {
 impl FrameDecoder {
     /// Creates a decoder that puts large values and fragmented messages into these buffers.
     pub fn with_buffers(buffers: &'static ValueBuffers) -> Self {
-        Self { buffers, open: BTreeMap::new(), direct: None }
+        Self { buffers, reply_buffers: None, open: BTreeMap::new(), direct: None }
+    }
+
+    /// Receives long read replies into these buffers, and returns all their values as slices. The smallest slice keeps
+    /// its buffer allocated, so the source should have a limit. If it declines, the ordinary buffers are used.
+    pub fn with_reply_buffers(self, buffers: &'static ValueBuffers) -> Self {
+        Self { reply_buffers: Some(buffers), ..self }
     }
 
     /// Decodes and consumes one frame from the front of `buffer`, or returns `None` if it is incomplete. Errors are as
@@ -121,13 +134,13 @@ impl FrameDecoder {
         decoded.map(Some)
     }
 
-    /// Consumes `buffer` if it is the beginning of a long fragment or read reply, for which [`Self::decode`] has just
+    /// Consumes `buffer` if it is the beginning of a long fragment, write or read reply, for which [`Self::decode`] has just
     /// returned `None`. The link's next bytes then belong in [`Self::direct_buffer`]. Other frames, malformed ones too,
     /// are left for `decode`.
     pub fn begin_direct(&mut self, buffer: &mut BytesMut) -> bool {
-        let Ok(Some(header)) = FrameHeader::peek(buffer, UNFRAGMENTED_BYTES_MAX) else { return false };
+        let Ok(Some(header)) = FrameHeader::peek(buffer, UNFRAGMENTED_READ_BYTES_MAX) else { return false };
         let received = &buffer[HEADER_BYTES..];
-        if header.body_len < REUSED_BYTES_MIN || header.body_len <= received.len() {
+        if header.body_len < DIRECT_BYTES_MIN || header.body_len <= received.len() {
             return false;
         }
         let missing = header.body_len - received.len();
@@ -153,15 +166,15 @@ impl FrameDecoder {
     /// Allocates memory for a message whose first fragment has arrived. Returns false, and drops the message, if the
     /// allocation fails.
     pub fn grant(&mut self, id: RequestId) -> bool {
-        let Some(partial) = self.open.get_mut(&id).filter(|partial| !partial.has_credit) else { return false };
-        let Some(mut body) = (self.buffers.take)(partial.body_len) else {
-            self.open.remove(&id);
-            return false;
+        let first = match self.open.entry(id) {
+            Entry::Occupied(open) if !open.get().has_credit => open.remove(),
+            _ => return false,
         };
-        body.extend_from_slice(&partial.body);
+        let Some(message) = self.allocate(first.kind, first.body_len, &first.body) else { return false };
+        self.open.insert(id, PartialMessage { has_credit: true, ..message });
+
         // Sharing the first fragment's buffer lets its source have it back.
-        drop((self.buffers.share)(std::mem::replace(&mut partial.body, body)));
-        partial.has_credit = true;
+        drop((self.buffers.share)(first.body));
         true
     }
 
@@ -194,12 +207,25 @@ impl FrameDecoder {
             message.body.extend_from_slice(fragment.bytes);
             return Some(message);
         }
-        // The values of other short messages are stored, which copies them anyway.
-        let kind =
-            header.known_kind().ok().filter(|kind| matches!(kind, FrameKind::ReadReply | FrameKind::ReadReplyMs))?;
-        let mut body = (self.buffers.take)(header.body_len)?;
+
+        let kind = header.known_kind().ok()?;
+        let has_values = matches!(
+            kind.with_millis(),
+            FrameKind::ReadReplyMs | FrameKind::WriteRequestMs | FrameKind::WriteReplyMs | FrameKind::ReplicateMs
+        );
+        if has_values { self.allocate(kind, header.body_len, received) } else { None }
+    }
+
+    /// Returns a message with memory for its complete body, which begins with `received`.
+    fn allocate(&self, kind: FrameKind, body_len: usize, received: &[u8]) -> Option<PartialMessage> {
+        let reply_buffers = self.reply_buffers.filter(|_| kind.is_read_reply());
+        let (mut body, reply_buffers) = match reply_buffers.and_then(|buffers| (buffers.take)(body_len)) {
+            Some(body) => (body, reply_buffers),
+            None => ((self.buffers.take)(body_len)?, None),
+        };
+
         body.extend_from_slice(received);
-        Some(PartialMessage { kind, body_len: header.body_len, has_credit: false, body })
+        Some(PartialMessage { kind, body_len, has_credit: false, body, reply_buffers })
     }
 
     fn add_fragment(&mut self, id: RequestId, fragment: &ReceivedFragment<'_>) -> Result<DecodedFrame, FrameError> {
@@ -218,7 +244,12 @@ impl FrameDecoder {
             self.open.insert(id, message);
             return Ok(DecodedFrame::Partial(id));
         }
-        decode_message(message.kind, id, &(self.buffers.share)(message.body), self.buffers).map(DecodedFrame::Message)
+
+        let body = match message.reply_buffers {
+            Some(buffers) => SharedBody { bytes: (buffers.share)(message.body), copied_bytes_max: 0 },
+            None => SharedBody { bytes: (self.buffers.share)(message.body), copied_bytes_max: message.body_len / 2 },
+        };
+        decode_message(message.kind, id, &body, self.buffers).map(DecodedFrame::Message)
     }
 
     fn begin(&mut self, id: RequestId, fragment: &ReceivedFragment<'_>) -> Result<DecodedFrame, FrameError> {
@@ -234,7 +265,7 @@ impl FrameDecoder {
         let (kind, body_len) = (fragment.kind, fragment.body_len);
         let mut body = (self.buffers.take)(fragment.bytes.len()).unwrap_or_default();
         body.extend_from_slice(fragment.bytes);
-        self.open.insert(id, PartialMessage { kind, body_len, has_credit: false, body });
+        self.open.insert(id, PartialMessage { kind, body_len, has_credit: false, body, reply_buffers: None });
         Ok(DecodedFrame::Started(id, body_len))
     }
 }
@@ -251,7 +282,7 @@ fn decode_context(buffer: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameEr
 fn decode_message(
     kind: FrameKind,
     id: RequestId,
-    body: &Bytes,
+    body: &SharedBody,
     buffers: &'static ValueBuffers,
 ) -> Result<Message, FrameError> {
     let mut reader = Reader::from_shared(body).with_millis(kind.has_millis()).with_buffers(buffers);

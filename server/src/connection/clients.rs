@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use memring_engine::buffer_pool::size_for_worker;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Now;
 use memring_engine::worker::{GetLimit, RequestWindow, WindowShare, value_bytes};
@@ -110,10 +111,13 @@ impl Clients {
         worker: u16,
         workers: Arc<[WorkerHandle]>,
     ) -> Self {
+        let settings = context.shared.settings();
+        size_for_worker(settings.store.memory_limit_bytes, settings.workers);
+
         Self {
             mailboxes: RefCell::default(),
             orphans: RefCell::default(),
-            admission: Admission::new(RequestWindow::new(context.shared.settings()), Arc::clone(&traffic)),
+            admission: Admission::new(RequestWindow::new(settings), Arc::clone(&traffic)),
             limits: TextLimits { item_bytes_max, get_line_bytes_max: GET_LINE_BYTES_MAX },
             get_limit: GetLimit::new(item_bytes_max),
             prefetch: PrefetchBatch::default(),

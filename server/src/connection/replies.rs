@@ -1,14 +1,13 @@
 //! Orders, encodes and limits the replies of one connection.
 //!
-//! Small replies are appended to one buffer. A large value is not copied: it is sent from the store's memory, between
-//! two such buffers. A very large one is *pinned*: since it stays in memory until the client has read it, it needs a
+//! Small replies are appended to one buffer. A large value is not copied: it is sent from where it lies, between
+//! two parts of it. A very large one is *pinned*: since it stays in memory until the client has read it, it needs a
 //! permit from a budget that all connections share.
 //!
 //! A *long get* has so many keys that it runs as several batches, whose replies are joined into one here. *Unsent*
 //! bytes are encoded and wait for the socket. Responses that are not encoded yet wait in the `pipeline`, which numbers
 //! the requests and releases their responses in that order.
 
-use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -17,8 +16,9 @@ use bytes::{Buf, Bytes, BytesMut};
 use memring_engine::now::Mono;
 use memring_engine::worker::{OUTPUT_BYTES_MAX, WindowShare};
 use memring_protocol::binary::BinaryResponder as Request;
+use memring_protocol::limits::INLINE_VALUE_BYTES_MAX;
 use memring_protocol::text::{ErrorReply, Response, miss_line};
-use smallvec::SmallVec;
+use smallvec::{SmallVec, smallvec};
 
 use super::buffer_pool::BufferPool;
 use super::pending::{BinaryRequests, PendingReply, ReplyPart};
@@ -29,6 +29,7 @@ use crate::limits::large_values::{
     LARGE_VALUE_BYTES, LargeValueBudget, PINNED_VALUE_BYTES_MIN, ReceivePermit, SendPermit,
 };
 use crate::net::listener::KeyPrefix;
+use crate::net::pieces::Pieces;
 
 /// The capacity of a worker's pool of output buffers. It fits a full output, so a busy thread does not allocate.
 pub(super) const SPARE_OUTPUT_BYTES_MAX: usize = 2 * OUTPUT_BYTES_MAX;
@@ -36,15 +37,17 @@ pub(super) const SPARE_OUTPUT_BYTES_MAX: usize = 2 * OUTPUT_BYTES_MAX;
 /// The terminator of a get's reply. It is removed from all batches of a long get but the last.
 const END: &[u8] = b"END\r\n";
 
-/// The most pieces in one vectored write: two replies with large values, and the bytes after them.
-const WRITE_PIECES: usize = 5;
+/// The most pieces in one vectored write: a time slice of the shortest values that are not copied, with their lines.
+const WRITE_PIECES: usize = 128;
+
+/// Values are copied while no more than this is unsent, because io_uring sends only short, contiguous replies.
+const CONTIGUOUS_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Debug)]
 pub(super) struct Replies {
     pipeline: Pipeline<PendingReply, Response>,
-    /// What is sent before `output`: large values, each preceded by the bytes that were encoded before it.
-    pieces: VecDeque<Piece>,
-    pieces_bytes: usize,
+    /// The large values that belong into `output`, with the large value budget that they hold.
+    pieces: Pieces<Option<SendPermit>>,
     output: BytesMut,
     pool: Rc<BufferPool<BytesMut>>,
     large: Arc<LargeValueBudget>,
@@ -65,20 +68,11 @@ pub(super) struct Replies {
     records: Option<Box<RecordBoundaries>>,
 }
 
-/// Bytes that are sent without being copied.
-#[derive(Debug)]
-struct Piece {
-    bytes: Bytes,
-    /// The large value budget that the bytes hold until they are sent.
-    permit: Option<SendPermit>,
-}
-
 impl Replies {
     pub(super) fn new(large: Arc<LargeValueBudget>, pool: Rc<BufferPool<BytesMut>>) -> Self {
         Self {
             pipeline: Pipeline::new(),
-            pieces: VecDeque::new(),
-            pieces_bytes: 0,
+            pieces: Pieces::default(),
             output: BytesMut::new(),
             pool,
             large,
@@ -253,7 +247,7 @@ impl Replies {
 
     /// Whether an unsent value holds large value budget.
     pub(super) fn sends_pinned(&self) -> bool {
-        self.pieces.iter().any(|piece| piece.permit.is_some())
+        self.pieces.held().any(Option::is_some)
     }
 
     fn encode_ready(&mut self) {
@@ -326,17 +320,23 @@ impl Replies {
     /// Appends an encoded reply to the output. `permits` holds those of its pinned values, in reverse order.
     fn put(&mut self, request: Option<&Request>, response: &Response, permits: &mut Vec<SendPermit>) {
         self.acquire_buffer();
-        let Self { pieces, pieces_bytes, .. } = self;
+        let pieces = &mut self.pieces;
         let push_large = |output: &mut BytesMut, value: &Bytes| {
-            let before = output.split().freeze();
-            *pieces_bytes += before.len() + value.len();
-            pieces.push_back(Piece { bytes: before, permit: None });
+            // Blocks may be a small part of the buffer of many gets, which a slow client would keep allocated.
+            let is_copied = match response {
+                Response::Blocks(_) => value.len() <= LARGE_VALUE_BYTES,
+                _ => pieces.bytes() + output.len() + value.len() <= CONTIGUOUS_BYTES_MAX,
+            };
+            if is_copied {
+                return output.extend_from_slice(value);
+            }
+
             let permit = if is_pinned(value) { permits.pop() } else { None };
-            pieces.push_back(Piece { bytes: value.clone(), permit });
+            pieces.push(output, value.clone(), permit);
         };
         match request {
-            None => response.encode_around(&mut self.output, LARGE_VALUE_BYTES, push_large),
-            Some(request) => request.encode_around(response, &mut self.output, LARGE_VALUE_BYTES, push_large),
+            None => response.encode_around(&mut self.output, INLINE_VALUE_BYTES_MAX, push_large),
+            Some(request) => request.encode_around(response, &mut self.output, INLINE_VALUE_BYTES_MAX, push_large),
         }
     }
 
@@ -366,7 +366,7 @@ impl Replies {
 /// The encoded bytes that wait for the socket.
 impl Replies {
     pub(super) fn unsent(&self) -> usize {
-        self.pieces_bytes + self.output.len()
+        self.pieces.bytes() + self.output.len()
     }
 
     /// Whether all unsent bytes are in one buffer.
@@ -374,25 +374,30 @@ impl Replies {
         self.pieces.is_empty()
     }
 
-    /// Returns the last buffer of unsent bytes, which is all of them if they are contiguous.
+    /// Returns the unsent bytes without the large values among them.
     pub(super) fn output(&self) -> &[u8] {
         &self.output
     }
 
     /// Returns the first buffer of unsent bytes.
     pub(super) fn next_piece(&self) -> &[u8] {
-        self.pieces.front().map_or(&self.output, |piece| &piece.bytes)
+        self.pieces.interleave(&self.output).next().unwrap_or_default()
     }
 
     /// Returns the first unsent bytes, at most `bytes_max`, for one vectored write.
-    pub(super) fn slices(&self, mut bytes_max: usize) -> SmallVec<[IoSlice<'_>; WRITE_PIECES]> {
-        let pieces = self.pieces.iter().map(|piece| &piece.bytes[..]).chain([&self.output[..]]);
+    pub(super) fn slices(&self, mut bytes_max: usize) -> SmallVec<[IoSlice<'_>; 8]> {
+        if self.is_contiguous() {
+            return smallvec![IoSlice::new(&self.output[..bytes_max.min(self.output.len())])];
+        }
+
+        let pieces = self.pieces.interleave(&self.output);
         let truncate = |piece| {
+            let has_space = bytes_max > 0;
             let bytes = bytes_max.min(<[u8]>::len(piece));
             bytes_max -= bytes;
-            IoSlice::new(&piece[..bytes])
+            has_space.then(|| IoSlice::new(&piece[..bytes]))
         };
-        pieces.take(WRITE_PIECES).map(truncate).collect()
+        pieces.take(WRITE_PIECES).map_while(truncate).collect()
     }
 
     /// Replies to later requests begin a new TLS record.
@@ -413,35 +418,19 @@ impl Replies {
 
     fn update_record_ends(&mut self) {
         if let Some(records) = &mut self.records {
-            records.on_encoded(self.pipeline.next_reply(), self.pieces_bytes + self.output.len());
+            records.on_encoded(self.pipeline.next_reply(), self.pieces.bytes() + self.output.len());
         }
     }
 
     /// Drops what was sent.
     pub(super) fn sent(&mut self, bytes: usize) {
-        let bytes = if self.pieces.is_empty() { bytes } else { self.sent_pieces(bytes) };
+        let bytes = if self.pieces.is_empty() { bytes } else { self.pieces.advance(bytes) };
         if bytes < self.output.len() {
             self.output.advance(bytes);
         } else {
             self.output.clear();
             self.release_buffer();
         }
-    }
-
-    /// Drops the sent bytes of the pieces, and returns how many more were sent.
-    fn sent_pieces(&mut self, mut bytes: usize) -> usize {
-        while let Some(piece) = self.pieces.front_mut() {
-            let sent = bytes.min(piece.bytes.len());
-            piece.bytes.advance(sent);
-            self.pieces_bytes -= sent;
-            bytes -= sent;
-            if !piece.bytes.is_empty() {
-                return 0;
-            }
-            self.pieces.pop_front();
-        }
-        self.pieces = VecDeque::new();
-        bytes
     }
 }
 
@@ -622,6 +611,19 @@ mod tests {
             assert_eq!(replies.slices(usize::MAX)[1].as_ptr(), value.as_ptr());
             assert!(drain(&mut replies, most) == expected.as_bytes(), "{most} bytes a write");
         }
+    }
+
+    #[test]
+    fn values_of_some_kilobytes_are_copied_only_into_a_short_output() {
+        let value = Bytes::from(vec![b'x'; 9000]);
+        let mut replies = replies(0);
+        replies.push_immediate(ReplyPart::Whole, &large_values("a", value.clone()));
+        assert!(replies.is_contiguous());
+
+        let first = replies.output().to_vec();
+        (0..20).for_each(|_| replies.push_immediate(ReplyPart::Whole, &large_values("a", value.clone())));
+        assert_eq!(replies.slices(usize::MAX).iter().filter(|slice| slice.as_ptr() == value.as_ptr()).count(), 20);
+        assert!(drain(&mut replies, 7000) == first.repeat(21));
     }
 
     #[test]

@@ -2,4 +2,5 @@
 
 pub mod gossip_socket;
 pub mod listener;
+pub(crate) mod pieces;
 pub mod reactor;

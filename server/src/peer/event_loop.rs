@@ -45,7 +45,7 @@ use crate::telemetry::usage::RequestSampler;
 const HEARTBEAT: Duration = Duration::from_secs(1);
 
 /// How often a thread frees its spare buffers, which would otherwise keep the size of the largest burst. Allocating the
-/// needed ones again at this rate saves tracking their use in each request.
+/// needed ones again at this rate saves tracking their use in each request. Only [`buffer_pool`] keeps those in use.
 const TRIM_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Performs the effects that only this kind of thread has.
@@ -281,6 +281,11 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
 
         self.next_timer.set(next);
         self.timers_due.set(self.timers_due.get().max(next));
+    }
+
+    #[cfg(test)]
+    pub(super) fn next_trim(&self) -> Mono {
+        self.next_trim.get()
     }
 
     fn trim_buffers_if_due(&self, now: Mono) {

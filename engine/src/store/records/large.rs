@@ -2,22 +2,20 @@
 //! send one after it was replaced.
 //!
 //! A value of at least [`OWN_BYTES`] arrives in an allocation of its own, of nearly exact size (the code that receives
-//! it ensures that). A smaller one may be a slice of a larger buffer, and is copied.
+//! it ensures that). A smaller one may be a slice of a larger buffer, and is copied. The buffer of a removed value
+//! returns to the [pool](crate::buffer_pool), so that a full store needs no new pages.
 
 use bytes::Bytes;
 use memring_protocol::entry::ValueRef;
 use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 
-use crate::buffer_pool::{POOLED_BYTES, exact_copy};
+use crate::buffer_pool::{PAGE_BYTES, POOLED_BYTES, exact_copy};
 use crate::store::memory::allocation;
 
 /// From this size on, a value is kept as it was received from a client or, in fragments, from another node.
 const OWN_BYTES: usize = UNFRAGMENTED_BYTES_MAX;
 
 const _: () = assert!(OWN_BYTES >= POOLED_BYTES.end, "a stored value must have no spare capacity");
-
-/// What an allocation of this size is rounded to by the system.
-const PAGE_BYTES: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(crate) struct LargeValues {

@@ -9,6 +9,7 @@ use super::calls::Calls;
 use super::loads::{DiskLoads, Waiter};
 use super::tally::CommandCounters;
 use super::timers::Timers;
+use crate::buffer_pool;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
 use crate::state::{Counters, Shared, Topology};
@@ -71,11 +72,7 @@ impl<'a> Context<'a> {
             return (Key::copy_from(key).expect(legal), self.owned(value));
         }
 
-        let mut both = Vec::with_capacity(key.len() + value.len());
-        both.extend_from_slice(key);
-        both.extend_from_slice(value);
-
-        let mut value = Bytes::from(both);
+        let mut value = buffer_pool::concat(key, value);
         let key = value.split_to(key.len());
         (Key::new(key).expect(legal), value)
     }
@@ -90,7 +87,7 @@ impl<'a> Context<'a> {
 fn owned(frame: Option<&Bytes>, value: &[u8]) -> Bytes {
     match frame {
         Some(frame) => frame.slice_ref(value),
-        None => Bytes::copy_from_slice(value),
+        None => buffer_pool::concat(value, &[]),
     }
 }
 

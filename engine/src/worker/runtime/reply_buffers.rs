@@ -4,14 +4,19 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 
+use crate::buffer_pool;
+
 /// Each multi-get that waits for a replica holds a buffer, and a new buffer costs page faults.
 const KEPT_MAX: usize = 32;
 
 /// The most memory in a thread's kept buffers.
 const POOL_BYTES_MAX: usize = 4 << 20;
 
-/// The largest reply whose buffer is kept.
-const KEPT_BYTES_MAX: usize = 256 * 1024;
+/// The largest reply whose buffer is kept: a hundred values of 16 KB fit.
+const KEPT_BYTES_MAX: usize = 2 << 20;
+
+/// A larger buffer is kept only while its replies fill a quarter of it.
+const SPARSE_BYTES_MAX: usize = 256 * 1024;
 
 /// A pool of buffers whose bytes may still be in use.
 #[derive(Debug, Default)]
@@ -54,6 +59,11 @@ impl ReplyBuffers {
         self.guess = buffer.len().next_power_of_two().min(buffer.capacity()).min(KEPT_BYTES_MAX);
 
         let size = buffer.capacity();
+        if size > SPARSE_BYTES_MAX && buffer.len() < size / 4 {
+            // A slow client would hold far more memory than its reply counts for.
+            return buffer_pool::concat(&buffer, &[]);
+        }
+
         let bytes = buffer.split().freeze();
         if bytes.len() <= KEPT_BYTES_MAX && self.has_space(1, size) {
             self.kept.push_back(KeptBuffer { buffer, size });
@@ -98,7 +108,7 @@ mod tests {
     #[test]
     fn it_keeps_few_buffers_and_no_large_ones() {
         let mut spare = ReplyBuffers::default();
-        let held: Vec<bytes::Bytes> = (0..100)
+        let held: Vec<bytes::Bytes> = (0..10)
             .map(|number| {
                 let mut buffer = spare.take();
                 buffer.resize(if number % 2 == 0 { 10 } else { 2 * KEPT_BYTES_MAX }, 0);
@@ -106,7 +116,20 @@ mod tests {
             })
             .collect();
         assert!(spare.kept.len() <= KEPT_MAX && spare.kept.iter().all(|kept| kept.size <= KEPT_BYTES_MAX));
-        assert_eq!(held.len(), 100);
+        assert_eq!(held.len(), 10);
+    }
+
+    #[test]
+    fn a_large_buffer_is_kept_until_a_reply_leaves_most_of_it_empty() {
+        let mut pool = ReplyBuffers::default();
+        let address = pool.freeze(BytesMut::zeroed(1 << 20)).as_ptr();
+
+        let mut buffer = pool.take();
+        assert_eq!(buffer.as_ptr(), address);
+
+        buffer.resize(100_000, 7);
+        let reply = pool.freeze(buffer);
+        assert!(reply.as_ptr() != address && reply == [7; 100_000][..] && pool.kept.is_empty());
     }
 
     #[test]

@@ -11,6 +11,7 @@ use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 use super::certainty::LeaderLookup;
 use super::feed::is_logged_by_lookup;
 use super::leader::{Leader, LeaderWrite, WritePhase};
+use crate::buffer_pool::detach_from_reply;
 use crate::cluster::lookup::QuorumLookup;
 use crate::cluster::quorum::QuorumState;
 use crate::worker::runtime::context::Context;
@@ -152,7 +153,7 @@ fn record_result(ctx: &Context<'_>, replies: &mut QuorumLookup, key: &Key, from:
         ReadResult::Found(Entry { version, .. }, _) | ReadResult::Witness(version) if is_flushed(version.stamp) => {
             replies.on_absent(from, EvictionMark::NONE);
         }
-        ReadResult::Found(entry, _) => replies.on_found(from, entry),
+        ReadResult::Found(entry, _) => replies.on_found(from, detach_from_reply(entry)),
         ReadResult::Witness(version) => replies.on_witness(from, version),
         ReadResult::Digest(_) | ReadResult::Refused(_) | ReadResult::Later => replies.on_failure(from),
     }

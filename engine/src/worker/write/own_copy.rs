@@ -18,6 +18,7 @@ use memring_protocol::version::{Slot, Stamp};
 
 use super::apply::apply_stamped;
 use super::{WriteOp, WriteResult, Writes, is_unordered};
+use crate::buffer_pool::detach_from_reply;
 use crate::replica::plausible::is_plausible_stamp;
 use crate::store::{ItemLookup, ItemView};
 use crate::worker::runtime::context::Context;
@@ -75,13 +76,13 @@ impl<P> Writes<P> {
         let Some(fetch) = self.fetches.get(id) else { return };
 
         if let Some(Reply::Read(results)) = reply
-            && let Some(ReadResult::Found(entry, _)) = results.first()
+            && let Some(ReadResult::Found(entry, _)) = results.into_iter().next()
         {
             // The store refuses an entry whose fence is outdated. Replication sends the same entry with the same fence,
             // so this has the effect of that message arriving early.
             let fence = Some(entry.version.ballot);
             ctx.shared.clock.observe(entry.version.stamp);
-            ctx.shared.store.apply(ctx.cluster_time(), &fetch.write.key, fence, entry);
+            ctx.shared.store.apply(ctx.cluster_time(), &fetch.write.key, fence, &detach_from_reply(entry));
         }
 
         self.end_fetch(ctx, id);

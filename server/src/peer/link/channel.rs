@@ -50,6 +50,12 @@ const BUDGET_POLL: Duration = Duration::from_millis(5);
 /// The most requests of one link that are parked until the process's large replies are sent. More are refused.
 const PARKED_MAX: usize = 4096;
 
+/// The bytes after which a link stops reading in one run, so that the thread's other tasks get their turn.
+const RUN_BYTES_MAX: usize = 256 * 1024;
+
+/// One read of frames up to this size is work enough for a run.
+const SMALL_FRAME_BYTES_MAX: usize = 1024;
+
 /// How many reads after a long frame are short. Requests, credits and first fragments arrive between long frames.
 const SHORT_READS: u8 = 8;
 
@@ -236,26 +242,12 @@ impl Channel {
                 self.admit(role, sink)?;
             }
         }
-        if self.socket.is_readable() && !self.has_too_much_unsent() {
-            let read = self.read(links)?;
-            if let ReadResult::Bytes(count) = read {
-                self.meter.count(count);
-            }
-            match read {
-                ReadResult::Eof => return Err(LinkError::Closed),
-                // With io_uring, only a full read shows that more is waiting.
-                ReadResult::Bytes(count) if count >= READ_BYTES || self.socket.is_readable() => {
-                    links.has_backlog.set(true)
-                }
-                ReadResult::Bytes(_) | ReadResult::WouldBlock => {}
-            }
-        }
-        let decode_was_paused = self.decode(now, links, sink)?;
+        let decode_was_paused = self.receive(now, links, sink)?;
         // The other sockets will add requests. The link runs again at the end of this iteration, and sends all together.
         if is_busy && ready != Readiness::NOTHING && self.outbox.is_two_way() && self.outbox.has_sendable() {
             return Ok(Schedule::Yield);
         }
-        self.outbox.flush(&mut self.socket)?;
+        self.outbox.flush(&mut self.socket, || links.count())?;
         self.report_sent(sink)?;
         self.unpark(sink)?;
         if self.outbox.is_closed() || self.outbox.unsent_bytes() > LINK_UNSENT_BYTES_MAX {
@@ -273,8 +265,40 @@ impl Channel {
         })
     }
 
+    /// Reads and delivers what has arrived, up to about [`RUN_BYTES_MAX`]. Returns the result of [`Self::decode`].
+    #[inline(always)]
+    fn receive(&mut self, now: Now, links: &Links, sink: &mut impl EventSink) -> Result<bool, LinkError> {
+        let mut received = 0;
+        loop {
+            let mut has_more = false;
+            if self.socket.is_readable() && !self.has_too_much_unsent() {
+                match self.read(links)? {
+                    ReadResult::Eof => return Err(LinkError::Closed),
+                    // With io_uring, only a full read shows that more is waiting.
+                    ReadResult::Bytes(count) if count >= READ_BYTES || self.socket.is_readable() => {
+                        links.has_backlog.set(true);
+                        received += count;
+                        has_more = received < RUN_BYTES_MAX;
+                    }
+                    ReadResult::Bytes(_) | ReadResult::WouldBlock => {}
+                }
+            }
+
+            let was_paused = self.decode(now, links, sink)?;
+            if !has_more || !self.is_inside_value() {
+                return Ok(was_paused);
+            }
+        }
+    }
+
+    /// Whether the last read has ended in a frame with a value of some size. A read holds few such frames, so it is
+    /// worth reading on before they are answered.
+    fn is_inside_value(&self) -> bool {
+        matches!(self.read_mode, ReadMode::Direct(_)) || self.input.len() > SMALL_FRAME_BYTES_MAX
+    }
+
     fn read(&mut self, links: &Links) -> io::Result<ReadResult> {
-        match self.read_mode {
+        let read = match self.read_mode {
             ReadMode::Bulk => links.input.read(&mut self.socket, &mut self.input),
             ReadMode::Direct(role) => self.transfers[role].inbox.read_direct(&mut self.socket),
             ReadMode::Short(left) => {
@@ -284,7 +308,12 @@ impl Channel {
                 self.read_mode = if is_last { ReadMode::Bulk } else { ReadMode::Short(left - 1) };
                 Ok(read)
             }
+        }?;
+
+        if let ReadResult::Bytes(count) = read {
+            self.meter.count(count);
         }
+        Ok(read)
     }
 
     /// Delivers the complete messages in the input. Returns true if it stopped because too much is unsent.

@@ -20,6 +20,9 @@ use super::budget::LinkBudget;
 use super::outbox::Outbox;
 use crate::net::reactor::{ReadResult, Socket};
 
+const VALUE_BUFFERS: ValueBuffers = ValueBuffers { take: buffer_pool::buffer, share: buffer_pool::share };
+const REPLY_BUFFERS: ValueBuffers = ValueBuffers { take: buffer_pool::reply_buffer, share: buffer_pool::share_reply };
+
 /// A pending reservation of the link budget.
 type PermitFuture = Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>>>>;
 
@@ -47,7 +50,7 @@ impl Inbox {
     /// Creates the incoming half of a link that sends its credits through `outbox`.
     pub(super) fn new(budget: &Arc<LinkBudget>, outbox: &Rc<Outbox>, receives_replies: bool) -> Self {
         Self {
-            decoder: FrameDecoder::with_buffers(&ValueBuffers { take: buffer_pool::buffer, share: buffer_pool::share }),
+            decoder: FrameDecoder::with_buffers(&VALUE_BUFFERS).with_reply_buffers(&REPLY_BUFFERS),
             budget: Arc::clone(budget),
             outbox: Rc::clone(outbox),
             receives_replies,

@@ -19,6 +19,7 @@
 
 mod budget;
 mod channel;
+mod frame_queue;
 pub mod handshake;
 mod inbox;
 mod incoming;
@@ -197,6 +198,11 @@ impl Links {
 
     fn meter(&self, peer: Option<SocketAddr>) -> Meter {
         Meter::new(&self.received, &self.addresses, peer)
+    }
+
+    /// Returns the number of links. One that was adopted counts twice.
+    fn count(&self) -> usize {
+        self.outgoing.borrow().len() + self.incoming.borrow().len()
     }
 
     fn add_incoming(&self, outbox: &Rc<Outbox>) -> LinkId {

@@ -12,7 +12,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::Waker;
 
-use bytes::{Buf, BytesMut};
+use bytes::BytesMut;
 use memring_engine::effect::PartialSend;
 use memring_protocol::entry::Entry;
 use memring_protocol::frame::{
@@ -25,12 +25,19 @@ use memring_protocol::message::{
 };
 
 use super::budget::LinkBudget;
+use super::frame_queue::FrameQueue;
 use super::long_queue::LongQueue;
 use super::role::{ByRole, Role};
 use crate::net::reactor::{LocalWaker, Socket};
 
-/// An empty outbox with more capacity than this frees it.
-const SPARE_BYTES_MAX: usize = 64 * 1024;
+/// An empty outbox may always keep this capacity until the next trim.
+const SPARE_BYTES: usize = 64 * 1024;
+
+/// It may keep more, up to an equal part of this for each link of its thread.
+const THREAD_SPARE_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+/// A longer reply with large values is queued among the long messages, even if it fits one frame.
+const SHORT_REPLY_BYTES_MAX: usize = 64 * 1024;
 
 /// The most bytes of long messages in one flush, so that a fast peer cannot keep the thread from its other tasks.
 const FLUSH_BYTES_MAX: usize = 1024 * 1024;
@@ -128,7 +135,7 @@ impl PeerFeatures {
 
 /// The send queue of one link. Effects fill it, and the link's task drains it.
 pub(crate) struct Outbox {
-    unsent: RefCell<BytesMut>,
+    unsent: RefCell<FrameQueue>,
     /// The acknowledgements that the next flush sends in one frame.
     acknowledgements: RefCell<AckBatch>,
     /// An upper bound for the bytes of replies in `unsent`, without acknowledgements.
@@ -164,7 +171,7 @@ impl Outbox {
             Role::Server => LongQueue::of_replies(budget),
         });
         Self {
-            unsent: RefCell::new(BytesMut::from(preamble)),
+            unsent: RefCell::new(FrameQueue::new(preamble)),
             acknowledgements: RefCell::default(),
             reply_bytes: Cell::new(0),
             long: RefCell::new(long),
@@ -190,14 +197,14 @@ impl Outbox {
             return self.push(&downgraded);
         }
         let (peer, unsent) = (self.peer.get(), &mut *self.unsent.borrow_mut());
-        let start = unsent.len();
+        let start = unsent.buffer.len();
         let encoded = if peer == PeerFeatures::Unknown || peer.has_fragments() {
-            frame::encode_or_fragment(message, peer.expiry_format(), unsent)
+            frame::encode_or_fragment(message, peer.expiry_format(), &mut unsent.buffer)
         } else {
-            frame::encode_unfragmented(message, peer.expiry_format(), unsent).map(|()| None)
+            frame::encode_unfragmented(message, peer.expiry_format(), &mut unsent.buffer).map(|()| None)
         };
         if matches!(message, Message::Reply(..)) {
-            self.reply_bytes.set(self.reply_bytes.get() + unsent.len() - start);
+            self.reply_bytes.set(self.reply_bytes.get() + unsent.buffer.len() - start);
         }
         self.finish_push(unsent, start, encoded, || message.clone());
     }
@@ -212,8 +219,8 @@ impl Outbox {
             return self.push(&message());
         }
         let unsent = &mut *self.unsent.borrow_mut();
-        let start = unsent.len();
-        let encoded = frame::encode_replicate(id, replicate, peer.expiry_format(), unsent);
+        let start = unsent.buffer.len();
+        let encoded = frame::encode_replicate(id, replicate, peer.expiry_format(), &mut unsent.buffer);
         self.finish_push(unsent, start, encoded, message);
     }
 
@@ -224,21 +231,21 @@ impl Outbox {
             return self.push_replicate(send.id, &replicate);
         }
 
-        frame::encode_partial(send.id, replicate, &send.omission, &mut self.unsent.borrow_mut());
+        frame::encode_partial(send.id, replicate, &send.omission, &mut self.unsent.borrow_mut().buffer);
         self.wake_to_send();
     }
 
     /// Queues the trace context of the next request, if the peer is known to support that. It is sent with the request.
     pub(crate) fn push_trace_context(&self, id: RequestId, context: &TraceContext) {
         if matches!(self.peer.get(), PeerFeatures::Known(features) if features & CONTEXTS != 0) {
-            put_context(id, context, &mut self.unsent.borrow_mut());
+            put_context(id, context, &mut self.unsent.borrow_mut().buffer);
         }
     }
 
-    /// Finishes a push. `encoded` is the result of encoding `message`; a complete frame starts at `start` in `unsent`.
+    /// Finishes a push. `encoded` is the result of encoding `message`; a complete frame starts at `start` in the buffer.
     fn finish_push(
         &self,
-        unsent: &mut BytesMut,
+        unsent: &mut FrameQueue,
         start: usize,
         encoded: Result<Option<FragmentedMessage>, FrameError>,
         message: impl FnOnce() -> Message,
@@ -246,18 +253,18 @@ impl Outbox {
         match encoded {
             Ok(None) if self.held_bytes.get() > 0 => {
                 // It must not overtake the messages that are held.
-                let bytes = unsent.len() - start;
-                unsent.truncate(start);
+                let bytes = unsent.buffer.len() - start;
+                unsent.buffer.truncate(start);
                 return self.hold(message(), bytes);
             }
             // The expiry has a fraction of a second, whose encoding depends on the peer's features.
             Err(FrameError::Fraction(bytes)) => return self.hold(message(), bytes),
             // A complete frame is in `unsent` already.
             Ok(None) => {}
-            Ok(Some(long)) => {
-                let role = if long.is_reply() { Role::Server } else { Role::Requester };
-                self.long.borrow_mut()[role].push(long);
+            Ok(Some(pieces)) if self.held_bytes.get() > 0 && pieces.fits_one_frame() => {
+                return self.hold(message(), pieces.body_len());
             }
+            Ok(Some(pieces)) => self.push_pieces(unsent, pieces),
             Err(error) => {
                 // The requester will time out.
                 tracing::warn!(%error, "cannot send a message to a peer");
@@ -265,6 +272,24 @@ impl Outbox {
             }
         }
         self.wake_to_send();
+    }
+
+    /// Queues a message that is long or refers to its values. Requests that fit one frame keep their order.
+    #[inline(never)]
+    fn push_pieces(&self, unsent: &mut FrameQueue, message: FragmentedMessage) {
+        let role = if message.is_reply() { Role::Server } else { Role::Requester };
+        let is_long = match role {
+            Role::Server => message.body_len() > SHORT_REPLY_BYTES_MAX,
+            Role::Requester => !message.fits_one_frame(),
+        };
+        if is_long {
+            return self.long.borrow_mut()[role].push(message);
+        }
+
+        if role == Role::Server {
+            self.reply_bytes.set(self.reply_bytes.get() + frame::HEADER_BYTES + message.body_len());
+        }
+        unsent.push(message.into_frame().expect("it fits one frame"));
     }
 
     /// Holds a message whose older encoding would leave a write out of the peer's feed.
@@ -285,7 +310,7 @@ impl Outbox {
     /// Queues an acknowledgement. Those of one loop iteration share a frame if the peer supports that.
     pub(super) fn acknowledge(&self, id: RequestId, ack: Acknowledgement) {
         if self.peer.get().has_ack_batches() {
-            self.acknowledgements.borrow_mut().push(id, ack, &mut self.unsent.borrow_mut());
+            self.acknowledgements.borrow_mut().push(id, ack, &mut self.unsent.borrow_mut().buffer);
             self.wake_to_send();
         } else {
             self.push(&Message::Reply(id, Reply::Replicate(ack)));
@@ -294,7 +319,7 @@ impl Outbox {
 
     /// Grants or refuses the peer the credit to send the rest of a long message.
     pub(super) fn push_credit(&self, id: RequestId, of_reply: bool, credit: SendCredit) {
-        put_credit(id, of_reply, credit, &mut self.unsent.borrow_mut());
+        put_credit(id, of_reply, credit, &mut self.unsent.borrow_mut().buffer);
         self.wake_to_send();
     }
 
@@ -378,7 +403,7 @@ impl Outbox {
     pub(super) fn trim(&self) {
         let mut unsent = self.unsent.borrow_mut();
         if unsent.is_empty() {
-            *unsent = BytesMut::new();
+            *unsent = FrameQueue::default();
         }
     }
 
@@ -411,11 +436,12 @@ impl Outbox {
         self.waker.remote()
     }
 
-    /// Sends as much as the socket accepts, but at most [`FLUSH_BYTES_MAX`] of long messages.
-    pub(super) fn flush(&self, socket: &mut Socket) -> io::Result<()> {
+    /// Sends as much as the socket accepts, but at most [`FLUSH_BYTES_MAX`] of long messages. `link_count` counts the
+    /// links of the thread.
+    pub(super) fn flush(&self, socket: &mut Socket, link_count: impl FnOnce() -> usize) -> io::Result<()> {
         self.will_flush.set(false);
         let mut unsent = self.unsent.borrow_mut();
-        self.acknowledgements.borrow_mut().flush(&mut unsent);
+        self.acknowledgements.borrow_mut().flush(&mut unsent.buffer);
         let mut long = self.long.borrow_mut();
         let mut remaining = FLUSH_BYTES_MAX;
         loop {
@@ -427,8 +453,7 @@ impl Outbox {
                 long.advance(sent.unwrap_or(0));
                 sent
             } else if !unsent.is_empty() {
-                let sent = socket.write(&unsent)?;
-                unsent.advance(sent.unwrap_or(0));
+                let sent = unsent.write(socket)?;
                 self.reply_bytes.set(self.reply_bytes.get().min(unsent.len()));
                 sent
             } else if remaining > 0 && self.begin_long_frame(&mut long) {
@@ -440,8 +465,9 @@ impl Outbox {
                 return Ok(());
             }
         }
-        if unsent.capacity() > SPARE_BYTES_MAX {
-            *unsent = BytesMut::new();
+        let capacity = unsent.buffer.capacity();
+        if capacity > SPARE_BYTES && capacity * link_count() > THREAD_SPARE_BYTES_MAX {
+            unsent.buffer = BytesMut::new();
         }
         Ok(())
     }

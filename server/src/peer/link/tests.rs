@@ -367,6 +367,28 @@ fn large_messages_go_and_come_whole_and_small_ones_overtake_them() {
 }
 
 #[test]
+fn requests_that_fit_one_frame_keep_their_order_whatever_their_size() {
+    on_one_thread(async {
+        // With a fraction of a second, the first request and all behind it wait for the peer's features.
+        for expiry in [Expiry::NEVER, Expiry::at_millis(1_800_000_000_001)] {
+            let (listener, address) = listener().await;
+            let (requester, notes) = machine();
+            let sizes = [20_000, 250_000, 10, 9000, 40_000, 3000].repeat(10);
+            for (id, size) in (0..).zip(&sizes) {
+                let expiry = if id == 0 { expiry } else { Expiry::NEVER };
+                assert!(send_request(&requester, address, &ending(id, *size, expiry)));
+            }
+
+            let (seen, _link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), None).await;
+            until(|| notes.borrow().replies.len() == sizes.len()).await;
+
+            let sent = (0..).zip(sizes).map(|(id, size)| (RequestId(id), Bytes::from(vec![id as u8; size])));
+            assert!(seen.take().values.into_iter().eq(sent));
+        }
+    });
+}
+
+#[test]
 fn a_message_over_the_peers_budget_is_refused_and_the_link_stays_up() {
     on_one_thread(async {
         let (listener, address) = listener().await;
@@ -589,16 +611,15 @@ fn a_trim_keeps_what_is_not_sent_yet() {
 #[test]
 fn an_idle_thread_frees_its_spare_buffers() {
     on_one_thread(async {
-        // The buffer returns to the pool, where a smaller request finds it.
-        let capacity_for = |bytes| {
-            let taken = buffer(bytes).expect("there is memory");
-            let capacity = taken.capacity();
-            drop(share(taken));
-            capacity
-        };
-        assert_eq!([100_000, 90_000].map(capacity_for), [100_000; 2]);
+        // A smaller request would find this buffer.
+        drop(share(buffer(128 << 10).expect("there is memory")));
+        let (machine, _notes) = machine();
 
-        let _machine = machine();
-        until(|| capacity_for(90_000) == 90_000).await;
+        // Looking into the pool counts as a use, so the test waits for two trims.
+        for _ in 0..2 {
+            let due = machine.next_trim();
+            until(|| machine.next_trim() != due).await;
+        }
+        assert_eq!(buffer(96 << 10).map(|buffer| buffer.capacity()), Some(96 << 10));
     });
 }
