@@ -1,12 +1,12 @@
 //! Stores [partial entries](memring_protocol::partial), and knows when a spare copy is not worth its transfer.
 
-use bytes::Bytes;
 use memring_protocol::entry::{BodyRef, EntryRef, ItemRef, ValueRef};
 use memring_protocol::key::KeyRef;
 use memring_protocol::partial::PartialValue;
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use super::Shard;
+use crate::buffer_pool;
 use crate::policy::FREQUENCY_MAX;
 use crate::store::change::ApplyOutcome;
 use crate::store::records::{AccessContext, Addr, Queue, WitnessState, item_of};
@@ -106,7 +106,13 @@ impl Shard {
         }
 
         let old = self.table.item(addr)?.value;
-        let new = if is_same_value { old } else { Bytes::from([value.prefix, &old, value.suffix].concat()) };
+        let new = match (value.prefix, value.suffix) {
+            ([], []) => old,
+            (prefix, []) => buffer_pool::concat(prefix, &old),
+            ([], suffix) => buffer_pool::concat(&old, suffix),
+            // No command adds bytes at both ends.
+            _ => return None,
+        };
 
         let complete = EntryRef { body: BodyRef::Item(ItemRef { value: ValueRef::Shared(&new), ..item }), ..*entry };
         Some(self.apply(ctx, key, None, &complete, entry.version.stamp))
