@@ -81,7 +81,7 @@ impl Admission {
     }
 
     /// Whether a connection may read more in the turn that it has.
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn may_read_more(&self) -> bool {
         self.waiting.get() == 0 && self.window.borrow().is_open()
     }
 

@@ -85,7 +85,7 @@ pub(crate) type WorkerLoop = EventLoop<Worker, Clients>;
 /// clients that do not read would fill the memory. A single reply may exceed it.
 const SLICE_OUTPUT_BYTES: usize = 256 * 1024;
 
-/// The most further reads of pipelined values in one time slice: about as many bytes as it may send.
+/// The most further reads of pipelined values in one time slice: about 256 KB.
 const SLICE_READS_MAX: usize = 16;
 
 /// With so many requests in flight, more would save little of the cost of each.
@@ -406,7 +406,7 @@ impl Connection {
             };
             let can_read = stall == Stall::Input && self.socket.is_readable() && !self.closing.has_begun();
             // A large data block fills a time slice by itself.
-            if !is_batch_small || !can_read || input.has_block() || !self.thread.handler.admission.has_room() {
+            if !is_batch_small || !can_read || input.has_block() || !self.thread.handler.admission.may_read_more() {
                 break;
             }
 

@@ -25,10 +25,12 @@ struct Piece<T> {
 }
 
 impl<T> Pieces<T> {
+    #[inline]
     pub(crate) fn is_empty(&self) -> bool {
         self.queue.is_empty()
     }
 
+    #[inline]
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }

@@ -317,6 +317,7 @@ impl Channel {
     }
 
     /// Delivers the complete messages in the input. Returns true if it stopped because too much is unsent.
+    #[inline]
     fn decode(&mut self, now: Now, links: &Links, sink: &mut impl EventSink) -> Result<bool, LinkError> {
         if self.is_negotiating && !self.negotiate(links, sink)? {
             return Ok(false);

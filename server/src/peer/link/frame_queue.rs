@@ -24,10 +24,12 @@ impl FrameQueue {
         Self { buffer: BytesMut::from(first), ..Self::default() }
     }
 
+    #[inline]
     pub(super) fn len(&self) -> usize {
         self.pieces.bytes() + self.buffer.len()
     }
 
+    #[inline]
     pub(super) fn is_empty(&self) -> bool {
         self.len() == 0
     }

@@ -365,12 +365,14 @@ impl Outbox {
     }
 
     /// Returns the size of the complete frames and batched acknowledgements.
+    #[inline]
     pub(super) fn unsent_bytes(&self) -> usize {
         self.unsent.borrow().len() + self.acknowledgements.borrow().bytes()
     }
 
     /// Returns the part of [`Self::unsent_bytes`] that limits which requests are served. On a two-way link it leaves out
     /// this thread's own requests, so that a burst of them does not hold up those of the peer.
+    #[inline]
     pub(super) fn unsent_reply_bytes(&self) -> usize {
         if self.is_two_way() { self.reply_bytes.get() } else { self.unsent_bytes() }
     }
@@ -394,6 +396,7 @@ impl Outbox {
         self.short_bytes() + self.long.borrow().iter().map(LongQueue::bytes).sum::<usize>()
     }
 
+    #[inline]
     pub(super) fn has_sendable(&self) -> bool {
         let is_sendable = |long: &LongQueue| !long.is_empty() && long.has_sendable(self.peer.get().has_fragments());
         self.unsent_bytes() > 0 || self.long.borrow().iter().any(is_sendable)
