@@ -121,7 +121,11 @@ fn a_terminal_of_any_size_shows_what_fits() {
         terminal.press("?");
         terminal.press("?");
     }
-    terminal.shows(&["1 of 1 nodes alive", "NAME▲", "alive"]);
+    // crossterm reads a key that arrives together with a resize only after the next key.
+    terminal.shows_so("the table", |text| {
+        terminal.press("x");
+        ["1 of 1 nodes alive", "NAME▲", "alive"].iter().all(|part| text.contains(part))
+    });
     terminal.resize(20, 5);
     terminal.shows_so("the node on the smallest screen", |text| {
         line(text, "NAME▲").contains("STATE") && text.contains("alive")
