@@ -323,6 +323,7 @@ impl Store {
 
     /// Like [`Store::version`], and passes an item to `view_item` under the same lock, as [`Store::lookup`] does.
     /// Counts no hit or miss.
+    #[inline(always)]
     pub fn lookup_with_version<'k, R>(
         &self,
         now: UnixMillis,

@@ -72,6 +72,8 @@ pub struct EventLoop<M, S> {
     lost: RefCell<BTreeSet<SocketAddr>>,
     /// Whether the machine holds requests to peers back.
     holds_queries: Cell<bool>,
+    /// Whether the machine may have cancelled a timer since the last iteration.
+    was_called: Cell<bool>,
     /// When the timers of the machine or of the loop itself are checked next.
     next_timer: Cell<Mono>,
     /// `next_timer` as it was last postponed, but never before the last run of the timers.
@@ -104,6 +106,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
             spare_effects: Cell::default(),
             lost: RefCell::default(),
             holds_queries: Cell::new(false),
+            was_called: Cell::new(false),
             next_timer: Cell::new(Mono(0)),
             timers_due: Cell::new(clock.mono()),
             next_heartbeat: Cell::new(Mono(0)),
@@ -129,6 +132,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         {
             let mut machine = self.machine.borrow_mut();
             input(&mut machine, now, &mut effects);
+            self.was_called.set(true);
             if let Some(deadline) = machine.next_deadline()
                 && deadline < self.next_timer.get()
             {
@@ -196,7 +200,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
     #[inline]
     pub(crate) fn run_once(self: &Rc<Self>, until: Mono) -> io::Result<()> {
         // Most timers are cancelled by a reply, and must not wake the thread then.
-        if self.next_timer.get() < self.next_heartbeat.get() {
+        if self.was_called.take() && self.next_timer.get() < self.next_heartbeat.get() {
             self.schedule_timers();
         }
 

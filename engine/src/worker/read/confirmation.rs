@@ -71,7 +71,7 @@ impl<'a> Confirmation<'a> {
 
     /// Chooses the replicas, or returns `None` if too few are usable. Those that are `queried` anyway come first, which
     /// keeps the number of messages low.
-    #[inline]
+    #[inline(always)]
     pub(super) fn choose(
         &self,
         ctx: &Context<'_>,

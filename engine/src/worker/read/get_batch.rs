@@ -260,6 +260,7 @@ impl<'k> BatchBuilder<'k> {
     }
 
     /// Reads the local copy, and adds the get to a replica's request. Returns `None` if it must run by itself.
+    #[inline(always)]
     fn prepare(
         &mut self,
         ctx: &Context<'_>,
