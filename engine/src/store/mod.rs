@@ -302,10 +302,10 @@ impl Store {
     }
 
     /// Returns the length of the value in a key's record, which may be dead, or 0 without one.
-    pub(crate) fn value_len(&self, key: &Key) -> usize {
+    pub(crate) fn value_len(&self, key: KeyRef<'_>) -> usize {
         let shard = self.lock(key.partition());
         let table = shard.table();
-        shard.find(&key.into()).map_or(0, |addr| table.value_len(table.record(addr)))
+        shard.find(&key).map_or(0, |addr| table.value_len(table.record(addr)))
     }
 
     /// The version of a key's live record of any kind, without a copy of the value.

@@ -49,10 +49,11 @@
 //! | A replica's log confirms nothing after that expiry, or a new flush. | `Comparison::is_covered_by` | 2, 3 |
 //! | A peer's item may be expired or flushed on this node. | `KeyReader::live_hit` | 4 |
 
+use memring_protocol::key::KeyRef;
 use memring_protocol::text::Keys;
 
 use super::Reads;
-use super::rules::is_observed;
+use super::rules::{is_observed, is_only_copy};
 use super::values::{fit_one_reply, reads_of};
 use crate::effect::Ticket;
 use crate::replica::prefetch;
@@ -96,6 +97,11 @@ impl<M> Reads<M> {
             return self.start_comparing(ctx, ticket, keys, with_cas);
         }
 
+        // The fast path answers the parts of such a get for less.
+        if keys.iter().all(|key| needs_no_peer(ctx, key)) {
+            return false;
+        }
+
         let reads = reads_of(keys);
         for batch in reads.chunks(PREFETCH_KEYS_MAX) {
             prefetch(&ctx.shared.store, batch.iter().map(|read| &read.key));
@@ -123,6 +129,13 @@ impl<M> Reads<M> {
             _ => GetPath::KeyByKey,
         }
     }
+}
+
+fn needs_no_peer(ctx: &Context<'_>, key: &[u8]) -> bool {
+    let Ok(key) = KeyRef::new(key) else { return false };
+
+    ctx.shared.can_read_locally(ctx.topology, key, None)
+        && (is_only_copy(ctx.topology, key.partition()) || ctx.shared.store.value_len(key) > 0)
 }
 
 #[inline(always)]

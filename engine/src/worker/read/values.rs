@@ -67,7 +67,7 @@ pub(super) fn fit_one_reply(ctx: &Context<'_>, reads: &[KeyRead], reply_bytes: u
         return true;
     }
 
-    let local_bytes: usize = reads.iter().map(|read| ctx.shared.store.value_len(&read.key)).sum();
+    let local_bytes: usize = reads.iter().map(|read| ctx.shared.store.value_len((&read.key).into())).sum();
     bytes_max <= GATHERED_BYTES_MAX && reply_bytes + local_bytes <= REPLY_BYTES_MAX
 }
 
