@@ -29,7 +29,7 @@ const MEASURED_SLICES: usize = 4;
 const KEPT_MIN: f64 = 0.7;
 const FAILED_MAX: f64 = 0.001;
 
-/// The size of a container by docs/operations.md, without socket buffers.
+/// The size of a container by docs/sizing.md, without socket buffers.
 const RESIDENT_MIB_MAX: u64 = MEMORY_MIB + MEMORY_MIB / 20 + 160;
 
 const CLIENT_TIMEOUT: Duration = Duration::from_millis(500);

@@ -15,7 +15,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 const KEY_BYTES: usize = 36;
 
-/// What docs/operations.md adds to each item.
+/// What docs/sizing.md adds to each item.
 const METADATA_BYTES: usize = 43;
 
 /// One connection for each worker.

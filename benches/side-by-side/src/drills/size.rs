@@ -244,7 +244,7 @@ impl Row {
     }
 }
 
-/// The rule of docs/operations.md.
+/// The rule of docs/sizing.md.
 fn container_mib(cap_mib: f64) -> f64 {
     (1.2 * cap_mib).max(1.05 * cap_mib + 160.0)
 }
