@@ -185,6 +185,9 @@ mutant popularity_not_reported evictions/what_is_read engine/src/control/popular
 mutant writes_in_flight_ignored evictions/an_append engine/src/cluster/lookup.rs \
   'if !leader_vouches && !own.was_idle {' \
   'if false {'
+mutant outdated_lookup_used evictions/a_delayed_lookup engine/src/worker/write/certainty.rs \
+  'self.replies.newest().is_some() &&' \
+  'false &&'
 
 # Recovering homes that count.
 mutant recovering_acknowledges rules/a_recovering_replica_acknowledges engine/src/replica/mod.rs \

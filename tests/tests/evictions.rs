@@ -260,6 +260,30 @@ fn what_a_write_did_not_find_does_not_return_with_copies_that_were_being_restore
 }
 
 #[test]
+fn a_delayed_lookup_does_not_restore_what_a_later_write_did_not_find() {
+    let mut cluster = ring(1);
+    set(&mut cluster, 0, "key", "1");
+    let [leader, second, third] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
+    cluster.evict(leader, "key");
+
+    // Both replicas report their copies, and evict them while the replies are on their way.
+    for replica in [second, third] {
+        cluster.network.slow_link(replica, leader, 50_000);
+    }
+    assert!(cluster.request_line(leader, 0, "incr key 1"));
+    cluster.run_for(millis(10));
+    for replica in [second, third] {
+        cluster.evict(replica, "key");
+    }
+
+    cluster.network.heal();
+    assert_eq!(cluster.call(leader, "delete key"), Some(Response::NotFound));
+
+    cluster.run_for(millis(200));
+    assert_eq!(ALL.map(|node| get(&mut cluster, node, "key", "quorum")), [None, None, None]);
+}
+
+#[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_leader_does_not_use_the_single_copy_of_a_replica_that_missed_a_write() {
     for command in ["append key 0 0 1\r\n!", "gat 100 key"] {

@@ -10,7 +10,7 @@ use std::hint::black_box;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use memring_protocol::key::{PARTITIONS, Partition};
+use memring_protocol::key::{PARTITIONS, Partition, Token};
 use memring_protocol::version::{Ballot, Slot};
 
 use crate::now::Mono;
@@ -27,6 +27,9 @@ const NEVER_ANSWERED: Mono = Mono(0);
 /// writes of a partition.
 const AHEAD_FOR: Duration = Duration::from_millis(250);
 
+/// Keys share this many counters of absences. A collision only repeats a lookup.
+const ABSENCE_COUNTERS: u64 = 1 << 14;
+
 /// The time during which this node leads a partition under one [`Ballot`].
 ///
 /// A term begins with a takeover, and is over once a higher ballot replaces its own. This node may learn of that
@@ -39,13 +42,15 @@ pub(crate) struct Term {
     pub(crate) digests_match: bool,
 }
 
-/// Each list has atomics for every partition, so that all threads read them without a lock.
+/// The lists hold atomics, so that all threads read them without a lock.
 #[derive(Debug)]
 pub(crate) struct PartitionRoles {
     /// Whether the copy is *synced*: it is complete, and needs no recovery.
     synced: Box<[AtomicBool]>,
     copy_ids: Box<[AtomicU64]>,
     writes: Box<[WriteState]>,
+    /// By token, and not by partition: a missing key in heavy use must not delay the lookups of its neighbours.
+    absences: Box<[AtomicU32]>,
     lost_copies: AtomicU64,
 }
 
@@ -102,6 +107,7 @@ impl PartitionRoles {
             synced: (0..PARTITIONS).map(|_| AtomicBool::new(false)).collect(),
             copy_ids: (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect(),
             writes: (0..PARTITIONS).map(write_state).collect(),
+            absences: (0..ABSENCE_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             lost_copies: AtomicU64::new(0),
         }
     }
@@ -222,6 +228,20 @@ impl PartitionRoles {
 
     pub(crate) fn changes_begun(&self, partition: Partition) -> u32 {
         self.writes[partition.index()].changes_begun.load(Ordering::SeqCst)
+    }
+
+    /// Counts a write that found the key on no replica, and stored no tombstone. Call it under the shard's lock.
+    pub(crate) fn note_absence(&self, token: Token) {
+        self.absence_counter(token).fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// A number that changes with each `note_absence` of this token.
+    pub(crate) fn absences(&self, token: Token) -> u32 {
+        self.absence_counter(token).load(Ordering::SeqCst)
+    }
+
+    fn absence_counter(&self, token: Token) -> &AtomicU32 {
+        &self.absences[(token.0 % ABSENCE_COUNTERS) as usize]
     }
 
     /// Counts a leader's lookup or a recovering replica's fetch. Call it before the copy is read.

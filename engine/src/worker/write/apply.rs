@@ -110,6 +110,7 @@ impl<'a> OrderedWrite<'a, '_> {
             Findings::LOCAL
         } else if let Some(lookup) = self.lookup
             && lookup.ballot == term.ballot
+            && !lookup.is_outdated(ctx, &request.key)
         {
             lookup.findings(ctx, &request.key, held)
         } else {
@@ -170,7 +171,10 @@ impl<'a> OrderedWrite<'a, '_> {
                 let base = base.as_ref().filter(|_| has_old_value).map(|base| base.version);
                 (change, ApplyResult::Changed(outcome, ChangedEntry { entry, base }))
             }
-            KeyUpdate::Same(outcome) if certainty == Certainty::NoCopy => (Keep, ApplyResult::Absent(outcome)),
+            KeyUpdate::Same(outcome) if certainty == Certainty::NoCopy => {
+                ctx.shared.roles.note_absence(request.key.digest().token());
+                (Keep, ApplyResult::Absent(outcome))
+            }
             KeyUpdate::Same(outcome) if certainty == Certainty::Incomplete => {
                 debug_assert!(request.mutation == Mutation::Confirm, "only a read repair may stay undecided");
                 (Keep, ApplyResult::Undecided(outcome))

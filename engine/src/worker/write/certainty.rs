@@ -65,9 +65,18 @@ pub(crate) struct LeaderLookup {
     /// How many changes of the partition had finished replicating when the lookup began. If the number of changes ever
     /// begun still equals this, no write was in flight during the lookup (`was_idle`).
     pub(super) changes_ended: u32,
+    /// How often writes had found the key on no replica when the lookup began.
+    pub(super) absences: u32,
 }
 
 impl LeaderLookup {
+    /// Whether the replicas may have evicted the entry that they reported, and another write has found none since.
+    /// That write's answer was final, so the entry must not return.
+    #[cold]
+    pub(super) fn is_outdated(&self, ctx: &Context<'_>, key: &Key) -> bool {
+        self.replies.newest().is_some() && ctx.shared.roles.absences(key.digest().token()) != self.absences
+    }
+
     /// Whether a further answer could prove what the present ones do not.
     pub(super) fn can_learn_more(&self, ctx: &Context<'_>, key: &Key) -> bool {
         let store = &ctx.shared.store;
