@@ -289,7 +289,8 @@ impl World {
         let now = self.now;
         let (fits, flow) = self.call(None, |store| store.shrink_to_limit(now, records));
         assert!(flow.items == -flow.evicted - flow.reclaimed && flow.total == 0, "fitting: {flow:?}");
-        let dropped = flow.evicted + flow.reclaimed + flow.tombstones_dropped;
+        // One step of compaction reclaims all dead records of its segments, so only live ones are limited by number.
+        let dropped = flow.evicted + flow.tombstones_dropped;
         assert!(dropped as usize <= records.saturating_mul(self.shards), "fitting {records}: {flow:?}");
         // Without eviction, writes between the two calls may have filled what was above the new limit.
         if fits && (self.evicts || self.stats.used_bytes <= self.stats.limit_maxbytes) {
