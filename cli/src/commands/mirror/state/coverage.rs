@@ -28,6 +28,7 @@ const LOWER_LEVEL_FOR: Duration = Duration::from_secs(60);
 
 pub(crate) struct Coverage {
     watermark: Position,
+    first_watermark: Position,
     /// The latest end of any log.
     now: Position,
     epoch: Epoch,
@@ -86,6 +87,7 @@ impl Coverage {
     pub(crate) fn new(watermark: Position) -> Self {
         Self {
             watermark,
+            first_watermark: watermark,
             now: watermark,
             epoch: Epoch(0),
             members: BTreeMap::new(),
@@ -102,6 +104,11 @@ impl Coverage {
 
     pub(crate) fn watermark(&self) -> Position {
         self.watermark
+    }
+
+    /// Whether enough members have been read to move the watermark.
+    pub(crate) fn has_advanced(&self) -> bool {
+        self.watermark > self.first_watermark
     }
 
     /// The most changes that wait in the log of one member that is up.

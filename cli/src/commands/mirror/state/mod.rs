@@ -378,8 +378,10 @@ impl MirrorState {
         let copy_from = self.checkpoint.copy_from;
         let has_open_gap = self.checkpoint.open_gap.is_some();
 
+        // Right after the start the lag is small, even if no member has been read yet.
+        let is_following = self.coverage.has_advanced() && now >= self.sends_from;
         let lag_max = if self.is_caught_up { BEHIND_LAG } else { CAUGHT_UP_LAG };
-        self.is_caught_up = lag < lag_max && copy_from.is_none() && !has_open_gap && now >= self.sends_from;
+        self.is_caught_up = lag < lag_max && copy_from.is_none() && !has_open_gap && is_following;
 
         let backlog = self.backlog.len() as u64 + self.coverage.unread();
         Status { lag, backlog, copy_from, has_open_gap, is_caught_up: self.is_caught_up, totals: self.totals }

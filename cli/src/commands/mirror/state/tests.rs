@@ -406,3 +406,12 @@ fn a_checkpoint_of_format_1_is_read_and_the_largest_fits_a_note() {
     largest.upstream = (0..12).map(|ring| (u64::MAX - ring, 1 << 42)).collect();
     assert!(largest.to_request().to_line().len() <= NOTE_BYTES_MAX);
 }
+
+#[test]
+fn a_new_mirror_has_not_caught_up_before_it_has_read_the_source() {
+    let mut world = World::new(2, 1, policy("p:"));
+    assert!(!world.status().is_caught_up);
+
+    world.run(3);
+    assert!(world.status().is_caught_up);
+}
