@@ -33,6 +33,9 @@ pub(crate) struct Coverage {
     now: Position,
     epoch: Epoch,
     members: BTreeMap<String, MemberLog>,
+    /// The members that have left and were read to their end, in this epoch. A node that learns of the departure later
+    /// lists a later time and no address, which would look like a gap.
+    finished: BTreeSet<String>,
     copies: usize,
     /// `copies` may rise once the watermark has passed this position.
     copies_until: Position,
@@ -91,6 +94,7 @@ impl Coverage {
             now: watermark,
             epoch: Epoch(0),
             members: BTreeMap::new(),
+            finished: BTreeSet::new(),
             copies: usize::MAX,
             copies_until: watermark,
             has_late_loss: false,
@@ -144,9 +148,15 @@ impl Coverage {
         }
 
         let has_grown = self.epoch != Epoch(0) && members.epoch > self.epoch;
+        if has_grown {
+            self.finished.clear();
+        }
+
         self.epoch = members.epoch;
         for member in &members.list {
-            self.on_member(member, members.since, has_grown);
+            if member.left.is_none() || !self.finished.contains(&member.name) {
+                self.on_member(member, members.since, has_grown);
+            }
         }
         self.is_first_start = false;
 
@@ -243,7 +253,14 @@ impl Coverage {
         }
 
         let Self { watermark, now, .. } = *self;
-        self.members.retain(|_, log| log.member.left.is_none_or(|left| left > watermark));
+        self.members.retain(|name, log| {
+            let is_finished = log.member.left.is_some_and(|left| left <= watermark);
+            if is_finished {
+                self.finished.insert(name.clone());
+            }
+            !is_finished
+        });
+
         for log in self.members.values_mut() {
             log.covered.retain(|span| span.to > watermark);
 

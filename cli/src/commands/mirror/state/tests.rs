@@ -415,3 +415,19 @@ fn a_new_mirror_has_not_caught_up_before_it_has_read_the_source() {
     world.run(3);
     assert!(world.status().is_caught_up);
 }
+
+#[test]
+fn a_member_that_was_read_to_its_end_is_no_gap_when_another_node_dates_its_departure_later() {
+    let mut world = World::running(2, 1, policy("p:"));
+    world.leave(1);
+    world.run(1);
+    world.kill(1);
+
+    let later = world.now.plus(STEP);
+    world.nodes[1].member.left = Some(later);
+    world.nodes[1].member.client = None;
+    let list = world.nodes.iter().map(|node| node.member.clone()).collect();
+    world.state.coverage.on_members(later, &Members { epoch: Epoch(world.epoch), since: START, list });
+
+    world.check(&[]);
+}
