@@ -129,7 +129,8 @@ fn a_restart_resumes_and_only_a_gap_flushes_the_prefix() {
     assert_eq!(present(&b, "p:1 p:2 other"), "p:2 other");
 
     overflow(&a);
-    Mirror::start(&a, &b, OPTIONS, "gap healed: flushed the keys that begin with p:").finish();
+    let output = Mirror::start(&a, &b, OPTIONS, "resumed").finish();
+    assert!(output.contains("gap healed: flushed the keys that begin with p:"), "{output}");
     assert_eq!(present(&b, "p:1 p:2 other"), "other");
 }
 

@@ -1,6 +1,6 @@
 //! What the tasks of a mirror share. They run on one thread, and none holds the state across an await.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::cluster::Cluster;
-use super::state::{MirrorState, Policy};
+use super::state::{MirrorState, Policy, Status};
 use crate::items::progress::CopyProgress;
 use crate::output::outcome::print_error;
 
@@ -26,6 +26,8 @@ pub(super) struct Mirror {
     /// Wakes the sender. Each round of polls does so, and so delayed batches need no timer.
     pub(super) has_work: Notify,
     pub(super) progress: RefCell<CopyProgress>,
+    /// The status up to which events have been printed.
+    pub(super) reported: Cell<Status>,
     started: Instant,
     warned: RefCell<BTreeMap<&'static str, Instant>>,
 }
@@ -39,6 +41,7 @@ impl Mirror {
             state: RefCell::new(state),
             has_work: Notify::new(),
             progress: RefCell::new(CopyProgress::new(false)),
+            reported: Cell::default(),
             started: Instant::now(),
             warned: RefCell::default(),
         }

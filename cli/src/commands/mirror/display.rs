@@ -16,14 +16,11 @@ pub(super) const OPEN_GAP: &str = "the target may serve outdated values. Flush i
                                    same command with --acknowledge-gap. With --prefix or --allow-flush-all, gaps heal";
 
 pub(super) async fn run(mirror: &Mirror) -> Infallible {
-    let mut before = Status::default();
     loop {
         sleep(UPDATE_EVERY).await;
         let status = mirror.state.borrow_mut().status(mirror.now());
 
-        for event in events(&mirror.policy, &before, &status) {
-            mirror.say(&event);
-        }
+        report_events(mirror, status);
         if status.has_open_gap {
             mirror.warn("there is a gap", OPEN_GAP);
         }
@@ -33,7 +30,15 @@ pub(super) async fn run(mirror: &Mirror) -> Infallible {
         if progress.is_on_terminal() || !status.is_caught_up {
             progress.show_line(|_| progress_line(&status));
         }
-        before = status;
+    }
+}
+
+/// Prints what has happened since the previous call.
+pub(super) fn report_events(mirror: &Mirror, status: Status) {
+    let before = mirror.reported.replace(status);
+
+    for event in events(&mirror.policy, &before, &status) {
+        mirror.say(&event);
     }
 }
 

@@ -86,6 +86,11 @@ async fn start(matches: &ArgMatches) -> Result<ExitCode, Failure> {
 
     let result = follow(&mirror, rate_of(matches), listener, signals).await;
     mirror.progress.borrow_mut().end();
+
+    // The target may have been flushed since the display's last update.
+    let status = mirror.state.borrow_mut().status(mirror.now());
+    display::report_events(&mirror, status);
+
     result?;
     finish(&mirror).await
 }
