@@ -15,6 +15,7 @@ strip --strip-debug -o "$built/memring" "$binary"
 "$binary" completions bash >"$built/share/memring.bash"
 "$binary" completions zsh >"$built/share/_memring"
 "$binary" completions fish >"$built/share/memring.fish"
+scripts/notices.py >"$built/share/third-party-licences.txt"
 # To Debian a version with `~` comes before the one without: the release replaces what came before it.
 version=$("$binary" --version | sed 's/^memring //; s/-/~/')
 CARGO_TARGET_DIR=$work .tools/bin/cargo-deb --package memring --no-build --no-strip --locked --deb-version "$version-1" --output "$output"

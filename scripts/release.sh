@@ -49,6 +49,7 @@ pack_binary() {
   # The configuration is only an example here, so that unpacking an upgrade cannot overwrite the user's.
   install -D -m 0644 --target-directory "$work/$folder/share/doc/memring" \
     README.md CHANGELOG.md docs/upgrading.md LICENSE-APACHE LICENSE-MIT deploy/systemd/memring.toml
+  cp "$notices" "$work/$folder/share/doc/memring/third-party-licences.txt"
 
   tar --create --gzip --file "$1" --directory "$work" \
     --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" "$folder"
@@ -67,6 +68,9 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 files=$work/files
 mkdir "$files"
+
+notices=$files/$release-third-party-licences.txt
+scripts/notices.py >"$notices"
 
 # These commands print the temporary paths of their results.
 {

@@ -48,6 +48,7 @@ has_exactly_the_files() {
     "$native.tar.gz"
     "$native-image.tar"
     "memring-$version-source.tar.gz"
+    "memring-$version-third-party-licences.txt"
     "memring-$version.tgz"
     "memring_${debian_version}_$(dpkg --print-architecture).deb"
     memring-{client,protocol,tls}-"$version.crate"
@@ -77,6 +78,15 @@ package_has_the_binary() {
   [ "$(dpkg-deb --field "$files"/*.deb Version)" = "$debian_version" ] &&
     dpkg-deb --extract "$files"/*.deb "$work/debian" &&
     cmp "$work/local/bin/memring" "$work/debian/usr/bin/memring"
+}
+
+has_third_party_licences() {
+  local notices=$files/memring-$version-third-party-licences.txt
+
+  grep '^foca .*: MPL-2.0$' "$notices" &&
+    grep -x 'Mozilla Public License Version 2.0' "$notices" &&
+    cmp "$notices" "$work/local/share/doc/memring/third-party-licences.txt" &&
+    cmp "$notices" "$work/debian/usr/share/doc/memring/third-party-licences.txt"
 }
 
 image_file() { tar --extract --to-stdout --file "$files/$native-image.tar" "$1"; }
@@ -110,6 +120,7 @@ check "each file has its checksum" has_all_checksums
 check "the archive has binary, configuration, unit, manual and licences" archive_is_complete
 check "the source archive equals the tree" source_is_the_tree
 check "the Debian package has the version and the same binary" package_has_the_binary
+check "the archive and the package have the licences of the libraries" has_third_party_licences
 check "the image has the same binary" image_has_the_binary
 check "the chart installs the image of this version" chart_installs_the_image
 
