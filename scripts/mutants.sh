@@ -695,8 +695,8 @@ mutant late_member_left_out planned_stops/a_member_that_comes engine/src/cluster
   '!absent.is_empty() &&' \
   'false &&'
 mutant loading_member_not_awaited planned_stops/a_cluster_waits_longer engine/src/cluster/loading.rs \
-  'now.since(node.changed_at) < PROGRESS_TIMEOUT' \
-  'false && now.since(node.changed_at) < PROGRESS_TIMEOUT'
+  'self.0.insert(name, LoadingNode { percent, changed_at: now, steps });' \
+  ''
 mutant lone_node_recovers planned_stops/a_lone_node engine/src/control/peers/isolation.rs \
   'ring_members(&self.shared.topology()).len() <= 1' \
   'false'
