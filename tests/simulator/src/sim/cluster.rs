@@ -226,6 +226,8 @@ pub struct Cluster {
     comparisons: u64,
     sent_bytes: u64,
     sent_frames: u64,
+    /// When the network last dropped a frame without telling its sender.
+    pub(super) last_frame_lost_us: Option<u64>,
     /// The number of gossip packets and their bytes.
     gossip: (u64, u64),
     /// How often each version of a key has reached each node, after [`Cluster::count_arrivals`].
@@ -297,6 +299,7 @@ impl Cluster {
             comparisons: 0,
             sent_bytes: 0,
             sent_frames: 0,
+            last_frame_lost_us: None,
             gossip: (0, 0),
             arrivals: None,
             skew_ms: vec![0; options.nodes],
@@ -1260,7 +1263,7 @@ impl Cluster {
                     self.push(delay, SimEvent::Answer { to, from: node, bytes: bytes.clone() });
                 }
             }
-            Delivery::Dropped => {}
+            Delivery::Dropped => self.last_frame_lost_us = Some(self.now_us),
             Delivery::Resets(delay) => self.push(delay, SimEvent::LinkLost { to, peer: node }),
         }
     }
@@ -1310,7 +1313,7 @@ impl Cluster {
                     self.push(delay, SimEvent::Frame { link, from, ring, to, to_generation, bytes });
                 }
             }
-            Delivery::Dropped => {}
+            Delivery::Dropped => self.last_frame_lost_us = Some(self.now_us),
             Delivery::Resets(delay) => self.push(delay, SimEvent::LinkLost { to: from, peer: to }),
         }
     }

@@ -21,6 +21,9 @@ use crate::check::registers::{RegisterOutcome, Violation, check_counter, check_m
 /// Longer than any operation stays in flight.
 const QUIET: Duration = Duration::from_secs(6);
 
+/// The longest time for which a circuit breaker waits for the reply to a request.
+const LOSS_NOTICED_WITHIN_US: u64 = 1_000_000;
+
 /// How long after the last fault all copies must be equal. By then every key has been read through every node, so a
 /// replica that got a write neither from its leader nor from a hint is repaired because it differs from another.
 const CONVERGES_WITHIN: Duration = Duration::from_secs(10);
@@ -293,34 +296,54 @@ pub(super) fn verify(seed: u64, cluster: &mut Cluster, state: &FinalState, clien
     MemoryPressure::end(cluster);
     workload.finish(cluster);
     contention.finish(cluster);
-    let (before, contention_before) = (workload.history.len(), contention.history.len());
-    workload.read_everything(cluster);
-    contention.read_everything(cluster);
+
+    // The first reads come at once, before repair can hide a stale copy. But a lost frame may still open a circuit breaker.
+    let has_recent_loss = cluster.last_frame_lost_us.is_some_and(|at| cluster.now_us() < at + LOSS_NOTICED_WITHIN_US);
+    let mut reads = read_all_keys(cluster, clients);
+    if has_recent_loss && reads.wrong.is_empty() && !reads.unanswered.is_empty() {
+        cluster.run_for(QUIET);
+        reads = read_all_keys(cluster, clients);
+    }
 
     let mut report = clients.check_histories(cluster.memory());
-    let MixedClients { workload, contention, .. } = clients;
     let violations = &mut report.violations;
+    violations.extend(reads.wrong);
+    violations.extend(reads.unanswered);
     violations.extend(check_bounds(cluster, &state.members));
     let within = if cluster.options().value_segments.is_some() { CONVERGES_ON_DISKS_WITHIN } else { CONVERGES_WITHIN };
     violations.extend(check_convergence(cluster, state, within));
     let (avoidable_misses, reads) = check_hits(cluster, &state.members);
     violations.extend(avoidable_misses);
-    for operation in &workload.history[before..] {
-        match operation.outcome {
-            RegisterOutcome::Saw(Some(final_value)) if operation.key >= workload.registers() => {
-                violations.extend(check_counter(&workload.history, operation.key, final_value));
-            }
-            RegisterOutcome::Saw(_) if operation.key < workload.registers() => {}
-            _ => violations.push(Violation(format!("a stable cluster did not answer: {operation:?}"))),
-        }
-    }
-    let unanswered = contention.history[contention_before..].iter().filter(|op| op.outcome == KeyOutcome::InDoubt);
-    violations.extend(unanswered.map(|op| Violation(format!("a stable cluster did not answer: {op:?}"))));
     print_violations(seed, violations, state);
 
     report.coverage = total_coverage(cluster, state);
     report.coverage.insert("stable reads that had to hit", reads);
     report
+}
+
+/// What has gone wrong in a read of every key through every node.
+struct ReadViolations {
+    wrong: Vec<Violation>,
+    unanswered: Vec<Violation>,
+}
+
+fn read_all_keys(cluster: &mut Cluster, clients: &mut MixedClients) -> ReadViolations {
+    let MixedClients { workload, contention, .. } = clients;
+    let (before, contention_before) = (workload.history.len(), contention.history.len());
+    workload.read_everything(cluster);
+    contention.read_everything(cluster);
+
+    let mut wrong = Vec::new();
+    let mut unanswered = unanswered_ops(contention, contention_before, "a stable cluster");
+    for operation in &workload.history[before..] {
+        match operation.outcome {
+            RegisterOutcome::Saw(_) if operation.key < workload.registers() => {}
+            RegisterOutcome::Saw(Some(count)) => wrong.extend(check_counter(&workload.history, operation.key, count)),
+            RegisterOutcome::Saw(None) => wrong.push(Violation(format!("a counter is missing: {operation:?}"))),
+            _ => unanswered.push(Violation(format!("a stable cluster did not answer: {operation:?}"))),
+        }
+    }
+    ReadViolations { wrong, unanswered }
 }
 
 fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &mut LeaseWorkload) -> SimReport {
