@@ -65,7 +65,7 @@ tell() {
   if [ "$status" = 0 ]; then
     passed=$((passed + 1))
     printf '%-34s ok     %4d s  %s\n' "$name" "$seconds" "$(figures "$log")"
-    grep -E '^(ring|sim( [a-z]+)*|files|kill|large|semantics|text|random|binary|import|top|client|clients|charts|chart|leases|metrics|snapshot|instructions|container|packages|idle|soak|faults|kubernetes|tls|secure|fuzz|abuse|page|shares|disks|mutants|io|kernel|targets|interface): ' "$log" |
+    grep -E '^(ring|sim( [a-z]+)*|files|kill|large|semantics|text|random|binary|import|top|client|clients|charts|chart|leases|metrics|snapshot|instructions|container|packages|idle|soak|faults|kubernetes|tls|secure|fuzz|abuse|page|shares|disks|mutants|io|kernel|targets|interface|planned|mirror): ' "$log" |
       grep -vE '^[a-z]+: ok ' | sed 's/^/    /'
   else
     failures+=("$log $name")

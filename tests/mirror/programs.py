@@ -26,7 +26,7 @@ class CheckFailed(Exception):
 def check(holds: bool, text: str) -> None:
     if not holds:
         raise CheckFailed(text)
-    print(f"ok   {text}")
+    print(f"mirror: {text}")
 
 
 def wait_until(what: str, holds: Callable[[], bool]) -> None:
