@@ -353,8 +353,7 @@ fn a_further_copy_displaces_no_item_of_a_nearly_full_cache() {
     assert!(cluster.run_until(seconds(60), |cluster| cluster.replicas_of(0, "any").len() == 3));
     cluster.await_healthy(&ALL, seconds(60));
 
-    let kept = hits(&mut cluster, 0, items, "quorum");
-    assert!(kept * 100 >= before * 99, "{kept} items are left of {before}");
+    assert_eq!(hits(&mut cluster, 0, items, "quorum"), before);
 }
 
 #[test]

@@ -394,6 +394,10 @@ fn a_hint_of_an_evicted_item_hides_no_other_copy() {
     cluster.network.heal();
     cluster.network.split(&[behind], &[second]);
     cluster.run_for(seconds(3));
+
+    let [tombstone, item] = [behind, second].map(|node| cluster.held(node, "key").expect("an entry").0);
+    assert!(tombstone < item, "the hint's tombstone must lose to the item in every read and repair");
+
     cluster.network.heal();
     cluster.run_for(seconds(3));
     assert_eq!(get(&mut cluster, behind, "key", "all").as_deref(), Some("value"));
