@@ -801,4 +801,12 @@ mutant gathered_keys_end_the_get comparing/a_get_with_a_remote engine/src/worker
   'if get.waiting == 0 {' \
   'if true {'
 
+# Sets and deletes at level one that bypass the leader.
+mutant level_one_not_redirected own_writes/a_touch_does_not_undo engine/src/worker/write/leader.rs \
+  'if write.request.prefers_leader()' \
+  'if false'
+mutant level_one_avoids_slow_leader own_writes/a_touch_does_not_undo engine/src/worker/write/target.rs \
+  'holder.filter(|slot| usable(*slot))' \
+  'holder.filter(|slot| usable(*slot) && !(is_unordered(write) && is_slow(*slot)))'
+
 run_mutants

@@ -182,6 +182,33 @@ fn a_client_reads_what_it_wrote_while_a_replica_dies_and_returns() {
 }
 
 #[test]
+fn a_touch_does_not_undo_a_write_while_the_leader_is_slow() {
+    for begin in [two_copies, three_copies] {
+        let mut cluster = begin(1);
+        let replicas = cluster.replicas_of(0, "key");
+        let leader = replicas[0];
+        cluster.set(leader, "key", "old");
+        assert_eq!(cluster.call(leader, "touch key 1000"), Some(Response::Touched));
+
+        // A write that the second replica takes reaches the leader after the client's next command.
+        cluster.network.slow_down(leader, 10_000);
+        cluster.network.slow_link(replicas[1], leader, 30_000);
+
+        for round in 0..60 {
+            let node = round % NODES;
+            let value = (round % 5 != 0).then(|| round.to_string());
+            match &value {
+                Some(value) => cluster.set(node, "key", value),
+                None => assert_eq!(cluster.call(node, "delete key"), Some(Response::Deleted)),
+            }
+
+            cluster.call(node, "touch key 1000");
+            assert_eq!(cluster.get(node, "key"), value, "round {round}, through node {node} of {replicas:?}");
+        }
+    }
+}
+
+#[test]
 fn a_miss_queries_one_more_copy_and_no_third() {
     let mut cluster = three_copies(1);
     for number in 0..30 {

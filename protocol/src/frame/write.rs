@@ -9,7 +9,7 @@
 //! options     u8   the bits TAKEOVER, BACKGROUND and OFFER
 //! offered_by  u16  only with OFFER: the sender's member number
 //! above, upto u64  the range of leaders' terms (ballots) in which the write may be applied; this makes retries safe
-//! timeout_ms  u32  how long the sender waits
+//! timeout_ms  u32  how long the sender waits; the top two bits are flags
 //! key, then the mutation: the change to apply
 //! ```
 //!

@@ -215,8 +215,8 @@ pub struct WriteRequest {
     /// The write may be ordered only in a term up to this ballot. A retry uses higher terms, so this attempt has no
     /// effect if it arrives after the retry.
     pub upto: Ballot,
-    /// How long the sender will wait, in milliseconds. The leader gives up after that. The top bit is a flag, so read
-    /// it with [`WriteRequest::timeout`].
+    /// How long the sender will wait, in milliseconds. The leader gives up after that. The top two bits are flags, so
+    /// read it with [`WriteRequest::timeout`].
     pub timeout_ms: u32,
     /// Whether the write is background work: an export, a replay or a mirror's delete. The leader then restores no
     /// evicted copy, because that would evict other items.
@@ -227,20 +227,31 @@ pub struct WriteRequest {
 }
 
 impl WriteRequest {
-    /// The bit of `timeout_ms` that asks for an item without its value. Only peers with
-    /// [`PARTIAL_ENTRIES`](crate::frame::PARTIAL_ENTRIES) get it.
+    /// The bit of `timeout_ms` that asks for an item without its value.
     pub const WITHOUT_VALUE: u32 = 1 << 31;
+
+    /// The bit of `timeout_ms` that asks a replica to redirect a set or delete at level one, if another replica leads.
+    pub const PREFER_LEADER: u32 = 1 << 30;
+
+    /// The flags in `timeout_ms`. Only peers with [`PARTIAL_ENTRIES`](crate::frame::PARTIAL_ENTRIES) get them.
+    pub const FLAGS: u32 = Self::WITHOUT_VALUE | Self::PREFER_LEADER;
 
     /// How long the sender will wait.
     #[inline]
     pub fn timeout(&self) -> Duration {
-        Duration::from_millis(u64::from(self.timeout_ms & !Self::WITHOUT_VALUE))
+        Duration::from_millis(u64::from(self.timeout_ms & !Self::FLAGS))
     }
 
     /// Whether the sender needs the value of an item in the reply.
     #[inline]
     pub fn wants_value(&self) -> bool {
         self.timeout_ms & Self::WITHOUT_VALUE == 0
+    }
+
+    /// Whether the request has [`WriteRequest::PREFER_LEADER`].
+    #[inline]
+    pub fn prefers_leader(&self) -> bool {
+        self.timeout_ms & Self::PREFER_LEADER != 0
     }
 }
 

@@ -295,6 +295,13 @@ impl Leader {
         let partition = write.request.key.partition();
         let Some(layout) = ctx.topology.layout() else { return self.refuse(ctx, id, Refusal::NotReplica) };
 
+        if write.request.prefers_leader()
+            && !write.request.takeover
+            && let Some(leader) = other_leader(ctx, partition)
+        {
+            return self.conclude(ctx, id, WriteReply::Redirect(leader));
+        }
+
         // With a single replica, writes at quorum come here too. So a lookup must know when one is in flight.
         let is_only_copy = layout.replicas(partition).len() == 1;
         if is_only_copy {

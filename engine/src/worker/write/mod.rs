@@ -37,7 +37,7 @@ use self::operation::{after_doubt, extra_timeout, is_unordered};
 use self::own_copy::OwnCopyFetch;
 use self::short::ShortWrite;
 use self::takeover::round_at;
-use self::target::{Destination, choose_destination, redirect_delete};
+use self::target::{Destination, choose_destination, prefers_leader, redirect_delete};
 use super::runtime::context::Context;
 use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::{Purpose, WriteAttempt};
@@ -431,6 +431,8 @@ fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destination: Dest
         if may_offer { ShortWrite::offer(ctx, &write.key, &write.mutation, write.copies_requested) } else { None };
 
     let value_flag = if write.wants_value { 0 } else { WriteRequest::WITHOUT_VALUE };
+    let leader_flag = if prefers_leader(write) { WriteRequest::PREFER_LEADER } else { 0 };
+
     WriteRequest {
         epoch: ctx.topology.epoch(),
         key: write.key.clone(),
@@ -441,7 +443,7 @@ fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destination: Dest
         is_background: write.is_background,
         offered_by: write.short.and(ctx.topology.me()),
         upto: write.upto,
-        timeout_ms: write.deadline.since(ctx.mono()).as_millis() as u32 | value_flag,
+        timeout_ms: write.deadline.since(ctx.mono()).as_millis() as u32 | value_flag | leader_flag,
     }
 }
 

@@ -54,12 +54,13 @@ fn likely_leader<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> Option<Destination
         return Some(Destination { slot, must_take_over: false });
     }
 
-    // Only writes at level one avoid a slow replica. Others would force a change of leader, and since nodes
-    // disagree about which peers are slow, two replicas would take over at once.
-    let is_avoided = |slot: &Slot| is_unordered(write) && is_slow(*slot);
-    if let Some(slot) = holder.filter(|slot| usable(*slot) && !is_avoided(slot)) {
+    if let Some(slot) = holder.filter(|slot| usable(*slot)) {
         return Some(Destination { slot, must_take_over: false });
     }
+
+    // Only writes at level one avoid a slow replica. Others make it the leader, and since nodes disagree about which
+    // peers are slow, two replicas would take over at once.
+    let is_avoided = |slot: &Slot| is_unordered(write) && is_slow(*slot);
 
     // Without a usable leader, take the first usable replica, avoided ones last, or else any that may still answer.
     let first_usable = replicas.iter().copied().filter(|slot| usable(*slot)).min_by_key(is_avoided);
@@ -67,6 +68,13 @@ fn likely_leader<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> Option<Destination
     let slot = first_usable.or_else(|| replicas.iter().copied().find(may_query))?;
 
     Some(Destination { slot, must_take_over: holder.is_some_and(|holder| holder != slot) })
+}
+
+/// Whether a write at level one must reach the leader, if there is one. The client's next `touch` or `incr` goes there,
+/// and would otherwise give the old value a newer version. Any replica can do the write, so it is redirected only once.
+#[inline]
+pub(super) fn prefers_leader<P>(write: &WriteOp<P>) -> bool {
+    is_unordered(write) && write.replica_count > 1 && write.redirects == 0 && write.not_found_at == 0
 }
 
 /// Redirects a delete at level one that found nothing to another replica, this node first. Any replica may still

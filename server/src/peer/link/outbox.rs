@@ -102,8 +102,8 @@ impl PeerFeatures {
             Message::Request(id, Request::Write(write)) if write.offered_by.is_some() && !self.has_short_writes() => {
                 return Some(Message::Request(*id, Request::Write(WriteRequest { offered_by: None, ..write.clone() })));
             }
-            Message::Request(id, Request::Write(write)) if !write.wants_value() => {
-                let timeout_ms = write.timeout_ms & !WriteRequest::WITHOUT_VALUE;
+            Message::Request(id, Request::Write(write)) if write.timeout_ms & WriteRequest::FLAGS != 0 => {
+                let timeout_ms = write.timeout_ms & !WriteRequest::FLAGS;
                 return Some(Message::Request(*id, Request::Write(WriteRequest { timeout_ms, ..write.clone() })));
             }
             Message::Reply(id, Reply::Differences(_)) if !self.has_differences() => {
