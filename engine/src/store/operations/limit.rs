@@ -48,8 +48,8 @@ impl Store {
         self.shared_pool.limit_bytes()
     }
 
-    /// Drops up to `records_max` records from each shard that is above its share of a lowered limit. Returns true once
-    /// the limit is met.
+    /// Drops up to `records_max` live records from each shard that is above its share of a lowered limit. Returns true
+    /// once the limit is met.
     pub fn shrink_to_limit(&self, now: UnixMillis, records_max: usize) -> bool {
         let ctx = self.context(now);
         let records_max = records_max.min(records_max.saturating_mul(SHRUNK_SHARDS_MAX).div_ceil(self.shards.len()));
