@@ -12,6 +12,7 @@
 //! An offer is a `Prepare` on the control link with a ballot of [`OFFER_ROUND`], which names the sender. Like Raft's
 //! pre-vote it changes no promise, so earlier releases simply reject it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -162,16 +163,25 @@ impl LeaderTransfer {
         for slot in layout.config.members.iter().map(|member| member.slot).filter(is_slow) {
             slow_since.entry(slot).or_insert(now);
         }
-        if slow_since.is_empty() || !shared.is_synced() {
+
+        let long_slow = slow_since.iter().filter(|(_, since)| now.since(**since) >= SLOW_FOR);
+        let mut without_offer: BTreeSet<Slot> = long_slow.map(|(slot, _)| *slot).collect();
+        if without_offer.is_empty() || !shared.is_synced() {
             return Vec::new();
         }
 
-        let offer_to = |leader: Slot| {
-            let partition = Partition::all().find(|it| shared.store.promised(*it).holder() == Some(leader))?;
-            Some((leader, vec![(partition, Ballot::new(OFFER_ROUND, me))]))
-        };
-        let long_slow = slow_since.iter().filter(|(_, since)| now.since(**since) >= SLOW_FOR);
-        long_slow.filter_map(|(leader, _)| offer_to(*leader)).collect()
+        // Reading a promise takes a lock, and many peers of a large ring can be slow. So one pass serves them all.
+        let mut offers = Vec::new();
+        for partition in Partition::all().filter(|partition| layout.replicas(*partition).contains(&me)) {
+            let Some(leader) = shared.store.promised(partition).holder() else { continue };
+            if without_offer.remove(&leader) {
+                offers.push((leader, vec![(partition, Ballot::new(OFFER_ROUND, me))]));
+            }
+            if without_offer.is_empty() {
+                break;
+            }
+        }
+        offers
     }
 
     /// Ends this node's terms in the next range of partitions, as far as they have a successor.
