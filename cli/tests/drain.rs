@@ -1,4 +1,4 @@
-//! `memring drain` of real nodes: its output, its refusal, and its cancellation.
+//! `memring drain` of real nodes: its output, its refusal, its cancellation, and what clients see meanwhile.
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use crate::operator::{cluster, finds, run, sees, stores, three};
 use crate::real::{Node, Process, capture, memring};
+use crate::text_client::{TextClient, ring};
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
@@ -63,4 +64,32 @@ fn a_drain_that_costs_the_quorum_needs_force_and_can_be_cancelled() {
     assert_eq!(cluster(&first)["epoch"], epoch + 2, "it has not left");
     stores(&second, "other", "v");
     finds(&second, "k", "v");
+}
+
+/// Workers run while the control thread adopts a ring, which the simulator cannot show.
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn every_read_hits_while_the_ring_changes() {
+    let nodes = ring(4, &["-t", "1", "--unmet", "error"]);
+    let mut client = TextClient::connect(&nodes[0].address);
+    let mut reads = String::new();
+    for number in 0..500 {
+        client.set(&format!("k{number}"), 0, "v");
+        reads += &format!("mg k{number}\r\n");
+    }
+
+    std::thread::scope(|scope| {
+        let changes = scope.spawn(|| {
+            for _ in 0..10 {
+                assert_eq!(run(&nodes[3], &["drain"]).0, Some(0));
+                assert_eq!(run(&nodes[3], &["drain", "--cancel"]).0, Some(0));
+                sees(&nodes[3], "n1 alive, n2 alive, n3 alive, n4 alive");
+            }
+        });
+
+        while !changes.is_finished() {
+            let replies = client.request(&reads);
+            assert_eq!(replies.lines().find(|reply| *reply != "HD"), None);
+        }
+    });
 }

@@ -296,7 +296,7 @@ impl Control {
             self.peers.on_late_tick(now);
         }
         self.peers.evaluate_health(now);
-        self.peers.publish_flush_sync();
+        self.peers.publish_flush_sync(&self.shared.topology());
 
         self.leader_transfer.on_tick(now, &mut self.calls, effects);
         // Recovery must know of which keys it needs the values.

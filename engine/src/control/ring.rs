@@ -114,7 +114,6 @@ impl Control {
         self.copies.check_saved(now, &layout);
         let topology = self.shared.topology().with_layout(Arc::clone(&layout), &self.shared.settings().name);
         let me = topology.me();
-        self.shared.set_topology(topology);
 
         // The record of which members have reported their flushes is by slot, so it holds in one ring only.
         if ring_before != Some(layout.config.ring_id) {
@@ -124,10 +123,8 @@ impl Control {
         if self.shared.must_drop_restored(me.is_some() && layout.config.members.len() == 1) {
             Partition::all().for_each(|partition| self.copies.begin_clearing(partition));
         }
-        self.peers.publish_flush_sync();
-
-        // Slots may have changed: find the peers' new slots before anyone sends to them.
-        self.refresh_members(now);
+        self.peers.publish_flush_sync(&topology);
+        self.publish_topology(now, &topology);
 
         if ring_before.is_some_and(|before| inherits_copies(before, &layout.config)) {
             // An operator has forced a minority to continue. Its copies are the truth, however long it was cut off.
@@ -160,8 +157,8 @@ impl Control {
         }
     }
 
-    /// Publishes gossip's members to all threads, and returns them.
-    fn refresh_members(&mut self, now: Now) -> Vec<MemberView> {
+    /// Publishes a topology to all threads, with gossip's members as its peers. Returns these members.
+    fn publish_topology(&mut self, now: Now, topology: &Topology) -> Vec<MemberView> {
         let members: Vec<_> = self.membership.members().collect();
         // Links check a peer's name against this table, so update it before the topology shows the new addresses.
         let ids = members.iter().map(|member| &member.id).chain([self.membership.me()]);
@@ -169,7 +166,7 @@ impl Control {
 
         let stopped = members.iter().filter(|member| member.state == MemberState::Restarting);
         self.consensus.note_stopped(stopped.map(|member| member.id.name.clone()).collect());
-        self.peers.set_members(now, &members);
+        self.peers.set_members(now, topology, &members);
         members
     }
 
@@ -179,7 +176,8 @@ impl Control {
             let alive = matches!(state, MemberState::Alive | MemberState::Suspect);
             VisibleNode { name: id.name, peer: id.peer, generation: id.generation, alive }
         };
-        let visible: Vec<_> = self.refresh_members(now).into_iter().map(visible).collect();
+        let topology = Arc::clone(&self.shared.topology());
+        let visible: Vec<_> = self.publish_topology(now, &topology).into_iter().map(visible).collect();
 
         self.time.update_sources(now, &self.membership, &mut self.consensus);
         self.note_restarting_nodes(now, &visible, effects);

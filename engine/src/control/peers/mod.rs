@@ -359,9 +359,8 @@ impl PeerMonitor {
         self.peers.get(&peer).is_some_and(|record| record.acked_version >= self.status_version && record.has_status)
     }
 
-    /// Publishes gossip's members in the topology, and forgets all other peers.
-    pub(super) fn set_members(&mut self, now: Now, members: &[MemberView]) {
-        let topology = self.shared.topology();
+    /// Publishes `topology` with gossip's members, and forgets all other peers.
+    pub(super) fn set_members(&mut self, now: Now, topology: &Topology, members: &[MemberView]) {
         let mut peers = Vec::new();
         for member in members {
             self.shared.cluster.note_process(&member.id);
@@ -372,7 +371,6 @@ impl PeerMonitor {
         }
 
         let refreshed = topology.with_peers(&peers);
-        drop(topology);
         self.shared.addresses().set_in_other_zones(refreshed.addresses_outside(&self.shared.settings().zone));
         self.shared.set_topology(refreshed);
         self.note_absent(now);
@@ -387,9 +385,8 @@ impl PeerMonitor {
 
     /// Publishes whether all members have recently reported their flushes. A leader must know of every acknowledged
     /// flush before it orders a write, and while this holds it need not check each partition's replicas.
-    pub(super) fn publish_flush_sync(&self) {
-        let topology = self.shared.topology();
-        let members = ring_members(&topology);
+    pub(super) fn publish_flush_sync(&self, topology: &Topology) {
+        let members = ring_members(topology);
         let others = members.iter().map(|member| member.slot).filter(|slot| Some(*slot) != topology.me());
         self.shared.flush_sync.update_all(others);
     }

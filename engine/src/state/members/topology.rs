@@ -109,6 +109,9 @@ pub struct Topology {
 
 impl Topology {
     /// Returns the topology with a new placement. It keeps the previous one, to find out which partitions have moved.
+    ///
+    /// The result has no peers, because slots may have changed. Add them with [`Topology::with_peers`] before workers
+    /// can see it, or they count all other members as down.
     pub fn with_layout(&self, layout: Arc<Layout>, me: &NodeName) -> Self {
         let me = layout.config.member_named(me).map(|member| member.slot);
         let far = far_from(&layout.config, me).into();
