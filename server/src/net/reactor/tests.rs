@@ -134,14 +134,20 @@ fn a_task_runs_at_its_time_once() {
     let (reactor, notes) = (reactor(), Notes::default());
     let [first, second] = [5, 10].map(|ms| reactor.now().mono.after(Duration::from_millis(ms)));
     let _readers = [reader(&reactor, &notes, Some(second)), reader(&reactor, &notes, Some(first))];
-    while take(&notes).is_empty() {
+
+    // On a busy machine, both can be due in the same turn.
+    let mut runs = 0;
+    while runs < 2 {
         run_once(&reactor);
+        runs += take(&notes).len();
+
+        match runs {
+            0 => {}
+            1 => assert!(reactor.now().mono >= first && reactor.next_deadline() == second),
+            _ => assert!(reactor.now().mono >= second && reactor.next_deadline() == Mono(u64::MAX)),
+        }
     }
-    assert!(reactor.now().mono >= first && reactor.next_deadline() == second);
-    while take(&notes).is_empty() {
-        run_once(&reactor);
-    }
-    assert!(reactor.now().mono >= second && reactor.next_deadline() == Mono(u64::MAX));
+    assert_eq!(runs, 2);
 }
 
 #[test]
