@@ -142,7 +142,7 @@ fn a_task_runs_at_its_time_once() {
         runs += take(&notes).len();
 
         match runs {
-            0 => {}
+            0 => assert_eq!(reactor.next_deadline(), first),
             1 => assert!(reactor.now().mono >= first && reactor.next_deadline() == second),
             _ => assert!(reactor.now().mono >= second && reactor.next_deadline() == Mono(u64::MAX)),
         }
