@@ -16,7 +16,7 @@ server=
 . scripts/checks.sh
 trap 'if [ -n "$server" ]; then kill -KILL "$server" 2>/dev/null || true; fi; rm -rf "$work"' EXIT
 
-free_port() { python3 -c 'import socket; s = socket.socket(); s.bind(("127.0.0.1", 0)); print(s.getsockname()[1])'; }
+free_port() { PYTHONPATH=tests/e2e python3 -Bc 'from cluster import free_base_port; print(free_base_port(1))'; }
 
 # serves BINARY CONFIG: a node by the installed configuration, but for its ports and folder, stores and answers.
 serves() {

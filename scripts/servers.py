@@ -4,13 +4,23 @@ import socket
 import sys
 import time
 
+reservations: list[socket.socket] = []
+
 
 def free_ports(count):
-    held = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [one.getsockname()[1] for one in held]
-    for one in held:
-        one.close()
-    return ports
+    return [reserve_port() for _ in range(count)]
+
+
+def reserve_port() -> int:
+    """Returns a port that Linux assigns to no other socket until this process exits.
+
+    The socket that holds it does not listen, so a server with SO_REUSEADDR can still ask for that port and listen on it.
+    """
+    reservation = socket.socket()
+    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reservation.bind(("127.0.0.1", 0))
+    reservations.append(reservation)
+    return reservation.getsockname()[1]
 
 
 def wait(port, process):

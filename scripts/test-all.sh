@@ -114,7 +114,10 @@ run_part_with_binary() {
       ;;
     shares) step "a scan beside a share of the memory" scripts/shares.py "$MEMRING_BIN" ;;
     planned) step "planned operations with the chart's values" scripts/planned.sh ;;
-    e2e) step "end to end, and against memcached" env COMMANDS=200000 scripts/e2e.sh ;;
+    e2e)
+      step "ports of parallel tests" python3 -B tests/test_ports.py
+      step "end to end, and against memcached" env COMMANDS=200000 scripts/e2e.sh
+      ;;
     client)
       step "memcached" scripts/install-tools.sh memcached
       step "client library on real nodes" scripts/client.sh

@@ -23,6 +23,9 @@ CATCH_UP_SECONDS_MAX = 90
 STOP_SECONDS_MAX = 3
 LOG_LINES_SHOWN = 60
 
+# By process id and first port: a forked child must not take its parent's locks for its own.
+port_locks = {}
+
 
 class ClusterError(Exception):
     """The cluster did not come to the state that a story needs."""
@@ -40,9 +43,29 @@ def free_base_port(nodes=NODES):
     rng = random.Random(os.getpid())
     for _ in range(200):
         base = rng.randrange(12000, 30000, 10)
+        if not all(lock_ports(base + 10 * node) for node in range(nodes)):
+            continue
         if all(is_free(base + 10 * node + port) for node in range(nodes) for port in range(3)):
             return base
     raise ClusterError("no free ports found")
+
+
+def lock_ports(first):
+    """Keeps other test processes from choosing a node's ports, which look free while it starts or is down. False if one has them."""
+    key = (os.getpid(), first)
+    if key in port_locks:
+        return True
+
+    # The name of an abstract socket is unique in the network namespace, and is released when the process exits.
+    lock = socket.socket(socket.AF_UNIX)
+    try:
+        lock.bind(f"\0memring-test-ports-{first}")
+    except OSError:
+        lock.close()
+        return False
+
+    port_locks[key] = lock
+    return True
 
 
 def is_free(port):
