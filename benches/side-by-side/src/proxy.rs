@@ -40,7 +40,7 @@ impl Proxy {
 
     /// Starts one proxy for these servers with the extra options `more`, and waits until it is ready.
     pub(crate) fn start(&self, servers: &[Server], cores: Option<&str>, more: &str) -> Result<Server> {
-        let [port, statistics, _] = free_ports()?;
+        let [port, statistics, _] = free_ports();
         let addresses: Vec<SocketAddr> = servers.iter().map(Server::address).collect();
         let file = std::env::temp_dir().join(format!("side-by-side-{}-{port}.yml", process::id()));
         std::fs::write(&file, configuration(port, &addresses))?;

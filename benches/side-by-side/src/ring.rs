@@ -8,7 +8,7 @@ use std::time::Duration;
 use memring_launcher::clock::{Deadline, pause};
 use memring_launcher::http_get;
 
-use crate::servers::{Contestant, STARTS_MAX, Server, ServerSettings, free_ports_of};
+use crate::servers::{Contestant, STARTS_MAX, Server, ServerSettings, free_ports};
 
 /// Nodes that do not hold all of their share after this time are given up.
 const TOGETHER_TIME_MAX: Duration = Duration::from_secs(60);
@@ -88,7 +88,7 @@ impl Ring {
         nodes: usize,
         more: &dyn Fn(usize) -> String,
     ) -> Result<Self> {
-        let ports = free_ports_of(nodes)?;
+        let ports: Vec<[u16; 3]> = (0..nodes).map(|_| free_ports()).collect();
         let joined: Vec<String> = ports.iter().map(|[_, peers, _]| format!("127.0.0.1:{peers}")).collect();
         let shared = format!("--advertise 127.0.0.1 --join {} --expect {nodes}", joined.join(","));
         // With the same names, each run puts the same keys on a node.

@@ -1,12 +1,13 @@
 //! Starts and stops the servers that are compared, and reads their resident memory.
 
 use std::io::{Error, Read, Result, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use memring_launcher::clock::{Deadline, pause};
+use memring_launcher::ports::{BENCHMARKS, free_port_in};
 use memring_launcher::{KILL_WITH_PARENT, Process};
 
 use crate::protocols::ServerProtocol;
@@ -88,7 +89,7 @@ impl Contestant {
     pub(crate) fn start(&self, settings: &ServerSettings, more: &str) -> Result<Server> {
         let mut last = Error::other("never started");
         for _ in 0..STARTS_MAX {
-            match self.launch(settings, free_ports()?, more).and_then(Server::ready) {
+            match self.launch(settings, free_ports(), more).and_then(Server::ready) {
                 Ok(server) => return Ok(server),
                 Err(error) => last = error,
             }
@@ -233,33 +234,16 @@ impl Server {
     }
 }
 
-/// Three that nobody listens on at the moment, for clients, peers and administrators.
-pub(crate) fn free_ports() -> Result<[u16; 3]> {
-    Ok(free_ports_of(1)?[0])
-}
-
-/// The same for so many nodes, all of them different.
-pub(crate) fn free_ports_of(nodes: usize) -> Result<Vec<[u16; 3]>> {
-    let listen = |_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    let listeners: Vec<TcpListener> = (0..3 * nodes).map(listen).collect::<Result<_>>()?;
-    let port = |listener: &TcpListener| Ok(listener.local_addr()?.port());
-    let ports: Vec<u16> = listeners.iter().map(port).collect::<Result<_>>()?;
-    Ok(ports.chunks_exact(3).map(|ports| [ports[0], ports[1], ports[2]]).collect())
+/// Returns free ports for clients, peers and administrators.
+pub(crate) fn free_ports() -> [u16; 3] {
+    [(); 3].map(|()| free_port_in(BENCHMARKS))
 }
 
 #[cfg(test)]
 mod tests {
     use std::path::Path;
 
-    use super::{Contestant, ServerKind, ServerSettings, free_ports_of};
-
-    #[test]
-    fn free_ports_differ() {
-        let mut ports = free_ports_of(6).expect("the machine has free ports").concat();
-        ports.sort_unstable();
-        ports.dedup();
-        assert_eq!(ports.len(), 18);
-    }
+    use super::{Contestant, ServerKind, ServerSettings};
 
     #[test]
     fn a_binary_that_is_not_there_is_named_in_the_error() {

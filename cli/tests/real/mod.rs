@@ -1,16 +1,14 @@
 //! Runs the `memring` binary in tests: as a command, or as a node that is killed when its test ends.
 
 use std::io::{BufRead, BufReader, Lines};
-use std::net::TcpListener;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{ChildStderr, Command, Output, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 pub(crate) use memring_launcher::Process;
 use memring_launcher::clock::{Deadline, pause};
 use memring_launcher::http_get;
+use memring_launcher::ports::{CHILD_PROCESSES, free_port_in};
 
 /// Returns a command for the binary, without the environment variables that would configure it.
 pub(crate) fn memring(arguments: &[&str]) -> Command {
@@ -69,9 +67,6 @@ pub(crate) fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime")
 }
 
-/// Where `unused_port` looks.
-const PORTS: Range<u16> = 12_000..14_000;
-
 /// How long a test waits for what takes moments.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -87,13 +82,9 @@ pub(crate) fn eventually<T>(what: &str, poll: impl Fn() -> Option<T>) -> T {
     }
 }
 
-/// A port that nobody listens on. It lies below those that the system gives to nodes of tests beside this one.
+/// A port that nobody listens on.
 pub(crate) fn unused_port() -> u16 {
-    static TAKEN: AtomicU16 = AtomicU16::new(0);
-    // Processes side by side begin at different ones.
-    let next = |_| (std::process::id() as u16).wrapping_add(TAKEN.fetch_add(1, Ordering::Relaxed));
-    let mut ports = PORTS.map(next).map(|number| PORTS.start + number % PORTS.len() as u16);
-    ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).expect("a free port")
+    free_port_in(CHILD_PROCESSES)
 }
 
 /// An address where nobody listens for now.

@@ -342,12 +342,14 @@ async fn all_addresses(entry: &ListenAddress, port: u16) -> Result<Vec<SocketAdd
 
 #[cfg(test)]
 mod tests {
+    use memring_launcher::ports::{IN_PROCESS, free_port_in};
+
     use super::*;
 
     #[test]
     fn an_address_is_listened_on_once_however_often_it_is_named() {
         memring_server::runtime::threads::runtime().expect("a runtime").block_on(async {
-            let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port");
+            let free = SocketAddr::from(([127, 0, 0, 1], free_port_in(IN_PROCESS)));
             let entry = |host: &str| ListenAddress {
                 host: host.to_owned(),
                 port: Some(free.port()),

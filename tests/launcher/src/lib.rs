@@ -5,6 +5,7 @@
 
 pub mod clock;
 pub mod flood;
+pub mod ports;
 pub mod prerequisite;
 
 use std::io::{Error, Read, Result, Write};

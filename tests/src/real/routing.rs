@@ -3,7 +3,7 @@
 //!
 //! The servers measure the routing: `reads_forwarded` counts keys requested from a node that is not their replica.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use memring_client::{CasOutcome, Client, Error, Hash, Options};
 use memring_launcher::clock::{now_us, pause, seconds_since, wait_for};
+use memring_launcher::ports::{CHILD_PROCESSES, free_port_in};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::runtime::Runtime;
@@ -187,7 +188,7 @@ pub fn memcached(binary: &str, logs: &Path) -> Result<(), String> {
     std::fs::create_dir_all(logs).map_err(|error| error.to_string())?;
     let mut servers = Vec::new();
     for number in 0..3 {
-        let port = free_port()?;
+        let port = free_port_in(CHILD_PROCESSES);
         let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
         let args = [binary, "-p", &port.to_string(), "-U", "0", "-l", "127.0.0.1", "-u", "root"].map(str::to_owned);
         let mut server = NodeProcess::new(format!("memcached-{number}"), address, address, args.to_vec(), logs);
@@ -336,9 +337,4 @@ async fn read_all(client: &Client) -> Result<(), String> {
         value.as_ref().is_some_and(|value| value.bytes == format!("value of {number}"))
     };
     if found.iter().enumerate().all(is_right) { Ok(()) } else { Err("a multi-get is not what was set".to_owned()) }
-}
-
-fn free_port() -> Result<u16, String> {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).map_err(|error| error.to_string())?;
-    Ok(listener.local_addr().map_err(|error| error.to_string())?.port())
 }

@@ -135,7 +135,7 @@ impl Cluster {
     pub(super) fn join(&mut self, count: usize) -> Result<()> {
         for _ in 0..count {
             self.names_used += 1;
-            let identity = Identity { name: format!("n{}", self.names_used), ports: free_ports()? };
+            let identity = Identity { name: format!("n{}", self.names_used), ports: free_ports() };
             self.launch(self.nodes.len(), identity)?;
         }
         self.settle()

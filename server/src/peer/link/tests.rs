@@ -17,6 +17,7 @@ use memring_engine::effect::{Effect, LinkId, PartialSend};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::PeerAddresses;
 use memring_engine::store::PREFETCH_KEYS_MAX;
+use memring_launcher::ports::{IN_PROCESS, free_port_in};
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
 use memring_protocol::frame::{
     ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, Preamble, UpcomingWrite, decode, decode_preamble, encode,
@@ -265,8 +266,7 @@ fn requests_are_answered_over_one_link_until_it_ends() {
 #[test]
 fn a_peer_that_refuses_is_lost_at_once_and_then_left_alone() {
     on_one_thread(async {
-        let (listener, address) = listener().await;
-        drop(listener);
+        let address = SocketAddr::from(([127, 0, 0, 1], free_port_in(IN_PROCESS)));
         let (requester, notes) = machine();
         assert!(send_request(&requester, address, &request(1)));
         until(|| notes.borrow().lost == 1).await;
