@@ -119,5 +119,6 @@ pub(crate) fn lacks_ports(shared: &Shared, topology: &Topology) -> bool {
 }
 
 pub(crate) fn config_text(name: &str, payload: &str) -> Response {
-    Response::Text(format!("CONFIG {name} 0 {}\r\n{payload}\r\nEND\r\n", payload.len()).into())
+    let head = format!("CONFIG {name} 0 {}\r\n", payload.len());
+    Response::Text([&head, payload, "\r\nEND\r\n"].concat().into())
 }

@@ -29,9 +29,10 @@ pub fn feed_page(shared: &Shared, now: UnixMillis, request: &PageRequest, is_tls
 
     let (excerpt, members) = shared.feed.read(now, &layout.config, request);
     let mut has_single_copies = allows_single_copies(shared, &topology, &request.prefixes);
-    let mut changes = Vec::new();
+    let wants_all = request.prefixes.iter().any(Bytes::is_empty);
+    let mut changes = Vec::with_capacity(if wants_all { excerpt.changes_max } else { 0 });
     excerpt.for_each(|change, is_single_copy| {
-        if request.prefixes.iter().any(|prefix| concerns(&change, prefix)) {
+        if wants_all || request.prefixes.iter().any(|prefix| concerns(&change, prefix)) {
             has_single_copies |= is_single_copy;
             changes.push(change);
         }

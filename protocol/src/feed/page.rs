@@ -11,6 +11,9 @@ use crate::ring::{Epoch, RingId};
 
 const FORMAT_VERSION: &str = "1";
 
+/// The usual length of a change's line without its key, with room for a few percent-encoded bytes.
+const CHANGE_LINE_BYTES: usize = 64;
+
 /// Why an answer cannot be read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("the feed is malformed, or has a later format than {FORMAT_VERSION}")]
@@ -110,6 +113,7 @@ impl Page {
         }
 
         let mut text = text.into_bytes();
+        text.reserve(self.changes.iter().map(|change| CHANGE_LINE_BYTES + change.key.len()).sum());
         for change in &self.changes {
             put_change(change, &mut text);
         }

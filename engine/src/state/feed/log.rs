@@ -44,10 +44,12 @@ pub(super) struct Log {
     has_overflowed: bool,
 }
 
-/// Some chunks of a log. The fields are those of a [`Page`](memring_protocol::feed::Page).
+/// Some chunks of a log. Most fields are those of a [`Page`](memring_protocol::feed::Page).
 pub(crate) struct Excerpt {
     chunks: Vec<Bytes>,
     after: Position,
+    /// The number of records in the chunks. The first ones may be before the requested position.
+    pub(crate) changes_max: usize,
     pub(crate) since: Position,
     pub(crate) upto: Position,
     pub(crate) now: Position,
@@ -111,14 +113,29 @@ impl Log {
             upto = chunk.upto;
         }
 
-        let mut unread = self.appended - self.full.get(next).map_or(self.open_preceding, |chunk| chunk.preceding);
+        let mut unread = self.records_from(next);
         if next > self.full.len() {
             chunks.push(Bytes::copy_from_slice(&self.open));
             upto = self.end;
             unread = 0;
         }
 
-        Excerpt { chunks, after, since: self.since, upto, now: self.end, unread, has_overflowed: self.has_overflowed }
+        let changes_max = (self.records_from(first) - unread) as usize;
+        Excerpt {
+            chunks,
+            after,
+            changes_max,
+            since: self.since,
+            upto,
+            now: self.end,
+            unread,
+            has_overflowed: self.has_overflowed,
+        }
+    }
+
+    /// Counts the records in the full chunks from this index on, and in the open chunk.
+    fn records_from(&self, index: usize) -> u64 {
+        self.appended - self.full.get(index).map_or(self.open_preceding, |chunk| chunk.preceding)
     }
 }
 
@@ -182,6 +199,21 @@ mod tests {
 
         for after in [0, dropped, dropped + 1, 1999, 2000] {
             assert_eq!(read_all(&mut log, Position(after.into())), Vec::from_iter(after.max(dropped) + 1..=2000));
+        }
+    }
+
+    #[test]
+    fn an_excerpt_counts_the_records_of_its_chunks() {
+        let mut log = Log::new(Position(0));
+        for amount in 1..=2000 {
+            append(&mut log, 0, amount);
+        }
+
+        for bytes in [0, 1, 3 * CHUNK_BYTES, 2 * BYTES_MAX] {
+            let excerpt = log.read(Position(0), Position(0), bytes);
+            let mut changes = 0;
+            excerpt.for_each(|_, _| changes += 1);
+            assert_eq!(excerpt.changes_max, changes, "{bytes} bytes");
         }
     }
 
