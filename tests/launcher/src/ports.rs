@@ -29,15 +29,16 @@ pub fn free_port_in(range: Range<u16>) -> u16 {
     for _ in 0..range.len() {
         let offset = first.wrapping_add(ATTEMPTS.fetch_add(1, Ordering::Relaxed));
         let port = range.start + (offset % u32::from(range.end - range.start)) as u16;
-        if is_free(port) {
+        if is_free_on(Ipv4Addr::LOCALHOST, port) {
             return port;
         }
     }
     panic!("no free port in {range:?}");
 }
 
-fn is_free(port: u16) -> bool {
-    let address = (Ipv4Addr::LOCALHOST, port);
+/// Whether both a TCP and a UDP socket can bind this address.
+pub fn is_free_on(host: Ipv4Addr, port: u16) -> bool {
+    let address = (host, port);
     TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
 }
 
@@ -60,7 +61,7 @@ mod tests {
         let tcp = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let udp = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
 
-        assert!(!is_free(tcp.local_addr().expect("bound").port()));
-        assert!(!is_free(udp.local_addr().expect("bound").port()));
+        assert!(!is_free_on(Ipv4Addr::LOCALHOST, tcp.local_addr().expect("bound").port()));
+        assert!(!is_free_on(Ipv4Addr::LOCALHOST, udp.local_addr().expect("bound").port()));
     }
 }

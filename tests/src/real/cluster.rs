@@ -1,11 +1,12 @@
 //! Three real nodes that form a ring: on loopback, with a relay between them, or each in a network namespace.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use memring_launcher::KILL_WITH_PARENT;
 use memring_launcher::clock::wait_for;
+use memring_launcher::ports::is_free_on;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
@@ -206,8 +207,4 @@ fn free_base_port(random: &mut StdRng) -> Result<u16, String> {
         }
     }
     Err("no free ports found".to_owned())
-}
-
-fn is_free_on(host: Ipv4Addr, port: u16) -> bool {
-    TcpListener::bind((host, port)).is_ok() && UdpSocket::bind((host, port)).is_ok()
 }
