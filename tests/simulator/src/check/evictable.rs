@@ -38,14 +38,6 @@ impl<T: Linearizable> Linearizable for Evictable<T> {
         self.operation.changed_nothing()
     }
 
-    fn retry(&self) -> Option<Self> {
-        self.operation.retry().filter(|_| !self.evicts).map(|operation| Self { operation, evicts: false })
-    }
-
-    fn retries_max(&self) -> usize {
-        self.operation.retries_max()
-    }
-
     fn effect(&self, state: &Self::State) -> Option<Self::State> {
         // An operation in doubt need not take effect at all, so only a change is of interest.
         let fits = |after: &Self::State| !self.evicts && (!self.is_in_doubt() || after != state);

@@ -2,8 +2,8 @@
 //!
 //! The key is absent, or holds a value with its flags, its cas token and whether it has a TTL. Every reply is compared
 //! with the model, so a lost or duplicated change, a torn value, a reused token and a stale reply all leave a history
-//! without a valid order. An operation in doubt may take effect at any time after it began, once or never. One that
-//! nodes may retry may take effect several times before it ends.
+//! without a valid order. An operation in doubt may take effect at any time after it began, once or never. Any other
+//! takes effect exactly once, as in one memcached.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -188,23 +188,10 @@ impl Linearizable for KeyOp {
         }
     }
 
-    fn retry(&self) -> Option<Self> {
-        let repeated =
-            matches!(self.action, KeyAction::Set(_) | KeyAction::Delete | KeyAction::Touch | KeyAction::ReadAndTouch);
-        repeated.then(|| Self { outcome: KeyOutcome::InDoubt, ..self.clone() })
-    }
-
-    /// Nodes retry up to three times after an attempt in doubt.
-    fn retries_max(&self) -> usize {
-        3
-    }
-
     fn effect(&self, item: &Self::State) -> Option<Self::State> {
         let (after, expected_outcome) = self.action.apply(item.as_ref());
         let explained = match (&self.outcome, &expected_outcome) {
             (KeyOutcome::InDoubt, _) => return Some(after),
-            // A retried delete reports success whatever its last attempt found.
-            (KeyOutcome::Done(_), KeyOutcome::Missing) => return (self.action == KeyAction::Delete).then_some(None),
             (KeyOutcome::Done(_), KeyOutcome::Done(_)) => {
                 !matches!(self.action, KeyAction::Read | KeyAction::ReadAndTouch)
             }
@@ -354,5 +341,27 @@ mod tests {
         let doubt: Vec<Line> = (0..40).map(|number| doubtful(KeyAction::Increment(number), 1)).collect();
         let torn = [doubt, two(), vec![saw("1", 1, 8, 20), saw("2", 2, 8, 21)]].concat();
         check(&torn, false);
+    }
+
+    #[test]
+    fn a_set_does_not_undo_a_write_that_has_seen_it() {
+        let counted = not(KeyAction::Increment(1), 10, KeyOutcome::Counted(11, None));
+        for set in [(KeyAction::Set(10), 0, 50, KeyOutcome::Done(None)), doubtful(KeyAction::Set(10), 0)] {
+            check(&[set.clone(), counted.clone(), saw("11", 10, 5, 60)], true);
+            check(&[set, counted.clone(), saw("10", 10, 5, 60)], false);
+        }
+    }
+
+    #[test]
+    fn a_delete_removes_exactly_one_item() {
+        check(&[done(KeyAction::Delete, 0)], false);
+
+        for unlock in [(KeyAction::Delete, 10, 50, KeyOutcome::Done(None)), doubtful(KeyAction::Delete, 10)] {
+            let mut lines = vec![done(KeyAction::Add(1), 0), unlock, done(KeyAction::Add(2), 20)];
+            check(&lines, true);
+
+            lines.push(done(KeyAction::Add(4), 60));
+            check(&lines, false);
+        }
     }
 }

@@ -9,8 +9,8 @@
 //! - `X` is on every value served between an invalidation and a store, and on no other;
 //! - after a store is acknowledged nobody sees `W`, `Z` or `X` before the next invalidation.
 //!
-//! An operation in doubt may take effect at any time after it began, once or never. A retried set, delete or read may
-//! take effect several times before it ends.
+//! An operation in doubt may take effect at any time after it began, once or never. Any other takes effect exactly
+//! once, as in one memcached.
 
 use std::ops::Range;
 
@@ -154,23 +154,6 @@ impl Linearizable for LeaseOp {
         }
     }
 
-    fn retry(&self) -> Option<Self> {
-        let repeated = match self.action {
-            LeaseAction::Store { .. } | LeaseAction::Remove | LeaseAction::Read(LeaseRead::Touches) => true,
-            // A reader whose earlier attempt may have won never gets `Z`.
-            LeaseAction::Read(LeaseRead::Plain | LeaseRead::Creates | LeaseRead::Recaches) => {
-                !matches!(self.outcome, LeaseOutcome::Saw(ObservedLease { lost: true, .. }))
-            }
-            _ => false,
-        };
-        repeated.then(|| Self { outcome: LeaseOutcome::InDoubt, ..self.clone() })
-    }
-
-    /// Nodes retry up to three times after an attempt in doubt.
-    fn retries_max(&self) -> usize {
-        3
-    }
-
     fn effect(&self, item: &Self::State) -> Option<Self::State> {
         let store = |after: ModelLease| match self.outcome {
             LeaseOutcome::Done(token) => Some(Some(ModelLease { token, ..after })),
@@ -194,16 +177,12 @@ impl Linearizable for LeaseOp {
             }
             (LeaseAction::Add { number }, None) => store(ModelLease::new(number, None, false)),
             (LeaseAction::Add { .. }, Some(_)) => refused(LeaseOutcome::Conflict),
-            (LeaseAction::Invalidate { .. } | LeaseAction::Remove, None) if self.outcome == LeaseOutcome::Missing => {
-                Some(None)
-            }
-            (LeaseAction::Invalidate { .. }, None) => None,
+            (LeaseAction::Invalidate { .. } | LeaseAction::Remove, None) => refused(LeaseOutcome::Missing),
             (LeaseAction::Invalidate { expires }, Some(item)) => {
                 let expires = expires || item.expires;
                 store(ModelLease { stale: true, won: false, expires, token: None, ..item.clone() })
             }
-            // A retried delete replies HD whatever its last attempt found.
-            (LeaseAction::Remove, _) => {
+            (LeaseAction::Remove, Some(_)) => {
                 matches!(self.outcome, LeaseOutcome::Done(_) | LeaseOutcome::InDoubt).then_some(None)
             }
         }

@@ -34,15 +34,6 @@ pub trait Linearizable: Clone {
     /// Whether the reply shows that the operation changed nothing.
     fn changed_nothing(&self) -> bool;
 
-    /// Returns a copy in doubt if nodes may have retried the operation, so that it may have taken effect more than
-    /// once.
-    fn retry(&self) -> Option<Self>;
-
-    /// The largest number of such retries.
-    fn retries_max(&self) -> usize {
-        1
-    }
-
     /// Returns the state after the operation, or `None` if its reply is impossible in `state`.
     fn effect(&self, state: &Self::State) -> Option<Self::State>;
 }
@@ -59,16 +50,8 @@ pub enum OrderVerdict<T> {
 }
 
 /// Checks whether the operations of one key are linearizable.
-///
-/// Few histories need a retry, and nearly none needs several for one operation. They are added only if the search finds
-/// no order without them, because each lengthens it.
 pub fn check_order<T: Linearizable>(history: &[T]) -> OrderVerdict<T> {
-    for retries_max in [0, 1] {
-        if let OrderVerdict::Valid = OrderSearch::new(history, retries_max).run() {
-            return OrderVerdict::Valid;
-        }
-    }
-    OrderSearch::new(history, usize::MAX).run()
+    OrderSearch::new(history).run()
 }
 
 /// A set of operations, by their indexes.
@@ -130,16 +113,11 @@ struct OrderSearch<T: Linearizable> {
 }
 
 impl<T: Linearizable> OrderSearch<T> {
-    fn new(history: &[T], retries_max: usize) -> Self {
+    fn new(history: &[T]) -> Self {
         let mut operations = history.to_vec();
         operations
             .sort_by_key(|operation| (operation.is_in_doubt(), operation.span_us().end, operation.span_us().start));
         let answered = operations.partition_point(|operation| !operation.is_in_doubt());
-
-        for operation in history {
-            let retries = operation.retries_max().min(retries_max);
-            operations.extend(std::iter::repeat_n(operation.retry(), retries).flatten());
-        }
 
         let open_at = |time_us: u64| {
             let is_open = |span: Range<u64>| span.start <= time_us && time_us <= span.end;
@@ -195,9 +173,8 @@ impl<T: Linearizable> OrderSearch<T> {
         self.furthest = self.furthest.max(prefix.due);
         let Some(overlapping) = self.overlapping.get(prefix.due) else { return };
 
-        // Retries that have ended no longer matter. Of two otherwise equal prefixes, the one that has used up fewer
-        // operations in doubt can continue in every way that the other can.
-        prefix.in_doubt.retain(|index| overlapping.contains(index));
+        // Of two otherwise equal prefixes, the one that has used up fewer operations in doubt can continue in every way
+        // that the other can.
         let similar = self.seen.entry((prefix.state, prefix.answered.clone())).or_default();
         let is_as_good = |other: &Prefix| other.in_doubt.iter().all(|index| prefix.in_doubt.contains(index));
         if similar.iter().any(|other| is_as_good(&self.prefixes[*other])) {
@@ -321,10 +298,6 @@ mod tests {
 
         fn changed_nothing(&self) -> bool {
             self.from == self.to
-        }
-
-        fn retry(&self) -> Option<Self> {
-            None
         }
 
         fn effect(&self, state: &u8) -> Option<u8> {

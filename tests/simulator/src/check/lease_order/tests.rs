@@ -68,7 +68,7 @@ fn a_loser_has_a_winner_before_it_or_one_in_doubt() {
     after_stale(&[loser, read(PLAIN, 1, 20, "WX", 60, 70)], false);
     after_stale(&[loser, read(PLAIN, 1, 20, "WX", 45, 70)], true);
     after_stale(&[(PLAIN, 20, u64::MAX, LeaseOutcome::InDoubt), loser], true);
-    // A read in doubt, which may have been retried three times, accounts for at most four winners.
+    // A read in doubt accounts for at most one winner.
     let losers = |count: u64| {
         let mut lines = vec![(PLAIN, 20, u64::MAX, LeaseOutcome::InDoubt)];
         for at in (1..=count).map(|round| 100 * round) {
@@ -76,8 +76,8 @@ fn a_loser_has_a_winner_before_it_or_one_in_doubt() {
         }
         lines
     };
-    after_stale(&losers(4), true);
-    after_stale(&losers(5), false);
+    after_stale(&losers(1), true);
+    after_stale(&losers(2), false);
 }
 
 #[test]
@@ -127,16 +127,17 @@ fn an_item_that_ends_is_won_by_a_reader_that_wants_it_longer() {
 }
 
 #[test]
-fn a_store_that_was_tried_again_may_come_back_three_times_and_no_more() {
-    let retried = |comebacks: u64| {
-        let mut lines = vec![store(1, 100, 0, 200)];
-        for round in 0..comebacks {
-            let at = 10 + 20 * round;
-            lines.push(store(2, at, at, at + 5));
-            lines.push(read(PLAIN, 1, at + 7, "", at + 7, at + 9));
-        }
-        lines
-    };
-    check(&retried(3), true);
-    check(&retried(5), false);
+fn a_store_takes_effect_once() {
+    let mut lines = vec![store(1, 100, 0, 200), read(PLAIN, 1, 100, "", 10, 15), store(2, 101, 20, 25)];
+    check(&lines, true);
+
+    lines.push(read(PLAIN, 1, 100, "", 30, 35));
+    check(&lines, false);
+}
+
+#[test]
+fn a_delete_succeeds_only_if_there_is_an_item() {
+    let removed = (LeaseAction::Remove, 20, 30, LeaseOutcome::Done(None));
+    after_stale(&[removed], true);
+    check(&[removed], false);
 }
