@@ -20,7 +20,8 @@
 #   nutcracker  Debian's proxy for memcached, in .tools/nutcracker/nutcracker: unpacked likewise, and may be missing likewise
 #   prometheus  Debian's, with promtool, in .tools/prometheus: unpacked likewise, so that no service starts
 #   tracing  strace (Debian), which counts system calls
-#   faults   iproute2 and nftables (Debian): network namespaces, and rules that drop what nodes send each other
+#   faults   iproute2 and nftables (Debian): network namespaces, and rules that drop what nodes send each other;
+#            Go as above, and the linearizability checker of tests/porcupine
 #   container  pgrep, strip, iproute2 and util-linux (Debian)
 #   packages cargo-deb (crates.io), which makes the Debian package
 #   dskit    the program around grafana/dskit's cache client (Go, as above; wants survive too)
@@ -214,6 +215,10 @@ install_go() {
 # The next time only what has changed is built.
 build_survive_load() {
   (cd tests/survive/go && quietly go vet ./... && quietly go build -o "$tools/survive-load" .)
+}
+
+build_porcupine() {
+  (cd tests/porcupine && quietly go test ./... && quietly go build -buildvcs=false -o "$tools/porcupine" .)
 }
 
 build_dskit_load() {
@@ -612,6 +617,10 @@ if wants survive; then
   install_python "$tools/survive-venv" "$survive_wanted" matplotlib
   install_go tests/survive/go
   build_survive_load
+fi
+if wants faults; then
+  install_go tests/porcupine
+  build_porcupine
 fi
 if wants dskit; then
   install_go tests/dskit/go

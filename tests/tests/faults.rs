@@ -21,6 +21,13 @@ fn run_scenario(scenario: &str) {
     run(scenario, &["--free-memory"]);
 }
 
+/// Like [`run_scenario`], and once more with a single copy of cold items.
+#[track_caller]
+fn run_also_with_cold_replicas(scenario: &str) {
+    run_scenario(scenario);
+    run(scenario, &["--cold-replicas", "1"]);
+}
+
 /// Its output is for people.
 #[track_caller]
 fn run(scenario: &str, options: &[&str]) {
@@ -38,6 +45,30 @@ fn the_checkers_see_what_real_nodes_at_level_one_do_not_promise() {
 
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
+fn porcupine_accepts_one_memcached_and_rejects_three() {
+    run("control", &[]);
+}
+
+#[test]
+#[ignore = "real processes: scripts/faults.sh"]
+fn clients_that_race_through_real_nodes_see_one_memcached() {
+    run_also_with_cold_replicas("races");
+}
+
+#[test]
+#[ignore = "real processes in network namespaces, root: scripts/faults.sh"]
+fn a_lock_on_real_nodes_has_one_holder_while_a_link_loses_packets() {
+    run("locks", &["--free-memory"]);
+}
+
+#[test]
+#[ignore = "real processes: scripts/faults.sh"]
+fn uncontended_sets_and_deletes_succeed_while_a_real_node_crashes_or_hangs() {
+    run_also_with_cold_replicas("failover");
+}
+
+#[test]
+#[ignore = "real processes: scripts/faults.sh"]
 fn real_nodes_with_two_copies_give_back_what_was_written_through_them() {
     run_scenario("own");
 }
@@ -45,7 +76,7 @@ fn real_nodes_with_two_copies_give_back_what_was_written_through_them() {
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
 fn real_nodes_that_are_killed_and_stopped_lose_nothing_and_serve_nothing_stale() {
-    run_scenario("kills");
+    run_also_with_cold_replicas("kills");
 }
 
 #[test]
@@ -87,13 +118,13 @@ fn a_real_node_that_is_cut_off_answers_nothing_falsely_and_is_equal_within_ten_s
 #[test]
 #[ignore = "real processes in network namespaces, root: scripts/faults.sh"]
 fn real_nodes_keep_their_promises_over_links_that_fail_one_way_in_part_or_now_and_then() {
-    run_scenario("partitions");
+    run_also_with_cold_replicas("partitions");
 }
 
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
 fn real_nodes_keep_their_promises_over_links_that_delay_reorder_and_double() {
-    run_scenario("relay");
+    run_also_with_cold_replicas("relay");
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! Runs real clusters through faults: `faults --binary PATH [--seed N] [--writes N] [--seconds N] [--older PATH --mixed
-//! N] [--free-memory] [SCENARIO…]`.
+//! N] [--free-memory | --cold-replicas N] [SCENARIO…]`.
 //!
 //! The working set is several times the memory. With `--free-memory` or `--older` it fits, and then nothing may be
 //! missing.
@@ -7,8 +7,7 @@
 //! With `--older` the first N of the three nodes (one by default) run another release; the scenario `upgrade` replaces
 //! one by the other, and `witnesses` does so with saved witness records.
 //!
-//! Scenarios: `calm`, `weak`, `own`, `kills`, `restarts`, `replace`, `copies`, `disks`, `tls`,
-//! `overload`, `minority`, `partitions`, `relay`, `upgrade`, `witnesses`; all but `calm` and the last two by default.
+//! `scripts/faults.sh` describes the scenarios. All but `calm`, `upgrade` and `witnesses` run by default. `locks`,
 //! `minority` and `partitions` need root, and run in a copy of this program that is started in a network namespace.
 //! Exits with 1 if a guarantee was violated.
 
@@ -18,10 +17,13 @@ use std::time::Duration;
 
 use memring_tests::check::evictable::Memory;
 use memring_tests::real::disks;
+use memring_tests::real::failover;
 use memring_tests::real::kills;
+use memring_tests::real::locks;
 use memring_tests::real::namespaces::{NamespaceGuard, NetNamespaces};
 use memring_tests::real::overload;
 use memring_tests::real::own_writes;
+use memring_tests::real::races;
 use memring_tests::real::reconfiguration;
 use memring_tests::real::restarts;
 use memring_tests::real::saved_witnesses;
@@ -30,9 +32,13 @@ use memring_tests::real::tls_migration;
 use memring_tests::real::upgrade;
 
 /// The scenarios in the order in which they run, and whether each needs network namespaces.
-const SCENARIOS: [(&str, bool); 15] = [
+const SCENARIOS: [(&str, bool); 19] = [
     ("calm", false),
     ("weak", false),
+    ("control", false),
+    ("races", false),
+    ("locks", true),
+    ("failover", false),
     ("own", false),
     ("kills", false),
     ("restarts", false),
@@ -49,7 +55,7 @@ const SCENARIOS: [(&str, bool); 15] = [
 ];
 
 /// The scenarios that run if none is named.
-const BY_DEFAULT: std::ops::Range<usize> = 1..13;
+const BY_DEFAULT: std::ops::Range<usize> = 1..17;
 
 struct FaultArgs {
     options: FaultOptions,
@@ -80,6 +86,7 @@ fn arguments() -> Result<FaultArgs, String> {
         writes: 100_000,
         fault: Duration::from_secs(5),
         memory: Memory::Full,
+        cold_replicas: None,
         logs,
     };
     let mut parsed = FaultArgs { options, scenarios: Vec::new(), inside: None };
@@ -91,6 +98,7 @@ fn arguments() -> Result<FaultArgs, String> {
             // Earlier releases do not give the guarantees about evicted keys.
             "--older" => (parsed.options.older, parsed.options.memory) = (Some((value()?, 1)), Memory::Free),
             "--free-memory" => parsed.options.memory = Memory::Free,
+            "--cold-replicas" => parsed.options.cold_replicas = Some(number(value()?)?),
             "--mixed" => match &mut parsed.options.older {
                 Some((_, count)) => *count = number(value()?)? as usize,
                 None => return Err("--mixed needs --older PATH before it".to_owned()),
@@ -102,13 +110,16 @@ fn arguments() -> Result<FaultArgs, String> {
             "--inside" => parsed.inside = Some(number(value()?)? as u32),
             scenario if SCENARIOS.iter().any(|(name, _)| *name == scenario) => parsed.scenarios.push(arg),
             _ => {
-                let known = "calm, weak, own, kills, restarts, replace, copies, disks, tls, overload, minority, partitions, relay, upgrade or witnesses";
+                let known = SCENARIOS.map(|(name, _)| name).join(", ");
                 return Err(format!("{arg} is not a scenario: {known}"));
             }
         }
     }
     if parsed.options.binary.is_empty() {
         return Err("--binary PATH names the program memring".to_owned());
+    }
+    if parsed.options.cold_replicas.is_some() && parsed.options.memory == Memory::Free {
+        return Err("--cold-replicas needs full memory".to_owned());
     }
     if parsed.scenarios.is_empty() {
         parsed.scenarios = SCENARIOS[BY_DEFAULT].iter().map(|(name, _)| (*name).to_owned()).collect();
@@ -148,6 +159,10 @@ fn run_scenario(scenario: &str, options: &FaultOptions, namespaces: Option<&NetN
     match (scenario, namespaces) {
         ("calm", _) => scenarios::no_faults(options),
         ("weak", _) => scenarios::level_one(options),
+        ("control", _) => races::control(options),
+        ("races", _) => races::races(options),
+        ("locks", Some(namespaces)) => locks::locks(options, namespaces),
+        ("failover", _) => failover::failover(options),
         ("own", _) => own_writes::own_writes(options),
         ("kills", _) => kills::kills(options),
         ("overload", _) => overload::overload(options),
@@ -180,6 +195,9 @@ fn run_in_namespaces(scenario: &str, options: &FaultOptions) -> Result<(), Strin
     command.args(["--seconds", &options.fault.as_secs().to_string()]);
     if options.memory == Memory::Free {
         command.arg("--free-memory");
+    }
+    if let Some(copies) = options.cold_replicas {
+        command.args(["--cold-replicas", &copies.to_string()]);
     }
     if let Some((older, count)) = &options.older {
         command.args(["--older", older, "--mixed", &count.to_string()]);

@@ -3,21 +3,22 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use memring_launcher::clock::{now_us, pause};
+use memring_launcher::clock::pause;
 use memring_protocol::text::{MetaLine, Response};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::context::{ClientContext, UnmetReply};
-use super::wire::{Framing, Wire, WireReply};
+use super::transcript::{Exchange, RecordingClient};
+use super::wire::WireReply;
 use crate::check::key_order::{KeyAction, KeyOp, KeyOutcome};
 use crate::sim::contention::{classic, meta, meta_outcome, random_action};
 use crate::sim::key_pool::KeyPool;
 use crate::sim::meta::MetaReply;
 
 /// The number of contending clients.
-pub const CONTENDERS: usize = 5;
+pub(super) const CONTENDERS: usize = 5;
 
 /// Keys in use at a time.
 const KEYS: usize = 2;
@@ -30,10 +31,17 @@ const RETRY_AFTER: std::time::Duration = std::time::Duration::from_millis(20);
 
 /// The keys that all contending clients share.
 #[derive(Debug)]
-pub struct ContendedKeys {
+pub(super) struct ContendedKeys {
     pool: Mutex<KeyPool>,
     /// The highest number used as a value so far.
     numbers: AtomicU64,
+}
+
+/// What contending clients did and observed, in the forms that the two checkers take.
+#[derive(Default)]
+pub(super) struct ContentionLog {
+    pub(super) history: Vec<KeyOp>,
+    pub(super) transcript: Vec<Exchange>,
 }
 
 impl Default for ContendedKeys {
@@ -44,53 +52,60 @@ impl Default for ContendedKeys {
 
 impl ContendedKeys {
     /// Returns how many keys have been used. They are numbered from 0.
-    pub fn keys(&self) -> usize {
+    pub(super) fn keys(&self) -> usize {
         self.pool.lock().created
     }
 
     /// Runs one client until the scenario stops, and returns its history.
-    pub fn run(&self, ctx: &ClientContext, contender: usize) -> Vec<KeyOp> {
+    pub(super) fn run(&self, ctx: &ClientContext, contender: usize) -> ContentionLog {
         let mut random = StdRng::seed_from_u64(ctx.seed ^ 0x7269_7600 ^ contender as u64);
-        let mut conns: Vec<Option<Wire>> = ctx.clients.iter().map(|_| None).collect();
+        let mut client = RecordingClient::new(&ctx.clients);
         let mut history = Vec::new();
+
         while !ctx.is_done() {
-            let node = random.random_range(0..conns.len());
-            let Ok(mut conn) = conns[node].take().map_or_else(|| Wire::connect(ctx.clients[node]), Ok) else {
+            let node = random.random_range(0..ctx.clients.len());
+            if client.connect(node).is_err() {
                 pause(RETRY_AFTER);
                 continue;
-            };
-            let (key, action) = self.choose(&mut random);
-            let start_us = now_us();
-            let reply = request(&mut conn, &format!("contest-{key}"), action, random.random_bool(0.5));
-            let mut outcome = reply.as_ref().map_or(KeyOutcome::InDoubt, |reply| outcome_of(action, reply));
-            if reply.is_ok() {
-                conns[node] = Some(conn);
             }
-            // `mg` touches, too.
-            let may_miss = matches!(action, KeyAction::Read | KeyAction::ReadAndTouch | KeyAction::Touch);
-            if may_miss && outcome == KeyOutcome::Missing && ctx.unmet == UnmetReply::Miss {
-                outcome = KeyOutcome::InDoubt;
+
+            let (key, action) = self.choose(ctx, &mut random);
+            let name = format!("contest-{key}");
+            let request = request_for(&name, action, &mut random);
+            let exchange = client.request(node, &name, request).expect("it is connected");
+
+            // This is also the reply to an `mg` that too few replicas have answered, even if it touches.
+            if ctx.unmet == UnmetReply::Miss && exchange.is_answered("EN") {
+                exchange.reply = None;
             }
-            let end_us = if outcome == KeyOutcome::InDoubt { u64::MAX } else { now_us() };
+
+            let outcome = exchange.reply.as_ref().map_or(KeyOutcome::InDoubt, |reply| outcome_of(action, reply));
+            let end_us = if outcome == KeyOutcome::InDoubt { u64::MAX } else { exchange.end_us };
             self.pool.lock().end(key, outcome == KeyOutcome::InDoubt && action != KeyAction::Read, outcome.token());
-            history.push(KeyOp { key, action, node, start_us, end_us, outcome });
+            history.push(KeyOp { key, action, node, start_us: exchange.start_us, end_us, outcome });
         }
-        history
+        ContentionLog { history, transcript: client.finish() }
     }
 
-    fn choose(&self, random: &mut StdRng) -> (usize, KeyAction) {
+    fn choose(&self, ctx: &ClientContext, random: &mut StdRng) -> (usize, KeyAction) {
         let mut pool = self.pool.lock();
         let (slot, number) = (pool.random_slot(random), self.numbers.fetch_add(1, Ordering::Relaxed) + 1);
         let (key, token) = pool.begin(slot, random);
-        (key, random_action(random, number, token))
+
+        loop {
+            match random_action(random, number, token) {
+                // Earlier releases repeat these. The registers, which have one writer each, still get sets and deletes.
+                KeyAction::Set(_) | KeyAction::Delete | KeyAction::Touch | KeyAction::ReadAndTouch if ctx.is_mixed => {}
+                action => return (key, action),
+            }
+        }
     }
 }
 
-/// Sends one request. Reads always use meta commands, because `gets` does not report a TTL.
-fn request(conn: &mut Wire, key: &str, action: KeyAction, is_meta: bool) -> std::io::Result<WireReply> {
+/// Reads always use meta commands, because `gets` does not report a TTL.
+fn request_for(key: &str, action: KeyAction, random: &mut StdRng) -> String {
     let reads = matches!(action, KeyAction::Read | KeyAction::ReadAndTouch);
-    let line = if is_meta || reads { meta(key, action) } else { classic(key, action) };
-    conn.request(&line, Framing::Single)
+    if reads || random.random_bool(0.5) { meta(key, action) } else { classic(key, action) }
 }
 
 fn outcome_of(action: KeyAction, reply: &WireReply) -> KeyOutcome {

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use memring_launcher::clock::wait_for;
+use memring_launcher::ports::{CHILD_PROCESSES, free_port_in};
 use memring_launcher::{Process, http_get, signal};
 
 use super::wire::Wire;
@@ -17,6 +18,9 @@ const ADMIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a node may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// How long memcached may take to listen.
+const MEMCACHED_START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A server process and its addresses.
 #[derive(Debug)]
@@ -39,6 +43,24 @@ impl NodeProcess {
     pub fn new(name: String, client: SocketAddr, admin: SocketAddr, command: Vec<String>, logs: &Path) -> Self {
         let log = logs.join(format!("{name}.log"));
         Self { name, client, admin, command, overrides: Vec::new(), log, process: None }
+    }
+
+    /// Starts this many memcached servers on loopback, and waits until they answer.
+    pub fn start_memcached(program: &str, count: usize, logs: &Path) -> Result<Vec<Self>, String> {
+        std::fs::create_dir_all(logs).map_err(|error| format!("{}: {error}", logs.display()))?;
+
+        let start = |number| {
+            let port = free_port_in(CHILD_PROCESSES);
+            let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
+            let args =
+                [program, "-p", &port.to_string(), "-U", "0", "-l", "127.0.0.1", "-u", "root"].map(str::to_owned);
+
+            let mut server = Self::new(format!("memcached-{number}"), address, address, args.to_vec(), logs);
+            server.start()?;
+            wait_for(MEMCACHED_START_TIMEOUT, || server.stats())?;
+            Ok(server)
+        };
+        (0..count).map(start).collect()
     }
 
     /// Starts the process. It is killed at the latest when the calling thread exits.

@@ -9,6 +9,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{NODES, RealCluster};
 use super::context::ClientContext;
 use super::wire::{Framing, Wire};
+use crate::check::evictable::Memory;
 
 /// `-m` of each node, in megabytes. The registers of the other clients take four.
 const MEGABYTES: [usize; NODES] = [5, 8, 5];
@@ -36,8 +37,12 @@ pub(super) fn fill(node: SocketAddr) -> std::io::Result<()> {
 }
 
 /// Reads keys of the working set and stores those that miss, until the scenario stops. Errors are expected during
-/// faults.
+/// faults. With free memory, it does nothing.
 pub(super) fn keep_full(ctx: &ClientContext) {
+    if ctx.memory == Memory::Free {
+        return;
+    }
+
     let (mut random, value) = (StdRng::seed_from_u64(ctx.seed), "x".repeat(VALUE_BYTES));
     for node in ctx.clients.iter().cycle().take_while(|_| !ctx.is_done()) {
         pause(REQUEST_EVERY);

@@ -3,7 +3,7 @@
 //!
 //! The servers measure the routing: `reads_forwarded` counts keys requested from a node that is not their replica.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use memring_client::{CasOutcome, Client, Error, Hash, Options};
 use memring_launcher::clock::{now_us, pause, seconds_since, wait_for};
-use memring_launcher::ports::{CHILD_PROCESSES, free_port_in};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use tokio::runtime::Runtime;
@@ -185,17 +184,7 @@ async fn read_until(client: &Client, is_done: &Arc<AtomicBool>) -> ReadTally {
 
 /// Tests every call against memcached servers, with keys distributed by each of the two hashes.
 pub fn memcached(binary: &str, logs: &Path) -> Result<(), String> {
-    std::fs::create_dir_all(logs).map_err(|error| error.to_string())?;
-    let mut servers = Vec::new();
-    for number in 0..3 {
-        let port = free_port_in(CHILD_PROCESSES);
-        let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
-        let args = [binary, "-p", &port.to_string(), "-U", "0", "-l", "127.0.0.1", "-u", "root"].map(str::to_owned);
-        let mut server = NodeProcess::new(format!("memcached-{number}"), address, address, args.to_vec(), logs);
-        server.start()?;
-        wait_for(Duration::from_secs(10), || server.stats().map(|_| ()))?;
-        servers.push(server);
-    }
+    let servers = NodeProcess::start_memcached(binary, 3, logs)?;
     let runtime = runtime()?;
     for hash in [Hash::Ketama, Hash::Jump] {
         let seeds = servers.iter().map(|server| server.client.to_string());

@@ -10,18 +10,19 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{NODES, Networking, RealCluster};
-use super::contention::{CONTENDERS, ContendedKeys};
+use super::contention::{CONTENDERS, ContendedKeys, ContentionLog};
 use super::context::{ClientContext, UnmetReply};
 use super::copies::{Convergence, create_counters, read_everything, values_that_differ, wait_equal};
 use super::history::HistoryReport;
 use super::minority;
 use super::monitor::{MIB, Monitor};
 use super::namespaces::NetNamespaces;
+use super::porcupine;
 use super::pressure;
 use super::registers::{CLIENTS, ClientLog, RegisterClient};
 use super::relay::{self, RelayConditions, RelayState};
+use super::transcript::add_final_reads;
 use crate::check::evictable::Memory;
-use crate::check::key_order::KeyOp;
 
 /// How long a cluster may take after its last fault to answer every read at its level.
 const STABLE_WITHIN: Duration = Duration::from_secs(10);
@@ -41,6 +42,8 @@ pub struct FaultOptions {
     pub fault: Duration,
     /// Whether the working set fits into the nodes.
     pub memory: Memory,
+    /// `--cold-replicas` of the nodes, if their memory is full.
+    pub cold_replicas: Option<u64>,
     /// The directory for logs. Each scenario has a subdirectory.
     pub logs: PathBuf,
 }
@@ -70,13 +73,22 @@ impl FaultOptions {
         if self.memory == Memory::Free {
             return cluster.start();
         }
+
         pressure::limit_memory(cluster);
+        if let Some(copies) = self.cold_replicas {
+            for node in &mut cluster.nodes {
+                node.add_options(["--cold-replicas".to_owned(), copies.to_string()]);
+            }
+        }
+
         cluster.start()?;
         pressure::fill(cluster.nodes[0].client).map_err(|error| format!("filling the memory: {error}"))
     }
 
     pub(super) fn context(&self, cluster: &RealCluster, unmet: UnmetReply) -> ClientContext {
-        ClientContext::new(cluster.clients(), unmet, self.seed).with_memory(self.memory)
+        let mut ctx = ClientContext::new(cluster.clients(), unmet, self.seed).with_memory(self.memory);
+        ctx.is_mixed = self.older.is_some();
+        ctx
     }
 
     /// Returns the binary that each node runs.
@@ -96,7 +108,7 @@ impl FaultOptions {
 /// The histories of all clients of a scenario.
 pub(super) struct Histories {
     seen: Vec<ClientLog>,
-    contended: Vec<KeyOp>,
+    contended: ContentionLog,
     keys: usize,
 }
 
@@ -112,14 +124,17 @@ pub(super) fn with_clients<T>(
         let keys = &keys;
         let contenders: Vec<_> =
             (0..CONTENDERS).map(|contender| scope.spawn(move || keys.run(ctx, contender))).collect();
-        if ctx.memory == Memory::Full {
-            scope.spawn(|| pressure::keep_full(ctx));
-        }
+        scope.spawn(|| pressure::keep_full(ctx));
         let outcome = faults();
         ctx.stop();
         let seen = clients.into_iter().map(|client| client.join().expect("a client does not panic")).collect();
-        let contended =
-            contenders.into_iter().flat_map(|contender| contender.join().expect("a client does not panic")).collect();
+
+        let mut contended = ContentionLog::default();
+        for contender in contenders {
+            let log = contender.join().expect("a client does not panic");
+            contended.history.extend(log.history);
+            contended.transcript.extend(log.transcript);
+        }
         Ok((Histories { seen, contended, keys: keys.keys() }, outcome?))
     })
 }
@@ -151,10 +166,16 @@ pub(super) fn verify(
             Err(format!("{more} reads of a stable cluster were unmet"))
         }
     })?;
+    add_final_reads(&mut histories.contended.transcript, &nodes)?;
     let differing = values_that_differ(&nodes, ctx.memory)?;
     histories.seen.push(final_reads);
-    let report =
-        HistoryReport::check(histories.seen, &histories.contended, histories.keys, (ctx.unmet, ctx.memory), stable_us);
+    let report = HistoryReport::check(
+        histories.seen,
+        &histories.contended.history,
+        histories.keys,
+        (ctx.unmet, ctx.memory),
+        stable_us,
+    );
     println!("{name}: {report}");
     if ctx.unmet == UnmetReply::Miss && ctx.memory == Memory::Free {
         println!(
@@ -169,6 +190,7 @@ pub(super) fn verify(
         monitor.refounded()
     );
     let mut broken = Vec::new();
+    broken.extend(porcupine::check(name, &histories.contended.transcript, ctx.memory, &cluster.logs).err());
     if report.violations() > 0 {
         broken.push(format!("{} promises broken:\n{}", report.violations(), report.first_details()));
     }
@@ -238,13 +260,14 @@ pub fn level_one(options: &FaultOptions) -> Result<(), String> {
         })?;
         let report = HistoryReport::check(
             histories.seen,
-            &histories.contended,
+            &histories.contended.history,
             histories.keys,
             (ctx.unmet, ctx.memory),
             now_us(),
         );
         println!("weak: {report}");
-        if report.stale == 0 || report.non_linearizable == 0 {
+        let violations = porcupine::violations("weak", &histories.contended.transcript, ctx.memory, &cluster.logs)?;
+        if report.stale == 0 || report.non_linearizable == 0 || violations.is_none() {
             return Err("the checkers see nothing where less is promised".to_owned());
         }
         println!("weak: ok, the checkers see what level one does not promise");
