@@ -41,7 +41,7 @@ pub fn wait_equal(nodes: &[SocketAddr], memory: Memory) -> Result<Convergence, S
     let within = if memory == Memory::Free { EQUAL_WITHIN } else { EQUAL_WITHIN + COMPARED_WITHIN };
     let (begin_us, mut differed) = (now_us(), None);
     loop {
-        let listings = nodes.iter().map(|node| listing(*node)).collect::<Result<Vec<_>, _>>()?;
+        let listings = listings(nodes)?;
         let seconds = seconds_since(begin_us);
         let differing: Vec<String> = (0..nodes.len())
             .flat_map(|one| (0..one).map(move |other| (other, one)))
@@ -60,6 +60,10 @@ pub fn wait_equal(nodes: &[SocketAddr], memory: Memory) -> Result<Convergence, S
 }
 
 type ItemListing = BTreeMap<String, String>;
+
+fn listings(nodes: &[SocketAddr]) -> Result<Vec<ItemListing>, String> {
+    nodes.iter().map(|node| listing(*node)).collect()
+}
 
 /// Lists a node's own items: expiry, cas token and size by key.
 fn listing(node: SocketAddr) -> Result<ItemListing, String> {
@@ -98,8 +102,9 @@ pub fn values_that_differ(nodes: &[SocketAddr], memory: Memory) -> Result<usize,
     Ok((0..counters().end).filter(unlike).count())
 }
 
-/// Reads every register and counter through every node.
+/// Reads every register and counter through every node. Even a full cache must find those that a majority holds.
 pub fn read_everything(nodes: &[SocketAddr]) -> Result<ClientLog, String> {
+    let before = listings(nodes)?;
     let mut seen = ClientLog::default();
     for (number, node) in nodes.iter().enumerate() {
         let start_us = now_us();
@@ -120,6 +125,17 @@ pub fn read_everything(nodes: &[SocketAddr]) -> Result<ClientLog, String> {
                 end_us,
                 outcome,
             });
+        }
+    }
+
+    // Reads can restore and evict copies, so only those count that were there both before and after.
+    let after = listings(nodes)?;
+    for miss in seen.history.iter().filter(|read| read.outcome == RegisterOutcome::Saw(None)) {
+        let listed = format!("key={}", key_name(miss.key));
+        let holds = |node: &usize| before[*node].contains_key(&listed) && after[*node].contains_key(&listed);
+
+        if (0..nodes.len()).filter(holds).count() > nodes.len() / 2 {
+            seen.unexpected.push(format!("n{} missed {}, which a majority holds", miss.node + 1, key_name(miss.key)));
         }
     }
     Ok(seen)

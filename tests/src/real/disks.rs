@@ -1,7 +1,7 @@
 //! Three real nodes with two replicas and most values on disk. One node is stopped, and later killed, for ten seconds
 //! each.
 //!
-//! Clients must miss almost nothing, no old value may reappear from the node's file, and it must fetch almost nothing
+//! Clients must miss nothing, no old value may reappear from the node's file, and it must fetch almost nothing
 //! that the file holds.
 
 use std::io;
@@ -34,7 +34,8 @@ const REPLICATION_DELAY: Duration = Duration::from_secs(1);
 
 /// Runs the scenario `disks`: a node with values on disk is stopped, then killed, and restores them.
 pub fn disks(options: &FaultOptions) -> Result<(), String> {
-    let (more, logs) = (["--replicas", "2", "--memory-limit", "16m", "-I", "1m"], options.logs.join("disks"));
+    let (more, logs) =
+        (["--replicas", "2", "--memory-limit", "16m", "-I", "1m", "--unmet", "error"], options.logs.join("disks"));
     let mut cluster = options.loopback("disks", &more)?;
     for node in &mut cluster.nodes {
         node.set_overrides(vec!["--disk".to_owned(), format!("{}.values:512m", logs.join(&node.name).display())]);
@@ -83,10 +84,9 @@ fn run_scenario(cluster: &mut RealCluster) -> Result<(), Box<dyn std::error::Err
             return Err("more than a hundredth was fetched".into());
         }
     }
-    let found = HistoryReport::check(vec![client.seen], &[], 0, (UnmetReply::Miss, Memory::Free), u64::MAX);
-    let hits = 100.0 - found.misses as f64 * 100.0 / found.reads as f64;
-    println!("disks: hits {hits:.2} %; {found}");
-    if hits < 99.0 || found.violations() > 0 { Err(found.first_details().into()) } else { Ok(()) }
+    let found = HistoryReport::check(vec![client.seen], &[], 0, (UnmetReply::Error, Memory::Free), u64::MAX);
+    println!("disks: {found}");
+    if found.violations() > 0 { Err(found.first_details().into()) } else { Ok(()) }
 }
 
 struct DiskClient {
@@ -110,7 +110,7 @@ impl DiskClient {
             };
             let reply = conn.request(&request, Framing::Single)?;
             let outcome = match (reply.line.as_str(), &reply.block) {
-                ("HD" | "NF", _) => RegisterOutcome::Acknowledged,
+                ("HD", _) => RegisterOutcome::Acknowledged,
                 ("EN", _) => RegisterOutcome::Saw(None),
                 (_, Some(value)) => {
                     let number = (1..=2).find(|number| *value == value_of(key, *number).as_bytes());

@@ -73,7 +73,7 @@ impl HistoryReport {
             report.details.extend(seen.unexpected.into_iter().map(|text| format!("odd: {text}")));
             history.extend(seen.history);
         }
-        history.retain(|operation| memory == Memory::Free || operation.outcome != RegisterOutcome::Saw(None));
+        history.retain(|operation| memory == Memory::Free || !is_miss_of(RegisterAction::Read, operation));
         history.sort_by_key(|operation| operation.key);
         for key_ops in history.chunk_by(|one, other| one.key == other.key) {
             report.count(key_ops);
@@ -106,7 +106,7 @@ impl HistoryReport {
     fn count(&mut self, key_ops: &[RegisterOp]) {
         for operation in key_ops {
             match (operation.action, operation.outcome) {
-                (_, RegisterOutcome::Saw(_)) => self.reads += 1,
+                (RegisterAction::Read, RegisterOutcome::Saw(_)) => self.reads += 1,
                 (RegisterAction::Write(_) | RegisterAction::Delete(_), RegisterOutcome::Acknowledged) => {
                     self.writes += 1
                 }
@@ -148,7 +148,18 @@ impl HistoryReport {
     }
 
     fn verify_counter(&mut self, key_ops: &[RegisterOp], stable_us: u64) {
-        let (name, history) = (key_name(key_ops[0].key), renumbered(key_ops));
+        let name = key_name(key_ops[0].key);
+        let (not_found, history): (Vec<_>, Vec<_>) =
+            renumbered(key_ops).into_iter().partition(|operation| is_miss_of(RegisterAction::Increment, operation));
+
+        // Nobody creates an evicted counter again.
+        let gone_us = not_found.iter().map(|increment| increment.end_us).min().unwrap_or(u64::MAX);
+        let mut later = history.iter().filter(|operation| operation.start_us > gone_us);
+        if later.any(|it| matches!(it.outcome, RegisterOutcome::Acknowledged | RegisterOutcome::Saw(Some(_)))) {
+            self.resurrected += 1;
+            self.details.push(format!("resurrected: {name}, which an increment did not find at {gone_us} us"));
+        }
+
         for read in history.iter().filter(|operation| operation.start_us >= stable_us) {
             let violations = match read.outcome {
                 RegisterOutcome::Saw(Some(final_value)) => check_counter(&history, 0, final_value),
@@ -164,6 +175,10 @@ impl HistoryReport {
 /// The counters' keys.
 pub fn counters() -> std::ops::Range<usize> {
     REGISTERS..REGISTERS + COUNTERS
+}
+
+fn is_miss_of(action: RegisterAction, operation: &RegisterOp) -> bool {
+    operation.action == action && operation.outcome == RegisterOutcome::Saw(None)
 }
 
 fn renumbered(key_ops: &[RegisterOp]) -> Vec<RegisterOp> {
@@ -246,6 +261,18 @@ mod tests {
         let violations =
             |undecided| HistoryReport { contended: 100, undecided, ..HistoryReport::default() }.violations();
         assert_eq!([0, 2, 3, 100].map(violations), [0, 0, 1, 1]);
+    }
+
+    #[test]
+    fn a_counter_that_an_increment_did_not_find_must_stay_away() {
+        let violations = |not_found_us| {
+            let history = [(10, RegisterOutcome::Acknowledged), (not_found_us, RegisterOutcome::Saw(None))].map(
+                |(at, outcome)| RegisterOp { key: REGISTERS, ..operation(RegisterAction::Increment, at, outcome) },
+            );
+            let log = ClientLog { history: history.to_vec(), ..ClientLog::default() };
+            HistoryReport::check(vec![log], &[], 0, (UnmetReply::Error, Memory::Full), 100).violations()
+        };
+        assert_eq!([0, 8, 20].map(violations), [1, 0, 0]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! The scenario `kills`: nodes with default settings are killed and restarted one after another, and frozen in between.
+//! The scenario `kills`: nodes at the default levels are killed and restarted one after another, and frozen in between.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use super::context::UnmetReply;
 use super::copies::create_counters;
 use super::monitor::Monitor;
 use super::scenarios::{FaultOptions, between, print_speed, verify, with_clients};
+use crate::check::evictable::Memory;
 
 /// The smallest number of kills in a run.
 const KILLS_MIN: u64 = 5;
@@ -82,8 +83,10 @@ impl KillCounts {
 
 /// Runs the scenario `kills`: nodes are killed and restarted one after another, and frozen in between.
 pub fn kills(options: &FaultOptions) -> Result<(), String> {
-    let mut cluster = options.cluster("kills", Networking::Loopback, UnmetReply::Miss)?;
-    let ctx = options.context(&cluster, UnmetReply::Miss).paced(KILLS_WRITES_PER_S);
+    // By default, any miss may be an unmet read. A run with free memory must show that nothing is missing.
+    let unmet = if options.memory == Memory::Free { UnmetReply::Error } else { UnmetReply::Miss };
+    let mut cluster = options.cluster("kills", Networking::Loopback, unmet)?;
+    let ctx = options.context(&cluster, unmet).paced(KILLS_WRITES_PER_S);
     create_counters(ctx.clients[0])?;
     let kills_min = KILLS_MIN.max(options.writes / WRITES_PER_KILL);
     let (mut random, mut monitor, begin_us) = (options.random("kills"), Monitor::new(&cluster), now_us());

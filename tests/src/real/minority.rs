@@ -11,6 +11,7 @@ use memring_launcher::clock::{now_us, pause, seconds_since};
 use super::cluster::RealCluster;
 use super::copies::{Convergence, wait_equal};
 use super::namespaces::NetNamespaces;
+use super::scenarios::FaultOptions;
 use super::wire::{Framing, Wire};
 use crate::check::evictable::Memory;
 
@@ -92,7 +93,7 @@ const COMMANDS: &[Case] = &[
 
 /// Cuts a node off, checks and prints the replies of both sides, and measures how soon the copies are equal after the
 /// heal.
-pub fn run(cluster: &mut RealCluster, namespaces: &NetNamespaces, memory: Memory) -> Result<(), String> {
+pub fn run(cluster: &mut RealCluster, namespaces: &NetNamespaces, options: &FaultOptions) -> Result<(), String> {
     let nodes = cluster.clients();
     fill(nodes[0], "before", 0)?;
     let tokens = prepare(nodes[0])?;
@@ -104,7 +105,8 @@ pub fn run(cluster: &mut RealCluster, namespaces: &NetNamespaces, memory: Memory
         pause(after.saturating_sub(Duration::from_micros(now_us() - cut_us)));
         wrong = std::thread::scope(|scope| {
             // Both sides at once, from the moment of the cut on.
-            let others = (after == Duration::ZERO).then(|| scope.spawn(|| use_majority(&nodes[..ISOLATED], cut_us)));
+            let others =
+                (after == Duration::ZERO).then(|| scope.spawn(|| use_majority(&nodes[..ISOLATED], cut_us, options)));
             query_isolated(nodes[ISOLATED], &tokens, &mut answers)?;
             others.map_or(Ok(std::mem::take(&mut wrong)), |others| others.join().expect("a client does not panic"))
         })?;
@@ -112,7 +114,7 @@ pub fn run(cluster: &mut RealCluster, namespaces: &NetNamespaces, memory: Memory
     wrong.extend(check_replies(&answers));
     fill(nodes[0], "after", ITEMS / 4)?;
     let dropped = namespaces.heal()?;
-    let Convergence { seconds, items, differed } = wait_equal(&nodes, memory)?;
+    let Convergence { seconds, items, differed } = wait_equal(&nodes, options.memory)?;
     if differed.is_empty() {
         return Err("the copies were equal all the time: nothing was tried".to_owned());
     }
@@ -135,10 +137,10 @@ fn cut_off(namespaces: &NetNamespaces) -> Result<(), String> {
 }
 
 /// Changes on the majority's side the keys that the isolated node is queried for, then tests every command there.
-fn use_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, String> {
-    let seconds = change_keys(majority, cut_us)?;
+fn use_majority(majority: &[SocketAddr], cut_us: u64, options: &FaultOptions) -> Result<Vec<String>, String> {
+    let seconds = change_keys(majority, cut_us, options.memory)?;
     println!("minority: the other two had changed every key {seconds:.1} s after the cut");
-    query_majority(majority, cut_us)
+    query_majority(majority, cut_us, options)
 }
 
 fn error_text(error: io::Error) -> String {
@@ -193,22 +195,30 @@ fn store_one(conn: &mut Wire, key: &str) -> Result<u64, String> {
 
 /// Changes, deletes and creates the keys on the majority's side, retrying requests in doubt. Returns the seconds since
 /// the cut.
-fn change_keys(majority: &[SocketAddr], cut_us: u64) -> Result<f64, String> {
+fn change_keys(majority: &[SocketAddr], cut_us: u64, memory: Memory) -> Result<f64, String> {
     for command in 0..COMMANDS.len() {
         for case in &KEY_STATES[1..] {
             let key = case_key(command, case);
             let request = if *case == "deleted" { format!("md {key}") } else { format!("ms {key} 1\r\n5") };
-            let accepts = |line: &str| line == "HD" || (line == "NF" && *case == "deleted");
+            let mut may_be_gone = memory == Memory::Full;
             retry_until_served(majority[command % ISOLATED], cut_us, |conn| {
                 let reply = conn.request(&request, Single)?;
-                Ok(if accepts(&reply.line) { Ok(()) } else { Err(format!("{request:?}: {}", reply.line)) })
+                may_be_gone |= reply.is_in_doubt();
+
+                match reply.line.as_str() {
+                    "HD" => Ok(Ok(())),
+                    "NF" if *case == "deleted" && may_be_gone => Ok(Ok(())),
+                    line if reply.is_in_doubt() => Ok(Err(format!("{request:?}: {line}"))),
+                    line => Err(io::Error::other(format!("{request:?}: {line}"))),
+                }
             })?;
         }
     }
     Ok(seconds_since(cut_us))
 }
 
-/// Retries `attempt` until it succeeds, and returns how often it failed.
+/// Retries `attempt` until it succeeds, and returns how often it failed. Its inner error is an unmet level. The outer one,
+/// such as a wrong reply, is final.
 fn retry_until_served(
     node: SocketAddr,
     cut_us: u64,
@@ -267,10 +277,10 @@ fn check_replies(answers: &[BTreeSet<String>]) -> Vec<String> {
 }
 
 /// Tests every command on both nodes of the majority, with a present and an absent key.
-fn query_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, String> {
+fn query_majority(majority: &[SocketAddr], cut_us: u64, options: &FaultOptions) -> Result<Vec<String>, String> {
     let (mut wrong, mut total, mut refused) = (Vec::new(), 0, 0);
     for (number, node) in majority.iter().enumerate() {
-        for (command, Case(request, ends, present, absent, _)) in COMMANDS.iter().enumerate() {
+        for (command, Case(request, ends, present, absent, allowed)) in COMMANDS.iter().enumerate() {
             for (is_present, expected) in [(true, present), (false, absent)] {
                 let mut attempts = 0;
                 total += 1;
@@ -281,8 +291,18 @@ fn query_majority(majority: &[SocketAddr], cut_us: u64) -> Result<Vec<String>, S
                     let Ok(token) = token else { return Ok(Err(format!("a set of {key}"))) };
                     let fill = |text: &str| text.replace("{k}", &key).replace("{t}", &token.to_string());
                     let line = conn.request(&fill(request), *ends)?.line;
-                    let is_right = line.starts_with(&fill(expected));
-                    Ok(if is_right { Ok(()) } else { Err(format!("{request:?}: {line}")) })
+                    if line.starts_with(&fill(expected)) {
+                        return Ok(Ok(()));
+                    }
+
+                    let may_be_unmet =
+                        line.starts_with("SERVER_ERROR ") || (*allowed == Miss && (line == "END" || line == "EN"));
+                    // Up to 0.3.0, a repeated delete reports success whatever it found.
+                    let may_be_repeated =
+                        options.older.is_some() && (line == "DELETED" || (request.starts_with("md ") && line == "HD"));
+
+                    let why = format!("{request:?}: {line}");
+                    if may_be_unmet || may_be_repeated { Ok(Err(why)) } else { Err(io::Error::other(why)) }
                 });
                 match outcome {
                     Ok(more) => refused += more,

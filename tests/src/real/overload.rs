@@ -13,7 +13,7 @@ use super::scenarios::{FaultOptions, verify, with_clients};
 /// With 100 sets each, they queue for about a second. They fit the usual limit of 1,024 open files.
 const CONNECTIONS: usize = 900;
 
-/// At most one set in so many may fail.
+/// Many connections write the same keys, so a crash may leave sets in doubt: at most one in so many.
 const SETS_PER_FAILURE: u64 = 1000;
 
 /// Runs the scenario `overload`.
@@ -41,6 +41,10 @@ fn run_phases(
         monitor.watch(cluster, options.fault);
         cluster.wait_healthy()
     })?;
+
+    if flood.failed() > 0 {
+        return Err(format!("{} sets failed without a fault", flood.failed()));
+    }
 
     let victim = options.random("overload").random_range(0..NODES);
     check_phase("one node killed", flood, || {

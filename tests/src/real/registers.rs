@@ -63,6 +63,34 @@ struct PlannedOp {
     is_meta: bool,
 }
 
+/// What its writer knows about a register.
+#[derive(Clone, Copy, Default)]
+struct OwnRegister {
+    /// The number of its last write.
+    number: u64,
+    /// Whether its last write is an acknowledged set.
+    is_stored: bool,
+    /// Whether a set was sent after the last acknowledged delete.
+    may_be_stored: bool,
+    /// Whether any set was in doubt, and so may still take effect.
+    has_set_in_doubt: bool,
+}
+
+impl OwnRegister {
+    fn record(&mut self, action: RegisterAction, outcome: RegisterOutcome) {
+        let is_set = matches!(action, RegisterAction::Write(_));
+        let is_acknowledged = outcome == RegisterOutcome::Acknowledged;
+
+        self.is_stored = is_set && is_acknowledged;
+        self.may_be_stored = is_set || (self.may_be_stored && !is_acknowledged);
+        self.has_set_in_doubt |= is_set && !is_acknowledged;
+    }
+
+    fn is_absent(self) -> bool {
+        !self.may_be_stored && !self.has_set_in_doubt
+    }
+}
+
 /// A client that writes its own registers, reads all of them, and increments counters.
 pub struct RegisterClient<'a> {
     ctx: &'a ClientContext,
@@ -70,8 +98,7 @@ pub struct RegisterClient<'a> {
     random: StdRng,
     node: usize,
     conn: Option<Wire>,
-    /// For each register of this client: the number of its last write, and whether the key must be present.
-    written: Vec<(u64, bool)>,
+    written: Vec<OwnRegister>,
     log: ClientLog,
 }
 
@@ -79,7 +106,7 @@ impl<'a> RegisterClient<'a> {
     /// Creates the client with this index, which is below [`CLIENTS`].
     pub fn new(ctx: &'a ClientContext, number: usize) -> Self {
         let random = StdRng::seed_from_u64(ctx.seed ^ 0x7265_6700 ^ number as u64);
-        let (node, written) = (number, vec![(0, false); REGISTERS.div_ceil(CLIENTS)]);
+        let (node, written) = (number, vec![OwnRegister::default(); REGISTERS.div_ceil(CLIENTS)]);
         Self { ctx, number, random, node, conn: None, written, log: ClientLog::default() }
     }
 
@@ -131,7 +158,7 @@ impl<'a> RegisterClient<'a> {
                     if planned.iter().any(|other| other.key == key && other.action != RegisterAction::Read) {
                         continue;
                     }
-                    let (number, _) = &mut self.written[key / CLIENTS];
+                    let number = &mut self.written[key / CLIENTS].number;
                     *number += 1;
                     let number = *number;
                     (
@@ -200,7 +227,7 @@ impl<'a> RegisterClient<'a> {
         if matches!(op.action, RegisterAction::Write(_) | RegisterAction::Delete(_)) {
             let count = if is_known { &self.ctx.acknowledged } else { &self.ctx.in_doubt };
             count.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            self.written[op.key / CLIENTS].1 = is_known && matches!(op.action, RegisterAction::Write(_));
+            self.written[op.key / CLIENTS].record(op.action, outcome);
             if is_known {
                 self.ctx.record_write(op.key);
             }
@@ -224,11 +251,16 @@ impl<'a> RegisterClient<'a> {
                 self.log.torn.push(torn);
                 RegisterOutcome::ReadFailed
             }),
-            (RegisterAction::Write(_), "STORED" | "HD", _) | (RegisterAction::Delete(_), "DELETED" | "HD", _) => {
+            (RegisterAction::Write(_), "STORED" | "HD", _) => RegisterOutcome::Acknowledged,
+            (RegisterAction::Delete(number), "DELETED" | "HD", _) => {
+                if self.written[op.key / CLIENTS].is_absent() && !self.ctx.is_mixed {
+                    let name = key_name(op.key);
+                    self.log.unexpected.push(format!("{name}: delete {number} got {word} for an absent key"));
+                }
                 RegisterOutcome::Acknowledged
             }
             (RegisterAction::Delete(number), "NOT_FOUND" | "NF", _) => {
-                if self.written[op.key / CLIENTS].1 && self.ctx.memory == Memory::Free {
+                if self.written[op.key / CLIENTS].is_stored && self.ctx.memory == Memory::Free {
                     let name = key_name(op.key);
                     self.log.unexpected.push(format!("{name}: delete {number} got {word} for a stored key"));
                 }
@@ -239,7 +271,7 @@ impl<'a> RegisterClient<'a> {
             }
             // The counter was evicted.
             (RegisterAction::Increment, "NOT_FOUND" | "NF", _) if self.ctx.memory == Memory::Full => {
-                RegisterOutcome::InDoubt
+                RegisterOutcome::Saw(None)
             }
             _ => {
                 self.log.unexpected.push(format!(

@@ -1,5 +1,5 @@
 //! A rolling restart of three real nodes with one replica, as an orchestrator does it: SIGTERM, wait for the exit,
-//! start, wait for `/startupz`. Nearly all items must survive, and reads must not wait for the node that is down.
+//! start, wait for `/startupz`. All items must survive, and reads must not wait for the node that is down.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -28,9 +28,6 @@ const MIN_STOP_WAIT: Duration = Duration::from_millis(500);
 /// How soon a node must exit after a second SIGTERM.
 const FORCED_STOP_WITHIN: Duration = Duration::from_secs(3);
 
-/// The share of items in thousandths that must be there after each node has been restarted.
-const KEPT_PERMILLE: usize = 900;
-
 /// Restarts the nodes one by one, and counts the items that are left.
 pub fn restarts(options: &FaultOptions) -> Result<(), String> {
     let more = ["--replicas", "1", "--memory-limit", "512m"];
@@ -55,6 +52,9 @@ pub fn restarts(options: &FaultOptions) -> Result<(), String> {
             "restarts: {} stopped after {stopped:.1} s, {kept_meanwhile} of {ITEMS} held meanwhile, back after {back:.1} s",
             node.name
         );
+        if kept_meanwhile < ITEMS {
+            return Err(format!("items were missing while {} was down", node.name));
+        }
     }
     for node in &cluster.nodes {
         let kept = kept(node.client).map_err(|error| format!("reading in the end: {error}"))?;
@@ -63,7 +63,7 @@ pub fn restarts(options: &FaultOptions) -> Result<(), String> {
             node.name,
             kept as f64 * 100.0 / ITEMS as f64
         );
-        if kept * 1000 < ITEMS * KEPT_PERMILLE {
+        if kept < ITEMS {
             return Err(format!("only {kept} of {ITEMS} items were kept"));
         }
     }

@@ -24,8 +24,8 @@ use super::relay::{self, RelayConditions, RelayState};
 use super::transcript::add_final_reads;
 use crate::check::evictable::Memory;
 
-/// How long a cluster may take after its last fault to answer every read at its level.
-const STABLE_WITHIN: Duration = Duration::from_secs(10);
+/// How long the relay may take to listen.
+const RELAY_READY_WITHIN: Duration = Duration::from_secs(10);
 
 /// The options of a run of scenarios.
 #[derive(Clone, Debug)]
@@ -156,19 +156,10 @@ pub(super) fn verify(
     );
     monitor.sample(cluster);
     let unmet = monitor.unmet();
-    let (stable_us, final_reads) = wait_for(STABLE_WITHIN, || {
-        let before = unmet_now(cluster)?;
-        let (stable_us, final_reads) = (now_us(), read_everything(&nodes)?);
-        let more = unmet_now(cluster)? - before;
-        if more == 0 {
-            Ok((stable_us, final_reads))
-        } else {
-            Err(format!("{more} reads of a stable cluster were unmet"))
-        }
-    })?;
-    add_final_reads(&mut histories.contended.transcript, &nodes)?;
+
+    let stable_us = now_us();
+    read_finally(cluster, &mut histories)?;
     let differing = values_that_differ(&nodes, ctx.memory)?;
-    histories.seen.push(final_reads);
     let report = HistoryReport::check(
         histories.seen,
         &histories.contended.history,
@@ -216,6 +207,20 @@ pub(super) fn verify(
     Err(format!("{}; logs: {}", broken.join("; "), cluster.logs.display()))
 }
 
+/// Reads all keys once through each node of a healthy cluster, which must meet the level of every read.
+fn read_finally(cluster: &RealCluster, histories: &mut Histories) -> Result<(), String> {
+    let nodes = cluster.clients();
+    let unmet_before = unmet_now(cluster)?;
+
+    histories.seen.push(read_everything(&nodes)?);
+    add_final_reads(&mut histories.contended.transcript, &nodes)?;
+
+    match unmet_now(cluster)? - unmet_before {
+        0 => Ok(()),
+        unmet => Err(format!("{unmet} reads of a stable cluster were unmet")),
+    }
+}
+
 fn unmet_now(cluster: &RealCluster) -> Result<u64, String> {
     let of = |stats: std::collections::BTreeMap<String, u64>| stats.get("reads_unmet").copied().unwrap_or_default();
     cluster.nodes.iter().map(|node| node.stats().map(of)).sum()
@@ -225,8 +230,8 @@ pub(super) fn between(random: &mut StdRng, from_ms: u64, to_ms: u64) -> Duration
     Duration::from_millis(random.random_range(from_ms..to_ms))
 }
 
-/// Runs the scenario `no_faults`: default settings and no fault. It measures the write rate and the writes in doubt on
-/// a saturated machine.
+/// Runs the scenario `no_faults`: default settings and no fault. It measures the write rate of a saturated machine,
+/// on which no write may fail.
 pub fn no_faults(options: &FaultOptions) -> Result<(), String> {
     let mut cluster = options.cluster("calm", Networking::Loopback, UnmetReply::Miss)?;
     let ctx = options.context(&cluster, UnmetReply::Miss);
@@ -237,6 +242,9 @@ pub fn no_faults(options: &FaultOptions) -> Result<(), String> {
         Ok(seconds_since(begin_us))
     })?;
     print_speed("calm", &ctx, seconds);
+    if ctx.in_doubt.load(Ordering::Relaxed) > 0 {
+        return Err("writes failed without a fault".to_owned());
+    }
     verify("calm", &mut cluster, &ctx, histories, monitor)
 }
 
@@ -286,7 +294,7 @@ pub(super) fn print_speed(name: &str, ctx: &ClientContext, seconds: f64) {
 pub fn minority(options: &FaultOptions, namespaces: &NetNamespaces) -> Result<(), String> {
     let mut cluster = options.cluster("minority", Networking::Namespaces(namespaces), UnmetReply::Miss)?;
     let logs = cluster.logs.clone();
-    minority::run(&mut cluster, namespaces, options.memory).map_err(|why| format!("{why}; logs: {}", logs.display()))
+    minority::run(&mut cluster, namespaces, options).map_err(|why| format!("{why}; logs: {}", logs.display()))
 }
 
 /// Runs the scenario `partitions`: a one-way cut, a cut between two of three nodes, and 10 % packet loss.
@@ -358,7 +366,7 @@ fn behind_relay(
         let relay = scope.spawn(move || {
             relay::run(&peer_ports, conditions, seed, &relay_state, over, || ready.store(true, Ordering::Relaxed))
         });
-        let outcome = wait_for(STABLE_WITHIN, || {
+        let outcome = wait_for(RELAY_READY_WITHIN, || {
             if is_ready.load(Ordering::Relaxed) { Ok(()) } else { Err("the relay has no addresses".to_owned()) }
         })
         .and_then(|()| options.start(&mut cluster))

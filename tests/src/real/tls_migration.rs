@@ -1,5 +1,5 @@
 //! A cluster under load moves to TLS node by node, rotates its certificates and keys, and moves back. Requests may fail
-//! only at the node that restarts, and nearly all of the cache must survive.
+//! only at the node that restarts, and with free memory no read may miss.
 //!
 //! Half of the clients use plaintext, on a port of their own.
 
@@ -35,9 +35,6 @@ const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
 
 /// The distance from the plaintext port to the TLS port.
 const TLS_PORT_OFFSET: u16 = 3;
-
-/// With free memory, at least this percentage of reads must hit.
-const HITS_PERCENT: u64 = 99;
 
 /// The states of a node for its clients: down, serving plaintext, or serving TLS too.
 const DOWN: u8 = 0;
@@ -100,7 +97,7 @@ pub fn migrate(options: &FaultOptions) -> Result<(), String> {
             logs.display()
         ));
     }
-    if options.memory == Memory::Free && hits * 100 < reads * HITS_PERCENT {
+    if options.memory == Memory::Free && misses > 0 {
         Err(format!("{misses} of {reads} reads were misses"))
     } else {
         Ok(())
