@@ -5,7 +5,7 @@ from pathlib import Path
 
 from e2e.cluster import HOST
 
-from . import masks, program
+from . import masks, mirror, program
 from .observer import Observer
 
 # These fields of /api/node depend on the clock or on sampling. The parts `monitoring` and `degraded` record their types.
@@ -33,6 +33,8 @@ def observe(facts):
 
         drain(facts, nodes)
 
+    mirror.observe(facts)
+
 
 def overview(observer):
     """What operators and probes ask in any state of a cluster."""
@@ -42,7 +44,7 @@ def overview(observer):
 
     observer.report("top --interval 100ms", mask=TOP_MEASUREMENTS)
 
-    for path in ("/", "/livez", "/readyz", "/startupz", "/api/findings", "/api/safe-to-stop", "/api/remove?name=n3"):
+    for path in ("/", "/livez", "/readyz", "/startupz", "/startupz?strict", "/api/findings", "/api/safe-to-stop", "/api/remove?name=n3"):
         observer.route(f"GET {path}")
 
 
@@ -123,6 +125,7 @@ def transfers(observer):
 
     # A cluster cannot be its own source.
     observer.output(f"import --from {observer.nodes[1].address}")
+    observer.output(f"mirror --from {observer.nodes[0].address} --to {observer.nodes[1].address} --mode values")
 
 
 def tools(observer):

@@ -21,7 +21,7 @@ TEXT = (
 VARYING_FIELDS = re.compile(
     r"""(^|\.)(
         # Identifiers and times
-        ring_id | epoch | version | ms | \w*_ms | \w*_s | ttl | ttl_seconds | accessed | \w*expires
+        ring_id | epoch | version | commit | ms | \w*_ms | \w*_s | ttl | ttl_seconds | accessed | \w*expires
         # The layout of the store
         | memory_bytes | (members|nodes)\[\w+\]\.bytes
         # Work in the background

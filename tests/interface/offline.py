@@ -21,6 +21,7 @@ USAGE_ERRORS = (
     "flush --over soon",
     "remove",
     "import",
+    "mirror",
     "bench --ratio half",
     "completions no-such-shell",
     f"serve --check {ANY_PORTS} -m much",
@@ -85,6 +86,9 @@ def nobody_listens(observer):
         observer.output(arguments)
 
     observer.json("ping")
+
+    address = observer.nodes[0].address
+    observer.output(f"mirror --from {address} --to {address} --mode deletes")
 
 
 def local_commands(observer):

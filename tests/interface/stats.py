@@ -21,6 +21,10 @@ def settings(node, variables=None):
         raise RuntimeError(f"stats settings fails: {result.stderr.strip()}")
     values = json.loads(result.stdout)
 
+    # Not even its shape is stable, because a commit can look like a number.
+    if "node_commit" in values:
+        values["node_commit"] = "<commit>"
+
     return {
         name: shape(str(value)) if name in VARYING_SETTINGS else masks.text(str(value))
         for name, value in values.items()
