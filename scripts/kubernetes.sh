@@ -5,10 +5,11 @@
 #   IP_FAMILY    4 or 6, for all clusters
 #   JOBS         scenarios that run at the same time (default: 6)
 #   MEMRING_BIN  the binary for the image, instead of a build
-#   OLDER_BIN    the binary of the release b9dcb62, instead of a build
+#   OLDER_BIN    the binary of the last release in tests/tests/releases.rs, instead of a build
 set -euo pipefail
 cd "$(dirname "$0")/.."
-export PYTHONDONTWRITEBYTECODE=1 RELEASED_COMMIT=b9dcb62
+RELEASED_COMMIT=$(grep -oE '\b[0-9a-f]{40}\b' tests/tests/releases.rs | tail -n 1 | cut -c 1-7)
+export PYTHONDONTWRITEBYTECODE=1 RELEASED_COMMIT
 if [ "${1:-}" = list ]; then exec python3 tests/kubernetes list; fi
 python3 tests/kubernetes check "$@"
 scripts/install-tools.sh charts container faults kubernetes

@@ -21,8 +21,6 @@ NAME = "cache-memring"
 # Small enough to fill quickly. All values other than sizes keep their defaults.
 SMALL = "memory=16Mi,maxItemSize=1m,threads=1,allocatedCPU=100m"
 HIT_RATE_LOSS_MAX = 2
-# The last release shares no popularity between replicas, so after a rollback to it a full node evicts some hot items.
-ROLLBACK_LOSS_MAX = 10
 
 
 class Release:
@@ -188,12 +186,12 @@ class Release:
         self.start_client()
 
     @contextmanager
-    def step(self, name, replicas=3, *, outage=False, overwrites=True, restarts=True, forced=False, mixed=False, rollback=False):
+    def step(self, name, replicas=3, *, outage=False, overwrites=True, restarts=True, forced=False, mixed=False):
         """Runs the client until the commands of the block have taken effect, then reads all keys.
 
         With `outage` no pod serves for a while, so only the second figure counts. Without `restarts`, the pods that remain must
         be the same. `forced` stops may make the preStop hook fail. In a `mixed` ring of two releases, the client stores a key
-        again after a miss, as applications do. After a `rollback` to the last release, the second figure has a wider limit.
+        again after a miss, as applications do.
         """
         self.log(f"step: {name}")
         uids, ring_id, start = self.uids(), self.ring_id, time.monotonic()
@@ -215,8 +213,7 @@ class Release:
         self.log(f"{self.figures[-1]}: {dict(during)}")
         self.check(not stale, f"{name}: {stale} stale values")
         self.check(outage or during.hit_rate() >= self.calm - HIT_RATE_LOSS_MAX, f"{name}: {during.hit_rate():.1f} % hits")
-        loss_max = ROLLBACK_LOSS_MAX if rollback else HIT_RATE_LOSS_MAX
-        self.check(after.hit_rate() >= self.calm - loss_max, f"{name}: {after.hit_rate():.1f} % of the items are left")
+        self.check(after.hit_rate() >= self.calm - HIT_RATE_LOSS_MAX, f"{name}: {after.hit_rate():.1f} % of the items are left")
         self.check(outage or self.ring_id == ring_id, f"{name}: the ring is a new one")
         self.check(restarts or all(uids.get(pod, uid) == uid for pod, uid in self.uids().items()), f"{name}: a pod restarted")
         self.check_no_crash(name, forced)

@@ -234,7 +234,7 @@ def released(release):
     release.begin(chart=environment.released_chart(), registry="released")
     with release.step("upgrade", mixed=True):
         release.upgrade(f"image.registry={environment.registry()}")
-    with release.step("rollback", mixed=True, rollback=True):
+    with release.step("rollback", mixed=True):
         release.helm("rollback cache 1")
 
 
