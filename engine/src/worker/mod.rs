@@ -7,7 +7,7 @@
 //! server or the simulator executes its effects.
 //!
 //! ```text
-//! request/  limits the requests in flight, and chooses between the two paths below for each
+//! request/  orders and limits the requests in flight, and chooses between the two paths below for each
 //!    │
 //! command/  turns commands into reads and writes, and results into responses     fast_path/  needs no other node
 //!    │
@@ -49,8 +49,8 @@ pub use self::fast_path::{AnswerStatus, FastAnswer};
 use self::fast_path::{FastPath, is_available};
 use self::read::is_observed;
 pub use self::request::{
-    GetLimit, LongGet, LongGetBatch, OUTPUT_BYTES_MAX, RequestSource, RequestWindow, WindowShare, WorkerRequest,
-    needs_large_block, value_bytes,
+    Footprint, GetLimit, LongGet, LongGetBatch, OUTPUT_BYTES_MAX, Pipeline, RequestSource, RequestWindow, WindowShare,
+    WorkerRequest, needs_large_block, value_bytes,
 };
 use self::runtime::calls::Calls;
 use self::runtime::context::Context;

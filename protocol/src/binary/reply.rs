@@ -40,6 +40,11 @@ impl BinaryResponder {
         self.opcode == Some(Opcode::Touch)
     }
 
+    /// Whether the request has the quiet form of its opcode.
+    pub fn is_quiet(&self) -> bool {
+        self.is_quiet
+    }
+
     fn header(&self, status: Status) -> ResponseHeader {
         let (opcode, opaque) = (self.opcode_byte, self.opaque);
         ResponseHeader { opcode, opaque, status, key_len: 0, extras_len: 0, value_len: 0, cas: 0 }

@@ -3,8 +3,8 @@
 //! Each run by the reactor is one *time slice*: the connection reads, starts every complete command that may
 //! start, and writes once. A command's *footprint* is the keys that it reads or writes; it waits for earlier commands
 //! that conflict with it. Memory is bounded: the parser limits the input, [`SLICE_OUTPUT_BYTES`] the unsent replies,
-//! and `pipeline` the commands in flight. `admission` limits those of all connections. At a limit the connection stops
-//! reading. This layer must not know what
+//! and the engine's `Pipeline` the commands in flight. `admission` limits those of all connections. At a limit the
+//! connection stops reading. This layer must not know what
 //! commands do. The command *at the front* is the oldest one in the input. A *data block* is the value that follows a
 //! storage command's line. A *long get* has so many keys that it runs in batches.
 //!
@@ -23,7 +23,6 @@ mod demand;
 mod dump;
 mod fast_path;
 mod feed;
-mod footprint;
 mod guard;
 mod handoff;
 mod input;
@@ -33,7 +32,6 @@ mod long_get;
 mod migration;
 mod output;
 mod pending;
-mod pipeline;
 mod prefetch;
 mod read_buffer;
 mod replies;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use memring_engine::now::Mono;
-use memring_engine::worker::{OUTPUT_BYTES_MAX, WindowShare};
+use memring_engine::worker::{Footprint, OUTPUT_BYTES_MAX, Pipeline, WindowShare, WorkerRequest};
 use memring_protocol::binary::BinaryResponder as Request;
 use memring_protocol::limits::INLINE_VALUE_BYTES_MAX;
 use memring_protocol::text::{ErrorReply, Response, miss_line};
@@ -22,7 +22,6 @@ use smallvec::{SmallVec, smallvec};
 
 use super::buffer_pool::BufferPool;
 use super::pending::{BinaryRequests, PendingReply, ReplyPart};
-use super::pipeline::{Footprint, Pipeline};
 use super::reply_filter::{Meter, Payers, ReplyFilter};
 use super::tls_records::RecordBoundaries;
 use crate::limits::large_values::{
@@ -71,7 +70,7 @@ pub(super) struct Replies {
 impl Replies {
     pub(super) fn new(large: Arc<LargeValueBudget>, pool: Rc<BufferPool<BytesMut>>) -> Self {
         Self {
-            pipeline: Pipeline::new(),
+            pipeline: Pipeline::default(),
             pieces: Pieces::default(),
             output: BytesMut::new(),
             pool,
@@ -96,7 +95,16 @@ impl Replies {
     }
 
     pub(super) fn is_next_a_binary_touch(&self) -> bool {
-        self.binary.as_ref().and_then(|requests| requests.next.as_ref()).is_some_and(Request::is_touch)
+        self.next_binary_request().is_some_and(Request::is_touch)
+    }
+
+    /// Returns the footprint of the request that starts next.
+    pub(super) fn footprint_of(&self, request: &WorkerRequest<'_>) -> Footprint {
+        request.footprint(|| self.next_binary_request().is_some_and(Request::is_quiet))
+    }
+
+    fn next_binary_request(&self) -> Option<&Request> {
+        self.binary.as_ref()?.next.as_ref()
     }
 
     /// Sets whether the bytes of further replies are counted for rate limits, and which prefix is stripped from their

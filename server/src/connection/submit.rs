@@ -21,7 +21,7 @@ use memring_protocol::text::{Command, CommandKeys};
 
 use super::demand::RequiredAccess;
 use super::pending::{PendingReply, ReplyPart};
-use super::{Connection, SLICE_OUTPUT_BYTES, Stall, footprint};
+use super::{Connection, SLICE_OUTPUT_BYTES, Stall};
 use crate::telemetry::latency::{CommandLabel, CommandOutcome};
 use crate::telemetry::usage::UsageSample;
 
@@ -104,7 +104,7 @@ impl Connection {
         let ticket = Ticket { connection: self.id, sequence: replies.next_sequence() };
         // The footprint (the keys that the request touches) decides whether it may overlap earlier requests. With none
         // in flight it is computed only if needed, since most requests are answered before `call_at` returns.
-        let early_footprint = if replies.is_idle() { None } else { Some(footprint::of_request(request)) };
+        let early_footprint = if replies.is_idle() { None } else { Some(replies.footprint_of(request)) };
         if let Some(footprint) = &early_footprint
             && !matches!(request, WorkerRequest::Queued { .. })
             && !replies.may_start(footprint)
@@ -149,7 +149,8 @@ impl Connection {
                     clients.traffic.count_started();
                     let share = command.map(|command| window.borrow_mut().start(command)).unwrap_or_default();
                     let pending = PendingReply { part, label: label.get(), started: now.mono, share };
-                    replies.start(pending, early_footprint.unwrap_or_else(|| footprint::of_request(request)));
+                    let footprint = early_footprint.unwrap_or_else(|| replies.footprint_of(request));
+                    replies.start(pending, footprint);
                     clients
                         .slow_candidates
                         .on_start(now.mono, ticket, || RequiredAccess::of(timed_command?).first_key());

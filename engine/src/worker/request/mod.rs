@@ -14,17 +14,22 @@
 //! value that the node has discarded     Worker::on_rejected_value
 //! ```
 //!
-//! A connection may also offer its next commands to the fast path before it submits them. This module must not know how
-//! a connection reads requests or orders replies. `worker/read/get.rs` follows a get from here.
+//! A connection may also offer its next commands to the fast path before it submits them. Its [`Pipeline`] decides when a
+//! request may start. This module must not know how a connection reads requests or sends replies. `worker/read/get.rs`
+//! follows a get from here.
 
+mod footprint;
 mod long_get;
+mod pipeline;
 mod window;
 
 use bytes::Bytes;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::text::{Command, MetaKey};
 
+pub use self::footprint::Footprint;
 pub use self::long_get::{GetLimit, LongGet, LongGetBatch};
+pub use self::pipeline::Pipeline;
 pub use self::window::{RequestWindow, WindowShare, value_bytes};
 use super::command::RejectReason;
 use crate::effect::Ticket;
@@ -97,6 +102,15 @@ impl<'a> WorkerRequest<'a> {
         }
 
         source.start_operation(self)
+    }
+
+    /// Returns what the request touches. `has_quiet_opcode` says whether it is a quiet request of the binary protocol.
+    pub fn footprint(&self, has_quiet_opcode: impl FnOnce() -> bool) -> Footprint {
+        match self.command() {
+            Some(command) => Footprint::of(command, has_quiet_opcode),
+            // A rejected value may delete the old one, and its command may have been quiet.
+            None => Footprint::Barrier,
+        }
     }
 
     /// Returns the command, unless its value was discarded.

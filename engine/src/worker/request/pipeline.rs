@@ -1,61 +1,23 @@
 //! Orders one connection's replies, and decides which of its commands may run concurrently.
 //!
-//! Replies are sent in the order of the requests. A command may start while earlier ones run only if no client can
-//! notice: neither it nor any of them is a barrier, and it shares no key with one of them if either writes.
-//! Plain sets and deletes of one key are the exception: the worker queues them, so that they hold up no other command.
+//! Replies are sent in the order of the requests. A command starts while earlier ones run, unless:
+//!
+//! - it shares a key with one of them, and either writes. The worker queues plain sets and deletes of one key instead,
+//!   so that they hold up no other command.
+//! - one of them is a quiet write, and it is not the same quiet command. The client cannot wait for such a write, so
+//!   the node does. Otherwise the delete of a lock could overtake the set that the lock guards.
+//! - a fence lies between them, or it or one of them is a barrier.
 
 use std::collections::VecDeque;
 
-use smallvec::SmallVec;
+use super::footprint::Footprint;
 
 /// The most requests of one connection in the pipeline, including answered ones behind an unanswered one. Clients
 /// typically pipeline tens.
-pub(crate) const PIPELINE_REQUESTS_MAX: usize = 256;
+const PIPELINE_REQUESTS_MAX: usize = 256;
 
 /// The most keys of one connection in flight. With [`PIPELINE_REQUESTS_MAX`] it bounds the size of the replies.
-pub(crate) const PIPELINE_KEYS_MAX: usize = 1024;
-
-/// The hash of a key. A collision only makes two commands wait for each other.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct KeyHash(pub(crate) u64);
-
-/// What a command touches.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum Footprint {
-    Nothing,
-    Keys {
-        /// The hash of each key. Duplicates are allowed.
-        hashes: SmallVec<[KeyHash; 2]>,
-        /// Whether the command may change them.
-        writes: bool,
-    },
-    /// One key, which a plain set or delete overwrites.
-    Overwrite(KeyHash),
-    /// Everything: the command runs alone.
-    Barrier,
-}
-
-impl Footprint {
-    fn hashes(&self) -> &[KeyHash] {
-        match self {
-            Self::Keys { hashes, .. } => hashes,
-            Self::Overwrite(hash) => std::slice::from_ref(hash),
-            Self::Nothing | Self::Barrier => &[],
-        }
-    }
-
-    fn key_count(&self) -> usize {
-        self.hashes().len()
-    }
-
-    fn writes(&self) -> bool {
-        matches!(self, Self::Keys { writes: true, .. } | Self::Overwrite(_))
-    }
-
-    fn has_any_of(&self, keys: &[KeyHash]) -> bool {
-        self.hashes().iter().any(|hash| keys.contains(hash))
-    }
-}
+const PIPELINE_KEYS_MAX: usize = 1024;
 
 #[derive(Debug)]
 struct PipelineSlot<T, R> {
@@ -68,75 +30,82 @@ struct PipelineSlot<T, R> {
 
 /// The requests of one connection whose replies have not been taken yet. Each carries a tag of type `T` for the caller.
 #[derive(Debug)]
-pub(crate) struct Pipeline<T, R> {
+pub struct Pipeline<T, R> {
     slots: VecDeque<PipelineSlot<T, R>>,
     /// The sequence number of the next request. The slots are numbered consecutively up to it.
     next: u64,
     in_flight: usize,
-    barriers: usize,
+    /// The sequence number after the last fence or barrier. Nothing starts until all replies before it are taken.
+    fence_end: u64,
     keys_in_flight: usize,
     /// The requests in flight that may change their keys.
     writers: usize,
     waiting_bytes: usize,
 }
 
-impl<T: Copy, R> Pipeline<T, R> {
-    pub(crate) fn new() -> Self {
+impl<T, R> Default for Pipeline<T, R> {
+    fn default() -> Self {
         Self {
             slots: VecDeque::new(),
             next: 0,
             in_flight: 0,
-            barriers: 0,
+            fence_end: 0,
             keys_in_flight: 0,
             writers: 0,
             waiting_bytes: 0,
         }
     }
+}
 
-    pub(crate) fn next_sequence(&self) -> u64 {
+impl<T: Copy, R> Pipeline<T, R> {
+    /// The number of the request that starts next.
+    pub fn next_sequence(&self) -> u64 {
         self.next
     }
 
     /// The number of the request whose reply is taken next.
-    pub(crate) fn next_reply(&self) -> u64 {
+    pub fn next_reply(&self) -> u64 {
         self.next - self.slots.len() as u64
     }
 
     /// Whether every request has been answered and its reply taken.
-    pub(crate) fn is_idle(&self) -> bool {
+    pub fn is_idle(&self) -> bool {
         self.slots.is_empty()
     }
 
-    pub(crate) fn in_flight(&self) -> usize {
+    /// The number of requests without an answer.
+    pub fn in_flight(&self) -> usize {
         self.in_flight
     }
 
-    pub(crate) fn keys_in_flight(&self) -> usize {
+    /// The number of keys in the requests without an answer.
+    pub fn keys_in_flight(&self) -> usize {
         self.keys_in_flight
     }
 
     /// Returns the sequence numbers and tags of the requests in flight.
-    pub(crate) fn unanswered(&self) -> impl Iterator<Item = (u64, T)> {
+    pub fn unanswered(&self) -> impl Iterator<Item = (u64, T)> {
         let numbered = (self.next_reply()..).zip(&self.slots);
         numbered.filter(|(_, slot)| slot.footprint.is_some()).map(|(sequence, slot)| (sequence, slot.tag))
     }
 
     /// Bytes of replies that wait for earlier ones.
-    pub(crate) fn waiting_bytes(&self) -> usize {
+    pub fn waiting_bytes(&self) -> usize {
         self.waiting_bytes
     }
 
-    pub(crate) fn may_start(&self, footprint: &Footprint) -> bool {
+    /// Whether a request may start now, beside those in flight.
+    pub fn may_start(&self, footprint: &Footprint) -> bool {
         if self.slots.is_empty() {
             return true;
         }
-        if self.slots.len() >= PIPELINE_REQUESTS_MAX || self.barriers > 0 {
+        if self.slots.len() >= PIPELINE_REQUESTS_MAX || self.waits_for_other_keys(footprint) {
             return false;
         }
         match footprint {
-            Footprint::Nothing => true,
+            Footprint::Nothing | Footprint::Fence => true,
             Footprint::Barrier => self.in_flight == 0,
-            Footprint::Keys { .. } | Footprint::Overwrite(_) => {
+            Footprint::Keys { .. } | Footprint::Overwrite { .. } => {
                 let hashes = footprint.hashes();
                 let writes = footprint.writes();
                 let fits = self.in_flight == 0 || self.keys_in_flight + hashes.len() <= PIPELINE_KEYS_MAX;
@@ -149,43 +118,51 @@ impl<T: Copy, R> Pipeline<T, R> {
     }
 
     /// Returns the oldest request in flight that overwrites the same key, if another may queue behind it.
-    pub(crate) fn queue_head(&self, footprint: &Footprint) -> Option<u64> {
+    pub fn queue_head(&self, footprint: &Footprint) -> Option<u64> {
+        let key = footprint.overwritten_key()?;
         let has_space = self.slots.len() < PIPELINE_REQUESTS_MAX && self.keys_in_flight < PIPELINE_KEYS_MAX;
-        if !has_space || !matches!(footprint, Footprint::Overwrite(_)) {
+        if !has_space || self.waits_for_other_keys(footprint) {
             return None;
         }
 
-        // While that one runs, no barrier and no other command of its key can have started.
-        let index = self.slots.iter().position(|slot| slot.footprint.as_ref() == Some(footprint))?;
+        // While that one runs, no other command of its key can have started.
+        let overwrites_key = |other: &Footprint| other.overwritten_key() == Some(key);
+        let index = self.slots.iter().position(|slot| slot.footprint.as_ref().is_some_and(overwrites_key))?;
         Some(self.next_reply() + index as u64)
     }
 
-    pub(crate) fn awaits(&self, sequence: u64) -> bool {
+    /// Whether this request is in flight.
+    pub fn awaits(&self, sequence: u64) -> bool {
         let index = sequence.checked_sub(self.next_reply()).and_then(|index| usize::try_from(index).ok());
         index.and_then(|index| self.slots.get(index)).is_some_and(|slot| slot.footprint.is_some())
     }
 
     /// Uses up a sequence number for a request that was answered immediately while the pipeline was empty.
-    pub(crate) fn skip_sequence(&mut self) {
+    pub fn skip_sequence(&mut self) {
         debug_assert!(self.slots.is_empty());
         self.next += 1;
     }
 
-    pub(crate) fn start(&mut self, tag: T, footprint: Footprint) -> u64 {
+    /// Adds a request that has started or is queued, and returns its sequence number.
+    pub fn start(&mut self, tag: T, footprint: Footprint) -> u64 {
+        if matches!(footprint, Footprint::Fence | Footprint::Barrier) {
+            self.fence_end = self.next + 1;
+        }
+
         self.in_flight += 1;
         self.keys_in_flight += footprint.key_count();
-        self.barriers += usize::from(footprint == Footprint::Barrier);
         self.writers += usize::from(footprint.writes());
         self.push(PipelineSlot { tag, footprint: Some(footprint), reply: None, reply_bytes: 0 })
     }
 
-    pub(crate) fn push_answered(&mut self, tag: T, reply: R, reply_bytes: usize) {
+    /// Adds a request that has its reply already, such as a malformed one.
+    pub fn push_answered(&mut self, tag: T, reply: R, reply_bytes: usize) {
         self.waiting_bytes += reply_bytes;
         self.push(PipelineSlot { tag, footprint: None, reply: Some(reply), reply_bytes });
     }
 
     /// Stores a reply, and returns its request's tag. Returns `None` if no such request waits.
-    pub(crate) fn answer(&mut self, sequence: u64, reply: R, reply_bytes: usize) -> Option<T> {
+    pub fn answer(&mut self, sequence: u64, reply: R, reply_bytes: usize) -> Option<T> {
         let index = sequence.checked_sub(self.next_reply()).and_then(|index| usize::try_from(index).ok());
         let slot = index.and_then(|index| self.slots.get_mut(index))?;
         let footprint = slot.footprint.take()?;
@@ -195,13 +172,12 @@ impl<T: Copy, R> Pipeline<T, R> {
         self.waiting_bytes += reply_bytes;
         self.in_flight -= 1;
         self.keys_in_flight -= footprint.key_count();
-        self.barriers -= usize::from(footprint == Footprint::Barrier);
         self.writers -= usize::from(footprint.writes());
         Some(tag)
     }
 
     /// Removes the next reply in order, if it has arrived.
-    pub(crate) fn take_next(&mut self) -> Option<(T, R)> {
+    pub fn take_next(&mut self) -> Option<(T, R)> {
         self.slots.front()?.reply.as_ref()?;
         let slot = self.slots.pop_front()?;
         self.waiting_bytes -= slot.reply_bytes;
@@ -210,6 +186,22 @@ impl<T: Copy, R> Pipeline<T, R> {
             self.slots = VecDeque::new();
         }
         slot.reply.map(|reply| (slot.tag, reply))
+    }
+
+    /// Whether a fence, a barrier or a quiet write holds up a request, whatever its keys are.
+    fn waits_for_other_keys(&self, footprint: &Footprint) -> bool {
+        if self.next_reply() < self.fence_end {
+            return true;
+        }
+        // A fence has no effect, and its reply waits like any other.
+        if self.writers == 0 || matches!(footprint, Footprint::Fence) {
+            return false;
+        }
+
+        // Only the same command has started behind a quiet write, so the newest request in flight stands for all.
+        let newest = self.slots.iter().rev().find_map(|slot| slot.footprint.as_ref());
+        let running = newest.and_then(Footprint::quiet_write);
+        running.is_some() && running != footprint.quiet_write()
     }
 
     fn push(&mut self, slot: PipelineSlot<T, R>) -> u64 {
@@ -222,20 +214,23 @@ impl<T: Copy, R> Pipeline<T, R> {
 
 #[cfg(test)]
 mod tests {
+    use memring_protocol::text::{ParseStep, TextLimits, parse};
+
+    use super::super::footprint::KeyHash;
     use super::*;
 
     /// `r:1,2` reads keys 1 and 2, `w:1` writes key 1, `n` touches nothing, `b` is a barrier.
     fn footprint(text: &str) -> Footprint {
         let keys = |list: &str| list.split(',').map(|key| KeyHash(key.parse().expect("a number"))).collect();
         match text.split_once(':') {
-            Some((kind, list)) => Footprint::Keys { hashes: keys(list), writes: kind == "w" },
+            Some((kind, list)) => Footprint::Keys { hashes: keys(list), writes: kind == "w", quiet: None },
             None if text == "n" => Footprint::Nothing,
             None => Footprint::Barrier,
         }
     }
 
     #[test]
-    fn a_command_starts_only_if_nobody_can_notice() {
+    fn a_command_waits_for_barriers_and_for_conflicts_on_its_keys() {
         for (in_flight, next, may_start) in [
             ("", "w:1", true),
             ("", "b", true),
@@ -255,7 +250,7 @@ mod tests {
             ("b", "n", false),
             ("n", "b", false),
         ] {
-            let mut pipeline = Pipeline::<(), ()>::new();
+            let mut pipeline = Pipeline::<(), ()>::default();
             for text in in_flight.split_whitespace() {
                 pipeline.start((), footprint(text));
             }
@@ -263,9 +258,71 @@ mod tests {
         }
     }
 
+    fn footprint_of_line(line: &str) -> Footprint {
+        let request = format!("{line}\r\nx\r\n");
+        let limits = TextLimits { item_bytes_max: 1024, get_line_bytes_max: 1024 };
+        let ParseStep::Command { command, .. } = parse(request.as_bytes(), &limits) else { panic!("{line}") };
+        Footprint::of(&command, || false)
+    }
+
+    #[test]
+    fn only_the_same_quiet_command_overlaps_a_quiet_write() {
+        for (in_flight, next, expected) in [
+            ("set a 0 0 1 noreply", "set b 0 0 1 noreply", "starts"),
+            ("set a 0 0 1 noreply", "set a 0 0 1 noreply", "queues"),
+            ("set a 0 0 1 noreply", "set b 0 0 1", "waits"),
+            ("set a 0 0 1 noreply", "delete b noreply", "waits"),
+            ("set a 0 0 1 noreply", "get b", "waits"),
+            ("set a 0 0 1 noreply", "config drain", "waits"),
+            ("set a 0 0 1 noreply", "mn", "starts"),
+            ("set a 0 0 1", "delete b noreply", "starts"),
+            ("set a 0 0 1", "delete a noreply", "queues"),
+            ("set b 0 0 1, set a 0 0 1 noreply", "delete b", "waits"),
+            ("set b 0 0 1, version", "delete b", "waits"),
+            ("touch a 1 noreply", "touch b 2 noreply", "starts"),
+            ("touch a 1 noreply", "gat 1 b", "waits"),
+            ("ms a 1 q", "ms b 1 q T5", "starts"),
+            ("ms a 1 q", "ms b 1 q ME", "waits"),
+            ("ms a 1 q", "ms b 1 q C7", "waits"),
+            ("ma a q", "ma b q MD", "waits"),
+            ("md a q", "mg b q v", "waits"),
+            ("mg a q v", "mg b q v", "starts"),
+            ("mg a q v", "get b", "starts"),
+            ("mg a q v T5", "mg b q v T5", "starts"),
+            ("mg a q v T5", "get b", "waits"),
+            ("flush_all noreply", "get b", "waits"),
+        ] {
+            let mut pipeline = Pipeline::<(), ()>::default();
+            for line in in_flight.split(", ") {
+                pipeline.start((), footprint_of_line(line));
+            }
+
+            let footprint = footprint_of_line(next);
+            let otherwise = if pipeline.queue_head(&footprint).is_some() { "queues" } else { "waits" };
+            let decision = if pipeline.may_start(&footprint) { "starts" } else { otherwise };
+            assert_eq!(decision, expected, "{next} behind {in_flight}");
+        }
+    }
+
+    #[test]
+    fn a_command_waits_for_the_oldest_request_of_a_quiet_run_or_before_a_fence() {
+        for lines in [["md a q", "md b q"], ["get a", "mn"]] {
+            let mut pipeline = Pipeline::default();
+            let [oldest, newest] = lines.map(|line| pipeline.start((), footprint_of_line(line)));
+
+            pipeline.answer(newest, (), 0);
+            assert!(!pipeline.may_start(&footprint_of_line("get c")), "{lines:?}");
+
+            pipeline.answer(oldest, (), 0);
+            while pipeline.take_next().is_some() {}
+            pipeline.start((), footprint_of_line("get d"));
+            assert!(pipeline.may_start(&footprint_of_line("get c")), "{lines:?}");
+        }
+    }
+
     #[test]
     fn an_answered_request_stands_in_nobodys_way() {
-        let mut pipeline = Pipeline::new();
+        let mut pipeline = Pipeline::default();
         let read = pipeline.start((), footprint("r:1"));
         let write = pipeline.start((), footprint("w:2,2"));
         assert!(pipeline.answer(write, "write", 5).is_some());
@@ -276,7 +333,7 @@ mod tests {
 
     #[test]
     fn replies_leave_in_order() {
-        let mut pipeline = Pipeline::new();
+        let mut pipeline = Pipeline::default();
         pipeline.skip_sequence();
         let first = pipeline.start((), footprint("r:1"));
         let second = pipeline.start((), footprint("r:2"));
@@ -299,7 +356,7 @@ mod tests {
 
     #[test]
     fn answers_that_nobody_waits_for_are_dropped() {
-        let mut pipeline = Pipeline::new();
+        let mut pipeline = Pipeline::default();
         let only = pipeline.start((), footprint("r:1"));
         pipeline.push_answered((), "error", 0);
         assert!(pipeline.answer(only + 1, "to an answered one", 0).is_none());
@@ -311,15 +368,19 @@ mod tests {
 
     #[test]
     fn the_number_in_flight_is_bounded() {
-        let mut pipeline = Pipeline::<(), ()>::new();
+        let mut pipeline = Pipeline::<(), ()>::default();
         for _ in 0..PIPELINE_REQUESTS_MAX {
             assert!(pipeline.may_start(&Footprint::Nothing));
             pipeline.start((), Footprint::Nothing);
         }
         assert!(!pipeline.may_start(&Footprint::Nothing));
 
-        let many = |count: usize| Footprint::Keys { hashes: (0..count as u64).map(KeyHash).collect(), writes: false };
-        let mut pipeline = Pipeline::<(), ()>::new();
+        let many = |count: usize| Footprint::Keys {
+            hashes: (0..count as u64).map(KeyHash).collect(),
+            writes: false,
+            quiet: None,
+        };
+        let mut pipeline = Pipeline::<(), ()>::default();
         // A single request may be larger: whoever starts it bounds it.
         assert!(pipeline.may_start(&many(PIPELINE_KEYS_MAX + 1)));
         pipeline.start((), many(PIPELINE_KEYS_MAX));
