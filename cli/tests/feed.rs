@@ -1,11 +1,14 @@
 //! The feed of changes on real nodes: what it reports, on how many nodes, and to whom.
 
 use std::collections::BTreeSet;
+use std::io::Read;
 
+use bytes::BytesMut;
 use memring_client::feed::{ChangeKind, Page, Position};
+use memring_protocol::binary::BinaryRequest;
 
 use crate::real::{Node, eventually, unused_port};
-use crate::text_client::{TextClient, ring, send_and_quit};
+use crate::text_client::{Connection, TextClient, ring, send_and_quit};
 
 const READ: &str = "feed read deletes * 0 0 1 *\r\n";
 
@@ -119,5 +122,38 @@ fn the_feed_is_refused_where_watch_or_a_list_of_keys_is() {
         let requests = format!("{READ}stats {READ}feed notes\r\nfeed flush 0 *\r\nfeed delete k\r\n");
         let answers = TextClient::log_in(address, user, password).request(&requests);
         assert_eq!(answers.matches("not allowed").count(), 5, "{user}: {answers}");
+    }
+}
+
+#[test]
+fn stats_with_the_words_of_a_feed_command_is_an_error_and_removes_nothing() {
+    let node = Node::alone();
+    assert_eq!(send_and_quit(&node, "ms k 1\r\nx\r\n"), "HD\r\n");
+
+    for line in ["feed", "feed delete k", "feed flush 0 *", "feed note name text", READ.trim_end()] {
+        let mut request = BytesMut::new();
+        BinaryRequest::Stats { arguments: line.as_bytes() }.put(&mut request);
+        let mut header = [0; 24];
+        Connection::open(&node.address).send(request).0.read_exact(&mut header).expect("answered");
+        assert_eq!(header[6..8], [0, 1], "the status of {line} is \"not found\"");
+
+        assert_eq!(send_and_quit(&node, &format!("stats {line}\r\nmg k\r\n")), "ERROR\r\nHD\r\n", "{line}");
+    }
+
+    assert_eq!(send_and_quit(&node, "feed delete k\r\nmg k\r\n"), "DELETED\r\nEN\r\n");
+}
+
+#[test]
+fn a_malformed_or_disabled_feed_command_removes_nothing() {
+    let node = Node::start(&["--disable-flush-all"]);
+    assert_eq!(send_and_quit(&node, "ms k 1\r\nx\r\n"), "HD\r\n");
+
+    for (line, error) in [
+        ("feed flush 0 *", "CLIENT_ERROR flush_all not allowed"),
+        ("feed flush 0 k", "CLIENT_ERROR flush_all not allowed"),
+        ("feed delete k noreply", "CLIENT_ERROR bad command line format"),
+        (" feed delete k", "ERROR"),
+    ] {
+        assert_eq!(send_and_quit(&node, &format!("{line}\r\nmg k\r\n")), format!("{error}\r\nHD\r\n"));
     }
 }

@@ -64,6 +64,10 @@ impl<'a> Tracer<'a> {
         let size = command.value().map(|value| format!(" of {} bytes", value.len()));
 
         let what = format!("{}{}{}", command.name().as_str(), keys.unwrap_or_default(), size.unwrap_or_default());
+        self.client_request(ticket, &what);
+    }
+
+    pub(crate) fn client_request(self, ticket: Ticket, what: &str) {
         self.log(format_args!("client {}/{} requests: {what}", ticket.connection, ticket.sequence));
     }
 

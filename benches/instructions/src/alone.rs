@@ -13,7 +13,7 @@ use memring_engine::store::StoreConfig;
 use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::NodeName;
-use memring_protocol::text::{Command, ParseStep, Response, TextLimits, parse};
+use memring_protocol::text::{Command, ParseStep, Response, TextLimits, parse_core};
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 8 << 20 };
 
@@ -93,7 +93,9 @@ impl LoneNode {
 
     /// A write by the way that every command may take.
     fn write(&mut self, request: &str) {
-        let ParseStep::Command { command, .. } = parse(request.as_bytes(), &LIMITS) else { panic!("a whole command") };
+        let ParseStep::Command { command, .. } = parse_core(request.as_bytes(), &LIMITS) else {
+            panic!("a whole command")
+        };
         let mut effects = Vec::new();
         self.node.on_request(moment(60_000_000), Ticket { connection: 1, sequence: 0 }, &command, &mut effects);
         assert!(matches!(effects[..], [Effect::Respond(_, Response::Stored)]), "stored at once: {effects:?}");
@@ -102,7 +104,7 @@ impl LoneNode {
     fn answer(&mut self, request: &[u8]) {
         let mut commands: smallvec::SmallVec<[Command<'_>; PIPELINED]> = smallvec::SmallVec::new();
         let mut rest = black_box(request);
-        while let ParseStep::Command { consumed, command } = parse(rest, &LIMITS) {
+        while let ParseStep::Command { consumed, command } = parse_core(rest, &LIMITS) {
             rest = &rest[consumed..];
             commands.push(command);
         }

@@ -43,7 +43,7 @@ use memring_protocol::limits::READ_KEYS_MAX;
 use memring_protocol::text::{Command, MetaKey};
 
 pub use self::causes::{Cause, Causes};
-pub use self::command::RejectReason;
+pub use self::command::{Extension, RejectReason};
 use self::dispatcher::Dispatcher;
 pub use self::fast_path::{AnswerStatus, FastAnswer};
 use self::fast_path::{FastPath, is_available};
@@ -161,6 +161,7 @@ impl Worker {
             }
             WorkerRequest::BinaryTouch(command) => self.on_binary_touch(now, ticket, command, effects),
             WorkerRequest::TlsDiscovery(command) => self.on_tls_discovery(now, ticket, command, effects),
+            WorkerRequest::Extension(extension) => self.on_extension(now, ticket, extension, effects),
             WorkerRequest::Large { command, frame } => self.on_large_request(now, ticket, command, frame, effects),
             WorkerRequest::Rejected { why, key, removes } => {
                 self.on_rejected_value(now, ticket, why, key, removes, effects)
@@ -197,6 +198,15 @@ impl Worker {
             self.tracer().command(ticket, command);
         }
         is_queued
+    }
+
+    /// Like [`Worker::on_request`], for an extension.
+    #[cold]
+    fn on_extension(&mut self, now: Now, ticket: Ticket, extension: &Extension, effects: &mut Vec<Effect>) {
+        if trace::is_on() {
+            self.tracer().client_request(ticket, extension.name());
+        }
+        self.run_step(now, effects, |dispatcher, ctx| dispatcher.commands.start_extension(ctx, ticket, extension));
     }
 
     /// Like [`Worker::on_request`], for a binary touch.

@@ -87,7 +87,8 @@ pub(super) fn parse_line(line: &[u8]) -> ParsedLine<'_> {
         names::VERBOSITY => return with_noreply(rest, admin::verbosity),
         names::VERSION => Ok(Command::Version),
         names::STATS => admin::stats(trimmed(rest)),
-        names::FEED => Ok(Command::Stats { arguments: trimmed(line) }),
+        // The node parses its extensions itself. Their last word must not be taken for `noreply` or for HTTP.
+        names::FEED => Err(ErrorReply::Unknown),
         names::QUIT => Ok(Command::Quit),
         names::REFRESH_CERTS => Ok(Command::RefreshCerts),
         names::SHUTDOWN => return with_noreply(rest, admin::shutdown),
@@ -335,7 +336,7 @@ fn last_token(line: &[u8]) -> &[u8] {
     &line[memchr::memrchr(b' ', line).map_or(0, |space| space + 1)..]
 }
 
-fn trimmed(line: &[u8]) -> &[u8] {
+pub(super) fn trimmed(line: &[u8]) -> &[u8] {
     let Some(start) = line.iter().position(|&byte| byte != b' ') else {
         return &[];
     };

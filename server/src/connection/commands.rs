@@ -8,7 +8,7 @@
 use memring_engine::now::Now;
 use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_engine::worker::{LongGet, RejectReason, WorkerRequest, needs_large_block};
-use memring_protocol::text::{Command, ErrorReply, ParseStep, parse};
+use memring_protocol::text::{Command, ErrorReply, ParseStep, parse_core};
 use smallvec::SmallVec;
 
 use super::input::Input;
@@ -74,7 +74,7 @@ impl Connection {
         let (mut commands, mut ends) = (Batch::<Command<'_>>::new(), Batch::<usize>::new());
         let mut end = 0;
         while commands.len() < commands.inline_size()
-            && let ParseStep::Command { consumed, command } = parse(&bytes[end..], &self.thread.handler.limits)
+            && let ParseStep::Command { consumed, command } = parse_core(&bytes[end..], &self.thread.handler.limits)
         {
             end += consumed;
             commands.push(command);
@@ -101,7 +101,7 @@ impl Connection {
         // memcached flushes its replies at `mn`, the meta no-op, so the next command does not count as pipelined.
         let mut is_meta_noop = false;
         let mut prefixed = Vec::new();
-        let mut step = self.scanner.parse(bytes, limits);
+        let mut step = self.scanner.parse_core(bytes, limits);
         if let Some(guard) = &self.guard {
             if PREFIXED {
                 step = self.prefix_keys(step, &mut prefixed);
@@ -150,6 +150,9 @@ impl Connection {
                 let part = if quiet { ReplyPart::Quiet } else { ReplyPart::Whole };
                 self.start(now, part, &WorkerRequest::Rejected { why: RejectReason::TooLarge, key: &key, removes })
                     .map(|()| (consumed, swallow))
+            }
+            ParseStep::Reject { consumed, swallow, error: ErrorReply::Unknown, quiet } => {
+                self.start_extension(now, &bytes[..consumed], quiet).map(|()| (consumed, swallow))
             }
             ParseStep::Reject { consumed, swallow, error, quiet } => {
                 self.reject(now, error, quiet);

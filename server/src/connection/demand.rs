@@ -1,6 +1,7 @@
 //! The access that a command needs, and the keys that it names. `guard` checks them against a client's rights.
 
 use bytes::Bytes;
+use memring_engine::worker::Extension;
 use memring_protocol::text::{Access, Command, CommandKeys, MetaKey};
 
 pub(super) struct RequiredAccess<'a> {
@@ -11,6 +12,10 @@ pub(super) struct RequiredAccess<'a> {
 impl<'a> RequiredAccess<'a> {
     pub(super) fn of(command: &'a Command<'a>) -> Self {
         Self { access: command.access(), keys: command.keys() }
+    }
+
+    pub(super) fn of_extension(extension: &'a Extension) -> Self {
+        Self { access: extension.access(), keys: extension.key().map_or(CommandKeys::None, CommandKeys::One) }
     }
 
     /// Returns what a storage command needs when only its key is known.

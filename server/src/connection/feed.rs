@@ -3,24 +3,13 @@
 
 use memring_engine::now::Now;
 use memring_engine::report::{feed_page, feed_response};
-use memring_engine::worker::WorkerRequest;
-use memring_protocol::feed::{FeedRequest, PageRequest};
-use memring_protocol::text::{Command, Response};
+use memring_protocol::feed::PageRequest;
+use memring_protocol::text::Response;
 
-use super::pending::ReplyPart;
-use super::{Connection, Stall};
+use super::Connection;
 
 impl Connection {
-    #[cold]
-    pub(super) fn start_feed(&mut self, now: Now, command: &Command<'_>, line: &[u8]) -> Result<(), Stall> {
-        match FeedRequest::parse(line) {
-            Some(FeedRequest::Read(request)) => self.answer_when_idle(|this| this.read_feed(now, &request)),
-            Some(FeedRequest::Flush { .. }) => self.start_logged(now, command),
-            _ => self.start(now, ReplyPart::of(command), &WorkerRequest::Command(command)),
-        }
-    }
-
-    fn read_feed(&self, now: Now, request: &PageRequest) -> Response {
+    pub(super) fn read_feed(&self, now: Now, request: &PageRequest) -> Response {
         // This is checked first, so that the page has the writes of the last client.
         let has_finished = self.mailbox.is_stopping() && self.context().resources.connections.are_all_feed_readers();
 

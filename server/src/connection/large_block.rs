@@ -16,7 +16,7 @@ use std::time::Duration;
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{RejectReason, WorkerRequest};
 use memring_protocol::binary::{MetaFlagBuffer, awaited_value};
-use memring_protocol::text::{ParseStep, awaited_block, parse};
+use memring_protocol::text::{ParseStep, awaited_block, parse_core};
 
 use super::clients::Mailbox;
 use super::input::Input;
@@ -118,7 +118,7 @@ impl Connection {
         let (mut meta_flags, mut prefixed) = (MetaFlagBuffer::new(), Vec::new());
         let step = match self.is_binary() {
             true => self.parse_large_request(&frame, &mut meta_flags),
-            false => parse(&frame, &self.thread.handler.limits),
+            false => parse_core(&frame, &self.thread.handler.limits),
         };
         match self.prefix_keys(step, &mut prefixed) {
             ParseStep::Command { command, .. } => {

@@ -21,6 +21,7 @@ mod closing;
 mod commands;
 mod demand;
 mod dump;
+mod extension;
 mod fast_path;
 mod feed;
 mod guard;

@@ -6,7 +6,6 @@ use std::io;
 
 use memring_engine::now::Now;
 use memring_engine::worker::WorkerRequest;
-use memring_protocol::feed::FeedRequest;
 use memring_protocol::text::{Access, Command, Crawler, ErrorReply, Response, ShutdownMode, SlabClasses, WatchKinds};
 
 use super::dump::{DUMP_AHEAD_BYTES, Dump, DumpFormat};
@@ -46,9 +45,6 @@ impl Connection {
                 self.answer_when_idle(|this| this.stats_reply(|context| lines::usage(&context.usage, now.mono)))
             }
             Command::Stats { arguments: b"reset" } => self.reset_stats(now, command),
-            Command::Stats { arguments } if FeedRequest::is_named_by(arguments) => {
-                self.start_feed(now, command, arguments)
-            }
             Command::GetAndTouch { .. } if self.mailbox.replies.borrow().is_next_a_binary_touch() => {
                 self.start(now, ReplyPart::Whole, &WorkerRequest::BinaryTouch(command))
             }
@@ -133,7 +129,7 @@ impl Connection {
     /// Starts a command that can empty the cache and logs who has sent it, so that an operator can explain a sudden
     /// fall of the hit rate. A command that has to wait is logged when it starts.
     #[cold]
-    pub(super) fn start_logged(&mut self, now: Now, command: &Command<'_>) -> Result<(), Stall> {
+    fn start_logged(&mut self, now: Now, command: &Command<'_>) -> Result<(), Stall> {
         self.start(now, ReplyPart::of(command), &WorkerRequest::Command(command))?;
         let action = match command {
             Command::FlushAll { exptime: Some(exptime @ 1..), .. } => {
@@ -147,13 +143,16 @@ impl Connection {
             Command::MemoryLimit { megabytes, .. } => {
                 format!("set the memory limit to {megabytes} MB (cache_memlimit)")
             }
-            Command::Stats { arguments } => format!("flush as a mirror ({})", arguments.escape_ascii()),
             _ => return Ok(()),
         };
+        self.log_request(&action);
+        Ok(())
+    }
+
+    pub(super) fn log_request(&self, action: &str) {
         let user = self.login.user().map(|name| format!(" (user {})", name.escape_ascii())).unwrap_or_default();
         let from = self.entry().from();
         tracing::info!("client {from}{user} sent a request to {action}");
-        Ok(())
     }
 
     /// Handles `watch`, which starts once all earlier replies are sent. It is refused if it was pipelined behind other

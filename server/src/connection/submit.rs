@@ -17,7 +17,7 @@ use memring_engine::now::Now;
 use memring_engine::worker::{AnswerStatus, FastAnswer, OUTPUT_BYTES_MAX, RequestSource, Worker, WorkerRequest};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::key::{KeyRef, Token};
-use memring_protocol::text::{Command, CommandKeys};
+use memring_protocol::text::Command;
 
 use super::demand::RequiredAccess;
 use super::pending::{PendingReply, ReplyPart};
@@ -117,7 +117,7 @@ impl Connection {
 
         let clients = &self.thread.handler;
         let window = &clients.admission.window;
-        if !window.borrow().may_continue() && command.is_none_or(|it| !matches!(it.keys(), CommandKeys::None)) {
+        if !window.borrow().may_continue() && request.has_keys() {
             return Err(Stall::Turn);
         }
 

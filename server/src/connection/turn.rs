@@ -8,8 +8,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use memring_engine::now::{Mono, Now};
+use memring_engine::worker::Extension;
 use memring_protocol::binary::{self, BINARY_REQUEST, BinaryStep, MetaFlagBuffer};
-use memring_protocol::text::{Command, CommandKeys, ParseStep, parse};
+use memring_protocol::text::{Command, CommandKeys, ErrorReply, ParseStep, parse_core};
 
 use super::admission::{Priority, Waiter};
 use super::input::Input;
@@ -131,6 +132,13 @@ impl Connection {
             let mut flags = MetaFlagBuffer::new();
             return matches!(binary::parse(bytes, limits, &mut flags), BinaryStep::Command { command, .. } if has_no_key(&command));
         }
-        matches!(parse(bytes, limits), ParseStep::Command { command, .. } if has_no_key(&command))
+
+        match parse_core(bytes, limits) {
+            ParseStep::Command { command, .. } => has_no_key(&command),
+            ParseStep::Reject { consumed, error: ErrorReply::Unknown, .. } => {
+                Extension::parse(&bytes[..consumed]).is_ok_and(|extension| extension.key().is_none())
+            }
+            _ => false,
+        }
     }
 }

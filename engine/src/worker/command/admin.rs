@@ -4,7 +4,6 @@
 
 use std::time::Duration;
 
-use memring_protocol::feed::FeedRequest;
 use memring_protocol::text::{Crawler, ErrorReply, Response};
 
 use super::cluster_stats::SumFormat;
@@ -34,7 +33,6 @@ impl Commands {
     pub(super) fn answer_stats(&mut self, ctx: &mut Context<'_>, ticket: Ticket, arguments: &[u8]) {
         match arguments {
             b"cluster" => self.start_sum(ctx, ticket, SumFormat::Stats),
-            line if FeedRequest::is_named_by(line) => self.start_feed(ctx, ticket, line),
             _ => respond(ctx, ticket, stats::respond(ctx.shared, ctx.cluster_time(), arguments)),
         }
     }

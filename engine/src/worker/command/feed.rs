@@ -14,21 +14,21 @@ use crate::worker::write::WriteTarget;
 
 impl Commands {
     #[cold]
-    pub(super) fn start_feed(&mut self, ctx: &mut Context<'_>, ticket: Ticket, line: &[u8]) {
+    pub(super) fn start_feed(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: FeedRequest) {
         let now = ctx.cluster_time();
 
-        match FeedRequest::parse(line) {
-            Some(FeedRequest::Notes) => respond(ctx, ticket, feed_notes(ctx.shared, now)),
-            Some(FeedRequest::Note { name, text }) => {
+        match request {
+            FeedRequest::Notes => respond(ctx, ticket, feed_notes(ctx.shared, now)),
+            FeedRequest::Note { name, text } => {
                 ctx.shared.feed.write_note(now, name, text);
                 respond(ctx, ticket, feed_notes(ctx.shared, now));
             }
-            Some(FeedRequest::Delete(key)) => {
+            FeedRequest::Delete(key) => {
                 let target = WriteTarget { is_background: true, ..WriteTarget::of(key_of(&key)) };
                 let mutation = Mutation::Remove(RemoveMutation::default());
                 self.start_write(ctx, target, mutation, Requester::Client(ticket), None);
             }
-            Some(FeedRequest::Flush { prefix, over_s }) => {
+            FeedRequest::Flush { prefix, over_s } => {
                 let schedule = if !prefix.is_empty() {
                     FlushSchedule::Prefix(prefix, None)
                 } else if over_s > 0 && ctx.shared.store.flush().running(now).is_none() {
@@ -39,8 +39,7 @@ impl Commands {
                 self.flush(ctx, ticket, schedule, FlushSender::Mirror);
             }
             // The server answers reads, because it knows when the last one is due.
-            Some(_) => respond(ctx, ticket, Response::Failed(ErrorReply::Unknown)),
-            None => respond(ctx, ticket, Response::Failed(ErrorReply::BadLineFormat)),
+            _ => respond(ctx, ticket, Response::Failed(ErrorReply::Unknown)),
         }
     }
 }

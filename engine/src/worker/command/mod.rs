@@ -7,6 +7,7 @@ mod call;
 mod cluster_stats;
 mod events;
 mod explain;
+mod extension;
 mod feed;
 mod flush;
 mod flush_support;
@@ -32,6 +33,7 @@ use self::call::MetaCall;
 use self::cluster_stats::{SumFormat, SumOp};
 use self::events::{emit_rejected, emit_write};
 use self::explain::ExplainOps;
+pub use self::extension::Extension;
 pub(crate) use self::flush::FlushRound;
 use self::flush::{FlushOp, FlushSchedule, FlushSender};
 use self::node_list::{ListFormat, NodeListOps};
@@ -212,7 +214,7 @@ impl Commands {
         }
     }
 
-    /// Starts a client's command, or answers it at once. The match has no wildcard, so that a new command needs an arm.
+    /// Starts a client's command, or answers it at once.
     pub(crate) fn start(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
         let expiry = ctx.shared.exptimes(ctx.cluster_time());
         let client = Requester::Client(ticket);
@@ -281,6 +283,13 @@ impl Commands {
                 respond(ctx, ticket, Response::Failed(ErrorReply::Unknown));
             }
             Command::Quit => {}
+        }
+    }
+
+    /// Starts an extension, or answers it at once. The match has no wildcard, so that a new command needs an arm.
+    pub(crate) fn start_extension(&mut self, ctx: &mut Context<'_>, ticket: Ticket, extension: &Extension) {
+        match extension {
+            Extension::Feed(request) => self.start_feed(ctx, ticket, request.clone()),
         }
     }
 

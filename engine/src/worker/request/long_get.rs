@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, Bytes};
 use memring_protocol::limits::READ_KEYS_MAX;
-use memring_protocol::text::{Command, Keys, ParseStep, TextLimits, parse};
+use memring_protocol::text::{Command, Keys, ParseStep, TextLimits, parse_core};
 
 use super::{OUTPUT_BYTES_MAX, RequestSource, WorkerRequest};
 
@@ -174,7 +174,7 @@ impl LongGetBatch {
 
     /// Parses the batch as a command.
     pub fn step(&self, limits: &TextLimits) -> ParseStep<'_> {
-        parse(&self.line, limits)
+        parse_core(&self.line, limits)
     }
 }
 

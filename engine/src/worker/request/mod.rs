@@ -9,6 +9,7 @@
 //! binary touch                          Worker::on_binary_touch
 //! other binary request                  Worker::on_request
 //! `config get` over TLS                 Worker::on_tls_discovery
+//! extension, such as `feed`             Worker::on_extension
 //! set or delete behind one of its key   Worker::on_queued_write  waits, and starts like any other
 //! value that needs a large block        Worker::on_large_request
 //! value that the node has discarded     Worker::on_rejected_value
@@ -25,13 +26,13 @@ mod window;
 
 use bytes::Bytes;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
-use memring_protocol::text::{Command, MetaKey};
+use memring_protocol::text::{Command, CommandKeys, MetaKey};
 
 pub use self::footprint::Footprint;
 pub use self::long_get::{GetLimit, LongGet, LongGetBatch};
 pub use self::pipeline::Pipeline;
 pub use self::window::{RequestWindow, WindowShare, value_bytes};
-use super::command::RejectReason;
+use super::command::{Extension, RejectReason};
 use crate::effect::Ticket;
 
 /// The most reply bytes that are produced together: enough for two hundred of the largest items at the default `-I`.
@@ -62,6 +63,8 @@ pub enum WorkerRequest<'a> {
         /// The allocation into which the command was received.
         frame: &'a Bytes,
     },
+    /// A command that [`Command`] lacks.
+    Extension(&'a Extension),
     /// A storage command whose value is not stored.
     Rejected {
         /// Why the value was discarded.
@@ -108,12 +111,20 @@ impl<'a> WorkerRequest<'a> {
     pub fn footprint(&self, has_quiet_opcode: impl FnOnce() -> bool) -> Footprint {
         match self.command() {
             Some(command) => Footprint::of(command, has_quiet_opcode),
-            // A rejected value may delete the old one, and its command may have been quiet.
+            // An extension may do anything. A rejected value may delete the old one, and its command may have been quiet.
             None => Footprint::Barrier,
         }
     }
 
-    /// Returns the command, unless its value was discarded.
+    /// Whether the request names a key. The others need no admission.
+    pub fn has_keys(&self) -> bool {
+        match self {
+            Self::Extension(extension) => extension.key().is_some(),
+            _ => self.command().is_none_or(|command| !matches!(command.keys(), CommandKeys::None)),
+        }
+    }
+
+    /// Returns the command, unless it is an extension or its value was discarded.
     #[inline]
     pub fn command(&self) -> Option<&'a Command<'a>> {
         match self {
@@ -123,7 +134,7 @@ impl<'a> WorkerRequest<'a> {
             | Self::BinaryTouch(command)
             | Self::Queued { command, .. }
             | Self::Large { command, .. } => Some(command),
-            Self::Rejected { .. } => None,
+            Self::Extension(_) | Self::Rejected { .. } => None,
         }
     }
 }

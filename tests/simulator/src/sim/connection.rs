@@ -312,6 +312,7 @@ impl RequestSource for Iteration<'_> {
         self.count(match request {
             WorkerRequest::Command(_) => "on_request",
             WorkerRequest::TlsDiscovery(_) => "on_tls_discovery",
+            WorkerRequest::Extension(_) => "on_extension",
             WorkerRequest::Queued { .. } => "on_queued_write",
             WorkerRequest::BinaryTouch(_) => "on_binary_touch",
             WorkerRequest::LongGet(_) => "on_long_get",
