@@ -18,6 +18,7 @@ mod busiest;
 mod certs;
 mod commit;
 mod completions;
+mod connection_order;
 mod disks;
 mod doctor;
 mod documented;

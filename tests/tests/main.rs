@@ -7,6 +7,7 @@ mod clocks;
 mod cold_replicas;
 mod collisions;
 mod comparing;
+mod connection_order;
 mod detection;
 mod entry_points;
 mod estimate;

@@ -8,10 +8,12 @@
 //! evictable    the same search for keys that may be evicted
 //! histories    runs that search on each key, and limits the undecided ones
 //! flushes      keys whose prefixes are flushed
+//! connection_order  two writes of one connection to different keys
 //! ```
 //!
 //! Must not know where a history comes from.
 
+pub mod connection_order;
 pub mod evictable;
 pub mod flushes;
 pub mod histories;

@@ -822,7 +822,7 @@ impl Cluster {
         true
     }
 
-    fn serve_on(&mut self, node: usize, thread: usize, receive: impl FnOnce(&mut Iteration<'_>)) {
+    pub(super) fn serve_on(&mut self, node: usize, thread: usize, receive: impl FnOnce(&mut Iteration<'_>)) {
         let now = self.node_now(node);
         let running = self.hosts[node].running.as_mut().expect("the node is up");
         let item_bytes_max = running.shared.settings().store.item_bytes_max;

@@ -191,6 +191,18 @@ impl Iteration<'_> {
         self.submit(&WorkerRequest::Command(command));
     }
 
+    /// Starts a request of a pipeline as an operation. Returns its ticket, or `None` if the worker declines it.
+    pub(super) fn receive_pipelined(&mut self, operation: u64, request: &WorkerRequest<'_>) -> Option<Ticket> {
+        self.open(operation);
+        let connection = self.connections.opened;
+
+        let Ok(is_accepted) = self.start_operation(request);
+        if !is_accepted {
+            self.connections.pending.remove(&connection);
+        }
+        is_accepted.then_some(Ticket { connection, sequence: 0 })
+    }
+
     /// Returns the effects of all requests, with the answers of the fast path among them.
     pub(super) fn end(mut self) -> Vec<Effect> {
         self.worker.release_queries(self.now, &mut self.effects);

@@ -8,17 +8,18 @@
 //! core       cluster (nodes, event queue, virtual time, capacity), network, disk (hints), value_disk, data_dir (snapshots),
 //!            connection (passes requests to workers), wire (encodes requests, decodes replies)
 //! clients    workload (registers, counters), contention, leases, meta (parses replies), pressure (keeps memory full),
-//!            in_flight (open operations), key_pool (contended keys)
+//!            in_flight (open operations), key_pool (contended keys), pipelined (sends without waiting)
 //! steps      steps (commands, waits and questions that scenarios share)
 //! faults     faults (overlapping faults, chosen by seed), runs (the main scenarios and their final checks)
 //! scenarios  events, duplicate_names, neighbours, splits, removals, reconfiguration, planned_stops, prefix_flushes,
-//!            disk_runs, single_copy, planned_operations, collisions
+//!            disk_runs, single_copy, planned_operations, collisions, connection_order
 //! runners    seeds (checks many seeds), measurements (collects a result from each), trace (logs one seed)
 //! ```
 
 pub mod cluster;
 pub mod collisions;
 pub mod connection;
+pub mod connection_order;
 pub mod contention;
 pub mod data_dir;
 pub mod disk;
@@ -33,6 +34,7 @@ pub mod measurements;
 pub mod meta;
 pub mod neighbours;
 pub mod network;
+pub mod pipelined;
 pub mod planned_operations;
 pub mod planned_stops;
 pub mod prefix_flushes;

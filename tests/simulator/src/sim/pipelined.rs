@@ -1,0 +1,122 @@
+//! A client that sends several commands without waiting. As in the server, the engine's [`Pipeline`] decides when each
+//! of them starts.
+
+use bytes::Bytes;
+use memring_engine::effect::Ticket;
+use memring_engine::worker::{Pipeline, WorkerRequest};
+use memring_protocol::binary::{self, BinaryResponder, BinaryStep, MetaFlagBuffer, Opcode};
+use memring_protocol::text::{Response, TextLimits};
+
+use super::cluster::Cluster;
+use super::connection::{Iteration, Protocol};
+use super::wire::{self, BinaryCall};
+
+/// The operation number of the first command, above those of the clients that run beside it.
+const FIRST_OPERATION: u64 = 1 << 32;
+
+const LIMITS: TextLimits = TextLimits { item_bytes_max: 1024, get_line_bytes_max: 1024 };
+
+/// One connection to a node that stays up. A cluster can have one at a time.
+pub struct PipelinedClient {
+    node: usize,
+    protocol: Protocol,
+    requests: Vec<Bytes>,
+    pipeline: Pipeline<(), Response>,
+    /// The tickets of the requests that have started, by sequence number.
+    tickets: Vec<Ticket>,
+    responses: Vec<Response>,
+}
+
+impl PipelinedClient {
+    /// Sends text commands without their last CR LF. In the binary protocol, `noreply` becomes a quiet opcode.
+    pub fn send(cluster: &mut Cluster, node: usize, protocol: Protocol, lines: &[String]) -> Self {
+        let requests = lines.iter().map(|line| encode(protocol, line)).collect();
+        let mut client = Self {
+            node,
+            protocol,
+            requests,
+            pipeline: Pipeline::default(),
+            tickets: Vec::new(),
+            responses: Vec::new(),
+        };
+
+        client.start_requests(cluster);
+        client.advance(cluster);
+        client
+    }
+
+    /// Takes the worker's responses, and starts the commands that have waited for them.
+    pub fn advance(&mut self, cluster: &mut Cluster) {
+        loop {
+            let answers = cluster.take_answers_to(FIRST_OPERATION..FIRST_OPERATION + self.requests.len() as u64);
+            if answers.is_empty() {
+                return;
+            }
+
+            for answer in answers {
+                self.pipeline.answer(answer.operation - FIRST_OPERATION, answer.response, 0);
+            }
+            while let Some(((), response)) = self.pipeline.take_next() {
+                self.responses.push(response);
+            }
+            self.start_requests(cluster);
+        }
+    }
+
+    /// Returns how many commands have started.
+    pub fn started(&self) -> usize {
+        self.tickets.len()
+    }
+
+    /// Returns the worker's responses once all have arrived, including those that a quiet command hides.
+    pub fn responses(&self) -> Option<&[Response]> {
+        (self.responses.len() == self.requests.len()).then_some(&self.responses)
+    }
+
+    fn start_requests(&mut self, cluster: &mut Cluster) {
+        cluster.serve_on(self.node, 0, |iteration| {
+            while let Some(ticket) = self.start_next(iteration) {
+                self.tickets.push(ticket);
+            }
+        });
+    }
+
+    /// Returns `None` if no request is left, or if the next one must wait.
+    fn start_next(&mut self, iteration: &mut Iteration<'_>) -> Option<Ticket> {
+        let frame = self.requests.get(self.tickets.len())?;
+        let mut meta_flags = MetaFlagBuffer::new();
+        let command = match self.protocol {
+            Protocol::Text => wire::command_of(frame, &LIMITS),
+            Protocol::Binary => match binary::parse(frame, &LIMITS, &mut meta_flags) {
+                BinaryStep::Command { command, .. } => command,
+                step => panic!("not a binary request: {step:?}"),
+            },
+        };
+
+        let mut request = WorkerRequest::Command(&command);
+        let footprint = request.footprint(|| BinaryResponder::of(frame).is_some_and(|header| header.is_quiet()));
+        if !self.pipeline.may_start(&footprint) {
+            let head = self.pipeline.queue_head(&footprint)?;
+            request = WorkerRequest::Queued { command: &command, after: self.tickets[head as usize] };
+        }
+
+        let ticket = iteration.receive_pipelined(FIRST_OPERATION + self.pipeline.next_sequence(), &request)?;
+        self.pipeline.start((), footprint);
+        Some(ticket)
+    }
+}
+
+fn encode(protocol: Protocol, line: &str) -> Bytes {
+    let text = wire::text_request(line);
+    if protocol == Protocol::Text {
+        return text;
+    }
+
+    let command = wire::command_of(&text, &LIMITS);
+    let mut packet = BinaryCall::of(&command).request().to_vec();
+    if command.is_quiet() {
+        let quiet_form = Opcode::of_number(packet[1]).map(|(opcode, _)| (opcode, true));
+        packet[1] = (0..=u8::MAX).find(|number| Opcode::of_number(*number) == quiet_form).expect("a quiet opcode");
+    }
+    packet.into()
+}
