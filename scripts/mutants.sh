@@ -803,7 +803,7 @@ mutant gathered_keys_end_the_get comparing/a_get_with_a_remote engine/src/worker
 
 # Sets and deletes at level one that bypass the leader.
 mutant level_one_not_redirected own_writes/a_touch_does_not_undo engine/src/worker/write/leader.rs \
-  'if write.request.prefers_leader()' \
+  'if write.request.prefers_leader' \
   'if false'
 mutant level_one_avoids_slow_leader own_writes/a_touch_does_not_undo engine/src/worker/write/target.rs \
   'holder.filter(|slot| usable(*slot))' \

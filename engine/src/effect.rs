@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use memring_protocol::message::{Acknowledgement, Message, Replicate, RequestId};
+use memring_messages::{Message, Replicate};
+use memring_protocol::message::{Acknowledgement, RequestId};
 use memring_protocol::partial::Omission;
 use memring_protocol::text::Response;
 use smallvec::SmallVec;
@@ -36,7 +37,7 @@ pub struct PartialSend {
     pub peer: SocketAddr,
     /// The id of the request.
     pub id: RequestId,
-    /// The complete request, which a peer of an earlier release gets.
+    /// The complete request, which a peer without partial entries gets.
     pub replicate: Replicate,
     /// What any other peer does not get.
     pub omission: Omission,
@@ -53,10 +54,10 @@ pub enum Effect {
     /// Answer over the link of the request. Dropped if the link is gone.
     Answer(LinkId, Message),
     /// Answer a replicate over its link, like [`Effect::Answer`] with
-    /// [`Reply::Replicate`](memring_protocol::message::Reply::Replicate). The acknowledgements of one time slice of a
+    /// [`Reply::Replicate`](memring_messages::Reply::Replicate). The acknowledgements of one time slice of a
     /// link are sent together.
     Acknowledge(LinkId, RequestId, Acknowledgement),
-    /// Send a [`Request::Replicate`](memring_protocol::message::Request::Replicate) to each of these, like
+    /// Send a [`Request::Replicate`](memring_messages::Request::Replicate) to each of these, like
     /// [`Effect::Send`].
     Replicate(Receivers, Replicate),
     /// Send a partial entry, like [`Effect::Send`].

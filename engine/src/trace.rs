@@ -6,9 +6,10 @@
 use std::fmt::{self, Display, Formatter};
 use std::net::SocketAddr;
 
+use memring_messages::{Message, Reply, Request};
 use memring_protocol::key::Token;
 use memring_protocol::message::{
-    Acknowledgement, ControlReply, ControlRequest, Message, ReadMode, ReadResult, Reply, Request, RequestId, WriteReply,
+    Acknowledgement, ControlReply, ControlRequest, ReadMode, ReadResult, RequestId, WriteReply,
 };
 use memring_protocol::text::{Command, CommandKeys, Response};
 use tracing::Level;
@@ -147,6 +148,9 @@ impl<'a> Tracer<'a> {
             Request::Replicate(replicate) => format!("replicate {}", self.keys([replicate.key.as_bytes()].into_iter())),
             Request::Fetch(fetch) => format!("fetch from {} partitions", fetch.ranges.len()),
             Request::Refetch(refetch) => format!("fetch all but {} values", refetch.known.len()),
+            Request::FlushState(_) => "flush state".to_owned(),
+            Request::LogFlush(_) => "log a flush".to_owned(),
+            Request::OfferToLead(_) => "offer to lead".to_owned(),
             Request::Recovery(_) => "recovery".to_owned(),
             Request::Touch(_) => "keep a new expiry".to_owned(),
             Request::Values(values) => format!("take {} values", values.len()),
@@ -237,6 +241,8 @@ fn describe_reply(reply: &Reply) -> String {
         Reply::Explain(_) => "report on a key".to_owned(),
         Reply::Control(ControlReply::Refused(refusal)) => format!("refused: {refusal:?}"),
         Reply::Prefixes(reply) => format!("{} flushed prefixes", reply.table.len()),
+        Reply::Stats(_) => "stats".to_owned(),
+        Reply::FeedAnnouncement(_) => "subscriptions and notes".to_owned(),
         Reply::Control(other) => name_of(other),
     }
 }

@@ -1,5 +1,6 @@
 //! Nodes whose clocks are wrong: they go by the cluster's time, which never runs backwards.
 
+use memring_messages::Features;
 use memring_protocol::entry::Expiry;
 use memring_protocol::text::Response;
 use memring_protocol::version::Stamp;
@@ -144,8 +145,8 @@ fn beside_nodes_that_know_whole_seconds_an_item_ends_no_sooner_and_a_second_late
     for seed in 0..share_of(15, 5) {
         let mut cluster = Cluster::new(ClusterOptions::default(), seed);
         let old = (seed % 3) as usize;
-        cluster.is_old_release[old] = true;
-        cluster.is_old_release[(old + 1) % 3] = seed % 2 == 1;
+        cluster.features[old] = Features::V0_1;
+        cluster.features[(old + 1) % 3] = if seed % 2 == 1 { Features::V0_1 } else { Features::CURRENT };
         cluster.start_all(&ALL);
         cluster.await_healthy(&ALL, seconds(90));
         for (number, node) in (0..12).zip(ALL.into_iter().cycle()) {

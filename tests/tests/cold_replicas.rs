@@ -1,5 +1,6 @@
 //! `--cold-replicas`: a full cache keeps the values of cold items on their keepers only, and witness records elsewhere.
 
+use memring_messages::Features;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::Response;
 use memring_tests::sim::steps::{ALL, millis, seconds};
@@ -444,7 +445,7 @@ fn disks_hold_each_cold_item_once_and_keep_it_over_a_crash() {
 #[test]
 fn no_copy_is_dropped_early_while_a_member_runs_an_earlier_release() {
     let mut cluster = Cluster::new(options(), 1);
-    cluster.is_old_release[2] = true;
+    cluster.features[2] = Features::V0_1;
     cluster.start_all(&ALL);
     cluster.await_healthy(&ALL, seconds(60));
     cluster.run_for(seconds(3));

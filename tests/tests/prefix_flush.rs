@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use memring_messages::Features;
 use memring_protocol::prefix_flush::PREFIXES_MAX;
 use memring_protocol::text::{Command, Response};
 use memring_protocol::version::Stamp;
@@ -152,7 +153,7 @@ fn a_node_that_restarts_has_the_prefix_flushes_before_its_copies_count() {
 #[test]
 fn a_ring_with_a_node_of_an_earlier_release_refuses_a_prefix_flush_and_names_the_node() {
     let mut cluster = Cluster::new(options(), 5);
-    cluster.is_old_release[2] = true;
+    cluster.features[2] = Features::V0_1;
     cluster.start_all(&ALL);
     cluster.await_healthy(&ALL, seconds(90));
     write_keys(&mut cluster, 0, "a:");
@@ -165,7 +166,7 @@ fn a_ring_with_a_node_of_an_earlier_release_refuses_a_prefix_flush_and_names_the
 
     cluster.network.heal();
     cluster.crash(2);
-    cluster.is_old_release[2] = false;
+    cluster.features[2] = Features::CURRENT;
     cluster.start(2);
     cluster.await_healthy(&ALL, seconds(90));
     assert_eq!((flush(&mut cluster, 0, "a:"), found(&mut cluster, 2, "a:")), (Ok(()), 0));

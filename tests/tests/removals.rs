@@ -1,6 +1,7 @@
 //! `memring remove` and cancelled drains in simulated clusters. `SIM_SEEDS` and `SIM_SEED` work as in `sim`.
 
 use memring_engine::control::RemovalError;
+use memring_messages::Features;
 use memring_protocol::text::Response;
 use memring_tests::sim::removals::{COVERAGE, are_the_ring, cancel_drain, is_seen, operate_through_faults, remove};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
@@ -64,7 +65,7 @@ fn a_leave_is_taken_back_only_where_no_reader_relies_on_its_end() {
         [(4, 3, false, 2), (4, 3, true, 4), (3, 3, true, 2), (2, 2, true, 4), (2, 1, false, 4)]
     {
         let mut cluster = filled(nodes, replicas);
-        cluster.is_old_release[1] = has_earlier;
+        cluster.features[1] = if has_earlier { Features::V0_1 } else { Features::CURRENT };
         assert_eq!(configs_of_a_cancelled_drain(cluster), configs, "{nodes} nodes, {replicas} copies, {has_earlier}");
     }
 }

@@ -15,9 +15,9 @@ use memring_engine::report::cluster_view;
 use memring_engine::state::{Settings, Shared};
 use memring_engine::store::StoreConfig;
 use memring_engine::worker::Worker;
+use memring_messages::wire::{self, BorrowedMessage};
+use memring_messages::{Features, Message, Reply, Request};
 use memring_protocol::entry::UnixMillis;
-use memring_protocol::frame::{self, BorrowedMessage, decode_borrowed};
-use memring_protocol::message::{Message, Reply, Request};
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, Response};
 
@@ -165,8 +165,11 @@ impl Ring {
         let link = LinkId(COORDINATOR as u64);
         loop {
             let (node, frames) = (&mut self.machines[peer].node, &mut self.there[peer]);
-            if let Ok(Some((BorrowedMessage::Compare(id, compare), frame_len))) = decode_borrowed(frames) {
-                node.on_peer_compare(self.now, link, id, &compare, &mut self.answers);
+            let borrowed = wire::decode_borrowed(frames, |message| {
+                let BorrowedMessage::Compare(id, compare) = message else { panic!("not a read: {message:?}") };
+                node.on_peer_compare(self.now, link, id, compare, &mut self.answers);
+            });
+            if let Ok(Some((frame_len, ()))) = borrowed {
                 frames.advance(frame_len);
             } else if let Some(Message::Request(id, request)) = decode(frames) {
                 node.on_peer_request(self.now, link, id, request, &mut self.answers);
@@ -175,7 +178,7 @@ impl Ring {
             }
             for effect in self.answers.drain(..) {
                 let Effect::Answer(_, message) = effect else { panic!("a replica only answers: {effect:?}") };
-                encode(&message, &mut self.back[peer]);
+                encode(message, &mut self.back[peer]);
             }
         }
     }
@@ -184,7 +187,7 @@ impl Ring {
     fn send(&mut self) {
         for effect in self.effects.drain(..) {
             match effect {
-                Effect::Send(peer, message) => encode(&message, &mut self.there[node_at(peer)]),
+                Effect::Send(peer, message) => encode(message, &mut self.there[node_at(peer)]),
                 Effect::Respond(_, response) => self.responses.push(response),
                 other => panic!("a coordinator sends and responds: {other:?}"),
             }
@@ -249,22 +252,22 @@ impl Ring {
             match effect {
                 Effect::Respond(_, response) => self.responses.push(response),
                 Effect::Send(peer, message) => {
-                    encode(&message, &mut bytes);
+                    encode(message, &mut bytes);
                     parcels.push_back(InFlight::Frame { from, control, to: node_at(peer), bytes });
                 }
                 Effect::Answer(LinkId(link), message) => {
-                    encode(&message, &mut bytes);
+                    encode(message, &mut bytes);
                     parcels.push_back(InFlight::Reply { from, control: link % 2 == 1, to: link as usize / 2, bytes });
                 }
                 Effect::Replicate(receivers, replicate) => {
                     for (peer, id) in receivers {
                         let mut bytes = BytesMut::new();
-                        encode(&Message::Request(id, Request::Replicate(replicate.clone())), &mut bytes);
+                        encode(Message::Request(id, Request::Replicate(replicate.clone())), &mut bytes);
                         parcels.push_back(InFlight::Frame { from, control, to: node_at(peer), bytes });
                     }
                 }
                 Effect::Acknowledge(LinkId(link), id, acknowledgement) => {
-                    encode(&Message::Reply(id, Reply::Replicate(acknowledgement)), &mut bytes);
+                    encode(Message::Reply(id, Reply::Replicate(acknowledgement)), &mut bytes);
                     parcels.push_back(InFlight::Reply { from, control: link % 2 == 1, to: link as usize / 2, bytes });
                 }
                 Effect::Time(_) => {}
@@ -311,10 +314,11 @@ fn members_up(shared: &Shared) -> usize {
     cluster_view(shared).members.iter().filter(|member| member.state == "alive").count()
 }
 
-fn encode(message: &Message, out: &mut BytesMut) {
-    frame::encode(message, out).expect("what a node says fits a frame");
+fn encode(message: Message, out: &mut BytesMut) {
+    let long = wire::encode(message, Features::CURRENT, out).expect("what a node says fits a frame");
+    assert!(long.is_none(), "nothing here is large");
 }
 
 fn decode(bytes: &mut BytesMut) -> Option<Message> {
-    frame::decode(bytes).expect("what a node says is a frame")
+    wire::decode(bytes).expect("what a node says is a frame")
 }

@@ -14,11 +14,9 @@ use memring_engine::now::{Mono, Now};
 use memring_engine::state::{Settings, Shared};
 use memring_engine::store::StoreConfig;
 use memring_engine::worker::Worker;
-use memring_protocol::frame::{
-    AckBatch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, decode_borrowed, encode_or_fragment,
-    encode_replicate,
-};
-use memring_protocol::message::Message;
+use memring_messages::wire::{self, BorrowedMessage};
+use memring_messages::{Features, Message};
+use memring_protocol::frame::AckBatch;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, Response};
 
@@ -42,7 +40,6 @@ struct BenchNode {
 #[derive(Default)]
 struct Way {
     bytes: BytesMut,
-    streams: FrameDecoder,
     batch: AckBatch,
 }
 
@@ -95,11 +92,7 @@ impl Ring {
                 shared,
             }
         };
-        let way = || Way {
-            bytes: BytesMut::with_capacity(LINK_BYTES),
-            streams: FrameDecoder::default(),
-            batch: AckBatch::default(),
-        };
+        let way = || Way { bytes: BytesMut::with_capacity(LINK_BYTES), batch: AckBatch::default() };
         let ways = || std::array::from_fn(|_| std::array::from_fn(|_| way()));
         let mut ring = Self {
             nodes: (0..NODES).map(new_node).collect(),
@@ -192,14 +185,16 @@ impl Ring {
             return false;
         }
         loop {
-            if let Some((read, frame_len)) = decode_borrowed(&way.bytes).expect("a frame") {
+            let borrowed = wire::decode_borrowed(&way.bytes, |read| {
                 let BorrowedMessage::Replicate(id, replicate) = read else { panic!("not a request: {read:?}") };
-                worker.on_peer_replicate(now, link, id, &replicate, &mut self.effects);
+                worker.on_peer_replicate(now, link, id, replicate, &mut self.effects);
+            });
+            if let Some((frame_len, ())) = borrowed.expect("a frame") {
                 way.bytes.advance(frame_len);
                 continue;
             }
-            match way.streams.decode(&mut way.bytes).expect("a frame") {
-                Some(DecodedFrame::Message(Message::Request(id, request))) => {
+            match wire::decode(&mut way.bytes).expect("a frame") {
+                Some(Message::Request(id, request)) => {
                     worker.on_peer_request(now, link, id, request, &mut self.effects);
                 }
                 Some(other) => panic!("not a request: {other:?}"),
@@ -218,14 +213,16 @@ impl Ring {
             return false;
         }
         loop {
-            if let Some((read, frame_len)) = decode_borrowed(&way.bytes).expect("a frame") {
+            let borrowed = wire::decode_borrowed(&way.bytes, |read| {
                 let BorrowedMessage::Acknowledgements(said) = read else { panic!("not a reply: {read:?}") };
                 worker.on_peer_acknowledgements(now, address(from), said, &mut self.effects);
+            });
+            if let Some((frame_len, ())) = borrowed.expect("a frame") {
                 way.bytes.advance(frame_len);
                 continue;
             }
-            match way.streams.decode(&mut way.bytes).expect("a frame") {
-                Some(DecodedFrame::Message(Message::Reply(id, reply))) => {
+            match wire::decode(&mut way.bytes).expect("a frame") {
+                Some(Message::Reply(id, reply)) => {
                     worker.on_peer_reply(now, address(from), id, reply, &mut self.effects);
                 }
                 Some(other) => panic!("not a reply: {other:?}"),
@@ -239,14 +236,13 @@ impl Ring {
     fn perform(&mut self, node: usize) {
         for effect in self.effects.drain(..) {
             match effect {
-                Effect::Send(peer, message) => put(&message, &mut self.requests[node][node_at(peer)]),
-                Effect::Answer(link, message) => put(&message, &mut self.replies[node][link.0 as usize]),
+                Effect::Send(peer, message) => put(message, &mut self.requests[node][node_at(peer)]),
+                Effect::Answer(link, message) => put(message, &mut self.replies[node][link.0 as usize]),
                 Effect::Replicate(receivers, replicate) => {
                     for (peer, id) in receivers {
                         let way = &mut self.requests[node][node_at(peer)];
                         let long =
-                            encode_replicate(id, &(&replicate).into(), ExpiryFormat::Milliseconds, &mut way.bytes)
-                                .expect("it fits");
+                            wire::encode_replicate(id, &replicate, Features::CURRENT, &mut way.bytes).expect("it fits");
                         assert!(long.is_none(), "nothing here is large");
                     }
                 }
@@ -293,8 +289,7 @@ impl Ring {
     }
 }
 
-fn put(message: &Message, way: &mut Way) {
-    let long =
-        encode_or_fragment(message, ExpiryFormat::Milliseconds, &mut way.bytes).expect("every message fits its frame");
+fn put(message: Message, way: &mut Way) {
+    let long = wire::encode(message, Features::CURRENT, &mut way.bytes).expect("every message fits its frame");
     assert!(long.is_none(), "nothing here is large");
 }

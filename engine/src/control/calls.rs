@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use memring_messages::{Message, Request};
 use memring_protocol::key::{Partition, Token};
-use memring_protocol::message::{FetchRange, Message, Request, RequestId};
+use memring_protocol::message::{FetchRange, RequestId};
 use memring_protocol::ring::NodeName;
 use memring_protocol::version::{Ballot, Slot, Version};
 

@@ -10,8 +10,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_messages::Reply;
 use memring_protocol::entry::UnixMillis;
-use memring_protocol::message::{ControlReply, NodeStatus, Reply};
+use memring_protocol::message::{ControlReply, NodeStatus};
 use memring_protocol::ring::{MemberState, NodeName, RingConfig};
 
 use crate::cluster::clocks::{FOLLOW_ABOVE_MS, PeerClocks, ReportedClocks, SKEW_MAX_MS, StartupDecision};

@@ -10,18 +10,16 @@
 //! start. That costs four ring configs, but needs no mechanism besides moves. If the wait ends first, the move
 //! continues without this node, and what was not copied is lost.
 //!
-//! To learn whether another replica's copy is complete, it sends an empty anti-entropy query: only a complete copy
-//! answers that, and every release supports it. `cluster::departure` decides which copies are needed.
+//! It asks the other replicas which of their copies are complete. `cluster::departure` decides which copies are needed.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_messages::{AntiEntropyQuery, AntiEntropyRequest, Request};
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
-use memring_protocol::message::{
-    AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, Refusal, Request, VersionList,
-};
+use memring_protocol::message::{AntiEntropyReply, AntiEntropyResult, Refusal};
 use memring_protocol::ring::{Epoch, MemberStatus, RingMember};
 use memring_protocol::version::Slot;
 
@@ -431,8 +429,7 @@ impl Departure {
 
             let epoch = topology.epoch();
             let latest = shared.clock.latest();
-            let query =
-                AntiEntropyQuery::Lists(partitions.iter().map(|partition| VersionList::empty(*partition)).collect());
+            let query = AntiEntropyQuery::CompleteCopies(partitions.clone());
             let request = AntiEntropyRequest { epoch, sender: me, latest, query };
             self.queries.insert(slot, CopyQuery { epoch, partitions });
             calls.send(now, peer.address, CallKind::Copies(slot), Request::AntiEntropy(request), effects);

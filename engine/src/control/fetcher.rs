@@ -13,12 +13,10 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use litemap::LiteMap;
+use memring_messages::{Features, Request};
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::KNOWN_ENTRIES_MAX;
-use memring_protocol::message::{
-    DeltaQuery, DeltaRequest, FetchRange, FetchRequest, RecoveryRequest, RefetchRequest, Request,
-};
+use memring_protocol::message::{DeltaQuery, DeltaRequest, FetchRange, FetchRequest, RecoveryRequest, RefetchRequest};
 use memring_protocol::version::{Slot, Version};
 
 use super::calls::{CallKind, ControlCalls, PendingFetch};
@@ -46,9 +44,6 @@ const DISK_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// How often the partitions are sorted by the clients' demand.
 const SORT_EVERY: Duration = Duration::from_secs(1);
-
-/// A source that refuses a kind of request runs an earlier release. It gets an older kind for this long.
-const FALLBACK_DURATION: Duration = Duration::from_secs(10);
 
 /// A delta request whose queries a job has yet to build.
 pub(super) struct PlannedDelta {
@@ -85,23 +80,11 @@ pub(super) struct Fetcher {
     refilled_at: Mono,
     sort_at: Mono,
     disk_behind_since: Option<Mono>,
-    /// Replicas that have refused a refetch, and until when they get plain fetches.
-    no_refetches_until: LiteMap<Slot, Mono>,
-    /// Replicas that have refused a delta request, and until when they get none.
-    no_deltas_until: LiteMap<Slot, Mono>,
 }
 
 impl Fetcher {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self {
-            shared,
-            budget: 0,
-            refilled_at: Mono(0),
-            sort_at: Mono(0),
-            disk_behind_since: None,
-            no_refetches_until: LiteMap::new(),
-            no_deltas_until: LiteMap::new(),
-        }
+        Self { shared, budget: 0, refilled_at: Mono(0), sort_at: Mono(0), disk_behind_since: None }
     }
 
     /// Begins the next fetch of each idle stream, if the rate limit allows it. Returns those that need a job first.
@@ -157,13 +140,8 @@ impl Fetcher {
         self.budget -= bytes as i64;
     }
 
-    /// Falls back to an older kind of request, because a replica has replied with something other than a page.
-    pub(super) fn on_refused(&mut self, now: Now, from: Slot, fetch: &PendingFetch) {
-        if !fetch.listed.is_empty() {
-            self.no_deltas_until.insert(from, now.mono.after(FALLBACK_DURATION));
-        } else if !fetch.known.is_empty() {
-            self.no_refetches_until.insert(from, now.mono.after(FALLBACK_DURATION));
-        }
+    fn source_lacks(&self, source: Slot, feature: Features) -> bool {
+        self.shared.features.lacks(&self.shared.topology(), source, feature)
     }
 
     /// Adds the bytes that the passed time allows, and returns whether any are left.
@@ -209,7 +187,7 @@ impl Fetcher {
         let attempts = cursors.iter().map(|(partition, _)| (*partition, recovery.attempt(*partition))).collect();
 
         let has_unverified = |(partition, _): &(Partition, u64)| !store.unverified(*partition, Token(0), 1).is_empty();
-        let source_lacks_deltas = self.no_deltas_until.get(&to).is_some_and(|until| *until > now.mono);
+        let source_lacks_deltas = self.source_lacks(to, Features::DELTAS);
         // A delta request cannot name unverified values. Those of a saved copy were verified when it was loaded.
         if source_lacks_deltas || (!is_saved && cursors.iter().any(has_unverified)) {
             let range = |(partition, cursor)| FetchRange { partition, digest: store.digest(partition), cursor };
@@ -229,7 +207,7 @@ impl Fetcher {
     /// list fills up, `until` is the first token that it leaves out, and later partitions wait for another request.
     fn refetch_or_plain(&self, now: Now, to: Slot, mut fetch: FetchRequest) -> (Request, Vec<(u64, Version)>) {
         let store = &self.shared.store;
-        if !store.has_disks() || self.no_refetches_until.get(&to).is_some_and(|until| *until > now.mono) {
+        if !store.has_disks() || self.source_lacks(to, Features::DISKS) {
             return (Request::Fetch(fetch), Vec::new());
         }
 

@@ -11,9 +11,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use litemap::LiteMap;
+use memring_messages::Request;
 use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::limits::{FETCH_REPLY_BYTES, HANDED_VALUES_MAX};
-use memring_protocol::message::{HandedValue, Request};
+use memring_protocol::message::HandedValue;
 use memring_protocol::version::{Slot, Version};
 
 use super::calls::{CallKind, ControlCalls};

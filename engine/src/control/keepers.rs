@@ -6,13 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_messages::{AntiEntropyQuery, AntiEntropyRequest, Features, Request};
 use memring_protocol::entry::Body;
 use memring_protocol::key::{KEY_BYTES_MAX, Partition, Token};
 use memring_protocol::limits::{FETCH_PARTITIONS_MAX, FETCH_REPLY_BYTES, LISTED_ENTRIES_MAX};
-use memring_protocol::message::{
-    AntiEntropyQuery, AntiEntropyRequest, DeltaQuery, DeltaRequest, FetchReply, HeldEntries, RecoveryRequest, Request,
-    VersionList,
-};
+use memring_protocol::message::{DeltaQuery, DeltaRequest, FetchReply, HeldEntries, RecoveryRequest};
 use memring_protocol::ring::{MemberStatus, RingMember};
 use memring_protocol::version::{Slot, Stamp, Version};
 use memring_protocol::witness::WitnessedValue;
@@ -125,8 +123,8 @@ impl Keepers {
         left.is_some()
     }
 
-    /// Returns no members while one runs an earlier release: it would take a witness record for a missing key, and does
-    /// not prove versions as a leader.
+    /// Returns no members while one lacks [`Features::EVICTIONS`]: it would take a witness record for a missing key,
+    /// and does not prove versions as a leader.
     fn other_members(
         &mut self,
         shared: &Shared,
@@ -136,7 +134,7 @@ impl Keepers {
     ) -> OtherMembers {
         let mut others = OtherMembers::default();
         let were_complete = std::mem::take(&mut self.were_complete);
-        if shared.cluster.prefix_support().of_members(&layout.config).iter().any(|(_, is_current)| !is_current) {
+        if shared.features.of_members(topology, Features::EVICTIONS).iter().any(|(_, is_supported)| !is_supported) {
             return others;
         }
 
@@ -320,7 +318,7 @@ fn send_notices(
     for (replica, notices) in by_replica.iter().filter(|(slot, _)| shared.is_usable(topology, **slot)) {
         let Some(peer) = topology.peer(*replica) else { continue };
         for notices in notices.chunks(LISTED_ENTRIES_MAX) {
-            let query = AntiEntropyQuery::Lists(vec![VersionList::of_evictions(notices.to_vec())]);
+            let query = AntiEntropyQuery::EvictionNotices(notices.to_vec());
             let request =
                 AntiEntropyRequest { epoch: topology.epoch(), sender: me, latest: shared.clock.latest(), query };
             calls.send(now, peer.address, CallKind::Notification, Request::AntiEntropy(request), effects);

@@ -8,19 +8,17 @@
 //! 3. It promises that ballot too, and so do the other replicas. All now send writes to the successor, which takes over.
 //!
 //! These steps only raise promises, which is always safe. If one fails, the old leader begins a new term.
-//!
-//! An offer is a `Prepare` on the control link with a ballot of [`OFFER_ROUND`], which names the sender. Like Raft's
-//! pre-vote it changes no promise, so earlier releases simply reject it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_messages::{LeadOffer, Reply, Request};
 use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::level::majority;
 use memring_protocol::limits::PREPARE_PARTITIONS_MAX;
-use memring_protocol::message::{ControlReply, ControlRequest, PromiseReply, Reply, Request};
+use memring_protocol::message::{ControlReply, ControlRequest, PromiseReply};
 use memring_protocol::version::{Ballot, Slot};
 
 use super::calls::{CallKind, ControlCalls};
@@ -28,9 +26,6 @@ use crate::cluster::quorum::Slots;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
 use crate::state::{Shared, Topology};
-
-/// Real rounds follow the clock, so this one is below all of them.
-const OFFER_ROUND: u64 = 1;
 
 /// How long a leader must have been slow before it gets offers. A short stall is not worth a transfer.
 const SLOW_FOR: Duration = Duration::from_secs(2);
@@ -68,11 +63,6 @@ struct Transfer {
     is_proposed: bool,
 }
 
-/// Whether a `Prepare` is an offer.
-pub(super) fn is_offer(proposals: &[(Partition, Ballot)]) -> bool {
-    matches!(proposals, [(_, ballot)] if ballot.round() == OFFER_ROUND)
-}
-
 impl LeaderTransfer {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self {
@@ -86,10 +76,8 @@ impl LeaderTransfer {
         }
     }
 
-    pub(super) fn on_offer(&mut self, now: Now, proposals: &[(Partition, Ballot)]) {
-        if let Some(sender) = proposals.first().and_then(|(_, ballot)| ballot.holder()) {
-            self.offers.insert(sender, now.mono.after(OFFER_TTL));
-        }
+    pub(super) fn on_offer(&mut self, now: Now, sender: Slot) {
+        self.offers.insert(sender, now.mono.after(OFFER_TTL));
     }
 
     pub(super) fn on_tick(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
@@ -97,7 +85,8 @@ impl LeaderTransfer {
         if now.mono >= self.next_offer {
             self.next_offer = now.mono.after(OFFER_INTERVAL);
             for (leader, offer) in self.next_offers(now.mono, &topology) {
-                send_prepare(now, &topology, leader, offer, CallKind::Notification, calls, effects);
+                let Some(peer) = topology.peer(leader) else { continue };
+                calls.send(now, peer.address, CallKind::Notification, Request::OfferToLead(offer), effects);
             }
         }
 
@@ -154,7 +143,7 @@ impl LeaderTransfer {
     }
 
     /// Returns an offer for each member that has been slow for long enough, and still leads a partition of this node.
-    fn next_offers(&mut self, now: Mono, topology: &Topology) -> Vec<(Slot, Proposals)> {
+    fn next_offers(&mut self, now: Mono, topology: &Topology) -> Vec<(Slot, LeadOffer)> {
         let Self { shared, slow_since, .. } = self;
         let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return Vec::new() };
 
@@ -175,7 +164,7 @@ impl LeaderTransfer {
         for partition in Partition::all().filter(|partition| layout.replicas(*partition).contains(&me)) {
             let Some(leader) = shared.store.promised(partition).holder() else { continue };
             if without_offer.remove(&leader) {
-                offers.push((leader, vec![(partition, Ballot::new(OFFER_ROUND, me))]));
+                offers.push((leader, LeadOffer { epoch: topology.epoch(), sender: me, partition }));
             }
             if without_offer.is_empty() {
                 break;

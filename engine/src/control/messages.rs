@@ -2,14 +2,14 @@
 
 use std::net::SocketAddr;
 
+use memring_messages::{Features, Message, Reply, Request};
 use memring_protocol::message::{
-    AntiEntropyReply, ControlReply, ControlRequest, LastStop, Message, RecoveryRequest, Refusal, Reply, Request,
-    RequestId,
+    AntiEntropyReply, ControlReply, ControlRequest, LastStop, RecoveryRequest, Refusal, RequestId,
 };
+use memring_protocol::ring::NodeName;
 use memring_protocol::version::Slot;
 
 use super::calls::CallKind;
-use super::leader_transfer::is_offer;
 use super::prefixes::Pong;
 use super::{Control, keepers};
 use crate::effect::{Effect, LinkId};
@@ -19,10 +19,6 @@ use crate::replica::plausible::{is_plausible_reply, is_plausible_request};
 use crate::report::stats;
 use crate::store::KnownEntries;
 use crate::{replica, trace};
-
-/// The id of the reply that announces the state of the feed, in format 1. No request has this id, so earlier releases
-/// drop the reply.
-const FEED_ANNOUNCEMENT: RequestId = RequestId(1);
 
 impl Control {
     /// Handles a request on a control link that the peer has opened.
@@ -41,9 +37,9 @@ impl Control {
             self.tracer().request(link, id, &request);
         }
 
-        self.announce_feed(link, &request, effects);
-
         let reply_to = ReplyTo { link, id };
+        self.announce_feed(reply_to, &request, effects);
+
         let reply = match request {
             // The request has a time that is far in the future. `Busy` is the general "not now" refusal.
             request if !is_plausible_request(now.cluster, &request) => {
@@ -57,11 +53,9 @@ impl Control {
                 self.with_consensus(now, effects, |consensus, out| consensus.on_message(now.mono, &from, message, out));
                 Reply::Control(ControlReply::Done)
             }
-            Request::Control(ControlRequest::Stats) => {
-                Reply::Control(ControlReply::Stats(stats::counts(&self.shared, now.cluster)))
-            }
-            Request::Control(ControlRequest::Prepare { proposals, .. }) if is_offer(&proposals) => {
-                self.leader_transfer.on_offer(now, &proposals);
+            Request::Control(ControlRequest::Stats) => Reply::Stats(stats::for_peer(&self.shared, now.cluster)),
+            Request::OfferToLead(offer) => {
+                self.leader_transfer.on_offer(now, offer.sender);
                 Reply::Control(ControlReply::Done)
             }
             Request::Estimate(message) => self.estimator.on_message(now, *message),
@@ -94,16 +88,22 @@ impl Control {
     }
 
     /// Sends the feed's subscriptions and notes, if there are any, ahead of the reply to a ping or to recovery.
-    fn announce_feed(&self, link: LinkId, request: &Request, effects: &mut Vec<Effect>) {
+    fn announce_feed(&self, to: ReplyTo, request: &Request, effects: &mut Vec<Effect>) {
         let is_ping = matches!(request, Request::Control(ControlRequest::Ping(_)));
         if !is_ping && !matches!(request, Request::Fetch(_) | Request::Refetch(_) | Request::Recovery(_)) {
             return;
         }
 
-        let rows = self.shared.feed.announcement();
-        if !rows.is_empty() {
-            let reply = Reply::Control(ControlReply::Stats(rows));
-            effects.push(Effect::Answer(link, Message::Reply(FEED_ANNOUNCEMENT, reply)));
+        let announcement = self.shared.feed.announcement();
+        if !announcement.is_empty() {
+            effects.push(Effect::Answer(to.link, Message::Reply(to.id, Reply::FeedAnnouncement(announcement))));
+        }
+    }
+
+    /// Records the name and the features in the preamble of the control link to `peer`.
+    pub fn on_peer_features(&mut self, peer: SocketAddr, name: &NodeName, features: Features) {
+        if self.shared.addresses().admits(name, Some(peer)) {
+            self.shared.features.note(&self.shared.topology(), name, features);
         }
     }
 
@@ -123,8 +123,8 @@ impl Control {
             self.tracer().reply(from, id, &reply);
         }
 
-        if let (FEED_ANNOUNCEMENT, Reply::Control(ControlReply::Stats(rows))) = (id, &reply) {
-            return self.shared.feed.on_announcement(rows);
+        if let Reply::FeedAnnouncement(announcement) = reply {
+            return self.shared.feed.on_announcement(announcement);
         }
 
         let Some(call) = self.calls.close(from, id) else { return };
@@ -159,7 +159,7 @@ impl Control {
                 self.copies.on_page(now, stream, page, fetch, effects);
                 self.copies.send_fetches(now, &mut self.calls, effects);
             }
-            (CallKind::Fetch(stream, fetch), _) => self.copies.on_fetch_refused(now, stream, &fetch),
+            (CallKind::Fetch(stream, _), _) => self.copies.on_fetch_lost(now, stream),
             (CallKind::LastStop(name), Some(Reply::Control(ControlReply::LastStop(stop)))) => {
                 self.on_last_stop(now, name, *stop, effects);
             }
@@ -189,9 +189,7 @@ impl Control {
             (CallKind::Estimate(slot), Some(Reply::Control(ControlReply::Refused(_)))) => {
                 self.estimator.on_refused(slot)
             }
-            (CallKind::Connections, Some(Reply::Control(ControlReply::Stats(counts)))) => {
-                self.spreader.on_stats(&counts)
-            }
+            (CallKind::Connections, Some(Reply::Stats(stats))) => self.spreader.on_stats(&stats.counts),
             (CallKind::Estimate(_) | CallKind::Connections, _) => {}
             (CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::Wanted | CallKind::Notification, _) => {}
         }

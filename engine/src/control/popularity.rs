@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use memring_messages::Request;
 use memring_protocol::key::Token;
-use memring_protocol::message::Request;
 use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::Slot;
 

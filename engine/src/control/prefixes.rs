@@ -85,8 +85,9 @@ impl PrefixSync {
     ) {
         let Pong { peer, sent, status } = pong;
         let topology = shared.topology();
-        let Some(layout) = topology.layout() else { return };
-        shared.cluster.prefix_support().note(&layout.config, &status.name, status.prefix_digest.is_some());
+        if topology.layout().is_none() {
+            return;
+        }
 
         let own = shared.store.prefixes();
         match status.prefix_digest {
@@ -95,7 +96,7 @@ impl PrefixSync {
                 let request = shared.prefix_request((**own.table()).clone());
                 calls.send(now, peer, CallKind::Prefixes { sent: now.mono }, request, effects);
             }
-            // A node of an earlier release has no prefix flushes to send.
+            // A node without prefix flushes has none to send.
             None => {
                 if let Some(slot) = topology.slot_at(peer) {
                     shared.flush_sync.note(slot, sent);

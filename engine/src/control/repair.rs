@@ -6,15 +6,16 @@
 //! is its settled stamp, below which tombstones may go.
 //!
 //! `cluster::repair` decides what to compare next; this module sends the queries and passes the replies on. Missing
-//! entries go into a queue that a worker sends. A release without anti-entropy refuses queries, and is retried later.
+//! entries go into a queue that a worker sends.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use litemap::LiteMap;
+use memring_messages::{AntiEntropyQuery, AntiEntropyRequest, DigestKind, DigestQuery, Features, Request};
 use memring_protocol::key::Partition;
 use memring_protocol::limits::{BUCKETS, DIGEST_PARTITIONS_MAX};
-use memring_protocol::message::{AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, Request};
+use memring_protocol::message::{AntiEntropyReply, AntiEntropyResult};
 use memring_protocol::version::Slot;
 
 use super::calls::{CallKind, ControlCalls};
@@ -27,7 +28,7 @@ use crate::state::{Layout, Shared, Topology};
 /// What an open query has asked about. The reply has one result for each element, and does not repeat it.
 #[derive(Debug)]
 enum PendingQuery {
-    Digests(Vec<Partition>),
+    Digests(Vec<DigestQuery>),
     /// With this node's digests of the buckets.
     Buckets(Vec<(Partition, [u64; BUCKETS])>),
     Lists(Vec<SentList>),
@@ -139,9 +140,8 @@ impl AntiEntropy {
         let Some(query) = pair.next_query(now.mono, can_queue_repairs(&shared), is_ready) else { return };
 
         let (query, pending) = match query {
-            RepairQuery::Digests(agreed) => {
-                let partitions = agreed.iter().map(|agreed| agreed.partition).collect();
-                (AntiEntropyQuery::Digests(agreed), PendingQuery::Digests(partitions))
+            RepairQuery::Digests(queries) => {
+                (AntiEntropyQuery::Digests(queries.clone()), PendingQuery::Digests(queries))
             }
             RepairQuery::Buckets(partitions) => {
                 let scan = |partition| (partition, shared.store.bucket_digests(now.cluster, partition));
@@ -161,7 +161,7 @@ impl AntiEntropy {
         calls.send(now, peer.address, CallKind::AntiEntropy(slot), Request::AntiEntropy(request), effects);
     }
 
-    /// Handles a replica's reply, and sends the next query. `None` means that the replica does not support the query.
+    /// Handles a replica's reply, and sends the next query. `None` means that the replica has refused the query.
     pub(super) fn on_reply(
         &mut self,
         now: Now,
@@ -183,12 +183,12 @@ impl AntiEntropy {
         };
 
         match (pending, result) {
-            (PendingQuery::Digests(partitions), AntiEntropyResult::Digests(digests)) => {
-                let mut results = partitions.into_iter().zip(digests).peekable();
-                while let Some((partition, theirs)) = results.next() {
-                    // An earlier release repeats the digest in place of the history.
-                    let second = results.next_if(|(next, _)| *next == partition).map(|(_, second)| second);
-                    let history = second.filter(|second| *second != theirs).and_then(Result::ok);
+            (PendingQuery::Digests(queries), AntiEntropyResult::Digests(digests)) => {
+                let has_histories = !self.shared.features.lacks(&self.shared.topology(), from, Features::HISTORIES);
+                let mut results = queries.into_iter().zip(digests).peekable();
+                while let Some((DigestQuery { partition, .. }, theirs)) = results.next() {
+                    let history = results.next_if(|(next, _)| next.kind == DigestKind::History);
+                    let history = history.and_then(|(_, history)| history.ok()).filter(|_| has_histories);
 
                     let mine = store.digests(partition);
                     let offset = history.map(|history| mine.history.wrapping_sub(history.digest));

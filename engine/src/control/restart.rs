@@ -1,6 +1,7 @@
 //! Connects [`ClusterRestart`], which chooses the founders of a ring after a stop, to gossip and to the ring's consensus.
 
-use memring_protocol::message::{LastStop, RecoveryRequest, Request};
+use memring_messages::Request;
+use memring_protocol::message::{LastStop, RecoveryRequest};
 use memring_protocol::ring::NodeName;
 
 use super::Control;

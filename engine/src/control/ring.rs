@@ -5,9 +5,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use memring_messages::Request;
 use memring_protocol::gossip::NodeId;
 use memring_protocol::key::Partition;
-use memring_protocol::message::{ControlRequest, Request};
+use memring_protocol::message::ControlRequest;
 use memring_protocol::ring::{MemberState, NodeName, RingConfig};
 
 use super::calls::CallKind;

@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use memring_protocol::message::{ControlRequest, Request};
+use memring_messages::Request;
+use memring_protocol::message::ControlRequest;
 use memring_protocol::ring::{MemberStatus, RingMember};
 use memring_protocol::version::Slot;
 

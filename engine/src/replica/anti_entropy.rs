@@ -3,12 +3,12 @@
 //! [`crate::cluster::repair`] explains the steps of a comparison, and schedules them. This file answers queries, and
 //! builds the lists for this node's own queries.
 
+use memring_messages::{AntiEntropyQuery, AntiEntropyRequest, DigestKind, DigestQuery};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::LISTED_ENTRIES_MAX;
 use memring_protocol::message::{
-    AntiEntropyQuery, AntiEntropyReply, AntiEntropyRequest, AntiEntropyResult, CopyDifference, CopyDigest, Refusal,
-    VersionList, Watermark,
+    AntiEntropyReply, AntiEntropyResult, CopyDifference, CopyDigest, Refusal, VersionList,
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Slot, Version};
@@ -43,14 +43,18 @@ pub(crate) fn answer(
     // A reply may cover only the first partitions of a query. The sender then repeats the others.
     let budget = shared.store.step_budget();
     let result = match request.query {
-        AntiEntropyQuery::Digests(agreements) => {
-            AntiEntropyResult::Digests(digests(shared, topology, sender, &agreements))
-        }
+        AntiEntropyQuery::Digests(queries) => AntiEntropyResult::Digests(digests(shared, topology, sender, &queries)),
         AntiEntropyQuery::Buckets(partitions) => {
             AntiEntropyResult::Buckets(budget.limit(partitions).map(bucket_digests).collect())
         }
-        AntiEntropyQuery::Lists(lists) if matches!(&lists[..], [list] if list.is_of_evictions()) => {
-            follow_eviction_notices(shared, now, &lists[0].entries);
+        AntiEntropyQuery::CompleteCopies(partitions) => {
+            let no_difference = |()| CopyDifference { is_complete: true, ..CopyDifference::default() };
+            AntiEntropyResult::Lists(
+                partitions.into_iter().map(|partition| check(partition).map(no_difference)).collect(),
+            )
+        }
+        AntiEntropyQuery::EvictionNotices(notices) => {
+            follow_eviction_notices(shared, now, &notices);
             AntiEntropyResult::Accepted
         }
         AntiEntropyQuery::Lists(lists) => AntiEntropyResult::Lists(
@@ -89,20 +93,23 @@ fn check_comparable(shared: &Shared, topology: &Topology, sender: Sender, partit
     if shared.roles.is_synced(partition) { Ok(()) } else { Err(Refusal::Recovering) }
 }
 
-/// Answers with the digest of each partition and, where the query names it again, with its history.
+/// Answers with the requested digests. Those of one partition are read at the same moment.
 fn digests(
     shared: &Shared,
     topology: &Topology,
     sender: Sender,
-    query: &[Watermark],
+    queries: &[DigestQuery],
 ) -> Vec<Result<CopyDigest, Refusal>> {
-    let mut results = Vec::with_capacity(query.len());
-    for mentions in query.chunk_by(|one, next| one.partition == next.partition) {
-        let copy = digest(shared, topology, sender, &mentions[0]);
-        results.push(copy.map(|(digests, copy_id)| CopyDigest { digest: digests.contents, copy_id }));
+    let mut results = Vec::with_capacity(queries.len());
+    for of_partition in queries.chunk_by(|one, next| one.partition == next.partition) {
+        let copy = digest(shared, topology, sender, &of_partition[0]);
 
-        let history = copy.map(|(digests, copy_id)| CopyDigest { digest: digests.history, copy_id });
-        results.extend(std::iter::repeat_n(history, mentions.len() - 1));
+        for query in of_partition {
+            results.push(copy.map(|(digests, copy_id)| match query.kind {
+                DigestKind::Contents => CopyDigest { digest: digests.contents, copy_id },
+                DigestKind::History => CopyDigest { digest: digests.history, copy_id },
+            }));
+        }
     }
     results
 }
@@ -112,7 +119,7 @@ fn digest(
     shared: &Shared,
     topology: &Topology,
     sender: Sender,
-    agreed: &Watermark,
+    agreed: &DigestQuery,
 ) -> Result<(CopyDigests, u64), Refusal> {
     let partition = agreed.partition;
     check_comparable(shared, topology, sender, partition)?;

@@ -1,8 +1,9 @@
 //! Confirms that this replica holds the same versions as a node that is about to answer gets from its own copies.
 
+use memring_messages::Reply;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::KeyRef;
-use memring_protocol::message::{Invalidations, KeyVersion, LogPosition, Reply};
+use memring_protocol::message::{Invalidations, KeyVersion, LogPosition};
 use memring_protocol::ring::Epoch;
 use smallvec::SmallVec;
 

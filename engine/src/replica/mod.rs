@@ -25,13 +25,14 @@ pub(crate) mod job;
 pub(crate) mod pages;
 pub(crate) mod plausible;
 
+use memring_messages::{ReadRequest, ReplicateRef, Reply, Request};
 use memring_protocol::entry::{AccessInfo, Entry, EntryRef, UnixMillis};
 use memring_protocol::feed::ChangeKind;
 use memring_protocol::key::{Key, KeyRef, Partition};
 use memring_protocol::limits::FRAME_BYTES_MAX;
 use memring_protocol::message::{
-    Acknowledgement, CompareRequest, ControlReply, ControlRequest, FlushNotice, HandedValue, PromiseReply, ReadMode,
-    ReadRequest, ReadResult, Refusal, ReplicateRef, Reply, Request, Resend, TouchRequest,
+    Acknowledgement, CompareRequest, ControlReply, ControlRequest, FetchRequest, HandedValue, PromiseReply, ReadMode,
+    ReadResult, Refusal, Resend, TouchRequest,
 };
 use memring_protocol::partial::PartialValue;
 use memring_protocol::ring::Epoch;
@@ -115,14 +116,19 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
             }
             Some(Reply::Control(ControlReply::Done))
         }
-        Request::Values(values) => match FlushNotice::of(&values) {
-            Some(notice) => {
-                shared.feed.log_flush(now, &notice);
-                Some(Reply::Control(ControlReply::Done))
-            }
-            None if shared.store.stats().witnesses == 0 => None,
-            None => Some(Reply::Control(take_values(shared, now, &values))),
-        },
+        Request::FlushState(epoch) => {
+            let nothing = FetchRequest { epoch, ranges: Vec::new() };
+            let (page, _) = answer_fetch(shared, topology, now, &nothing, KnownEntries::default());
+            Some(Reply::Fetch(page))
+        }
+        Request::LogFlush(notice) => {
+            shared.feed.log_flush(now, &notice);
+            Some(Reply::Control(ControlReply::Done))
+        }
+        Request::Values(values) => {
+            let has_witnesses = shared.store.stats().witnesses > 0;
+            has_witnesses.then(|| Reply::Control(take_values(shared, now, &values)))
+        }
         Request::Explain(key) => Some(Reply::Explain(Box::new(shared.key_report(topology, now, &key)))),
         Request::Prefixes(request) => Some(Reply::Prefixes(shared.answer_prefix_request(&request))),
         Request::AntiEntropy(request) => Some(Reply::AntiEntropy(anti_entropy::answer(shared, topology, now, request))),
@@ -142,6 +148,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
         | Request::Refetch(_)
         | Request::Recovery(_)
         | Request::Estimate(_)
+        | Request::OfferToLead(_)
         | Request::Control(ControlRequest::Stats | ControlRequest::Ping(_) | ControlRequest::Ring { .. }) => None,
     }
 }
@@ -169,7 +176,21 @@ pub(crate) fn answer_read(
             results.push(result);
         }
     }
+
+    if read.logs_delete {
+        log_deletes(shared, now, &read.keys, &results);
+    }
     results
+}
+
+/// Logs a client's delete at the leader's lookup, because this node may hear nothing else of it.
+#[cold]
+fn log_deletes(shared: &Shared, now: UnixMillis, keys: &[Key], results: &[ReadResult]) {
+    for (key, result) in keys.iter().zip(results) {
+        if *result == ON_DISK || !matches!(result, ReadResult::Refused(_)) {
+            shared.feed.log(now, &Record::of_key(ChangeKind::Delete, key.as_bytes()));
+        }
+    }
 }
 
 /// Brings the records of the first keys into the processor's cache together, so that their reads do not wait in turn.
@@ -203,11 +224,6 @@ pub(crate) fn read_key(
         }
         shared.store.raise_promised(key.partition(), ballot);
         shared.roles.note_consultation(key.partition());
-
-        // In a lookup, this marks a client's delete, of which this node may hear nothing else.
-        if options.is_access {
-            shared.feed.log(now, &Record::of_key(ChangeKind::Delete, key.as_bytes()));
-        }
     }
 
     match options.mode {
@@ -253,9 +269,7 @@ pub(crate) fn accept_replicate(
     let held = Acknowledgement::Held { synced: shared.counts_in_quorum(topology, partition) };
 
     let Some(entry) = &replicate.entry else {
-        if replicate.resend.is_some() {
-            log_reported(shared, now, replicate);
-        }
+        log_in_feed(shared, now, replicate);
 
         let Some(fence) = replicate.fence else { return held };
         let promised = shared.store.promised(partition);
@@ -271,6 +285,7 @@ pub(crate) fn accept_replicate(
         None => shared.store.apply(now, replicate.key, replicate.fence, *entry),
         Some(resend) => apply_resent(shared, now, replicate, entry, resend),
     };
+    log_in_feed(shared, now, replicate);
     acknowledge(shared, topology, applied, held)
 }
 
@@ -284,7 +299,7 @@ pub(crate) fn accept_partial(
 ) -> Acknowledgement {
     const NEEDS_VALUE: Acknowledgement = Acknowledgement::Refused(Refusal::Busy);
 
-    let ReplicateRef { epoch, key, fence, entry: Some(entry), resend } = *replicate else { return NEEDS_VALUE };
+    let ReplicateRef { epoch, key, fence, entry: Some(entry), resend, .. } = *replicate else { return NEEDS_VALUE };
     if let Err(refusal) = admit(topology, epoch, key.partition()) {
         return Acknowledgement::Refused(refusal);
     }
@@ -316,16 +331,15 @@ fn begin_restore(store: &Store, key: KeyRef<'_>, newest_at: Stamp) -> Stamp {
 }
 
 /// Logs a change in the feed, if the leader has said so.
-#[cold]
-fn log_reported(shared: &Shared, now: UnixMillis, replicate: &ReplicateRef<'_>) {
-    if let Some(kind) = replicate.reported() {
+#[inline]
+fn log_in_feed(shared: &Shared, now: UnixMillis, replicate: &ReplicateRef<'_>) {
+    if let Some(kind) = replicate.logged_as {
         let record = Record::of_entry(now, kind, replicate.key.as_bytes(), replicate.entry);
         shared.feed.log(now, &Record { is_single_copy: replicate.fence.is_none(), ..record });
     }
 }
 
-/// Stores an entry that belongs in the feed, or that is sent again: by a leader that restores copies, or by repair
-/// after a missed write.
+/// Stores an entry that is sent again: by a leader that restores copies, or by repair after a missed write.
 #[cold]
 fn apply_resent(
     shared: &Shared,
@@ -338,11 +352,6 @@ fn apply_resent(
     let store = &shared.store;
 
     match resend {
-        _ if replicate.reported().is_some() => {
-            let applied = store.apply(now, key, fence, *entry);
-            log_reported(shared, now, replicate);
-            applied
-        }
         Resend::Restore(newest_at) => store.apply_as_of(now, key, fence, entry, begin_restore(store, key, newest_at)),
         Resend::Replay(popularity) => {
             let applied = if store.has_disks() {

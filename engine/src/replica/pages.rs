@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use memring_messages::{Message, Reply};
 use memring_protocol::entry::Body;
-use memring_protocol::message::{FetchReply, Message, Refusal, Reply, RequestId};
+use memring_protocol::message::{FetchReply, Refusal, RequestId};
 use memring_protocol::version::EvictionMark;
 
 use crate::effect::{Effect, LinkId};

@@ -3,11 +3,11 @@
 //! Hybrid clocks only rise. A broken or hostile peer that sent the highest stamp would exhaust every clock that it
 //! reaches. So a message with a time more than [`AHEAD_MAX_MS`] ahead is treated as if it were not understood.
 
+use memring_messages::{AntiEntropyQuery, ReplicateRef, Reply, Request};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::FlushState;
 use memring_protocol::message::{
-    Acknowledgement, AntiEntropyQuery, ControlReply, ControlRequest, PromiseReply, ReadMode, ReadResult, Refusal,
-    ReplicateRef, Reply, Request, WriteReply,
+    Acknowledgement, ControlReply, ControlRequest, PromiseReply, ReadMode, ReadResult, Refusal, WriteReply,
 };
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, EvictionMark, STAMP_EPOCH_UNIX_MS, Stamp, Version};
@@ -97,10 +97,12 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
                 }
                 // Tombstones below an agreed stamp may be dropped, so the stamp must be right.
                 AntiEntropyQuery::Digests(agreed) => agreed.iter().all(|agreed| horizon.stamp(agreed.upto)),
-                AntiEntropyQuery::Buckets(_) | AntiEntropyQuery::Start(_) => true,
+                AntiEntropyQuery::EvictionNotices(notices) => notices.iter().all(|(_, version)| horizon.version(*version)),
+                AntiEntropyQuery::Buckets(_) | AntiEntropyQuery::Start(_) | AntiEntropyQuery::CompleteCopies(_) => true,
             };
             horizon.stamp(request.latest) && is_plausible
         }
+        Request::FlushState(_) | Request::LogFlush(_) | Request::OfferToLead(_) => true,
         Request::Control(ControlRequest::FlushProbe | ControlRequest::Ring { .. } | ControlRequest::Stats)
         // These versions are only compared, and not stored.
         | Request::Compare(_)
@@ -164,14 +166,16 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         | Reply::Differences(_)
         | Reply::Invalidations(..)
         | Reply::Explain(_)
+        | Reply::Stats(_)
+        | Reply::FeedAnnouncement(_)
         | Reply::Write(_) => true,
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use memring_messages::{AntiEntropyRequest, DigestKind, DigestQuery};
     use memring_protocol::key::Partition;
-    use memring_protocol::message::{AntiEntropyRequest, Watermark};
     use memring_protocol::ring::Epoch;
     use memring_protocol::version::Slot;
 
@@ -200,7 +204,8 @@ mod tests {
             assert_eq!(is_plausible_request(now, &commit), plausible);
             assert_eq!(is_plausible_reply(now, &Reply::Control(ControlReply::FlushStamp(stamp))), plausible);
             assert_eq!(is_plausible_stamp(now, stamp), plausible);
-            let agreed = vec![Watermark { partition: Partition::new(1).unwrap(), upto: stamp }];
+            let agreed =
+                vec![DigestQuery { partition: Partition::new(1).unwrap(), upto: stamp, kind: DigestKind::Contents }];
             let what = AntiEntropyQuery::Digests(agreed);
             let request = AntiEntropyRequest { epoch: Epoch(1), sender: slot, latest: Stamp::ZERO, query: what };
             assert_eq!(is_plausible_request(now, &Request::AntiEntropy(request)), plausible);

@@ -42,7 +42,7 @@ use self::feed::Feed;
 use self::flush::FlushSync;
 pub(crate) use self::members::PingReport;
 pub use self::members::{Admission, CopyProgress, DrainState, DrainView, Layout, LinkPermit, PeerAddresses, Topology};
-use self::members::{ClusterState, Heartbeat, Lifecycle, PeerHealth, TopologyCache};
+use self::members::{ClusterState, Heartbeat, Lifecycle, PeerFeatures, PeerHealth, TopologyCache};
 pub use self::persistence::{saved, snapshot};
 pub(crate) use self::settings::Transport;
 pub use self::settings::{
@@ -81,6 +81,7 @@ pub struct Shared {
     addresses: Arc<PeerAddresses>,
     heartbeat: Heartbeat,
     pub(crate) peers: PeerHealth,
+    pub(crate) features: PeerFeatures,
     pub(crate) repair: RepairState,
     pub(crate) cluster: ClusterState,
     pub(crate) lifecycle: Lifecycle,
@@ -116,6 +117,7 @@ impl Shared {
             addresses: Arc::default(),
             heartbeat: Heartbeat::new(),
             peers: PeerHealth::default(),
+            features: PeerFeatures::default(),
             settings,
         };
 

@@ -4,9 +4,10 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use memring_messages::ReplicateRef;
 use memring_protocol::entry::{Body, Entry, EntryRef};
 use memring_protocol::key::Key;
-use memring_protocol::message::{Acknowledgement, Refusal, ReplicateRef};
+use memring_protocol::message::{Acknowledgement, Refusal};
 use memring_protocol::ring::{Epoch, MemberState, MemberStatus, NodeName, RingConfig, RingMember, Share};
 use memring_protocol::version::{Slot, Stamp, Version};
 
@@ -91,6 +92,7 @@ fn an_entry_that_is_kept_by_an_old_view_is_not_acknowledged() {
         key: (&key).into(),
         entry: Some(EntryRef::from(&entry)),
         resend: None,
+        logged_as: None,
     };
     let kept = |shared| accept_replicate(shared, &old, START, &replicate);
     assert_eq!(kept(&alone.shared), Acknowledgement::Held { synced: true });

@@ -1,8 +1,9 @@
 //! What a replica does with an entry that a peer sends, and a leader with what replicas say.
 
+use memring_messages::ReplicateRef;
 use memring_protocol::entry::{Body, Entry, EntryRef, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::key::Key;
-use memring_protocol::message::{Acknowledgement, Refusal, ReplicateRef, RequestId};
+use memring_protocol::message::{Acknowledgement, Refusal, RequestId};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use super::{Effect, START, SingleNode};
@@ -31,8 +32,14 @@ fn a_replicate_is_kept_if_its_fence_holds_and_its_stamp_can_be_true() {
         let item = Item { value, flags: 7, cas: 9, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
         let entry = Entry { version: Version { ballot: term, stamp }, body: Body::Item(item) };
         let epoch = alone.shared.topology().epoch();
-        let replicate =
-            ReplicateRef { epoch, fence, key: (&key).into(), entry: Some(EntryRef::from(&entry)), resend: None };
+        let replicate = ReplicateRef {
+            epoch,
+            fence,
+            key: (&key).into(),
+            entry: Some(EntryRef::from(&entry)),
+            resend: None,
+            logged_as: None,
+        };
         let mut effects = Vec::new();
         alone.node.on_peer_replicate(alone.now, LinkId(3), RequestId(5), &replicate, &mut effects);
         assert_eq!(effects, [Effect::Acknowledge(LinkId(3), RequestId(5), expected)], "case {number}");

@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
+use memring_messages::{Message, Reply, WriteSource};
 use memring_protocol::entry::{AccessInfo, Entry};
 use memring_protocol::key::Key;
 use memring_protocol::limits::FRAME_BYTES_MAX;
-use memring_protocol::message::{Acknowledgement, ControlReply, Message, Mutation, Refusal, Reply};
+use memring_protocol::message::{Acknowledgement, ControlReply, Mutation, Refusal};
 use memring_protocol::version::Slot;
 
 use super::command::{Commands, FlushRound, Requester};
@@ -58,7 +59,7 @@ impl Dispatcher {
                 let requester = Requester::Read(disputed.read_id);
                 commands.start_write(ctx, disputed.target, Mutation::Confirm, requester, Some(disputed.deadline));
             } else if let Some(missed) = replays.read_repairs.pop_front() {
-                let target = WriteTarget { is_background: true, ..WriteTarget::of(missed.key.clone()) };
+                let target = WriteTarget { source: WriteSource::Repair, ..WriteTarget::of(missed.key.clone()) };
                 commands.start_write(ctx, target, Mutation::Confirm, Requester::Replay(Box::new(missed)), None);
             } else if commands.reads.are_queries_due() {
                 commands.reads.start_held_gets(ctx);

@@ -4,11 +4,10 @@
 
 use std::net::SocketAddr;
 
+use memring_messages::{Message, Reply, Request};
 use memring_protocol::frame::UpcomingWrite;
 use memring_protocol::key::KeyRef;
-use memring_protocol::message::{
-    Acknowledgement, ControlReply, ControlRequest, Message, Refusal, Reply, Request, RequestId,
-};
+use memring_protocol::message::{Acknowledgement, ControlReply, ControlRequest, Refusal, RequestId};
 use smallvec::SmallVec;
 
 use super::runtime::purpose::Purpose;
@@ -44,8 +43,8 @@ impl Worker {
         self.run_step(now, effects, |dispatcher, ctx| match request {
             Request::Write(write) => dispatcher.commands.writes.leader.start(ctx, WriteOrigin::Remote(link, id), write),
             Request::Control(ControlRequest::Stats) => {
-                let counts = Reply::Control(ControlReply::Stats(stats::counts(ctx.shared, ctx.cluster_time())));
-                ctx.effects.push(Effect::Answer(link, Message::Reply(id, counts)));
+                let reply = Reply::Stats(stats::for_peer(ctx.shared, ctx.cluster_time()));
+                ctx.effects.push(Effect::Answer(link, Message::Reply(id, reply)));
             }
             request => replica_requests::answer(ctx, link, id, request),
         });

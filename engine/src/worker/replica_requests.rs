@@ -2,12 +2,11 @@
 //!
 //! `Refusal::Busy` is also the answer to a request that is unsupported or has implausible stamps.
 
+use memring_messages::{Message, PartialReplicate, ReadRequest, ReplicateRef, Reply, Request};
 use memring_protocol::entry::{AccessInfo, Entry};
-use memring_protocol::frame::{CompareRequestRef, PartialReplicate};
+use memring_protocol::frame::CompareRequestRef;
 use memring_protocol::key::Key;
-use memring_protocol::message::{
-    Acknowledgement, ControlReply, Message, ReadRequest, ReadResult, Refusal, ReplicateRef, Reply, Request, RequestId,
-};
+use memring_protocol::message::{Acknowledgement, ControlReply, ReadResult, Refusal, RequestId};
 use memring_protocol::partial::PartialValue;
 use memring_protocol::text::WatchKinds;
 

@@ -1,7 +1,7 @@
 //! The messages that nodes exchange over a link, as plain values. `frame` and `codec` encode them.
 //!
 //! A link is one TCP connection from a worker, or the control thread, of one node to another node. The side that
-//! dialled sends requests and one-way messages, and the other side sends replies.
+//! dialled sends requests, and the other side replies. On a two-way link, both sides do both.
 //!
 //! Keys hash into partitions, and the ring config, numbered by its *epoch*, assigns each partition to some replicas.
 //! The node that a client talks to, the *coordinator*, sends a write to the replica that is the partition's *leader*. A

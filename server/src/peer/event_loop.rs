@@ -28,7 +28,6 @@ use memring_engine::worker::{FastAnswer, Worker};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::frame::UpcomingWrite;
 use memring_protocol::key::KeyRef;
-use memring_protocol::message::ReplicateRef;
 use memring_protocol::text::Command;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -161,10 +160,9 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
     fn perform(self: &Rc<Self>, now: Now, effects: &mut Vec<Effect>) {
         for effect in effects.drain(..) {
             match effect {
-                Effect::Send(peer, message) => self.send(peer, |outbox| outbox.push(&message)),
-                Effect::Answer(link, message) => self.links.answer(link, &message),
+                Effect::Send(peer, message) => self.send(peer, |outbox| outbox.push(message)),
+                Effect::Answer(link, message) => self.links.answer(link, message),
                 Effect::Replicate(receivers, replicate) => {
-                    let replicate = ReplicateRef::from(&replicate);
                     for (peer, id) in receivers {
                         self.send(peer, |outbox| outbox.push_replicate(id, &replicate));
                     }
@@ -366,7 +364,8 @@ mod tests {
     use bytes::Bytes;
     use memring_config::Config;
     use memring_engine::effect::LinkId;
-    use memring_protocol::message::{Reply, Request, RequestId};
+    use memring_messages::{Reply, Request};
+    use memring_protocol::message::RequestId;
     use memring_protocol::ring::NodeName;
 
     use super::*;

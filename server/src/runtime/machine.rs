@@ -9,8 +9,10 @@ use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{Causes, Worker};
-use memring_protocol::frame::{Acknowledgements, CompareRequestRef, PartialReplicate, UpcomingWrite};
-use memring_protocol::message::{Acknowledgement, Refusal, ReplicateRef, Reply, Request, RequestId};
+use memring_messages::{Features, PartialReplicate, ReplicateRef, Reply, Request};
+use memring_protocol::frame::{Acknowledgements, CompareRequestRef, UpcomingWrite};
+use memring_protocol::message::{Acknowledgement, Refusal, RequestId};
+use memring_protocol::ring::NodeName;
 
 /// A state machine that reacts to peers and timers by returning effects.
 pub trait Machine: 'static {
@@ -59,6 +61,9 @@ pub trait Machine: 'static {
             self.on_peer_reply(now, from, id, Reply::Replicate(ack), fx);
         }
     }
+
+    /// Reports the preamble of a peer that this thread has dialled.
+    fn on_peer_features(&mut self, _peer: SocketAddr, _name: &NodeName, _features: Features) {}
 
     fn on_peer_lost(&mut self, now: Now, peer: SocketAddr, fx: &mut Vec<Effect>);
     fn on_timer(&mut self, now: Now, fx: &mut Vec<Effect>);
@@ -160,6 +165,10 @@ impl Machine for Worker {
 }
 
 impl Machine for Control {
+    fn on_peer_features(&mut self, peer: SocketAddr, name: &NodeName, features: Features) {
+        Self::on_peer_features(self, peer, name, features);
+    }
+
     fn on_peer_request(&mut self, now: Now, link: LinkId, id: RequestId, request: Request, fx: &mut Vec<Effect>) {
         Self::on_peer_request(self, now, link, id, request, fx);
     }

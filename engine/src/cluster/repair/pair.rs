@@ -17,9 +17,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+use memring_messages::{DigestKind, DigestQuery};
 use memring_protocol::key::Partition;
 use memring_protocol::limits::{BUCKET_PARTITIONS_MAX, DIGEST_PARTITIONS_MAX, LISTED_PARTITIONS_MAX};
-use memring_protocol::message::Watermark;
 use memring_protocol::version::Stamp;
 
 use super::SETTLED_AFTER;
@@ -37,7 +37,7 @@ const SLICE_PARTITIONS: usize = 512;
 /// The shortest time for a round through all partitions.
 const ROUND_EVERY: Duration = Duration::from_secs(30);
 
-/// The partitions of one query for digests, which may name each of them twice.
+/// The partitions of one query for digests, which may request two for each.
 const BATCH_PARTITIONS_MAX: usize = DIGEST_PARTITIONS_MAX / 2;
 
 /// The most entries that a round compares one by one without a reason: about 0.1 % of a processor.
@@ -49,8 +49,8 @@ const PASSES_MAX: usize = 4096;
 /// A query to the other replica of a pair.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum RepairQuery {
-    /// Digests of these partitions, and the histories of those that are named twice. An empty list only requests a stamp.
-    Digests(Vec<Watermark>),
+    /// Digests of partitions. An empty list only requests a stamp.
+    Digests(Vec<DigestQuery>),
     /// Digests of the buckets of these partitions.
     Buckets(Vec<Partition>),
     /// Lists of entries: the first of these, as many as fit into a message. See [`ReplicaPair::throttle`].
@@ -336,11 +336,11 @@ impl ReplicaPair {
         let mut query = Vec::with_capacity(batch.len());
         for partition in batch {
             let state = self.partitions.get(&partition).copied().unwrap_or_default();
-            let agreed = Watermark { partition, upto: state.agreed };
-            query.push(agreed);
+            let contents = DigestQuery { partition, upto: state.agreed, kind: DigestKind::Contents };
+            query.push(contents);
 
             if state.has_differed || state.clean_offset.is_none() {
-                query.push(agreed);
+                query.push(DigestQuery { kind: DigestKind::History, ..contents });
             }
         }
         Some(RepairQuery::Digests(query))

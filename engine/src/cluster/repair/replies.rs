@@ -15,7 +15,7 @@ use crate::now::Mono;
 /// How long to wait before retrying a replica that did not answer.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
 
-/// How long to wait before retrying a replica whose release does not support anti-entropy queries.
+/// How long to wait before retrying a replica that has refused a query.
 const UNSUPPORTED_RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// How often to check whether the other replica has delivered its entries.
@@ -45,7 +45,7 @@ impl ReplicaPair {
         self.settling.get_or_insert(settling);
     }
 
-    /// Backs off because the other replica's release does not support anti-entropy queries.
+    /// Backs off because the other replica has refused the query.
     pub fn on_refused(&mut self, now: Mono) {
         self.request_at = now.after(UNSUPPORTED_RETRY_AFTER);
     }

@@ -63,7 +63,7 @@ impl Scenario {
         for _ in 0..100 {
             match self.next_query() {
                 Some(RepairQuery::Digests(mut digests)) if !digests.is_empty() => {
-                    digests.dedup();
+                    digests.dedup_by_key(|query| (query.partition, query.upto));
                     return digests.iter().map(|digests| (digests.partition.number(), digests.upto.0)).collect();
                 }
                 Some(RepairQuery::Digests(_)) => self.answered(),

@@ -37,12 +37,6 @@ impl LocalCopies {
         }
     }
 
-    /// Handles a reply to a fetch that is not a page.
-    pub(in crate::control) fn on_fetch_refused(&mut self, now: Now, stream: FetchStream, fetch: &PendingFetch) {
-        self.fetcher.on_refused(now, stream.source, fetch);
-        self.on_fetch_lost(now, stream);
-    }
-
     pub(in crate::control) fn on_fetch_lost(&mut self, now: Now, stream: FetchStream) {
         self.recovery.on_lost(now.mono, stream);
     }

@@ -105,9 +105,10 @@ impl LocalCopies {
 
 #[cfg(test)]
 mod tests {
+    use memring_messages::{Message, Reply};
     use memring_protocol::entry::{Body, Entry, UnixMillis};
     use memring_protocol::key::Key;
-    use memring_protocol::message::{DeltaQuery, Message, Reply, RequestId};
+    use memring_protocol::message::{DeltaQuery, RequestId};
     use memring_protocol::ring::NodeName;
     use memring_protocol::version::{Ballot, Stamp, Version};
 

@@ -15,8 +15,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_messages::Request;
 use memring_protocol::flush::FlushState;
-use memring_protocol::message::{ControlRequest, NodeStatus, Request};
+use memring_protocol::message::{ControlRequest, NodeStatus};
 use memring_protocol::ring::{MemberState, RingMember};
 use memring_protocol::version::Slot;
 

@@ -12,12 +12,12 @@ mod settings;
 
 use std::borrow::Cow;
 
+use memring_messages::StatsReply;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::text::{ErrorReply, Response};
 
 pub use self::namespaces::NamespaceRow;
 use crate::state::Shared;
-use crate::state::members::{DIGEST_STAT, ListVersion, VERSION_STAT};
 
 /// The answer to `version`: the memcached whose protocol this is. Clients decide by it what they may send: libmemcached
 /// takes a server below 1.6 for one with very old errors. `memring --version` and the log's first line have memring's
@@ -82,15 +82,12 @@ pub(crate) fn summable(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
 }
 
 /// Returns the statistics that this node sends to a peer, for `stats cluster` or for discovery.
-pub(crate) fn counts(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
+pub(crate) fn for_peer(shared: &Shared, now: UnixMillis) -> StatsReply {
     let mut counts = summable(shared, now);
-    let ListVersion { version, digest } = shared.cluster.advertised_list().list;
-    counts.extend([(VERSION_STAT.to_owned(), version.into()), (DIGEST_STAT.to_owned(), digest)]);
-    counts.extend(shared.settings().client_ports.counts());
-
-    // Earlier releases read only the first 127 counts, so those of namespaces come last.
     counts.extend(namespaces::counts(shared));
-    counts
+
+    let node_list = Some(shared.cluster.advertised_list().list).filter(|list| list.version > 0);
+    StatsReply { counts, node_list, client_ports: Some(shared.settings().client_ports) }
 }
 
 /// Resets the counters to zero. Gauges and the statistics of the cluster stay.

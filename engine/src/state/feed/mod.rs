@@ -18,6 +18,7 @@ mod notes;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
 
+use memring_messages::FeedAnnouncement;
 use memring_protocol::entry::{BodyRef, EntryRef, UnixMillis};
 use memring_protocol::feed::{ChangeKind, Members, Note, PageRequest, Position, Topic};
 use memring_protocol::message::FlushNotice;
@@ -162,26 +163,23 @@ impl Feed {
     }
 
     /// Returns `topic NAME` with the end of each subscription, and `note NAME TEXT` with the time of each note.
-    pub(crate) fn announcement(&self) -> Vec<(String, u64)> {
+    pub(crate) fn announcement(&self) -> FeedAnnouncement {
         let state = self.state.lock();
 
         let topics = Topic::ALL.into_iter().zip(state.subscribed_until);
-        let topics =
-            topics.filter_map(|(topic, until)| until.map(|until| (format!("topic {}", topic.name()), until.0)));
-        let notes = state.notes.iter().map(|note| (format!("note {} {}", note.name, note.text), note.written.0));
-        topics.chain(notes).collect()
+        let subscriptions = topics.filter_map(|(topic, until)| Some((topic, until?))).collect();
+        FeedAnnouncement { subscriptions, notes: state.notes.iter().cloned().collect() }
     }
 
-    /// Merges a peer's announcement. Rows of later releases are skipped.
-    pub(crate) fn on_announcement(&self, rows: &[(String, u64)]) {
+    /// Merges a peer's announcement.
+    pub(crate) fn on_announcement(&self, announcement: FeedAnnouncement) {
         let mut state = self.state.lock();
 
-        for (row, time) in rows {
-            if let Some(topic) = row.strip_prefix("topic ").and_then(Topic::named) {
-                self.subscribe(&mut state, topic, Position(*time));
-            } else if let Some((name, text)) = row.strip_prefix("note ").and_then(|note| note.split_once(' ')) {
-                state.notes.merge(Note { name: name.to_owned(), written: Position(*time), text: text.to_owned() });
-            }
+        for (topic, until) in announcement.subscriptions {
+            self.subscribe(&mut state, topic, until);
+        }
+        for note in announcement.notes {
+            state.notes.merge(note);
         }
     }
 
@@ -267,7 +265,7 @@ mod tests {
         assert!(!feed.is_on() && feed.announcement().is_empty());
 
         feed.subscribe(&mut feed.state.lock(), Topic::Deletes, Position(10));
-        peer.on_announcement(&feed.announcement());
+        peer.on_announcement(feed.announcement());
         peer.on_tick(Position(9), &config);
         assert!(peer.wants(ChangeKind::Delete) && !peer.wants(ChangeKind::Write));
 

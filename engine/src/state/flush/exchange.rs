@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use memring_messages::{Features, Request};
 use memring_protocol::flush::FlushState;
-use memring_protocol::message::{FetchReply, PrefixReply, PrefixRequest, Request};
+use memring_protocol::message::{FetchReply, PrefixReply, PrefixRequest};
 use memring_protocol::prefix_flush::{PrefixTable, PrefixTableError};
 
 use crate::state::Shared;
@@ -51,12 +52,12 @@ impl Shared {
 
         let own = self.store.prefixes();
         let table = if own.digest() == request.digest { PrefixTable::default() } else { (**own.table()).clone() };
-        let support = self.topology().layout().map(|layout| self.cluster.prefix_support().of_members(&layout.config));
+        let support = self.features.of_members(&self.topology(), Features::PREFIX_FLUSHES);
 
         // The flush state is read after the table, so that it covers what the table has dropped for it.
         let flush = self.store.flush();
         let latest = self.clock.latest();
-        Box::new(PrefixReply { table, flush, latest, support: support.unwrap_or_default() })
+        Box::new(PrefixReply { table, flush, latest, support })
     }
 
     pub(crate) fn merge_prefix_reply(&self, reply: &PrefixReply) {

@@ -6,12 +6,9 @@
 //! |---|---|
 //! | `exchange` | reads and merges flushes, of all keys and of prefixes |
 //! | `flush_sync` | whether this node has heard from enough replicas to have missed no flush |
-//! | `prefix_support` | which members run a release with prefix flushes |
 
 mod exchange;
 mod flush_sync;
-mod prefix_support;
 
 pub(crate) use self::flush_sync::FLUSH_SYNC_TTL;
 pub(super) use self::flush_sync::FlushSync;
-pub(super) use self::prefix_support::PrefixSupport;

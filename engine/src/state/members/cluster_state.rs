@@ -3,20 +3,19 @@
 use std::sync::atomic::{AtomicI64, AtomicU16, AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use memring_messages::{ClientPorts, ListVersion};
 use memring_protocol::gossip::NodeId;
 use memring_protocol::message::NodeStatus;
 use memring_protocol::ring::{Epoch, NodeName};
 use parking_lot::Mutex;
 
 use super::SharedMap;
-use super::list_version::{AdvertisedList, ListVersion};
+use super::list_version::AdvertisedList;
 use crate::cluster::availability::Availability;
 use crate::cluster::forecast::Forecast;
 use crate::cluster::membership::OtherRing;
 use crate::cluster::ring::WaitReason;
 use crate::now::Mono;
-use crate::state::flush::PrefixSupport;
-use crate::state::settings::ClientPorts;
 
 /// Any thread may read this, and the control thread writes nearly all of it.
 #[derive(Default)]
@@ -30,7 +29,6 @@ pub(crate) struct ClusterState {
     /// How often another node has reported progress in loading its saved items.
     loading_steps: AtomicU64,
     advertised_list: Mutex<AdvertisedList>,
-    prefix_support: PrefixSupport,
     pub(super) availability: ArcSwap<Availability>,
     pub(super) waiting: ArcSwapOption<WaitReason>,
     other_rings: Mutex<Vec<OtherRing>>,
@@ -84,10 +82,10 @@ impl ClusterState {
     }
 
     /// Records the client ports in a peer's statistics.
-    pub(crate) fn note_client_ports(&self, name: &NodeName, counts: &[(String, u64)]) {
+    pub(crate) fn note_client_ports(&self, name: &NodeName, ports: Option<ClientPorts>) {
         if let Some(mut report) = self.ping_reports.get_mut(name.as_str()) {
             report.has_sent_stats = true;
-            report.client_ports = ClientPorts::from_counts(counts);
+            report.client_ports = ports;
         }
     }
 
@@ -145,10 +143,6 @@ impl ClusterState {
         let list = next(last.list);
         *last = AdvertisedList { list, queried_at };
         list
-    }
-
-    pub(crate) fn prefix_support(&self) -> &PrefixSupport {
-        &self.prefix_support
     }
 
     /// The other rings that `--join` leads to.

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | `topology` | the ring config, the placement and the members' liveness, as one snapshot |
 //! | `addresses` | which process owns each node name, and which links are served |
+//! | `features` | what each peer supports |
 //! | `cluster_state`, `list_version` | what pings have reported, clock offsets and other rings; the node list that clients last got |
 //! | `peers`, `reply_stats` | circuit breakers and slow peers; each worker's measurements behind them |
 //! | `reachability` | which members a request may use, by gossip and circuit breakers together |
@@ -21,6 +22,7 @@ mod availability;
 mod cluster_state;
 mod departure;
 mod drain;
+mod features;
 mod heartbeat;
 mod lifecycle;
 mod list_version;
@@ -36,9 +38,10 @@ pub use self::addresses::{Admission, LinkPermit, PeerAddresses};
 pub(super) use self::cluster_state::ClusterState;
 pub(crate) use self::cluster_state::PingReport;
 pub use self::drain::{DrainState, DrainView};
+pub(super) use self::features::PeerFeatures;
 pub(super) use self::heartbeat::Heartbeat;
 pub(super) use self::lifecycle::Lifecycle;
-pub(crate) use self::list_version::{AdvertisedList, DIGEST_STAT, ListVersion, VERSION_STAT};
+pub(crate) use self::list_version::AdvertisedList;
 pub(crate) use self::peers::{CALL_TIMEOUT, LatencySums, PeerHealth};
 pub use self::progress::CopyProgress;
 pub(crate) use self::reply_stats::ReplyStats;

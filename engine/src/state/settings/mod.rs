@@ -9,10 +9,9 @@
 //! | `levels` | the level of a key, and how many copies that takes in the current ring |
 //! | `memory_limit` | changes of the memory limit |
 //! | `namespaces`, `portion` | the numbers and memory shares of namespaces; a share in bytes or percent |
-//! | `client_ports` | the ports for clients with and without TLS |
+//! | `transport` | whether a client uses TLS |
 //! | `keeper_counts` | how many replicas keep a cold item |
 
-mod client_ports;
 mod keeper_counts;
 mod levels;
 mod live_levels;
@@ -20,9 +19,10 @@ mod memory_limit;
 mod namespaces;
 mod portion;
 mod startup;
+mod transport;
 
-pub use self::client_ports::ClientPorts;
-pub(crate) use self::client_ports::Transport;
+pub use memring_messages::ClientPorts;
+
 pub(super) use self::keeper_counts::KeeperCounts;
 pub use self::levels::{LevelsView, NamespaceView};
 pub use self::live_levels::Levels;
@@ -30,3 +30,4 @@ pub(super) use self::live_levels::LiveLevels;
 pub(super) use self::namespaces::ShareConfig;
 pub use self::portion::MemoryPortion;
 pub use self::startup::{MemcachedCompatSettings, Namespace, Settings, TlsSettings, UnmetPolicy};
+pub(crate) use self::transport::Transport;

@@ -4,10 +4,10 @@ use std::net::SocketAddr;
 use std::num::NonZeroU64;
 use std::time::Duration;
 
+use memring_messages::ClientPorts;
 use memring_protocol::level::Level;
 use memring_protocol::ring::NodeName;
 
-use super::client_ports::ClientPorts;
 use super::live_levels::Levels;
 use super::portion::MemoryPortion;
 use crate::cluster::prefix_retention::PREFIX_RETENTION;

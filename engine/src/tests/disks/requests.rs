@@ -1,8 +1,7 @@
 //! Which requests wait for a disk, and what they are answered if it is late.
 
-use memring_protocol::message::{
-    FetchRange, FetchRequest, Message, ReadMode, ReadRequest, ReadResult, Reply, Request, RequestId,
-};
+use memring_messages::{Message, ReadRequest, Reply, Request};
+use memring_protocol::message::{FetchRange, FetchRequest, ReadMode, ReadResult, RequestId};
 use memring_protocol::text::Response;
 
 use super::{Run, key_of};
@@ -88,7 +87,9 @@ fn a_peer_gets_versions_and_what_is_in_memory_without_waiting_for_the_disk() {
     let epoch = run.alone.shared.topology().epoch();
     let mut read = |mode, keys: &[&str]| {
         let keys = keys.iter().map(|key| key_of(key)).collect();
-        match as_peer(&mut run, Request::Read(ReadRequest { epoch, mode, is_access: true, keys })).remove(0) {
+        match as_peer(&mut run, Request::Read(ReadRequest { epoch, mode, is_access: true, logs_delete: false, keys }))
+            .remove(0)
+        {
             Effect::Answer(_, Message::Reply(_, Reply::Read(results))) => Ok(results),
             other => Err(matches!(other, Effect::ReadDisk(_))),
         }

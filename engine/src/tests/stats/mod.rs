@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use memring_messages::{Message, Reply, Request, StatsReply};
 use memring_protocol::entry::UnixMillis;
-use memring_protocol::message::{ControlReply, ControlRequest, Message, Reply, Request};
+use memring_protocol::message::ControlRequest;
 use memring_protocol::ring::{MemberState, NodeName};
 use memring_protocol::text::{Command, Crawler, ErrorReply, LineScanner, ParseStep, Response, TextLimits};
 use memring_protocol::version::STAMP_EPOCH_UNIX_MS;
@@ -302,7 +303,7 @@ fn a_node_that_is_no_member_is_one_node_more_in_the_sum() {
     };
     assert_eq!(to, address);
     effects.clear();
-    let reply = Reply::Control(ControlReply::Stats(vec![("curr_items".to_owned(), 5)]));
+    let reply = Reply::Stats(StatsReply { counts: vec![("curr_items".to_owned(), 5)], ..StatsReply::default() });
     alone.node.on_peer_reply(alone.now, address, id, reply, &mut effects);
     let answer = answer_of(ticket, &effects);
     assert!(answer.starts_with("STAT nodes 2\r\nSTAT nodes_answered 2\r\n"), "{answer}");

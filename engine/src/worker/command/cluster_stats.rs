@@ -6,7 +6,8 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use memring_protocol::message::{ControlReply, ControlRequest, Reply, Request};
+use memring_messages::{Reply, Request};
+use memring_protocol::message::ControlRequest;
 use memring_protocol::text::{ErrorReply, Response};
 use memring_protocol::version::Slot;
 
@@ -83,11 +84,11 @@ impl Commands {
         }
 
         sum.waiting.retain(|slot| *slot != from);
-        if let Some(Reply::Control(ControlReply::Stats(counts))) = reply {
-            note_client_ports(ctx, from, &counts);
+        if let Some(Reply::Stats(member)) = reply {
+            note_client_ports(ctx, from, &member);
             sum.answered += 1;
-            sum.loads.push((from, MemberLoad::of(&counts)));
-            for (name, count) in counts {
+            sum.loads.push((from, MemberLoad::of(&member.counts)));
+            for (name, count) in member.counts {
                 if let Some(total) = sum.counts.get_mut(&name) {
                     stats::namespaces::add(&name, total, count);
                 }

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use memring_messages::{Features, Reply, Request};
 use memring_protocol::key::Key;
-use memring_protocol::message::{ControlReply, Reply, Request};
 use memring_protocol::text::Response;
 use memring_protocol::version::Slot;
 
@@ -66,8 +66,7 @@ impl ExplainOps {
 
         let answer = match reply {
             Some(Reply::Explain(report)) => MemberAnswer::Report(*report),
-            // A node refuses every kind of request that it does not know.
-            Some(Reply::Control(ControlReply::Refused(_))) => MemberAnswer::Unsupported,
+            _ if ctx.shared.features.lacks(ctx.topology, from, Features::REPORTS) => MemberAnswer::Unsupported,
             _ => MemberAnswer::Silent,
         };
 

@@ -1,5 +1,6 @@
 //! The commands of a mirror: the forms of `feed`, and the deadline of its sets.
 
+use memring_messages::WriteSource;
 use memring_protocol::feed::{FeedRequest, Position};
 use memring_protocol::message::{Mutation, RemoveMutation};
 use memring_protocol::text::{ErrorReply, MetaRequest, Response};
@@ -24,7 +25,7 @@ impl Commands {
                 respond(ctx, ticket, feed_notes(ctx.shared, now));
             }
             FeedRequest::Delete(key) => {
-                let target = WriteTarget { is_background: true, ..WriteTarget::of(key_of(&key)) };
+                let target = WriteTarget { source: WriteSource::Mirror, ..WriteTarget::of(key_of(&key)) };
                 let mutation = Mutation::Remove(RemoveMutation::default());
                 self.start_write(ctx, target, mutation, Requester::Client(ticket), None);
             }

@@ -10,11 +10,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use memring_messages::{Features, Reply, Request};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
-use memring_protocol::message::{ControlReply, ControlRequest, FlushNotice, Reply, Request};
+use memring_protocol::message::{ControlReply, ControlRequest, FlushNotice};
 use memring_protocol::prefix_flush::{PREFIXES_MAX, PrefixTable};
 use memring_protocol::text::Response;
 use memring_protocol::version::{SLOTS_MAX, Slot, Stamp};
@@ -110,7 +111,7 @@ impl Commands {
 
         let mut support = SupportCheck::default();
         let probe = if matches!(schedule, FlushSchedule::Prefix(..)) {
-            support.on_report(&ctx.shared.cluster.prefix_support().of_members(&layout.config));
+            support.on_report(&ctx.shared.features.of_members(ctx.topology, Features::PREFIX_FLUSHES));
             ctx.shared.prefix_request(PrefixTable::default())
         } else {
             Request::Control(ControlRequest::FlushProbe)
@@ -279,7 +280,7 @@ impl FlushOp {
 
         // The probe round is over, so the replies are ignored.
         for &slot in &self.waiting {
-            ctx.call(slot, Purpose::FlushProbe(id), notice.to_request());
+            ctx.call(slot, Purpose::FlushProbe(id), Request::LogFlush(notice.clone()));
         }
     }
 

@@ -1,5 +1,6 @@
 //! Lists the members that a command for the whole cluster queries.
 
+use memring_messages::StatsReply;
 use memring_protocol::version::Slot;
 
 use crate::cluster::quorum::Slots;
@@ -14,8 +15,8 @@ pub(super) fn others_up(topology: &Topology) -> Slots {
 }
 
 /// Records the client ports in a member's statistics.
-pub(super) fn note_client_ports(ctx: &Context<'_>, from: Slot, counts: &[(String, u64)]) {
+pub(super) fn note_client_ports(ctx: &Context<'_>, from: Slot, stats: &StatsReply) {
     if let Some(member) = ctx.topology.layout().and_then(|layout| layout.config.member(from)) {
-        ctx.shared.cluster.note_client_ports(&member.name, counts);
+        ctx.shared.cluster.note_client_ports(&member.name, stats.client_ports);
     }
 }

@@ -5,6 +5,7 @@
 //! An `mg` that cannot change the item is an ordinary read. Any other `mg` is a mutation and runs at the key's leader.
 //! So exactly one client in the cluster wins the [lease](MetaCall::takes_lease).
 
+use memring_messages::WriteSource;
 use memring_protocol::entry::Expiry;
 use memring_protocol::key::Key;
 use memring_protocol::message::{
@@ -172,7 +173,8 @@ impl Commands {
 
         let call = MetaCall::new(ticket, MetaKind::Delete { marks_stale: request.invalidates() }, request, to_expiry);
         let target = WriteTarget::at(request.key().to_key(), request.level());
-        let target = WriteTarget { is_background: request.is_from_mirror(), ..target };
+        let source = if request.is_from_mirror() { WriteSource::Mirror } else { WriteSource::Client };
+        let target = WriteTarget { source, ..target };
         self.start_write(ctx, target, Mutation::Remove(remove), Requester::Meta(call), None);
     }
 

@@ -3,14 +3,15 @@
 //! Such a client keeps its list until it sees a higher version, on any node. Versions have 32 bits. The epoch and the
 //! members' start times do not show when a member went down, so a node cannot compute a version alone. A node with a
 //! new list queries the versions that the others have advertised, and takes this list's version or the next free one.
-//! Versions travel with the statistics that nodes exchange anyway, where earlier releases ignore them.
+//! Versions travel with the statistics that nodes exchange anyway.
 //! So do the members' ports with and without TLS, for which `config get ring` may wait too. `report::discovery` builds
 //! the answers.
 
 use std::time::Duration;
 
+use memring_messages::{ListVersion, Reply, Request};
 use memring_protocol::key::Token;
-use memring_protocol::message::{ControlReply, ControlRequest, Reply, Request};
+use memring_protocol::message::ControlRequest;
 use memring_protocol::text::{ErrorReply, Response};
 use memring_protocol::version::{STAMP_EPOCH_UNIX_MS, Slot};
 
@@ -20,7 +21,7 @@ use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
 use crate::report::discovery::{advertised_ring, config_text, lacks_ports, node_list};
 use crate::state::Transport;
-use crate::state::members::{AdvertisedList, ListVersion};
+use crate::state::members::AdvertisedList;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::{OpId, Ops};
 use crate::worker::runtime::purpose::Purpose;
@@ -94,9 +95,9 @@ impl NodeListOps {
     pub(crate) fn on_list_version(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
         let Some(op) = self.ops.get_mut(id) else { return };
         op.waiting.retain(|slot| *slot != from);
-        if let Some(Reply::Control(ControlReply::Stats(counts))) = reply {
-            note_client_ports(ctx, from, &counts);
-            op.others.extend(ListVersion::from_counts(&counts));
+        if let Some(Reply::Stats(stats)) = reply {
+            note_client_ports(ctx, from, &stats);
+            op.others.extend(stats.node_list);
         }
         self.check_node_list(ctx, id);
     }

@@ -3,9 +3,9 @@
 //! Queries are sent at the end of the worker's step. A caller that runs many commands at once holds them back until the
 //! last one (`Worker::hold_queries`), so that each peer gets one message.
 
+use memring_messages::{ReadRequest, Request};
 use memring_protocol::key::Key;
 use memring_protocol::limits::READ_KEYS_MAX;
-use memring_protocol::message::{ReadRequest, Request};
 use memring_protocol::version::Slot;
 
 use super::Reads;
@@ -102,7 +102,7 @@ impl<M> Reads<M> {
             debug_assert_eq!(keys.len(), read_ids.len(), "results are matched to reads by position");
 
             let ReadOptions { epoch, mode, is_access } = options;
-            let request = Request::Read(ReadRequest { epoch, mode, is_access, keys });
+            let request = Request::Read(ReadRequest { epoch, mode, is_access, logs_delete: false, keys });
             if let Err(Purpose::Read(read_ids)) = ctx.try_call(slot, Purpose::Read(read_ids), request) {
                 for read_id in read_ids {
                     self.on_lost(ctx, read_id, slot);

@@ -8,10 +8,11 @@
 //! back to reading each key separately, which resolves differences.
 
 use bytes::{Bytes, BytesMut};
+use memring_messages::Reply;
 use memring_protocol::entry::{Expiry, Item, ItemMarks};
 use memring_protocol::key::{Key, KeyRef, Token};
 use memring_protocol::limits::{COMPARED_KEYS_MAX, COPIED_VALUE_BYTES_MAX};
-use memring_protocol::message::{KeyVersions, Reply};
+use memring_protocol::message::KeyVersions;
 use memring_protocol::text::{Keys, Response};
 use memring_protocol::version::{Slot, Version};
 use smallvec::SmallVec;

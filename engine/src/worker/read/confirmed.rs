@@ -10,9 +10,10 @@
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_messages::{Reply, Request};
 use memring_protocol::entry::{Expiry, UnixMillis};
 use memring_protocol::key::Token;
-use memring_protocol::message::{CompareRequest, Invalidations, KeyVersions, LogPosition, Reply, Request};
+use memring_protocol::message::{CompareRequest, Invalidations, KeyVersions, LogPosition};
 use memring_protocol::version::{Slot, Stamp, Version};
 
 use super::digest_set::DigestSet;

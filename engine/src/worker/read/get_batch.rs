@@ -8,10 +8,11 @@
 use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
+use memring_messages::Reply;
 use memring_protocol::entry::Item;
 use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::limits::COMPARED_KEYS_MAX;
-use memring_protocol::message::{KeyVersions, Reply};
+use memring_protocol::message::KeyVersions;
 use memring_protocol::text::Response;
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;

@@ -22,10 +22,11 @@ mod waits;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use memring_messages::{Reply, WriteSource};
 use memring_protocol::entry::AccessInfo;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
-use memring_protocol::message::{MutationOutcome, ReadMode, ReadResult, Refusal, Reply};
+use memring_protocol::message::{MutationOutcome, ReadMode, ReadResult, Refusal};
 use memring_protocol::text::{Response, WatchKinds};
 use memring_protocol::version::Slot;
 
@@ -312,7 +313,8 @@ impl<M> Reads<M> {
                 let Some(gather) = self.gathers.get(read_id.gather) else { return };
                 // The keys of one request share their bytes. A written key lives longer and needs its own.
                 let key = key_of(gather.reads[read_id.index as usize].key.as_bytes());
-                let target = WriteTarget { is_background: !gather.is_access, ..WriteTarget::at(key, gather.level) };
+                let source = if gather.is_access { WriteSource::Client } else { WriteSource::Repair };
+                let target = WriteTarget { source, ..WriteTarget::at(key, gather.level) };
 
                 ctx.counters.read_repairs.increment();
                 self.disputed.push_back(DisputedRead { read_id, target, deadline: gather.deadline });

@@ -9,7 +9,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_protocol::message::{Message, Reply, Request, RequestId, WriteReply};
+use memring_messages::{Message, Reply, Request};
+use memring_protocol::message::{RequestId, WriteReply};
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 

@@ -8,9 +8,10 @@
 //!
 //! In this file `held` is the key's entry in the local store.
 
+use memring_messages::WriteRequest;
 use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
-use memring_protocol::message::{Mutation, MutationOutcome, StoreMode, StoreMutation, WriteRequest};
+use memring_protocol::message::{Mutation, MutationOutcome, StoreMode, StoreMutation};
 use memring_protocol::version::{EvictionMark, Slot, Stamp, Version};
 
 use super::certainty::{Certainty, Findings, LeaderLookup, knows_newest};
@@ -204,7 +205,7 @@ impl<'a> OrderedWrite<'a, '_> {
         entry.version.ballot = self.term.ballot;
 
         // Background work must not undo an eviction.
-        let may_store = !self.request.is_background || !held.may_have_evicted(entry.version);
+        let may_store = !self.request.source.is_background() || !held.may_have_evicted(entry.version);
         let change = if may_store && held.version() < Some(entry.version) {
             EntryChange::Amend { entry: entry.clone(), bump: counts_as_read }
         } else if counts_as_read {

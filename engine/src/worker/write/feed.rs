@@ -1,10 +1,9 @@
 //! Decides at the leader what a write means for the feed of changes, and logs it.
 
+use memring_messages::{WriteRequest, WriteSource};
 use memring_protocol::entry::{Entry, EntryRef};
 use memring_protocol::feed::ChangeKind;
-use memring_protocol::message::{
-    Invalidate, Mutation, MutationOutcome, RemoveMutation, Resend, StoreMode, StoreMutation, WriteRequest,
-};
+use memring_protocol::message::{Invalidate, Mutation, MutationOutcome, RemoveMutation, StoreMode, StoreMutation};
 
 use crate::cluster::mutation::is_unordered_at_one;
 use crate::state::feed::Record;
@@ -25,9 +24,9 @@ impl<'a> Applied<'a> {
         Self { request, outcome, entry: None, has_changed: false }
     }
 
-    /// Logs the write if a subscriber wants it. Returns what tells the other replicas to do the same.
+    /// Logs the write if a subscriber wants it. Returns the kind that the other replicas are to log.
     #[cold]
-    pub(super) fn log(&self, ctx: &Context<'_>) -> Option<Resend> {
+    pub(super) fn log(&self, ctx: &Context<'_>) -> Option<ChangeKind> {
         let kind = self.wanted_kind(ctx)?;
         let now = ctx.cluster_time();
 
@@ -35,14 +34,14 @@ impl<'a> Applied<'a> {
         let is_single_copy = self.request.copies == 1 && is_unordered_at_one(&self.request.mutation);
         ctx.shared.feed.log(now, &Record { is_single_copy, ..record });
 
-        Some(Resend::reporting(kind, record.stamp))
+        Some(kind)
     }
 
     pub(super) fn wanted_kind(&self, ctx: &Context<'_>) -> Option<ChangeKind> {
         let kind = self.kind(ctx)?;
 
         // A mirror's delete must not return to where it came from. Only a mirror of values needs it.
-        let kind = if self.request.is_background { ChangeKind::Write } else { kind };
+        let kind = if self.request.source == WriteSource::Mirror { ChangeKind::Write } else { kind };
         ctx.shared.feed.wants(kind).then_some(kind)
     }
 
@@ -73,5 +72,5 @@ impl<'a> Applied<'a> {
 /// Whether the replicas log this write when the leader looks its key up. In a full cache, a delete of an absent key
 /// ends with that lookup, and a further round would double its cost.
 pub(super) fn is_logged_by_lookup(request: &WriteRequest) -> bool {
-    !request.is_background && request.mutation == Mutation::Remove(RemoveMutation::default())
+    request.source == WriteSource::Client && request.mutation == Mutation::Remove(RemoveMutation::default())
 }

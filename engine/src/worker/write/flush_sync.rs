@@ -8,9 +8,10 @@
 
 use std::time::Duration;
 
+use memring_messages::{Reply, Request};
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
-use memring_protocol::message::{FetchRequest, Refusal, Reply, Request};
+use memring_protocol::message::Refusal;
 use memring_protocol::version::Slot;
 
 use super::leader::{Leader, WritePhase};
@@ -62,8 +63,7 @@ impl Leader {
                 continue;
             }
 
-            let empty_fetch = Request::Fetch(FetchRequest { epoch: ctx.topology.epoch(), ranges: Vec::new() });
-            if ctx.call(replica, Purpose::FlushSync(now), empty_fetch) {
+            if ctx.call(replica, Purpose::FlushSync(now), Request::FlushState(ctx.topology.epoch())) {
                 self.flush_sync.queries.push(FlushQuery { replica, sent_at: now });
             }
         }

@@ -20,8 +20,9 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use memring_messages::{Message, Reply, WriteRequest};
 use memring_protocol::key::Partition;
-use memring_protocol::message::{Message, MutationOutcome, Refusal, Reply, RequestId, WriteReply, WriteRequest};
+use memring_protocol::message::{MutationOutcome, Refusal, RequestId, WriteReply};
 use memring_protocol::version::{Ballot, Slot};
 
 use super::apply::{ApplyResult, apply_ordered, apply_unordered};
@@ -131,7 +132,7 @@ impl Leader {
             return self.answer(ctx, origin, WriteReply::Refused(refusal));
         }
 
-        let timeout = request.timeout().min(WRITE_TIMEOUT_MAX);
+        let timeout = Duration::from_millis(request.timeout_ms.into()).min(WRITE_TIMEOUT_MAX);
         let deadline = ctx.mono().after(timeout);
 
         // Writes that wait for news of flushes came first, so they must be ordered first.
@@ -295,7 +296,7 @@ impl Leader {
         let partition = write.request.key.partition();
         let Some(layout) = ctx.topology.layout() else { return self.refuse(ctx, id, Refusal::NotReplica) };
 
-        if write.request.prefers_leader()
+        if write.request.prefers_leader
             && !write.request.takeover
             && let Some(leader) = other_leader(ctx, partition)
         {

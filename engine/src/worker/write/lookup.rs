@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
+use memring_messages::{ReadRequest, Reply, Request};
 use memring_protocol::entry::Entry;
 use memring_protocol::key::Key;
-use memring_protocol::message::{ReadMode, ReadRequest, ReadResult, Refusal, Reply, Request};
+use memring_protocol::message::{ReadMode, ReadResult, Refusal};
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
 use super::certainty::LeaderLookup;
@@ -52,7 +53,8 @@ impl Leader {
             let request = Request::Read(ReadRequest {
                 epoch,
                 mode: ReadMode::Lookup(ballot),
-                is_access: is_logged,
+                is_access: false,
+                logs_delete: is_logged,
                 keys: vec![key.clone()],
             });
             let is_sent =
@@ -164,7 +166,7 @@ fn record_result(ctx: &Context<'_>, replies: &mut QuorumLookup, key: &Key, from:
 /// replica may still be outdated.
 #[cold]
 pub(super) fn repair_again_later(ctx: &Context<'_>, write: &LeaderWrite, ballot: Ballot) {
-    if !write.request.is_background {
+    if !write.request.source.is_background() {
         return;
     }
     let Some(lookup) = &write.lookup else { return };

@@ -27,8 +27,9 @@ mod target;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use memring_messages::{Request, WriteRequest};
 use memring_protocol::level::Level;
-use memring_protocol::message::{COPIES_ALL, Mutation, MutationOutcome, Refusal, Request, WriteReply, WriteRequest};
+use memring_protocol::message::{COPIES_ALL, Mutation, MutationOutcome, Refusal, WriteReply};
 use memring_protocol::version::{Ballot, Slot, Version};
 
 use self::leader::{Leader, WRITE_TIMEOUT, WriteOrigin};
@@ -132,7 +133,7 @@ impl<P> Writes<P> {
         parent: P,
         deadline: Option<Mono>,
     ) {
-        let WriteTarget { key, level, is_background, wants_value } = target;
+        let WriteTarget { key, level, source, wants_value } = target;
         let replicas = ctx.current_replicas(key.partition()).len();
         let level = level.unwrap_or_else(|| ctx.shared.write_level(ctx.topology, key.as_bytes()));
         let copies = ctx.shared.copies_needed(ctx.topology, &key, level, &mutation);
@@ -150,7 +151,7 @@ impl<P> Writes<P> {
             tried: Slots::new(),
             redirect: None,
             not_found_at: 0,
-            is_background,
+            source,
             wants_value,
             redirects: 0,
             takeover: false,
@@ -430,9 +431,6 @@ fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destination: Dest
     write.short =
         if may_offer { ShortWrite::offer(ctx, &write.key, &write.mutation, write.copies_requested) } else { None };
 
-    let value_flag = if write.wants_value { 0 } else { WriteRequest::WITHOUT_VALUE };
-    let leader_flag = if prefers_leader(write) { WriteRequest::PREFER_LEADER } else { 0 };
-
     WriteRequest {
         epoch: ctx.topology.epoch(),
         key: write.key.clone(),
@@ -440,10 +438,12 @@ fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destination: Dest
         copies: write.copies_requested,
         takeover: destination.must_take_over || write.takeover,
         above: write.above,
-        is_background: write.is_background,
+        source: write.source,
         offered_by: write.short.and(ctx.topology.me()),
         upto: write.upto,
-        timeout_ms: write.deadline.since(ctx.mono()).as_millis() as u32 | value_flag | leader_flag,
+        timeout_ms: write.deadline.since(ctx.mono()).as_millis() as u32,
+        wants_value: write.wants_value,
+        prefers_leader: prefers_leader(write),
     }
 }
 

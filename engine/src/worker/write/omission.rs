@@ -5,8 +5,9 @@
 //! complete entry says so, and gets it.
 
 use bytes::Bytes;
+use memring_messages::WriteRequest;
 use memring_protocol::entry::{Body, Entry};
-use memring_protocol::message::{GetMutation, ItemResult, Mutation, StoreMode, WriteRequest};
+use memring_protocol::message::{GetMutation, ItemResult, Mutation, StoreMode};
 use memring_protocol::partial::{ADDED_BYTES_MAX, Omission};
 use memring_protocol::version::{Slot, Version};
 
@@ -65,7 +66,7 @@ impl OmissionPlan {
 #[cold]
 pub(super) fn trim_result(ctx: &Context<'_>, request: &WriteRequest, found: &mut ItemResult) {
     let value_len = found.item.value.len();
-    if !request.wants_value() {
+    if !request.wants_value {
         found.item.value = Bytes::new();
     }
 

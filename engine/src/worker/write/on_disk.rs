@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use memring_protocol::message::{Acknowledgement, Mutation, MutationOutcome, Refusal, Replicate, Reply, Request};
+use memring_messages::{Replicate, Reply, Request};
+use memring_protocol::message::{Acknowledgement, Mutation, MutationOutcome, Refusal};
 use memring_protocol::version::{Slot, Version};
 
 use super::leader::{Leader, LeaderWrite, WritePhase};
@@ -59,7 +60,7 @@ impl Leader {
             Some(Reply::Replicate(ack)) if ack != Acknowledgement::Refused(Refusal::Busy) => {
                 self.on_acknowledgement(ctx, id, from, ack);
             }
-            // The replica lacks the value, or runs an earlier release. It needs the complete entry, so load the value.
+            // The replica lacks the value, or refuses the request. It needs the complete entry, so load the value.
             Some(_) => {
                 let is_loading = ctx.load(&write.request.key, Waiter::Touch(id, from));
                 if !is_loading {
@@ -81,13 +82,7 @@ impl Leader {
             return self.on_replicate_lost(ctx, id, to);
         }
 
-        let replicate = Replicate {
-            epoch: ctx.topology.epoch(),
-            fence: Some(touched.ballot),
-            key: request.key.clone(),
-            entry,
-            resend: None,
-        };
+        let replicate = Replicate::new(ctx.topology.epoch(), Some(touched.ballot), request.key.clone(), entry);
         if !ctx.call(to, Purpose::Replicate(id), Request::Replicate(replicate)) {
             self.on_replicate_lost(ctx, id, to);
         }

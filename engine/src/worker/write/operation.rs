@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use memring_messages::WriteSource;
 use memring_protocol::entry::ItemMarks;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
@@ -23,8 +24,7 @@ pub(crate) struct WriteTarget {
     pub(crate) key: Key,
     /// The level that the request names, if any.
     pub(crate) level: Option<Level>,
-    /// Whether the write is for an export, a replay or a mirror, and so must not restore evicted copies.
-    pub(crate) is_background: bool,
+    pub(crate) source: WriteSource,
     /// False for a touch whose client does not get the item's value.
     pub(crate) wants_value: bool,
 }
@@ -36,7 +36,7 @@ impl WriteTarget {
     }
 
     pub(crate) fn at(key: Key, level: Option<Level>) -> Self {
-        Self { key, level, is_background: false, wants_value: true }
+        Self { key, level, source: WriteSource::Client, wants_value: true }
     }
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct WriteOp<P> {
     pub(super) redirect: Option<Slot>,
     /// The replicas at which a delete has found nothing: a bit for each, by its position among the key's replicas.
     pub(super) not_found_at: u64,
-    pub(super) is_background: bool,
+    pub(super) source: WriteSource,
     pub(super) wants_value: bool,
     /// Counts the redirects, and wraps around.
     pub(super) redirects: u8,

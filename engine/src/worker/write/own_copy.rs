@@ -8,11 +8,11 @@
 
 use std::time::Duration;
 
+use memring_messages::{ReadRequest, Reply, Request};
 use memring_protocol::entry::{Expiry, ItemMarks};
 use memring_protocol::level::majority;
 use memring_protocol::message::{
-    ArithmeticResult, ItemResult, Mutation, MutationOutcome, ReadMode, ReadRequest, ReadResult, Reply, Request,
-    StoreMutation,
+    ArithmeticResult, ItemResult, Mutation, MutationOutcome, ReadMode, ReadResult, StoreMutation,
 };
 use memring_protocol::version::{Slot, Stamp};
 
@@ -60,6 +60,7 @@ impl<P> Writes<P> {
             epoch: ctx.topology.epoch(),
             mode: ReadMode::Value,
             is_access: false,
+            logs_delete: false,
             keys: vec![write.key.clone()],
         });
         let id = self.fetches.insert(Box::new(OwnCopyFetch { write, outcome, from }));

@@ -16,9 +16,10 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use litemap::LiteMap;
+use memring_messages::{Replicate, Reply, Request};
 use memring_protocol::entry::{Body, Entry};
 use memring_protocol::key::Key;
-use memring_protocol::message::{Acknowledgement, Refusal, Replicate, Reply, Request, Resend};
+use memring_protocol::message::{Acknowledgement, Refusal, Resend};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 use parking_lot::MutexGuard;
 
@@ -281,7 +282,7 @@ impl Replays {
         let value_bytes = entry.value_len();
         let key = missed.key.clone();
         let resend = Some(Resend::Replay(ctx.shared.store.popularity(&key)));
-        let request = Replicate { epoch: ctx.topology.epoch(), fence: Some(fence), key, entry: Some(entry), resend };
+        let request = Replicate { resend, ..Replicate::new(ctx.topology.epoch(), Some(fence), key, Some(entry)) };
         let purpose = Purpose::Replay(Box::new(missed.clone()), value_bytes);
         if !ctx.call(to, purpose, Request::Replicate(request)) {
             return self.end(ctx, &missed, ReplayEnd::Retry);

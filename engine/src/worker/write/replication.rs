@@ -10,12 +10,12 @@
 
 use std::time::Duration;
 
+use memring_messages::{Replicate, Reply, Request, WriteRequest};
 use memring_protocol::entry::Entry;
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
 use memring_protocol::message::{
-    Acknowledgement, Mutation, MutationOutcome, Refusal, Replicate, ReplicateRef, Reply, Request, Resend, TouchRequest,
-    WriteReply, WriteRequest,
+    Acknowledgement, Mutation, MutationOutcome, Refusal, Resend, TouchRequest, WriteReply,
 };
 use memring_protocol::version::{Ballot, Slot, Version};
 
@@ -131,7 +131,9 @@ impl Replication {
     fn build_replicate(&self, topology: &Topology, request: &WriteRequest) -> Replicate {
         // Only a client's request restores copies that were evicted.
         let resend = match &self.payload {
-            Payload::Unchanged(Some(unchanged)) if !request.is_background => Some(Resend::Restore(unchanged.newest_at)),
+            Payload::Unchanged(Some(unchanged)) if !request.source.is_background() => {
+                Some(Resend::Restore(unchanged.newest_at))
+            }
             _ => None,
         };
 
@@ -141,6 +143,7 @@ impl Replication {
             key: request.key.clone(),
             entry: self.entry().cloned(),
             resend,
+            logged_as: None,
         }
     }
 
@@ -149,7 +152,7 @@ impl Replication {
     fn log_in_feed(&self, ctx: &Context<'_>, request: &WriteRequest, replicate: &mut Replicate) {
         let has_changed = !matches!(self.payload, Payload::Unchanged(_));
         let applied = Applied { request, outcome: &self.outcome, entry: self.entry(), has_changed };
-        replicate.resend = applied.log(ctx).or(replicate.resend);
+        replicate.logged_as = applied.log(ctx);
     }
 
     /// Whether a replica's vote does not show that it has the value.
@@ -380,7 +383,7 @@ impl Leader {
         let Some(entry) = &replicate.entry else { return };
 
         // Replicas log only complete entries in their feeds.
-        if ReplicateRef::from(replicate).reported().is_some() {
+        if replicate.logged_as.is_some() {
             return;
         }
 

@@ -7,9 +7,10 @@
 //! coordinator's older copy for the newest. So the coordinator's copy counts only if no peer has *consulted* it since
 //! the write was sent: by a leader's lookup, or by recovery.
 
+use memring_messages::ReplicateRef;
 use memring_protocol::feed::ChangeKind;
 use memring_protocol::key::Key;
-use memring_protocol::message::{Acknowledgement, Mutation, MutationOutcome, ReplicateRef};
+use memring_protocol::message::{Acknowledgement, Mutation, MutationOutcome};
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::Version;
 
@@ -62,6 +63,7 @@ impl ShortWrite {
             key: key.into(),
             entry: Some((&entry).into()),
             resend: None,
+            logged_as: None,
         };
         let stored = accept_replicate(ctx.shared, ctx.topology, ctx.cluster_time(), &replicate);
         if !matches!(stored, Acknowledgement::Held { synced: true }) {

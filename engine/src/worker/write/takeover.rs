@@ -10,9 +10,10 @@
 
 use std::time::Duration;
 
+use memring_messages::{Reply, Request};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
-use memring_protocol::message::{ControlReply, ControlRequest, PromiseReply, Reply, Request, WriteReply};
+use memring_protocol::message::{ControlReply, ControlRequest, PromiseReply, WriteReply};
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot};
 
 use super::leader::Leader;

@@ -15,11 +15,13 @@ use std::time::Duration;
 use bytes::{Buf, BytesMut};
 use memring_engine::now::{Mono, Now};
 use memring_engine::store::PREFETCH_KEYS_MAX;
+use memring_messages::wire::{self, BorrowedMessage};
+use memring_messages::{Features, Message, Reply};
 use memring_protocol::frame::{
-    BorrowedMessage, DecodedFrame, FrameError, PartialReplicate, Preamble, TWO_WAY, TraceContext, UpcomingWrite,
-    decode_borrowed, decode_partial, decode_preamble, is_for_requester, is_preamble, upcoming_writes,
+    DecodedFrame, FrameError, Preamble, TWO_WAY, TraceContext, UpcomingWrite, decode_preamble, is_for_requester,
+    is_preamble, upcoming_writes,
 };
-use memring_protocol::message::{ControlReply, Message, Refusal, Reply, RequestId};
+use memring_protocol::message::{ControlReply, Refusal, RequestId};
 use smallvec::SmallVec;
 
 use super::budget::LinkBudget;
@@ -99,8 +101,6 @@ pub(super) enum LinkEvent<'a> {
     Message(Message),
     /// A message that borrows from the read buffer.
     InPlace(BorrowedMessage<'a>),
-    /// A partial entry, which borrows from it too.
-    Partial(&'a PartialReplicate<'a>),
     /// A request to refuse: one of a newer version, or one too many.
     Refusable(RequestId),
     /// A write to refuse, because only a newer release knows its mutation.
@@ -111,7 +111,9 @@ pub(super) enum LinkEvent<'a> {
     Trace(RequestId, TraceContext),
     /// The writes of the next few messages, whose memory is worth prefetching.
     Upcoming(&'a [UpcomingWrite<'a>]),
-    /// The peer that has accepted the link will send requests on it too.
+    /// The preamble of the peer that has accepted the link.
+    Preamble(&'a Preamble),
+    /// That peer will send requests on it too.
     Adopted(&'a Preamble),
 }
 
@@ -123,12 +125,13 @@ impl LinkEvent<'_> {
             | Self::InPlace(BorrowedMessage::Acknowledgements(_))
             | Self::Progress(_) => Some(Role::Requester),
             Self::Message(Message::Request(..))
-            | Self::InPlace(BorrowedMessage::Replicate(..) | BorrowedMessage::Compare(..))
-            | Self::Partial(_)
+            | Self::InPlace(
+                BorrowedMessage::Replicate(..) | BorrowedMessage::Partial(_) | BorrowedMessage::Compare(..),
+            )
             | Self::Refusable(_)
             | Self::UnknownMutation(_)
             | Self::Trace(..) => Some(Role::Server),
-            Self::Upcoming(_) | Self::Adopted(_) => None,
+            Self::Upcoming(_) | Self::Preamble(_) | Self::Adopted(_) => None,
         }
     }
 }
@@ -338,13 +341,10 @@ impl Channel {
             }
             announced_frames = announced_frames.saturating_sub(1);
             // These messages have short replies, so they are not parked behind large unsent replies.
-            if let Some((read, frame_len)) = decode_borrowed(&self.input)? {
-                sink.deliver(LinkEvent::InPlace(read))?;
-                self.input.advance(frame_len);
-                continue;
-            }
-            if let Some((partial, frame_len)) = decode_partial(&self.input)? {
-                sink.deliver(LinkEvent::Partial(&partial))?;
+            if let Some((frame_len, delivered)) =
+                wire::decode_borrowed(&self.input, |message| sink.deliver(LinkEvent::InPlace(message)))?
+            {
+                delivered?;
                 self.input.advance(frame_len);
                 continue;
             }
@@ -380,7 +380,7 @@ impl Channel {
     ) -> Result<(), LinkError> {
         let Transfers { inbox, last_fragment, .. } = &mut self.transfers[role];
         match frame {
-            Ok(DecodedFrame::Message(message)) => self.deliver_or_park(role, message, sink)?,
+            Ok(DecodedFrame::Message(message)) => self.deliver_or_park(role, wire::interpret(message), sink)?,
             Ok(DecodedFrame::Started(id, bytes)) => {
                 *last_fragment = now.mono;
                 if inbox.begin(id, bytes) == Acceptance::Refused {
@@ -438,7 +438,7 @@ impl Channel {
             None => return Ok(false),
             // Only releases without TLS omit the preamble. Such a peer supports no optional feature.
             Some(false) if self.socket.session().is_some() => return Err(LinkError::WrongSide),
-            Some(false) => 0,
+            Some(false) => Features::NONE,
             Some(true) => match decode_preamble(&mut self.input)? {
                 None => return Ok(false),
                 Some(preamble) => {
@@ -450,7 +450,8 @@ impl Channel {
                         self.outbox.make_two_way();
                         sink.deliver(LinkEvent::Adopted(&preamble))?;
                     }
-                    preamble.features
+                    sink.deliver(LinkEvent::Preamble(&preamble))?;
+                    Features(preamble.features)
                 }
             },
         };
@@ -503,7 +504,7 @@ impl Channel {
     fn check_timeouts(&mut self, now: Mono) -> Result<bool, LinkError> {
         let mut has_timeout = self.outbox.awaits_features();
         if has_timeout && now.since(self.started) >= NEGOTIATION_TIMEOUT {
-            self.outbox.set_features(0);
+            self.outbox.set_features(Features::NONE);
         }
         for role in Role::BOTH {
             has_timeout |= self.transfers[role].check_timeouts(now, self.outbox.long_frames(role))?;

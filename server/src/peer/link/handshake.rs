@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use memring_engine::state::Settings;
+use memring_messages::Features;
 use memring_protocol::frame::{
     self, FrameError, LinkRing, PREAMBLE_BYTES_MAX, Preamble, PreambleError, decode_preamble, encode_preamble,
 };
@@ -39,7 +40,7 @@ pub enum HandshakeError {
 /// Encodes this node's preamble, with additional feature bits.
 pub fn preamble(settings: &Settings, features: u64) -> Bytes {
     let mut preamble = Preamble::new(&settings.cluster, settings.name.clone(), settings.generation);
-    (preamble.features, preamble.address) = (preamble.features | features, Some(settings.peer));
+    (preamble.features, preamble.address) = (Features::CURRENT.0 | features, Some(settings.peer));
     let mut encoded = BytesMut::new();
     encode_preamble(&preamble, &mut encoded);
     encoded.freeze()

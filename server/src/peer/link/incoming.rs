@@ -12,8 +12,10 @@ use bytes::BytesMut;
 use memring_engine::effect::LinkId;
 use memring_engine::now::Now;
 use memring_engine::state::{Admission, LinkPermit};
-use memring_protocol::frame::{BorrowedMessage, FRAGMENTS, TWO_WAY};
-use memring_protocol::message::{ControlReply, ControlRequest, Message, Refusal, Reply, Request, WriteReply};
+use memring_messages::wire::BorrowedMessage;
+use memring_messages::{Features, Message, Reply, Request};
+use memring_protocol::frame::{FRAGMENTS, TWO_WAY};
+use memring_protocol::message::{ControlReply, ControlRequest, Refusal, WriteReply};
 use memring_tls::Session;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -75,7 +77,7 @@ pub fn serve<M: Machine, S: EffectHandler>(
         };
         // An older peer would not understand a preamble here.
         let first = if features & FRAGMENTS != 0 { &preamble[..] } else { &[] };
-        let outbox = Rc::new(Outbox::for_replies(first, features, &links.budget, waker));
+        let outbox = Rc::new(Outbox::for_replies(first, Features(features), &links.budget, waker));
         let meter = links.meter(pass.address());
         let channel = Channel::new(socket, &outbox, &links.budget, Side::Serving, thread.reactor.now(), input, meter);
         let link = links.add_incoming(&outbox);
@@ -139,7 +141,14 @@ fn restricted<'a>(pass: &LinkPermit, event: LinkEvent<'a>) -> Result<LinkEvent<'
         // The link closes at the first of these writes. Ring messages may come before it.
         LinkEvent::Upcoming(_) => Ok(LinkEvent::Upcoming(&[])),
         LinkEvent::Message(Message::Request(_, Request::Control(ControlRequest::Ring { .. }))) => Ok(event),
-        LinkEvent::Message(Message::Request(id, Request::Control(_) | Request::Fetch(_) | Request::AntiEntropy(_))) => {
+        LinkEvent::Message(Message::Request(
+            id,
+            Request::Control(_)
+            | Request::Fetch(_)
+            | Request::FlushState(_)
+            | Request::OfferToLead(_)
+            | Request::AntiEntropy(_),
+        )) => {
             // Ring messages may follow on the same link.
             Ok(LinkEvent::Refusable(id))
         }
@@ -157,14 +166,14 @@ pub(super) fn deliver<M: Machine, S: EffectHandler>(
 ) -> Result<(), LinkError> {
     match if pass.is_valid() { event } else { restricted(pass, event)? } {
         LinkEvent::InPlace(BorrowedMessage::Replicate(id, replicate)) => {
-            let replicate = |machine: &mut M, now, fx: &mut _| machine.on_peer_replicate(now, link, id, &replicate, fx);
+            let replicate = |machine: &mut M, now, fx: &mut _| machine.on_peer_replicate(now, link, id, replicate, fx);
             thread.call_at(now, replicate, |_effects| {});
         }
-        LinkEvent::Partial(partial) => {
+        LinkEvent::InPlace(BorrowedMessage::Partial(partial)) => {
             thread.call_at(now, |machine, now, fx| machine.on_peer_partial(now, link, partial, fx), |_effects| {});
         }
         LinkEvent::InPlace(BorrowedMessage::Compare(id, compare)) => {
-            let compare = |machine: &mut M, now, fx: &mut _| machine.on_peer_compare(now, link, id, &compare, fx);
+            let compare = |machine: &mut M, now, fx: &mut _| machine.on_peer_compare(now, link, id, compare, fx);
             thread.call_at(now, compare, |_effects| {});
         }
         LinkEvent::Message(Message::Request(id, request)) => {
@@ -173,11 +182,11 @@ pub(super) fn deliver<M: Machine, S: EffectHandler>(
         LinkEvent::Refusable(id) => {
             // The peer retries with an older kind of request, or with another node.
             let refusal = Reply::Control(ControlReply::Refused(Refusal::Busy));
-            outbox.push(&Message::Reply(id, refusal));
+            outbox.push(Message::Reply(id, refusal));
         }
         LinkEvent::UnknownMutation(id) => {
             // Only a `WriteReply` shows the peer that nothing was written. After any other reply it could not be sure.
-            outbox.push(&Message::Reply(id, Reply::Write(WriteReply::Refused(Refusal::Busy))));
+            outbox.push(Message::Reply(id, Reply::Write(WriteReply::Refused(Refusal::Busy))));
         }
         LinkEvent::Trace(id, context) => {
             if let Some(tracer) = &thread.tracer {
@@ -187,6 +196,7 @@ pub(super) fn deliver<M: Machine, S: EffectHandler>(
         LinkEvent::Upcoming(writes) => thread.prefetch_writes(writes),
         LinkEvent::Progress(_)
         | LinkEvent::Adopted(_)
+        | LinkEvent::Preamble(_)
         | LinkEvent::Message(Message::Reply(..))
         | LinkEvent::InPlace(BorrowedMessage::Acknowledgements(_)) => {
             return Err(LinkError::WrongSide);

@@ -10,9 +10,10 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
+use memring_messages::{Message, wire};
 use memring_protocol::frame::{FragmentedMessage, SendCredit};
 use memring_protocol::limits::STREAMS_MAX;
-use memring_protocol::message::{Message, RequestId};
+use memring_protocol::message::RequestId;
 
 use super::budget::LinkBudget;
 use super::outbox::Slices;
@@ -113,7 +114,7 @@ impl LongQueue {
         let StartedMessage { message, .. } = self.started.remove(at)?;
         self.release(message.unsent_bytes());
         tracing::warn!(bytes = message.body_len(), "a peer refused a message of this size; is its -I smaller?");
-        Some(message.refusal())
+        Some(wire::interpret(message.refusal()))
     }
 
     pub(super) fn take_refused(&mut self) -> Vec<Message> {
@@ -171,7 +172,7 @@ impl LongQueue {
 
     fn begin_unfragmented(&mut self, message: FragmentedMessage) {
         self.release(message.unsent_bytes());
-        let refused = message.refusal();
+        let refused = wire::interpret(message.refusal());
         match message.into_frame() {
             Ok(frame) => self.frame.extend(frame),
             Err(error) => {
@@ -206,7 +207,7 @@ impl LongQueue {
             queued = self.bytes,
             "dropped a message to a peer: its queue is full"
         );
-        self.note_refused(message.refusal());
+        self.note_refused(wire::interpret(message.refusal()));
     }
 
     fn note_refused(&mut self, refused: Message) {

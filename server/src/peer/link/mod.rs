@@ -41,7 +41,8 @@ use bytes::Bytes;
 use memring_engine::effect::LinkId;
 use memring_engine::now::Mono;
 use memring_engine::state::PeerAddresses;
-use memring_protocol::message::{Acknowledgement, Message, RequestId};
+use memring_messages::Message;
+use memring_protocol::message::{Acknowledgement, RequestId};
 use socket2::TcpKeepalive;
 
 pub use self::budget::LinkBudget;
@@ -160,7 +161,7 @@ impl Links {
     }
 
     /// Queues a reply on the link of its request, or drops it if the link is closed.
-    pub(crate) fn answer(&self, link: LinkId, message: &Message) {
+    pub(crate) fn answer(&self, link: LinkId, message: Message) {
         if let Some(outbox) = self.incoming.borrow().get(&link) {
             outbox.push(message);
         }

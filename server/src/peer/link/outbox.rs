@@ -14,15 +14,12 @@ use std::task::Waker;
 
 use bytes::BytesMut;
 use memring_engine::effect::PartialSend;
-use memring_protocol::entry::Entry;
+use memring_messages::wire::{self, Encoded};
+use memring_messages::{Features, Message, Replicate, Reply, Request};
 use memring_protocol::frame::{
-    self, ACKNOWLEDGEMENTS, AckBatch, CONTEXTS, DIFFERENCES, EVICTIONS, ExpiryFormat, FRAGMENTS, FragmentedMessage,
-    FrameError, INVALIDATIONS, KEYLESS_WITNESSES, MILLISECONDS, PARTIAL_ENTRIES, PREFIX_FLUSHES, SHORT_WRITES,
-    SendCredit, TraceContext, put_context, put_credit,
+    self, AckBatch, FragmentedMessage, FrameError, SendCredit, TraceContext, put_context, put_credit,
 };
-use memring_protocol::message::{
-    Acknowledgement, CompareRequest, Message, ReplicateRef, Reply, Request, RequestId, WriteRequest,
-};
+use memring_protocol::message::{Acknowledgement, RequestId};
 
 use super::budget::LinkBudget;
 use super::frame_queue::FrameQueue;
@@ -42,97 +39,6 @@ const SHORT_REPLY_BYTES_MAX: usize = 64 * 1024;
 /// The most bytes of long messages in one flush, so that a fast peer cannot keep the thread from its other tasks.
 const FLUSH_BYTES_MAX: usize = 1024 * 1024;
 
-/// The protocol features that the peer supports.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum PeerFeatures {
-    /// The peer's preamble has not arrived. Long messages are held, and so are those with a sub-second expiry.
-    Unknown,
-    /// The feature bits of the peer's preamble.
-    Known(u64),
-}
-
-impl PeerFeatures {
-    fn has_fragments(self) -> bool {
-        matches!(self, Self::Known(features) if features & FRAGMENTS != 0)
-    }
-
-    fn has_ack_batches(self) -> bool {
-        const NEEDED: u64 = FRAGMENTS | ACKNOWLEDGEMENTS;
-        matches!(self, Self::Known(features) if features & NEEDED == NEEDED)
-    }
-
-    fn has_evictions(self) -> bool {
-        matches!(self, Self::Known(features) if features & EVICTIONS != 0)
-    }
-
-    fn has_prefix_flushes(self) -> bool {
-        matches!(self, Self::Known(features) if features & PREFIX_FLUSHES != 0)
-    }
-
-    fn has_differences(self) -> bool {
-        matches!(self, Self::Known(features) if features & DIFFERENCES != 0)
-    }
-
-    fn has_short_writes(self) -> bool {
-        matches!(self, Self::Known(features) if features & SHORT_WRITES != 0)
-    }
-
-    fn has_invalidations(self) -> bool {
-        matches!(self, Self::Known(features) if features & INVALIDATIONS != 0)
-    }
-
-    fn has_keyless_witnesses(self) -> bool {
-        matches!(self, Self::Known(features) if features & KEYLESS_WITNESSES != 0)
-    }
-
-    fn has_partial_entries(self) -> bool {
-        matches!(self, Self::Known(features) if features & PARTIAL_ENTRIES != 0)
-    }
-
-    /// Returns a copy of the message without the fields that an older peer cannot decode, or `None` if it has none.
-    #[cold]
-    fn downgrade(self, message: &Message) -> Option<Message> {
-        match message {
-            Message::Request(id, Request::Compare(compare)) if compare.since.is_some() && !self.has_invalidations() => {
-                return Some(Message::Request(
-                    *id,
-                    Request::Compare(CompareRequest { since: None, ..compare.clone() }),
-                ));
-            }
-            Message::Request(id, Request::Write(write)) if write.offered_by.is_some() && !self.has_short_writes() => {
-                return Some(Message::Request(*id, Request::Write(WriteRequest { offered_by: None, ..write.clone() })));
-            }
-            Message::Request(id, Request::Write(write)) if write.timeout_ms & WriteRequest::FLAGS != 0 => {
-                let timeout_ms = write.timeout_ms & !WriteRequest::FLAGS;
-                return Some(Message::Request(*id, Request::Write(WriteRequest { timeout_ms, ..write.clone() })));
-            }
-            Message::Reply(id, Reply::Differences(_)) if !self.has_differences() => {
-                return Some(Message::Reply(*id, Reply::Compare(false)));
-            }
-            Message::Reply(_, Reply::Fetch(page)) if !page.witnesses.is_empty() && !self.has_keyless_witnesses() => {
-                return message.without_keyless_witnesses();
-            }
-            _ => {}
-        }
-        if self.has_prefix_flushes() {
-            return None;
-        }
-        let downgraded = message.without_prefix_fields();
-        if self.has_evictions() {
-            return downgraded;
-        }
-        downgraded.as_ref().unwrap_or(message).without_eviction_fields().or(downgraded)
-    }
-
-    fn expiry_format(self) -> ExpiryFormat {
-        match self {
-            Self::Unknown => ExpiryFormat::WholeSecondsOnly,
-            Self::Known(features) if features & MILLISECONDS != 0 => ExpiryFormat::Milliseconds,
-            Self::Known(_) => ExpiryFormat::Seconds,
-        }
-    }
-}
-
 /// The send queue of one link. Effects fill it, and the link's task drains it.
 pub(crate) struct Outbox {
     unsent: RefCell<FrameQueue>,
@@ -147,7 +53,8 @@ pub(crate) struct Outbox {
     /// Messages that are held, in order, until the peer's features are known: a few milliseconds' worth.
     held: RefCell<Vec<Message>>,
     held_bytes: Cell<usize>,
-    peer: Cell<PeerFeatures>,
+    /// `None` until the peer's preamble has arrived.
+    peer: Cell<Option<Features>>,
     waker: Rc<LocalWaker>,
     /// The link's task is about to flush, so a push need not wake it.
     will_flush: Cell<bool>,
@@ -157,15 +64,20 @@ pub(crate) struct Outbox {
 impl Outbox {
     /// Creates the outbox of a link that is being dialled. `preamble` is sent before any request.
     pub(super) fn for_requests(preamble: &[u8], budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
-        Self::new(preamble, PeerFeatures::Unknown, budget, waker)
+        Self::new(preamble, None, budget, waker)
     }
 
     /// Creates the outbox of a link that a peer with these features has dialled.
-    pub(super) fn for_replies(preamble: &[u8], features: u64, budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
-        Self::new(preamble, PeerFeatures::Known(features), budget, waker)
+    pub(super) fn for_replies(
+        preamble: &[u8],
+        features: Features,
+        budget: &Arc<LinkBudget>,
+        waker: Rc<LocalWaker>,
+    ) -> Self {
+        Self::new(preamble, Some(features), budget, waker)
     }
 
-    fn new(preamble: &[u8], peer: PeerFeatures, budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
+    fn new(preamble: &[u8], peer: Option<Features>, budget: &Arc<LinkBudget>, waker: Rc<LocalWaker>) -> Self {
         let long = ByRole::new(|role| match role {
             Role::Requester => LongQueue::of_requests(budget),
             Role::Server => LongQueue::of_replies(budget),
@@ -187,83 +99,79 @@ impl Outbox {
     }
 
     /// Queues a message. Everything that is queued in one loop iteration is sent together.
-    pub(crate) fn push(&self, message: &Message) {
-        if !self.peer.get().has_partial_entries()
-            && let Some(downgraded) = self.peer.get().downgrade(message)
-        {
-            if self.peer.get() == PeerFeatures::Unknown && message.concerns_feed() {
-                return self.hold_for_feed(message);
-            }
-            return self.push(&downgraded);
-        }
-        let (peer, unsent) = (self.peer.get(), &mut *self.unsent.borrow_mut());
-        let start = unsent.buffer.len();
-        let encoded = if peer == PeerFeatures::Unknown || peer.has_fragments() {
-            frame::encode_or_fragment(message, peer.expiry_format(), &mut unsent.buffer)
-        } else {
-            frame::encode_unfragmented(message, peer.expiry_format(), &mut unsent.buffer).map(|()| None)
-        };
-        if matches!(message, Message::Reply(..)) {
-            self.reply_bytes.set(self.reply_bytes.get() + unsent.buffer.len() - start);
-        }
-        self.finish_push(unsent, start, encoded, || message.clone());
-    }
-
-    /// Like [`Outbox::push`], for a borrowed replicate request that other peers get too.
-    pub(crate) fn push_replicate(&self, id: RequestId, replicate: &ReplicateRef<'_>) {
-        let (peer, message) = (self.peer.get(), || Message::Request(id, Request::Replicate(replicate.to_replicate())));
-        // An older peer needs an older encoding, which only `push` produces.
-        if (peer != PeerFeatures::Unknown && !peer.has_fragments())
-            || (replicate.resend.is_some() && !peer.has_evictions())
-        {
-            return self.push(&message());
-        }
+    pub(crate) fn push(&self, message: Message) {
+        let Some(peer) = self.peer.get() else { return self.push_or_hold(message) };
         let unsent = &mut *self.unsent.borrow_mut();
         let start = unsent.buffer.len();
-        let encoded = frame::encode_replicate(id, replicate, peer.expiry_format(), &mut unsent.buffer);
-        self.finish_push(unsent, start, encoded, message);
+        let is_reply = matches!(message, Message::Reply(..));
+
+        let encoded = wire::encode(message, peer, &mut unsent.buffer);
+        if is_reply {
+            self.reply_bytes.set(self.reply_bytes.get() + unsent.buffer.len() - start);
+        }
+        self.finish_push(unsent, encoded);
+    }
+
+    /// Like [`Outbox::push`], for a replicate request that other peers get too.
+    pub(crate) fn push_replicate(&self, id: RequestId, replicate: &Replicate) {
+        let Some(peer) = self.peer.get() else {
+            return self.push_or_hold(Message::Request(id, Request::Replicate(replicate.clone())));
+        };
+
+        let unsent = &mut *self.unsent.borrow_mut();
+        let encoded = wire::encode_replicate(id, replicate, peer, &mut unsent.buffer);
+        self.finish_push(unsent, encoded);
     }
 
     /// Queues a partial entry, or the complete one unless the peer is known to support that.
     pub(crate) fn push_partial(&self, send: &PartialSend) {
-        let replicate = ReplicateRef::from(&send.replicate);
-        if !self.peer.get().has_partial_entries() {
-            return self.push_replicate(send.id, &replicate);
-        }
+        let Some(peer) = self.peer.get() else { return self.push_replicate(send.id, &send.replicate) };
 
-        frame::encode_partial(send.id, replicate, &send.omission, &mut self.unsent.borrow_mut().buffer);
-        self.wake_to_send();
+        let unsent = &mut *self.unsent.borrow_mut();
+        let encoded = wire::encode_partial(send.id, &send.replicate, &send.omission, peer, &mut unsent.buffer);
+        self.finish_push(unsent, encoded);
     }
 
     /// Queues the trace context of the next request, if the peer is known to support that. It is sent with the request.
     pub(crate) fn push_trace_context(&self, id: RequestId, context: &TraceContext) {
-        if matches!(self.peer.get(), PeerFeatures::Known(features) if features & CONTEXTS != 0) {
+        if self.peer_supports(Features::CONTEXTS) {
             put_context(id, context, &mut self.unsent.borrow_mut().buffer);
         }
     }
 
-    /// Finishes a push. `encoded` is the result of encoding `message`; a complete frame starts at `start` in the buffer.
-    fn finish_push(
-        &self,
-        unsent: &mut FrameQueue,
-        start: usize,
-        encoded: Result<Option<FragmentedMessage>, FrameError>,
-        message: impl FnOnce() -> Message,
-    ) {
+    #[inline]
+    fn peer_supports(&self, features: Features) -> bool {
+        self.peer.get().is_some_and(|peer| peer.supports(features))
+    }
+
+    /// Queues a request in the form that every peer understands, or holds it until the peer's features are known.
+    #[cold]
+    fn push_or_hold(&self, message: Message) {
+        let needs_features = wire::needs_features(&message);
+        // A complete frame must not overtake the messages that are held.
+        let holds_frame = needs_features || self.held_bytes.get() > 0;
+
+        let unsent = &mut *self.unsent.borrow_mut();
+        let start = unsent.buffer.len();
+        let bytes = match wire::encode_for_any_peer(message.clone(), &mut unsent.buffer) {
+            Ok(None) if holds_frame => unsent.buffer.len() - start,
+            Ok(Some(pieces)) if holds_frame && pieces.fits_one_frame() => pieces.body_len(),
+            // The large values of a long message do not count towards the limit of this queue.
+            Ok(Some(_)) if needs_features => size_of::<Message>(),
+            Err(FrameError::Fraction(bytes)) => bytes,
+            encoded => return self.finish_push(unsent, encoded),
+        };
+
+        unsent.buffer.truncate(start);
+        self.held.borrow_mut().push(message);
+        self.held_bytes.set(self.held_bytes.get() + bytes);
+    }
+
+    #[inline]
+    fn finish_push(&self, unsent: &mut FrameQueue, encoded: Encoded) {
         match encoded {
-            Ok(None) if self.held_bytes.get() > 0 => {
-                // It must not overtake the messages that are held.
-                let bytes = unsent.buffer.len() - start;
-                unsent.buffer.truncate(start);
-                return self.hold(message(), bytes);
-            }
-            // The expiry has a fraction of a second, whose encoding depends on the peer's features.
-            Err(FrameError::Fraction(bytes)) => return self.hold(message(), bytes),
             // A complete frame is in `unsent` already.
             Ok(None) => {}
-            Ok(Some(pieces)) if self.held_bytes.get() > 0 && pieces.fits_one_frame() => {
-                return self.hold(message(), pieces.body_len());
-            }
             Ok(Some(pieces)) => self.push_pieces(unsent, pieces),
             Err(error) => {
                 // The requester will time out.
@@ -292,28 +200,13 @@ impl Outbox {
         unsent.push(message.into_frame().expect("it fits one frame"));
     }
 
-    /// Holds a message whose older encoding would leave a write out of the peer's feed.
-    #[cold]
-    fn hold_for_feed(&self, message: &Message) {
-        let value_len = match message {
-            Message::Request(_, Request::Replicate(replicate)) => replicate.entry.as_ref().map(Entry::value_len),
-            _ => None,
-        };
-        self.hold(message.clone(), size_of::<Message>() + value_len.unwrap_or(0));
-    }
-
-    fn hold(&self, message: Message, bytes: usize) {
-        self.held.borrow_mut().push(message);
-        self.held_bytes.set(self.held_bytes.get() + bytes);
-    }
-
     /// Queues an acknowledgement. Those of one loop iteration share a frame if the peer supports that.
     pub(super) fn acknowledge(&self, id: RequestId, ack: Acknowledgement) {
-        if self.peer.get().has_ack_batches() {
+        if self.peer_supports(Features::FRAGMENTS.with(Features::ACKNOWLEDGEMENTS)) {
             self.acknowledgements.borrow_mut().push(id, ack, &mut self.unsent.borrow_mut().buffer);
             self.wake_to_send();
         } else {
-            self.push(&Message::Reply(id, Reply::Replicate(ack)));
+            self.push(Message::Reply(id, Reply::Replicate(ack)));
         }
     }
 
@@ -324,22 +217,20 @@ impl Outbox {
     }
 
     /// Sets the peer's features, and queues the messages that were held for them.
-    pub(super) fn set_features(&self, features: u64) {
-        let peer = PeerFeatures::Known(features);
-        self.peer.set(peer);
-        if !peer.has_fragments() {
+    pub(super) fn set_features(&self, features: Features) {
+        self.peer.set(Some(features));
+        if !features.supports(Features::FRAGMENTS) {
             self.long.borrow_mut()[Role::Requester].disable_fragments();
         }
         self.held_bytes.set(0);
         // A separate statement ends the borrow before the messages are queued.
         let held = self.held.take();
-        held.iter().for_each(|message| self.push(message));
+        held.into_iter().for_each(|message| self.push(message));
     }
 
     /// Whether any message is held until the peer's features are known.
     pub(super) fn awaits_features(&self) -> bool {
-        self.peer.get() == PeerFeatures::Unknown
-            && (self.long.borrow()[Role::Requester].bytes() > 0 || self.held_bytes.get() > 0)
+        self.peer.get().is_none() && (self.long.borrow()[Role::Requester].bytes() > 0 || self.held_bytes.get() > 0)
     }
 
     /// Handles the peer's credit for a long message. Returns a substitute reply if the peer refuses the message.
@@ -398,7 +289,8 @@ impl Outbox {
 
     #[inline]
     pub(super) fn has_sendable(&self) -> bool {
-        let is_sendable = |long: &LongQueue| !long.is_empty() && long.has_sendable(self.peer.get().has_fragments());
+        let is_sendable =
+            |long: &LongQueue| !long.is_empty() && long.has_sendable(self.peer_supports(Features::FRAGMENTS));
         self.unsent_bytes() > 0 || self.long.borrow().iter().any(is_sendable)
     }
 
@@ -480,39 +372,10 @@ impl Outbox {
         let first = self.next_long.get();
         let begun = [first, first.other()]
             .into_iter()
-            .find(|role| !long[*role].is_empty() && long[*role].begin_frame(self.peer.get().has_fragments()));
+            .find(|role| !long[*role].is_empty() && long[*role].begin_frame(self.peer_supports(Features::FRAGMENTS)));
         begun.inspect(|role| self.next_long.set(role.other())).is_some()
     }
 }
 
 /// The slices of one vectored write. A fragment has few.
 pub(super) type Slices<'a> = smallvec::SmallVec<[IoSlice<'a>; 8]>;
-
-#[cfg(test)]
-mod tests {
-    use memring_protocol::message::{KeyVersions, LogPosition};
-    use memring_protocol::ring::Epoch;
-
-    use super::*;
-
-    #[test]
-    fn an_older_peer_gets_no_log_position() {
-        let request = |since| {
-            let versions = KeyVersions::with_key_buffer("".into(), 0);
-            let compare = CompareRequest { epoch: Epoch(1), is_access: true, since, versions };
-            Message::Request(RequestId(7), Request::Compare(compare))
-        };
-        for peer in [PeerFeatures::Unknown, PeerFeatures::Known(INVALIDATIONS - 1)] {
-            assert_eq!(peer.downgrade(&request(Some(LogPosition::default()))), Some(request(None)));
-        }
-    }
-
-    #[test]
-    fn an_older_peer_learns_only_that_a_comparison_differs() {
-        let reply = |reply| Message::Reply(RequestId(7), reply);
-        for features in [0, FRAGMENTS | EVICTIONS | PREFIX_FLUSHES] {
-            let downgraded = PeerFeatures::Known(features).downgrade(&reply(Reply::Differences(vec![3])));
-            assert_eq!(downgraded, Some(reply(Reply::Compare(false))));
-        }
-    }
-}

@@ -11,8 +11,8 @@ use bytes::BytesMut;
 use memring_engine::effect::LinkId;
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::LinkPermit;
-use memring_protocol::frame::BorrowedMessage;
-use memring_protocol::message::Message;
+use memring_messages::wire::BorrowedMessage;
+use memring_messages::{Features, Message};
 use mio::net::TcpStream;
 
 use super::channel::{Channel, LinkError, LinkEvent, Side};
@@ -198,18 +198,21 @@ pub(super) fn deliver<M: Machine, S: EffectHandler>(
             thread.call_at(now, |machine, now, fx| machine.on_peer_progress(now, peer, id, fx), |_effects| {});
             Ok(())
         }
+        LinkEvent::Preamble(preamble) => {
+            thread.call(|machine, _, _| machine.on_peer_features(peer, &preamble.sender, Features(preamble.features)));
+            Ok(())
+        }
         LinkEvent::Upcoming(writes) => {
             thread.prefetch_writes(writes);
             Ok(())
         }
         LinkEvent::Message(Message::Request(..))
-        | LinkEvent::Partial(_)
         | LinkEvent::Refusable(_)
         | LinkEvent::UnknownMutation(_)
         | LinkEvent::Trace(..)
         | LinkEvent::Adopted(_)
-        | LinkEvent::InPlace(BorrowedMessage::Replicate(..) | BorrowedMessage::Compare(..)) => {
-            Err(LinkError::WrongSide)
-        }
+        | LinkEvent::InPlace(
+            BorrowedMessage::Replicate(..) | BorrowedMessage::Partial(_) | BorrowedMessage::Compare(..),
+        ) => Err(LinkError::WrongSide),
     }
 }

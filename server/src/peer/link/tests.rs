@@ -18,15 +18,15 @@ use memring_engine::now::{Mono, Now};
 use memring_engine::state::PeerAddresses;
 use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_launcher::ports::{IN_PROCESS, free_port_in};
+use memring_messages::wire::{decode, encode_for_any_peer as encode};
+use memring_messages::{Message, Replicate, Reply, Request, WriteRequest, WriteSource};
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
 use memring_protocol::frame::{
-    ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, Preamble, UpcomingWrite, decode, decode_preamble, encode,
-    encode_preamble,
+    ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, Preamble, UpcomingWrite, decode_preamble, encode_preamble,
 };
 use memring_protocol::key::Key;
 use memring_protocol::message::{
-    Acknowledgement, ControlReply, ControlRequest, Message, Mutation, ReadResult, Refusal, Replicate, Reply, Request,
-    RequestId, WriteReply, WriteRequest,
+    Acknowledgement, ControlReply, ControlRequest, Mutation, ReadResult, Refusal, RequestId, WriteReply,
 };
 use memring_protocol::partial::Omission;
 use memring_protocol::ring::{Epoch, NodeName};
@@ -193,23 +193,17 @@ fn ending(id: u64, bytes: usize, expiry: Expiry) -> Message {
     let item = Item { value, flags: 0, cas: 0, expiry, marks: ItemMarks::NONE };
     let entry = Some(Entry { version: Version::default(), body: Body::Item(item) });
     let key = Key::copy_from(b"key").expect("legal");
-    Message::Request(
-        RequestId(id),
-        Request::Replicate(Replicate { epoch: Epoch(1), fence: None, key, entry, resend: None }),
-    )
+    Message::Request(RequestId(id), Request::Replicate(Replicate::new(Epoch(1), None, key, entry)))
 }
 
 /// A request that is answered by a mere acknowledgement.
 fn confirm(id: u64) -> Message {
     let key = Key::copy_from(b"key").expect("legal");
-    Message::Request(
-        RequestId(id),
-        Request::Replicate(Replicate { epoch: Epoch(1), fence: None, key, entry: None, resend: None }),
-    )
+    Message::Request(RequestId(id), Request::Replicate(Replicate::new(Epoch(1), None, key, None)))
 }
 
 fn send_request(machine: &Rc<EventLoop<Echo, Nobody>>, peer: SocketAddr, message: &Message) -> bool {
-    send(machine, peer, |outbox| outbox.push(message))
+    send(machine, peer, |outbox| outbox.push(message.clone()))
 }
 
 /// Accepts the next link and serves it with a machine that has this budget. Returns the machine and what it records.
@@ -414,13 +408,15 @@ fn a_write_with_an_unknown_mutation_is_refused_and_the_link_stays_up() {
             above: Ballot::NONE,
             upto: Ballot::NONE,
             timeout_ms: 100,
-            is_background: false,
+            source: WriteSource::Client,
+            wants_value: true,
+            prefers_leader: false,
             offered_by: None,
         };
         let mut bytes = preamble();
-        encode(&Message::Request(RequestId(1), Request::Write(write)), &mut bytes).expect("small");
+        encode(Message::Request(RequestId(1), Request::Write(write)), &mut bytes).expect("small");
         *bytes.last_mut().expect("the mutation's tag") = 0xee;
-        encode(&request(2), &mut bytes).expect("small");
+        encode(request(2), &mut bytes).expect("small");
         let (listener, address) = listener().await;
         let mut newer = TcpStream::connect(address).await.expect("a connection");
         newer.write_all(&bytes).await.expect("sent");
@@ -483,7 +479,9 @@ fn acknowledgements_are_batched_except_for_a_peer_of_an_earlier_release() {
             let mut requests = BytesMut::new();
             let name = NodeName::new("n2").expect("legal");
             encode_preamble(&Preamble { features, ..Preamble::new("test", name, 1) }, &mut requests);
-            (1..4).for_each(|id| encode(&confirm(id), &mut requests).expect("it fits"));
+            for id in 1..4 {
+                encode(confirm(id), &mut requests).expect("it fits");
+            }
             stream.write_all(&requests).await.expect("sent");
             let (_seen, link) = answer_next(&listener, &Arc::new(LinkBudget::new(ITEM_MAX, ITEM_MAX)), None).await;
             let mut heard = BytesMut::new();

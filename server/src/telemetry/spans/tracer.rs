@@ -13,8 +13,9 @@ use std::time::Duration;
 use memring_engine::effect::{Effect, LinkId, Ticket};
 use memring_engine::now::Mono;
 use memring_engine::worker::Cause;
+use memring_messages::{Message, Reply, Request};
 use memring_protocol::frame::TraceContext;
-use memring_protocol::message::{ControlReply, Message, Reply, Request, RequestId};
+use memring_protocol::message::{ControlReply, RequestId};
 use memring_protocol::text::Command;
 
 use super::exemplars::{Exemplar, Exemplars};
@@ -270,14 +271,14 @@ fn name_of(request: &Request) -> &'static str {
         Request::Compare(_) => "compare",
         Request::Write(_) => "write",
         Request::Replicate(_) => REPLICATE,
-        Request::Fetch(_) | Request::Refetch(_) | Request::Recovery(_) => "fetch",
+        Request::Fetch(_) | Request::Refetch(_) | Request::Recovery(_) | Request::FlushState(_) => "fetch",
         Request::Touch(_) => "touch",
         Request::Estimate(_) => "estimate",
         Request::Popular(_) => "popular",
-        Request::Values(_) => "values",
+        Request::Values(_) | Request::LogFlush(_) => "values",
         Request::Explain(_) => "explain",
         Request::AntiEntropy(_) => "survey",
-        Request::Control(_) | Request::Prefixes(_) => "control",
+        Request::Control(_) | Request::Prefixes(_) | Request::OfferToLead(_) => "control",
     }
 }
 
@@ -291,6 +292,6 @@ fn name_of_reply(reply: &Reply) -> &'static str {
         Reply::Fetch(_) => "fetch",
         Reply::AntiEntropy(_) => "survey",
         Reply::Explain(_) => "explain",
-        Reply::Control(_) | Reply::Prefixes(_) => "control",
+        Reply::Control(_) | Reply::Prefixes(_) | Reply::Stats(_) | Reply::FeedAnnouncement(_) => "control",
     }
 }

@@ -18,11 +18,13 @@ use memring_engine::report::{ClusterView, DumpCursor, cluster_view, dump};
 use memring_engine::state::{Admission, Namespace, Settings, Shared, UnmetPolicy};
 use memring_engine::store::{DiskRead, LoadOutcome, STEP_ENTRIES, StoreConfig};
 use memring_engine::worker::Worker;
+use memring_messages::wire::{self, BorrowedMessage, Encoded};
+use memring_messages::{Features, Message, Reply, Request};
 use memring_protocol::entry::{Expiry, ItemMarks, UnixMillis};
-use memring_protocol::frame::{self, AckBatch, BorrowedMessage, ExpiryFormat, LinkRing};
+use memring_protocol::frame::{self, AckBatch, LinkRing};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
-use memring_protocol::message::{ControlReply, ControlRequest, Message, Refusal, Reply, Request};
+use memring_protocol::message::{ControlReply, ControlRequest, Refusal};
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, Response};
 use memring_protocol::version::{Slot, Version};
@@ -234,8 +236,8 @@ pub struct Cluster {
     arrivals: Option<BTreeMap<(Key, Version, usize), u32>>,
     /// Each node's wall clock offset in milliseconds. A running node notices a change within a second.
     pub skew_ms: Vec<i64>,
-    /// Which nodes behave like earlier releases, whose frames carry expiry times in seconds.
-    pub is_old_release: Vec<bool>,
+    /// What each node supports. With the features of a release, it sends and accepts only that release's messages.
+    pub features: Vec<Features>,
     /// How much faster than true time each node's monotonic clock runs, in parts per million, from its next start on.
     pub drift_ppm: Vec<i64>,
     /// Each node's subnet, the third byte of its address, from its next start on.
@@ -303,7 +305,7 @@ impl Cluster {
             gossip: (0, 0),
             arrivals: None,
             skew_ms: vec![0; options.nodes],
-            is_old_release: vec![false; options.nodes],
+            features: vec![Features::CURRENT; options.nodes],
             drift_ppm: vec![0; options.nodes],
             subnets: vec![0; options.nodes],
             memory_bytes: vec![options.memory_limit_bytes; options.nodes],
@@ -1050,42 +1052,41 @@ impl Cluster {
         }
         let thread = if from.thread == CONTROL { CONTROL } else { from.thread % self.options.workers };
         let receiver = ThreadAddr { node: to, generation: to_generation, thread };
-        if let Ok(Some((BorrowedMessage::Replicate(id, replicate), _))) = frame::decode_borrowed(&bytes) {
-            if let (Some(arrivals), Some(entry)) = (&mut self.arrivals, &replicate.entry) {
-                *arrivals.entry((replicate.key.to_key(), entry.version, to)).or_default() += 1;
-            }
-            return self.on_thread(receiver, |machine, now, effects| match machine {
-                ThreadMachine::Control(_) => panic!("a control thread replicates nothing"),
-                ThreadMachine::Worker(node) => node.on_peer_replicate(now, link, id, &replicate, effects),
-            });
+        if let Ok(Some(_)) = wire::decode_borrowed(&bytes, |request| self.on_borrowed_request(receiver, link, request))
+        {
+            return;
         }
-        if let Ok(Some((partial, _))) = frame::decode_partial(&bytes) {
-            return self.on_thread(receiver, |machine, now, effects| match machine {
-                ThreadMachine::Control(_) => panic!("a control thread replicates nothing"),
-                ThreadMachine::Worker(node) => node.on_peer_partial(now, link, &partial, effects),
-            });
-        }
-        if let Ok(Some((BorrowedMessage::Compare(id, mut compare), _))) = frame::decode_borrowed(&bytes) {
-            compare.since = compare.since.filter(|_| !self.is_old_release[to]);
-            return self.on_thread(receiver, |machine, now, effects| match machine {
-                ThreadMachine::Control(_) => panic!("a control thread reads nothing"),
-                ThreadMachine::Worker(node) => node.on_peer_compare(now, link, id, &compare, effects),
-            });
-        }
-        let Ok(Some(Message::Request(id, request))) = frame::decode(&mut bytes) else {
+
+        let Ok(Some(Message::Request(id, request))) = wire::decode(&mut bytes) else {
             panic!("a request that does not decode")
         };
-        if self.is_old_release[to]
-            && (matches!(request, Request::Prefixes(_) | Request::Estimate(_))
-                || super::removals::is_refused_by_earlier_releases(&request))
-        {
-            // The server of an earlier release refuses a kind of request that it does not know.
+        if !self.shared_features(from.node, to).supports(request.required_features()) {
             let refused = Message::Reply(id, Reply::Control(ControlReply::Refused(Refusal::Busy)));
-            return self.answer(to, link, &encode(&refused, ExpiryFormat::Seconds));
+            return self.reply(to, link, refused);
         }
         self.on_thread(receiver, |machine, now, effects| match machine {
             ThreadMachine::Control(control) => control.on_peer_request(now, link, id, request, effects),
             ThreadMachine::Worker(node) => node.on_peer_request(now, link, id, request, effects),
+        });
+    }
+
+    fn on_borrowed_request(&mut self, receiver: ThreadAddr, link: LinkId, request: BorrowedMessage<'_>) {
+        if let BorrowedMessage::Replicate(_, replicate) = request
+            && let (Some(arrivals), Some(entry)) = (&mut self.arrivals, &replicate.entry)
+        {
+            *arrivals.entry((replicate.key.to_key(), entry.version, receiver.node)).or_default() += 1;
+        }
+
+        self.on_thread(receiver, |machine, now, effects| {
+            let ThreadMachine::Worker(worker) = machine else { panic!("not for a control thread: {request:?}") };
+            match request {
+                BorrowedMessage::Replicate(id, replicate) => {
+                    worker.on_peer_replicate(now, link, id, replicate, effects)
+                }
+                BorrowedMessage::Partial(partial) => worker.on_peer_partial(now, link, partial, effects),
+                BorrowedMessage::Compare(id, compare) => worker.on_peer_compare(now, link, id, compare, effects),
+                BorrowedMessage::Acknowledgements(_) => panic!("not a request"),
+            }
         });
     }
 
@@ -1096,7 +1097,7 @@ impl Cluster {
         {
             Admission::Full => true,
             Admission::RingMessages => matches!(
-                frame::decode(&mut frame.clone()),
+                wire::decode(&mut frame.clone()),
                 Ok(Some(Message::Request(_, Request::Control(ControlRequest::Ring { .. }))))
             ),
             Admission::Refused => {
@@ -1118,18 +1119,25 @@ impl Cluster {
     }
 
     fn on_answer(&mut self, to: ThreadAddr, from: usize, mut bytes: BytesMut) {
+        // Simulated links have no preamble, so each reply stands for one.
+        let preamble = (to.thread == CONTROL).then(|| (self.name(from), self.shared_features(from, to.node)));
         let from = self.address_of(from);
-        if let Ok(Some((BorrowedMessage::Acknowledgements(acks), _))) = frame::decode_borrowed(&bytes) {
+        if let Ok(Some((frame::BorrowedMessage::Acknowledgements(acks), _))) = frame::decode_borrowed(&bytes) {
             return self.on_thread(to, |machine, now, effects| match machine {
                 ThreadMachine::Control(_) => panic!("a control thread replicates nothing"),
                 ThreadMachine::Worker(node) => node.on_peer_acknowledgements(now, from, acks, effects),
             });
         }
-        let Ok(Some(Message::Reply(id, reply))) = frame::decode(&mut bytes) else {
+        let Ok(Some(Message::Reply(id, reply))) = wire::decode(&mut bytes) else {
             panic!("a reply that does not decode")
         };
         self.on_thread(to, |machine, now, effects| match machine {
-            ThreadMachine::Control(control) => control.on_peer_reply(now, from, id, reply, effects),
+            ThreadMachine::Control(control) => {
+                if let Some((name, features)) = preamble {
+                    control.on_peer_features(from, &name, features);
+                }
+                control.on_peer_reply(now, from, id, reply, effects);
+            }
             ThreadMachine::Worker(node) => node.on_peer_reply(now, from, id, reply, effects),
         });
     }
@@ -1172,23 +1180,13 @@ impl Cluster {
                         self.answers.push(ClientReply { node, operation, response });
                     }
                 }
-                Effect::Send(peer, mut message) => {
-                    if let Message::Request(_, Request::Write(write)) = &mut message {
-                        let is_old = |node: usize| self.is_old_release.get(node) == Some(&true);
-                        write.offered_by.take_if(|_| is_old(node) || node_at(peer).is_some_and(is_old));
-                    }
-                    self.send(from, peer, &message);
-                }
-                Effect::Answer(link, message) => {
-                    let precision = self
-                        .link_owners
-                        .get(&link)
-                        .map_or(ExpiryFormat::Seconds, |to| self.expiry_precision(node, to.node));
-                    self.answer(node, link, &encode(&message, precision));
-                }
+                Effect::Send(peer, message) => self.send(from, peer, message),
+                Effect::Answer(link, message) => self.reply(node, link, message),
                 Effect::Replicate(receivers, replicate) => {
                     for (peer, id) in receivers {
-                        self.send(from, peer, &Message::Request(id, Request::Replicate(replicate.clone())));
+                        self.send_encoded(from, peer, usize::MAX, |features, out| {
+                            wire::encode_replicate(id, &replicate, features, out)
+                        });
                     }
                 }
                 Effect::SendPartial(send) => self.send_partial(from, *send),
@@ -1252,6 +1250,12 @@ impl Cluster {
         self.push(delay_us, event);
     }
 
+    fn reply(&mut self, node: usize, link: LinkId, message: Message) {
+        let Some(to) = self.link_owners.get(&link) else { return };
+        let features = self.shared_features(node, to.node);
+        self.answer(node, link, &one_frame(|out| wire::encode(message, features, out)));
+    }
+
     fn answer(&mut self, node: usize, link: LinkId, bytes: &BytesMut) {
         let Some(to) = self.link_owners.get(&link).copied() else { return };
         match self.network.frame(node, to.node) {
@@ -1268,25 +1272,31 @@ impl Cluster {
         }
     }
 
-    fn send(&mut self, from: ThreadAddr, peer: SocketAddr, message: &Message) {
+    fn send(&mut self, from: ThreadAddr, peer: SocketAddr, message: Message) {
         self.read_messages += u64::from(matches!(message, Message::Request(_, Request::Read(_))));
         self.comparisons += u64::from(matches!(message, Message::Request(_, Request::Compare(_))));
-        let Some(to) = node_at(peer).filter(|to| *to < self.hosts.len()) else { return };
 
         // TCP never delivers twice, and a write is the only frame that is not idempotent.
         let copies_max = if matches!(message, Message::Request(_, Request::Write(_))) { 1 } else { usize::MAX };
-        self.send_frame(from, to, encode(message, self.expiry_precision(from.node, to)), copies_max);
+        self.send_encoded(from, peer, copies_max, |features, out| wire::encode(message, features, out));
     }
 
     fn send_partial(&mut self, from: ThreadAddr, PartialSend { peer, id, replicate, omission }: PartialSend) {
-        let Some(to) = node_at(peer).filter(|to| *to < self.hosts.len()) else { return };
-        if self.is_old_release[from.node] || self.is_old_release[to] {
-            return self.send(from, peer, &Message::Request(id, Request::Replicate(replicate)));
-        }
+        self.send_encoded(from, peer, usize::MAX, |features, out| {
+            wire::encode_partial(id, &replicate, &omission, features, out)
+        });
+    }
 
-        let mut bytes = BytesMut::new();
-        frame::encode_partial(id, (&replicate).into(), &omission, &mut bytes);
-        self.send_frame(from, to, bytes, usize::MAX);
+    fn send_encoded(
+        &mut self,
+        from: ThreadAddr,
+        peer: SocketAddr,
+        copies_max: usize,
+        encode: impl FnOnce(Features, &mut BytesMut) -> Encoded,
+    ) {
+        let Some(to) = node_at(peer).filter(|to| *to < self.hosts.len()) else { return };
+        let features = self.shared_features(from.node, to);
+        self.send_frame(from, to, one_frame(|out| encode(features, out)), copies_max);
     }
 
     fn send_frame(&mut self, from: ThreadAddr, to: usize, bytes: BytesMut, copies_max: usize) {
@@ -1318,13 +1328,9 @@ impl Cluster {
         }
     }
 
-    /// Returns the precision of expiry times in frames between two nodes.
-    fn expiry_precision(&self, from: usize, to: usize) -> ExpiryFormat {
-        if self.is_old_release[from] || self.is_old_release[to] {
-            ExpiryFormat::Seconds
-        } else {
-            ExpiryFormat::Milliseconds
-        }
+    /// Returns what two nodes can use on their links.
+    fn shared_features(&self, one: usize, other: usize) -> Features {
+        self.features[one].shared_with(self.features[other])
     }
 
     fn link(&mut self, from: ThreadAddr) -> LinkId {
@@ -1366,14 +1372,11 @@ enum ThreadMachine<'a> {
     Worker(&'a mut Worker),
 }
 
-/// Encodes a message. A peer without milliseconds is of an earlier release, so it knows no eviction marks or prefix
-/// flushes either.
-fn encode(message: &Message, precision: ExpiryFormat) -> BytesMut {
-    let plain = if precision == ExpiryFormat::Milliseconds { None } else { message.without_eviction_fields() };
-    let message = plain.as_ref().unwrap_or(message);
-    let plain = if precision == ExpiryFormat::Milliseconds { None } else { message.without_prefix_fields() };
-    let message = plain.as_ref().unwrap_or(message);
+/// Returns an encoded message as one frame, because simulated links have no fragments.
+fn one_frame(encode: impl FnOnce(&mut BytesMut) -> Encoded) -> BytesMut {
     let mut bytes = BytesMut::new();
-    frame::encode_unfragmented(message, precision, &mut bytes).expect("every message of a machine fits its frame");
+    if let Some(long) = encode(&mut bytes).expect("every message of a machine can be encoded") {
+        bytes.extend(long.into_frame().expect("every message of a machine fits a frame"));
+    }
     bytes
 }

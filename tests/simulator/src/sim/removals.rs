@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use memring_engine::control::{RemovalError, RemovalPlan};
+use memring_messages::Features;
 use memring_protocol::level::majority;
-use memring_protocol::message::{ControlRequest, Request};
 use memring_protocol::ring::{NodeName, RingConfig};
-use memring_protocol::ring_message::RingMessage;
 use memring_protocol::text::Response;
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
@@ -40,11 +39,6 @@ pub const COVERAGE: [&str; 8] = [
     "cancelled with a member down",
     "cancelled beside an earlier release",
 ];
-
-/// Whether a node of an earlier release refuses this request, because it does not know its frame kind.
-pub(super) fn is_refused_by_earlier_releases(request: &Request) -> bool {
-    matches!(request, Request::Control(ControlRequest::Ring { message: RingMessage::CancelVote { .. }, .. }))
-}
 
 /// Requests the removal of these nodes from the node `through`.
 pub fn remove(
@@ -212,7 +206,7 @@ impl RemovalRun {
             self.wait("it is down", |cluster| is_seen(cluster, node, other, "failed"));
         } else if fault == 1 && self.cluster.memory() == Memory::Free {
             self.record("cancelled beside an earlier release");
-            self.cluster.is_old_release[other] = true;
+            self.cluster.features[other] = Features::CURRENT.without(Features::RING_VOTES);
         }
         self.maybe_storm();
         self.cluster.drain(node);

@@ -1,0 +1,164 @@
+//! Converts between this crate's messages and the published ones, whose frames the releases understand. No other module
+//! knows how a release encodes a message.
+//!
+//! Up to 0.3.0, some messages were sent as unusual values of older ones, and their bytes must stay as they are:
+//!
+//! | message | its published form |
+//! |---|---|
+//! | `Replicate::logged_as` | a restore 1 to 3 below the entry's stamp |
+//! | `ReadRequest::logs_delete` | a lookup with `is_access` |
+//! | `WriteSource::Mirror` | a background write that is no read repair |
+//! | `wants_value`, `prefers_leader` | the top two bits of the timeout |
+//! | `LogFlush` | a handed value with the key `feed-flush/1` |
+//! | `FlushState` | a fetch of no partition |
+//! | `OfferToLead` | a `Prepare` of round 1 |
+//! | `DigestKind::History` | a partition that is named twice |
+//! | `EvictionNotices` | a list of versions that covers no bucket |
+//! | `CompleteCopies` | empty lists of versions |
+//! | `node_list`, `client_ports` | counts in a stats reply |
+//! | `FeedAnnouncement` | a stats reply with the id 1 |
+//!
+//! Do not add to this table: a new message gets a kind of frame and a feature bit of its own.
+
+mod anti_entropy;
+mod downgrade;
+mod status;
+#[cfg(test)]
+mod tests;
+pub(crate) mod write;
+
+use memring_protocol::message::{self as published, ControlReply, ControlRequest, FetchRequest, FlushNotice, ReadMode};
+use memring_protocol::version::Ballot;
+
+pub(crate) use self::downgrade::downgrade;
+use crate::message::{LeadOffer, Message, ReadRequest, Reply, Request};
+
+/// The rounds of real ballots follow the clock, so a node that knows no offers rejects this one.
+const OFFER_ROUND: u64 = 1;
+
+/// Returns the form that release 0.3.0 understands.
+#[inline(always)]
+pub(crate) fn to_published(message: Message) -> published::Message {
+    use published::{Reply as OldReply, Request as OldRequest};
+
+    match message {
+        Message::Request(id, request) => {
+            let with_id = |request| published::Message::Request(id, request);
+            match request {
+                Request::Read(read) => with_id(OldRequest::Read(publish_read(read))),
+                Request::Compare(compare) => with_id(OldRequest::Compare(compare)),
+                Request::Write(request) => with_id(OldRequest::Write(write::publish(request))),
+                Request::Replicate(request) => with_id(OldRequest::Replicate(write::publish_replicate(request))),
+                Request::Touch(touch) => with_id(OldRequest::Touch(touch)),
+                Request::Fetch(fetch) => with_id(OldRequest::Fetch(fetch)),
+                Request::Refetch(refetch) => with_id(OldRequest::Refetch(refetch)),
+                Request::Recovery(request) => with_id(OldRequest::Recovery(request)),
+                Request::FlushState(epoch) => with_id(OldRequest::Fetch(FetchRequest { epoch, ranges: Vec::new() })),
+                Request::Prefixes(request) => with_id(OldRequest::Prefixes(request)),
+                Request::LogFlush(notice) => with_id(notice.to_request()),
+                Request::AntiEntropy(request) => with_id(OldRequest::AntiEntropy(anti_entropy::publish(request))),
+                Request::OfferToLead(offer) => with_id(OldRequest::Control(publish_offer(offer))),
+                Request::Popular(items) => with_id(OldRequest::Popular(items)),
+                Request::Values(values) => with_id(OldRequest::Values(values)),
+                Request::Estimate(message) => with_id(OldRequest::Estimate(message)),
+                Request::Explain(key) => with_id(OldRequest::Explain(key)),
+                Request::Control(request) => with_id(OldRequest::Control(request)),
+            }
+        }
+        Message::Reply(id, reply) => {
+            let with_id = |reply| published::Message::Reply(id, reply);
+            match reply {
+                Reply::Read(results) => with_id(OldReply::Read(results)),
+                Reply::Compare(is_same) => with_id(OldReply::Compare(is_same)),
+                Reply::Differences(indexes) => with_id(OldReply::Differences(indexes)),
+                Reply::Invalidations(indexes, log) => with_id(OldReply::Invalidations(indexes, log)),
+                Reply::Write(reply) => with_id(OldReply::Write(reply)),
+                Reply::Replicate(acknowledgement) => with_id(OldReply::Replicate(acknowledgement)),
+                Reply::Fetch(page) => with_id(OldReply::Fetch(page)),
+                Reply::Prefixes(reply) => with_id(OldReply::Prefixes(reply)),
+                Reply::AntiEntropy(reply) => with_id(OldReply::AntiEntropy(reply)),
+                Reply::Explain(report) => with_id(OldReply::Explain(report)),
+                Reply::Stats(stats) => with_id(status::publish_stats(stats)),
+                Reply::FeedAnnouncement(announcement) => status::publish_announcement(&announcement),
+                Reply::Control(reply) => with_id(OldReply::Control(reply)),
+            }
+        }
+    }
+}
+
+/// Returns what a message of any release means.
+#[inline(always)]
+pub(crate) fn from_published(message: published::Message) -> Message {
+    use published::{Reply as OldReply, Request as OldRequest};
+
+    match message {
+        published::Message::Request(id, request) => {
+            let with_id = |request| Message::Request(id, request);
+            match request {
+                OldRequest::Read(read) => with_id(Request::Read(interpret_read(read))),
+                OldRequest::Compare(compare) => with_id(Request::Compare(compare)),
+                OldRequest::Write(request) => with_id(Request::Write(write::interpret(request))),
+                OldRequest::Replicate(request) => with_id(Request::Replicate(write::interpret_replicate(request))),
+                OldRequest::Touch(touch) => with_id(Request::Touch(touch)),
+                OldRequest::Fetch(fetch) if fetch.ranges.is_empty() => with_id(Request::FlushState(fetch.epoch)),
+                OldRequest::Fetch(fetch) => with_id(Request::Fetch(fetch)),
+                OldRequest::Refetch(refetch) => with_id(Request::Refetch(refetch)),
+                OldRequest::Recovery(request) => with_id(Request::Recovery(request)),
+                OldRequest::Prefixes(request) => with_id(Request::Prefixes(request)),
+                OldRequest::AntiEntropy(request) => with_id(Request::AntiEntropy(anti_entropy::interpret(request))),
+                OldRequest::Popular(items) => with_id(Request::Popular(items)),
+                OldRequest::Values(values) => {
+                    with_id(FlushNotice::of(&values).map_or(Request::Values(values), Request::LogFlush))
+                }
+                OldRequest::Estimate(message) => with_id(Request::Estimate(message)),
+                OldRequest::Explain(key) => with_id(Request::Explain(key)),
+                OldRequest::Control(request) => with_id(interpret_control(request)),
+            }
+        }
+        published::Message::Reply(id, reply) => {
+            let with_id = |reply| Message::Reply(id, reply);
+            match reply {
+                OldReply::Read(results) => with_id(Reply::Read(results)),
+                OldReply::Compare(is_same) => with_id(Reply::Compare(is_same)),
+                OldReply::Differences(indexes) => with_id(Reply::Differences(indexes)),
+                OldReply::Invalidations(indexes, log) => with_id(Reply::Invalidations(indexes, log)),
+                OldReply::Write(reply) => with_id(Reply::Write(reply)),
+                OldReply::Replicate(acknowledgement) => with_id(Reply::Replicate(acknowledgement)),
+                OldReply::Fetch(page) => with_id(Reply::Fetch(page)),
+                OldReply::Prefixes(reply) => with_id(Reply::Prefixes(reply)),
+                OldReply::AntiEntropy(reply) => with_id(Reply::AntiEntropy(reply)),
+                OldReply::Explain(report) => with_id(Reply::Explain(report)),
+                OldReply::Control(ControlReply::Stats(rows)) => with_id(status::interpret(id, rows)),
+                OldReply::Control(reply) => with_id(Reply::Control(reply)),
+            }
+        }
+    }
+}
+
+#[inline]
+fn publish_read(read: ReadRequest) -> published::ReadRequest {
+    let ReadRequest { epoch, mode, is_access, logs_delete, keys } = read;
+    published::ReadRequest { epoch, mode, is_access: is_access || logs_delete, keys }
+}
+
+#[inline]
+fn interpret_read(read: published::ReadRequest) -> ReadRequest {
+    let published::ReadRequest { epoch, mode, is_access, keys } = read;
+    let is_lookup = matches!(mode, ReadMode::Lookup(_));
+    ReadRequest { epoch, mode, is_access: is_access && !is_lookup, logs_delete: is_access && is_lookup, keys }
+}
+
+fn publish_offer(LeadOffer { epoch, sender, partition }: LeadOffer) -> ControlRequest {
+    ControlRequest::Prepare { epoch, proposals: vec![(partition, Ballot::new(OFFER_ROUND, sender))] }
+}
+
+fn interpret_control(request: ControlRequest) -> Request {
+    if let ControlRequest::Prepare { epoch, ref proposals } = request
+        && let [(partition, ballot)] = proposals[..]
+        && ballot.round() == OFFER_ROUND
+        && let Some(sender) = ballot.holder()
+    {
+        return Request::OfferToLead(LeadOffer { epoch, sender, partition });
+    }
+    Request::Control(request)
+}

@@ -1,0 +1,204 @@
+//! Each message has the form in which release 0.3.0 sends it, and older peers get only what they can decode.
+
+use memring_protocol::entry::{Body, Entry};
+use memring_protocol::feed::{ChangeKind, Note, Position, Topic};
+use memring_protocol::key::{Key, Partition};
+use memring_protocol::message::{
+    AntiEntropyQuery as OldQuery, CompareRequest, HandedValue, KeyVersions, LogPosition, Mutation, RemoveMutation,
+    Reply as OldReply, Request as OldRequest, RequestId, Resend, VersionList, Watermark,
+};
+use memring_protocol::ring::Epoch;
+use memring_protocol::version::{Slot, Stamp, Version};
+
+use super::*;
+use crate::{
+    AntiEntropyQuery, AntiEntropyRequest, ClientPorts, DigestKind, DigestQuery, Features, FeedAnnouncement,
+    ListVersion, Replicate, StatsReply, WriteRequest, WriteSource,
+};
+
+const ID: RequestId = RequestId(1);
+const EPOCH: Epoch = Epoch(3);
+const VERSION: Version = Version { ballot: Ballot(9), stamp: Stamp(100) };
+
+fn key() -> Key {
+    Key::copy_from(b"key").unwrap()
+}
+
+fn partition() -> Partition {
+    Partition::new(5).unwrap()
+}
+
+fn slot() -> Slot {
+    Slot::new(2).unwrap()
+}
+
+fn mirrors_delete() -> WriteRequest {
+    WriteRequest {
+        epoch: EPOCH,
+        key: key(),
+        mutation: Mutation::Remove(RemoveMutation::default()),
+        copies: 2,
+        takeover: false,
+        above: Ballot::NONE,
+        upto: Ballot(9),
+        timeout_ms: 3000,
+        source: WriteSource::Mirror,
+        offered_by: Some(slot()),
+        wants_value: false,
+        prefers_leader: true,
+    }
+}
+
+/// Returns the published form, after checking that it means the same.
+fn round_trip(message: Message) -> published::Message {
+    let published = to_published(message.clone());
+    assert_eq!(from_published(published.clone()), message);
+    published
+}
+
+fn published_request(request: Request) -> OldRequest {
+    let published::Message::Request(ID, request) = round_trip(Message::Request(ID, request)) else { panic!() };
+    request
+}
+
+fn rows(rows: &[(&str, u64)]) -> published::Message {
+    let rows = rows.iter().map(|(name, count)| (name.to_string(), *count)).collect();
+    published::Message::Reply(ID, OldReply::Control(ControlReply::Stats(rows)))
+}
+
+fn as_received_by(peer: Features, message: Message) -> Message {
+    let mut published = to_published(message);
+    downgrade(&mut published, peer);
+    from_published(published)
+}
+
+#[test]
+fn the_options_of_a_write_keep_their_bits() {
+    let OldRequest::Write(write) = published_request(Request::Write(mirrors_delete())) else { panic!() };
+    assert_eq!((write.timeout_ms, write.is_background), (0xc000_0000 + 3000, true));
+
+    let repair = WriteRequest { mutation: Mutation::Confirm, source: WriteSource::Repair, ..mirrors_delete() };
+    let OldRequest::Write(write) = published_request(Request::Write(WriteRequest { wants_value: true, ..repair }))
+    else {
+        panic!()
+    };
+    assert_eq!((write.timeout_ms, write.is_background), (0x4000_0000 + 3000, true));
+}
+
+#[test]
+fn messages_for_the_feed_keep_their_forms() {
+    let plain = Replicate::new(EPOCH, None, key(), Some(Entry { version: VERSION, body: Body::Tombstone }));
+    for (replicate, stamp) in [
+        (Replicate { logged_as: Some(ChangeKind::Write), ..plain.clone() }, 99),
+        (Replicate { logged_as: Some(ChangeKind::Delete), ..plain.clone() }, 98),
+        (Replicate { resend: Some(Resend::Restore(Stamp(100))), ..plain }, 100),
+    ] {
+        let OldRequest::Replicate(replicate) = published_request(Request::Replicate(replicate)) else { panic!() };
+        assert_eq!(replicate.resend, Some(Resend::Restore(Stamp(stamp))));
+    }
+
+    let mode = ReadMode::Lookup(Ballot(9));
+    let lookup = ReadRequest { epoch: EPOCH, mode, is_access: false, logs_delete: true, keys: vec![key()] };
+    assert!(matches!(published_request(Request::Read(lookup)), OldRequest::Read(read) if read.is_access));
+
+    let notice = FlushNotice { stamp: Stamp(7), over_s: 2, is_from_client: true, prefix: "p".into() };
+    let key = Key::copy_from(b"feed-flush/1").unwrap();
+    let handed = HandedValue { key, version: Version::default(), value: "\0\0\0\0\0\0\0\x07\0\0\0\x02\x01p".into() };
+    assert_eq!(published_request(Request::LogFlush(notice)), OldRequest::Values(vec![handed]));
+
+    let notes = vec![Note { name: "east".into(), written: Position(8), text: "at=5".into() }];
+    let announcement = FeedAnnouncement { subscriptions: vec![(Topic::Deletes, Position(6))], notes };
+    let published = round_trip(Message::Reply(ID, Reply::FeedAnnouncement(announcement)));
+    assert_eq!(published, rows(&[("topic deletes", 6), ("note east at=5", 8)]));
+}
+
+#[test]
+fn offers_and_queries_for_flushes_keep_their_forms() {
+    let offer = LeadOffer { epoch: EPOCH, sender: slot(), partition: partition() };
+    let prepare = ControlRequest::Prepare { epoch: EPOCH, proposals: vec![(partition(), Ballot(1 << 10 | 2))] };
+    assert_eq!(published_request(Request::OfferToLead(offer)), OldRequest::Control(prepare));
+
+    let fetch = FetchRequest { epoch: EPOCH, ranges: Vec::new() };
+    assert_eq!(published_request(Request::FlushState(EPOCH)), OldRequest::Fetch(fetch));
+}
+
+#[test]
+fn anti_entropy_queries_keep_their_forms() {
+    let (partition, upto) = (partition(), Stamp(4));
+    let digests = [DigestKind::Contents, DigestKind::History].map(|kind| DigestQuery { partition, upto, kind });
+    let list = VersionList { buckets: 1, ..VersionList::empty(partition) };
+    let notices = vec![(7, VERSION)];
+
+    for (query, expected) in [
+        (AntiEntropyQuery::Digests(digests.into()), OldQuery::Digests(vec![Watermark { partition, upto }; 2])),
+        (AntiEntropyQuery::Lists(vec![list.clone()]), OldQuery::Lists(vec![list])),
+        (AntiEntropyQuery::CompleteCopies(vec![partition]), OldQuery::Lists(vec![VersionList::empty(partition)])),
+        (AntiEntropyQuery::EvictionNotices(notices.clone()), OldQuery::Lists(vec![VersionList::of_evictions(notices)])),
+    ] {
+        let request = Request::AntiEntropy(AntiEntropyRequest { epoch: EPOCH, sender: slot(), latest: upto, query });
+        let OldRequest::AntiEntropy(request) = published_request(request) else { panic!() };
+        assert_eq!(request.query, expected);
+    }
+}
+
+#[test]
+fn ports_and_the_node_list_precede_the_counts_of_namespaces() {
+    let stats = StatsReply {
+        counts: vec![("curr_items".into(), 1), ("namespace:items:a".into(), 2)],
+        node_list: Some(ListVersion { version: 3, digest: 4 }),
+        client_ports: Some(ClientPorts { plain: 5, tls: 6 }),
+    };
+    let expected = rows(&[
+        ("curr_items", 1),
+        ("cluster_list_version", 3),
+        ("cluster_list_digest", 4),
+        ("client_port_plain", 5),
+        ("client_port_tls", 6),
+        ("namespace:items:a", 2),
+    ]);
+    assert_eq!(round_trip(Message::Reply(ID, Reply::Stats(stats))), expected);
+}
+
+#[test]
+fn what_no_client_could_read_is_no_version() {
+    let list_in = |counts: &[(&str, u64)]| match from_published(rows(counts)) {
+        Message::Reply(_, Reply::Stats(stats)) => stats.node_list,
+        other => panic!("{other:?}"),
+    };
+    let counts = |version| [("cluster_list_version", version), ("cluster_list_digest", 5)];
+
+    assert_eq!(list_in(&counts(7)), Some(ListVersion { version: 7, digest: 5 }));
+    for version in [0, i32::MAX as u64, u64::MAX] {
+        assert_eq!(list_in(&counts(version)), None, "{version}");
+    }
+    assert_eq!(list_in(&[("uptime", 3)]), None);
+}
+
+#[test]
+fn an_older_peer_gets_only_the_options_of_a_write_that_it_knows() {
+    let message = |write| Message::Request(ID, Request::Write(write));
+    let without_flags = WriteRequest { wants_value: true, prefers_leader: false, ..mirrors_delete() };
+    let plain = WriteRequest { offered_by: None, source: WriteSource::Client, ..without_flags.clone() };
+
+    assert_eq!(as_received_by(Features::V0_2_DECEMBER_29, message(mirrors_delete())), message(without_flags));
+    assert_eq!(as_received_by(Features::V0_2_DECEMBER_26, message(mirrors_delete())), message(plain));
+}
+
+#[test]
+fn an_older_peer_gets_no_log_position() {
+    let request = |since| {
+        let versions = KeyVersions::with_key_buffer("".into(), 0);
+        Message::Request(ID, Request::Compare(CompareRequest { epoch: EPOCH, is_access: true, since, versions }))
+    };
+    for peer in [Features::NONE, Features(Features::INVALIDATIONS.0 - 1)] {
+        assert_eq!(as_received_by(peer, request(Some(LogPosition::default()))), request(None));
+    }
+}
+
+#[test]
+fn an_older_peer_learns_only_that_a_comparison_differs() {
+    let reply = |reply| Message::Reply(ID, reply);
+    for peer in [Features::NONE, Features::FRAGMENTS.with(Features::EVICTIONS).with(Features::PREFIX_FLUSHES)] {
+        assert_eq!(as_received_by(peer, reply(Reply::Differences(vec![3]))), reply(Reply::Compare(false)));
+    }
+}

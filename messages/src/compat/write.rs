@@ -1,0 +1,77 @@
+//! The published forms of write and replicate requests.
+
+use memring_protocol::message::{self as published, Mutation, Resend};
+use memring_protocol::version::Stamp;
+
+use crate::write::{Replicate, ReplicateRef, WriteRequest, WriteSource};
+
+#[inline(always)]
+pub(super) fn publish(request: WriteRequest) -> published::WriteRequest {
+    let value_flag = if request.wants_value { 0 } else { published::WriteRequest::WITHOUT_VALUE };
+    let leader_flag = if request.prefers_leader { published::WriteRequest::PREFER_LEADER } else { 0 };
+
+    published::WriteRequest {
+        epoch: request.epoch,
+        key: request.key,
+        mutation: request.mutation,
+        copies: request.copies,
+        takeover: request.takeover,
+        above: request.above,
+        upto: request.upto,
+        timeout_ms: request.timeout_ms | value_flag | leader_flag,
+        is_background: request.source.is_background(),
+        offered_by: request.offered_by,
+    }
+}
+
+#[inline(always)]
+pub(super) fn interpret(request: published::WriteRequest) -> WriteRequest {
+    let source = match (request.is_background, &request.mutation) {
+        (false, _) => WriteSource::Client,
+        (true, Mutation::Confirm) => WriteSource::Repair,
+        (true, _) => WriteSource::Mirror,
+    };
+
+    WriteRequest {
+        source,
+        wants_value: request.wants_value(),
+        prefers_leader: request.prefers_leader(),
+        timeout_ms: request.timeout_ms & !published::WriteRequest::FLAGS,
+        epoch: request.epoch,
+        key: request.key,
+        mutation: request.mutation,
+        copies: request.copies,
+        takeover: request.takeover,
+        above: request.above,
+        upto: request.upto,
+        offered_by: request.offered_by,
+    }
+}
+
+pub(super) fn publish_replicate(request: Replicate) -> published::Replicate {
+    let resend = publish_borrowed(&request).resend;
+    let Replicate { epoch, fence, key, entry, .. } = request;
+    published::Replicate { epoch, fence, key, entry, resend }
+}
+
+pub(super) fn interpret_replicate(request: published::Replicate) -> Replicate {
+    let ReplicateRef { resend, logged_as, .. } = interpret_borrowed(&(&request).into());
+    Replicate { resend, logged_as, ..Replicate::new(request.epoch, request.fence, request.key, request.entry) }
+}
+
+#[inline(always)]
+pub(crate) fn publish_borrowed(request: &Replicate) -> published::ReplicateRef<'_> {
+    let ReplicateRef { epoch, fence, key, entry, resend, logged_as } = request.into();
+    let stamp = || entry.map_or(Stamp::ZERO, |entry| entry.version.stamp);
+
+    let resend = logged_as.map(|kind| Resend::reporting(kind, stamp())).or(resend);
+    published::ReplicateRef { epoch, fence, key, entry, resend }
+}
+
+#[inline(always)]
+pub(crate) fn interpret_borrowed<'a>(request: &published::ReplicateRef<'a>) -> ReplicateRef<'a> {
+    let published::ReplicateRef { epoch, fence, key, entry, resend } = *request;
+
+    let logged_as = resend.and_then(|_| request.reported());
+    ReplicateRef { epoch, fence, key, entry, resend: resend.filter(|_| logged_as.is_none()), logged_as }
+}

@@ -1,0 +1,27 @@
+//! The messages that nodes exchange, as the engine sees them. Each meaning has a variant or a field of its own.
+//!
+//! The types of [`memring_protocol::message`] are published and exhaustive, so they cannot grow. This crate is not
+//! published. It reuses those types where they fit, and their codec for every frame that a release knows.
+//!
+//! | module | job |
+//! |---|---|
+//! | `message`, `write`, `anti_entropy`, `status` | the messages |
+//! | `features` | what a peer supports, and what each release does |
+//! | `compat` | converts to and from the published types, and leaves out what an older peer cannot decode |
+//! | [`wire`] | messages to frames and back, for the server and the simulator |
+//!
+//! It must not know sockets, clocks, or what a node does about a message.
+
+mod anti_entropy;
+mod compat;
+mod features;
+mod message;
+mod status;
+pub mod wire;
+mod write;
+
+pub use self::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest, DigestKind, DigestQuery};
+pub use self::features::{Features, RELEASES};
+pub use self::message::{LeadOffer, Message, ReadRequest, Reply, Request};
+pub use self::status::{ClientPorts, FeedAnnouncement, ListVersion, StatsReply};
+pub use self::write::{PartialReplicate, Replicate, ReplicateRef, WriteRequest, WriteSource};

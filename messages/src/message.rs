@@ -1,0 +1,153 @@
+//! Requests and replies.
+
+use memring_protocol::estimate::EstimateMessage;
+use memring_protocol::key::{Key, Partition};
+use memring_protocol::key_report::KeyReport;
+use memring_protocol::message::{
+    Acknowledgement, AntiEntropyReply, CompareRequest, ControlReply, ControlRequest, FetchReply, FetchRequest,
+    FlushNotice, HandedValue, Invalidations, PrefixReply, PrefixRequest, ReadMode, ReadResult, RecoveryRequest,
+    RefetchRequest, RequestId, TouchRequest, WriteReply,
+};
+use memring_protocol::popularity::PopularItems;
+use memring_protocol::ring::Epoch;
+use memring_protocol::ring_message::RingMessage;
+use memring_protocol::version::Slot;
+
+use crate::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest};
+use crate::features::Features;
+use crate::status::{FeedAnnouncement, StatsReply};
+use crate::write::{Replicate, WriteRequest};
+
+/// A request or a reply on a link.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Message {
+    /// It gets one final reply, unless the link closes.
+    Request(RequestId, Request),
+    /// It repeats the id of its request.
+    Reply(RequestId, Reply),
+}
+
+/// A request to a peer. Those that depend on placement carry the epoch of the sender's ring config.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Request {
+    /// Reads the receiver's copies of some keys.
+    Read(ReadRequest),
+    /// Checks whether the receiver holds the same versions of some keys.
+    Compare(CompareRequest),
+    /// Asks the leader to order a write.
+    Write(WriteRequest),
+    /// Stores an entry.
+    Replicate(Replicate),
+    /// Changes the expiry of an item whose value the leader has on disk. Answered like `Replicate`.
+    Touch(Box<TouchRequest>),
+    /// Requests the entries of some partitions.
+    Fetch(FetchRequest),
+    /// Like `Fetch`, but without the values that the sender has.
+    Refetch(Box<RefetchRequest>),
+    /// Requests the entries that a recovering copy lacks, or how the receiver last stopped.
+    Recovery(Box<RecoveryRequest>),
+    /// Requests the receiver's flushes. Answered by a page without entries.
+    FlushState(Epoch),
+    /// Merges the sender's prefix flushes, and requests the receiver's.
+    Prefixes(Box<PrefixRequest>),
+    /// Logs a flush in the receiver's feed.
+    LogFlush(FlushNotice),
+    /// Finds the differences between the sender's and the receiver's copies.
+    AntiEntropy(AntiEntropyRequest),
+    /// Offers to lead the partitions of the receiver, which is slow.
+    OfferToLead(LeadOffer),
+    /// Names items that clients read on the sender, so that the receiver keeps them.
+    Popular(PopularItems),
+    /// Hands over the values that only the sender holds, which is about to stop.
+    Values(Vec<HandedValue>),
+    /// Samples for the estimate of the hit rate, or that estimate.
+    Estimate(Box<EstimateMessage>),
+    /// Requests a report on a key.
+    Explain(Key),
+    /// A ping, a vote, a round of a flush, or a query for statistics.
+    Control(ControlRequest),
+}
+
+/// The answer to a [`Request`] of the same name. A request without a result gets [`ControlReply::Done`].
+#[derive(Clone, PartialEq, Debug)]
+pub enum Reply {
+    /// One result for each key.
+    Read(Vec<ReadResult>),
+    /// Whether the receiver holds the same versions of all keys.
+    Compare(bool),
+    /// Answers a comparison with the indexes of the keys that differ.
+    Differences(Vec<u16>),
+    /// Like `Differences`, with the log that the comparison has requested.
+    Invalidations(Vec<u16>, Box<Invalidations>),
+    /// The result of the write.
+    Write(WriteReply),
+    /// Whether the entry was stored.
+    Replicate(Acknowledgement),
+    /// A page of entries.
+    Fetch(FetchReply),
+    /// The node's prefix flushes.
+    Prefixes(Box<PrefixReply>),
+    /// The differences between the copies.
+    AntiEntropy(AntiEntropyReply),
+    /// The node's report on the key.
+    Explain(Box<KeyReport>),
+    /// Answers [`ControlRequest::Stats`].
+    Stats(StatsReply),
+    /// Precedes the reply to a ping or a fetch. It ends no request, and arrives with another id.
+    FeedAnnouncement(FeedAnnouncement),
+    /// Any other reply.
+    Control(ControlReply),
+}
+
+/// The body of [`Request::Read`].
+#[derive(Clone, PartialEq, Debug)]
+pub struct ReadRequest {
+    /// The epoch of the sender's ring config.
+    pub epoch: Epoch,
+    /// Which parts of each entry to return.
+    pub mode: ReadMode,
+    /// Whether this is a client's read, which counts as an access to the items. A lookup never is.
+    pub is_access: bool,
+    /// Whether this is the lookup for a client's delete, which the receiver is to log in its feed.
+    pub logs_delete: bool,
+    /// At least one key.
+    pub keys: Vec<Key>,
+}
+
+/// The body of [`Request::OfferToLead`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LeadOffer {
+    /// The epoch of the sender's ring config.
+    pub epoch: Epoch,
+    /// The replica that makes the offer.
+    pub sender: Slot,
+    /// One of the sender's partitions that the receiver leads.
+    pub partition: Partition,
+}
+
+impl Request {
+    /// What a peer must support to act on this request. Any other peer refuses or ignores it, and keeps the link.
+    pub fn required_features(&self) -> Features {
+        match self {
+            Self::Read(_) | Self::Compare(_) | Self::Write(_) | Self::Replicate(_) => Features::NONE,
+            Self::Fetch(_) | Self::FlushState(_) => Features::NONE,
+            Self::Touch(_) | Self::Refetch(_) => Features::DISKS,
+            Self::Recovery(_) => Features::DELTAS,
+            Self::Prefixes(_) => Features::PREFIX_FLUSHES,
+            Self::LogFlush(_) | Self::OfferToLead(_) => Features::NOTICES,
+            Self::Popular(_) | Self::Values(_) => Features::EVICTIONS,
+            Self::Estimate(_) | Self::Explain(_) => Features::REPORTS,
+            Self::AntiEntropy(request) => match request.query {
+                AntiEntropyQuery::EvictionNotices(_) => Features::NOTICES,
+                _ => Features::NONE,
+            },
+            Self::Control(request) => match request {
+                ControlRequest::Ring {
+                    message: RingMessage::CancelVote { .. } | RingMessage::WantsReplicas { .. },
+                    ..
+                } => Features::RING_VOTES,
+                _ => Features::NONE,
+            },
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! Encodes messages for a peer with given features, and decodes what any release sends.
+
+use bytes::BytesMut;
+use memring_protocol::frame::{self, Acknowledgements, CompareRequestRef, ExpiryFormat, FragmentedMessage, FrameError};
+use memring_protocol::message::{self as published, RequestId};
+use memring_protocol::partial::Omission;
+
+use crate::compat::write::{interpret_borrowed, publish_borrowed};
+use crate::compat::{downgrade, from_published, to_published};
+use crate::features::Features;
+use crate::message::{Message, Request};
+use crate::write::{PartialReplicate, Replicate, ReplicateRef, WriteSource};
+
+/// `None` if a complete frame was appended. A long message, or one with large values, is returned instead.
+pub type Encoded = Result<Option<FragmentedMessage>, FrameError>;
+
+/// A message that borrows from the receive buffer.
+#[derive(Clone, Debug)]
+pub enum BorrowedMessage<'a> {
+    /// A borrowed [`Request::Replicate`].
+    Replicate(RequestId, &'a ReplicateRef<'a>),
+    /// The same with a partial entry.
+    Partial(&'a PartialReplicate<'a>),
+    /// A borrowed [`Request::Compare`].
+    Compare(RequestId, &'a CompareRequestRef<'a>),
+    /// Many replies of the kind [`Reply::Replicate`](crate::Reply::Replicate).
+    Acknowledgements(Acknowledgements<'a>),
+}
+
+/// Encodes a message in the form that the peer understands.
+#[inline]
+pub fn encode(message: Message, peer: Features, out: &mut BytesMut) -> Encoded {
+    let mut published = to_published(message);
+    if peer.supports(Features::V0_3) {
+        return frame::encode_or_fragment(&published, ExpiryFormat::Milliseconds, out);
+    }
+
+    downgrade(&mut published, peer);
+    let format = if peer.supports(Features::MILLISECONDS) { ExpiryFormat::Milliseconds } else { ExpiryFormat::Seconds };
+    if peer.supports(Features::FRAGMENTS) {
+        frame::encode_or_fragment(&published, format, out)
+    } else {
+        frame::encode_unfragmented(&published, format, out).map(|()| None)
+    }
+}
+
+/// Like [`encode`], for a request that several peers get.
+#[inline]
+pub fn encode_replicate(id: RequestId, replicate: &Replicate, peer: Features, out: &mut BytesMut) -> Encoded {
+    if !peer.supports(Features::V0_3) {
+        return encode_copy(id, replicate, peer, out);
+    }
+    frame::encode_replicate(id, &publish_borrowed(replicate), ExpiryFormat::Milliseconds, out)
+}
+
+/// Encodes a partial entry, or the complete one if the peer needs that.
+pub fn encode_partial(
+    id: RequestId,
+    replicate: &Replicate,
+    omission: &Omission,
+    peer: Features,
+    out: &mut BytesMut,
+) -> Encoded {
+    if !peer.supports(Features::PARTIAL_ENTRIES) {
+        return encode_copy(id, replicate, peer, out);
+    }
+
+    frame::encode_partial(id, publish_borrowed(replicate), omission, out);
+    Ok(None)
+}
+
+/// Encodes a message for a peer whose features are not known yet. Fails with [`FrameError::Fraction`] if that would
+/// round an expiry. See also [`needs_features`].
+pub fn encode_for_any_peer(message: Message, out: &mut BytesMut) -> Encoded {
+    let mut published = to_published(message);
+    downgrade(&mut published, Features::NONE);
+    frame::encode_or_fragment(&published, ExpiryFormat::WholeSecondsOnly, out)
+}
+
+/// Whether a message must wait for the peer's features, because its oldest form would cost more than speed.
+pub fn needs_features(message: &Message) -> bool {
+    match message {
+        Message::Request(_, Request::Replicate(replicate)) => replicate.logged_as.is_some(),
+        Message::Request(_, Request::Write(write)) => write.source == WriteSource::Mirror,
+        Message::Request(..) | Message::Reply(..) => false,
+    }
+}
+
+/// Passes the frame at the front of `buffer` to `handle`, and returns its length with the result. Returns `None` if the
+/// frame is incomplete, or of a kind that cannot be borrowed. After an error the link must be closed.
+#[inline(always)]
+pub fn decode_borrowed<T>(
+    buffer: &[u8],
+    handle: impl FnOnce(BorrowedMessage<'_>) -> T,
+) -> Result<Option<(usize, T)>, FrameError> {
+    let replicate;
+    let partial;
+    let decoded = frame::decode_borrowed(buffer);
+
+    let (message, frame_len) = match decoded {
+        Ok(Some((frame::BorrowedMessage::Replicate(id, ref request), frame_len))) => {
+            replicate = interpret_borrowed(request);
+            (BorrowedMessage::Replicate(id, &replicate), frame_len)
+        }
+        Ok(Some((frame::BorrowedMessage::Compare(id, ref compare), frame_len))) => {
+            (BorrowedMessage::Compare(id, compare), frame_len)
+        }
+        Ok(Some((frame::BorrowedMessage::Acknowledgements(batch), frame_len))) => {
+            (BorrowedMessage::Acknowledgements(batch), frame_len)
+        }
+        Ok(None) => {
+            let Some((request, frame_len)) = frame::decode_partial(buffer)? else { return Ok(None) };
+            let replicate = interpret_borrowed(&request.replicate);
+            partial = PartialReplicate { id: request.id, replicate, value: request.value };
+            (BorrowedMessage::Partial(&partial), frame_len)
+        }
+        Err(error) => return Err(error),
+    };
+    Ok(Some((frame_len, handle(message))))
+}
+
+/// Decodes and consumes a message that is one frame. Returns `None` if that is incomplete.
+#[inline]
+pub fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameError> {
+    Ok(frame::decode(buffer)?.map(from_published))
+}
+
+/// Returns what a message from a [`FrameDecoder`](frame::FrameDecoder) means.
+#[inline]
+pub fn interpret(message: published::Message) -> Message {
+    from_published(message)
+}
+
+#[cold]
+fn encode_copy(id: RequestId, replicate: &Replicate, peer: Features, out: &mut BytesMut) -> Encoded {
+    encode(Message::Request(id, Request::Replicate(replicate.clone())), peer, out)
+}

@@ -1,0 +1,122 @@
+//! The requests of a write: from its coordinator to the leader, and from there to the other replicas.
+
+use memring_protocol::entry::{Entry, EntryRef};
+use memring_protocol::feed::ChangeKind;
+use memring_protocol::key::{Key, KeyRef};
+use memring_protocol::message::{Mutation, RequestId, Resend};
+use memring_protocol::partial::PartialValue;
+use memring_protocol::ring::Epoch;
+use memring_protocol::version::{Ballot, Slot};
+
+/// One attempt of a write.
+#[derive(Clone, PartialEq, Debug)]
+pub struct WriteRequest {
+    /// The epoch of the sender's ring config.
+    pub epoch: Epoch,
+    /// The key to write.
+    pub key: Key,
+    /// The change to apply.
+    pub mutation: Mutation,
+    /// How many replicas must hold the result, or [`COPIES_ALL`](memring_protocol::message::COPIES_ALL).
+    pub copies: u8,
+    /// Whether to take the partition over, because the sender cannot reach its leader.
+    pub takeover: bool,
+    /// Only a term above this ballot may order the attempt. That ends the terms of earlier attempts.
+    pub above: Ballot,
+    /// Only a term up to this ballot may order the attempt, so it has no effect if it arrives after its retry.
+    pub upto: Ballot,
+    /// How long the sender will wait.
+    pub timeout_ms: u32,
+    /// Who has asked for the write.
+    pub source: WriteSource,
+    /// The sender, if it is a replica that offers to store the entry itself.
+    pub offered_by: Option<Slot>,
+    /// Whether the sender needs the value of an item in the reply.
+    pub wants_value: bool,
+    /// Whether to redirect a set or delete at level one, if another replica leads.
+    pub prefers_leader: bool,
+}
+
+/// Who has asked for a write.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WriteSource {
+    /// A client's write, or the read repair for a client's read.
+    Client,
+    /// The read repair for an export or a replay.
+    Repair,
+    /// A mirror's delete or invalidation, which must not return to the cluster that it came from.
+    Mirror,
+}
+
+impl WriteSource {
+    /// Whether the leader must not restore evicted copies for the write, because that would evict other items.
+    #[inline]
+    pub fn is_background(self) -> bool {
+        self != Self::Client
+    }
+}
+
+/// An entry for another replica.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Replicate {
+    /// The epoch of the sender's ring config.
+    pub epoch: Epoch,
+    /// The sender's ballot, which the receiver refuses if it has promised a higher one. `None` at level `one`.
+    pub fence: Option<Ballot>,
+    /// The key.
+    pub key: Key,
+    /// The entry to store. With `None`, the receiver only checks `fence`.
+    pub entry: Option<Entry>,
+    /// Set if the entry is not a new write. It is not sent together with `logged_as`.
+    pub resend: Option<Resend>,
+    /// The change that the receiver is to log in its feed. An entry does not show whether a client has caused it.
+    pub logged_as: Option<ChangeKind>,
+}
+
+/// A [`Replicate`] that borrows its key and value.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[expect(missing_docs, reason = "the fields are those of `Replicate`")]
+pub struct ReplicateRef<'a> {
+    pub epoch: Epoch,
+    pub fence: Option<Ballot>,
+    pub key: KeyRef<'a>,
+    pub entry: Option<EntryRef<'a>>,
+    pub resend: Option<Resend>,
+    pub logged_as: Option<ChangeKind>,
+}
+
+/// A request to store a [partial entry](memring_protocol::partial).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PartialReplicate<'a> {
+    /// The id that the acknowledgement repeats.
+    pub id: RequestId,
+    /// The request. Its entry is an item with an empty value.
+    pub replicate: ReplicateRef<'a>,
+    /// What has arrived of the value.
+    pub value: PartialValue<'a>,
+}
+
+impl Replicate {
+    /// A request that only stores the entry.
+    #[inline]
+    pub fn new(epoch: Epoch, fence: Option<Ballot>, key: Key, entry: Option<Entry>) -> Self {
+        Self { epoch, fence, key, entry, resend: None, logged_as: None }
+    }
+}
+
+impl ReplicateRef<'_> {
+    /// Converts to an owned request. The key is copied, and so is the value unless it is reference-counted.
+    pub fn to_replicate(&self) -> Replicate {
+        let Self { epoch, fence, key, entry, resend, logged_as } = *self;
+        let entry = entry.as_ref().map(EntryRef::to_entry);
+        Replicate { epoch, fence, key: key.to_key(), entry, resend, logged_as }
+    }
+}
+
+impl<'a> From<&'a Replicate> for ReplicateRef<'a> {
+    #[inline]
+    fn from(replicate: &'a Replicate) -> Self {
+        let Replicate { epoch, fence, ref key, ref entry, resend, logged_as } = *replicate;
+        Self { epoch, fence, key: key.into(), entry: entry.as_ref().map(EntryRef::from), resend, logged_as }
+    }
+}
