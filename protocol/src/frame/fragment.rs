@@ -151,8 +151,10 @@ impl FragmentedMessage {
         Message::Reply(
             self.id,
             match self.kind {
-                FrameKind::WriteRequest | FrameKind::WriteRequestMs => Reply::Write(WriteReply::Refused(Refusal::Busy)),
-                FrameKind::Replicate | FrameKind::ReplicateMs => {
+                FrameKind::WriteRequest | FrameKind::WriteRequestMs | FrameKind::ExtendedWriteRequest => {
+                    Reply::Write(WriteReply::Refused(Refusal::Busy))
+                }
+                FrameKind::Replicate | FrameKind::ReplicateMs | FrameKind::ExtendedReplicate => {
                     Reply::Replicate(Acknowledgement::Refused(Refusal::Busy))
                 }
                 _ => Reply::Control(ControlReply::Refused(Refusal::Busy)),

@@ -34,6 +34,7 @@ pub(super) const ACKNOWLEDGEMENTS_KIND: u8 = 0x88;
 
 /// The kind of a request to store a partial entry, which is only ever decoded in place.
 pub(super) const PARTIAL_KIND: u8 = 0x60;
+pub(super) const EXTENDED_PARTIAL_KIND: u8 = 0x61;
 
 /// Replies have this bit, requests do not.
 const REPLY_BIT: u8 = 0x80;
@@ -70,6 +71,9 @@ pub(super) enum FrameKind {
     EstimateRequest = 0x1e,
     WriteRequestMs = 0x42,
     ReplicateMs = 0x43,
+    ExtendedWriteRequest = 0x62,
+    ExtendedReplicate = 0x63,
+    ExtendedTouchRequest = 0x6d,
     ReadReply = 0x81,
     WriteReply = 0x82,
     Acknowledgement = 0x83,
@@ -85,10 +89,11 @@ pub(super) enum FrameKind {
     WriteReplyMs = 0xc2,
     FetchReplyMs = 0xc4,
     ControlReplyMs = 0xc5,
+    ExtendedWriteReply = 0xe2,
 }
 
 impl FrameKind {
-    const ALL: [Self; 34] = [
+    const ALL: [Self; 38] = [
         Self::ReadRequest,
         Self::WriteRequest,
         Self::Replicate,
@@ -123,6 +128,10 @@ impl FrameKind {
         Self::CancelVoteRequest,
         Self::DifferencesReply,
         Self::InvalidationsReply,
+        Self::ExtendedWriteRequest,
+        Self::ExtendedReplicate,
+        Self::ExtendedTouchRequest,
+        Self::ExtendedWriteReply,
     ];
 
     pub(super) fn from_number(number: u8) -> Option<Self> {
@@ -149,6 +158,18 @@ impl FrameKind {
             Self::FetchReply => Self::FetchReplyMs,
             Self::ControlReply => Self::ControlReplyMs,
             other => other,
+        }
+    }
+
+    /// Returns the variant of this kind whose body begins with an [`Extension`](super::Extension).
+    #[inline]
+    pub(super) fn extended(self) -> Self {
+        match self {
+            Self::WriteRequest => Self::ExtendedWriteRequest,
+            Self::Replicate => Self::ExtendedReplicate,
+            Self::TouchRequest => Self::ExtendedTouchRequest,
+            Self::WriteReply => Self::ExtendedWriteReply,
+            other => panic!("{other:?} has no extended frame"),
         }
     }
 
@@ -197,6 +218,12 @@ impl FrameKind {
             Reply::Control(_) => Self::ControlReply,
         }
     }
+}
+
+/// Whether a known kind is that of an extended frame.
+#[inline]
+pub(super) fn is_extended(kind: u8) -> bool {
+    kind & !REPLY_BIT >= EXTENDED_PARTIAL_KIND
 }
 
 /// Whether the frame at the front of `buffer` is for the sender of a request: a reply, a part of one, or the credit for
@@ -301,7 +328,8 @@ mod tests {
             let name = format!("{kind:?}");
             let is_reply = name.contains("Reply") || name == "Acknowledgement";
             assert_eq!(kind as u8 & REPLY_BIT != 0, is_reply, "{name}");
-            assert_eq!(kind.has_millis(), name.ends_with("Ms"), "{name}");
+            assert_eq!(is_extended(kind as u8), name.starts_with("Extended"), "{name}");
+            assert_eq!(kind.has_millis(), name.ends_with("Ms") || name.starts_with("Extended"), "{name}");
             let with_millis = kind.with_millis();
             assert!(with_millis == kind || with_millis as u8 == kind as u8 | MILLIS_BIT, "{name}");
             assert_ne!(kind as u8, PREAMBLE_KIND, "{name}");

@@ -27,7 +27,8 @@
 //!   estimate gets no more of them.
 //! - Votes on cancelling a member's departure have their own kind, so that an older node refuses only them.
 //! - Unknown flags 0..8 are ignored. Flags 8..16 change how the body is decoded, so an unknown one closes the link.
-//! - A new field in a hot-path body needs a new kind, announced by a feature bit in the [`Preamble`].
+//! - A new field in a hot-path body goes into an [`Extension`], and a new message into a [`CustomFrame`]. A feature bit
+//!   in the [`Preamble`] announces each.
 //! - [`FRAGMENTS`]: a body larger than `limits::UNFRAGMENTED_BYTES_MAX` is sent in fragments, a read's reply only above
 //!   `limits::UNFRAGMENTED_READ_BYTES_MAX`.
 //! - [`ACKNOWLEDGEMENTS`]: acknowledgements are batched into one frame.
@@ -61,6 +62,7 @@ mod context;
 mod control;
 mod estimate;
 mod explain;
+mod extension;
 mod fetch;
 mod fields;
 mod fragment;
@@ -94,11 +96,12 @@ pub use self::borrowed::{BorrowedMessage, decode_borrowed};
 pub use self::buffers::ValueBuffers;
 pub use self::compare::CompareRequestRef;
 pub use self::context::{TraceContext, put_context};
+pub use self::extension::{CustomFrame, Extension, decode_custom, encode_custom, is_custom};
 pub use self::fetch::fetched_entry_len;
 pub use self::fields::ExpiryFormat;
 pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, FragmentedMessage, SendCredit, put_credit};
 pub use self::header::{HEADER_BYTES, is_for_requester};
-pub use self::partial::{PartialReplicate, decode_partial, encode_partial};
+pub use self::partial::{PartialReplicate, decode_partial, encode_extended_partial, encode_partial};
 pub use self::preamble::{
     ACKNOWLEDGEMENTS, CONTEXTS, DIFFERENCES, EVICTIONS, FRAGMENTS, INVALIDATIONS, KEYLESS_WITNESSES, MILLISECONDS,
     PARTIAL_ENTRIES, PREAMBLE_BYTES_MAX, PREFIX_FLUSHES, Preamble, PreambleError, SHORT_WRITES, TWO_WAY, cluster_hash,
@@ -241,6 +244,45 @@ pub fn encode_or_fragment(
     encode_or_fragment_body(kind, id, expiry_format, out, |writer| put_body(message, writer))
 }
 
+/// Like [`encode_or_fragment`] with times in milliseconds. The frame is an extended one, unless `extension` is empty.
+///
+/// # Panics
+///
+/// If the message has no extended frame, and needs one.
+pub fn encode_extended(
+    message: &Message,
+    extension: &Extension,
+    out: &mut BytesMut,
+) -> Result<Option<FragmentedMessage>, FrameError> {
+    let (kind, id) = kind_and_id(message);
+    encode_extended_body(kind, id, extension, out, |writer| put_body(message, writer))
+}
+
+/// Like [`encode_extended`], for a replicate request that borrows its key and value.
+pub fn encode_extended_replicate(
+    id: RequestId,
+    replicate: &ReplicateRef<'_>,
+    extension: &Extension,
+    out: &mut BytesMut,
+) -> Result<Option<FragmentedMessage>, FrameError> {
+    encode_extended_body(FrameKind::Replicate, id, extension, out, |writer| replicate::put_request(replicate, writer))
+}
+
+#[inline]
+fn encode_extended_body(
+    kind: FrameKind,
+    id: RequestId,
+    extension: &Extension,
+    out: &mut BytesMut,
+    put: impl FnOnce(&mut Writer<'_>) -> Result<(), FrameError>,
+) -> Result<Option<FragmentedMessage>, FrameError> {
+    let kind = if extension.is_empty() { kind } else { kind.extended() };
+    encode_or_fragment_body(kind, id, ExpiryFormat::Milliseconds, out, |writer| {
+        extension.put(writer.buffer());
+        put(writer)
+    })
+}
+
 fn kind_for(kind: FrameKind, expiry_format: ExpiryFormat) -> FrameKind {
     if expiry_format == ExpiryFormat::Milliseconds { kind.with_millis() } else { kind }
 }
@@ -357,19 +399,25 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
 }
 
 fn take_body(kind: FrameKind, id: RequestId, reader: &mut Reader<'_>) -> Result<Message, FrameError> {
+    extension::skip(kind as u8, reader)?;
+
     let request = |request| Message::Request(id, request);
     let reply = |reply| Message::Reply(id, reply);
     Ok(match kind {
         FrameKind::ReadRequest => request(Request::Read(read::take_request(reader)?)),
         FrameKind::CompareRequest => request(Request::Compare(compare::take_borrowed(reader)?.to_request())),
-        FrameKind::WriteRequest | FrameKind::WriteRequestMs => {
+        FrameKind::WriteRequest | FrameKind::WriteRequestMs | FrameKind::ExtendedWriteRequest => {
             request(Request::Write(write::take_request(id, reader)?))
         }
-        FrameKind::Replicate | FrameKind::ReplicateMs => request(Request::Replicate(replicate::take_request(reader)?)),
+        FrameKind::Replicate | FrameKind::ReplicateMs | FrameKind::ExtendedReplicate => {
+            request(Request::Replicate(replicate::take_request(reader)?))
+        }
         FrameKind::FetchRequest => request(Request::Fetch(fetch::take_request(reader)?)),
         FrameKind::RefetchRequest => request(Request::Refetch(valueless::take_refetch(reader)?)),
         FrameKind::RecoveryRequest => request(Request::Recovery(recovery::take_request(reader)?)),
-        FrameKind::TouchRequest => request(Request::Touch(valueless::take_touch(reader)?)),
+        FrameKind::TouchRequest | FrameKind::ExtendedTouchRequest => {
+            request(Request::Touch(valueless::take_touch(reader)?))
+        }
         FrameKind::PopularRequest => request(Request::Popular(popularity::take_items(reader)?)),
         FrameKind::ValuesRequest => request(Request::Values(values::take_request(reader)?)),
         FrameKind::EstimateRequest => request(Request::Estimate(estimate::take(reader)?)),
@@ -383,7 +431,9 @@ fn take_body(kind: FrameKind, id: RequestId, reader: &mut Reader<'_>) -> Result<
         FrameKind::CompareReply => reply(Reply::Compare(reader.bool()?)),
         FrameKind::InvalidationsReply => reply(compare::take_invalidations(reader)?),
         FrameKind::DifferencesReply => reply(Reply::Differences(compare::take_differences(reader)?)),
-        FrameKind::WriteReply | FrameKind::WriteReplyMs => reply(Reply::Write(write::take_reply(reader)?)),
+        FrameKind::WriteReply | FrameKind::WriteReplyMs | FrameKind::ExtendedWriteReply => {
+            reply(Reply::Write(write::take_reply(reader)?))
+        }
         FrameKind::Acknowledgement => reply(Reply::Replicate(replicate::take_acknowledgement(reader)?)),
         FrameKind::FetchReply | FrameKind::FetchReplyMs => reply(Reply::Fetch(fetch::take_reply(reader)?)),
         FrameKind::ControlReply | FrameKind::ControlReplyMs => reply(Reply::Control(control::take_reply(reader)?)),

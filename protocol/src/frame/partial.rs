@@ -2,7 +2,7 @@
 //! complete entry. Only peers with [`PARTIAL_ENTRIES`](super::PARTIAL_ENTRIES) get it.
 //!
 //! ```text
-//! header  kind 0x60
+//! header  kind 0x60, or 0x61 if it is extended
 //! body    allows witness u8, base (0, or 1 and version), prefix (value), omitted length u32, suffix (value),
 //!         the body of a replicate request with an item whose value is empty
 //! ```
@@ -10,9 +10,9 @@
 use bytes::BytesMut;
 
 use super::fields::Writer;
-use super::header::{FrameHeader, HEADER_BYTES, KIND_OFFSET, PARTIAL_KIND};
+use super::header::{EXTENDED_PARTIAL_KIND, FrameHeader, HEADER_BYTES, KIND_OFFSET, PARTIAL_KIND};
 use super::reader::Reader;
-use super::{ExpiryFormat, FrameError, replicate};
+use super::{ExpiryFormat, Extension, FrameError, extension, replicate};
 use crate::entry::{BodyRef, EntryRef, ValueRef};
 use crate::limits::{ITEM_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
 use crate::message::{ReplicateRef, RequestId};
@@ -34,14 +34,28 @@ pub struct PartialReplicate<'a> {
 /// # Panics
 ///
 /// If the request has no item, or the omission does not fit its value or leaves more than [`ADDED_BYTES_MAX`].
-pub fn encode_partial(id: RequestId, mut request: ReplicateRef<'_>, omission: &Omission, out: &mut BytesMut) {
+pub fn encode_partial(id: RequestId, request: ReplicateRef<'_>, omission: &Omission, out: &mut BytesMut) {
+    encode_extended_partial(id, request, omission, &Extension::NONE, out);
+}
+
+/// Like [`encode_partial`]. The frame is an extended one, unless `extension` is empty.
+pub fn encode_extended_partial(
+    id: RequestId,
+    mut request: ReplicateRef<'_>,
+    omission: &Omission,
+    extension: &Extension,
+    out: &mut BytesMut,
+) {
     let Some(EntryRef { body: BodyRef::Item(item), .. }) = &mut request.entry else {
         panic!("only an item has a value to omit")
     };
     let value = std::mem::replace(&mut item.value, ValueRef::Borrowed(&[]));
     assert!(value.len() - omission.range.len() <= ADDED_BYTES_MAX, "a partial entry is short");
 
-    let frame = FrameHeader::begin_with_number(PARTIAL_KIND, id, out);
+    let kind = if extension.is_empty() { PARTIAL_KIND } else { EXTENDED_PARTIAL_KIND };
+    let frame = FrameHeader::begin_with_number(kind, id, out);
+    extension.put(out);
+
     let mut writer = Writer::new(out).with_expiry_format(ExpiryFormat::Milliseconds);
     put_value(&value, omission, &mut writer)
         .and_then(|()| replicate::put_request(&request, &mut writer))
@@ -53,7 +67,11 @@ pub fn encode_partial(id: RequestId, mut request: ReplicateRef<'_>, omission: &O
 /// or of another kind. After an error the link must be closed.
 #[inline]
 pub fn decode_partial(buffer: &[u8]) -> Result<Option<(PartialReplicate<'_>, usize)>, FrameError> {
-    if buffer.get(KIND_OFFSET) == Some(&PARTIAL_KIND) { decode_frame(buffer) } else { Ok(None) }
+    if matches!(buffer.get(KIND_OFFSET), Some(&(PARTIAL_KIND | EXTENDED_PARTIAL_KIND))) {
+        decode_frame(buffer)
+    } else {
+        Ok(None)
+    }
 }
 
 /// Skips to the key of a request, and returns it.
@@ -70,6 +88,7 @@ fn decode_frame(buffer: &[u8]) -> Result<Option<(PartialReplicate<'_>, usize)>, 
     let Some(body) = buffer.get(HEADER_BYTES..frame_len) else { return Ok(None) };
 
     let mut reader = Reader::new(body).with_millis(true);
+    extension::skip(header.kind, &mut reader)?;
     let value = take_value(&mut reader)?;
     let replicate = replicate::take_borrowed(&mut reader)?;
     reader.finish()?;

@@ -20,7 +20,7 @@ use super::header::{
     REPLY_FRAGMENT_KIND, REQUEST_CREDIT_KIND, REQUEST_FRAGMENT_KIND,
 };
 use super::reader::SharedBody;
-use super::{FrameError, Reader, decode_into, take_body};
+use super::{Extension, FrameError, Reader, decode_into, take_body};
 use crate::limits::{
     FIRST_FRAGMENT_BYTES_MAX, FRAGMENT_FRAME_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX, UNFRAGMENTED_READ_BYTES_MAX,
 };
@@ -52,6 +52,7 @@ pub struct FrameDecoder {
     reply_buffers: Option<&'static ValueBuffers>,
     open: BTreeMap<RequestId, PartialMessage>,
     direct: Option<DirectFrame>,
+    extension: Extension,
 }
 
 /// A frame whose rest is being read into its message. That message is not among the open ones meanwhile.
@@ -101,7 +102,7 @@ impl Default for FrameDecoder {
 impl FrameDecoder {
     /// Creates a decoder that puts large values and fragmented messages into these buffers.
     pub fn with_buffers(buffers: &'static ValueBuffers) -> Self {
-        Self { buffers, reply_buffers: None, open: BTreeMap::new(), direct: None }
+        Self { buffers, reply_buffers: None, open: BTreeMap::new(), direct: None, extension: Extension::NONE }
     }
 
     /// Receives long read replies into these buffers, and returns all their values as slices. The smallest slice keeps
@@ -119,7 +120,10 @@ impl FrameDecoder {
             // The frame is incomplete, or `decode_borrowed` would have consumed it.
             Some(&ACKNOWLEDGEMENTS_KIND) => return Ok(None),
             Some(&CONTEXT_KIND) => return decode_context(buffer),
-            _ => return Ok(decode_into(buffer, self.buffers)?.map(DecodedFrame::Message)),
+            _ => {
+                self.extension = Extension::of_frame(buffer);
+                return Ok(decode_into(buffer, self.buffers)?.map(DecodedFrame::Message));
+            }
         }
         let Some(header) = FrameHeader::peek(buffer, FRAGMENT_FRAME_BYTES_MAX - HEADER_BYTES)? else { return Ok(None) };
         header.check_version_and_flags()?;
@@ -132,6 +136,12 @@ impl FrameDecoder {
         // The last fragment of a refused message is consumed too, so that the link can continue.
         buffer.advance(HEADER_BYTES + header.body_len);
         decoded.map(Some)
+    }
+
+    /// The extension of the message that the last call has returned.
+    #[inline]
+    pub fn extension(&self) -> &Extension {
+        &self.extension
     }
 
     /// Consumes `buffer` if it is the beginning of a long fragment, write or read reply, for which [`Self::decode`] has just
@@ -211,7 +221,12 @@ impl FrameDecoder {
         let kind = header.known_kind().ok()?;
         let has_values = matches!(
             kind.with_millis(),
-            FrameKind::ReadReplyMs | FrameKind::WriteRequestMs | FrameKind::WriteReplyMs | FrameKind::ReplicateMs
+            FrameKind::ReadReplyMs
+                | FrameKind::WriteRequestMs
+                | FrameKind::WriteReplyMs
+                | FrameKind::ReplicateMs
+                | FrameKind::ExtendedWriteRequest
+                | FrameKind::ExtendedReplicate
         );
         if has_values { self.allocate(kind, header.body_len, received) } else { None }
     }
@@ -245,6 +260,7 @@ impl FrameDecoder {
             return Ok(DecodedFrame::Partial(id));
         }
 
+        self.extension = Extension::of_body(message.kind as u8, &message.body);
         let body = match message.reply_buffers {
             Some(buffers) => SharedBody { bytes: (buffers.share)(message.body), copied_bytes_max: 0 },
             None => SharedBody { bytes: (self.buffers.share)(message.body), copied_bytes_max: message.body_len / 2 },

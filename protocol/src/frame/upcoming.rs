@@ -3,9 +3,9 @@
 //! The receiver prefetches the memory of their keys together, so that the CPU cache misses overlap. Nothing else depends
 //! on the result: a malformed frame is skipped here, and refused when it is decoded.
 
-use super::header::{FrameHeader, FrameKind, HEADER_BYTES, PARTIAL_KIND};
+use super::header::{EXTENDED_PARTIAL_KIND, FrameHeader, FrameKind, HEADER_BYTES, PARTIAL_KIND};
 use super::reader::Reader;
-use super::{partial, replicate, write};
+use super::{extension, partial, replicate, write};
 use crate::limits::FRAME_BYTES_MAX;
 use crate::message::RequestId;
 
@@ -15,6 +15,9 @@ const REPLICATE: u8 = FrameKind::Replicate as u8;
 const REPLICATE_MS: u8 = FrameKind::ReplicateMs as u8;
 const WRITE_REPLY: u8 = FrameKind::WriteReply as u8;
 const WRITE_REPLY_MS: u8 = FrameKind::WriteReplyMs as u8;
+const EXTENDED_WRITE: u8 = FrameKind::ExtendedWriteRequest as u8;
+const EXTENDED_REPLICATE: u8 = FrameKind::ExtendedReplicate as u8;
+const EXTENDED_WRITE_REPLY: u8 = FrameKind::ExtendedWriteReply as u8;
 
 /// A write that a received frame is about to cause.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,11 +35,19 @@ pub fn upcoming_writes(mut buffer: &[u8]) -> impl Iterator<Item = Option<Upcomin
         let (frame, rest) = buffer.split_at_checked(HEADER_BYTES + header.body_len)?;
         buffer = rest;
         let mut reader = Reader::new(&frame[HEADER_BYTES..]);
+        if extension::skip(header.kind, &mut reader).is_err() {
+            return Some(None);
+        }
+
         Some(match header.kind {
-            WRITE | WRITE_MS => write::peek_key(&mut reader).ok().map(UpcomingWrite::Key),
-            REPLICATE | REPLICATE_MS => replicate::peek_key(&mut reader).ok().map(UpcomingWrite::Key),
-            PARTIAL_KIND => partial::peek_key(&mut reader).ok().map(UpcomingWrite::Key),
-            WRITE_REPLY | WRITE_REPLY_MS if write::is_ordered(&mut reader) => Some(UpcomingWrite::Ordered(header.id)),
+            WRITE | WRITE_MS | EXTENDED_WRITE => write::peek_key(&mut reader).ok().map(UpcomingWrite::Key),
+            REPLICATE | REPLICATE_MS | EXTENDED_REPLICATE => {
+                replicate::peek_key(&mut reader).ok().map(UpcomingWrite::Key)
+            }
+            PARTIAL_KIND | EXTENDED_PARTIAL_KIND => partial::peek_key(&mut reader).ok().map(UpcomingWrite::Key),
+            WRITE_REPLY | WRITE_REPLY_MS | EXTENDED_WRITE_REPLY if write::is_ordered(&mut reader) => {
+                Some(UpcomingWrite::Ordered(header.id))
+            }
             _ => None,
         })
     })
