@@ -5,7 +5,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `message`, `write`, `anti_entropy`, `status` | the messages |
+//! | `message`, `write`, `lineage`, `anti_entropy`, `status` | the messages |
 //! | `features` | what a peer supports, and what each release does |
 //! | `compat` | converts to and from the published types, and leaves out what an older peer cannot decode |
 //! | [`wire`] | messages to frames and back, for the server and the simulator |
@@ -15,6 +15,7 @@
 mod anti_entropy;
 mod compat;
 mod features;
+mod lineage;
 mod message;
 mod status;
 pub mod wire;
@@ -22,6 +23,7 @@ mod write;
 
 pub use self::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest, DigestKind, DigestQuery};
 pub use self::features::{Features, RELEASES};
+pub use self::lineage::{LINEAGE_RECORDS_MAX, Lineage, LineageQuery, LineageRecord, Parent, Retry, WriteId};
 pub use self::message::{LeadOffer, Message, ReadRequest, Reply, Request};
 pub use self::status::{ClientPorts, FeedAnnouncement, ListVersion, StatsReply};
 pub use self::write::{PartialReplicate, Replicate, ReplicateRef, WriteRequest, WriteSource};

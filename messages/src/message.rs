@@ -11,10 +11,11 @@ use memring_protocol::message::{
 use memring_protocol::popularity::PopularItems;
 use memring_protocol::ring::Epoch;
 use memring_protocol::ring_message::RingMessage;
-use memring_protocol::version::Slot;
+use memring_protocol::version::{Slot, Version};
 
 use crate::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest};
 use crate::features::Features;
+use crate::lineage::{Lineage, LineageQuery, LineageRecord};
 use crate::status::{FeedAnnouncement, StatsReply};
 use crate::write::{Replicate, WriteRequest};
 
@@ -39,7 +40,9 @@ pub enum Request {
     /// Stores an entry.
     Replicate(Replicate),
     /// Changes the expiry of an item whose value the leader has on disk. Answered like `Replicate`.
-    Touch(Box<TouchRequest>),
+    Touch(Box<TouchRequest>, Option<Lineage>),
+    /// Requests what the receiver remembers about a key's latest versions.
+    Lineage(LineageQuery),
     /// Requests the entries of some partitions.
     Fetch(FetchRequest),
     /// Like `Fetch`, but without the values that the sender has.
@@ -81,6 +84,10 @@ pub enum Reply {
     Invalidations(Vec<u16>, Box<Invalidations>),
     /// The result of the write.
     Write(WriteReply),
+    /// Like [`WriteReply::Ordered`], with the lineage of the version.
+    Ordered(Version, Lineage),
+    /// The records that the node has, newest first.
+    Lineage(Vec<LineageRecord>),
     /// Whether the entry was stored.
     Replicate(Acknowledgement),
     /// A page of entries.
@@ -131,7 +138,8 @@ impl Request {
         match self {
             Self::Read(_) | Self::Compare(_) | Self::Write(_) | Self::Replicate(_) => Features::NONE,
             Self::Fetch(_) | Self::FlushState(_) => Features::NONE,
-            Self::Touch(_) | Self::Refetch(_) => Features::DISKS,
+            Self::Lineage(_) => Features::WRITE_IDS,
+            Self::Touch(..) | Self::Refetch(_) => Features::DISKS,
             Self::Recovery(_) => Features::DELTAS,
             Self::Prefixes(_) => Features::PREFIX_FLUSHES,
             Self::LogFlush(_) | Self::OfferToLead(_) => Features::NOTICES,

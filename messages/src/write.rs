@@ -8,9 +8,15 @@ use memring_protocol::partial::PartialValue;
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, Slot};
 
+use crate::lineage::{Lineage, Retry, WriteId};
+
 /// One attempt of a write.
 #[derive(Clone, PartialEq, Debug)]
 pub struct WriteRequest {
+    /// The same in all attempts.
+    pub id: WriteId,
+    /// Set if the leader must first find out whether an earlier attempt has taken effect.
+    pub retry: Option<Retry>,
     /// The epoch of the sender's ring config.
     pub epoch: Epoch,
     /// The key to write.
@@ -71,6 +77,8 @@ pub struct Replicate {
     pub resend: Option<Resend>,
     /// The change that the receiver is to log in its feed. An entry does not show whether a client has caused it.
     pub logged_as: Option<ChangeKind>,
+    /// Where the entry's version came from.
+    pub lineage: Option<Lineage>,
 }
 
 /// A [`Replicate`] that borrows its key and value.
@@ -83,6 +91,7 @@ pub struct ReplicateRef<'a> {
     pub entry: Option<EntryRef<'a>>,
     pub resend: Option<Resend>,
     pub logged_as: Option<ChangeKind>,
+    pub lineage: Option<Lineage>,
 }
 
 /// A request to store a [partial entry](memring_protocol::partial).
@@ -100,23 +109,23 @@ impl Replicate {
     /// A request that only stores the entry.
     #[inline]
     pub fn new(epoch: Epoch, fence: Option<Ballot>, key: Key, entry: Option<Entry>) -> Self {
-        Self { epoch, fence, key, entry, resend: None, logged_as: None }
+        Self { epoch, fence, key, entry, resend: None, logged_as: None, lineage: None }
     }
 }
 
 impl ReplicateRef<'_> {
     /// Converts to an owned request. The key is copied, and so is the value unless it is reference-counted.
     pub fn to_replicate(&self) -> Replicate {
-        let Self { epoch, fence, key, entry, resend, logged_as } = *self;
+        let Self { epoch, fence, key, entry, resend, logged_as, lineage } = *self;
         let entry = entry.as_ref().map(EntryRef::to_entry);
-        Replicate { epoch, fence, key: key.to_key(), entry, resend, logged_as }
+        Replicate { epoch, fence, key: key.to_key(), entry, resend, logged_as, lineage }
     }
 }
 
 impl<'a> From<&'a Replicate> for ReplicateRef<'a> {
     #[inline]
     fn from(replicate: &'a Replicate) -> Self {
-        let Replicate { epoch, fence, ref key, ref entry, resend, logged_as } = *replicate;
-        Self { epoch, fence, key: key.into(), entry: entry.as_ref().map(EntryRef::from), resend, logged_as }
+        let Replicate { epoch, fence, ref key, ref entry, resend, logged_as, lineage } = *replicate;
+        Self { epoch, fence, key: key.into(), entry: entry.as_ref().map(EntryRef::from), resend, logged_as, lineage }
     }
 }

@@ -32,6 +32,7 @@ mod releases;
 mod removals;
 mod repair;
 mod restarts;
+mod retries;
 mod ring;
 mod rules;
 mod scenarios;

@@ -100,3 +100,17 @@ fn a_late_version_does_not_count_after_the_leader_has_recovered_without_it() {
     let held = cluster.held(coordinator, "key");
     assert!([leader, third].iter().any(|node| cluster.held(*node, "key") == held), "a majority holds the set");
 }
+
+#[test]
+fn a_set_that_a_lookup_has_voided_does_not_undo_the_next_write() {
+    let (mut cluster, [leader, coordinator, third]) = ring();
+    cluster.evict(leader, "key");
+
+    // The lookup of the increment reaches the coordinator after it has sent the set, and before the leader's answer.
+    (cluster.network.conditions.delay_min_us, cluster.network.conditions.delay_max_us) = (500, 500);
+    assert!(cluster.request_line(coordinator, SET, "set key 0 0 1\r\n5"));
+    assert_eq!(cluster.call(leader, "incr key 1"), Some(Response::Number(6)));
+
+    await_stored(&mut cluster);
+    assert_eq!(cluster.get(third, "key").as_deref(), Some("6"));
+}

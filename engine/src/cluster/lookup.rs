@@ -120,6 +120,11 @@ impl QuorumLookup {
         self.witnessed.max(self.newest.as_ref().map(|entry| entry.version))
     }
 
+    /// The mark that covers what the other replicas may have evicted, as far as they lack the key.
+    pub fn eviction_mark(&self) -> EvictionMark {
+        self.marks.iter().copied().fold(EvictionMark::NONE, EvictionMark::merge)
+    }
+
     /// Whether no acknowledged write is newer than the newest entry found, the leader's own included. If none was
     /// found: whether no write was acknowledged at all.
     pub fn proves_newest(&self, own: LeaderCopy) -> bool {

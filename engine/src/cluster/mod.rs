@@ -6,7 +6,7 @@
 //!
 //! | question | modules |
 //! |---|---|
-//! | What is the result of a request? | [`quorum`], [`read`], [`lookup`], [`mutation`] |
+//! | What is the result of a request? | [`quorum`], [`read`], [`lookup`], [`lineage`], [`mutation`] |
 //! | Who is alive, and who is a member? | [`membership`], [`ring`], [`departure`], [`availability`] |
 //! | Which peers should this node use? | [`health`], [`slow_peers`], [`ping_schedule`] |
 //! | When is a copy complete? | [`recovery`], [`saved_copies`], [`voucher`], [`forecast`] |
@@ -19,6 +19,7 @@ pub mod departure;
 pub mod forecast;
 pub mod health;
 pub mod hints;
+pub mod lineage;
 mod loading;
 pub mod lookup;
 pub mod membership;

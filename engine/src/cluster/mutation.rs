@@ -56,11 +56,9 @@ pub fn is_unordered_at_one(mutation: &Mutation) -> bool {
     is_blind(mutation) || *mutation == Mutation::Remove(RemoveMutation::default())
 }
 
-/// Whether applying the mutation twice is as good as once, so that it may be retried if its outcome is unknown.
-///
-/// An `mg` qualifies: if the first attempt took the lease, the second one finds it taken, and the client learns that
-/// the outcome is in doubt.
-pub fn is_idempotent(mutation: &Mutation) -> bool {
+/// Whether a coordinator retries the mutation after an attempt in doubt. The others would do the most harm beside an
+/// older release, which applies a retry without asking what became of that attempt.
+pub fn is_retried(mutation: &Mutation) -> bool {
     match mutation {
         Mutation::Store(_) => is_blind(mutation),
         Mutation::Remove(remove) => *remove == RemoveMutation::default(),

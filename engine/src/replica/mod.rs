@@ -25,10 +25,10 @@ pub(crate) mod job;
 pub(crate) mod pages;
 pub(crate) mod plausible;
 
-use memring_messages::{ReadRequest, ReplicateRef, Reply, Request};
+use memring_messages::{Lineage, ReadRequest, ReplicateRef, Reply, Request};
 use memring_protocol::entry::{AccessInfo, Entry, EntryRef, UnixMillis};
 use memring_protocol::feed::ChangeKind;
-use memring_protocol::key::{Key, KeyRef, Partition};
+use memring_protocol::key::{Key, KeyRef, Partition, Token};
 use memring_protocol::limits::FRAME_BYTES_MAX;
 use memring_protocol::message::{
     Acknowledgement, CompareRequest, ControlReply, ControlRequest, FetchRequest, HandedValue, PromiseReply, ReadMode,
@@ -101,7 +101,8 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
         Request::Replicate(replicate) => {
             Some(Reply::Replicate(accept_replicate(shared, topology, now, &(&replicate).into())))
         }
-        Request::Touch(request) => Some(Reply::Replicate(touch(shared, topology, now, &request))),
+        Request::Touch(request, lineage) => Some(Reply::Replicate(touch(shared, topology, now, &request, lineage))),
+        Request::Lineage(query) => Some(Reply::Lineage(shared.lineage.records_after(Token(query.token), query.after))),
         // Peers that copy a partition send this to the control thread, which can wait for disks.
         Request::Fetch(fetch) => {
             let (page, holes) = answer_fetch(shared, topology, now, &fetch, KnownEntries::default());
@@ -280,7 +281,7 @@ pub(crate) fn accept_replicate(
         return held;
     };
 
-    shared.clock.observe(entry.version.stamp);
+    note_version(shared, replicate.key, entry.version.stamp, replicate.lineage);
     let applied = match replicate.resend {
         None => shared.store.apply(now, replicate.key, replicate.fence, *entry),
         Some(resend) => apply_resent(shared, now, replicate, entry, resend),
@@ -310,7 +311,7 @@ pub(crate) fn accept_partial(
         return NEEDS_VALUE;
     }
 
-    shared.clock.observe(entry.version.stamp);
+    note_version(shared, replicate.key, entry.version.stamp, replicate.lineage);
     let as_of = match resend {
         Some(Resend::Restore(newest_at)) => begin_restore(&shared.store, key, newest_at),
         Some(Resend::Replay(_)) | None => entry.version.stamp,
@@ -319,6 +320,15 @@ pub(crate) fn accept_partial(
     match shared.store.apply_partial(now, key, fence, &entry, value, as_of) {
         Some(applied) => acknowledge(shared, topology, applied, Acknowledgement::Held { synced }),
         None => NEEDS_VALUE,
+    }
+}
+
+/// Advances the clock to a version that is about to be stored, and remembers where it came from.
+#[inline(always)]
+fn note_version(shared: &Shared, key: KeyRef<'_>, stamp: Stamp, lineage: Option<Lineage>) {
+    shared.clock.observe(stamp);
+    if let Some(lineage) = lineage {
+        shared.lineage.record(key.digest().token(), stamp, lineage);
     }
 }
 
@@ -367,14 +377,20 @@ fn apply_resent(
 
 /// Applies the leader's change of an item's expiry. Refuses with `Busy` unless this copy has the version `from`.
 #[cold]
-fn touch(shared: &Shared, topology: &Topology, now: UnixMillis, request: &TouchRequest) -> Acknowledgement {
+fn touch(
+    shared: &Shared,
+    topology: &Topology,
+    now: UnixMillis,
+    request: &TouchRequest,
+    lineage: Option<Lineage>,
+) -> Acknowledgement {
     let TouchRequest { epoch, key, from, to, expiry } = request;
     if let Err(refusal) = admit(topology, *epoch, key.partition()) {
         return Acknowledgement::Refused(refusal);
     }
     let held = Acknowledgement::Held { synced: shared.counts_in_quorum(topology, key.partition()) };
 
-    shared.clock.observe(to.stamp);
+    note_version(shared, key.into(), to.stamp, lineage);
     let touched = shared.store.touch(now, key, *from, *to, *expiry);
     let kind = if expiry.is_past(now) { ChangeKind::Delete } else { ChangeKind::Write };
     shared.feed.log(now, &Record::of_key(kind, key.as_bytes()));

@@ -85,8 +85,8 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         Request::Control(ControlRequest::Prepare { proposals, .. }) => {
             proposals.iter().all(|(_, ballot)| horizon.ballot(*ballot))
         }
-        Request::Touch(touch) => horizon.version(touch.to),
-        Request::Write(write) => horizon.ballot(write.above),
+        Request::Touch(touch, _) => horizon.version(touch.to),
+        Request::Write(write) => horizon.ballot(write.above) && horizon.stamp(write.id.0),
         Request::Control(ControlRequest::FlushCommit(flush)) => horizon.flush(*flush),
         Request::Control(ControlRequest::Ping(status)) => horizon.flush(status.flush),
         Request::Prefixes(request) => horizon.prefixes(&request.table),
@@ -106,6 +106,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         Request::Control(ControlRequest::FlushProbe | ControlRequest::Ring { .. } | ControlRequest::Stats)
         // These versions are only compared, and not stored.
         | Request::Compare(_)
+        | Request::Lineage(_)
         | Request::Popular(_)
         | Request::Values(_)
         | Request::Estimate(_)
@@ -156,7 +157,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
             horizon.prefixes(&reply.table) && horizon.flush(reply.flush) && horizon.stamp(reply.latest)
         }
         Reply::AntiEntropy(reply) => horizon.stamp(reply.latest),
-        Reply::Write(WriteReply::Ordered(version)) => horizon.version(*version),
+        Reply::Write(WriteReply::Ordered(version)) | Reply::Ordered(version, _) => horizon.version(*version),
         Reply::Write(WriteReply::Refused(refusal)) => horizon.refusal(*refusal),
         Reply::Control(
             ControlReply::Done | ControlReply::Refused(_) | ControlReply::Stats(_) | ControlReply::Working,
@@ -167,6 +168,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         | Reply::Invalidations(..)
         | Reply::Explain(_)
         | Reply::Stats(_)
+        | Reply::Lineage(_)
         | Reply::FeedAnnouncement(_)
         | Reply::Write(_) => true,
     }

@@ -36,7 +36,7 @@ use memring_protocol::ring::Epoch;
 use parking_lot::Mutex;
 
 pub(crate) use self::copies::REPAIR_QUEUE_BYTES_MAX;
-use self::copies::{PartitionDemand, PartitionRoles, RepairState};
+use self::copies::{LineageLog, PartitionDemand, PartitionRoles, RepairState};
 use self::crawler::CrawlerState;
 use self::feed::Feed;
 use self::flush::FlushSync;
@@ -69,6 +69,7 @@ pub struct Shared {
     pub(crate) store: Store,
     pub(crate) clock: HybridClock,
     pub(crate) roles: PartitionRoles,
+    pub(crate) lineage: LineageLog,
     pub(crate) flush_sync: FlushSync,
     pub(crate) feed: Feed,
     pub(crate) demand: PartitionDemand,
@@ -103,6 +104,7 @@ impl Shared {
             levels: LiveLevels::new(settings.levels()),
             clock: HybridClock::default(),
             roles: PartitionRoles::new(),
+            lineage: LineageLog::new(settings.store.memory_limit_bytes),
             flush_sync: FlushSync::new(),
             feed: Feed::new(settings.store.memory_limit_bytes),
             demand: PartitionDemand::new(),

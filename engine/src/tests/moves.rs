@@ -93,6 +93,7 @@ fn an_entry_that_is_kept_by_an_old_view_is_not_acknowledged() {
         entry: Some(EntryRef::from(&entry)),
         resend: None,
         logged_as: None,
+        lineage: None,
     };
     let kept = |shared| accept_replicate(shared, &old, START, &replicate);
     assert_eq!(kept(&alone.shared), Acknowledgement::Held { synced: true });

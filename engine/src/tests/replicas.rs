@@ -39,6 +39,7 @@ fn a_replicate_is_kept_if_its_fence_holds_and_its_stamp_can_be_true() {
             entry: Some(EntryRef::from(&entry)),
             resend: None,
             logged_as: None,
+            lineage: None,
         };
         let mut effects = Vec::new();
         alone.node.on_peer_replicate(alone.now, LinkId(3), RequestId(5), &replicate, &mut effects);

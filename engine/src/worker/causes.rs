@@ -38,9 +38,11 @@ impl Worker {
             Purpose::GetBatch(op) => reads.batch_tickets(*op).map(Cause::Client).collect(),
             Purpose::Compare(op, _) => Causes::from_iter(reads.compared_for(*op).map(Cause::Client)),
             Purpose::Write(attempt) => Causes::from_iter(self.cause_of_write(*attempt)),
-            Purpose::Replicate(op) | Purpose::Partial(op) | Purpose::Touch(op) | Purpose::Lookup(op, _) => {
-                Causes::from_iter(self.cause_of_leader_write(*op))
-            }
+            Purpose::Replicate(op)
+            | Purpose::Partial(op)
+            | Purpose::Touch(op)
+            | Purpose::Lookup(op, _)
+            | Purpose::Lineage(op) => Causes::from_iter(self.cause_of_leader_write(*op)),
             _ => Causes::new(),
         }
     }

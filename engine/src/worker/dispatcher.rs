@@ -192,7 +192,11 @@ impl Dispatcher {
             (Purpose::GetBatch(op), reply) => reads.on_batch_reply(ctx, op, reply),
             (Purpose::Lookup(op, ballot), reply) => writes.leader.on_lookup_reply(ctx, op, ballot, from, reply),
             (Purpose::Write(attempt), Some(Reply::Write(reply))) => writes.on_reply(ctx, attempt, from, reply),
+            (Purpose::Write(attempt), Some(Reply::Ordered(version, lineage))) => {
+                writes.on_ordered(ctx, attempt, from, version, Some(lineage))
+            }
             (Purpose::Write(attempt), _) => writes.on_lost(ctx, attempt, from, Delivery::MayHaveArrived),
+            (Purpose::Lineage(op), reply) => writes.leader.on_lineage_reply(ctx, op, reply),
             (Purpose::Fetch(op), reply) => writes.on_fetched(ctx, op, reply),
             (Purpose::Replicate(op), reply) => match reply {
                 Some(Reply::Replicate(ack)) => writes.leader.on_acknowledgement(ctx, op, from, ack),
@@ -227,7 +231,7 @@ impl Dispatcher {
             // These messages and their answers are short.
             Purpose::Compare(..) | Purpose::GetBatch(_) | Purpose::Fetch(_) | Purpose::Touch(_) => {}
             Purpose::Prepare(..) | Purpose::FlushSync(_) | Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => {}
-            Purpose::Sum(_) | Purpose::List(_) | Purpose::Explain(_) | Purpose::Replay(..) => {}
+            Purpose::Sum(_) | Purpose::List(_) | Purpose::Explain(_) | Purpose::Replay(..) | Purpose::Lineage(_) => {}
         }
     }
 

@@ -49,7 +49,7 @@ pub(crate) fn to_published(message: Message) -> published::Message {
                 Request::Compare(compare) => with_id(OldRequest::Compare(compare)),
                 Request::Write(request) => with_id(OldRequest::Write(write::publish(request))),
                 Request::Replicate(request) => with_id(OldRequest::Replicate(write::publish_replicate(request))),
-                Request::Touch(touch) => with_id(OldRequest::Touch(touch)),
+                Request::Touch(touch, _) => with_id(OldRequest::Touch(touch)),
                 Request::Fetch(fetch) => with_id(OldRequest::Fetch(fetch)),
                 Request::Refetch(refetch) => with_id(OldRequest::Refetch(refetch)),
                 Request::Recovery(request) => with_id(OldRequest::Recovery(request)),
@@ -63,6 +63,7 @@ pub(crate) fn to_published(message: Message) -> published::Message {
                 Request::Estimate(message) => with_id(OldRequest::Estimate(message)),
                 Request::Explain(key) => with_id(OldRequest::Explain(key)),
                 Request::Control(request) => with_id(OldRequest::Control(request)),
+                Request::Lineage(_) => unreachable!("it has a custom frame"),
             }
         }
         Message::Reply(id, reply) => {
@@ -73,6 +74,7 @@ pub(crate) fn to_published(message: Message) -> published::Message {
                 Reply::Differences(indexes) => with_id(OldReply::Differences(indexes)),
                 Reply::Invalidations(indexes, log) => with_id(OldReply::Invalidations(indexes, log)),
                 Reply::Write(reply) => with_id(OldReply::Write(reply)),
+                Reply::Ordered(version, _) => with_id(OldReply::Write(published::WriteReply::Ordered(version))),
                 Reply::Replicate(acknowledgement) => with_id(OldReply::Replicate(acknowledgement)),
                 Reply::Fetch(page) => with_id(OldReply::Fetch(page)),
                 Reply::Prefixes(reply) => with_id(OldReply::Prefixes(reply)),
@@ -81,6 +83,7 @@ pub(crate) fn to_published(message: Message) -> published::Message {
                 Reply::Stats(stats) => with_id(status::publish_stats(stats)),
                 Reply::FeedAnnouncement(announcement) => status::publish_announcement(&announcement),
                 Reply::Control(reply) => with_id(OldReply::Control(reply)),
+                Reply::Lineage(_) => unreachable!("it has a custom frame"),
             }
         }
     }
@@ -99,7 +102,7 @@ pub(crate) fn from_published(message: published::Message) -> Message {
                 OldRequest::Compare(compare) => with_id(Request::Compare(compare)),
                 OldRequest::Write(request) => with_id(Request::Write(write::interpret(request))),
                 OldRequest::Replicate(request) => with_id(Request::Replicate(write::interpret_replicate(request))),
-                OldRequest::Touch(touch) => with_id(Request::Touch(touch)),
+                OldRequest::Touch(touch) => with_id(Request::Touch(touch, None)),
                 OldRequest::Fetch(fetch) if fetch.ranges.is_empty() => with_id(Request::FlushState(fetch.epoch)),
                 OldRequest::Fetch(fetch) => with_id(Request::Fetch(fetch)),
                 OldRequest::Refetch(refetch) => with_id(Request::Refetch(refetch)),

@@ -13,7 +13,7 @@ use memring_protocol::version::{Slot, Stamp, Version};
 use super::*;
 use crate::{
     AntiEntropyQuery, AntiEntropyRequest, ClientPorts, DigestKind, DigestQuery, Features, FeedAnnouncement,
-    ListVersion, Replicate, StatsReply, WriteRequest, WriteSource,
+    ListVersion, Replicate, StatsReply, WriteId, WriteRequest, WriteSource,
 };
 
 const ID: RequestId = RequestId(1);
@@ -34,6 +34,8 @@ fn slot() -> Slot {
 
 fn mirrors_delete() -> WriteRequest {
     WriteRequest {
+        id: WriteId::NONE,
+        retry: None,
         epoch: EPOCH,
         key: key(),
         mutation: Mutation::Remove(RemoveMutation::default()),

@@ -3,6 +3,7 @@
 use memring_protocol::message::{self as published, Mutation, Resend};
 use memring_protocol::version::Stamp;
 
+use crate::lineage::{Lineage, WriteId};
 use crate::write::{Replicate, ReplicateRef, WriteRequest, WriteSource};
 
 #[inline(always)]
@@ -33,6 +34,8 @@ pub(super) fn interpret(request: published::WriteRequest) -> WriteRequest {
     };
 
     WriteRequest {
+        id: WriteId::NONE,
+        retry: None,
         source,
         wants_value: request.wants_value(),
         prefers_leader: request.prefers_leader(),
@@ -55,13 +58,13 @@ pub(super) fn publish_replicate(request: Replicate) -> published::Replicate {
 }
 
 pub(super) fn interpret_replicate(request: published::Replicate) -> Replicate {
-    let ReplicateRef { resend, logged_as, .. } = interpret_borrowed(&(&request).into());
+    let ReplicateRef { resend, logged_as, .. } = interpret_borrowed(&(&request).into(), None);
     Replicate { resend, logged_as, ..Replicate::new(request.epoch, request.fence, request.key, request.entry) }
 }
 
 #[inline(always)]
 pub(crate) fn publish_borrowed(request: &Replicate) -> published::ReplicateRef<'_> {
-    let ReplicateRef { epoch, fence, key, entry, resend, logged_as } = request.into();
+    let ReplicateRef { epoch, fence, key, entry, resend, logged_as, .. } = request.into();
     let stamp = || entry.map_or(Stamp::ZERO, |entry| entry.version.stamp);
 
     let resend = logged_as.map(|kind| Resend::reporting(kind, stamp())).or(resend);
@@ -69,9 +72,12 @@ pub(crate) fn publish_borrowed(request: &Replicate) -> published::ReplicateRef<'
 }
 
 #[inline(always)]
-pub(crate) fn interpret_borrowed<'a>(request: &published::ReplicateRef<'a>) -> ReplicateRef<'a> {
+pub(crate) fn interpret_borrowed<'a>(
+    request: &published::ReplicateRef<'a>,
+    lineage: Option<Lineage>,
+) -> ReplicateRef<'a> {
     let published::ReplicateRef { epoch, fence, key, entry, resend } = *request;
 
     let logged_as = resend.and_then(|_| request.reported());
-    ReplicateRef { epoch, fence, key, entry, resend: resend.filter(|_| logged_as.is_none()), logged_as }
+    ReplicateRef { epoch, fence, key, entry, resend: resend.filter(|_| logged_as.is_none()), logged_as, lineage }
 }

@@ -1,13 +1,21 @@
 //! Encodes messages for a peer with given features, and decodes what any release sends.
 
+mod custom;
+mod extended;
+#[cfg(test)]
+mod tests;
+
 use bytes::BytesMut;
-use memring_protocol::frame::{self, Acknowledgements, CompareRequestRef, ExpiryFormat, FragmentedMessage, FrameError};
+use memring_protocol::frame::{
+    self, Acknowledgements, CompareRequestRef, ExpiryFormat, Extension, FragmentedMessage, FrameError,
+};
 use memring_protocol::message::{self as published, RequestId};
 use memring_protocol::partial::Omission;
 
 use crate::compat::write::{interpret_borrowed, publish_borrowed};
 use crate::compat::{downgrade, from_published, to_published};
 use crate::features::Features;
+use crate::lineage::WriteId;
 use crate::message::{Message, Request};
 use crate::write::{PartialReplicate, Replicate, ReplicateRef, WriteSource};
 
@@ -30,12 +38,19 @@ pub enum BorrowedMessage<'a> {
 /// Encodes a message in the form that the peer understands.
 #[inline]
 pub fn encode(message: Message, peer: Features, out: &mut BytesMut) -> Encoded {
-    let mut published = to_published(message);
-    if peer.supports(Features::V0_3) {
-        return frame::encode_or_fragment(&published, ExpiryFormat::Milliseconds, out);
+    if let Some(encoded) = custom::encode(&message, out) {
+        return encoded.map(|()| None);
     }
 
-    downgrade(&mut published, peer);
+    let extension = extended::of_message(&message, peer);
+    let mut published = to_published(message);
+    if !peer.supports(Features::V0_3) {
+        downgrade(&mut published, peer);
+    }
+    if peer.supports(Features::FRAGMENTS.with(Features::MILLISECONDS)) {
+        return frame::encode_extended(&published, &extension, out);
+    }
+
     let format = if peer.supports(Features::MILLISECONDS) { ExpiryFormat::Milliseconds } else { ExpiryFormat::Seconds };
     if peer.supports(Features::FRAGMENTS) {
         frame::encode_or_fragment(&published, format, out)
@@ -50,7 +65,9 @@ pub fn encode_replicate(id: RequestId, replicate: &Replicate, peer: Features, ou
     if !peer.supports(Features::V0_3) {
         return encode_copy(id, replicate, peer, out);
     }
-    frame::encode_replicate(id, &publish_borrowed(replicate), ExpiryFormat::Milliseconds, out)
+
+    let extension = extended::of_lineage(replicate.lineage, peer);
+    frame::encode_extended_replicate(id, &publish_borrowed(replicate), &extension, out)
 }
 
 /// Encodes a partial entry, or the complete one if the peer needs that.
@@ -65,13 +82,18 @@ pub fn encode_partial(
         return encode_copy(id, replicate, peer, out);
     }
 
-    frame::encode_partial(id, publish_borrowed(replicate), omission, out);
+    let extension = extended::of_lineage(replicate.lineage, peer);
+    frame::encode_extended_partial(id, publish_borrowed(replicate), omission, &extension, out);
     Ok(None)
 }
 
 /// Encodes a message for a peer whose features are not known yet. Fails with [`FrameError::Fraction`] if that would
 /// round an expiry. See also [`needs_features`].
 pub fn encode_for_any_peer(message: Message, out: &mut BytesMut) -> Encoded {
+    if let Some(encoded) = custom::encode(&message, out) {
+        return encoded.map(|()| None);
+    }
+
     let mut published = to_published(message);
     downgrade(&mut published, Features::NONE);
     frame::encode_or_fragment(&published, ExpiryFormat::WholeSecondsOnly, out)
@@ -80,8 +102,11 @@ pub fn encode_for_any_peer(message: Message, out: &mut BytesMut) -> Encoded {
 /// Whether a message must wait for the peer's features, because its oldest form would cost more than speed.
 pub fn needs_features(message: &Message) -> bool {
     match message {
-        Message::Request(_, Request::Replicate(replicate)) => replicate.logged_as.is_some(),
-        Message::Request(_, Request::Write(write)) => write.source == WriteSource::Mirror,
+        Message::Request(_, Request::Replicate(replicate)) => {
+            replicate.logged_as.is_some() || replicate.lineage.is_some()
+        }
+        Message::Request(_, Request::Touch(_, lineage)) => lineage.is_some(),
+        Message::Request(_, Request::Write(write)) => write.source == WriteSource::Mirror || write.id != WriteId::NONE,
         Message::Request(..) | Message::Reply(..) => false,
     }
 }
@@ -95,11 +120,12 @@ pub fn decode_borrowed<T>(
 ) -> Result<Option<(usize, T)>, FrameError> {
     let replicate;
     let partial;
+    let lineage = || extended::to_lineage(&Extension::of_frame(buffer));
     let decoded = frame::decode_borrowed(buffer);
 
     let (message, frame_len) = match decoded {
         Ok(Some((frame::BorrowedMessage::Replicate(id, ref request), frame_len))) => {
-            replicate = interpret_borrowed(request);
+            replicate = interpret_borrowed(request, lineage());
             (BorrowedMessage::Replicate(id, &replicate), frame_len)
         }
         Ok(Some((frame::BorrowedMessage::Compare(id, ref compare), frame_len))) => {
@@ -110,7 +136,7 @@ pub fn decode_borrowed<T>(
         }
         Ok(None) => {
             let Some((request, frame_len)) = frame::decode_partial(buffer)? else { return Ok(None) };
-            let replicate = interpret_borrowed(&request.replicate);
+            let replicate = interpret_borrowed(&request.replicate, lineage());
             partial = PartialReplicate { id: request.id, replicate, value: request.value };
             (BorrowedMessage::Partial(&partial), frame_len)
         }
@@ -122,13 +148,24 @@ pub fn decode_borrowed<T>(
 /// Decodes and consumes a message that is one frame. Returns `None` if that is incomplete.
 #[inline]
 pub fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameError> {
-    Ok(frame::decode(buffer)?.map(from_published))
+    if frame::is_custom(buffer) {
+        return custom::decode(buffer);
+    }
+
+    let extension = Extension::of_frame(buffer);
+    Ok(frame::decode(buffer)?.map(|message| interpret(message, &extension)))
 }
 
 /// Returns what a message from a [`FrameDecoder`](frame::FrameDecoder) means.
 #[inline]
-pub fn interpret(message: published::Message) -> Message {
-    from_published(message)
+pub fn interpret(message: published::Message, extension: &Extension) -> Message {
+    if extension.is_empty() {
+        return from_published(message);
+    }
+
+    let mut message = from_published(message);
+    extended::complete(&mut message, extension);
+    message
 }
 
 #[cold]

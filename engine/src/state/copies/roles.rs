@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use memring_protocol::key::{PARTITIONS, Partition, Token};
-use memring_protocol::version::{Ballot, Slot};
+use memring_protocol::version::{Ballot, Slot, Stamp};
 
 use crate::now::Mono;
 
@@ -48,6 +48,7 @@ pub(crate) struct PartitionRoles {
     /// Whether the copy is *synced*: it is complete, and needs no recovery.
     synced: Box<[AtomicBool]>,
     copy_ids: Box<[AtomicU64]>,
+    term_starts: Box<[AtomicU64]>,
     writes: Box<[WriteState]>,
     /// By token, and not by partition: a missing key in heavy use must not delay the lookups of its neighbours.
     absences: Box<[AtomicU32]>,
@@ -106,6 +107,7 @@ impl PartitionRoles {
         Self {
             synced: (0..PARTITIONS).map(|_| AtomicBool::new(false)).collect(),
             copy_ids: (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect(),
+            term_starts: (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect(),
             writes: (0..PARTITIONS).map(write_state).collect(),
             absences: (0..ABSENCE_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             lost_copies: AtomicU64::new(0),
@@ -155,15 +157,21 @@ impl PartitionRoles {
 
     /// Starts a term. A reader may see the old ballot with the new `digests_match`. That does no harm: the store has
     /// promised the new ballot by then, and refuses the old one.
-    pub(crate) fn set_term(&self, partition: Partition, term: Term) {
+    pub(crate) fn set_term(&self, partition: Partition, term: Term, start: Stamp) {
         debug_assert!(self.is_claimed(partition), "a term begins only under the takeover claim");
         debug_assert!(
             self.term(partition).is_none_or(|current| current.ballot < term.ballot),
             "a new term has a higher ballot than the one that it replaces"
         );
 
+        self.term_starts[partition.index()].store(start.0, Ordering::Release);
         self.writes[partition.index()].digests_match.store(term.digests_match, Ordering::Release);
         self.writes[partition.index()].ballot.store(term.ballot.0, Ordering::Release);
+    }
+
+    /// This node's clock when its term began. No version of an earlier term with a later stamp has reached a majority.
+    pub(crate) fn term_start(&self, partition: Partition) -> Stamp {
+        Stamp(self.term_starts[partition.index()].load(Ordering::Acquire))
     }
 
     /// The term `ballot` is over. A later term that another thread has begun stays.
@@ -280,7 +288,7 @@ mod tests {
         let (first, later) = (Ballot(1 << 20), Ballot(2 << 20));
         assert!(roles.claim_takeover(partition, Ballot::NONE));
         assert!(!roles.claim_takeover(partition, Ballot::NONE), "another thread is at it");
-        roles.set_term(partition, Term { ballot: first, digests_match: true });
+        roles.set_term(partition, Term { ballot: first, digests_match: true }, Stamp::ZERO);
         roles.end_takeover(partition);
         assert!(!roles.claim_takeover(partition, Ballot::NONE), "another thread has done it");
         assert!(roles.claim_takeover(partition, first), "a later term is requested");

@@ -150,7 +150,7 @@ impl Calls {
         } else {
             self.replies.on_relayed_answer(slot, now);
             // A write that has failed may have waited for a dead replica, which says nothing about its leader's load.
-            if matches!(reply, Some(Reply::Write(WriteReply::Done(_) | WriteReply::Ordered(_)))) {
+            if matches!(reply, Some(Reply::Write(WriteReply::Done(_) | WriteReply::Ordered(_)) | Reply::Ordered(..))) {
                 self.peers.on_answered(now, slot, open.sent_at);
             }
         }

@@ -19,6 +19,8 @@ pub(crate) enum Purpose {
     GetBatch(OpId),
     /// A leader's search for a key's newest version, in the term with this ballot.
     Lookup(OpId, Ballot),
+    /// A leader's query for the lineage of a key's versions.
+    Lineage(OpId),
     /// A write that its coordinator has sent to the leader.
     Write(WriteAttempt),
     /// The coordinator's read of a key that it has just written, for its own copy.
@@ -89,7 +91,7 @@ impl Purpose {
     pub(super) fn is_prompt(&self) -> bool {
         match self {
             Self::Read(_) | Self::Compare(..) | Self::GetBatch(_) => true,
-            Self::Lookup(..) | Self::Fetch(_) | Self::FlushSync(_) => true,
+            Self::Lookup(..) | Self::Lineage(_) | Self::Fetch(_) | Self::FlushSync(_) => true,
             Self::Replicate(_) | Self::Partial(_) | Self::Touch(_) | Self::Prepare(..) | Self::Replay(..) => true,
             Self::Write(_) | Self::FlushProbe(_) | Self::FlushCommit(_) => false,
             Self::Sum(_) | Self::List(_) | Self::Explain(_) => false,
@@ -108,7 +110,7 @@ pub(crate) fn hops_of<'a>(counters: &'a Counters, purpose: &Purpose) -> &'a Coun
     match purpose {
         Purpose::Read(_) | Purpose::Fetch(_) => &counters.hops_read,
         Purpose::Compare(..) | Purpose::GetBatch(_) => &counters.hops_compare,
-        Purpose::Lookup(..) => &counters.hops_look,
+        Purpose::Lookup(..) | Purpose::Lineage(_) => &counters.hops_look,
         Purpose::Write(_) => &counters.hops_forward,
         Purpose::Replicate(_) | Purpose::Partial(_) | Purpose::Touch(_) => &counters.hops_replicate,
         Purpose::Prepare(..) => &counters.hops_promise,

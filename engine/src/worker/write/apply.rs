@@ -8,13 +8,14 @@
 //!
 //! In this file `held` is the key's entry in the local store.
 
-use memring_messages::WriteRequest;
+use memring_messages::{Lineage, LineageRecord, Parent, WriteId, WriteRequest};
 use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
-use memring_protocol::message::{Mutation, MutationOutcome, StoreMode, StoreMutation};
-use memring_protocol::version::{EvictionMark, Slot, Stamp, Version};
+use memring_protocol::message::{Mutation, MutationOutcome, Refusal, StoreMode, StoreMutation};
+use memring_protocol::version::{EvictionMark, Stamp, Version};
 
-use super::certainty::{Certainty, Findings, LeaderLookup, knows_newest};
+use super::certainty::{Certainty, Findings, LeaderLookup, knows_newest, local_parent};
+use super::retry::{Resolution, RetriedWrite};
 use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, keeps_value, mutate, with_token};
 use crate::state::copies::Term;
 use crate::store::EntryChange::{self, Keep};
@@ -27,6 +28,10 @@ pub(super) enum ApplyResult {
     Deposed,
     /// A quorum lookup is needed first: this term has not seen the key, or the leader may have evicted it.
     NeedsLookup,
+    /// A retry needs the other replicas' records of the key's versions.
+    NeedsLineage,
+    /// A retry cannot find out whether its write has taken effect.
+    InDoubt,
     /// The old value is needed, and is only on disk.
     OnDisk,
     /// The key has this new entry, which the other replicas must hold. Even a touch is a change, because a client may
@@ -46,6 +51,8 @@ pub(super) struct ChangedEntry {
     pub(super) entry: Entry,
     /// The version before it, if the new value contains all of that one's.
     pub(super) base: Option<Version>,
+    /// `None` at level one.
+    pub(super) lineage: Option<Lineage>,
 }
 
 /// An entry that a write has found and left as it was.
@@ -65,12 +72,13 @@ pub(super) fn apply_ordered(
     ctx: &Context<'_>,
     request: &WriteRequest,
     lookup: Option<&LeaderLookup>,
+    fetched: &[LineageRecord],
     term: Term,
 ) -> ApplyResult {
     debug_assert!(term.ballot > request.above, "a lost attempt could still be ordered in this term");
     debug_assert!(term.ballot <= request.upto, "a later attempt could already be ordered in this term");
 
-    let write = OrderedWrite { ctx, request, lookup, term, me: own_slot(ctx) };
+    let write = OrderedWrite { ctx, request, lookup, fetched, term };
     let (updated, applied) = ctx.shared.store.update(ctx.cluster_time(), &request.key, |held| write.decide(held));
     let failure = match updated {
         UpdateOutcome::Kept | UpdateOutcome::Put => return applied,
@@ -91,8 +99,9 @@ struct OrderedWrite<'a, 'ctx> {
     request: &'a WriteRequest,
     /// The write's last lookup, which may be of an earlier term.
     lookup: Option<&'a LeaderLookup>,
+    /// The records that other replicas have sent for a retry.
+    fetched: &'a [LineageRecord],
     term: Term,
-    me: Slot,
 }
 
 impl<'a> OrderedWrite<'a, '_> {
@@ -106,26 +115,77 @@ impl<'a> OrderedWrite<'a, '_> {
             return (Keep, ApplyResult::Deposed);
         }
 
-        let ignores_old = is_blind(&request.mutation);
-        let findings = if ignores_old || knows_newest(ctx, &request.key, held, term) {
-            Findings::LOCAL
+        // If the leader lacks the key, only the other replicas' marks show whether they have evicted an earlier attempt.
+        let is_retry = request.retry.is_some();
+        let needs_marks = is_retry && held.version().is_none();
+
+        let ignores_old = is_blind(&request.mutation) && !is_retry;
+        let (findings, parent) = if ignores_old || (knows_newest(ctx, &request.key, held, term) && !needs_marks) {
+            (Findings::LOCAL, local_parent(ctx, &request.key, held, term))
         } else if let Some(lookup) = self.lookup
             && lookup.ballot == term.ballot
             && !lookup.is_outdated(ctx, &request.key)
         {
-            lookup.findings(ctx, &request.key, held)
+            let findings = lookup.findings(ctx, &request.key, held);
+            let parent = lookup.parent(held, &findings);
+            (findings, parent)
         } else {
             return (Keep, ApplyResult::NeedsLookup);
         };
 
         let uses_old = findings.certainty == Certainty::Newest && !ignores_old;
-        // A plain delete, the only unordered mutation that gets here, does not need the old value.
+        // A plain set or delete does not need the old value.
         if uses_old && held.is_on_disk_only() && !is_unordered_at_one(&request.mutation) {
             return (Keep, ApplyResult::OnDisk);
         }
 
         let base = if uses_old { newer_of(held.entry(), findings.better_entry.cloned()) } else { None };
-        self.run_mutation(held, base, &findings)
+        if is_retry && let Some(decided) = self.decide_retry(held, base.as_ref(), &findings, parent) {
+            return decided;
+        }
+        self.run_mutation(held, base, &findings, parent)
+    }
+
+    /// Returns `None` if no earlier attempt has had an effect, so that the command must run.
+    #[cold]
+    fn decide_retry(
+        &self,
+        held: &CurrentEntry<'_>,
+        base: Option<&Entry>,
+        findings: &Findings<'_>,
+        parent: Parent,
+    ) -> Option<(EntryChange<'a>, ApplyResult)> {
+        let Self { ctx, request, fetched, term, .. } = *self;
+        let item = base.and_then(|entry| entry.live_item(ctx.cluster_time()));
+        let retried = RetriedWrite { request, ballot: term.ballot, held, newest: parent, item, fetched };
+
+        let outcome = match retried.resolve(ctx) {
+            Resolution::Run => return None,
+            Resolution::NeedsLineage => return Some((Keep, ApplyResult::NeedsLineage)),
+            Resolution::InDoubt => return Some((Keep, ApplyResult::InDoubt)),
+            Resolution::Answer(_) if base.is_some() && held.is_on_disk_only() => {
+                return Some((Keep, ApplyResult::OnDisk));
+            }
+            Resolution::Answer(outcome) => outcome,
+        };
+        if base.is_some() {
+            return Some(self.adopt_in_term(held, base.cloned(), outcome, false));
+        }
+
+        // The key is absent, and a late copy of the earlier attempt must not change that.
+        ctx.shared.roles.begin_change(request.key.partition());
+        let lineage = Lineage { write: WriteId::NONE, parent };
+        let entry = Entry { version: self.next_version(held, findings, lineage), body: Body::Tombstone };
+        let changed = ChangedEntry { entry: entry.clone(), base: None, lineage: Some(lineage) };
+        Some((EntryChange::Put(entry), ApplyResult::Changed(outcome, changed)))
+    }
+
+    /// Returns the version for a change, and records its lineage.
+    #[inline]
+    fn next_version(&self, held: &CurrentEntry<'_>, findings: &Findings<'_>, lineage: Lineage) -> Version {
+        // The new stamp must be above every version that was found, even an unproven one.
+        let floor = held.version().max(findings.newest_elsewhere).unwrap_or_default().stamp;
+        Version { ballot: self.term.ballot, stamp: next_stamp(self.ctx, self.request, floor, Some(lineage)) }
     }
 
     /// Runs the command on `base`, and gives the change, if there is one, a version of this term.
@@ -135,8 +195,9 @@ impl<'a> OrderedWrite<'a, '_> {
         held: &CurrentEntry<'_>,
         base: Option<Entry>,
         findings: &Findings<'_>,
+        parent: Parent,
     ) -> (EntryChange<'a>, ApplyResult) {
-        let Self { ctx, request, term, me, .. } = *self;
+        let Self { ctx, request, .. } = *self;
         let certainty = findings.certainty;
         debug_assert!(base.is_none() || certainty == Certainty::Newest, "a write builds only on a proven version");
 
@@ -157,20 +218,19 @@ impl<'a> OrderedWrite<'a, '_> {
             ctx.shared.roles.begin_change(request.key.partition());
         }
 
-        // The new stamp must be above every version that was found, even an unproven one.
-        let floor = held.version().max(findings.newest_elsewhere).unwrap_or_default().stamp;
-        let next_version = || Version { ballot: term.ballot, stamp: ctx.shared.clock.stamp(now, me, floor) };
+        // Dropping an unproven key is no effect of the command.
+        let lineage = Lineage { write: if drops_unproven { WriteId::NONE } else { request.id }, parent };
+        let next_version = || self.next_version(held, findings, lineage);
 
         match build_update(&request.mutation, outcome, change, next_version) {
             KeyUpdate::New { outcome, change, entry } => {
-                debug_assert!(entry.version.stamp > floor, "a change gets a later stamp than the version before it");
                 if drops_unproven {
                     ctx.shared.telemetry.dropped_keys.note(&request.key, entry.version.stamp);
                 }
 
                 let has_old_value = item.is_some() && keeps_value(&request.mutation);
                 let base = base.as_ref().filter(|_| has_old_value).map(|base| base.version);
-                (change, ApplyResult::Changed(outcome, ChangedEntry { entry, base }))
+                (change, ApplyResult::Changed(outcome, ChangedEntry { entry, base, lineage: Some(lineage) }))
             }
             KeyUpdate::Same(outcome) if certainty == Certainty::NoCopy => {
                 ctx.shared.roles.note_absence(request.key.digest().token());
@@ -224,14 +284,22 @@ impl<'a> OrderedWrite<'a, '_> {
 
 /// Applies a set or delete at level one. This replica makes the stamp, and versions alone decide between writes.
 /// Returns the entry that the others must hold, if anything changed.
-pub(super) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (MutationOutcome, Option<Entry>) {
+pub(super) fn apply_unordered(
+    ctx: &Context<'_>,
+    request: &WriteRequest,
+) -> Result<(MutationOutcome, Option<ChangedEntry>), Refusal> {
     debug_assert!(is_unordered_at_one(&request.mutation), "any other write needs the leader");
 
     let shared = ctx.shared;
     let now = ctx.cluster_time();
-    let me = own_slot(ctx);
+    // Only a write to a single replica has an id here.
+    let has_id = request.id != WriteId::NONE;
 
     let decide = |held: &CurrentEntry<'_>| {
+        if has_id && held.promised() > request.upto {
+            return (Keep, Err(Refusal::Fenced(held.promised())));
+        }
+
         let entry = if is_blind(&request.mutation) { None } else { held.entry() };
         let item = entry.as_ref().and_then(|entry| entry.live_item(now));
         let (outcome, change) = match mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request)) {
@@ -244,19 +312,25 @@ pub(super) fn apply_unordered(ctx: &Context<'_>, request: &WriteRequest) -> (Mut
         let needs_tombstone = outcome == MutationOutcome::NotFound && may_be_on_new_replica(ctx, request, held);
         let change = if needs_tombstone { KeyChange::Delete } else { change };
 
+        let parent = held.version().map_or(Parent::AtMost(Stamp::MAX), |version| Parent::Exactly(version.stamp));
+        let write = if needs_tombstone { WriteId::NONE } else { request.id };
+        let lineage = has_id.then_some(Lineage { write, parent });
+
         let before = held.version().unwrap_or_default();
         let ballot = held.promised().max(before.ballot);
-        let next_version = || Version { ballot, stamp: shared.clock.stamp(now, me, before.stamp) };
+        let next_version = || Version { ballot, stamp: next_stamp(ctx, request, before.stamp, lineage) };
         match build_update(&request.mutation, outcome, change, next_version) {
-            KeyUpdate::New { outcome, change, entry } => (change, (outcome, Some(entry))),
-            KeyUpdate::Same(outcome) => (Keep, (outcome, None)),
+            KeyUpdate::New { outcome, change, entry } => {
+                (change, Ok((outcome, Some(ChangedEntry { entry, base: None, lineage }))))
+            }
+            KeyUpdate::Same(outcome) => (Keep, Ok((outcome, None))),
         }
     };
 
     match shared.store.update(now, &request.key, decide) {
         (UpdateOutcome::Kept | UpdateOutcome::Put, applied) => applied,
-        (UpdateOutcome::TooLarge, _) => (MutationOutcome::TooLarge, None),
-        (UpdateOutcome::OutOfMemory, _) => (MutationOutcome::OutOfMemory, None),
+        (UpdateOutcome::TooLarge, _) => Ok((MutationOutcome::TooLarge, None)),
+        (UpdateOutcome::OutOfMemory, _) => Ok((MutationOutcome::OutOfMemory, None)),
     }
 }
 
@@ -332,8 +406,17 @@ fn value_bytes_max(ctx: &Context<'_>, request: &WriteRequest) -> usize {
     ctx.shared.settings().store.item_bytes_max.saturating_sub(request.key.len())
 }
 
-fn own_slot(ctx: &Context<'_>) -> Slot {
-    ctx.topology.me().expect("only members order writes")
+/// Returns a stamp above `floor` and the write's id, and records its lineage.
+#[inline]
+pub(super) fn next_stamp(ctx: &Context<'_>, request: &WriteRequest, floor: Stamp, lineage: Option<Lineage>) -> Stamp {
+    let me = ctx.topology.me().expect("only members order writes");
+    let stamp = ctx.shared.clock.stamp(ctx.cluster_time(), me, floor.max(request.id.0));
+    debug_assert!(stamp > floor, "a change gets a later stamp than the version before it");
+
+    if let Some(lineage) = lineage {
+        ctx.shared.lineage.record(request.key.digest().token(), stamp, lineage);
+    }
+    stamp
 }
 
 /// A [`KeyChange`] with its version.

@@ -5,11 +5,12 @@
 //! lookup may prove no version. The key then counts as absent, and a write stores a tombstone so that the unproven copy
 //! cannot return. A key that no replica holds needs no tombstone.
 
+use memring_messages::Parent;
 use memring_protocol::entry::Entry;
 use memring_protocol::key::Key;
 use memring_protocol::message::Mutation;
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::{Ballot, EvictionMark, Version};
+use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 
 use crate::cluster::lookup::{LeaderCopy, QuorumLookup};
 use crate::state::copies::Term;
@@ -96,6 +97,20 @@ impl LeaderLookup {
         }
     }
 
+    /// Returns the key's newest version that a client may have seen, or a bound for it.
+    #[cold]
+    pub(super) fn parent(&self, held: &CurrentEntry<'_>, findings: &Findings<'_>) -> Parent {
+        let own_mark = if held.version().is_none() { held.eviction_mark() } else { EvictionMark::NONE };
+        let mark = self.replies.eviction_mark().merge(own_mark);
+
+        match held.version().max(findings.newest_elsewhere) {
+            Some(newest) if findings.certainty == Certainty::Newest || !mark.covers(newest) => {
+                Parent::Exactly(newest.stamp)
+            }
+            newest => Parent::AtMost(mark.stamp.max(newest.unwrap_or_default().stamp)),
+        }
+    }
+
     fn certainty(&self, ctx: &Context<'_>, key: &Key, held: &CurrentEntry<'_>) -> Certainty {
         let version = held.version().map(|version| HeldVersion { version, is_witness: held.is_witness() });
         let own = self.own_copy(ctx, key, version, held.eviction_mark());
@@ -137,6 +152,19 @@ pub(super) fn knows_newest(ctx: &Context<'_>, key: &Key, held: &CurrentEntry<'_>
         Some(version) => (term.digests_match || version.ballot == term.ballot) && !held.is_witness(),
         None => term.digests_match && (held.eviction_mark() == EvictionMark::NONE || !has_other_replicas(ctx, key)),
     }
+}
+
+/// Like [`LeaderLookup::parent`], from the leader's own state.
+#[inline]
+pub(super) fn local_parent(ctx: &Context<'_>, key: &Key, held: &CurrentEntry<'_>, term: Term) -> Parent {
+    let in_this_term = match held.version() {
+        Some(version) if version.ballot == term.ballot || term.digests_match => return Parent::Exactly(version.stamp),
+        Some(version) => version.stamp,
+        None if ctx.current_replicas(key.partition()).len() > 1 => held.eviction_mark().stamp,
+        // A single replica keeps no marks.
+        None => Stamp::MAX,
+    };
+    Parent::AtMost(in_this_term.max(ctx.shared.roles.term_start(key.partition())))
 }
 
 fn has_other_replicas(ctx: &Context<'_>, key: &Key) -> bool {

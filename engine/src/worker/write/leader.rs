@@ -8,6 +8,7 @@
 //! | the recent flushes | `AwaitFlushState` | `flush_sync.rs` |
 //! | a [`Term`](crate::state::copies::Term) of this node | `AwaitTerm` | `takeover.rs` |
 //! | the key's newest version | `Lookup` | `lookup.rs` |
+//! | the effect of its earlier attempts | `AwaitLineage` | `lineage_query.rs` |
 //! | the old value | `AwaitDisk` | `on_disk.rs` |
 //!
 //! A write that was applied is in its last phase, `Replicate`. The leader answers the coordinator when a majority holds
@@ -20,10 +21,11 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use memring_messages::{Message, Reply, WriteRequest};
-use memring_protocol::key::Partition;
+use memring_messages::{Lineage, LineageRecord, Message, Reply, WriteRequest};
+use memring_protocol::key::{Key, Partition};
+use memring_protocol::level::majority;
 use memring_protocol::message::{MutationOutcome, Refusal, RequestId, WriteReply};
-use memring_protocol::version::{Ballot, Slot};
+use memring_protocol::version::{Ballot, Slot, Stamp};
 
 use super::apply::{ApplyResult, apply_ordered, apply_unordered};
 use super::certainty::LeaderLookup;
@@ -74,6 +76,8 @@ pub(crate) enum WritePhase {
     AwaitTerm,
     /// Waiting for the old value to be read from disk.
     AwaitDisk,
+    /// A retry that waits for the other replicas' records of the key.
+    AwaitLineage,
     /// Looking the key up on the other replicas: this term has not seen it yet, or this node may have evicted it.
     Lookup(Box<LeaderLookup>),
     /// Applied here, and waiting for the other replicas.
@@ -88,11 +92,20 @@ pub(crate) struct LeaderWrite {
     pub(crate) phase: WritePhase,
     /// The result of the last quorum lookup.
     pub(crate) lookup: Option<Box<LeaderLookup>>,
+    pub(super) fetched: Option<Box<FetchedLineage>>,
     pub(crate) deadline: Mono,
     /// When part of this write's large value was last transferred.
     pub(crate) progress_at: Option<Mono>,
     /// When the coordinator was last notified of progress.
     pub(crate) notified_at: Mono,
+}
+
+/// What a retry has learned from the other replicas about the lineage of its key's versions.
+#[derive(Debug)]
+pub(super) struct FetchedLineage {
+    pub(super) records: Vec<LineageRecord>,
+    /// How many replicas may still answer.
+    pub(super) pending: usize,
 }
 
 /// Who waits for a large write that has made progress.
@@ -140,12 +153,14 @@ impl Leader {
             self.resume_flush_synced(ctx);
         }
 
-        let is_unordered = request.copies == 1 && is_unordered_at_one(&request.mutation);
+        // A single replica needs a term only for a retry, to refuse the attempt before it.
+        let is_unordered = request.copies == 1 && request.retry.is_none() && is_unordered_at_one(&request.mutation);
         let id = self.writes.insert(LeaderWrite {
             origin,
             request,
             phase: WritePhase::AwaitTerm,
             lookup: None,
+            fetched: None,
             deadline,
             progress_at: None,
             notified_at: ctx.mono(),
@@ -213,10 +228,13 @@ impl Leader {
                 return self.refuse(ctx, id, Refusal::Fenced(term.ballot));
             }
 
-            match apply_ordered(ctx, &write.request, write.lookup.as_deref(), term) {
+            let fetched = write.fetched.as_ref().map_or(&[][..], |fetched| &fetched.records);
+            match apply_ordered(ctx, &write.request, write.lookup.as_deref(), fetched, term) {
                 ApplyResult::Deposed => ctx.shared.roles.end_term(partition, term.ballot),
                 ApplyResult::OnDisk => return self.on_value_on_disk(ctx, id, term),
                 ApplyResult::NeedsLookup => return self.start_lookup(ctx, id, term.ballot),
+                ApplyResult::NeedsLineage => return self.await_lineage(ctx, id),
+                ApplyResult::InDoubt => return self.leave_in_doubt(ctx, id),
                 ApplyResult::Changed(outcome, entry) => {
                     return self.replicate_change(ctx, id, term.ballot, outcome, entry);
                 }
@@ -239,6 +257,14 @@ impl Leader {
 
     pub(crate) fn refuse(&mut self, ctx: &mut Context<'_>, id: OpId, refusal: Refusal) {
         self.conclude(ctx, id, WriteReply::Refused(refusal));
+    }
+
+    /// Ends a retry that cannot find out whether its write has taken effect.
+    #[cold]
+    pub(super) fn leave_in_doubt(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(write) = self.writes.get(id) else { return };
+        let needed = majority(ctx.current_replicas(write.request.key.partition()).len()) as u8;
+        self.conclude(ctx, id, WriteReply::InDoubt { acknowledged: 0, needed });
     }
 
     /// Ends a write that has nothing to replicate, and answers its coordinator.
@@ -308,7 +334,15 @@ impl Leader {
         if is_only_copy {
             ctx.shared.roles.begin_change(partition);
         }
-        let (outcome, entry) = apply_unordered(ctx, &write.request);
+        let (outcome, entry) = match apply_unordered(ctx, &write.request) {
+            Ok(applied) => applied,
+            Err(refusal) => {
+                if is_only_copy {
+                    ctx.shared.roles.end_change(partition);
+                }
+                return self.refuse(ctx, id, refusal);
+            }
+        };
         if entry.is_none() && ctx.shared.feed.is_on() {
             Applied::without_entry(&write.request, &outcome).log(ctx);
         }
@@ -341,7 +375,7 @@ impl Leader {
             _ if is_overdue => self.refuse(ctx, id, Refusal::Busy),
             WritePhase::AwaitFlushState => self.on_flush_sync_timer(ctx, partition, id),
             WritePhase::AwaitTerm => self.advance(ctx, id),
-            WritePhase::AwaitDisk => {}
+            WritePhase::AwaitDisk | WritePhase::AwaitLineage => {}
             WritePhase::Lookup(_) => self.on_lookup_timer(ctx, id),
         }
     }
@@ -382,4 +416,10 @@ fn other_leader(ctx: &Context<'_>, partition: Partition) -> Option<Slot> {
     let is_other_replica = Some(holder) != ctx.topology.me() && ctx.current_replicas(partition).contains(&holder);
 
     (is_other_replica && ctx.shared.is_usable(ctx.topology, holder)).then_some(holder)
+}
+
+/// Returns the lineage of a version that is sent again, if a retry may still ask for it.
+pub(super) fn recent_lineage(ctx: &Context<'_>, key: &Key, stamp: Stamp) -> Option<Lineage> {
+    let age = Duration::from_millis(ctx.cluster_time().0.saturating_sub(stamp.unix_ms()));
+    if age < WRITE_TIMEOUT { ctx.shared.lineage.find(key.digest().token(), stamp) } else { None }
 }

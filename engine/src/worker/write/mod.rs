@@ -3,7 +3,8 @@
 //! A write counts only once the leader (`leader.rs`) has ordered it, even if the coordinator has a copy. An attempt
 //! without a clear answer is *in doubt*: it may or may not have been applied.
 //!
-//! A set or delete is then retried. An increment must not run twice, so it stays in doubt (`Unmet`). A lost attempt may
+//! A set, delete or touch is then retried under the same [`WriteId`], by which the leader finds out whether it has taken
+//! effect already (`retry.rs`). Other writes stay in doubt (`Unmet`). A lost attempt may
 //! still arrive, and must not overwrite a newer write. So each attempt may be ordered only under a [`Ballot`] in the
 //! range `(above, upto]`, and the retry of a lost attempt gets a range above that. Ordering the retry therefore takes a
 //! new term, which ends all terms in which the lost attempt could be ordered.
@@ -13,6 +14,7 @@ mod certainty;
 mod feed;
 mod flush_sync;
 pub(crate) mod leader;
+mod lineage_query;
 mod lookup;
 mod omission;
 mod on_disk;
@@ -20,6 +22,7 @@ mod operation;
 mod own_copy;
 pub(crate) mod replay;
 mod replication;
+mod retry;
 mod short;
 mod takeover;
 mod target;
@@ -27,10 +30,10 @@ mod target;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use memring_messages::{Request, WriteRequest};
+use memring_messages::{Features, Lineage, Request, Retry, WriteId, WriteRequest};
 use memring_protocol::level::Level;
 use memring_protocol::message::{COPIES_ALL, Mutation, MutationOutcome, Refusal, WriteReply};
-use memring_protocol::version::{Ballot, Slot, Version};
+use memring_protocol::version::{Ballot, SLOTS_MAX, Slot, Stamp, Version};
 
 use self::leader::{Leader, WRITE_TIMEOUT, WriteOrigin};
 pub(crate) use self::operation::{WriteOp, WriteResult, WriteTarget};
@@ -44,7 +47,7 @@ use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::{Purpose, WriteAttempt};
 use super::runtime::retry_budget::RetryBudget;
 use super::runtime::timers::Timer;
-use crate::cluster::mutation::is_idempotent;
+use crate::cluster::mutation::is_retried;
 use crate::cluster::quorum::Slots;
 use crate::now::Mono;
 
@@ -139,7 +142,7 @@ impl<P> Writes<P> {
         let copies = ctx.shared.copies_needed(ctx.topology, &key, level, &mutation);
         let deadline = deadline.unwrap_or_else(|| ctx.mono().after(WRITE_TIMEOUT + extra_timeout(&mutation)));
 
-        let write = WriteOp {
+        let mut write = WriteOp {
             key,
             mutation,
             parent,
@@ -159,7 +162,8 @@ impl<P> Writes<P> {
             doubts: 0,
             above: Ballot::NONE,
             upto: Ballot::NONE,
-            in_doubt: false,
+            retry: None,
+            id: WriteId::NONE,
             short: None,
             deadline,
         };
@@ -167,6 +171,7 @@ impl<P> Writes<P> {
             return self.end(write, WriteResult::Unmet { acknowledged: 0, needed: copies });
         }
 
+        write.id = new_id(ctx, &write);
         self.retries.earn(1);
         let id = self.writes.insert(write);
         self.attempt(ctx, id);
@@ -213,11 +218,11 @@ impl<P> Writes<P> {
 
         match reply {
             WriteReply::Done(outcome) => self.on_write_done(ctx, id, from, outcome),
-            WriteReply::Ordered(version) => self.on_ordered(ctx, id, from, version),
+            WriteReply::Ordered(version) => self.on_ordered(ctx, attempt, from, version, None),
             WriteReply::Redirect(slot) => self.on_redirect(ctx, id, from, slot),
             // `from` applied the write, but was replaced as the leader before enough replicas had it.
             WriteReply::Deposed(slot) => {
-                write.in_doubt = true;
+                write.retry = Some(Retry::InDoubt);
                 self.on_redirect(ctx, id, from, slot);
             }
             // One of the two nodes is about to learn the other's ring.
@@ -231,9 +236,9 @@ impl<P> Writes<P> {
                 self.attempt(ctx, id);
             }
             // A retry is likely to succeed: two replicas that compete for the leadership do so only briefly.
-            WriteReply::InDoubt { .. } if is_idempotent(&write.mutation) && write.doubts < DOUBTS_MAX => {
+            WriteReply::InDoubt { .. } if is_retried(&write.mutation) && write.doubts < DOUBTS_MAX => {
                 write.doubts += 1;
-                write.in_doubt = true;
+                write.retry = Some(Retry::InDoubt);
                 write.sent_to = None;
                 self.retry_later(ctx, id);
             }
@@ -255,16 +260,24 @@ impl<P> Writes<P> {
         self.end_remote(ctx, write, from, outcome);
     }
 
-    /// Completes a short write with this node's copy. If that does not count, retries it as an ordinary write.
-    fn on_ordered(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, version: Version) {
-        let Some(write) = self.writes.get_mut(id) else { return };
+    /// Completes a short write with this node's copy. If that does not count, has the leader complete it.
+    pub(crate) fn on_ordered(
+        &mut self,
+        ctx: &mut Context<'_>,
+        attempt: WriteAttempt,
+        from: Slot,
+        version: Version,
+        lineage: Option<Lineage>,
+    ) {
+        let id = attempt.write;
+        let Some(write) = self.writes.get_mut(id).filter(|write| write.awaits_attempt(attempt, from)) else { return };
 
         let stored = match write.short {
-            Some(short) => short.store(ctx, &write.key, &write.mutation, version),
+            Some(short) => short.store(ctx, &write.key, &write.mutation, version, lineage),
             None => None,
         };
         let Some(outcome) = stored else {
-            write.in_doubt = true;
+            write.retry = Some(Retry::Ordered(version));
             return self.attempt(ctx, id);
         };
 
@@ -337,11 +350,11 @@ impl<P> Writes<P> {
         }
 
         if delivery == Delivery::MayHaveArrived {
-            if !is_idempotent(&write.mutation) {
+            if !is_retried(&write.mutation) {
                 return self.give_up(ctx, id);
             }
             // The retry needs a term in which the lost attempt cannot be ordered.
-            write.in_doubt = true;
+            write.retry = Some(Retry::InDoubt);
             write.above = write.upto;
         }
 
@@ -364,7 +377,7 @@ impl<P> Writes<P> {
         }
 
         let is_silent = Some(slot) != ctx.topology.me() && !ctx.shared.is_usable(ctx.topology, slot);
-        if is_silent && is_idempotent(&write.mutation) {
+        if is_silent && is_retried(&write.mutation) {
             let attempt = WriteAttempt { write: id, number: write.attempt };
             return self.on_lost(ctx, attempt, slot, Delivery::MayHaveArrived);
         }
@@ -404,11 +417,30 @@ impl<P> Writes<P> {
     /// Queues a write's result for its parent.
     pub(super) fn end(&mut self, write: WriteOp<P>, end: WriteResult) {
         let end = match end {
-            WriteResult::Done(outcome) if write.in_doubt => after_doubt(&write, outcome),
+            WriteResult::Done(outcome) if write.retry.is_some() => after_doubt(&write, outcome),
             end => end,
         };
         self.ended.push_back((write, end));
     }
+}
+
+/// Returns an id for a write that may be retried, and must take effect once. Level one and sloppy quorums promise less.
+#[inline]
+fn new_id<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> WriteId {
+    let is_below_quorum = is_unordered(write) && (write.level.is_one() || write.replica_count > 1);
+    if is_below_quorum || !is_retried(&write.mutation) || matches!(write.mutation, Mutation::Confirm) {
+        return WriteId::NONE;
+    }
+
+    // A node outside the ring has no number. The last one is in use only in a ring that can grow no more.
+    let slot = ctx.topology.me().or(Slot::new(SLOTS_MAX - 1)).expect("the last slot exists");
+    WriteId(ctx.shared.clock.stamp(ctx.cluster_time(), slot, Stamp::ZERO))
+}
+
+#[cold]
+fn has_replica_without_ids<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
+    let replicas = ctx.current_replicas(write.key.partition());
+    replicas.iter().any(|slot| ctx.shared.features.lacks(ctx.topology, *slot, Features::WRITE_IDS))
 }
 
 /// Records a new attempt in the write, and returns its request.
@@ -416,7 +448,7 @@ impl<P> Writes<P> {
 fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destination: Destination) -> WriteRequest {
     debug_assert!(write.above <= write.upto, "the range of ballots only moves up");
     debug_assert!(
-        write.above == Ballot::NONE || (write.in_doubt && is_idempotent(&write.mutation)),
+        write.above == Ballot::NONE || (write.retry.is_some() && is_retried(&write.mutation)),
         "only a repeatable write goes on after a lost attempt, and it is then in doubt"
     );
 
@@ -427,11 +459,18 @@ fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destination: Dest
     let round = round_at(ctx.cluster_time()).max(write.above.round()) + ROUNDS_AHEAD;
     write.upto = write.upto.max(Ballot::end_of(round));
 
-    let may_offer = Some(destination.slot) != ctx.topology.me() && !write.in_doubt;
+    let may_offer = Some(destination.slot) != ctx.topology.me() && write.retry.is_none();
     write.short =
         if may_offer { ShortWrite::offer(ctx, &write.key, &write.mutation, write.copies_requested) } else { None };
 
+    // An older replica keeps no lineage, so a retry could only end in doubt.
+    if write.retry.is_some() && has_replica_without_ids(ctx, write) {
+        write.id = WriteId::NONE;
+    }
+
     WriteRequest {
+        id: write.id,
+        retry: write.retry.filter(|_| write.id != WriteId::NONE),
         epoch: ctx.topology.epoch(),
         key: write.key.clone(),
         mutation: write.mutation.clone(),

@@ -5,10 +5,11 @@
 
 use std::time::Duration;
 
-use memring_messages::{Replicate, Reply, Request};
+use memring_messages::{Lineage, Parent, Replicate, Reply, Request};
 use memring_protocol::message::{Acknowledgement, Mutation, MutationOutcome, Refusal};
 use memring_protocol::version::{Slot, Version};
 
+use super::apply::next_stamp;
 use super::leader::{Leader, LeaderWrite, WritePhase};
 use super::replication::TouchVersions;
 use crate::state::copies::Term;
@@ -89,10 +90,14 @@ impl Leader {
     }
 }
 
-/// Applies a touch to the stub. Returns `None` for any other write, or if a newer entry has turned up.
+/// Applies a touch to the stub. Returns `None` for any other write, for a retry, or if a newer entry has turned up.
 fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<TouchVersions> {
     let request = &write.request;
     let Mutation::Touch(expiry) = request.mutation else { return None };
+    if request.retry.is_some() {
+        return None;
+    }
+
     let shared = ctx.shared;
     let now = ctx.cluster_time();
 
@@ -102,7 +107,8 @@ fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<TouchVers
         return None;
     }
 
-    let to = Version { ballot: term.ballot, stamp: shared.clock.stamp(now, ctx.topology.me()?, from.stamp) };
+    let lineage = Lineage { write: request.id, parent: Parent::Exactly(from.stamp) };
+    let to = Version { ballot: term.ballot, stamp: next_stamp(ctx, request, from.stamp, Some(lineage)) };
     shared.roles.begin_change(request.key.partition());
     if shared.store.touch(now, &request.key, from, to, expiry) != Some(ApplyOutcome::Stored) {
         shared.roles.end_change(request.key.partition());
@@ -110,5 +116,5 @@ fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<TouchVers
     }
 
     ctx.tally.count_ordered(request.key.len(), &request.mutation, Some(value_len), &MutationOutcome::Touched);
-    Some(TouchVersions { from, to })
+    Some(TouchVersions { from, to, lineage })
 }

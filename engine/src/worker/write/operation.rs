@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use memring_messages::WriteSource;
+use memring_messages::{Retry, WriteId, WriteSource};
 use memring_protocol::entry::ItemMarks;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
@@ -76,8 +76,10 @@ pub(crate) struct WriteOp<P> {
     pub(super) above: Ballot,
     /// The highest term that may order the present attempt.
     pub(super) upto: Ballot,
-    /// An earlier attempt may have been applied.
-    pub(super) in_doubt: bool,
+    /// Set if an earlier attempt may have been applied.
+    pub(super) retry: Option<Retry>,
+    /// Without an id, the leader applies a retry like a first attempt.
+    pub(super) id: WriteId,
     /// Set if the present attempt offers to store the entry on this node.
     pub(super) short: Option<ShortWrite>,
     pub(crate) deadline: Mono,
@@ -116,9 +118,17 @@ pub(super) fn extra_timeout(mutation: &Mutation) -> Duration {
 
 /// The answer to the client when an earlier attempt may have been applied too.
 pub(super) fn after_doubt<P>(write: &WriteOp<P>, outcome: MutationOutcome) -> WriteResult {
+    let is_repeated = write.id == WriteId::NONE;
+
     match (&write.mutation, outcome) {
+        // These would claim that nothing was stored.
+        (_, MutationOutcome::TooLarge | MutationOutcome::OutOfMemory) => {
+            WriteResult::Unmet { acknowledged: 0, needed: write.copies }
+        }
         // An earlier attempt of this delete has most likely removed the key.
-        (Mutation::Remove(remove), MutationOutcome::NotFound) if *remove == RemoveMutation::default() => {
+        (Mutation::Remove(remove), MutationOutcome::NotFound)
+            if is_repeated && *remove == RemoveMutation::default() =>
+        {
             WriteResult::Done(MutationOutcome::Deleted)
         }
         // The miss may rest on another write in doubt, so the item may reappear, and the earlier attempt may have
@@ -130,7 +140,7 @@ pub(super) fn after_doubt<P>(write: &WriteOp<P>, outcome: MutationOutcome) -> Wr
         // The earlier attempt may have won the lease (the right to recompute the value). If this reply said that
         // another client holds it, the client would wait for itself.
         (Mutation::MetaGet(_), MutationOutcome::Item(fetched))
-            if fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>
+            if is_repeated && fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>
         {
             WriteResult::Unmet { acknowledged: 0, needed: write.copies }
         }

@@ -23,6 +23,7 @@ use memring_protocol::message::{Acknowledgement, Refusal, Resend};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 use parking_lot::MutexGuard;
 
+use super::leader::recent_lineage;
 use super::operation::WriteResult;
 use crate::cluster::hints::{Hint, Hints};
 use crate::now::Mono;
@@ -282,7 +283,9 @@ impl Replays {
         let value_bytes = entry.value_len();
         let key = missed.key.clone();
         let resend = Some(Resend::Replay(ctx.shared.store.popularity(&key)));
-        let request = Replicate { resend, ..Replicate::new(ctx.topology.epoch(), Some(fence), key, Some(entry)) };
+        let lineage = recent_lineage(ctx, &key, entry.version.stamp);
+        let request =
+            Replicate { resend, lineage, ..Replicate::new(ctx.topology.epoch(), Some(fence), key, Some(entry)) };
         let purpose = Purpose::Replay(Box::new(missed.clone()), value_bytes);
         if !ctx.call(to, purpose, Request::Replicate(request)) {
             return self.end(ctx, &missed, ReplayEnd::Retry);

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use memring_messages::{Replicate, Reply, Request, WriteRequest};
+use memring_messages::{Lineage, Message, Replicate, Reply, Request, WriteRequest};
 use memring_protocol::entry::Entry;
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
@@ -21,9 +21,9 @@ use memring_protocol::version::{Ballot, Slot, Version};
 
 use super::apply::{ChangedEntry, UnchangedEntry};
 use super::feed::Applied;
-use super::leader::{Leader, WritePhase};
+use super::leader::{Leader, WriteOrigin, WritePhase, recent_lineage};
 use super::omission::{OmissionPlan, trim_result};
-use crate::cluster::mutation::is_idempotent;
+use crate::cluster::mutation::is_retried;
 use crate::cluster::quorum::{Quorum, QuorumState, Slots};
 use crate::effect::{Effect, PartialSend, Receivers};
 use crate::now::Mono;
@@ -60,6 +60,7 @@ enum Payload {
 pub(super) struct TouchVersions {
     pub(super) from: Version,
     pub(super) to: Version,
+    pub(super) lineage: Lineage,
 }
 
 /// A write that this node has applied, until each other replica holds it or has a hint.
@@ -117,6 +118,11 @@ impl Replication {
         }
     }
 
+    #[inline]
+    fn lineage(&self) -> Option<Lineage> {
+        if let Payload::Changed(changed) = &self.payload { changed.lineage } else { None }
+    }
+
     /// The version whose value the entry contains, and which the other replicas probably hold.
     #[inline]
     fn base(&self) -> Option<Version> {
@@ -128,7 +134,7 @@ impl Replication {
     }
 
     #[inline]
-    fn build_replicate(&self, topology: &Topology, request: &WriteRequest) -> Replicate {
+    fn build_replicate(&self, ctx: &Context<'_>, request: &WriteRequest) -> Replicate {
         // Only a client's request restores copies that were evicted.
         let resend = match &self.payload {
             Payload::Unchanged(Some(unchanged)) if !request.source.is_background() => {
@@ -137,20 +143,30 @@ impl Replication {
             _ => None,
         };
 
+        // A read repair may overtake the first message with its version, and then be the only one to arrive.
+        let lineage = match &self.payload {
+            Payload::Unchanged(Some(unchanged)) if request.mutation == Mutation::Confirm => {
+                recent_lineage(ctx, &request.key, unchanged.base.stamp)
+            }
+            _ => self.lineage(),
+        };
+
         Replicate {
-            epoch: topology.epoch(),
+            epoch: ctx.topology.epoch(),
             fence: self.fence,
             key: request.key.clone(),
             entry: self.entry().cloned(),
             resend,
             logged_as: None,
+            lineage,
         }
     }
 
     /// Logs the write in this node's feed, and has the receivers of `replicate` do the same.
     #[cold]
     fn log_in_feed(&self, ctx: &Context<'_>, request: &WriteRequest, replicate: &mut Replicate) {
-        let has_changed = !matches!(self.payload, Payload::Unchanged(_));
+        // The earlier attempt of a retry may have been logged by too few replicas.
+        let has_changed = !matches!(self.payload, Payload::Unchanged(_)) || request.retry.is_some();
         let applied = Applied { request, outcome: &self.outcome, entry: self.entry(), has_changed };
         replicate.logged_as = applied.log(ctx);
     }
@@ -221,7 +237,7 @@ impl Replication {
     fn failure_reply(&self, mutation: &Mutation, new_leader: Option<Slot>) -> WriteReply {
         match new_leader {
             Some(slot) if matches!(self.payload, Payload::Unchanged(_)) => WriteReply::Redirect(slot),
-            Some(slot) if is_idempotent(mutation) => WriteReply::Deposed(slot),
+            Some(slot) if is_retried(mutation) => WriteReply::Deposed(slot),
             _ => in_doubt(&self.quorum),
         }
     }
@@ -278,16 +294,16 @@ impl Leader {
     }
 
     /// Sends a write at level one, which has no order. `answered`: the client has its answer already.
-    pub(crate) fn replicate_unordered(
+    pub(super) fn replicate_unordered(
         &mut self,
         ctx: &mut Context<'_>,
         id: OpId,
         outcome: MutationOutcome,
-        entry: Entry,
+        entry: ChangedEntry,
         answered: bool,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
-        let replication = Replication::new(quorum, None, outcome, Payload::Changed(ChangedEntry { entry, base: None }));
+        let replication = Replication::new(quorum, None, outcome, Payload::Changed(entry));
         self.send_replication(ctx, id, Replication { answered, ..replication });
     }
 
@@ -332,7 +348,7 @@ impl Leader {
         let mut replicas = replication.quorum.replicas();
         let may_omit_value = replication.base().is_some() || ctx.shared.has_spares();
         let is_touch = matches!(replication.payload, Payload::Touched(_));
-        let mut replicate = replication.build_replicate(ctx.topology, &write.request);
+        let mut replicate = replication.build_replicate(ctx, &write.request);
         if ctx.shared.feed.is_on() {
             replication.log_in_feed(ctx, &write.request, &mut replicate);
         }
@@ -362,12 +378,12 @@ impl Leader {
         let Payload::Touched(versions) = &replication.payload else { return };
         let Mutation::Touch(expiry) = write.request.mutation else { return };
 
-        let TouchVersions { from, to } = **versions;
+        let TouchVersions { from, to, lineage } = **versions;
         let key = write.request.key.clone();
         let touch = Box::new(TouchRequest { epoch: ctx.topology.epoch(), key, from, to, expiry });
         for &slot in replicas.iter().filter(|slot| Some(**slot) != ctx.topology.me()) {
             let can_answer = ctx.shared.can_answer(ctx.topology, slot);
-            if !can_answer || !ctx.call(slot, Purpose::Touch(id), Request::Touch(touch.clone())) {
+            if !can_answer || !ctx.call(slot, Purpose::Touch(id), Request::Touch(touch.clone(), Some(lineage))) {
                 self.on_replicate_lost(ctx, id, slot);
             }
         }
@@ -424,7 +440,7 @@ impl Leader {
         let WritePhase::Replicate(replication) = &write.phase else { return };
 
         ctx.counters.partial_entries_refused.increment();
-        let mut replicate = replication.build_replicate(ctx.topology, &write.request);
+        let mut replicate = replication.build_replicate(ctx, &write.request);
 
         // If the key keeps changing, only its latest entry gives the replica the base of the next one.
         if replication.base().is_some()
@@ -432,6 +448,7 @@ impl Leader {
             && Some(latest.version) > replication.version()
             && Some(latest.version.ballot) == replication.fence
         {
+            replicate.lineage = recent_lineage(ctx, &replicate.key, latest.version.stamp);
             replicate.entry = Some(latest);
             replicate.resend = None;
         }
@@ -575,13 +592,17 @@ impl Leader {
         let origin = write.origin;
 
         let reply = replication.take_write_reply(ctx, &write.request);
+        let lineage = replication.lineage();
         if replication.has_nothing_left() {
             self.writes.discard(id, ctx);
         }
 
-        if let Some(reply) = reply {
-            self.answer(ctx, origin, reply);
+        let Some(reply) = reply else { return };
+        if let (WriteReply::Ordered(version), WriteOrigin::Remote(link, id), Some(lineage)) = (&reply, origin, lineage)
+        {
+            return ctx.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Ordered(*version, lineage))));
         }
+        self.answer(ctx, origin, reply);
     }
 
     /// Resends after a change of the ring, and keeps hints for silent replicas. A coordinator that still waits is

@@ -5,9 +5,10 @@
 //!
 //! The leader does not learn when that happens. Meanwhile it may evict the entry or restart, and then take the
 //! coordinator's older copy for the newest. So the coordinator's copy counts only if no peer has *consulted* it since
-//! the write was sent: by a leader's lookup, or by recovery.
+//! the write was sent: by a leader's lookup, or by recovery. Otherwise the coordinator retries with the version, and
+//! the leader completes the write without applying it again.
 
-use memring_messages::ReplicateRef;
+use memring_messages::{Lineage, ReplicateRef};
 use memring_protocol::feed::ChangeKind;
 use memring_protocol::key::Key;
 use memring_protocol::message::{Acknowledgement, Mutation, MutationOutcome};
@@ -45,16 +46,22 @@ impl ShortWrite {
         Some(Self { epoch: ctx.topology.epoch(), consultations: ctx.shared.roles.consultations(partition) })
     }
 
-    /// Stores the set under the leader's version. Returns `None` if the copy does not count, so that the write is in
-    /// doubt.
+    /// Stores the set under the leader's version. Returns `None` if the copy does not count.
     pub(super) fn store(
         self,
         ctx: &Context<'_>,
         key: &Key,
         mutation: &Mutation,
         version: Version,
+        lineage: Option<Lineage>,
     ) -> Option<MutationOutcome> {
         debug_assert!(is_blind(mutation), "only a plain set is offered");
+
+        // With this copy, readers could see the entry while the leader continues from the one before it.
+        let is_consulted = || ctx.shared.roles.consultations(key.partition()) != self.consultations;
+        if is_consulted() {
+            return None;
+        }
 
         let (outcome, entry) = entry_of_set(mutation, version)?;
         let replicate = ReplicateRef {
@@ -64,6 +71,7 @@ impl ShortWrite {
             entry: Some((&entry).into()),
             resend: None,
             logged_as: None,
+            lineage,
         };
         let stored = accept_replicate(ctx.shared, ctx.topology, ctx.cluster_time(), &replicate);
         if !matches!(stored, Acknowledgement::Held { synced: true }) {
@@ -75,11 +83,7 @@ impl ShortWrite {
             ctx.shared.feed.log(now, &Record::of_entry(now, ChangeKind::Write, key.as_bytes(), replicate.entry));
         }
 
-        // A peer that looked before the entry was stored may rely on the older one. A later consultation finds it.
-        if ctx.shared.roles.consultations(key.partition()) != self.consultations {
-            return None;
-        }
-
-        Some(outcome)
+        // Another thread may have answered a peer just before the entry was stored.
+        (!is_consulted()).then_some(outcome)
     }
 }

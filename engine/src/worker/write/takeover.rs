@@ -151,7 +151,7 @@ impl Leader {
             QuorumState::Pending => {}
             QuorumState::Reached => {
                 let term = Term { ballot: takeover.ballot, digests_match: takeover.digests_match };
-                ctx.shared.roles.set_term(partition, term);
+                ctx.shared.roles.set_term(partition, term, ctx.shared.clock.latest());
                 ctx.counters.takeovers.increment();
                 self.end_takeover(ctx, partition, Duration::ZERO);
             }

@@ -18,8 +18,8 @@ use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_messages::wire::{self, BorrowedMessage};
 use memring_messages::{Features, Message, Reply};
 use memring_protocol::frame::{
-    DecodedFrame, FrameError, Preamble, TWO_WAY, TraceContext, UpcomingWrite, decode_preamble, is_for_requester,
-    is_preamble, upcoming_writes,
+    DecodedFrame, FrameError, Preamble, TWO_WAY, TraceContext, UpcomingWrite, decode_preamble, is_custom,
+    is_for_requester, is_preamble, upcoming_writes,
 };
 use memring_protocol::message::{ControlReply, Refusal, RequestId};
 use smallvec::SmallVec;
@@ -360,6 +360,10 @@ impl Channel {
     /// Handles a frame that cannot be borrowed. Returns false if it is incomplete.
     fn decode_owned(&mut self, now: Now, sink: &mut impl EventSink) -> Result<bool, LinkError> {
         let role = if is_for_requester(&self.input) { Role::Requester } else { Role::Server };
+        if is_custom(&self.input) {
+            return self.decode_custom(now, role, sink);
+        }
+
         let inbox = &mut self.transfers[role].inbox;
         let Some(frame) = inbox.take(&mut self.input).transpose() else {
             if inbox.begin_direct(&mut self.input) {
@@ -368,6 +372,16 @@ impl Channel {
             return Ok(false);
         };
         self.on_frame(now, role, frame, sink).map(|()| true)
+    }
+
+    #[cold]
+    fn decode_custom(&mut self, now: Now, role: Role, sink: &mut impl EventSink) -> Result<bool, LinkError> {
+        match wire::decode(&mut self.input) {
+            Ok(None) => return Ok(false),
+            Ok(Some(message)) => self.deliver_or_park(role, message, sink)?,
+            Err(error) => self.on_frame(now, role, Err(error), sink)?,
+        }
+        Ok(true)
     }
 
     #[inline(always)]
@@ -380,7 +394,10 @@ impl Channel {
     ) -> Result<(), LinkError> {
         let Transfers { inbox, last_fragment, .. } = &mut self.transfers[role];
         match frame {
-            Ok(DecodedFrame::Message(message)) => self.deliver_or_park(role, wire::interpret(message), sink)?,
+            Ok(DecodedFrame::Message(message)) => {
+                let message = wire::interpret(message, inbox.extension());
+                self.deliver_or_park(role, message, sink)?;
+            }
             Ok(DecodedFrame::Started(id, bytes)) => {
                 *last_fragment = now.mono;
                 if inbox.begin(id, bytes) == Acceptance::Refused {

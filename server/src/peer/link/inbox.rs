@@ -12,7 +12,7 @@ use std::task::{Context, Poll};
 
 use bytes::BytesMut;
 use memring_engine::buffer_pool;
-use memring_protocol::frame::{DecodedFrame, FrameDecoder, FrameError, SendCredit, ValueBuffers};
+use memring_protocol::frame::{DecodedFrame, Extension, FrameDecoder, FrameError, SendCredit, ValueBuffers};
 use memring_protocol::message::RequestId;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -61,6 +61,11 @@ impl Inbox {
 
     pub(super) fn take(&mut self, input: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameError> {
         self.decoder.decode(input)
+    }
+
+    /// See [`FrameDecoder::extension`].
+    pub(super) fn extension(&self) -> &Extension {
+        self.decoder.extension()
     }
 
     /// See [`FrameDecoder::begin_direct`].

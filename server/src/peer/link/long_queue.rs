@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 use memring_messages::{Message, wire};
-use memring_protocol::frame::{FragmentedMessage, SendCredit};
+use memring_protocol::frame::{Extension, FragmentedMessage, SendCredit};
 use memring_protocol::limits::STREAMS_MAX;
 use memring_protocol::message::RequestId;
 
@@ -114,7 +114,7 @@ impl LongQueue {
         let StartedMessage { message, .. } = self.started.remove(at)?;
         self.release(message.unsent_bytes());
         tracing::warn!(bytes = message.body_len(), "a peer refused a message of this size; is its -I smaller?");
-        Some(wire::interpret(message.refusal()))
+        Some(wire::interpret(message.refusal(), &Extension::NONE))
     }
 
     pub(super) fn take_refused(&mut self) -> Vec<Message> {
@@ -172,7 +172,7 @@ impl LongQueue {
 
     fn begin_unfragmented(&mut self, message: FragmentedMessage) {
         self.release(message.unsent_bytes());
-        let refused = wire::interpret(message.refusal());
+        let refused = wire::interpret(message.refusal(), &Extension::NONE);
         match message.into_frame() {
             Ok(frame) => self.frame.extend(frame),
             Err(error) => {
@@ -207,7 +207,7 @@ impl LongQueue {
             queued = self.bytes,
             "dropped a message to a peer: its queue is full"
         );
-        self.note_refused(wire::interpret(message.refusal()));
+        self.note_refused(wire::interpret(message.refusal(), &Extension::NONE));
     }
 
     fn note_refused(&mut self, refused: Message) {

@@ -100,7 +100,10 @@ impl Outbox {
 
     /// Queues a message. Everything that is queued in one loop iteration is sent together.
     pub(crate) fn push(&self, message: Message) {
-        let Some(peer) = self.peer.get() else { return self.push_or_hold(message) };
+        // Every release has some features. A peer that has named none in time is only late, and must get a write's id.
+        let is_known = |peer: &Features| *peer != Features::NONE || !wire::needs_features(&message);
+        let Some(peer) = self.peer.get().filter(is_known) else { return self.push_or_hold(message) };
+
         let unsent = &mut *self.unsent.borrow_mut();
         let start = unsent.buffer.len();
         let is_reply = matches!(message, Message::Reply(..));

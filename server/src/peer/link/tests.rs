@@ -19,7 +19,7 @@ use memring_engine::state::PeerAddresses;
 use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_launcher::ports::{IN_PROCESS, free_port_in};
 use memring_messages::wire::{decode, encode_for_any_peer as encode};
-use memring_messages::{Message, Replicate, Reply, Request, WriteRequest, WriteSource};
+use memring_messages::{Message, Replicate, Reply, Request, WriteId, WriteRequest, WriteSource};
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
 use memring_protocol::frame::{
     ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, Preamble, UpcomingWrite, decode_preamble, encode_preamble,
@@ -409,6 +409,8 @@ fn a_write_with_an_unknown_mutation_is_refused_and_the_link_stays_up() {
             upto: Ballot::NONE,
             timeout_ms: 100,
             source: WriteSource::Client,
+            id: WriteId::NONE,
+            retry: None,
             wants_value: true,
             prefers_leader: false,
             offered_by: None,

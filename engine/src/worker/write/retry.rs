@@ -1,0 +1,108 @@
+//! Decides at the leader what a retry does, so that its write takes effect once: see "Retries" in docs/design.md.
+
+use memring_messages::{LineageRecord, Parent, Retry, WriteRequest};
+use memring_protocol::entry::{AccessInfo, Item};
+use memring_protocol::message::{Mutation, MutationOutcome};
+use memring_protocol::version::{Ballot, Stamp};
+
+use crate::cluster::lineage::{Ancestor, find_ancestor};
+use crate::cluster::mutation::{is_blind, mutate};
+use crate::cluster::repair::SETTLED_AFTER;
+use crate::store::CurrentEntry;
+use crate::worker::runtime::context::Context;
+
+/// What the leader does with a retry.
+pub(super) enum Resolution {
+    /// No earlier attempt has had an effect, so this one runs.
+    Run,
+    /// The write has taken effect. This is its answer, once a majority holds the key's present state.
+    Answer(MutationOutcome),
+    /// The other replicas may have the records that decide.
+    NeedsLineage,
+    /// Nobody can tell.
+    InDoubt,
+}
+
+/// A retry, and what the leader knows about its key.
+pub(super) struct RetriedWrite<'a> {
+    pub(super) request: &'a WriteRequest,
+    pub(super) ballot: Ballot,
+    pub(super) held: &'a CurrentEntry<'a>,
+    /// The key's newest version, and its item if that is live and proven.
+    pub(super) newest: Parent,
+    pub(super) item: Option<&'a Item>,
+    /// The records that other replicas have sent.
+    pub(super) fetched: &'a [LineageRecord],
+}
+
+impl RetriedWrite<'_> {
+    #[cold]
+    pub(super) fn resolve(&self, ctx: &Context<'_>) -> Resolution {
+        let WriteRequest { id, ref key, retry, .. } = *self.request;
+
+        // All later versions of this term descend from a short write, unless this node has evicted it.
+        let ordered = match retry {
+            Some(Retry::Ordered(version)) if version.ballot == self.ballot => Some(version.stamp),
+            _ => None,
+        };
+        if let Some(stamp) = ordered.filter(|stamp| self.held.eviction_mark().stamp < *stamp) {
+            return self.answer(stamp);
+        }
+
+        let own_records = || ctx.shared.lineage.records_after(key.digest().token(), id.0);
+
+        // A single replica keeps neither marks nor expired entries, so only its log shows what the key has had.
+        let is_single = ctx.current_replicas(key.partition()).len() == 1;
+        let removed = if is_single && self.held.version().is_none() { own_records().first().copied() } else { None };
+        let newest = removed.map_or(self.newest, |record| Parent::Exactly(record.stamp));
+        let ancestor = find_ancestor(id, newest, || [&own_records(), self.fetched].concat());
+
+        // Flushed versions leave no trace. Nor do expired ones, once the replicas have agreed on them.
+        let now = ctx.cluster_time();
+        let is_flushed = ctx.shared.store.is_flushed(now, key, id.0);
+        let may_be_settled = now.0 >= id.0.unix_ms() + SETTLED_AFTER.as_millis() as u64;
+
+        match (ancestor, ordered) {
+            (Ancestor::Own(stamp), _) => self.answer(stamp),
+            (Ancestor::Unrecorded, _) => Resolution::NeedsLineage,
+            // What has followed the evicted short write in this term did not build on any older version.
+            (Ancestor::AtMost(bound), Some(stamp)) if bound >= stamp => self.answer(stamp),
+            _ if is_flushed && self.item.is_none() && is_blind(&self.request.mutation) => self.answer(id.0),
+            _ if is_flushed => Resolution::InDoubt,
+            (Ancestor::Older, _) => Resolution::Run,
+            (Ancestor::AtMost(bound), _) if bound > id.0 => self.after_eviction(ctx),
+            (Ancestor::AtMost(_), _) if may_be_settled => Resolution::InDoubt,
+            (Ancestor::AtMost(_), _) => Resolution::Run,
+        }
+    }
+
+    /// Resolves a write whose version may have been evicted. If the key is absent, it does not matter whether a set or
+    /// a delete had taken effect before that.
+    fn after_eviction(&self, ctx: &Context<'_>) -> Resolution {
+        let is_evicted = matches!(self.newest, Parent::AtMost(_)) && ctx.shared.settings().store.evict;
+
+        match self.request.mutation {
+            Mutation::Store(_) if is_evicted => self.answer(self.request.id.0),
+            Mutation::Remove(_) if is_evicted => Resolution::Answer(MutationOutcome::NotFound),
+            _ => Resolution::InDoubt,
+        }
+    }
+
+    /// Returns the answer to the attempt whose version has this stamp.
+    fn answer(&self, stamp: Stamp) -> Resolution {
+        Resolution::Answer(match &self.request.mutation {
+            Mutation::Store(set) => {
+                MutationOutcome::Stored { token: set.token.unwrap_or(stamp.0), bytes: set.new.value.len() as u32 }
+            }
+            Mutation::Remove(_) => MutationOutcome::Deleted,
+            Mutation::Touch(_) => MutationOutcome::Touched,
+            Mutation::GetAndTouch(_) if self.newest == Parent::Exactly(stamp) => {
+                mutate(&Mutation::Confirm, self.item, AccessInfo::default(), 0).0
+            }
+            // These answers describe an item that has changed since.
+            Mutation::GetAndTouch(_) | Mutation::MetaGet(_) | Mutation::Arithmetic(_) | Mutation::Confirm => {
+                return Resolution::InDoubt;
+            }
+        })
+    }
+}

@@ -1,0 +1,36 @@
+//! The frames of messages that have no published type. Each has a kind, which is never reused, and a bincode body.
+
+use bytes::{Buf, BytesMut};
+use memring_protocol::codec::decode_all;
+use memring_protocol::frame::{CustomFrame, FrameError, HEADER_BYTES, decode_custom, encode_custom, is_for_requester};
+
+use crate::message::{Message, Reply, Request};
+
+const LINEAGE_REQUEST: u8 = 0x30;
+const LINEAGE_REPLY: u8 = 0xb0;
+
+/// Appends the message's frame. Returns `None` for a message that has a published form.
+#[inline(always)]
+pub(super) fn encode(message: &Message, out: &mut BytesMut) -> Option<Result<(), FrameError>> {
+    match message {
+        Message::Request(id, Request::Lineage(query)) => Some(encode_custom(LINEAGE_REQUEST, *id, query, out)),
+        Message::Reply(id, Reply::Lineage(records)) => Some(encode_custom(LINEAGE_REPLY, *id, records, out)),
+        _ => None,
+    }
+}
+
+/// Decodes and consumes a custom frame, or returns `None` if it is incomplete.
+#[cold]
+pub(super) fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameError> {
+    let Some(CustomFrame { kind, id, body, .. }) = decode_custom(buffer)? else { return Ok(None) };
+
+    let message = match kind {
+        LINEAGE_REQUEST => Ok(Message::Request(id, Request::Lineage(decode_all(body)?))),
+        LINEAGE_REPLY => Ok(Message::Reply(id, Reply::Lineage(decode_all(body)?))),
+        _ if is_for_requester(buffer) => Err(FrameError::Kind(kind)),
+        _ => Err(FrameError::UnknownRequest { id, kind }),
+    };
+
+    buffer.advance(HEADER_BYTES + body.len());
+    message.map(Some)
+}

@@ -1,0 +1,143 @@
+//! The bytes of the frames that came after 0.3.0, and what that release gets in their place.
+
+use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks};
+use memring_protocol::frame::{DecodedFrame, FrameDecoder, HEADER_BYTES};
+use memring_protocol::key::Key;
+use memring_protocol::message::{Mutation, TouchRequest};
+use memring_protocol::ring::Epoch;
+use memring_protocol::version::{Ballot, Stamp, Version};
+
+use super::*;
+use crate::{Lineage, LineageQuery, LineageRecord, Parent, Reply, Retry, WriteRequest};
+
+const ID: RequestId = RequestId(1);
+const VERSION: Version = Version { ballot: Ballot(8), stamp: Stamp(9) };
+const LINEAGE: Lineage = Lineage { write: WriteId(Stamp(7)), parent: Parent::Exactly(Stamp(6)) };
+const KIND_OFFSET: usize = 5;
+
+fn key() -> Key {
+    Key::copy_from(b"key").unwrap()
+}
+
+fn write(retry: Option<Retry>) -> Message {
+    let write = WriteRequest {
+        id: LINEAGE.write,
+        retry,
+        epoch: Epoch(1),
+        key: key(),
+        mutation: Mutation::Touch(Expiry::NEVER),
+        copies: 2,
+        takeover: false,
+        above: Ballot::NONE,
+        upto: Ballot(9),
+        timeout_ms: 3000,
+        source: WriteSource::Client,
+        offered_by: None,
+        wants_value: true,
+        prefers_leader: false,
+    };
+    Message::Request(ID, Request::Write(write))
+}
+
+fn replicate(value_len: usize) -> Replicate {
+    let value = vec![b'x'; value_len].into();
+    let item = Item { value, flags: 0, cas: 9, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
+    let entry = Entry { version: VERSION, body: Body::Item(item) };
+    Replicate { lineage: Some(LINEAGE), ..Replicate::new(Epoch(1), Some(Ballot(8)), key(), Some(entry)) }
+}
+
+fn frame_for(peer: Features, message: &Message) -> BytesMut {
+    let mut bytes = BytesMut::new();
+    assert!(encode(message.clone(), peer, &mut bytes).unwrap().is_none());
+    bytes
+}
+
+#[test]
+fn an_extended_frame_is_its_numbers_and_the_body_that_the_last_release_gets() {
+    let touch =
+        Box::new(TouchRequest { epoch: Epoch(1), key: key(), from: VERSION, to: VERSION, expiry: Expiry::NEVER });
+    let bounded = Lineage { parent: Parent::AtMost(Stamp(6)), ..LINEAGE };
+
+    for (message, kinds, numbers) in [
+        (write(None), [0x42, 0x62], &[7_u64][..]),
+        (write(Some(Retry::InDoubt)), [0x42, 0x62], &[7, 1]),
+        (write(Some(Retry::Ordered(VERSION))), [0x42, 0x62], &[7, 2, 8, 9]),
+        (Message::Request(ID, Request::Replicate(replicate(3))), [0x43, 0x63], &[7, 6, 1]),
+        (Message::Request(ID, Request::Touch(touch, Some(LINEAGE))), [0x0d, 0x6d], &[7, 6, 1]),
+        (Message::Reply(ID, Reply::Ordered(VERSION, bounded)), [0xc2, 0xe2], &[7, 6, 0]),
+    ] {
+        let [old, mut new] = [Features::V0_3, Features::CURRENT].map(|peer| frame_for(peer, &message));
+        assert_eq!([old[KIND_OFFSET], new[KIND_OFFSET]], kinds);
+
+        let mut body = vec![numbers.len() as u8];
+        body.extend(numbers.iter().flat_map(|number| number.to_le_bytes()));
+        body.extend(&old[HEADER_BYTES..]);
+        assert_eq!(new[HEADER_BYTES..], body);
+
+        let mut too_many = new.clone();
+        too_many[HEADER_BYTES] = u8::MAX;
+        assert_eq!(decode(&mut too_many), Err(FrameError::Short));
+        assert_eq!(decode(&mut new), Ok(Some(message)));
+    }
+}
+
+#[test]
+fn borrowed_and_partial_entries_keep_their_lineage() {
+    let (mut complete, mut partial) = (BytesMut::new(), BytesMut::new());
+    let omission = Omission { range: 0..3, base: Some(VERSION), allows_witness: false };
+    encode_replicate(ID, &replicate(3), Features::CURRENT, &mut complete).unwrap();
+    encode_partial(ID, &replicate(3), &omission, Features::CURRENT, &mut partial).unwrap();
+    assert_eq!(partial[KIND_OFFSET], 0x61);
+
+    for frame in [complete, partial] {
+        let decoded = decode_borrowed(&frame, |message| match message {
+            BorrowedMessage::Replicate(_, replicate) => replicate.lineage,
+            BorrowedMessage::Partial(partial) => partial.replicate.lineage,
+            other => panic!("{other:?}"),
+        });
+        assert_eq!(decoded, Ok(Some((frame.len(), Some(LINEAGE)))));
+        assert_eq!(frame::upcoming_writes(&frame).next(), Some(Some(frame::UpcomingWrite::Key(b"key"))));
+    }
+}
+
+#[test]
+fn a_fragmented_message_keeps_its_lineage() {
+    let sent = Message::Request(ID, Request::Replicate(replicate(2 << 20)));
+    let mut long = encode(sent.clone(), Features::CURRENT, &mut BytesMut::new()).unwrap().unwrap();
+    let mut decoder = FrameDecoder::default();
+
+    loop {
+        match decoder.decode(&mut BytesMut::from(&long.next_fragment().concat()[..])).unwrap().unwrap() {
+            DecodedFrame::Started(id, _) => assert!(decoder.grant(id)),
+            DecodedFrame::Message(message) => return assert!(interpret(message, decoder.extension()) == sent),
+            _ => {}
+        }
+    }
+}
+
+#[test]
+fn custom_frames_keep_their_bytes_and_wait_until_they_are_complete() {
+    let query = Message::Request(ID, Request::Lineage(LineageQuery { token: 5, after: Stamp(7) }));
+    let reply = Message::Reply(ID, Reply::Lineage(vec![LineageRecord { stamp: Stamp(9), lineage: LINEAGE }]));
+
+    for (message, kind, body) in [(query, 0x30, &[5, 7][..]), (reply, 0xb0, &[1, 9, 7, 0, 6])] {
+        let mut frame = frame_for(Features::CURRENT, &message);
+        assert_eq!((frame[KIND_OFFSET], &frame[HEADER_BYTES..]), (kind, body));
+
+        for len in 0..frame.len() {
+            assert_eq!(decode(&mut BytesMut::from(&frame[..len])), Ok(None));
+        }
+        assert_eq!(decode(&mut frame), Ok(Some(message)));
+        assert!(frame.is_empty());
+    }
+}
+
+#[test]
+fn an_unknown_custom_request_is_refused_and_an_unknown_reply_closes_the_link() {
+    for (kind, is_fatal) in [(0x3f, false), (0xbf, true)] {
+        let mut frame = BytesMut::new();
+        frame::encode_custom(kind, ID, &"later", &mut frame).unwrap();
+        assert_eq!(decode(&mut frame).unwrap_err().is_fatal(), is_fatal);
+        assert!(frame.is_empty());
+    }
+}

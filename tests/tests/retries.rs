@@ -1,0 +1,136 @@
+//! A write whose answer is lost takes effect once, and succeeds if its leader dies.
+
+use memring_protocol::text::Response;
+use memring_tests::sim::steps::{is_error, millis, seconds};
+use memring_tests::sim::{Cluster, ClusterOptions};
+
+const WRITE: u64 = 1;
+const SET: &str = "set key 0 0 1\r\n5";
+
+struct Ring {
+    cluster: Cluster,
+    leader: usize,
+    /// The other replicas of "key". The first takes over from the leader.
+    followers: Vec<usize>,
+    /// A node without a copy.
+    coordinator: usize,
+}
+
+impl Ring {
+    /// Returns a ring in which "key" has the value "1".
+    fn with_replicas(replicas: u8) -> Self {
+        let options = ClusterOptions { replicas, hint_memory_bytes: 0, ..ClusterOptions::ring_of(4) };
+        let mut cluster = Cluster::started(options, 1);
+        let replicas = cluster.replicas_of(0, "key");
+        let coordinator = (0..4).find(|node| !replicas.contains(node)).expect("a node without a copy");
+
+        cluster.set(coordinator, "key", "1");
+        cluster.run_for(seconds(1));
+        Self { cluster, leader: replicas[0], followers: replicas[1..].to_vec(), coordinator }
+    }
+
+    /// Starts a write, and loses what `from` sends to `to` meanwhile.
+    fn write_with_loss(&mut self, line: &str, from: usize, to: usize) {
+        self.cluster.network.cut(from, to);
+        assert!(self.cluster.request_line(self.coordinator, WRITE, line));
+        self.cluster.run_for(millis(10));
+        self.cluster.network.heal();
+    }
+
+    fn lose_answer(&mut self, line: &str) {
+        self.write_with_loss(line, self.leader, self.coordinator);
+    }
+
+    fn lose_request(&mut self, line: &str) {
+        self.write_with_loss(line, self.coordinator, self.leader);
+    }
+
+    /// Runs another client's command.
+    fn meanwhile(&mut self, line: &str) -> Response {
+        self.cluster.call(self.leader, line).expect("an answer")
+    }
+
+    /// Makes the coordinator retry. Returns its answer, and the key's value after that.
+    fn finish(&mut self) -> (Response, Option<String>) {
+        self.cluster.run_for(millis(5));
+        if self.followers.is_empty() {
+            self.cluster.reset_links(self.leader, self.coordinator);
+        } else {
+            self.cluster.crash(self.leader);
+        }
+
+        self.cluster.run_for(seconds(4));
+        let answer = self.cluster.take_answers_to(WRITE..WRITE + 1).pop().expect("an answer");
+        (answer.response, self.cluster.get(self.coordinator, "key"))
+    }
+}
+
+#[test]
+fn a_retried_delete_leaves_the_lock_of_the_next_holder() {
+    for replicas in [3, 1] {
+        let mut ring = Ring::with_replicas(replicas);
+        ring.lose_answer("delete key");
+        assert_eq!(ring.meanwhile("add key 0 0 1\r\n2"), Response::Stored);
+        assert_eq!(ring.finish(), (Response::Deleted, Some("2".into())), "{replicas} replicas");
+    }
+}
+
+#[test]
+fn a_retried_set_leaves_a_later_increment_that_the_new_leader_has_missed() {
+    let mut ring = Ring::with_replicas(3);
+    ring.cluster.network.cut(ring.leader, ring.followers[0]);
+    ring.lose_answer(SET);
+
+    ring.cluster.network.cut(ring.leader, ring.followers[0]);
+    assert_eq!(ring.meanwhile("incr key 1"), Response::Number(6));
+    assert_eq!(ring.finish(), (Response::Stored, Some("6".into())));
+}
+
+#[test]
+fn a_retried_touch_leaves_the_expiry_of_a_later_set() {
+    let mut ring = Ring::with_replicas(3);
+    ring.lose_answer("touch key 2");
+    ring.meanwhile(SET);
+    assert_eq!(ring.finish(), (Response::Touched, Some("5".into())));
+}
+
+#[test]
+fn a_write_that_never_arrived_runs_after_those_of_other_clients() {
+    for (line, expected) in [(SET, (Response::Stored, Some("5".into()))), ("delete key", (Response::NotFound, None))] {
+        let mut ring = Ring::with_replicas(3);
+        ring.lose_request(line);
+        assert_eq!(ring.meanwhile("delete key"), Response::Deleted);
+        assert_eq!(ring.finish(), expected);
+    }
+}
+
+#[test]
+fn a_retried_set_does_not_return_after_a_flush() {
+    let mut ring = Ring::with_replicas(3);
+    ring.lose_answer(SET);
+    assert_eq!(ring.meanwhile("flush_all"), Response::Ok);
+    assert_eq!(ring.finish(), (Response::Stored, None));
+}
+
+#[test]
+fn a_retried_set_does_not_return_after_its_successor_was_evicted() {
+    let mut ring = Ring::with_replicas(3);
+    ring.lose_answer(SET);
+    ring.meanwhile("set key 0 0 1\r\n7");
+
+    ring.cluster.run_for(millis(5));
+    ring.followers.iter().for_each(|node| ring.cluster.evict(*node, "key"));
+    assert_eq!(ring.finish(), (Response::Stored, None));
+}
+
+#[test]
+fn a_retry_that_cannot_find_out_is_in_doubt_and_changes_nothing() {
+    let mut ring = Ring::with_replicas(3);
+    ring.followers.iter().for_each(|node| ring.cluster.network.cut(ring.leader, *node));
+    ring.lose_answer(SET);
+    assert_eq!(ring.meanwhile("incr key 1"), Response::Number(6));
+
+    let (answer, value) = ring.finish();
+    assert!(is_error(&answer), "{answer:?}");
+    assert_eq!(value.as_deref(), Some("6"));
+}
