@@ -126,9 +126,9 @@ mutant not_found_without_tombstone evictions/a_write_finds engine/src/worker/wri
   'let drops_unproven = change' \
   'let drops_unproven = false && change'
 mutant write_in_flight_unnoticed evictions/a_write_in_flight engine/src/worker/write/leader.rs \
-  'ctx.shared.roles.begin_change(partition);' \
+  'ctx.shared.roles.begin_change(&write.request.key);' \
   '' \
-  'ctx.shared.roles.end_change(partition);' \
+  'ctx.shared.roles.end_change(&write.request.key);' \
   ''
 mutant delete_skips_joining_replica evictions/a_delete_that_finds_nothing engine/src/worker/write/apply.rs \
   'may_be_copied || may_be_written' \
@@ -469,7 +469,7 @@ mutant replica_confirms_any_version sim engine/src/replica/compare.rs \
   'is_access).is_some() == version.is_some();'
 mutant restore_not_in_flight evictions/what_a_write_did_not_find_does_not_return_with_copies engine/src/worker/write/apply.rs \
   'let newest_at = self.ctx.shared.clock.latest();' \
-  'self.ctx.shared.roles.end_change(self.request.key.partition()); let newest_at = self.ctx.shared.clock.latest();'
+  'self.ctx.shared.roles.end_change(&self.request.key); let newest_at = self.ctx.shared.clock.latest();'
 
 mutant short_write_not_checked short_writes/a_late_version_does_not_count_after_a_new engine/src/worker/write/short.rs \
   'fence: Some(version.ballot),' \

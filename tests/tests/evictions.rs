@@ -1,5 +1,6 @@
 //! Replicas evict on their own: a key that one of them lacks may still be on the others.
 
+use memring_protocol::key::Token;
 use memring_protocol::text::Response;
 use memring_tests::sim::measurements::for_seeds;
 use memring_tests::sim::meta::MetaReply;
@@ -526,4 +527,36 @@ fn an_append_does_not_undo_a_set_that_the_leader_evicts_while_it_is_in_flight() 
             assert!(value.as_ref().is_none_or(|value| value.starts_with("new")), "{key}: {value:?}");
         }
     });
+}
+
+#[test]
+fn an_item_on_a_majority_is_found_while_its_leader_writes_the_same_partition() {
+    let mut cluster = Cluster::started(ClusterOptions::without_hints(), 1);
+    let leader = cluster.replicas_of(0, "key")[0];
+    let partition_of = |key: &str| Token::of(key.as_bytes()).partition();
+    let mut keys = (0..).map(|number| format!("other-{number}"));
+    let neighbour = keys.find(|other| partition_of(other) == partition_of("key")).expect("there is one");
+
+    cluster.set(leader, "key", "1");
+    cluster.run_for(millis(100));
+    cluster.evict(leader, "key");
+
+    // This write stays in flight for longer than any number of lookups.
+    cluster.network.slow_down(leader, 100_000);
+    assert!(cluster.request_line(leader, 1, &format!("set {neighbour} 0 0 1\r\n2")));
+    cluster.network.heal();
+    assert_eq!(cluster.get(leader, "key").as_deref(), Some("1"));
+}
+
+#[test]
+fn a_lookup_waits_for_a_write_that_its_leader_has_evicted_in_flight() {
+    let mut cluster = Cluster::started(ClusterOptions::without_hints(), 1);
+    let leader = cluster.replicas_of(0, "key")[0];
+    cluster.set(leader, "key", "1");
+    cluster.run_for(millis(100));
+
+    assert!(cluster.request_line(leader, 1, "set key 0 0 1\r\n5"));
+    cluster.evict(leader, "key");
+    cluster.network.slow_down(leader, 2_000);
+    assert_eq!(cluster.call(leader, "incr key 1"), Some(Response::Number(6)));
 }

@@ -23,7 +23,7 @@ pub struct LeaderCopy {
     pub is_witness: bool,
     /// Its eviction mark for the key's partition.
     pub eviction_mark: EvictionMark,
-    /// Whether it had no write of the partition in flight during the lookup. It could have evicted such a write before
+    /// Whether it had no write of the key in flight during the lookup. It could have evicted such a write before
     /// any other replica had it.
     pub was_idle: bool,
 }

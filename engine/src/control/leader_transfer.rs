@@ -209,7 +209,7 @@ impl LeaderTransfer {
         let mut proposals = LiteMap::<Slot, Proposals>::new();
 
         for (&partition, transfer) in self.batch.iter_mut() {
-            let is_drained = roles.changes_ended(partition) == roles.changes_begun(partition);
+            let is_drained = roles.is_drained(partition);
             if is_drained && !transfer.is_proposed {
                 transfer.is_proposed = true;
                 // With the very next round, a late proposal cannot end a term that has begun since.

@@ -24,4 +24,4 @@ pub(super) use self::lineage::LineageLog;
 pub(crate) use self::repair::REPAIR_QUEUE_BYTES_MAX;
 pub(super) use self::repair::RepairState;
 pub(super) use self::roles::PartitionRoles;
-pub(crate) use self::roles::{LastWriter, Term};
+pub(crate) use self::roles::{EndedChanges, LastWriter, Term};

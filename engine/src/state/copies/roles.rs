@@ -4,13 +4,14 @@
 //!
 //! - `claim_takeover` and `end_takeover`. One thread holds the claim, and only that thread may begin a [`Term`]. Any
 //!   thread may end one.
-//! - `begin_change` and `end_change`. While their counts differ, a write of the partition is in flight.
+//! - `begin_change` and `end_change`. While their counts differ, a write is in flight. They are counted by partition and
+//!   by token, so that a lookup can tell a write of its own key from most others.
 
 use std::hint::black_box;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use memring_protocol::key::{PARTITIONS, Partition, Token};
+use memring_protocol::key::{Key, PARTITIONS, Partition, Token};
 use memring_protocol::version::{Ballot, Slot, Stamp};
 
 use crate::now::Mono;
@@ -27,8 +28,8 @@ const NEVER_ANSWERED: Mono = Mono(0);
 /// writes of a partition.
 const AHEAD_FOR: Duration = Duration::from_millis(250);
 
-/// Keys share this many counters of absences. A collision only repeats a lookup.
-const ABSENCE_COUNTERS: u64 = 1 << 14;
+/// Keys share this many counters of absences and of changes. A collision only repeats a lookup.
+const KEY_COUNTERS: u64 = 1 << 14;
 
 /// The time during which this node leads a partition under one [`Ballot`].
 ///
@@ -52,6 +53,7 @@ pub(crate) struct PartitionRoles {
     writes: Box<[WriteState]>,
     /// By token, and not by partition: a missing key in heavy use must not delay the lookups of its neighbours.
     absences: Box<[AtomicU32]>,
+    key_changes: Box<[ChangeCounter]>,
     lost_copies: AtomicU64,
 }
 
@@ -66,12 +68,21 @@ struct WriteState {
     taking_over: AtomicBool,
     /// The replica that answered the last write of this node's clients, and when: see [`LastWriter`].
     writer: AtomicU64,
-    /// How many changes this node has ordered, and how many of them it has answered. Both wrap around.
-    changes_begun: AtomicU32,
-    changes_ended: AtomicU32,
+    changes: ChangeCounter,
     /// How often a peer has consulted the copy to learn its newest versions. It wraps around.
     consultations: AtomicU32,
 }
+
+/// How many changes this node has ordered, and how many of them it has answered. Both wrap around.
+#[derive(Debug, Default)]
+struct ChangeCounter {
+    begun: AtomicU32,
+    ended: AtomicU32,
+}
+
+/// The changes that had ended at some moment, in the counters of a key: see [`PartitionRoles::is_idle_since`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct EndedChanges([u32; 2]);
 
 /// The replica that takes a partition's writes, as far as this node knows, and when it last answered one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -109,7 +120,8 @@ impl PartitionRoles {
             copy_ids: (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect(),
             term_starts: (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect(),
             writes: (0..PARTITIONS).map(write_state).collect(),
-            absences: (0..ABSENCE_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
+            absences: (0..KEY_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
+            key_changes: (0..KEY_COUNTERS).map(|_| ChangeCounter::default()).collect(),
             lost_copies: AtomicU64::new(0),
         }
     }
@@ -214,28 +226,48 @@ impl PartitionRoles {
     }
 
     /// Counts a change that this node orders, or an entry whose copies it restores. Call it before the change is stored.
-    pub(crate) fn begin_change(&self, partition: Partition) {
-        self.writes[partition.index()].changes_begun.fetch_add(1, Ordering::SeqCst);
+    #[inline]
+    pub(crate) fn begin_change(&self, key: &Key) {
+        for counter in self.change_counters(key) {
+            counter.begun.fetch_add(1, Ordering::SeqCst);
+        }
     }
 
     /// Counts a change that is on a majority, was left to its coordinator, or was given up.
-    pub(crate) fn end_change(&self, partition: Partition) {
-        let ended_before = self.writes[partition.index()].changes_ended.fetch_add(1, Ordering::SeqCst);
+    #[inline]
+    pub(crate) fn end_change(&self, key: &Key) {
+        for counter in self.change_counters(key) {
+            let ended_before = counter.ended.fetch_add(1, Ordering::SeqCst);
 
-        // The begun changes are read last, so other threads can only raise the difference. Both counts wrap around.
-        debug_assert!(
-            self.changes_begun(partition).wrapping_sub(ended_before) as i32 > 0,
-            "a change ends only after it has begun"
-        );
+            // The begun changes are read last, so other threads can only raise the difference.
+            debug_assert!(
+                counter.begun.load(Ordering::SeqCst).wrapping_sub(ended_before) as i32 > 0,
+                "a change ends only after it has begun"
+            );
+        }
     }
 
-    /// The number of ended changes. As long as `changes_begun` equals it, no change has been in flight since this call.
-    pub(crate) fn changes_ended(&self, partition: Partition) -> u32 {
-        self.writes[partition.index()].changes_ended.load(Ordering::SeqCst)
+    pub(crate) fn changes_ended(&self, key: &Key) -> EndedChanges {
+        EndedChanges(self.change_counters(key).map(|counter| counter.ended.load(Ordering::SeqCst)))
     }
 
-    pub(crate) fn changes_begun(&self, partition: Partition) -> u32 {
-        self.writes[partition.index()].changes_begun.load(Ordering::SeqCst)
+    /// True only if no change of the key has been in flight since `ended` was read. Either counter can prove that.
+    pub(crate) fn is_idle_since(&self, key: &Key, ended: EndedChanges) -> bool {
+        let mut counters = self.change_counters(key).into_iter().zip(ended.0);
+        counters.any(|(counter, ended)| counter.begun.load(Ordering::SeqCst) == ended)
+    }
+
+    /// Whether no change of the partition is in flight.
+    pub(crate) fn is_drained(&self, partition: Partition) -> bool {
+        let ChangeCounter { begun, ended } = &self.writes[partition.index()].changes;
+        ended.load(Ordering::SeqCst) == begun.load(Ordering::SeqCst)
+    }
+
+    /// The first follows from the token's high bits, and the second from its low ones.
+    #[inline]
+    fn change_counters(&self, key: &Key) -> [&ChangeCounter; 2] {
+        let by_token = (key.digest().token().0 % KEY_COUNTERS) as usize;
+        [&self.writes[key.partition().index()].changes, &self.key_changes[by_token]]
     }
 
     /// Counts a write that found the key on no replica, and stored no tombstone. Call it under the shard's lock.
@@ -249,7 +281,7 @@ impl PartitionRoles {
     }
 
     fn absence_counter(&self, token: Token) -> &AtomicU32 {
-        &self.absences[(token.0 % ABSENCE_COUNTERS) as usize]
+        &self.absences[(token.0 % KEY_COUNTERS) as usize]
     }
 
     /// Counts a leader's lookup or a recovering replica's fetch. Call it before the copy is read.

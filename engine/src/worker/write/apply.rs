@@ -88,7 +88,7 @@ pub(super) fn apply_ordered(
 
     // The entry was not stored, so no replication will end its change.
     if matches!(applied, ApplyResult::Changed(..) | ApplyResult::Unchanged(_, Some(_))) {
-        ctx.shared.roles.end_change(request.key.partition());
+        ctx.shared.roles.end_change(&request.key);
     }
     ApplyResult::Unchanged(failure, None)
 }
@@ -125,6 +125,7 @@ impl<'a> OrderedWrite<'a, '_> {
         } else if let Some(lookup) = self.lookup
             && lookup.ballot == term.ballot
             && !lookup.is_outdated(ctx, &request.key)
+            && !lookup.is_worth_repeating(ctx, &request.key, held)
         {
             let findings = lookup.findings(ctx, &request.key, held);
             let parent = lookup.parent(held, &findings);
@@ -173,7 +174,7 @@ impl<'a> OrderedWrite<'a, '_> {
         }
 
         // The key is absent, and a late copy of the earlier attempt must not change that.
-        ctx.shared.roles.begin_change(request.key.partition());
+        ctx.shared.roles.begin_change(&request.key);
         let lineage = Lineage { write: WriteId::NONE, parent };
         let entry = Entry { version: self.next_version(held, findings, lineage), body: Body::Tombstone };
         let changed = ChangedEntry { entry: entry.clone(), base: None, lineage: Some(lineage) };
@@ -215,7 +216,7 @@ impl<'a> OrderedWrite<'a, '_> {
         let change = if drops_unproven { KeyChange::Delete } else { change };
         let counts_as_read = change == KeyChange::MarkRead;
         if matches!(change, KeyChange::Put(_) | KeyChange::Delete) {
-            ctx.shared.roles.begin_change(request.key.partition());
+            ctx.shared.roles.begin_change(&request.key);
         }
 
         // Dropping an unproven key is no effect of the command.
@@ -275,7 +276,7 @@ impl<'a> OrderedWrite<'a, '_> {
         };
 
         // Until the entry arrives, a lookup could find no copy of a key that the replicas are about to hold again.
-        self.ctx.shared.roles.begin_change(self.request.key.partition());
+        self.ctx.shared.roles.begin_change(&self.request.key);
 
         let newest_at = self.ctx.shared.clock.latest();
         (change, ApplyResult::Unchanged(outcome, Some(UnchangedEntry { entry, base, newest_at })))

@@ -13,9 +13,12 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 
 use crate::cluster::lookup::{LeaderCopy, QuorumLookup};
-use crate::state::copies::Term;
+use crate::state::copies::{EndedChanges, Term};
 use crate::store::{CurrentEntry, HeldVersion};
 use crate::worker::runtime::context::Context;
+
+/// How often a lookup is repeated because of writes in flight. Each takes about as long as such a write.
+const REPEATS_MAX: u8 = 8;
 
 /// How certain a leader is about a key's newest version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,9 +66,10 @@ pub(crate) struct LeaderLookup {
     pub(super) ballot: Ballot,
     pub(super) epoch: Epoch,
     pub(super) replies: QuorumLookup,
-    /// How many changes of the partition had finished replicating when the lookup began. If the number of changes ever
-    /// begun still equals this, no write was in flight during the lookup (`was_idle`).
-    pub(super) changes_ended: u32,
+    /// Shows whether a write of the key was in flight during the lookup (`was_idle`).
+    pub(super) changes_ended: EndedChanges,
+    /// How many lookups the write has made before this one.
+    pub(super) repeats: u8,
     /// How often writes had found the key on no replica when the lookup began.
     pub(super) absences: u32,
 }
@@ -76,6 +80,19 @@ impl LeaderLookup {
     #[cold]
     pub(super) fn is_outdated(&self, ctx: &Context<'_>, key: &Key) -> bool {
         self.replies.newest().is_some() && ctx.shared.roles.absences(key.digest().token()) != self.absences
+    }
+
+    /// Whether only a write in flight keeps the lookup from proving an entry, so that another one is worth its time.
+    #[cold]
+    pub(super) fn is_worth_repeating(&self, ctx: &Context<'_>, key: &Key, held: &CurrentEntry<'_>) -> bool {
+        // A late reply to this lookup would count for the next one.
+        if held.version().is_some() || self.replies.is_waiting() || self.repeats >= REPEATS_MAX {
+            return false;
+        }
+
+        let own = self.own_copy(ctx, key, None, held.eviction_mark());
+        let would_prove = self.replies.proves_newest(LeaderCopy { was_idle: true, ..own });
+        self.replies.newest().is_some() && would_prove && !self.replies.proves_newest(own)
     }
 
     /// Whether a further answer could prove what the present ones do not.
@@ -132,7 +149,7 @@ impl LeaderLookup {
     }
 
     fn own_copy(&self, ctx: &Context<'_>, key: &Key, held: Option<HeldVersion>, mark: EvictionMark) -> LeaderCopy {
-        let was_idle = ctx.shared.roles.changes_begun(key.partition()) == self.changes_ended;
+        let was_idle = ctx.shared.roles.is_idle_since(key, self.changes_ended);
 
         LeaderCopy {
             version: held.map(|held| held.version),

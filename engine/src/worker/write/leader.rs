@@ -332,13 +332,13 @@ impl Leader {
         // With a single replica, writes at quorum come here too. So a lookup must know when one is in flight.
         let is_only_copy = layout.replicas(partition).len() == 1;
         if is_only_copy {
-            ctx.shared.roles.begin_change(partition);
+            ctx.shared.roles.begin_change(&write.request.key);
         }
         let (outcome, entry) = match apply_unordered(ctx, &write.request) {
             Ok(applied) => applied,
             Err(refusal) => {
                 if is_only_copy {
-                    ctx.shared.roles.end_change(partition);
+                    ctx.shared.roles.end_change(&write.request.key);
                 }
                 return self.refuse(ctx, id, refusal);
             }
@@ -353,7 +353,7 @@ impl Leader {
             !is_only_copy || (layout.next_replicas(partition).is_none() && ctx.shared.is_current(ctx.topology));
         if answers_now || entry.is_none() {
             if is_only_copy {
-                ctx.shared.roles.end_change(partition);
+                ctx.shared.roles.end_change(&write.request.key);
             }
             self.answer(ctx, origin, WriteReply::Done(outcome.clone()));
         }

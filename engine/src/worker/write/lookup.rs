@@ -42,12 +42,14 @@ impl Leader {
 
         let key = write.request.key.clone();
         let is_logged = ctx.shared.feed.is_on() && is_logged_by_lookup(&write.request);
-        let changes_ended = ctx.shared.roles.changes_ended(key.partition());
+        let changes_ended = ctx.shared.roles.changes_ended(&key);
         let absences = ctx.shared.roles.absences(key.digest().token());
         let replicas = layout.replicas(key.partition());
         let replies = QuorumLookup::new(replicas, me);
         let epoch = ctx.topology.epoch();
-        write.phase = WritePhase::Lookup(Box::new(LeaderLookup { ballot, epoch, replies, changes_ended, absences }));
+        let repeats = write.lookup.as_ref().map_or(0, |last| last.repeats.saturating_add(1));
+        write.phase =
+            WritePhase::Lookup(Box::new(LeaderLookup { ballot, epoch, replies, changes_ended, absences, repeats }));
 
         for slot in replicas.iter().copied().filter(|slot| *slot != me) {
             let request = Request::Read(ReadRequest {

@@ -109,9 +109,9 @@ fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<TouchVers
 
     let lineage = Lineage { write: request.id, parent: Parent::Exactly(from.stamp) };
     let to = Version { ballot: term.ballot, stamp: next_stamp(ctx, request, from.stamp, Some(lineage)) };
-    shared.roles.begin_change(request.key.partition());
+    shared.roles.begin_change(&request.key);
     if shared.store.touch(now, &request.key, from, to, expiry) != Some(ApplyOutcome::Stored) {
-        shared.roles.end_change(request.key.partition());
+        shared.roles.end_change(&request.key);
         return None;
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use memring_messages::{Lineage, Message, Replicate, Reply, Request, WriteRequest};
 use memring_protocol::entry::Entry;
-use memring_protocol::key::Partition;
+use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::majority;
 use memring_protocol::message::{
     Acknowledgement, Mutation, MutationOutcome, Refusal, Resend, TouchRequest, WriteReply,
@@ -186,12 +186,12 @@ impl Replication {
 
     /// Records that the coordinator gets its answer, and ends the change that began when the write was applied.
     #[inline]
-    fn mark_answered(&mut self, ctx: &Context<'_>, partition: Partition) {
+    fn mark_answered(&mut self, ctx: &Context<'_>, key: &Key) {
         debug_assert!(!self.answered, "a coordinator gets one answer, and a change ends once");
 
         self.answered = true;
         if self.version().is_some() {
-            ctx.shared.roles.end_change(partition);
+            ctx.shared.roles.end_change(key);
         }
     }
 
@@ -206,14 +206,14 @@ impl Replication {
         match self.quorum.state() {
             QuorumState::Pending => None,
             QuorumState::Reached => {
-                self.mark_answered(ctx, partition);
+                self.mark_answered(ctx, &request.key);
                 if let MutationOutcome::Item(found) = &mut self.outcome {
                     trim_result(ctx, request, found);
                 }
                 Some(self.success_reply())
             }
             QuorumState::Impossible => {
-                self.mark_answered(ctx, partition);
+                self.mark_answered(ctx, &request.key);
                 let holder = ctx.shared.store.promised(partition).holder();
                 let new_leader = holder.filter(|slot| Some(*slot) != ctx.topology.me());
                 Some(self.failure_reply(&request.mutation, new_leader))
@@ -658,7 +658,7 @@ impl Leader {
     fn abandon_replication(&mut self, ctx: &mut Context<'_>, id: OpId, new_leader: Option<Slot>) {
         let Some(write) = self.writes.get_mut(id) else { return };
         let WritePhase::Replicate(replication) = &mut write.phase else { return };
-        replication.mark_answered(ctx, write.request.key.partition());
+        replication.mark_answered(ctx, &write.request.key);
 
         let origin = write.origin;
         let reply = replication.failure_reply(&write.request.mutation, new_leader);
