@@ -1,6 +1,7 @@
 //! Whole clusters through seeded faults. `SIM_SEEDS=n` chooses how many, `SIM_SEED=x` replays one, and
 //! `SIM_FROM=x` leaves out those before it. Even seeds run with full memory, and with `SIM_FULL=1` all.
 
+use memring_messages::RELEASES;
 use memring_protocol::key::TokenMask;
 use memring_tests::sim::connection::ENTRY_POINTS;
 use memring_tests::sim::disk_runs::{self, run_on_bad_disks, run_on_disks};
@@ -11,7 +12,7 @@ use memring_tests::sim::planned_stops::{self, stop_and_return};
 use memring_tests::sim::prefix_flushes::{self, flush_prefixes_through_faults};
 use memring_tests::sim::runs::{run_contention, run_faults, run_leases};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
-use memring_tests::sim::{collisions, neighbours, single_copy, splits};
+use memring_tests::sim::{collisions, mixed_releases, neighbours, single_copy, splits};
 
 /// The seeds of `make test`: one with free memory and one with full. CI runs 20, and `make test-all` 100.
 const SEEDS: u64 = 2;
@@ -28,6 +29,13 @@ fn no_acknowledged_write_is_lost_and_no_quorum_read_is_stale_under_faults() {
     let met = run_seeds("sim", count, run_faults);
     let faults: &[&str] = if count >= MEETS_ALL { &COVERAGE } else { &[] };
     assert_coverage("sim", &met, &[&ENTRY_POINTS, faults].concat(), count >= SEEDS);
+}
+
+#[test]
+fn nothing_is_lost_or_stale_beside_nodes_of_each_release() {
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(2);
+    let met = run_seeds("sim releases", count, mixed_releases::run_mixed);
+    assert_coverage("sim releases", &met, &RELEASES.map(|(commit, _)| commit), count >= RELEASES.len() as u64);
 }
 
 #[test]
