@@ -472,7 +472,7 @@ fn a_touch_that_took_effect_is_not_reported_as_a_miss_by_its_retry() {
     let reply = cluster.call(client, "touch key -1");
 
     assert_eq!(cluster.get(third, "key"), None, "the touch took effect");
-    assert!(matches!(reply, Some(Response::ServerError(_) | Response::Unmet(_))), "{reply:?}");
+    assert_eq!(reply, Some(Response::Touched));
 }
 
 fn store(value: &'static [u8]) -> Command<'static> {

@@ -92,7 +92,7 @@ impl LeaderLookup {
 
         let own = self.own_copy(ctx, key, None, held.eviction_mark());
         let would_prove = self.replies.proves_newest(LeaderCopy { was_idle: true, ..own });
-        self.replies.newest().is_some() && would_prove && !self.replies.proves_newest(own)
+        would_prove && !self.replies.proves_newest(own) && self.replies.newest().is_some()
     }
 
     /// Whether a further answer could prove what the present ones do not.

@@ -237,6 +237,8 @@ impl Replication {
     fn failure_reply(&self, mutation: &Mutation, new_leader: Option<Slot>) -> WriteReply {
         match new_leader {
             Some(slot) if matches!(self.payload, Payload::Unchanged(_)) => WriteReply::Redirect(slot),
+            // The tombstone for a key that was not found is no effect of the command.
+            Some(slot) if self.outcome == MutationOutcome::NotFound => WriteReply::Redirect(slot),
             Some(slot) if is_retried(mutation) => WriteReply::Deposed(slot),
             _ => in_doubt(&self.quorum),
         }
