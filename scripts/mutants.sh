@@ -126,10 +126,10 @@ mutant not_found_without_tombstone evictions/a_write_finds engine/src/worker/wri
   'let drops_unproven = change' \
   'let drops_unproven = false && change'
 mutant write_in_flight_unnoticed evictions/a_write_in_flight engine/src/worker/write/leader.rs \
-  'ctx.shared.roles.begin_change(&write.request.key);' \
-  '' \
-  'ctx.shared.roles.end_change(&write.request.key);' \
-  ''
+  'let (outcome, entry) = match apply_unordered(ctx, &write.request) {' \
+  'if is_only_copy { ctx.shared.roles.end_change(&write.request.key); } let (outcome, entry) = match apply_unordered(ctx, &write.request) {' \
+  'if answers_now || entry.is_none() {' \
+  'if answers_now || entry.is_none() { let is_only_copy = false;'
 mutant delete_skips_joining_replica evictions/a_delete_that_finds_nothing engine/src/worker/write/apply.rs \
   'may_be_copied || may_be_written' \
   'may_be_written'
@@ -273,9 +273,9 @@ mutant invalidated_stays_won leases engine/src/cluster/mutation.rs \
 mutant gat_takes_leases leases engine/src/worker/command/mod.rs \
   'Mutation::GetAndTouch(expiry), parent, None' \
   'Mutation::MetaGet(memring_protocol::message::GetMutation { expiry: Some(expiry), ..Default::default() }), parent, None'
-mutant loser_waits_for_itself leases engine/src/worker/write/operation.rs \
-  'if fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>' \
-  'if false && fetched.item.marks.has(ItemMarks::WON) && !fetched.won =>'
+mutant loser_waits_for_itself retries/a_client_whose_lease engine/src/worker/write/retry.rs \
+  'return Resolution::InDoubt;' \
+  'return Resolution::Run;'
 mutant deposed_lease_not_in_doubt leases engine/src/worker/write/replication.rs \
   'if matches!(self.payload, Payload::Unchanged(_)) =>' \
   'if matches!(self.payload, Payload::Unchanged(_)) || matches!(self.outcome, MutationOutcome::Item(_)) =>'
@@ -600,9 +600,9 @@ mutant paused_replica_not_notified repair/a_paused_replica engine/src/control/re
 mutant confirming_leader_is_no_author repair/a_version_that_another engine/src/replica/anti_entropy.rs \
   'let authors = [Some(version.stamp.slot()), version.ballot.holder()];' \
   'let authors = [Some(version.stamp.slot())];'
-mutant retried_touch_reports_a_miss a_touch_that_took_effect engine/src/worker/write/operation.rs \
-  'Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_),' \
-  'Mutation::GetAndTouch(_) | Mutation::MetaGet(_),'
+mutant retried_touch_reports_a_miss a_touch_that_took_effect engine/src/worker/write/retry.rs \
+  'Mutation::Touch(_) => MutationOutcome::Touched,' \
+  'Mutation::Touch(_) => return Resolution::Run,'
 mutant stopped_keeper_waited_for reconfiguration/a_removal_does_not engine/src/control/copies/mod.rs \
   '(becomes_keeper && has_source())' \
   'becomes_keeper'
@@ -808,5 +808,47 @@ mutant level_one_not_redirected own_writes/a_touch_does_not_undo engine/src/work
 mutant level_one_avoids_slow_leader own_writes/a_touch_does_not_undo engine/src/worker/write/target.rs \
   'holder.filter(|slot| usable(*slot))' \
   'holder.filter(|slot| usable(*slot) && !(is_unordered(write) && is_slow(*slot)))'
+
+# Each write takes effect once.
+mutant voided_set_repeated short_writes/a_set_that_a_lookup engine/src/worker/write/mod.rs \
+  'write.retry = Some(Retry::Ordered(version));' \
+  'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
+mutant lost_write_repeated retries/a_retried_delete engine/src/worker/write/mod.rs \
+  'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
+  'write.retry == Some(Retry::InDoubt)'
+mutant lineage_not_fetched retries/a_retried_set_leaves engine/src/worker/write/retry.rs \
+  '=> Resolution::NeedsLineage,' \
+  '=> Resolution::InDoubt,'
+mutant unrecorded_is_unapplied retries/a_retry_that_cannot engine/src/worker/write/retry.rs \
+  '=> Resolution::NeedsLineage,' \
+  '=> Resolution::Run,'
+mutant evicted_is_unapplied retries/a_retried_set_does_not_return_after_its engine/src/worker/write/retry.rs \
+  '=> self.after_eviction(ctx),' \
+  '=> Resolution::Run,'
+mutant flushed_is_unapplied retries/a_retried_set_does_not_return_after_a_flush engine/src/worker/write/retry.rs \
+  'match (ancestor, ordered) {' \
+  'match (ancestor, ordered) { _ if is_flushed => Resolution::Run,'
+
+# A lookup beside writes in flight.
+mutant neighbour_spoils_lookup evictions/an_item_on_a_majority engine/src/state/copies/roles.rs \
+  'counters.any(' \
+  'counters.all('
+mutant spoiled_lookup_used evictions/a_lookup_waits engine/src/worker/write/certainty.rs \
+  'self.repeats >= REPEATS_MAX' \
+  'true'
+
+# The order on a connection.
+mutant quiet_write_overtaken connection_order/no_write engine/src/worker/request/pipeline.rs \
+  'running.is_some() && running != footprint.quiet_write()' \
+  'running.is_some() && false'
+mutant merged_write_overtakes connection_order/no_write engine/src/worker/request/pipeline.rs \
+  '!has_space || self.waits_for_other_keys(footprint)' \
+  '!has_space'
+mutant fence_ignored connection_order/no_write engine/src/worker/request/footprint.rs \
+  'Command::MetaNoop => Self::Fence' \
+  'Command::MetaNoop => Self::Nothing'
+mutant quiet_opcode_ignored connection_order/no_write engine/src/worker/request/footprint.rs \
+  '|| has_quiet_opcode()' \
+  ''
 
 run_mutants
