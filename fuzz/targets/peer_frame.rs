@@ -3,6 +3,7 @@
 
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
+use memring_messages::{Features, wire};
 use memring_protocol::frame::{
     AckBatch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, FrameError, HEADER_BYTES, PREAMBLE_BYTES_MAX,
     WIRE_VERSION, decode, decode_borrowed, decode_partial, decode_preamble, encode_preamble, encode_unfragmented,
@@ -15,6 +16,7 @@ fuzz_target!(|bytes: &[u8]| {
     check_stream(bytes);
     check_fragments(bytes);
     check_borrowed(bytes);
+    check_meaning(bytes);
     // Once more with a header that gets past the length and the version, so that most inputs reach a body.
     if bytes.len() >= HEADER_BYTES {
         let mut framed = bytes.to_vec();
@@ -24,8 +26,24 @@ fuzz_target!(|bytes: &[u8]| {
         check_stream(&framed);
         check_fragments(&framed);
         check_borrowed(&framed);
+        check_meaning(&framed);
     }
 });
+
+/// The engine's message must keep its meaning when it is sent on.
+fn check_meaning(bytes: &[u8]) {
+    assert!(wire::decode_borrowed(bytes, |_| ()).err().is_none_or(|error| error.is_fatal()));
+
+    let resend = |message| {
+        let mut frame = BytesMut::new();
+        let is_one_frame = matches!(wire::encode(message, Features::CURRENT, &mut frame), Ok(None));
+        is_one_frame.then(|| wire::decode(&mut frame).expect("it is valid").expect("it is complete"))
+    };
+
+    // The first trip drops what means nothing, such as a retry without an id.
+    let Some(message) = wire::decode(&mut BytesMut::from(bytes)).ok().flatten().and_then(resend) else { return };
+    assert!(resend(message.clone()).is_none_or(|again| again == message));
+}
 
 /// The receiver's memory budget in bytes. A server never grants more send credit than that.
 const CAPACITY_BYTES: usize = 16 << 20;
