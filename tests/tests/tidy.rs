@@ -554,8 +554,13 @@ fn no_cycle_of_the_engines_files_is_longer_than_six() {
 
 #[test]
 fn cluster_does_not_see_the_codecs() {
-    let banned =
-        ["memring_protocol::frame", "memring_protocol::codec", "memring_protocol::text", "memring_protocol::gossip"];
+    let banned = [
+        "memring_protocol::frame",
+        "memring_protocol::codec",
+        "memring_protocol::text",
+        "memring_protocol::gossip",
+        "memring_messages::wire",
+    ];
     let gossips = |file: &str, path: &str| {
         in_layer(file, "engine/src/cluster/membership") && path.starts_with("memring_protocol::gossip")
     };
@@ -569,6 +574,7 @@ fn the_store_does_not_see_the_wire() {
         "memring_protocol::codec",
         "memring_protocol::text",
         "memring_protocol::message",
+        "memring_messages",
         "memring_protocol::gossip",
     ];
     assert_none(&naming("engine/src/store", &banned, &|_, _| false));
@@ -604,6 +610,7 @@ fn only_the_outer_crates_may_use_what_is_not_deterministic() {
     let mut violations = Vec::new();
     for (file, banned) in [
         ("protocol/Cargo.toml", &["tokio", "rand", "memring-engine", "memring-server", "memring-client"][..]),
+        ("messages/Cargo.toml", &["tokio", "rand", "memring-engine", "memring-server", "bincode"]),
         ("engine/Cargo.toml", &["tokio", "memring-server", "memring-client", "bincode"]),
         ("client/Cargo.toml", &["memring-engine", "memring-server", "bincode"]),
         ("server/Cargo.toml", &["memring-client", "bincode"]),
