@@ -144,3 +144,16 @@ fn a_client_whose_lease_was_lost_is_not_told_to_wait_for_itself() {
     let (answer, _) = ring.finish();
     assert!(is_error(&answer), "{answer:?}");
 }
+
+#[test]
+fn a_client_can_repeat_a_delete_with_a_cas_token_but_not_a_plain_one() {
+    let mut ring = Ring::with_replicas(3);
+    let Response::Values { values, .. } = ring.meanwhile("gets key") else { panic!("a hit") };
+    let release = format!("md key C{}", values[0].1.cas);
+
+    ring.meanwhile(&release);
+    assert_eq!(ring.meanwhile("add key 0 0 1\r\n2"), Response::Stored);
+
+    ring.meanwhile(&release);
+    assert_eq!(ring.meanwhile("delete key"), Response::Deleted);
+}

@@ -174,7 +174,8 @@ impl Client {
     }
 
     /// Returns a handle that retries writes like reads, even if they may have been applied. Use it for idempotent
-    /// writes, such as a set of a value that depends only on its key.
+    /// writes, such as a set of a value that depends only on its key. A repeated write can undo another client's, so
+    /// do not release a lock with it.
     #[must_use]
     pub fn retrying_writes(&self) -> Self {
         Self { call_options: CallOptions { retries_writes: true, ..self.call_options }, ..self.clone() }
