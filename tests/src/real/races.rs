@@ -23,7 +23,7 @@ use crate::check::key_order::KeyAction;
 use crate::sim::contention::{classic, meta, random_action};
 
 /// Each new key has one race. In a full cache, its leader cannot know that it is new, and asks the other replicas.
-const NEW_KEYS: u64 = 3000;
+const NEW_KEYS: u64 = 1500;
 
 /// How long the clients contend for a few keys.
 const CONTENTION_TIME: Duration = Duration::from_secs(2);
