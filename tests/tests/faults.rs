@@ -40,7 +40,7 @@ fn run(scenario: &str, options: &[&str]) {
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
 fn the_checkers_see_what_real_nodes_at_level_one_do_not_promise() {
-    run("weak", &[]);
+    run("weak", &["--free-memory"]);
 }
 
 #[test]

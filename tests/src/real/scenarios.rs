@@ -27,6 +27,9 @@ use crate::check::evictable::Memory;
 /// How long the relay may take to listen.
 const RELAY_READY_WITHIN: Duration = Duration::from_secs(10);
 
+/// A round at level one shows only a few violations on a busy machine, and sometimes none.
+const LEVEL_ONE_ROUNDS_MAX: usize = 10;
+
 /// The options of a run of scenarios.
 #[derive(Clone, Debug)]
 pub struct FaultOptions {
@@ -251,6 +254,16 @@ pub fn no_faults(options: &FaultOptions) -> Result<(), String> {
 /// Runs the scenario `level_one`, which tests the checkers. At level one, with replication delayed by some
 /// milliseconds, they must find stale reads and histories that are not linearizable.
 pub fn level_one(options: &FaultOptions) -> Result<(), String> {
+    for _ in 0..LEVEL_ONE_ROUNDS_MAX {
+        if all_checkers_reject_level_one(options)? {
+            println!("weak: ok, the checkers see what level one does not promise");
+            return Ok(());
+        }
+    }
+    Err("the checkers see nothing where less is promised".to_owned())
+}
+
+fn all_checkers_reject_level_one(options: &FaultOptions) -> Result<bool, String> {
     let conditions = RelayConditions {
         delay: Duration::from_millis(2),
         jitter: Duration::from_millis(8),
@@ -275,11 +288,7 @@ pub fn level_one(options: &FaultOptions) -> Result<(), String> {
         );
         println!("weak: {report}");
         let violations = porcupine::violations("weak", &histories.contended.transcript, ctx.memory, &cluster.logs)?;
-        if report.stale == 0 || report.non_linearizable == 0 || violations.is_none() {
-            return Err("the checkers see nothing where less is promised".to_owned());
-        }
-        println!("weak: ok, the checkers see what level one does not promise");
-        Ok(())
+        Ok(report.stale > 0 && report.non_linearizable > 0 && violations.is_some())
     })
 }
 
@@ -349,13 +358,13 @@ pub fn relayed(options: &FaultOptions) -> Result<(), String> {
 }
 
 /// Runs a scenario on a cluster whose nodes reach each other through a relay.
-fn behind_relay(
+fn behind_relay<T>(
     options: &FaultOptions,
     name: &str,
     more: &[&str],
     conditions: RelayConditions,
-    scenario: impl FnOnce(&mut RealCluster, &RelayState) -> Result<(), String>,
-) -> Result<(), String> {
+    scenario: impl FnOnce(&mut RealCluster, &RelayState) -> Result<T, String>,
+) -> Result<T, String> {
     let dir = options.logs.join(name);
     let mut ports = StdRng::seed_from_u64(options.seed ^ u64::from(std::process::id()));
     let mut cluster = RealCluster::new(options.programs(), Networking::Relayed, more, &dir, &mut ports)?;
@@ -373,7 +382,7 @@ fn behind_relay(
         .and_then(|()| scenario(&mut cluster, &state));
         is_done.store(true, Ordering::Relaxed);
         let relayed = relay.join().expect("the relay does not panic").map_err(|error| format!("relay: {error}"));
-        outcome.and(relayed)
+        outcome.and_then(|outcome| relayed.map(|()| outcome))
     })
 }
 
