@@ -8,6 +8,7 @@ mod cold_replicas;
 mod collisions;
 mod comparing;
 mod connection_order;
+mod deadlines;
 mod detection;
 mod entry_points;
 mod estimate;

@@ -205,9 +205,12 @@ impl Commands {
 
     /// Applies the flush on this node, with a stamp above all that the probe has found, and sends it to the others.
     fn start_commit_round(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        // Only a member can make a stamp.
+        let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else {
+            return self.refuse_flush(ctx, id, "this node has left the ring; flush through another".to_owned());
+        };
+
         let Some(flush) = self.flushes.get_mut(id) else { return };
-        let Some(layout) = ctx.topology.layout() else { return };
-        let Some(me) = ctx.topology.me() else { return };
         debug_assert!(flush.round == FlushRound::Probe, "a flush gets one stamp");
         debug_assert!(flush.acked.len() >= flush.needed, "the stamp must be above those of a majority");
 

@@ -1,0 +1,96 @@
+//! Every request gets an answer in time, also if its node leaves the ring meanwhile. The simulator checks the deadlines.
+
+use memring_protocol::text::Response;
+use memring_tests::sim::steps::{is_error, millis, seconds};
+use memring_tests::sim::{Cluster, ClusterOptions};
+
+const LEAVING: usize = 3;
+
+/// Longer than the pause between two requests, so that some are in each of their rounds when the node leaves.
+const DELAY_US: u64 = 40_000;
+
+const FLUSHES: [&str; 4] = ["flush_all", "flush_all 60", "flush_over 1", "flush_prefix other:"];
+
+/// The other commands that wait for peers.
+const COMMANDS: [&str; 16] = [
+    "get KEY",
+    "gets KEY a b c",
+    "gat 100 KEY a",
+    "set KEY 0 0 1\r\n1",
+    "set fast:KEY 0 0 1\r\n1",
+    "append KEY 0 0 1\r\n1",
+    "incr KEY 1",
+    "delete KEY",
+    "mg KEY v N100",
+    "mg KEY v",
+    "me KEY",
+    "stats cluster",
+    "stats explain KEY",
+    "config get cluster",
+    "config get ring",
+    "config get status",
+];
+
+fn ring_with_a_distant_node() -> Cluster {
+    let mut cluster = Cluster::started(ClusterOptions::ring_of(4), 1);
+    cluster.network.slow_down(LEAVING, DELAY_US);
+    cluster
+}
+
+/// Repeats the commands until the node has left the ring. Asserts that each is answered, and returns the answers.
+fn send_until_left(cluster: &mut Cluster, lines: &[&str]) -> Vec<Response> {
+    let give_up_us = cluster.now_us() + seconds(60).as_micros() as u64;
+    let is_member = |cluster: &Cluster| cluster.shared(LEAVING).expect("it runs").topology().me().is_some();
+
+    let mut sent = 0;
+    while is_member(cluster) {
+        assert!(cluster.now_us() < give_up_us, "the node does not leave");
+        let key = format!("key-{sent}");
+        for line in lines {
+            assert!(cluster.request_line(LEAVING, sent, &line.replace("KEY", &key)));
+            sent += 1;
+        }
+        cluster.run_for(millis(20));
+    }
+    assert!(cluster.operations(LEAVING) > 0, "nothing was in flight when the node left");
+
+    cluster.run_for(seconds(5));
+    let answers = cluster.take_answers();
+    assert_eq!(answers.len() as u64, sent);
+    answers.into_iter().map(|answer| answer.response).collect()
+}
+
+#[test]
+fn a_flush_is_answered_if_its_node_is_drained_between_its_rounds() {
+    let mut cluster = ring_with_a_distant_node();
+    cluster.drain(LEAVING);
+
+    let answers = send_until_left(&mut cluster, &FLUSHES);
+    assert!(answers.contains(&Response::Ok));
+    assert!(answers.iter().all(|answer| *answer == Response::Ok || is_error(answer)), "{answers:?}");
+}
+
+#[test]
+fn reads_writes_and_reports_are_answered_if_their_node_is_drained() {
+    let mut cluster = ring_with_a_distant_node();
+    cluster.drain(LEAVING);
+
+    assert!(send_until_left(&mut cluster, &COMMANDS).contains(&Response::Stored));
+}
+
+#[test]
+fn every_command_is_answered_if_its_node_is_removed_during_a_pause() {
+    let options =
+        ClusterOptions { adjust: |settings| settings.remove_after = Some(seconds(10)), ..ClusterOptions::ring_of(4) };
+    let mut cluster = Cluster::started(options, 1);
+    let lines: Vec<String> = COMMANDS.into_iter().chain(FLUSHES).map(String::from).collect();
+    assert!(cluster.request_together(LEAVING, 0, &lines));
+
+    cluster.pause(LEAVING);
+    let is_removed = |cluster: &Cluster| cluster.view(0).is_some_and(|view| view.members.len() == 3);
+    assert!(cluster.run_until(seconds(90), is_removed));
+
+    cluster.resume(LEAVING);
+    cluster.run_for(seconds(5));
+    assert_eq!(cluster.take_answers().len(), lines.len());
+}
