@@ -1,6 +1,7 @@
 //! The simulated cluster: its nodes, the state machines of their threads, and the event queue.
 
 mod capacity;
+mod deadlines;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -33,6 +34,7 @@ use rand::{RngExt, SeedableRng};
 
 pub use self::capacity::Capacity;
 use self::capacity::Queues;
+use self::deadlines::AnswerDeadlines;
 use super::connection::{Connections, Iteration, Protocol};
 use super::data_dir::DataDir;
 use super::disk::SimHintDisk;
@@ -219,6 +221,7 @@ pub struct Cluster {
     random: StdRng,
     connections: Connections,
     answers: Vec<ClientReply>,
+    deadlines: AnswerDeadlines,
     /// Whether every other get of one key is pipelined with a second one, whose reply is dropped.
     pub batches_gets: bool,
     /// The last such get as a line. It becomes the second one of the next batch.
@@ -294,6 +297,7 @@ impl Cluster {
             random: StdRng::seed_from_u64(seed),
             connections: Connections::default(),
             answers: Vec::new(),
+            deadlines: AnswerDeadlines::default(),
             batches_gets: false,
             last_get: "get unknown".to_owned(),
             calls: 0,
@@ -501,6 +505,7 @@ impl Cluster {
 
     fn exit(&mut self, node: usize) {
         self.hosts[node].running = None;
+        self.deadlines.on_exit(node);
         self.reset_links_to(node);
     }
 
@@ -519,7 +524,8 @@ impl Cluster {
 
     /// Suspends a node's machine. It keeps its memory, its links are reset, and messages to it are lost.
     pub fn freeze(&mut self, node: usize) {
-        (self.hosts[node].paused, self.hosts[node].frozen) = (true, true);
+        self.pause(node);
+        self.hosts[node].frozen = true;
         self.reset_links_to(node);
     }
 
@@ -544,11 +550,13 @@ impl Cluster {
     /// Pauses a node as SIGSTOP does. It keeps its memory, and frames to it wait.
     pub fn pause(&mut self, node: usize) {
         self.hosts[node].paused = true;
+        self.deadlines.on_pause(self.now_us, node);
     }
 
     /// Resumes a paused node.
     pub fn resume(&mut self, node: usize) {
         self.hosts[node].paused = false;
+        self.deadlines.on_resume(self.now_us, node);
         self.wake(node, self.now_us);
     }
 
@@ -778,6 +786,7 @@ impl Cluster {
         if let Some(pressure) = &mut self.pressure {
             pressure.on_request(line);
         }
+        self.deadlines.on_request(operation, line);
         if protocol == Protocol::Binary {
             return self.serve(node, |iteration| iteration.receive_binary(operation, line));
         }
@@ -801,6 +810,9 @@ impl Cluster {
     /// Passes several clients' commands to one worker in one loop iteration, so that their requests to peers are
     /// batched. Operations are numbered from `first` on.
     pub fn request_together(&mut self, node: usize, first: u64, lines: &[String]) -> bool {
+        for (operation, line) in (first..).zip(lines) {
+            self.deadlines.on_request(operation, line);
+        }
         self.serve(node, |iteration| {
             for (operation, line) in (first..).zip(lines) {
                 iteration.receive_text(operation, line);
@@ -828,11 +840,13 @@ impl Cluster {
         let now = self.node_now(node);
         let running = self.hosts[node].running.as_mut().expect("the node is up");
         let item_bytes_max = running.shared.settings().store.item_bytes_max;
+        let last_connection = self.connections.newest();
 
         let mut iteration = self.connections.begin_iteration(&mut running.workers[thread], now, item_bytes_max);
         receive(&mut iteration);
         let effects = iteration.end();
 
+        self.deadlines.on_admitted(self.now_us, node, self.connections.unanswered_after(last_connection));
         self.perform(node, thread, effects);
     }
 
@@ -921,6 +935,7 @@ impl Cluster {
         let ((at, _), event) = self.queue.pop_first().expect("just looked at");
         self.now_us = self.now_us.max(at);
         trace::set_time(self.now_us);
+        self.deadlines.check(self.now_us, &self.connections);
         match self.processing_us(&event) {
             Some(delay_us) => self.push(delay_us, SimEvent::Processed(Box::new(event))),
             None => self.dispatch(event),

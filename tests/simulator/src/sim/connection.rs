@@ -1,6 +1,8 @@
 //! The connections of simulated clients. They pass requests to a worker through the same code as the server's
 //! (`WorkerRequest::submit`), and count which entry point accepted each.
 
+mod unanswered;
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::slice;

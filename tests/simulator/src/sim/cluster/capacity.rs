@@ -104,6 +104,7 @@ impl Cluster {
             let share = queue.window.start(&wire::command_of(&wire::text_request(&line), &limits));
             queue.admitted.insert(operation, share);
             next_turn_us = queue.add_work(self.now_us, capacity, line.len());
+            self.deadlines.on_request(operation, &line);
             admitted.push((operation, line));
         }
 
