@@ -19,6 +19,8 @@ pub enum Memory {
 #[derive(Clone)]
 struct Evictable<T> {
     operation: T,
+    /// The position of the operation in the history.
+    index: usize,
     /// Whether the key is evicted right before the operation, even if the operation would fit without that.
     evicts: bool,
 }
@@ -36,6 +38,10 @@ impl<T: Linearizable> Linearizable for Evictable<T> {
 
     fn changed_nothing(&self) -> bool {
         self.operation.changed_nothing()
+    }
+
+    fn is_alternative_to(&self, other: &Self) -> bool {
+        self.index == other.index
     }
 
     fn effect(&self, state: &Self::State) -> Option<Self::State> {
@@ -62,11 +68,11 @@ pub fn check_order_with<T: OnEvictableKey>(memory: Memory, operations: &[T]) -> 
         return check_order(operations);
     }
     let mut evictable = Vec::new();
-    for operation in operations.iter().filter(|operation| !operation.is_read_miss()) {
-        evictable.push(Evictable { operation: operation.clone(), evicts: false });
+    for (index, operation) in operations.iter().filter(|operation| !operation.is_read_miss()).enumerate() {
+        evictable.push(Evictable { operation: operation.clone(), index, evicts: false });
         // Without a reply, it is unknown whether the operation changed the item or created it.
         if operation.is_in_doubt() && operation.changes_or_creates() {
-            evictable.push(Evictable { operation: operation.clone(), evicts: true });
+            evictable.push(Evictable { operation: operation.clone(), index, evicts: true });
         }
     }
     match check_order(&evictable) {

@@ -68,6 +68,7 @@ pub fn check_flushes(history: &[FlushOp], memory: Memory) -> FlushReport {
                 checked.violations.push(Violation(format!("{:?} saw {:?} after {flush:?}", pair[1], pair[0])));
             }
         }
+        checked.violations.extend(check_appends(history, read, parts));
         let Some(set) = all_sets.iter().rfind(|set| set.key == read.key && set.precedes(read)) else { continue };
         let may_be_flushed = flushes().any(|flush| set.began <= flush.covers_until && flush.began <= answered);
         let must_hit = memory == Memory::Free && !may_be_flushed;
@@ -79,6 +80,20 @@ pub fn check_flushes(history: &[FlushOp], memory: Memory) -> FlushReport {
         checked.hits_after_flush += u64::from(must_hit && flushes().any(|flush| flush.precedes(set)));
     }
     checked
+}
+
+/// Checks that a value has each append between its set and the read, and none twice.
+fn check_appends(history: &[FlushOp], read: &FlushOp, parts: &[usize]) -> Option<Violation> {
+    let set = &history[*parts.first()?];
+    if (1..parts.len()).any(|index| parts[..index].contains(&parts[index])) {
+        return Some(Violation(format!("{read:?} saw a write twice")));
+    }
+
+    let is_due = |write: &FlushOp| {
+        write.action == FlushAction::Append && set.precedes(write) && write.precedes(read) && write.key == read.key
+    };
+    let (_, lost) = history.iter().enumerate().find(|(index, write)| is_due(write) && !parts.contains(index))?;
+    Some(Violation(format!("{read:?} has lost {lost:?}")))
 }
 
 #[cfg(test)]
@@ -119,5 +134,12 @@ mod tests {
         assert_eq!(violations_with(Memory::Full, &[set("a"), read(&[])]), 0);
         assert_eq!(violations_with(Memory::Full, &[set("a"), set("a"), read(&[0])]), 1);
         assert_eq!(violations_with(Memory::Full, &[set("a"), set("b"), read(&[1])]), 1);
+    }
+
+    #[test]
+    fn an_append_is_neither_lost_nor_doubled() {
+        let with =
+            |parts| violations(&[(FlushAction::Set, "a"), (FlushAction::Append, "a"), (FlushAction::Read(parts), "a")]);
+        assert_eq!([vec![0], vec![0, 1], vec![0, 1, 1]].map(with), [1, 0, 1]);
     }
 }

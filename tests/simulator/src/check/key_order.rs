@@ -56,7 +56,7 @@ pub struct ObservedItem {
     pub flags: u32,
     /// The cas token.
     pub token: u64,
-    /// Whether the item has a TTL, if the reply shows it.
+    /// Whether the item had a TTL before the request, if the reply shows it. `mg` does so if `t` precedes `T`.
     pub expires: Option<bool>,
 }
 
@@ -196,9 +196,7 @@ impl Linearizable for KeyOp {
                 !matches!(self.action, KeyAction::Read | KeyAction::ReadAndTouch)
             }
             (KeyOutcome::Counted(number, _), KeyOutcome::Counted(expected, _)) => number == expected,
-            (KeyOutcome::Saw(saw), KeyOutcome::Done(_)) => {
-                after.as_ref().is_some_and(|item| self.matches_read(item, saw))
-            }
+            (KeyOutcome::Saw(saw), KeyOutcome::Done(_)) => item.as_ref().is_some_and(|item| item.is_shown_by(saw)),
             (outcome, other) => outcome == other,
         };
         let token = self.outcome.token();
@@ -206,12 +204,11 @@ impl Linearizable for KeyOp {
     }
 }
 
-impl KeyOp {
-    /// Whether a read may return `saw` for this item. A read that touches may report the old or the new TTL.
-    fn matches_read(&self, item: &ModelItem, saw: &ObservedItem) -> bool {
-        (&item.value, item.flags) == (&saw.value, saw.flags)
-            && (saw.expires.is_none_or(|expires| expires == item.expires) || self.action == KeyAction::ReadAndTouch)
-            && item.token.is_none_or(|token| token == saw.token)
+impl ModelItem {
+    fn is_shown_by(&self, saw: &ObservedItem) -> bool {
+        (&self.value, self.flags) == (&saw.value, saw.flags)
+            && saw.expires.is_none_or(|expires| expires == self.expires)
+            && self.token.is_none_or(|token| token == saw.token)
     }
 }
 
@@ -256,12 +253,16 @@ mod tests {
 
     type Line = (KeyAction, u64, u64, KeyOutcome);
 
-    fn check(lines: &[Line], legal: bool) {
-        let history: Vec<KeyOp> = lines
+    fn history_of(lines: &[Line]) -> Vec<KeyOp> {
+        lines
             .iter()
             .cloned()
             .map(|(action, start_us, end_us, outcome)| KeyOp { key: 0, action, node: 0, start_us, end_us, outcome })
-            .collect();
+            .collect()
+    }
+
+    fn check(lines: &[Line], legal: bool) {
+        let history = history_of(lines);
         assert_eq!(check_keys(&history, 1, Memory::Free).0.is_empty(), legal, "{history:#?}");
     }
 
@@ -340,7 +341,7 @@ mod tests {
         check(&[two(), vec![done(KeyAction::Touch, 20), saw("2", 2, 9, 30)]].concat(), false);
         let doubt: Vec<Line> = (0..40).map(|number| doubtful(KeyAction::Increment(number), 1)).collect();
         let torn = [doubt, two(), vec![saw("1", 1, 8, 20), saw("2", 2, 8, 21)]].concat();
-        check(&torn, false);
+        assert_eq!(check_tokens(0, &history_of(&torn)).len(), 1, "this needs no search for an order");
     }
 
     #[test]
@@ -362,6 +363,14 @@ mod tests {
 
             lines.push(done(KeyAction::Add(4), 60));
             check(&lines, false);
+        }
+    }
+
+    #[test]
+    fn a_read_that_touches_shows_the_old_ttl() {
+        for expires in [false, true] {
+            let item = ObservedItem { value: "1".to_owned(), flags: flags_of(1), token: 8, expires: Some(expires) };
+            check(&[done(KeyAction::Set(1), 0), not(KeyAction::ReadAndTouch, 10, KeyOutcome::Saw(item))], !expires);
         }
     }
 }

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::ops::Range;
 
 /// The search gives up after it has extended this many prefixes.
-const STEPS_MAX: usize = 20_000;
+const STEPS_MAX: usize = 200_000;
 
 /// What makes a prefix less plausible: an operation in doubt that took effect, and one that overtook an earlier reply.
 const IN_DOUBT_COST: u32 = 4;
@@ -33,6 +33,11 @@ pub trait Linearizable: Clone {
 
     /// Whether the reply shows that the operation changed nothing.
     fn changed_nothing(&self) -> bool;
+
+    /// Whether both stand for the same request in doubt, so that at most one of them takes effect.
+    fn is_alternative_to(&self, _other: &Self) -> bool {
+        false
+    }
 
     /// Returns the state after the operation, or `None` if its reply is impossible in `state`.
     fn effect(&self, state: &Self::State) -> Option<Self::State>;
@@ -188,7 +193,7 @@ impl<T: Linearizable> OrderSearch<T> {
             let extension = |extra| Reverse(Extension { cost: cost + extra, prefix: self.prefixes.len(), operation });
 
             if operation >= self.answered {
-                if after != prefix.state && !prefix.in_doubt.contains(&operation) {
+                if after != prefix.state && !self.is_used_up(&prefix, operation) {
                     self.waiting[length].push(extension(IN_DOUBT_COST));
                 }
             } else if !prefix.answered.contains(operation) {
@@ -196,6 +201,14 @@ impl<T: Linearizable> OrderSearch<T> {
             }
         }
         self.prefixes.push(prefix);
+    }
+
+    fn is_used_up(&self, prefix: &Prefix, in_doubt: usize) -> bool {
+        let operations = &self.model.operations;
+        prefix
+            .in_doubt
+            .iter()
+            .any(|used| *used == in_doubt || operations[*used].is_alternative_to(&operations[in_doubt]))
     }
 
     /// Appends every operation that may come next and changes nothing, so that the search need not try other positions

@@ -2,6 +2,10 @@
 //!
 //! Each is a pure function of a history, and is itself tested on histories that are known to be bad.
 
+use std::collections::BTreeMap;
+
+use super::evictable::Memory;
+
 /// All nodes complete or abandon a request within this time, even with the longest pause of a node.
 const SETTLED_US: u64 = 20_000_000;
 
@@ -39,7 +43,7 @@ pub type RegisterOp = super::Operation<RegisterAction, RegisterOutcome>;
 pub struct Violation(pub String);
 
 /// Checks that every read of a register returns the newest write acknowledged before the read began, a later write, or
-/// a write in doubt.
+/// a write in doubt. That write must have begun before the read ended.
 ///
 /// So no acknowledged write is lost and no read is stale. A write in doubt that was abandoned before the newest write
 /// began must not be visible: what was overwritten or deleted stays so.
@@ -77,8 +81,9 @@ fn check_register(history: &[RegisterOp], key: usize) -> Vec<Violation> {
         let pending = |write: &RecordedWrite| {
             write.acknowledged_us.is_none() && newest_begun_us < write.start_us.saturating_add(SETTLED_US)
         };
+        let mut begun = writes.iter().filter(|write| write.start_us <= read.end_us);
         let explained =
-            unwritten || writes.iter().any(|write| write.value == seen && (write.number >= newest || pending(write)));
+            unwritten || begun.any(|write| write.value == seen && (write.number >= newest || pending(write)));
         if !explained {
             violations.push(Violation(format!(
                 "register {key}: a read through node {} from {} us to {} us saw {seen:?}, though write {newest} was \
@@ -90,33 +95,81 @@ fn check_register(history: &[RegisterOp], key: usize) -> Vec<Violation> {
     violations
 }
 
-/// Checks that of two reads that do not overlap, the later never returns an older write. Writes in doubt are ignored.
+/// Like [`check_monotonic_with`], where any read may miss.
 pub fn check_monotonic(history: &[RegisterOp], registers: usize) -> Vec<Violation> {
+    check_monotonic_with(Memory::Full, history, registers)
+}
+
+/// Checks that no value returns after another value, a delete or, with free memory, a miss. Each value is written once,
+/// so this also holds for those of writes in doubt.
+pub fn check_monotonic_with(memory: Memory, history: &[RegisterOp], registers: usize) -> Vec<Violation> {
     let mut violations = Vec::new();
     for key in 0..registers {
-        let in_doubt = |number: u64| {
-            history.iter().any(|operation| {
-                operation.key == key
-                    && operation.action == RegisterAction::Write(number)
-                    && operation.outcome == RegisterOutcome::InDoubt
-            })
-        };
-        let mut reads: Vec<(u64, u64, u64)> = history
-            .iter()
-            .filter(|operation| operation.key == key)
-            .filter_map(|operation| match operation.outcome {
-                RegisterOutcome::Saw(Some(number)) if !in_doubt(number) => {
-                    Some((operation.start_us, operation.end_us, number))
-                }
-                _ => None,
-            })
-            .collect();
-        reads.sort_unstable();
-        for (index, (begun, _, number)) in reads.iter().enumerate() {
-            let earlier = reads[..index].iter().filter(|(_, ended, _)| ended < begun).map(|(.., number)| *number).max();
-            if earlier.is_some_and(|earlier| earlier > *number) {
-                violations.push(Violation(format!("register {key}: reads went back from {earlier:?} to {number}")));
+        let periods = periods_of(memory, history.iter().filter(|operation| operation.key == key));
+        for (index, one) in periods.iter().enumerate() {
+            if let Some(other) = periods[..index].iter().find(|other| one.precedes(other) && other.precedes(one)) {
+                violations.push(Violation(format!("register {key}: {one:?} came both before and after {other:?}")));
             }
+        }
+    }
+    violations
+}
+
+/// What the operations that wrote or saw a value prove about when the register held it.
+#[derive(Clone, Copy, Debug)]
+struct ValuePeriod {
+    value: Option<u64>,
+    first_end_us: u64,
+    last_start_us: u64,
+}
+
+impl ValuePeriod {
+    fn precedes(&self, other: &Self) -> bool {
+        self.first_end_us < other.last_start_us
+    }
+}
+
+/// Returns one period for each value, and one for each operation that shows the key absent.
+fn periods_of<'a>(memory: Memory, operations: impl Iterator<Item = &'a RegisterOp>) -> Vec<ValuePeriod> {
+    let mut values = BTreeMap::new();
+    let mut absences = Vec::new();
+
+    for operation in operations {
+        let value = match (operation.action, operation.outcome) {
+            (RegisterAction::Write(number), RegisterOutcome::Acknowledged) => Some(number),
+            (RegisterAction::Delete(_), RegisterOutcome::Acknowledged) => None,
+            (_, RegisterOutcome::Saw(seen)) if seen.is_some() || memory == Memory::Free => seen,
+            _ => continue,
+        };
+
+        let period = ValuePeriod { value, first_end_us: operation.end_us, last_start_us: operation.start_us };
+        let Some(number) = period.value else {
+            absences.push(period);
+            continue;
+        };
+
+        let known = values.entry(number).or_insert(period);
+        known.first_end_us = known.first_end_us.min(period.first_end_us);
+        known.last_start_us = known.last_start_us.max(period.last_start_us);
+    }
+    values.into_values().chain(absences).collect()
+}
+
+/// Checks that each read of a counter includes the increments that were acknowledged before it, and none that began
+/// after it.
+pub fn check_counter_reads(history: &[RegisterOp], key: usize) -> Vec<Violation> {
+    let key_ops = history.iter().filter(|operation| operation.key == key);
+    let (increments, reads): (Vec<&RegisterOp>, Vec<_>) =
+        key_ops.partition(|operation| operation.action == RegisterAction::Increment);
+
+    let mut violations = Vec::new();
+    for read in reads {
+        let RegisterOutcome::Saw(seen) = read.outcome else { continue };
+        let acknowledged = increments.iter().filter(|increment| increment.end_us < read.start_us).count() as u64;
+        let tried = increments.iter().filter(|increment| increment.start_us <= read.end_us).count() as u64;
+
+        if !seen.is_some_and(|count| (acknowledged..=tried).contains(&count)) {
+            violations.push(Violation(format!("counter {key}: {read:?} after {acknowledged} of {tried} increments")));
         }
     }
     violations
@@ -173,7 +226,8 @@ mod tests {
         let in_doubt = operation(RegisterAction::Write(2), 20, u64::MAX, RegisterOutcome::InDoubt);
         let history = vec![acknowledged(1, 0, 10), in_doubt, saw(Some(2), 40, 50), saw(Some(1), 60, 70)];
         assert_eq!(check_registers(&history, 1), []);
-        assert_eq!(check_monotonic(&history, 1), []);
+        assert_eq!(check_monotonic(&history[..3], 1), []);
+        assert_eq!(check_monotonic(&history, 1).len(), 1, "a write that was seen has taken effect");
     }
 
     #[test]
@@ -188,9 +242,9 @@ mod tests {
 
     #[test]
     fn reads_that_go_back_are_caught() {
-        let history = vec![saw(Some(2), 0, 10), saw(Some(1), 20, 30)];
+        let history = vec![acknowledged(1, 0, 1), saw(Some(2), 2, 10), saw(Some(1), 20, 30)];
         assert_eq!(check_monotonic(&history, 1).len(), 1);
-        assert_eq!(check_monotonic(&[saw(Some(2), 0, 10), saw(Some(1), 5, 30)], 1), []);
+        assert_eq!(check_monotonic(&[acknowledged(1, 0, 1), saw(Some(2), 2, 10), saw(Some(1), 5, 30)], 1), []);
     }
 
     #[test]
@@ -200,5 +254,21 @@ mod tests {
             operation(RegisterAction::Increment, 0, u64::MAX, RegisterOutcome::InDoubt),
         ];
         assert_eq!([0, 1, 2, 3].map(|final_value| check_counter(&history, 0, final_value).len()), [1, 0, 0, 1]);
+    }
+
+    #[test]
+    fn a_later_delete_explains_no_miss_and_a_missed_value_returns_only_in_a_full_cache() {
+        let deleted = operation(RegisterAction::Delete(2), 60, 70, RegisterOutcome::Acknowledged);
+        let history = [acknowledged(1, 0, 10), saw(None, 20, 30), saw(Some(1), 40, 50), deleted];
+
+        assert_eq!(check_registers(&history, 1).len(), 1);
+        assert_eq!([Memory::Free, Memory::Full].map(|memory| check_monotonic_with(memory, &history, 1).len()), [1, 0]);
+    }
+
+    #[test]
+    fn a_read_of_a_counter_has_the_earlier_increments_and_no_later_ones() {
+        let increment = |at| operation(RegisterAction::Increment, at, at + 10, RegisterOutcome::Acknowledged);
+        let violations = |seen| check_counter_reads(&[increment(0), saw(seen, 20, 30), increment(40)], 0).len();
+        assert_eq!([None, Some(0), Some(1), Some(2)].map(violations), [1, 1, 0, 1]);
     }
 }

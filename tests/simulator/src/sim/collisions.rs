@@ -13,8 +13,8 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::Cluster;
 use super::planned_stops::stop_and_return;
 use super::prefix_flushes::run_flushes;
-use super::pressure::{COLD_SEED, MemoryPressure, UNANSWERED};
-use super::runs::{FinalState, MixedClients, SimReport, check_bounds, print_violations, random_cluster};
+use super::pressure::{COLD_SEED, UNANSWERED};
+use super::runs::{FinalState, MixedClients, SimReport, check_bounds, print_violations, random_cluster, read_all_keys};
 use super::steps::{key_of, millis};
 use super::workload::key_name;
 use crate::check::evictable::Memory;
@@ -79,12 +79,11 @@ fn run_registers(seed: u64) -> SimReport {
         }
     });
 
-    MemoryPressure::end(&mut cluster);
-    clients.workload.read_everything(&mut cluster);
-    clients.contention.read_everything(&mut cluster);
+    let failed_reads = read_all_keys(&mut cluster, &mut clients);
 
     let state = FinalState::of(&faults);
     let mut report = clients.check_histories(Memory::Full);
+    report.violations.extend(failed_reads);
     report.violations.extend(check_bounds(&mut cluster, &state.members));
     print_violations(seed, &report.violations, &state);
 

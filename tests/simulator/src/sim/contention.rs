@@ -6,13 +6,16 @@
 use std::time::Duration;
 
 use memring_protocol::text::{ErrorReply, Response};
+use memring_protocol::version::Version;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
-use super::in_flight::{ENDED_WITHIN_US, InFlight};
+use super::in_flight::{ENDED_WITHIN_US, InFlight, reply_time_us};
 use super::key_pool::KeyPool;
 use super::meta::MetaReply;
+use super::pressure::{UNANSWERED, neighbour};
+use crate::check::evictable::Memory;
 use crate::check::key_order::{KeyAction, KeyOp, KeyOutcome, ObservedItem, affix, expires, flags_of};
 
 /// Keys in use at a time.
@@ -27,11 +30,27 @@ const NUMBERED_FROM: u64 = 1 << 40;
 /// The TTL of items that have one, in seconds.
 const TTL: &str = "8000";
 
+/// One in this many keys is a lock, which clients only add and delete. No other write then hides a second holder.
+const LOCK_EVERY: usize = 4;
+
+/// The probability that clients race on a new key instead of using one of the pool.
+const RACE_PROBABILITY: f64 = 0.03;
+
+struct OpenKeyOp {
+    operation: KeyOp,
+    /// The version of the item that all replicas held when the request was sent.
+    held_by_all: Option<Version>,
+}
+
 /// Clients that contend for a few keys, and their history.
 pub struct KeyWorkload {
     random: StdRng,
     keys: KeyPool,
-    open: InFlight<KeyOp>,
+    open: InFlight<OpenKeyOp>,
+    /// The key that the next race creates.
+    new_key: Option<usize>,
+    /// The key of the last race.
+    raced_key: Option<usize>,
     /// All finished operations.
     pub history: Vec<KeyOp>,
 }
@@ -40,7 +59,7 @@ impl KeyWorkload {
     /// Clients whose choices follow from `seed`.
     pub fn new(seed: u64) -> Self {
         let (keys, open) = (KeyPool::new(KEYS, TOKENS_PER_KEY), InFlight::new(NUMBERED_FROM..2 * NUMBERED_FROM));
-        Self { random: StdRng::seed_from_u64(seed), keys, open, history: Vec::new() }
+        Self { random: StdRng::seed_from_u64(seed), keys, open, new_key: None, raced_key: None, history: Vec::new() }
     }
 
     /// Returns how many keys have been used. They are numbered from 0.
@@ -56,12 +75,50 @@ impl KeyWorkload {
 
     /// Like [`Self::issue`], each through one of these nodes.
     pub fn issue_through(&mut self, cluster: &mut Cluster, nodes: &[usize]) {
+        if self.random.random_bool(RACE_PROBABILITY) {
+            return self.race_on_new_key(cluster, nodes);
+        }
+
         let slot = self.keys.random_slot(&mut self.random);
         for _ in 0..self.random.random_range(1..5) {
             let node = nodes[self.random.random_range(0..nodes.len())];
             let (key, token) = self.keys.begin(slot, &mut self.random);
-            let action = random_action(&mut self.random, self.open.attempts + 1, token);
+            let number = self.open.attempts + 1;
+            let action = match key.is_multiple_of(LOCK_EVERY) {
+                true if self.random.random_bool(0.3) => KeyAction::Delete,
+                true => KeyAction::Add(number),
+                false => random_action(&mut self.random, number, token),
+            };
             self.start(cluster, key, action, node);
+        }
+    }
+
+    /// Sets a new key while another client changes it, and reads the result of the last such race.
+    ///
+    /// A full cache has evicted from every partition, so its leaders look each new key up. A simulated one is too small
+    /// for that, so another key of the partition is stored one race earlier, and evicted now.
+    fn race_on_new_key(&mut self, cluster: &mut Cluster, nodes: &[usize]) {
+        let [reader, setter, changer] = [(); 3].map(|()| nodes[self.random.random_range(0..nodes.len())]);
+        let is_full = cluster.memory() == Memory::Full;
+
+        let next_key = self.keys.reserve();
+        if is_full {
+            cluster.request_line(reader, UNANSWERED, &classic(neighbour(&name_of(next_key)), KeyAction::Set(1)));
+        }
+
+        let Some(key) = self.new_key.replace(next_key) else { return };
+        for node in (0..cluster.size()).filter(|node| is_full && cluster.is_up(*node)) {
+            cluster.evict(node, neighbour(&name_of(key)));
+        }
+
+        let number = self.open.attempts + 1;
+        let changes = [KeyAction::Increment(1), KeyAction::Append(number), KeyAction::Delete];
+        let change = changes[self.random.random_range(0..changes.len())];
+        self.start(cluster, key, KeyAction::Set(number), setter);
+        self.start(cluster, key, change, changer);
+
+        if let Some(last_key) = self.raced_key.replace(key) {
+            self.start(cluster, last_key, KeyAction::Read, reader);
         }
     }
 
@@ -89,22 +146,45 @@ impl KeyWorkload {
     fn start(&mut self, cluster: &mut Cluster, key: usize, action: KeyAction, node: usize) {
         let start_us = cluster.now_us();
         let operation = KeyOp { key, action, node, start_us, end_us: u64::MAX, outcome: KeyOutcome::InDoubt };
-        let name = format!("contest-{key}");
+        let name = name_of(key);
         let line = if self.random.random_bool(0.5) { meta(&name, action) } else { classic(&name, action) };
-        self.open.send(cluster, node, &line, operation);
+        let held_by_all = version_held_by_all(cluster, &operation);
+        self.open.send(cluster, node, &line, OpenKeyOp { operation, held_by_all });
     }
 
     /// Records the replies that have arrived, and the operations that have timed out.
     pub fn collect(&mut self, cluster: &mut Cluster) {
-        for (mut operation, response) in self.open.take_ended(cluster) {
+        for (OpenKeyOp { mut operation, held_by_all }, response) in self.open.take_ended(cluster) {
             operation.outcome =
                 response.map_or(KeyOutcome::InDoubt, |response| outcome_of(operation.action, &response));
+            // The checker does not know what was evicted, so it would excuse this miss.
+            if operation.outcome == KeyOutcome::Missing && held_by_all.is_some() {
+                let held_now = version_held_by_all(cluster, &operation);
+                assert!(held_now != held_by_all, "{operation:?} has missed an item that all replicas hold");
+            }
+
             let is_in_doubt = operation.outcome == KeyOutcome::InDoubt;
-            operation.end_us = if is_in_doubt { u64::MAX } else { cluster.now_us() };
+            operation.end_us = if is_in_doubt { u64::MAX } else { reply_time_us(operation.start_us, cluster.now_us()) };
             self.keys.end(operation.key, is_in_doubt && operation.action != KeyAction::Read, operation.outcome.token());
             self.history.push(operation);
         }
     }
+}
+
+fn name_of(key: usize) -> String {
+    format!("contest-{key}")
+}
+
+/// Returns the version of an operation's item if the cache is full, and all replicas hold it with its value.
+fn version_held_by_all(cluster: &Cluster, operation: &KeyOp) -> Option<Version> {
+    if cluster.memory() == Memory::Free || !cluster.is_up(operation.node) {
+        return None;
+    }
+
+    let name = name_of(operation.key);
+    let mut copies = cluster.replicas_of(operation.node, &name).into_iter().map(|node| cluster.held(node, &name));
+    let (version, has_value) = copies.next()??;
+    (has_value && copies.all(|copy| copy == Some((version, true)))).then_some(version)
 }
 
 /// Chooses a client's next request. A write stores `number`, and a `cas` needs a known `token`.
@@ -172,14 +252,14 @@ pub fn meta(key: &str, action: KeyAction) -> String {
     }
 }
 
-fn outcome_of(action: KeyAction, response: &Response) -> KeyOutcome {
+pub(super) fn outcome_of(action: KeyAction, response: &Response) -> KeyOutcome {
     match (action, response) {
         (_, Response::ServerError(_) | Response::Unmet(_)) => KeyOutcome::InDoubt,
         (_, Response::Failed(ErrorReply::NonNumeric)) => KeyOutcome::NotNumeric,
         (_, Response::Values { values, .. }) => values.first().map_or(KeyOutcome::Missing, |(_, item)| {
             let value = String::from_utf8_lossy(&item.value).into_owned();
-            // The fast path encodes its reply at once, and a classic reply has no TTL.
-            let expires = item.expiry.unix_seconds().is_some().then_some(true);
+            // The fast path encodes its reply at once, and a classic reply has no TTL. That of `gats` is the new one.
+            let expires = (action == KeyAction::Read && item.expiry.unix_seconds().is_some()).then_some(true);
             KeyOutcome::Saw(ObservedItem { value, flags: item.flags, token: item.cas, expires })
         }),
         (_, Response::Stored | Response::Touched | Response::Deleted) => KeyOutcome::Done(None),

@@ -7,13 +7,14 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
 use super::network::Coverage;
-use super::pressure::{MemoryPressure, memory_of};
+use super::pressure::memory_of;
 use super::runs::{
-    FinalState, MixedClients, SimReport, check_bounds, print_violations, random_cluster, run_episodes, verify,
+    FinalState, MixedClients, SimReport, check_bounds, print_violations, random_cluster, read_all_keys, run_episodes,
+    verify,
 };
 use super::value_disk::DiskFault;
 use super::workload::RegisterWorkload;
-use crate::check::registers::{RegisterOutcome, check_monotonic, check_registers};
+use crate::check::evictable::Memory;
 
 /// The cases that a long run of seeds on faulty disks must cover.
 pub const COVERAGE: [&str; 6] = ["slow disk", "torn disk", "lost disk", "full disk", "values moved", "bytes restored"];
@@ -40,22 +41,16 @@ pub fn run_on_bad_disks(seed: u64) -> SimReport {
             kind.inspect(|kind| *coverage.entry(COVERAGE[*kind]).or_default() += 1);
         }
     });
-    MemoryPressure::end(&mut cluster);
-    let workload = &mut clients.workload;
-    workload.finish(&mut cluster);
-    workload.read_everything(&mut cluster);
-    let is_failed = |outcome| matches!(outcome, RegisterOutcome::InDoubt | RegisterOutcome::ReadFailed);
-    let failed = workload.history.iter().filter(|operation| is_failed(operation.outcome)).count();
-    let done = workload.history.len() - failed;
-    workload.history.retain(|operation| operation.outcome != RegisterOutcome::Saw(None));
-    let mut violations = check_registers(&workload.history, workload.registers());
-    violations.extend(check_monotonic(&workload.history, workload.read_by_quorum()));
-    violations.extend(check_bounds(&mut cluster, &state.members));
-    print_violations(seed, &violations, &state);
+    let failed_reads = read_all_keys(&mut cluster, &mut clients);
+
+    let mut report = clients.check_histories(Memory::Full);
+    report.violations.extend(failed_reads);
+    report.violations.extend(check_bounds(&mut cluster, &state.members));
+    print_violations(seed, &report.violations, &state);
     for (kind, name) in COVERAGE[FAULTS.len()..].iter().zip(["extstore_compact_rescues", "disk_restored_bytes"]) {
         coverage.insert(kind, state.members.iter().filter_map(|node| cluster.stat(*node, name)).sum());
     }
-    SimReport { violations, done, failed, searched: 0, undecided: 0, coverage }
+    SimReport { coverage, ..report }
 }
 
 fn run_moving_to_disk(

@@ -14,6 +14,12 @@ const TIMEOUT_US: u64 = 6_000_000;
 /// All operations that are open now have ended after this time.
 pub(super) const ENDED_WITHIN_US: u64 = TIMEOUT_US + 1_000_000;
 
+/// Returns the end of an operation whose reply is taken now. It precedes the requests that are sent next, which the
+/// checkers would take as concurrent if the times were equal.
+pub(super) fn reply_time_us(start_us: u64, now_us: u64) -> u64 {
+    start_us.max(now_us - 1)
+}
+
 /// The open operations of one workload.
 pub(super) struct InFlight<T> {
     /// The operation numbers that belong to the workload.

@@ -11,10 +11,14 @@ const OPERATIONS_PER_KEY: usize = 60;
 /// search.
 const IN_DOUBT_PER_KEY: usize = 2;
 
+/// A key is replaced when this many of its operations have not ended, because all of them may end in doubt.
+const OPEN_PER_KEY: usize = 12;
+
 #[derive(Debug, Default)]
 struct ActiveKey {
     number: usize,
     operations: usize,
+    ended: usize,
     in_doubt: usize,
     tokens: Vec<u64>,
 }
@@ -36,6 +40,12 @@ impl KeyPool {
         Self { slots, tokens_per_key, created: keys }
     }
 
+    /// Returns the number of a new key, without giving it a slot.
+    pub fn reserve(&mut self) -> usize {
+        self.created += 1;
+        self.created - 1
+    }
+
     /// Chooses the slot for the next operation.
     pub fn random_slot(&self, random: &mut StdRng) -> usize {
         random.random_range(0..self.slots.len())
@@ -43,6 +53,10 @@ impl KeyPool {
 
     /// Counts an operation on the key in a slot. Returns the key's number, and one of its recent cas tokens.
     pub fn begin(&mut self, slot: usize, random: &mut StdRng) -> (usize, Option<u64>) {
+        if self.slots[slot].operations >= self.slots[slot].ended + OPEN_PER_KEY {
+            self.slots[slot] = ActiveKey { number: self.reserve(), ..ActiveKey::default() };
+        }
+
         let key = &mut self.slots[slot];
         key.operations += 1;
         (key.number, key.tokens.get(random.random_range(0..self.tokens_per_key)).or(key.tokens.last()).copied())
@@ -51,6 +65,7 @@ impl KeyPool {
     /// Records the end of an operation on the key with this number, and replaces the key if it is used up.
     pub fn end(&mut self, number: usize, is_in_doubt: bool, token: Option<u64>) {
         let Some(key) = self.slots.iter_mut().find(|key| key.number == number) else { return };
+        key.ended += 1;
         key.in_doubt += usize::from(is_in_doubt);
         if let Some(token) = token.filter(|token| !key.tokens.contains(token)) {
             key.tokens.push(token);

@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
-use super::in_flight::{ENDED_WITHIN_US, InFlight};
+use super::in_flight::{ENDED_WITHIN_US, InFlight, reply_time_us};
 use super::key_pool::KeyPool;
 use super::meta::MetaReply;
 use crate::check::lease_order::{LeaseAction, LeaseOp, LeaseOutcome, LeaseRead, ObservedLease};
@@ -108,7 +108,7 @@ impl LeaseWorkload {
             operation.outcome =
                 response.map_or(LeaseOutcome::InDoubt, |response| outcome_of(operation.action, &response));
             let is_in_doubt = operation.outcome == LeaseOutcome::InDoubt;
-            operation.end_us = if is_in_doubt { u64::MAX } else { cluster.now_us() };
+            operation.end_us = if is_in_doubt { u64::MAX } else { reply_time_us(operation.start_us, cluster.now_us()) };
             self.keys.end(operation.key, is_in_doubt, operation.outcome.token());
             self.history.push(operation);
         }

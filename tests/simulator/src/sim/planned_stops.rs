@@ -16,7 +16,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{Cluster, ClusterOptions};
 use super::network::{Coverage, NetConditions};
 use super::pressure::{MemoryPressure, memory_of};
-use super::runs::SimReport;
+use super::runs::{SimReport, await_end_of_losses};
 use super::steps::seconds;
 use crate::check::evictable::Memory;
 use crate::check::registers::Violation;
@@ -44,8 +44,8 @@ const EPISODES: usize = 2;
 const STOP_WAIT: Duration = Duration::from_secs(1);
 const TTL_S: u64 = 3;
 
-/// How long after its time to live a value may still be seen, in microseconds: clocks differ a little.
-const EXPIRY_MARGIN_US: u64 = 500_000;
+/// How much sooner or later than its time to live a value may expire, in microseconds: clocks differ a little.
+const EXPIRY_MARGIN_US: u64 = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum WriteMode {
@@ -62,6 +62,8 @@ struct ExpectedValue {
     /// Values whose writes were in doubt.
     in_doubt: BTreeSet<u64>,
     may_be_absent: bool,
+    /// From when on the last acknowledged value may have expired.
+    may_expire_us: Option<u64>,
 }
 
 struct PlannedStopRun {
@@ -144,6 +146,7 @@ impl PlannedStopRun {
         self.cluster.await_healthy(&all, seconds(90));
         self.cluster.network.conditions = NetConditions::good();
         self.keys.values_mut().for_each(|expected| expected.may_be_absent |= loses);
+        await_end_of_losses(&mut self.cluster);
         let hits = self.check();
         *self.report.coverage.entry("hits after a stop of all").or_default() += if is_all { hits } else { 0 };
     }
@@ -234,11 +237,13 @@ impl PlannedStopRun {
         }
         self.written += 1;
         let (value, ttl_s) = (self.written, if self.random.random_bool(0.15) { TTL_S } else { 0 });
+        let sent_us = self.cluster.now_us();
         let is_stored =
             self.cluster.call(node, &format!("set {key} 0 {ttl_s} 8\r\n{value:08}")) == Some(Response::Stored);
         if is_stored {
             let expired_us = (ttl_s > 0).then_some(self.cluster.now_us() + ttl_s * 1_000_000 + EXPIRY_MARGIN_US);
-            (expected.value, expected.may_be_absent) = (Some((value, expired_us)), ttl_s > 0);
+            (expected.value, expected.may_be_absent) = (Some((value, expired_us)), false);
+            expected.may_expire_us = (ttl_s > 0).then(|| sent_us + ttl_s * 1_000_000 - EXPIRY_MARGIN_US);
         } else {
             expected.in_doubt.insert(value);
             expected.may_be_absent |= ttl_s > 0;
@@ -253,7 +258,7 @@ impl PlannedStopRun {
             for node in 0..self.cluster.size() {
                 let sent_us = self.cluster.now_us();
                 let Some(Response::Values { values, .. }) = self.cluster.call(node, &format!("get {key}")) else {
-                    self.report.failed += 1;
+                    self.report.violations.push(Violation(format!("node {node} does not answer for {key}")));
                     continue;
                 };
                 let seen =
@@ -261,6 +266,7 @@ impl PlannedStopRun {
                 let current = expected.value.filter(|(_, expired_us)| expired_us.is_none_or(|at| sent_us < at));
                 let is_right = match seen {
                     Some(seen) => current.is_some_and(|(value, _)| value == seen) || expected.in_doubt.contains(&seen),
+                    None if expected.may_expire_us.is_some_and(|at| at <= self.cluster.now_us()) => true,
                     None => current.is_none() || expected.may_be_absent || self.cluster.memory() == Memory::Full,
                 };
                 if !is_right {

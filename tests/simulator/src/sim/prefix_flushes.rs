@@ -12,7 +12,7 @@ use rand::{RngExt, SeedableRng};
 use super::cluster::{Cluster, ClusterOptions};
 use super::faults::FaultInjector;
 use super::pressure::MemoryPressure;
-use super::runs::{FinalState, SimReport, check_bounds, print_violations};
+use super::runs::{FinalState, SimReport, await_end_of_losses, check_bounds, print_violations};
 use crate::check::evictable::Memory;
 use crate::check::flushes::{FlushAction, FlushOp, check_flushes};
 use crate::check::registers::Violation;
@@ -57,6 +57,8 @@ pub(super) fn run_flushes(seed: u64, memory: Memory) -> (SimReport, Vec<FlushOp>
     MemoryPressure::end(&mut cluster);
 
     let mut state = FinalState::of(&faults);
+    await_end_of_losses(&mut cluster);
+    let before = clients.history.len();
     clients.read_all(&mut cluster, &state.members);
     let mut violations = check_bounds(&mut cluster, &state.members);
     // The flushed items must not reappear after the tables have dropped the flushes.
@@ -66,6 +68,8 @@ pub(super) fn run_flushes(seed: u64, memory: Memory) -> (SimReport, Vec<FlushOp>
     }
     cluster.run_for(Duration::from_secs(1));
     clients.read_all(&mut cluster, &state.members);
+    let failed_reads = clients.history[before..].iter().filter(|read| read.succeeded.is_none());
+    violations.extend(failed_reads.map(|read| Violation(format!("a stable cluster did not answer: {read:?}"))));
 
     let checked = check_flushes(&clients.history, memory);
     violations.extend(checked.violations);

@@ -17,13 +17,13 @@ use super::workload::RegisterWorkload;
 use crate::check::evictable::Memory;
 use crate::check::key_order::{KeyOutcome, check_keys};
 use crate::check::lease_order::{LeaseOp, LeaseOutcome, check_leases};
-use crate::check::registers::{RegisterOutcome, Violation, check_counter, check_monotonic, check_registers};
+use crate::check::registers::{RegisterOutcome, Violation, check_counter_reads, check_monotonic_with, check_registers};
 
 /// Longer than any operation stays in flight.
 const QUIET: Duration = Duration::from_secs(6);
 
-/// The longest time for which a circuit breaker waits for the reply to a request.
-const LOSS_NOTICED_WITHIN_US: u64 = 1_000_000;
+/// The longest time for which a circuit breaker waits for the reply to a request, and then for the next pong.
+const LOSS_ENDS_WITHIN_US: u64 = 1_300_000;
 
 /// How long after the last fault all copies must be equal. By then every key has been read through every node, so a
 /// replica that got a write neither from its leader nor from a hint is repaired because it differs from another.
@@ -200,7 +200,8 @@ impl MixedClients {
         let checked =
             workload.history.iter().filter(|operation| !may_miss || operation.outcome != RegisterOutcome::Saw(None));
         let mut violations = check_registers(&checked.cloned().collect::<Vec<_>>(), workload.registers());
-        violations.extend(check_monotonic(&workload.history, workload.read_by_quorum()));
+        violations.extend(check_monotonic_with(memory, &workload.history, workload.read_by_quorum()));
+        violations.extend(workload.counters().flat_map(|key| check_counter_reads(&workload.history, key)));
         let (non_linearizable, undecided) = check_keys(&contention.history, contention.keys(), memory);
         violations.extend(non_linearizable);
 
@@ -305,23 +306,11 @@ pub(super) fn run_episodes(
 
 /// Runs the final checks: the clients' histories, a read of every key, each node's limits, and the equality of copies.
 pub(super) fn verify(seed: u64, cluster: &mut Cluster, state: &FinalState, clients: &mut MixedClients) -> SimReport {
-    let MixedClients { workload, contention, .. } = clients;
-    MemoryPressure::end(cluster);
-    workload.finish(cluster);
-    contention.finish(cluster);
-
-    // The first reads come at once, before repair can hide a stale copy. But a lost frame may still open a circuit breaker.
-    let has_recent_loss = cluster.last_frame_lost_us.is_some_and(|at| cluster.now_us() < at + LOSS_NOTICED_WITHIN_US);
-    let mut reads = read_all_keys(cluster, clients);
-    if has_recent_loss && reads.wrong.is_empty() && !reads.unanswered.is_empty() {
-        cluster.run_for(QUIET);
-        reads = read_all_keys(cluster, clients);
-    }
+    let failed_reads = read_all_keys(cluster, clients);
 
     let mut report = clients.check_histories(cluster.memory());
     let violations = &mut report.violations;
-    violations.extend(reads.wrong);
-    violations.extend(reads.unanswered);
+    violations.extend(failed_reads);
     violations.extend(check_bounds(cluster, &state.members));
     let within = if cluster.options().value_segments.is_some() { CONVERGES_ON_DISKS_WITHIN } else { CONVERGES_WITHIN };
     violations.extend(check_convergence(cluster, state, within));
@@ -334,36 +323,35 @@ pub(super) fn verify(seed: u64, cluster: &mut Cluster, state: &FinalState, clien
     report
 }
 
-/// What has gone wrong in a read of every key through every node.
-struct ReadViolations {
-    wrong: Vec<Violation>,
-    unanswered: Vec<Violation>,
-}
-
-fn read_all_keys(cluster: &mut Cluster, clients: &mut MixedClients) -> ReadViolations {
+/// Ends the load, and reads every key once through every node. Returns a violation for each read that fails.
+pub(super) fn read_all_keys(cluster: &mut Cluster, clients: &mut MixedClients) -> Vec<Violation> {
     let MixedClients { workload, contention, .. } = clients;
+    MemoryPressure::end(cluster);
+    workload.finish(cluster);
+    contention.finish(cluster);
+    await_end_of_losses(cluster);
+
     let (before, contention_before) = (workload.history.len(), contention.history.len());
     workload.read_everything(cluster);
     contention.read_everything(cluster);
 
-    let mut wrong = Vec::new();
-    let mut unanswered = unanswered_ops(contention, contention_before, "a stable cluster");
-    for operation in &workload.history[before..] {
-        match operation.outcome {
-            RegisterOutcome::Saw(_) if operation.key < workload.registers() => {}
-            RegisterOutcome::Saw(Some(count)) => wrong.extend(check_counter(&workload.history, operation.key, count)),
-            RegisterOutcome::Saw(None) => wrong.push(Violation(format!("a counter is missing: {operation:?}"))),
-            _ => unanswered.push(Violation(format!("a stable cluster did not answer: {operation:?}"))),
-        }
-    }
-    ReadViolations { wrong, unanswered }
+    let mut violations = unanswered_ops(contention, contention_before, "a stable cluster");
+    let failed = workload.history[before..].iter().filter(|read| read.outcome == RegisterOutcome::ReadFailed);
+    violations.extend(failed.map(|read| Violation(format!("a stable cluster did not answer: {read:?}"))));
+    violations
+}
+
+/// A lost frame is a fault until its sender has stopped waiting for the reply. The final reads wait no longer than
+/// that, because repair would hide a stale copy.
+pub(super) fn await_end_of_losses(cluster: &mut Cluster) {
+    let end_us = cluster.last_frame_lost_us.map_or(0, |at| at + LOSS_ENDS_WITHIN_US);
+    cluster.run_for(Duration::from_micros(end_us.saturating_sub(cluster.now_us())));
 }
 
 fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &mut LeaseWorkload) -> SimReport {
     MemoryPressure::end(cluster);
     leases.finish(cluster);
-    // The first readers race to settle who leads, and one that may have won a lease meanwhile gets no reply.
-    leases.read_everything(cluster);
+    await_end_of_losses(cluster);
     // Two nodes that still avoid each other after lost links would go on taking partitions over from each other.
     cluster.run_for(TRIAL_MAX);
     let before = leases.history.len();

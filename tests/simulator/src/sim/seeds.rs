@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::network::Coverage;
 use super::runs::SimReport;
 use super::trace;
-use crate::check::histories::check_decided;
 
 /// Parses an environment variable as a number.
 #[expect(clippy::disallowed_methods, reason = "a test's own knobs")]
@@ -26,7 +25,7 @@ pub fn run_seeds(name: &str, count: u64, scenario: fn(u64) -> SimReport) -> Cove
     let next = AtomicU64::new(first);
     let broken = AtomicU64::new(u64::MAX);
     let worker = || {
-        let (mut sums, mut coverage) = ([0; 4], Coverage::new());
+        let (mut sums, mut coverage) = ([0; 3], Coverage::new());
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
             if seed >= first + count || broken.load(Ordering::Relaxed) != u64::MAX {
@@ -36,8 +35,13 @@ pub fn run_seeds(name: &str, count: u64, scenario: fn(u64) -> SimReport) -> Cove
                 eprintln!("{name}: {} of {count} seeds begun", seed - first);
             }
             match std::panic::catch_unwind(|| trace::traced(|| scenario(seed))) {
+                // A violation could hide in a key on which the search has given up.
+                Ok(report) if report.undecided > 0 => {
+                    eprintln!("seed {seed}: {} keys are undecided", report.undecided);
+                    broken.fetch_min(seed, Ordering::Relaxed);
+                }
                 Ok(report) if report.violations.is_empty() => {
-                    let more = [report.done, report.failed, report.searched, report.undecided];
+                    let more = [report.done, report.failed, report.searched];
                     sums.iter_mut().zip(more).for_each(|(sum, more)| *sum += more);
                     add(&mut coverage, report.coverage);
                 }
@@ -47,7 +51,7 @@ pub fn run_seeds(name: &str, count: u64, scenario: fn(u64) -> SimReport) -> Cove
             }
         }
     };
-    let (mut sums, mut coverage) = ([0; 4], Coverage::new());
+    let (mut sums, mut coverage) = ([0; 3], Coverage::new());
     std::thread::scope(|scope| {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let workers: Vec<_> = (0..cores).map(|_| scope.spawn(worker)).collect();
@@ -59,17 +63,12 @@ pub fn run_seeds(name: &str, count: u64, scenario: fn(u64) -> SimReport) -> Cove
     });
     let seed = broken.into_inner();
     assert!(seed == u64::MAX, "{name}: seed {seed} failed; SIM_SEED={seed} and this test's name replay it");
-    let [done, failed, searched, undecided] = sums;
+    let [done, failed, searched] = sums;
     println!(
-        "{name}: {count} seeds: {done} operations answered, {failed} in doubt or unread, 0 violations, \
-         {undecided} of {searched} keys undecided"
+        "{name}: {count} seeds: {done} operations answered, {failed} in doubt or unread, 0 violations in {searched} keys"
     );
 
-    // One seed has too few keys for a share.
-    if env_number("SIM_SEED").is_none() {
-        assert!(done > 0, "{name}: no operation was answered");
-        check_decided(undecided, searched).unwrap_or_else(|violation| panic!("{name}: {}", violation.0));
-    }
+    assert!(done > 0 || env_number("SIM_SEED").is_some(), "{name}: no operation was answered");
     coverage
 }
 
@@ -94,8 +93,8 @@ mod tests {
         let passes =
             |scenario: fn(u64) -> SimReport| std::panic::catch_unwind(|| run_seeds("canary", 1, scenario)).is_ok();
 
-        assert!(passes(|_| SimReport { done: 1, searched: 100, undecided: 2, ..SimReport::default() }));
-        assert!(!passes(|_| SimReport { done: 1, searched: 100, undecided: 3, ..SimReport::default() }));
+        assert!(passes(|_| SimReport { done: 1, searched: 100, undecided: 0, ..SimReport::default() }));
+        assert!(!passes(|_| SimReport { done: 1, searched: 100, undecided: 1, ..SimReport::default() }));
         assert!(!passes(|_| SimReport::default()));
     }
 }

@@ -10,7 +10,7 @@ use super::cluster::{Cluster, ClusterOptions};
 use super::runs::{LARGE_ITEM_BYTES_MAX, SimReport, check_bounds};
 use super::steps::{millis, seconds};
 use super::workload::RegisterWorkload;
-use crate::check::registers::{RegisterOutcome, check_registers};
+use crate::check::registers::{RegisterOutcome, Violation, check_monotonic_with, check_registers};
 
 /// The entry points that only a single copy reaches.
 pub const COVERAGE: [&str; 3] = ["answer_batch, set", "answer_batch, ms", "answer_binary, set"];
@@ -93,10 +93,14 @@ impl Run {
 
     fn verify(mut self, seed: u64) -> SimReport {
         self.workload.finish(&mut self.cluster);
+        let before = self.workload.history.len();
         self.workload.read_everything(&mut self.cluster);
 
         let history = &self.workload.history;
         let mut violations = check_registers(history, REGISTERS);
+        violations.extend(check_monotonic_with(self.cluster.memory(), history, self.workload.read_by_quorum()));
+        let failed_reads = history[before..].iter().filter(|read| read.outcome == RegisterOutcome::ReadFailed);
+        violations.extend(failed_reads.map(|read| Violation(format!("a stable cluster did not answer: {read:?}"))));
         violations.extend(check_bounds(&mut self.cluster, &self.members));
         violations.iter().for_each(|violation| eprintln!("seed {seed}: {}", violation.0));
 

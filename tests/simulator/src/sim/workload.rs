@@ -16,8 +16,9 @@ use rand::{RngExt, SeedableRng};
 
 use super::cluster::Cluster;
 use super::connection::Protocol;
-use super::in_flight::{ENDED_WITHIN_US, InFlight};
+use super::in_flight::{ENDED_WITHIN_US, InFlight, reply_time_us};
 use super::meta::MetaReply;
+use super::steps::is_error;
 use crate::check::registers::{RegisterAction, RegisterOp, RegisterOutcome};
 
 /// Operation numbers stay below this, and so below those of other clients.
@@ -75,6 +76,11 @@ impl RegisterWorkload {
     /// Returns the number of registers. The key indexes of counters follow theirs.
     pub fn registers(&self) -> usize {
         self.registers
+    }
+
+    /// Returns the key indexes of the counters.
+    pub fn counters(&self) -> std::ops::Range<usize> {
+        self.registers..self.registers + self.counters
     }
 
     /// Returns how many registers, from the first on, are read at quorum. The others are written to all replicas and
@@ -211,7 +217,7 @@ impl RegisterWorkload {
 
     fn record(&mut self, now_us: u64, mut operation: RegisterOp) {
         if !matches!(operation.outcome, RegisterOutcome::InDoubt | RegisterOutcome::ReadFailed) {
-            operation.end_us = now_us;
+            operation.end_us = reply_time_us(operation.start_us, now_us);
         }
         self.set_writing(operation.key, operation.action, false);
         self.history.push(operation);
@@ -264,13 +270,13 @@ fn outcome_of(action: RegisterAction, response: &Response) -> RegisterOutcome {
         (RegisterAction::Read, Response::Values { values, .. }) => {
             RegisterOutcome::Saw(values.first().map(|(_, item)| number_of(&item.value)))
         }
-        (RegisterAction::Read, _) => RegisterOutcome::ReadFailed,
+        (RegisterAction::Read, _) if is_error(response) => RegisterOutcome::ReadFailed,
         (RegisterAction::Write(_), Response::Stored)
         | (RegisterAction::Delete(_), Response::Deleted | Response::NotFound)
         | (RegisterAction::Increment, Response::Number(_)) => RegisterOutcome::Acknowledged,
-        (RegisterAction::Increment, Response::NotFound) => panic!("a counter was lost"),
-        (RegisterAction::Write(_), Response::Failed(ErrorReply::ObjectTooLarge)) => panic!("a legal value was refused"),
-        _ => RegisterOutcome::InDoubt,
+        (RegisterAction::Delete(_), Response::Failed(ErrorReply::ObjectTooLarge)) => RegisterOutcome::InDoubt,
+        _ if is_error(response) => RegisterOutcome::InDoubt,
+        _ => panic!("{action:?} was answered {response:?}"),
     }
 }
 

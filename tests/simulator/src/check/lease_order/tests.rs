@@ -10,6 +10,10 @@ const STALE: LeaseAction = LeaseAction::Invalidate { expires: false };
 type TestOp = (LeaseAction, u64, u64, LeaseOutcome);
 
 fn check(lines: &[TestOp], legal: bool) {
+    check_with(Memory::Free, lines, legal);
+}
+
+fn check_with(memory: Memory, lines: &[TestOp], legal: bool) {
     let history: Vec<LeaseOp> = lines
         .iter()
         .map(|(action, start_us, end_us, outcome)| {
@@ -17,7 +21,7 @@ fn check(lines: &[TestOp], legal: bool) {
             LeaseOp { key: 0, action, node: 0, start_us: *start_us, end_us: *end_us, outcome }
         })
         .collect();
-    assert_eq!(check_leases(&history, 1, Memory::Free).0.is_empty(), legal, "{history:?}");
+    assert_eq!(check_leases(&history, 1, memory).0.is_empty(), legal, "{history:?}");
 }
 
 fn store(number: u64, token: u64, start_us: u64, end_us: u64) -> TestOp {
@@ -140,4 +144,15 @@ fn a_delete_succeeds_only_if_there_is_an_item() {
     let removed = (LeaseAction::Remove, 20, 30, LeaseOutcome::Done(None));
     after_stale(&[removed], true);
     check(&[removed], false);
+}
+
+#[test]
+fn in_a_full_cache_a_reader_in_doubt_wins_the_old_item_or_creates_one_but_not_both() {
+    let begin = [stale_item(), vec![(CREATES, 20, u64::MAX, LeaseOutcome::InDoubt)]].concat();
+    let has_won = read(PLAIN, 1, 20, "ZX", 30, 35);
+    let has_created = read(PLAIN, 0, 30, "Z", 40, 45);
+
+    check_with(Memory::Full, &[&begin[..], &[has_won]].concat(), true);
+    check_with(Memory::Full, &[&begin[..], &[has_created]].concat(), true);
+    check_with(Memory::Full, &[&begin[..], &[has_won, has_created]].concat(), false);
 }
