@@ -28,6 +28,7 @@ mod own_writes;
 mod partial_entries;
 mod planned_stops;
 mod prefix_flush;
+mod races;
 mod reconfiguration;
 mod releases;
 mod removals;

@@ -2,6 +2,7 @@
 
 mod capacity;
 mod deadlines;
+mod interception;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -35,6 +36,7 @@ use rand::{RngExt, SeedableRng};
 pub use self::capacity::Capacity;
 use self::capacity::Queues;
 use self::deadlines::AnswerDeadlines;
+pub(super) use self::interception::InterceptedFrame;
 use super::connection::{Connections, Iteration, Protocol};
 use super::data_dir::DataDir;
 use super::disk::SimHintDisk;
@@ -213,6 +215,8 @@ pub struct Cluster {
     now_us: u64,
     sequence: u64,
     queue: BTreeMap<(u64, u64), SimEvent>,
+    /// Present during [`Cluster::intercept`].
+    intercepted: Option<Vec<InterceptedFrame>>,
     hosts: Vec<SimHost>,
     links: BTreeMap<ThreadAddr, LinkId>,
     link_owners: BTreeMap<LinkId, ThreadAddr>,
@@ -290,6 +294,7 @@ impl Cluster {
             now_us: 0,
             sequence: 0,
             queue: BTreeMap::new(),
+            intercepted: None,
             hosts: (0..options.nodes).map(|_| host()).collect(),
             links: BTreeMap::new(),
             link_owners: BTreeMap::new(),
@@ -1373,6 +1378,7 @@ impl Cluster {
     }
 
     fn push(&mut self, delay_us: u64, event: SimEvent) {
+        let Some(event) = self.unless_intercepted(event) else { return };
         self.sequence += 1;
         self.queue.insert((self.now_us + delay_us, self.sequence), event);
     }

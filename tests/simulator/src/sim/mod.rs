@@ -13,7 +13,8 @@
 //! faults     faults (overlapping faults, chosen by seed), runs (the main scenarios and their final checks)
 //! scenarios  events, duplicate_names, neighbours, splits, removals, reconfiguration, planned_stops, prefix_flushes,
 //!            disk_runs, single_copy, planned_operations, collisions, mixed_releases, connection_order
-//! runners    seeds (checks many seeds), measurements (collects a result from each), trace (logs one seed)
+//! runners    seeds (checks many seeds), measurements (collects a result from each), trace (logs one seed),
+//!            races (tries the schedules of two commands systematically)
 //! ```
 
 pub mod cluster;
@@ -40,6 +41,7 @@ pub mod planned_operations;
 pub mod planned_stops;
 pub mod prefix_flushes;
 pub mod pressure;
+pub mod races;
 pub mod reconfiguration;
 pub mod removals;
 pub mod runs;
