@@ -24,7 +24,10 @@ const CRASHING: usize = 0;
 /// Enough that no node evicts by itself.
 const MEMORY_BYTES: usize = 64 << 20;
 
-/// By this time the nodes have noticed a lost frame, and trust each other again.
+/// How long the link goes on losing frames. A node retries a write only if its peer stays silent.
+const LOSS_LASTS: Duration = seconds(1);
+
+/// So long after that, the nodes trust each other again.
 const LOSS_ENDS_WITHIN: Duration = seconds(2);
 
 /// Keys of distinct partitions, by their placement, which is the same in each batch.
@@ -91,13 +94,16 @@ impl RaceBatch {
         match self.fault {
             SharedFault::Reset => self.cluster.reset_links(SENDER, RECEIVER),
             SharedFault::Crash => self.cluster.crash(CRASHING),
-            SharedFault::Loss | SharedFault::Nothing => {}
+            SharedFault::Loss => self.cluster.network.cut(SENDER, RECEIVER),
+            SharedFault::Nothing => {}
         }
 
         for execution in &mut self.executions {
             execution.resume(&mut self.cluster);
         }
         if self.fault == SharedFault::Loss {
+            self.cluster.run_for(LOSS_LASTS);
+            self.cluster.network.heal();
             self.cluster.run_for(LOSS_ENDS_WITHIN);
         }
         self.await_replies();

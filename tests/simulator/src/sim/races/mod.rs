@@ -9,9 +9,10 @@
 //! - **Orders.** A *step* passes one command or one frame to its node, the oldest first. A *delay* puts that input off
 //!   until only delayed ones are left. The search tries every order with up to [`SearchBound::delays`] of them, which
 //!   is known as delay bounding. Steps take no time, so timers fire only after the last one.
-//! - **Faults.** One, before any step: the receiver evicts the key, the frame is lost, its link is reset, or its sender
-//!   or its receiver crashes and stays down. [`SearchBound::delayed_steps_with_fault`] limits the orders that get
-//!   faults. After the fault, the remaining inputs arrive in one order only.
+//! - **Faults.** One, before any step: the receiver evicts the key, the frame is lost with those that its link
+//!   gets in the next second, the link is reset, or the sender or the receiver crashes and stays down.
+//!   [`SearchBound::delayed_steps_with_fault`] limits the orders that get faults. After the fault, the remaining inputs
+//!   arrive in one order only.
 //!
 //! A failure prints its schedule. `SIM_RACE="schedule"` runs it alone, and `SIM_TRACE=all` then logs it.
 
@@ -71,8 +72,8 @@ pub fn search_races(races: &[Race], bound: SearchBound) {
 }
 
 fn replay(schedule: &RaceSchedule) {
-    let mut batch = RaceBatch::new(SharedFault::of(schedule));
     let failures = trace::traced(|| {
+        let mut batch = RaceBatch::new(SharedFault::of(schedule));
         batch.run(schedule).expect("a new cluster has unused keys");
         batch.finish()
     });
