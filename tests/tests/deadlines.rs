@@ -94,3 +94,17 @@ fn every_command_is_answered_if_its_node_is_removed_during_a_pause() {
     cluster.run_for(seconds(5));
     assert_eq!(cluster.take_answers().len(), lines.len());
 }
+
+#[test]
+fn queued_writes_are_answered_in_time_without_a_quorum() {
+    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+    cluster.isolate(0);
+    cluster.run_for(seconds(2));
+
+    let lines = ["set key 0 0 1\r\n1", "delete key", "set key 0 0 1\r\n2"];
+    assert!(cluster.request_overwrites(0, 0, &lines));
+    cluster.run_for(seconds(4));
+
+    let errors = cluster.take_answers().into_iter().filter(|answer| is_error(&answer.response));
+    assert_eq!(errors.count(), lines.len());
+}

@@ -23,10 +23,10 @@ use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
 use crate::state::UnmetPolicy;
 use crate::store::MissReason;
-use crate::worker::read::{KeyRead, KeyReads, ReadHit, ReadUnmet, ReplyShape, is_observed};
+use crate::worker::read::{KeyRead, KeyReads, READ_TIMEOUT, ReadHit, ReadUnmet, ReplyShape, is_observed};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::tally::ReadKind;
-use crate::worker::write::{WriteResult, WriteTarget};
+use crate::worker::write::{WriteResult, WriteTarget, deadline_after_wait};
 
 impl Commands {
     pub(crate) fn start_meta_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
@@ -107,7 +107,8 @@ impl Commands {
                 call.first_access = Some(access);
                 let get = GetMutation { is_peek: call.is_peek, ..GetMutation::default() };
                 let target = WriteTarget::at(key, call.level);
-                self.start_write(ctx, target, Mutation::MetaGet(get), Requester::Meta(call), None);
+                let deadline = deadline_after_wait(ctx.mono(), READ_TIMEOUT);
+                self.start_write(ctx, target, Mutation::MetaGet(get), Requester::Meta(call), Some(deadline));
             }
             Ok(found) => {
                 let size = found.as_ref().map(|(item, _)| item.value.len());

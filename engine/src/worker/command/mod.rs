@@ -47,7 +47,7 @@ use super::runtime::purpose::KeyReadId;
 use super::runtime::tally::ReadKind;
 use super::runtime::timers::Timer;
 use super::runtime::watch::PriorState;
-use super::write::{WriteOp, WriteResult, WriteTarget, Writes};
+use super::write::{WriteOp, WriteResult, WriteTarget, Writes, deadline_after_wait};
 use crate::effect::{Effect, Ticket};
 use crate::event::StoreCommand;
 use crate::now::Mono;
@@ -184,7 +184,7 @@ impl Commands {
             _ => return false,
         };
 
-        self.write_queues.entry(after).or_default().push(QueuedWrite { ticket, key, mutation });
+        self.write_queues.entry(after).or_default().push(QueuedWrite { ticket, admitted: ctx.mono(), key, mutation });
         true
     }
 
@@ -208,9 +208,10 @@ impl Commands {
             answer_merged(ctx, queue.take_ended(), &end);
         }
 
-        if let Some(QueuedWrite { ticket, key, mutation }) = queue.start_next(ctx.cluster_time()) {
+        if let Some(QueuedWrite { ticket, admitted, key, mutation }) = queue.start_next(ctx.cluster_time()) {
             self.write_queues.insert(ticket, queue);
-            self.start_write(ctx, WriteTarget::of(key), mutation, Requester::Client(ticket), None);
+            let deadline = deadline_after_wait(ctx.mono(), ctx.mono().since(admitted));
+            self.start_write(ctx, WriteTarget::of(key), mutation, Requester::Client(ticket), Some(deadline));
         }
     }
 

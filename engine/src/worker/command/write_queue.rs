@@ -11,11 +11,13 @@ use memring_protocol::key::Key;
 use memring_protocol::message::{Mutation, MutationOutcome};
 
 use crate::effect::Ticket;
+use crate::now::Mono;
 
 /// A plain set or delete.
 #[derive(Debug)]
 pub(super) struct QueuedWrite {
     pub(super) ticket: Ticket,
+    pub(super) admitted: Mono,
     pub(super) key: Key,
     pub(super) mutation: Mutation,
 }
@@ -35,13 +37,13 @@ impl WriteQueue {
         self.writes.push_back(write);
     }
 
-    /// Returns the next write to carry out, with the ticket of the first one that it stands for.
+    /// Returns the next write to carry out, with the ticket and the time of the first one that it stands for.
     pub(super) fn start_next(&mut self, now: UnixMillis) -> Option<QueuedWrite> {
-        let ticket = self.writes.front()?.ticket;
+        let QueuedWrite { ticket, admitted, .. } = *self.writes.front()?;
         self.running = if self.is_merging_off { 1 } else { self.mergeable(now).max(1) };
 
         let last = &self.writes[self.running - 1];
-        Some(QueuedWrite { ticket, key: last.key.clone(), mutation: last.mutation.clone() })
+        Some(QueuedWrite { ticket, admitted, key: last.key.clone(), mutation: last.mutation.clone() })
     }
 
     /// Whether the write in flight stands for several.

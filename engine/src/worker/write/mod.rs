@@ -73,6 +73,10 @@ const DOUBTS_MAX: u8 = 3;
 /// of this node's clock, which covers the duration of a takeover and the difference between clocks.
 const ROUNDS_AHEAD: u64 = 500;
 
+/// A write ends this long after its admission, even if it has waited for something else first. With a delayed retry,
+/// that is within the four seconds of docs/consistency.md.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(3800);
+
 /// How far an attempt got that will have no reply.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Delivery {
@@ -422,6 +426,11 @@ impl<P> Writes<P> {
         };
         self.ended.push_back((write, end));
     }
+}
+
+/// Returns the deadline of a write that starts now, `waited` after its admission.
+pub(crate) fn deadline_after_wait(now: Mono, waited: Duration) -> Mono {
+    now.after(ANSWER_TIMEOUT.saturating_sub(waited).min(WRITE_TIMEOUT))
 }
 
 /// Returns an id for a write that may be retried, and must take effect once. Level one and sloppy quorums promise less.
