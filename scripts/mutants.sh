@@ -816,6 +816,18 @@ mutant voided_set_repeated short_writes/a_set_that_a_lookup engine/src/worker/wr
 mutant lost_write_repeated retries/a_retried_delete engine/src/worker/write/mod.rs \
   'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
   'write.retry == Some(Retry::InDoubt)'
+mutant voided_set_in_seeds sim engine/src/worker/write/mod.rs \
+  'write.retry = Some(Retry::Ordered(version));' \
+  'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
+mutant lost_write_in_seeds sim engine/src/worker/write/mod.rs \
+  'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
+  'write.retry == Some(Retry::InDoubt)'
+mutant voided_set_in_races races/a_set engine/src/worker/write/mod.rs \
+  'write.retry = Some(Retry::Ordered(version));' \
+  'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
+mutant lost_write_in_races races/a_set engine/src/worker/write/mod.rs \
+  'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
+  'write.retry == Some(Retry::InDoubt)'
 mutant lineage_not_fetched retries/a_retried_set_leaves engine/src/worker/write/retry.rs \
   '=> Resolution::NeedsLineage,' \
   '=> Resolution::InDoubt,'
@@ -836,6 +848,14 @@ mutant neighbour_spoils_lookup evictions/an_item_on_a_majority engine/src/state/
 mutant spoiled_lookup_used evictions/a_lookup_waits engine/src/worker/write/certainty.rs \
   'self.repeats >= REPEATS_MAX' \
   'true'
+
+# Every request is answered in time.
+mutant flush_unanswered_at_drain deadlines/a_flush engine/src/worker/command/flush.rs \
+  'return self.refuse_flush(ctx, id, "this node has left the ring; flush through another".to_owned());' \
+  'return;'
+mutant wait_not_counted deadlines/queued_writes engine/src/worker/write/mod.rs \
+  'ANSWER_TIMEOUT.saturating_sub(waited)' \
+  'ANSWER_TIMEOUT'
 
 # The order on a connection.
 mutant quiet_write_overtaken connection_order/no_write engine/src/worker/request/pipeline.rs \

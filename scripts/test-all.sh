@@ -5,7 +5,7 @@ set -uo pipefail
 cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
-all=(test lint slow-tests simulator hostile-input schedules licences semver instructions quick-build tls-cost io-cost abuse import shares planned
+all=(test lint slow-tests simulator races hostile-input schedules licences semver instructions quick-build tls-cost io-cost abuse import shares planned
   chart interface e2e client epoll mutants old-kernel page top container packages systemd manual large-values pods idle short-faults faults soak
   upgrade fuzz mirror mirror-bench crates release cargo-install arm musl macos)
 
@@ -56,6 +56,7 @@ run_part() {
       simulate "simulated rings of a hundred" SIM_EVENTS=2 --test cluster -- hundred --ignored
       simulate "long simulations" RUST_TEST_THREADS=1 --tests -- repair::a_million for_long --ignored
       ;;
+    races) simulate "all small races" RUST_TEST_THREADS=1 --test cluster -- races::every --ignored ;;
     hostile-input) simulate "a million hostile inputs" MEMRING_CASES=1000000 --test protocol -- frame_hostile:: text_properties:: ;;
     schedules) beside "the store's schedules" chrt --idle 0 scripts/shuttle.sh ;;
     licences) step "licences" scripts/licences.sh ;;
@@ -82,7 +83,7 @@ run_part_with_binary() {
       [[ $selected == *" simulator "* ]] || simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim::
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
         --skip faults:: --skip client:: --skip hundred --skip repair::a_million --skip for_long --skip older_release --skip mixed_ring \
-        --skip growth::one_shard
+        --skip growth::one_shard --skip races::every
       ;;
     large-values)
       step "a shard of more than 4 GiB" cargo test --locked --lib -- growth::one_shard --ignored
@@ -140,7 +141,11 @@ run_part_with_binary() {
       ;;
     packages) step "installed, and as a package" scripts/packages.sh ;;
     release) step "make release" scripts/test-release.sh ;;
-    short-faults) step "short fault run" env WRITES=30000 SECONDS_A_FAULT=3 scripts/faults.sh kills minority ;;
+    short-faults)
+      step "short fault run" env WRITES=30000 SECONDS_A_FAULT=3 scripts/faults.sh kills minority
+      step "Porcupine on races" scripts/faults.sh control races
+      step "Porcupine on locks" scripts/faults.sh --free-memory locks
+      ;;
     faults) step "faults" scripts/faults.sh ;;
     soak)
       local minutes=${SOAK_MINUTES:-60}

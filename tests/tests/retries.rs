@@ -136,7 +136,7 @@ fn a_retry_that_cannot_find_out_is_in_doubt_and_changes_nothing() {
 }
 
 #[test]
-fn a_client_whose_lease_was_lost_is_not_told_to_wait_for_itself() {
+fn a_client_whose_lease_was_lost_does_not_wait_for_itself() {
     let mut ring = Ring::with_replicas(3);
     ring.meanwhile("delete key");
     ring.lose_answer("mg key N30");
