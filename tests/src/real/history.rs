@@ -249,7 +249,7 @@ mod tests {
     #[test]
     fn what_was_seen_is_counted_by_the_promise_that_it_breaks() {
         let old = judged(RegisterOutcome::Saw(Some(1)), UnmetReply::Error);
-        assert_eq!((old.resurrected, old.stale, old.lost, old.violations()), (1, 1, 0, 2));
+        assert_eq!((old.resurrected, old.stale, old.lost, old.backward, old.violations()), (1, 1, 0, 2, 4));
         let gone = judged(RegisterOutcome::Saw(None), UnmetReply::Error);
         assert_eq!((gone.resurrected, gone.stale, gone.lost, gone.violations()), (0, 0, 1, 1));
         let perhaps = judged(RegisterOutcome::Saw(None), UnmetReply::Miss);
