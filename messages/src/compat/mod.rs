@@ -27,7 +27,11 @@ mod status;
 mod tests;
 pub(crate) mod write;
 
-use memring_protocol::message::{self as published, ControlReply, ControlRequest, FetchRequest, FlushNotice, ReadMode};
+use memring_protocol::frame::FromFrame;
+use memring_protocol::message::{
+    self as published, ControlReply, ControlRequest, FetchRequest, FlushNotice, ReadMode, Reply as OldReply,
+    Request as OldRequest, RequestId,
+};
 use memring_protocol::version::Ballot;
 
 pub(crate) use self::downgrade::downgrade;
@@ -36,14 +40,12 @@ use crate::message::{LeadOffer, Message, ReadRequest, Reply, Request};
 /// The rounds of real ballots follow the clock, so a node that knows no offers rejects this one.
 const OFFER_ROUND: u64 = 1;
 
-/// Returns the form that release 0.3.0 understands.
+/// Passes the form that release 0.3.0 understands to `then`. Returning it would copy the largest variant every time.
 #[inline(always)]
-pub(crate) fn to_published(message: Message) -> published::Message {
-    use published::{Reply as OldReply, Request as OldRequest};
-
+pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::Message) -> T) -> T {
     match message {
         Message::Request(id, request) => {
-            let with_id = |request| published::Message::Request(id, request);
+            let with_id = |request| then(published::Message::Request(id, request));
             match request {
                 Request::Read(read) => with_id(OldRequest::Read(publish_read(read))),
                 Request::Compare(compare) => with_id(OldRequest::Compare(compare)),
@@ -67,7 +69,8 @@ pub(crate) fn to_published(message: Message) -> published::Message {
             }
         }
         Message::Reply(id, reply) => {
-            let with_id = |reply| published::Message::Reply(id, reply);
+            let id = if matches!(reply, Reply::FeedAnnouncement(_)) { status::ANNOUNCEMENT_ID } else { id };
+            let with_id = |reply| then(published::Message::Reply(id, reply));
             match reply {
                 Reply::Read(results) => with_id(OldReply::Read(results)),
                 Reply::Compare(is_same) => with_id(OldReply::Compare(is_same)),
@@ -81,7 +84,7 @@ pub(crate) fn to_published(message: Message) -> published::Message {
                 Reply::AntiEntropy(reply) => with_id(OldReply::AntiEntropy(reply)),
                 Reply::Explain(report) => with_id(OldReply::Explain(report)),
                 Reply::Stats(stats) => with_id(status::publish_stats(stats)),
-                Reply::FeedAnnouncement(announcement) => status::publish_announcement(&announcement),
+                Reply::FeedAnnouncement(announcement) => with_id(status::publish_announcement(&announcement)),
                 Reply::Control(reply) => with_id(OldReply::Control(reply)),
                 Reply::Lineage(_) => unreachable!("it has a custom frame"),
             }
@@ -90,50 +93,55 @@ pub(crate) fn to_published(message: Message) -> published::Message {
 }
 
 /// Returns what a message of any release means.
-#[inline(always)]
 pub(crate) fn from_published(message: published::Message) -> Message {
-    use published::{Reply as OldReply, Request as OldRequest};
-
     match message {
-        published::Message::Request(id, request) => {
-            let with_id = |request| Message::Request(id, request);
-            match request {
-                OldRequest::Read(read) => with_id(Request::Read(interpret_read(read))),
-                OldRequest::Compare(compare) => with_id(Request::Compare(compare)),
-                OldRequest::Write(request) => with_id(Request::Write(write::interpret(request))),
-                OldRequest::Replicate(request) => with_id(Request::Replicate(write::interpret_replicate(request))),
-                OldRequest::Touch(touch) => with_id(Request::Touch(touch, None)),
-                OldRequest::Fetch(fetch) if fetch.ranges.is_empty() => with_id(Request::FlushState(fetch.epoch)),
-                OldRequest::Fetch(fetch) => with_id(Request::Fetch(fetch)),
-                OldRequest::Refetch(refetch) => with_id(Request::Refetch(refetch)),
-                OldRequest::Recovery(request) => with_id(Request::Recovery(request)),
-                OldRequest::Prefixes(request) => with_id(Request::Prefixes(request)),
-                OldRequest::AntiEntropy(request) => with_id(Request::AntiEntropy(anti_entropy::interpret(request))),
-                OldRequest::Popular(items) => with_id(Request::Popular(items)),
-                OldRequest::Values(values) => {
-                    with_id(FlushNotice::of(&values).map_or(Request::Values(values), Request::LogFlush))
-                }
-                OldRequest::Estimate(message) => with_id(Request::Estimate(message)),
-                OldRequest::Explain(key) => with_id(Request::Explain(key)),
-                OldRequest::Control(request) => with_id(interpret_control(request)),
+        published::Message::Request(id, request) => Message::request(id, request),
+        published::Message::Reply(id, reply) => Message::reply(id, reply),
+    }
+}
+
+impl FromFrame for Message {
+    #[inline(always)]
+    fn request(id: RequestId, request: OldRequest) -> Self {
+        let with_id = |request| Message::Request(id, request);
+        match request {
+            OldRequest::Read(read) => with_id(Request::Read(interpret_read(read))),
+            OldRequest::Compare(compare) => with_id(Request::Compare(compare)),
+            OldRequest::Write(request) => with_id(Request::Write(write::interpret(request))),
+            OldRequest::Replicate(request) => with_id(Request::Replicate(write::interpret_replicate(request))),
+            OldRequest::Touch(touch) => with_id(Request::Touch(touch, None)),
+            OldRequest::Fetch(fetch) if fetch.ranges.is_empty() => with_id(Request::FlushState(fetch.epoch)),
+            OldRequest::Fetch(fetch) => with_id(Request::Fetch(fetch)),
+            OldRequest::Refetch(refetch) => with_id(Request::Refetch(refetch)),
+            OldRequest::Recovery(request) => with_id(Request::Recovery(request)),
+            OldRequest::Prefixes(request) => with_id(Request::Prefixes(request)),
+            OldRequest::AntiEntropy(request) => with_id(Request::AntiEntropy(anti_entropy::interpret(request))),
+            OldRequest::Popular(items) => with_id(Request::Popular(items)),
+            OldRequest::Values(values) => {
+                with_id(FlushNotice::of(&values).map_or(Request::Values(values), Request::LogFlush))
             }
+            OldRequest::Estimate(message) => with_id(Request::Estimate(message)),
+            OldRequest::Explain(key) => with_id(Request::Explain(key)),
+            OldRequest::Control(request) => with_id(interpret_control(request)),
         }
-        published::Message::Reply(id, reply) => {
-            let with_id = |reply| Message::Reply(id, reply);
-            match reply {
-                OldReply::Read(results) => with_id(Reply::Read(results)),
-                OldReply::Compare(is_same) => with_id(Reply::Compare(is_same)),
-                OldReply::Differences(indexes) => with_id(Reply::Differences(indexes)),
-                OldReply::Invalidations(indexes, log) => with_id(Reply::Invalidations(indexes, log)),
-                OldReply::Write(reply) => with_id(Reply::Write(reply)),
-                OldReply::Replicate(acknowledgement) => with_id(Reply::Replicate(acknowledgement)),
-                OldReply::Fetch(page) => with_id(Reply::Fetch(page)),
-                OldReply::Prefixes(reply) => with_id(Reply::Prefixes(reply)),
-                OldReply::AntiEntropy(reply) => with_id(Reply::AntiEntropy(reply)),
-                OldReply::Explain(report) => with_id(Reply::Explain(report)),
-                OldReply::Control(ControlReply::Stats(rows)) => with_id(status::interpret(id, rows)),
-                OldReply::Control(reply) => with_id(Reply::Control(reply)),
-            }
+    }
+
+    #[inline(always)]
+    fn reply(id: RequestId, reply: OldReply) -> Self {
+        let with_id = |reply| Message::Reply(id, reply);
+        match reply {
+            OldReply::Read(results) => with_id(Reply::Read(results)),
+            OldReply::Compare(is_same) => with_id(Reply::Compare(is_same)),
+            OldReply::Differences(indexes) => with_id(Reply::Differences(indexes)),
+            OldReply::Invalidations(indexes, log) => with_id(Reply::Invalidations(indexes, log)),
+            OldReply::Write(reply) => with_id(Reply::Write(reply)),
+            OldReply::Replicate(acknowledgement) => with_id(Reply::Replicate(acknowledgement)),
+            OldReply::Fetch(page) => with_id(Reply::Fetch(page)),
+            OldReply::Prefixes(reply) => with_id(Reply::Prefixes(reply)),
+            OldReply::AntiEntropy(reply) => with_id(Reply::AntiEntropy(reply)),
+            OldReply::Explain(report) => with_id(Reply::Explain(report)),
+            OldReply::Control(ControlReply::Stats(rows)) => with_id(status::interpret(id, rows)),
+            OldReply::Control(reply) => with_id(Reply::Control(reply)),
         }
     }
 }

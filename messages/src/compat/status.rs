@@ -13,7 +13,7 @@ const PLAIN_PORT: &str = "client_port_plain";
 const TLS_PORT: &str = "client_port_tls";
 
 /// No request of a control thread has this id, so releases without a feed drop the reply.
-const ANNOUNCEMENT_ID: RequestId = RequestId(1);
+pub(super) const ANNOUNCEMENT_ID: RequestId = RequestId(1);
 
 type Rows = Vec<(String, u64)>;
 
@@ -32,13 +32,13 @@ pub(super) fn publish_stats(stats: StatsReply) -> published::Reply {
     published::Reply::Control(ControlReply::Stats(counts))
 }
 
-pub(super) fn publish_announcement(announcement: &FeedAnnouncement) -> published::Message {
+pub(super) fn publish_announcement(announcement: &FeedAnnouncement) -> published::Reply {
     let FeedAnnouncement { subscriptions, notes } = announcement;
     let topics = subscriptions.iter().map(|(topic, until)| (format!("topic {}", topic.name()), until.0));
     let notes = notes.iter().map(|note| (format!("note {} {}", note.name, note.text), note.written.0));
 
     let rows = topics.chain(notes).collect();
-    published::Message::Reply(ANNOUNCEMENT_ID, published::Reply::Control(ControlReply::Stats(rows)))
+    published::Reply::Control(ControlReply::Stats(rows))
 }
 
 pub(super) fn interpret(id: RequestId, rows: Rows) -> Reply {

@@ -5,7 +5,7 @@ use memring_protocol::feed::{ChangeKind, Note, Position, Topic};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::message::{
     AntiEntropyQuery as OldQuery, CompareRequest, HandedValue, KeyVersions, LogPosition, Mutation, RemoveMutation,
-    Reply as OldReply, Request as OldRequest, RequestId, Resend, VersionList, Watermark,
+    Resend, VersionList, Watermark,
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Slot, Stamp, Version};
@@ -49,6 +49,10 @@ fn mirrors_delete() -> WriteRequest {
         wants_value: false,
         prefers_leader: true,
     }
+}
+
+fn to_published(message: Message) -> published::Message {
+    with_published(message, |published| published)
 }
 
 /// Returns the published form, after checking that it means the same.

@@ -7,13 +7,13 @@ mod tests;
 
 use bytes::BytesMut;
 use memring_protocol::frame::{
-    self, Acknowledgements, CompareRequestRef, ExpiryFormat, Extension, FragmentedMessage, FrameError,
+    self, Acknowledgements, CompareRequestRef, ExpiryFormat, Extension, FragmentedMessage, FrameError, ValueBuffers,
 };
 use memring_protocol::message::{self as published, RequestId};
 use memring_protocol::partial::Omission;
 
 use crate::compat::write::{interpret_borrowed, publish_borrowed};
-use crate::compat::{downgrade, from_published, to_published};
+use crate::compat::{downgrade, from_published, with_published};
 use crate::features::Features;
 use crate::lineage::WriteId;
 use crate::message::{Message, Request};
@@ -43,12 +43,21 @@ pub fn encode(message: Message, peer: Features, out: &mut BytesMut) -> Encoded {
     }
 
     let extension = extended::of_message(&message, peer);
-    let mut published = to_published(message);
+    with_published(message, |published| encode_published(published, &extension, peer, out))
+}
+
+#[inline(never)]
+fn encode_published(
+    mut published: published::Message,
+    extension: &Extension,
+    peer: Features,
+    out: &mut BytesMut,
+) -> Encoded {
     if !peer.supports(Features::V0_3) {
         downgrade(&mut published, peer);
     }
     if peer.supports(Features::FRAGMENTS.with(Features::MILLISECONDS)) {
-        return frame::encode_extended(&published, &extension, out);
+        return frame::encode_extended(&published, extension, out);
     }
 
     let format = if peer.supports(Features::MILLISECONDS) { ExpiryFormat::Milliseconds } else { ExpiryFormat::Seconds };
@@ -94,7 +103,7 @@ pub fn encode_for_any_peer(message: Message, out: &mut BytesMut) -> Encoded {
         return encoded.map(|()| None);
     }
 
-    let mut published = to_published(message);
+    let mut published = with_published(message, |published| published);
     downgrade(&mut published, Features::NONE);
     frame::encode_or_fragment(&published, ExpiryFormat::WholeSecondsOnly, out)
 }
@@ -148,21 +157,38 @@ pub fn decode_borrowed<T>(
 /// Decodes and consumes a message that is one frame. Returns `None` if that is incomplete.
 #[inline]
 pub fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameError> {
-    if frame::is_custom(buffer) {
-        return custom::decode(buffer);
-    }
+    decode_into(buffer, ValueBuffers::ALLOCATOR)
+}
 
+/// Like [`decode`]. Large values go into `buffers`.
+#[inline(always)]
+pub fn decode_into(buffer: &mut BytesMut, buffers: &'static ValueBuffers) -> Result<Option<Message>, FrameError> {
+    if frame::is_custom(buffer) {
+        custom::decode(buffer)
+    } else if Extension::of_frame(buffer).is_empty() {
+        decode_published(buffer, buffers)
+    } else {
+        decode_extended(buffer, buffers)
+    }
+}
+
+#[inline(never)]
+fn decode_published(buffer: &mut BytesMut, buffers: &'static ValueBuffers) -> Result<Option<Message>, FrameError> {
+    frame::decode_into(buffer, buffers)
+}
+
+fn decode_extended(buffer: &mut BytesMut, buffers: &'static ValueBuffers) -> Result<Option<Message>, FrameError> {
     let extension = Extension::of_frame(buffer);
-    Ok(frame::decode(buffer)?.map(|message| interpret(message, &extension)))
+
+    let mut decoded = decode_published(buffer, buffers);
+    if let Ok(Some(message)) = &mut decoded {
+        extended::complete(message, &extension);
+    }
+    decoded
 }
 
 /// Returns what a message from a [`FrameDecoder`](frame::FrameDecoder) means.
-#[inline]
 pub fn interpret(message: published::Message, extension: &Extension) -> Message {
-    if extension.is_empty() {
-        return from_published(message);
-    }
-
     let mut message = from_published(message);
     extended::complete(&mut message, extension);
     message

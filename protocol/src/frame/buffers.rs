@@ -15,7 +15,8 @@ pub struct ValueBuffers {
 }
 
 impl ValueBuffers {
-    pub(super) const ALLOCATOR: &'static Self = &Self { take: allocate, share: Bytes::from };
+    /// Allocates each buffer anew.
+    pub const ALLOCATOR: &'static Self = &Self { take: allocate, share: Bytes::from };
 
     #[inline]
     pub(super) fn copy(&self, bytes: &[u8]) -> Bytes {

@@ -107,7 +107,7 @@ pub use self::preamble::{
     PARTIAL_ENTRIES, PREAMBLE_BYTES_MAX, PREFIX_FLUSHES, Preamble, PreambleError, SHORT_WRITES, TWO_WAY, cluster_hash,
     decode_preamble, encode_preamble, is_preamble,
 };
-pub use self::streams::{DecodedFrame, FrameDecoder};
+pub use self::streams::{DecodedFrame, FrameDecoder, needs_decoder};
 pub use self::upcoming::{UpcomingWrite, upcoming_writes};
 pub use crate::ring::LinkRing;
 
@@ -192,6 +192,27 @@ impl FrameError {
     /// Whether the link must be closed, because the start or the meaning of the next frame is unknown.
     pub fn is_fatal(&self) -> bool {
         !matches!(self, Self::UnknownRequest { .. } | Self::UnknownMutation { .. })
+    }
+}
+
+/// A type that frames are decoded into. Building it where the variant is known costs far less than converting a
+/// [`Message`] afterwards.
+pub trait FromFrame {
+    /// Makes a request.
+    fn request(id: RequestId, request: Request) -> Self;
+    /// Makes a reply.
+    fn reply(id: RequestId, reply: Reply) -> Self;
+}
+
+impl FromFrame for Message {
+    #[inline(always)]
+    fn request(id: RequestId, request: Request) -> Self {
+        Self::Request(id, request)
+    }
+
+    #[inline(always)]
+    fn reply(id: RequestId, reply: Reply) -> Self {
+        Self::Reply(id, reply)
     }
 }
 
@@ -331,7 +352,11 @@ pub fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameError> {
     decode_into(buffer, ValueBuffers::ALLOCATOR)
 }
 
-fn decode_into(buffer: &mut BytesMut, buffers: &'static ValueBuffers) -> Result<Option<Message>, FrameError> {
+/// Like [`decode`], for another type of message. Large values go into `buffers`.
+pub fn decode_into<T: FromFrame>(
+    buffer: &mut BytesMut,
+    buffers: &'static ValueBuffers,
+) -> Result<Option<T>, FrameError> {
     let Some(header) = FrameHeader::peek(buffer, FRAME_BYTES_MAX)? else { return Ok(None) };
     header.check_version_and_flags()?;
     let kind = header.known_kind();
@@ -398,47 +423,47 @@ fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError
     }
 }
 
-fn take_body(kind: FrameKind, id: RequestId, reader: &mut Reader<'_>) -> Result<Message, FrameError> {
+fn take_body<T: FromFrame>(kind: FrameKind, id: RequestId, reader: &mut Reader<'_>) -> Result<T, FrameError> {
     extension::skip(kind as u8, reader)?;
 
-    let request = |request| Message::Request(id, request);
-    let reply = |reply| Message::Reply(id, reply);
     Ok(match kind {
-        FrameKind::ReadRequest => request(Request::Read(read::take_request(reader)?)),
-        FrameKind::CompareRequest => request(Request::Compare(compare::take_borrowed(reader)?.to_request())),
+        FrameKind::ReadRequest => T::request(id, Request::Read(read::take_request(reader)?)),
+        FrameKind::CompareRequest => T::request(id, Request::Compare(compare::take_borrowed(reader)?.to_request())),
         FrameKind::WriteRequest | FrameKind::WriteRequestMs | FrameKind::ExtendedWriteRequest => {
-            request(Request::Write(write::take_request(id, reader)?))
+            T::request(id, Request::Write(write::take_request(id, reader)?))
         }
         FrameKind::Replicate | FrameKind::ReplicateMs | FrameKind::ExtendedReplicate => {
-            request(Request::Replicate(replicate::take_request(reader)?))
+            T::request(id, Request::Replicate(replicate::take_request(reader)?))
         }
-        FrameKind::FetchRequest => request(Request::Fetch(fetch::take_request(reader)?)),
-        FrameKind::RefetchRequest => request(Request::Refetch(valueless::take_refetch(reader)?)),
-        FrameKind::RecoveryRequest => request(Request::Recovery(recovery::take_request(reader)?)),
+        FrameKind::FetchRequest => T::request(id, Request::Fetch(fetch::take_request(reader)?)),
+        FrameKind::RefetchRequest => T::request(id, Request::Refetch(valueless::take_refetch(reader)?)),
+        FrameKind::RecoveryRequest => T::request(id, Request::Recovery(recovery::take_request(reader)?)),
         FrameKind::TouchRequest | FrameKind::ExtendedTouchRequest => {
-            request(Request::Touch(valueless::take_touch(reader)?))
+            T::request(id, Request::Touch(valueless::take_touch(reader)?))
         }
-        FrameKind::PopularRequest => request(Request::Popular(popularity::take_items(reader)?)),
-        FrameKind::ValuesRequest => request(Request::Values(values::take_request(reader)?)),
-        FrameKind::EstimateRequest => request(Request::Estimate(estimate::take(reader)?)),
-        FrameKind::PrefixRequest => request(Request::Prefixes(prefixes::take_request(reader)?)),
-        FrameKind::ExplainRequest => request(Request::Explain(explain::take_request(reader)?)),
+        FrameKind::PopularRequest => T::request(id, Request::Popular(popularity::take_items(reader)?)),
+        FrameKind::ValuesRequest => T::request(id, Request::Values(values::take_request(reader)?)),
+        FrameKind::EstimateRequest => T::request(id, Request::Estimate(estimate::take(reader)?)),
+        FrameKind::PrefixRequest => T::request(id, Request::Prefixes(prefixes::take_request(reader)?)),
+        FrameKind::ExplainRequest => T::request(id, Request::Explain(explain::take_request(reader)?)),
         FrameKind::ControlRequest | FrameKind::CancelVoteRequest | FrameKind::WantsReplicasRequest => {
-            request(Request::Control(control::take_request(reader)?))
+            T::request(id, Request::Control(control::take_request(reader)?))
         }
-        FrameKind::AntiEntropyRequest => request(Request::AntiEntropy(anti_entropy::take_request(reader)?)),
-        FrameKind::ReadReply | FrameKind::ReadReplyMs => reply(Reply::Read(read::take_reply(reader)?)),
-        FrameKind::CompareReply => reply(Reply::Compare(reader.bool()?)),
-        FrameKind::InvalidationsReply => reply(compare::take_invalidations(reader)?),
-        FrameKind::DifferencesReply => reply(Reply::Differences(compare::take_differences(reader)?)),
+        FrameKind::AntiEntropyRequest => T::request(id, Request::AntiEntropy(anti_entropy::take_request(reader)?)),
+        FrameKind::ReadReply | FrameKind::ReadReplyMs => T::reply(id, Reply::Read(read::take_reply(reader)?)),
+        FrameKind::CompareReply => T::reply(id, Reply::Compare(reader.bool()?)),
+        FrameKind::InvalidationsReply => T::reply(id, compare::take_invalidations(reader)?),
+        FrameKind::DifferencesReply => T::reply(id, Reply::Differences(compare::take_differences(reader)?)),
         FrameKind::WriteReply | FrameKind::WriteReplyMs | FrameKind::ExtendedWriteReply => {
-            reply(Reply::Write(write::take_reply(reader)?))
+            T::reply(id, Reply::Write(write::take_reply(reader)?))
         }
-        FrameKind::Acknowledgement => reply(Reply::Replicate(replicate::take_acknowledgement(reader)?)),
-        FrameKind::FetchReply | FrameKind::FetchReplyMs => reply(Reply::Fetch(fetch::take_reply(reader)?)),
-        FrameKind::ControlReply | FrameKind::ControlReplyMs => reply(Reply::Control(control::take_reply(reader)?)),
-        FrameKind::PrefixReply => reply(Reply::Prefixes(prefixes::take_reply(reader)?)),
-        FrameKind::AntiEntropyReply => reply(Reply::AntiEntropy(anti_entropy::take_reply(reader)?)),
-        FrameKind::ExplainReply => reply(Reply::Explain(explain::take_reply(reader)?)),
+        FrameKind::Acknowledgement => T::reply(id, Reply::Replicate(replicate::take_acknowledgement(reader)?)),
+        FrameKind::FetchReply | FrameKind::FetchReplyMs => T::reply(id, Reply::Fetch(fetch::take_reply(reader)?)),
+        FrameKind::ControlReply | FrameKind::ControlReplyMs => {
+            T::reply(id, Reply::Control(control::take_reply(reader)?))
+        }
+        FrameKind::PrefixReply => T::reply(id, Reply::Prefixes(prefixes::take_reply(reader)?)),
+        FrameKind::AntiEntropyReply => T::reply(id, Reply::AntiEntropy(anti_entropy::take_reply(reader)?)),
+        FrameKind::ExplainReply => T::reply(id, Reply::Explain(explain::take_reply(reader)?)),
     })
 }

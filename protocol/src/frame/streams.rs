@@ -286,6 +286,22 @@ impl FrameDecoder {
     }
 }
 
+/// Whether the frame at the front of `buffer` is anything but one message, so that only a [`FrameDecoder`] accepts it.
+#[inline]
+pub fn needs_decoder(buffer: &[u8]) -> bool {
+    matches!(
+        buffer.get(KIND_OFFSET),
+        Some(
+            &(REQUEST_FRAGMENT_KIND
+                | REPLY_FRAGMENT_KIND
+                | REQUEST_CREDIT_KIND
+                | REPLY_CREDIT_KIND
+                | ACKNOWLEDGEMENTS_KIND
+                | CONTEXT_KIND)
+        )
+    )
+}
+
 fn decode_context(buffer: &mut BytesMut) -> Result<Option<DecodedFrame>, FrameError> {
     let Some(header) = FrameHeader::peek(buffer, CONTEXT_BYTES_MAX)? else { return Ok(None) };
     header.check_version_and_flags()?;

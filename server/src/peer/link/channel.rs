@@ -18,14 +18,14 @@ use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_messages::wire::{self, BorrowedMessage};
 use memring_messages::{Features, Message, Reply};
 use memring_protocol::frame::{
-    DecodedFrame, FrameError, Preamble, TWO_WAY, TraceContext, UpcomingWrite, decode_preamble, is_custom,
-    is_for_requester, is_preamble, upcoming_writes,
+    DecodedFrame, FrameError, Preamble, TWO_WAY, TraceContext, UpcomingWrite, decode_preamble, is_for_requester,
+    is_preamble, needs_decoder, upcoming_writes,
 };
 use memring_protocol::message::{ControlReply, Refusal, RequestId};
 use smallvec::SmallVec;
 
 use super::budget::LinkBudget;
-use super::inbox::{Acceptance, Inbox};
+use super::inbox::{Acceptance, Inbox, VALUE_BUFFERS};
 use super::input::{READ_BYTES, SHORT_READ_BYTES};
 use super::outbox::Outbox;
 use super::role::{ByRole, Role};
@@ -360,28 +360,23 @@ impl Channel {
     /// Handles a frame that cannot be borrowed. Returns false if it is incomplete.
     fn decode_owned(&mut self, now: Now, sink: &mut impl EventSink) -> Result<bool, LinkError> {
         let role = if is_for_requester(&self.input) { Role::Requester } else { Role::Server };
-        if is_custom(&self.input) {
-            return self.decode_custom(now, role, sink);
-        }
+        let frame = if needs_decoder(&self.input) {
+            self.transfers[role].inbox.take(&mut self.input).transpose()
+        } else {
+            match wire::decode_into(&mut self.input, &VALUE_BUFFERS) {
+                Ok(Some(message)) => return self.deliver_or_park(role, message, sink).map(|()| true),
+                Ok(None) => None,
+                Err(error) => Some(Err(error)),
+            }
+        };
 
-        let inbox = &mut self.transfers[role].inbox;
-        let Some(frame) = inbox.take(&mut self.input).transpose() else {
-            if inbox.begin_direct(&mut self.input) {
+        let Some(frame) = frame else {
+            if self.transfers[role].inbox.begin_direct(&mut self.input) {
                 self.read_mode = ReadMode::Direct(role);
             }
             return Ok(false);
         };
         self.on_frame(now, role, frame, sink).map(|()| true)
-    }
-
-    #[cold]
-    fn decode_custom(&mut self, now: Now, role: Role, sink: &mut impl EventSink) -> Result<bool, LinkError> {
-        match wire::decode(&mut self.input) {
-            Ok(None) => return Ok(false),
-            Ok(Some(message)) => self.deliver_or_park(role, message, sink)?,
-            Err(error) => self.on_frame(now, role, Err(error), sink)?,
-        }
-        Ok(true)
     }
 
     #[inline(always)]

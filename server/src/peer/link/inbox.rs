@@ -20,7 +20,7 @@ use super::budget::LinkBudget;
 use super::outbox::Outbox;
 use crate::net::reactor::{ReadResult, Socket};
 
-const VALUE_BUFFERS: ValueBuffers = ValueBuffers { take: buffer_pool::buffer, share: buffer_pool::share };
+pub(super) const VALUE_BUFFERS: ValueBuffers = ValueBuffers { take: buffer_pool::buffer, share: buffer_pool::share };
 const REPLY_BUFFERS: ValueBuffers = ValueBuffers { take: buffer_pool::reply_buffer, share: buffer_pool::share_reply };
 
 /// A pending reservation of the link budget.
