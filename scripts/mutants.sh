@@ -837,6 +837,9 @@ mutant unrecorded_is_unapplied retries/a_retry_that_cannot engine/src/worker/wri
 mutant evicted_is_unapplied retries/a_retried_set_does_not_return_after_its engine/src/worker/write/retry.rs \
   '=> self.after_eviction(ctx),' \
   '=> Resolution::Run,'
+mutant evicted_set_gets_new_token retries/a_retried_set_whose_item engine/src/worker/write/retry.rs \
+  'self.fetched.is_none_or(|fetched| fetched.pending > 0)' \
+  'false'
 mutant flushed_is_unapplied retries/a_retried_set_does_not_return_after_a_flush engine/src/worker/write/retry.rs \
   'match (ancestor, ordered) {' \
   'match (ancestor, ordered) { _ if is_flushed => Resolution::Run,'

@@ -157,3 +157,16 @@ fn a_client_can_repeat_a_delete_with_a_cas_token_but_not_a_plain_one() {
     ring.meanwhile(&release);
     assert_eq!(ring.meanwhile("delete key"), Response::Deleted);
 }
+
+#[test]
+fn a_retried_set_whose_item_was_evicted_has_the_cas_token_that_readers_saw() {
+    let mut ring = Ring::with_replicas(3);
+    ring.cluster.network.cut(ring.leader, ring.followers[0]);
+    ring.lose_answer("ms key 1 c\r\n5");
+
+    let (version, _) = ring.cluster.held(ring.followers[1], "key").expect("a copy");
+    ring.followers.iter().for_each(|node| ring.cluster.evict(*node, "key"));
+
+    let (Response::Meta(line, _), None) = ring.finish() else { panic!("the set succeeds, and is evicted") };
+    assert_eq!(line.trim_ascii_end(), format!("HD c{}", version.stamp.0).as_bytes());
+}

@@ -1,7 +1,7 @@
 //! Remembers the [`Lineage`] of the latest versions that have reached this node, for the retries of writes.
 //!
 //! A record states a fact, whether or not its version was stored or is still held. A missing record puts a retry in
-//! doubt, and never causes a wrong answer. So the log needs no recovery, and may forget.
+//! doubt, and never repeats a write. So the log needs no recovery, and may forget.
 //!
 //! Retries ask about the last writes of a leader that has failed. Records are therefore grouped by the node that made
 //! the stamp, so that the other leaders' writes do not displace those.

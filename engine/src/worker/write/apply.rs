@@ -8,14 +8,14 @@
 //!
 //! In this file `held` is the key's entry in the local store.
 
-use memring_messages::{Lineage, LineageRecord, Parent, WriteId, WriteRequest};
+use memring_messages::{Lineage, Parent, WriteId, WriteRequest};
 use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Mutation, MutationOutcome, Refusal, StoreMode, StoreMutation};
 use memring_protocol::version::{EvictionMark, Stamp, Version};
 
 use super::certainty::{Certainty, Findings, LeaderLookup, knows_newest, local_parent};
-use super::retry::{Resolution, RetriedWrite};
+use super::retry::{FetchedLineage, Resolution, RetriedWrite};
 use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, keeps_value, mutate, with_token};
 use crate::state::copies::Term;
 use crate::store::EntryChange::{self, Keep};
@@ -72,7 +72,7 @@ pub(super) fn apply_ordered(
     ctx: &Context<'_>,
     request: &WriteRequest,
     lookup: Option<&LeaderLookup>,
-    fetched: &[LineageRecord],
+    fetched: Option<&FetchedLineage>,
     term: Term,
 ) -> ApplyResult {
     debug_assert!(term.ballot > request.above, "a lost attempt could still be ordered in this term");
@@ -100,7 +100,7 @@ struct OrderedWrite<'a, 'ctx> {
     /// The write's last lookup, which may be of an earlier term.
     lookup: Option<&'a LeaderLookup>,
     /// The records that other replicas have sent for a retry.
-    fetched: &'a [LineageRecord],
+    fetched: Option<&'a FetchedLineage>,
     term: Term,
 }
 

@@ -21,7 +21,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use memring_messages::{Lineage, LineageRecord, Message, Reply, WriteRequest};
+use memring_messages::{Lineage, Message, Reply, WriteRequest};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::majority;
 use memring_protocol::message::{MutationOutcome, Refusal, RequestId, WriteReply};
@@ -33,6 +33,7 @@ use super::feed::{Applied, is_logged_by_lookup};
 use super::flush_sync::FlushSyncQueue;
 use super::lookup::repair_again_later;
 use super::replication::Replication;
+use super::retry::FetchedLineage;
 use super::takeover::Takeover;
 use crate::cluster::mutation::is_unordered_at_one;
 use crate::effect::{Effect, LinkId};
@@ -98,14 +99,6 @@ pub(crate) struct LeaderWrite {
     pub(crate) progress_at: Option<Mono>,
     /// When the coordinator was last notified of progress.
     pub(crate) notified_at: Mono,
-}
-
-/// What a retry has learned from the other replicas about the lineage of its key's versions.
-#[derive(Debug)]
-pub(super) struct FetchedLineage {
-    pub(super) records: Vec<LineageRecord>,
-    /// How many replicas may still answer.
-    pub(super) pending: usize,
 }
 
 /// Who waits for a large write that has made progress.
@@ -228,8 +221,7 @@ impl Leader {
                 return self.refuse(ctx, id, Refusal::Fenced(term.ballot));
             }
 
-            let fetched = write.fetched.as_ref().map_or(&[][..], |fetched| &fetched.records);
-            match apply_ordered(ctx, &write.request, write.lookup.as_deref(), fetched, term) {
+            match apply_ordered(ctx, &write.request, write.lookup.as_deref(), write.fetched.as_deref(), term) {
                 ApplyResult::Deposed => ctx.shared.roles.end_term(partition, term.ballot),
                 ApplyResult::OnDisk => return self.on_value_on_disk(ctx, id, term),
                 ApplyResult::NeedsLookup => return self.start_lookup(ctx, id, term.ballot),

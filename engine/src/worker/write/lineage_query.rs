@@ -2,7 +2,8 @@
 
 use memring_messages::{LINEAGE_RECORDS_MAX, LineageQuery, Reply, Request};
 
-use super::leader::{FetchedLineage, Leader, WritePhase};
+use super::leader::{Leader, WritePhase};
+use super::retry::FetchedLineage;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;

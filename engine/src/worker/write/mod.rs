@@ -4,10 +4,11 @@
 //! without a clear answer is *in doubt*: it may or may not have been applied.
 //!
 //! A set, delete or touch is then retried under the same [`WriteId`], by which the leader finds out whether it has taken
-//! effect already (`retry.rs`). Other writes stay in doubt (`Unmet`). A lost attempt may
-//! still arrive, and must not overwrite a newer write. So each attempt may be ordered only under a [`Ballot`] in the
-//! range `(above, upto]`, and the retry of a lost attempt gets a range above that. Ordering the retry therefore takes a
-//! new term, which ends all terms in which the lost attempt could be ordered.
+//! effect already (`retry.rs`). Other writes stay in doubt (`Unmet`).
+//!
+//! A lost attempt may still arrive, and must not overwrite a newer write. So each attempt may be ordered only under a
+//! [`Ballot`] in the range `(above, upto]`, and the retry of a lost attempt gets a range above that. Ordering the retry
+//! therefore takes a new term, which ends all terms in which the lost attempt could be ordered.
 
 mod apply;
 mod certainty;

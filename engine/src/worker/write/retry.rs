@@ -23,6 +23,14 @@ pub(super) enum Resolution {
     InDoubt,
 }
 
+/// What a retry has learned from the other replicas about the lineage of its key's versions.
+#[derive(Debug)]
+pub(super) struct FetchedLineage {
+    pub(super) records: Vec<LineageRecord>,
+    /// How many replicas may still answer.
+    pub(super) pending: usize,
+}
+
 /// A retry, and what the leader knows about its key.
 pub(super) struct RetriedWrite<'a> {
     pub(super) request: &'a WriteRequest,
@@ -31,8 +39,7 @@ pub(super) struct RetriedWrite<'a> {
     /// The key's newest version, and its item if that is live and proven.
     pub(super) newest: Parent,
     pub(super) item: Option<&'a Item>,
-    /// The records that other replicas have sent.
-    pub(super) fetched: &'a [LineageRecord],
+    pub(super) fetched: Option<&'a FetchedLineage>,
 }
 
 impl RetriedWrite<'_> {
@@ -49,13 +56,12 @@ impl RetriedWrite<'_> {
             return self.answer(stamp);
         }
 
-        let own_records = || ctx.shared.lineage.records_after(key.digest().token(), id.0);
-
         // A single replica keeps neither marks nor expired entries, so only its log shows what the key has had.
         let is_single = ctx.current_replicas(key.partition()).len() == 1;
-        let removed = if is_single && self.held.version().is_none() { own_records().first().copied() } else { None };
+        let removed =
+            if is_single && self.held.version().is_none() { self.records(ctx).first().copied() } else { None };
         let newest = removed.map_or(self.newest, |record| Parent::Exactly(record.stamp));
-        let ancestor = find_ancestor(id, newest, || [&own_records(), self.fetched].concat());
+        let ancestor = find_ancestor(id, newest, || self.records(ctx));
 
         // Flushed versions leave no trace. Nor do expired ones, once the replicas have agreed on them.
         let now = ctx.cluster_time();
@@ -67,7 +73,7 @@ impl RetriedWrite<'_> {
             (Ancestor::Unrecorded, _) => Resolution::NeedsLineage,
             // What has followed the evicted short write in this term did not build on any older version.
             (Ancestor::AtMost(bound), Some(stamp)) if bound >= stamp => self.answer(stamp),
-            _ if is_flushed && self.item.is_none() && is_blind(&self.request.mutation) => self.answer(id.0),
+            _ if is_flushed && self.item.is_none() && is_blind(&self.request.mutation) => self.answer_removed_set(ctx),
             _ if is_flushed => Resolution::InDoubt,
             (Ancestor::Older, _) => Resolution::Run,
             (Ancestor::AtMost(bound), _) if bound > id.0 => self.after_eviction(ctx),
@@ -82,10 +88,29 @@ impl RetriedWrite<'_> {
         let is_evicted = matches!(self.newest, Parent::AtMost(_)) && ctx.shared.settings().store.evict;
 
         match self.request.mutation {
-            Mutation::Store(_) if is_evicted => self.answer(self.request.id.0),
+            Mutation::Store(_) if is_evicted => self.answer_removed_set(ctx),
             Mutation::Remove(_) if is_evicted => Resolution::Answer(MutationOutcome::NotFound),
             _ => Resolution::InDoubt,
         }
+    }
+
+    /// Answers a set whose key was evicted or flushed. Clients may have read the item, so the cas token must be that of
+    /// the last attempt that any replica has seen.
+    fn answer_removed_set(&self, ctx: &Context<'_>) -> Resolution {
+        if self.fetched.is_none_or(|fetched| fetched.pending > 0) {
+            return Resolution::NeedsLineage;
+        }
+
+        let id = self.request.id;
+        let attempts = self.records(ctx).into_iter().filter(|record| record.lineage.write == id);
+        self.answer(attempts.map(|record| record.stamp).max().unwrap_or(id.0))
+    }
+
+    /// Returns the key's records since the write began: this node's, newest first, and then those of other replicas.
+    fn records(&self, ctx: &Context<'_>) -> Vec<LineageRecord> {
+        let mut records = ctx.shared.lineage.records_after(self.request.key.digest().token(), self.request.id.0);
+        records.extend(self.fetched.iter().flat_map(|fetched| &fetched.records));
+        records
     }
 
     /// Returns the answer to the attempt whose version has this stamp.
