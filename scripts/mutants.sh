@@ -874,4 +874,12 @@ mutant quiet_opcode_ignored connection_order/no_write engine/src/worker/request/
   '|| has_quiet_opcode()' \
   ''
 
+# Cluster time does not drift.
+mutant delayed_sample_followed clocks/hangs_beside engine/src/cluster/clocks.rs \
+  'sample.nearest(sample.base_ms, own)' \
+  'sample.base_ms'
+mutant shared_error_stays clocks/an_error_that_all engine/src/control/clocks.rs \
+  'self.slew(now, shared, effects);' \
+  ''
+
 run_mutants

@@ -360,3 +360,37 @@ fn nodes_that_restart_one_after_the_other_with_wrong_clocks_keep_the_clusters_ti
         }
     }
 }
+
+#[test]
+fn hangs_beside_a_dead_node_do_not_move_the_clusters_time() {
+    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+    cluster.crash(2);
+
+    // Samples are valid for a minute, so the last hang leaves only those that it has delayed.
+    for hang in [5, 5, 62] {
+        cluster.run_for(seconds(5));
+        cluster.pause(1);
+        cluster.run_for(seconds(hang));
+        cluster.resume(1);
+    }
+    cluster.run_for(seconds(5));
+
+    cluster.start(2);
+    cluster.await_healthy(&ALL, seconds(90));
+    assert_together(&cluster, 10);
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn an_error_that_all_nodes_share_is_worked_off() {
+    for error_ms in [250, -250] {
+        let mut cluster = Cluster::new(ClusterOptions::default(), 1);
+        cluster.skew_ms = vec![error_ms; 3];
+        cluster.start_all(&ALL);
+        cluster.await_healthy(&ALL, seconds(90));
+
+        cluster.skew_ms = vec![0; 3];
+        cluster.run_for(seconds(250));
+        assert_together(&cluster, 25);
+    }
+}

@@ -6,11 +6,13 @@
 //! several samples, the one with the shortest round trip is kept.
 //!
 //! Each node follows the median of all members' clocks, including its own. With two in the middle it takes the later
-//! one, because clock faults such as a suspended machine make clocks late. This module only computes the target;
-//! [`ClusterTime`](crate::now::ClusterTime) moves towards it.
+//! one, because clock faults such as a suspended machine make clocks late. It moves only as far as the samples prove:
+//! a reply that was delayed by a hang would otherwise push one node ahead, and the others would follow it. This module
+//! only computes the target; [`ClusterTime`](crate::now::ClusterTime) moves towards it.
 //!
 //! Cluster time does not jump when a wall clock is corrected, but the Unix times that clients send change their
-//! meaning. So nodes also report their wall clocks, and all interpret such times by the median of these.
+//! meaning. So nodes also report their wall clocks, and all interpret such times by the median of these. If
+//! cluster time is a little off that median, it is *slewed* back: it runs a thousandth faster or slower.
 
 use std::time::Duration;
 
@@ -27,6 +29,18 @@ pub const SKEW_MAX_MS: u64 = 2000;
 /// How far a node's time may be from the median before it is adjusted, in milliseconds: more than network delays can
 /// explain, and much less than the tolerated error of an expiry.
 pub const FOLLOW_ABOVE_MS: u64 = 100;
+
+/// Cluster time is slewed by [`SLEW_STEP_MS`] this often. That is twice NTP's rate, and so slow that the oldest valid
+/// sample is off by less than [`FOLLOW_ABOVE_MS`].
+pub const SLEW_EVERY: Duration = Duration::from_secs(5);
+
+const SLEW_STEP_MS: i64 = 5;
+
+/// Smaller differences from the wall clock are left alone, in milliseconds.
+const SLEW_ABOVE_MS: u64 = 20;
+
+/// A larger difference from the wall clock means that this was set. Slewing would then distort lifetimes for days.
+pub const SLEW_MAX_MS: u64 = 60_000;
 
 /// How long a sample is valid. Idle nodes ping two peers a second round-robin, so in a cluster of two hundred most
 /// samples are renewed in time.
@@ -49,6 +63,21 @@ struct ClockSample {
 }
 
 impl ClockSample {
+    /// Of the values that one of this sample's bases can really have, returns the one nearest to `wanted`.
+    fn nearest(&self, measured: u64, wanted: u64) -> u64 {
+        let error_ms = self.rtt_ms.div_ceil(2);
+        wanted.clamp(measured.saturating_sub(error_ms), measured.saturating_add(error_ms))
+    }
+
+    /// The best guess of a base for a starting node: its own clock, unless the sample rules that out. After a long round
+    /// trip it errs on the early side, because no other node follows a clock that is late.
+    fn estimate(&self, measured: u64, own: u64) -> u64 {
+        if self.nearest(measured, own) == own {
+            return own;
+        }
+        measured.saturating_sub(self.rtt_ms.saturating_sub(FOLLOW_ABOVE_MS) / 2)
+    }
+
     /// Whether the other node's clocks must have changed since `before`, because delays cannot explain the difference.
     fn differs_from(&self, before: &Self) -> bool {
         let by_delays_ms = (self.rtt_ms + before.rtt_ms) / 2 + 1;
@@ -132,9 +161,8 @@ impl PeerClocks {
     /// all clocks must be near their median, because nobody can know which of two clocks is right.
     pub fn decide_startup(&self, now: Mono, own: u64) -> StartupDecision {
         if let Some(ring_time_seen_at) = self.ring_time_seen_at {
-            let synchronized: Vec<u64> =
-                self.fresh(now).filter(|sample| sample.is_synchronized).map(|sample| sample.base_ms).collect();
-            return match median(synchronized) {
+            let synchronized = self.fresh(now).filter(|sample| sample.is_synchronized);
+            return match median(synchronized.map(|sample| sample.estimate(sample.base_ms, own)).collect()) {
                 Some(base) if now.since(ring_time_seen_at) >= SAMPLING_TIME => StartupDecision::Synchronize(base),
                 _ => StartupDecision::Wait,
             };
@@ -148,7 +176,7 @@ impl PeerClocks {
             return StartupDecision::Wait;
         }
 
-        let all: Vec<u64> = self.fresh(now).map(|sample| sample.base_ms).chain([own]).collect();
+        let all: Vec<u64> = self.fresh(now).map(|sample| sample.estimate(sample.base_ms, own)).chain([own]).collect();
         let count = all.len();
         let Some(base) = median(all.clone()) else { return StartupDecision::Synchronize(own) };
         let near = all.iter().filter(|other| other.abs_diff(base) <= SKEW_MAX_MS).count();
@@ -161,8 +189,8 @@ impl PeerClocks {
 
     /// The base that a synchronized node should move to, or `None` if it is close enough to the median.
     pub fn follow(&self, now: Mono, own: u64) -> Option<u64> {
-        let synchronized = self.fresh(now).filter(|sample| sample.is_synchronized).map(|sample| sample.base_ms);
-        let base = median(synchronized.chain([own]).collect())?;
+        let synchronized = self.fresh(now).filter(|sample| sample.is_synchronized);
+        let base = median(synchronized.map(|sample| sample.nearest(sample.base_ms, own)).chain([own]).collect())?;
         (base.abs_diff(own) > FOLLOW_ABOVE_MS).then_some(base)
     }
 
@@ -172,7 +200,8 @@ impl PeerClocks {
     /// The clients' wall clock is the median of the nodes' wall clocks. With two in the middle it is the value between
     /// them that is nearest to cluster time, so that one of two nodes cannot move it alone.
     pub fn wall_ahead(&self, now: Mono, base: u64, own: u64, members: usize) -> Option<i64> {
-        let mut walls: Vec<u64> = self.fresh(now).map(|sample| sample.wall_base_ms).chain([own]).collect();
+        let others = self.fresh(now).map(|sample| sample.nearest(sample.wall_base_ms, base));
+        let mut walls: Vec<u64> = others.chain([own]).collect();
         if walls.len() < majority(members) {
             return None;
         }
@@ -211,6 +240,12 @@ impl PeerClocks {
             skews.join(", ")
         )
     }
+}
+
+/// By how many milliseconds to move a cluster time that the wall clock is this far ahead of, at each [`SLEW_EVERY`].
+pub fn slew_step(wall_ahead_ms: i64) -> Option<i64> {
+    let is_slewed = (SLEW_ABOVE_MS..=SLEW_MAX_MS).contains(&wall_ahead_ms.unsigned_abs());
+    is_slewed.then_some(wall_ahead_ms.signum() * SLEW_STEP_MS)
 }
 
 fn is_fresh(sample: &ClockSample, now: Mono) -> bool {
@@ -342,6 +377,23 @@ mod tests {
             assert_eq!(heard(offsets, true).follow(now, OWN), base, "{offsets:?}");
             assert_eq!(heard(offsets, false).follow(now, OWN), None, "{offsets:?}: no cluster's time");
         }
+    }
+
+    #[test]
+    fn a_sample_counts_only_as_precisely_as_its_round_trip() {
+        let now = Mono(6_000_000);
+        let after_a_hang = |ahead_ms: u64| {
+            let mut clocks = PeerClocks::default();
+            clocks.record(&name(1), &shown(OWN + 6000 + ahead_ms, true), Mono(1_000_000), now);
+            clocks
+        };
+
+        assert_eq!(after_a_hang(0).follow(now, OWN), None);
+        assert_eq!(after_a_hang(700).follow(now, OWN), Some(OWN + 700));
+
+        let started = now.after(SAMPLING_TIME);
+        assert_eq!(after_a_hang(0).decide_startup(started, OWN), StartupDecision::Synchronize(OWN));
+        assert_eq!(after_a_hang(0).decide_startup(started, OWN + HOUR_MS), StartupDecision::Synchronize(OWN + 50));
     }
 
     #[test]

@@ -15,7 +15,9 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::message::{ControlReply, NodeStatus};
 use memring_protocol::ring::{MemberState, NodeName, RingConfig};
 
-use crate::cluster::clocks::{FOLLOW_ABOVE_MS, PeerClocks, ReportedClocks, SKEW_MAX_MS, StartupDecision};
+use crate::cluster::clocks::{
+    FOLLOW_ABOVE_MS, PeerClocks, ReportedClocks, SKEW_MAX_MS, SLEW_EVERY, StartupDecision, slew_step,
+};
 use crate::cluster::membership::Membership;
 use crate::cluster::ring::RingConsensus;
 use crate::effect::Effect;
@@ -48,6 +50,7 @@ pub(super) struct TimeSync {
     /// Whether the node uses the cluster's time.
     is_synchronized: bool,
     held_config: Option<HeldConfig>,
+    slewed_at: Mono,
     skew_logged_at: Option<Mono>,
     /// Whether the log shows that this machine's wall clock differs from the others'.
     has_warned: bool,
@@ -111,6 +114,7 @@ impl TimeSync {
 
         if self.is_synchronized {
             self.follow_peers(now, time, effects);
+            self.slew(now, shared, effects);
             return self.update_wall_offset(now, shared);
         }
         if self.is_standalone {
@@ -139,6 +143,27 @@ impl TimeSync {
             time = time.moved_to(base, now.mono);
         }
         self.set_time(time, effects);
+    }
+
+    /// Moves one step towards the wall clock, if a step is due. Nodes would keep an error that they share for ever.
+    fn slew(&mut self, now: Now, shared: &Shared, effects: &mut Vec<Effect>) {
+        if now.mono.since(self.slewed_at) < SLEW_EVERY {
+            return;
+        }
+        self.slewed_at = now.mono;
+
+        if let Some(OwnClocks { time, .. }) = self.own
+            && let Some(base) = time.steady_base()
+            && let Some(step_ms) = self.measure_wall_ahead(now, shared).and_then(slew_step)
+        {
+            self.set_time(time.moved_to(base.saturating_add_signed(step_ms), now.mono), effects);
+        }
+    }
+
+    fn measure_wall_ahead(&self, now: Now, shared: &Shared) -> Option<i64> {
+        let OwnClocks { wall_base, time } = self.own?;
+        let members = shared.topology().layout().map_or(1, |layout| layout.config.members.len());
+        self.clocks.wall_ahead(now.mono, time.base(now.mono), wall_base, members)
     }
 
     fn log_skew(&mut self, now: Now, reason: &str) {
@@ -224,10 +249,9 @@ impl TimeSync {
     fn update_wall_offset(&mut self, now: Now, shared: &Shared) {
         let Some(OwnClocks { wall_base, time }) = self.own else { return };
         let base = time.base(now.mono);
-        let members = shared.topology().layout().map_or(1, |layout| layout.config.members.len());
 
         let before = shared.wall_ahead().0;
-        let agreed = self.clocks.wall_ahead(now.mono, base, wall_base, members);
+        let agreed = self.measure_wall_ahead(now, shared);
         let ahead = agreed.filter(|ahead| ahead.abs_diff(before) > FOLLOW_ABOVE_MS).unwrap_or(before);
         shared.cluster.set_wall_ahead_ms(ahead);
 
