@@ -685,7 +685,7 @@ mutant saved_spares_stay cold_replicas/saved_spare_copies engine/src/control/cop
 mutant copies_change_at_once cold_replicas/the_number_of_copies engine/src/cluster/ring/next_move.rs \
   '!synced.contains(&self.own.name)' \
   'false && !synced.contains(&self.own.name)'
-mutant all_nodes_found planned_stops/a_cluster_whose engine/src/cluster/ring/founders.rs \
+mutant all_nodes_found planned_stops/a_cluster_whose_nodes engine/src/cluster/ring/founders.rs \
   'present.contains(name)' \
   'true || present.contains(name)'
 mutant late_members_not_awaited planned_stops/a_cluster_waits_for engine/src/cluster/restart.rs \
@@ -881,5 +881,8 @@ mutant delayed_sample_followed clocks/hangs_beside engine/src/cluster/clocks.rs 
 mutant shared_error_stays clocks/an_error_that_all engine/src/control/clocks.rs \
   'self.slew(now, shared, effects);' \
   ''
+mutant new_ring_forgets_lead planned_stops/a_cluster_whose_time engine/src/cluster/clocks.rs \
+  'base.saturating_add(self.founders_lead_ms(now))' \
+  'base'
 
 run_mutants

@@ -352,3 +352,19 @@ fn recovery_keeps_to_its_rate_and_every_node_knows_the_time_left() {
     assert!((0..KEYS).all(|key| cluster.holds(2, &format!("k{key}"))));
     assert_eq!(seconds_left(&cluster, 2), None);
 }
+
+#[test]
+fn a_cluster_whose_time_is_seconds_off_the_wall_clock_keeps_its_items_and_prolongs_none() {
+    for wall_ahead_ms in [-8000, 3000] {
+        let mut cluster = filled(options(3));
+        cluster.skew_ms = vec![wall_ahead_ms; 3];
+        cluster.run_for(seconds(4));
+        assert_eq!(cluster.call(0, "set lock 0 2 1\r\nx"), Some(Response::Stored));
+
+        stop(&mut cluster, &[1, 2]);
+        cluster.crash(0);
+        cluster.run_for(seconds(1));
+        start(&mut cluster, &ALL);
+        assert_eq!((get(&mut cluster, 0, "lock"), hits(&mut cluster, 0)), (None, KEYS), "{wall_ahead_ms}");
+    }
+}

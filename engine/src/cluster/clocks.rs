@@ -40,7 +40,7 @@ const SLEW_STEP_MS: i64 = 5;
 const SLEW_ABOVE_MS: u64 = 20;
 
 /// A larger difference from the wall clock means that this was set. Slewing would then distort lifetimes for days.
-pub const SLEW_MAX_MS: u64 = 60_000;
+const SLEW_MAX_MS: u64 = 60_000;
 
 /// How long a sample is valid. Idle nodes ping two peers a second round-robin, so in a cluster of two hundred most
 /// samples are renewed in time.
@@ -117,9 +117,21 @@ pub struct PeerClocks {
     ring_time_seen_at: Option<Mono>,
     /// Since when each node is visible.
     seen_since: LiteMap<NodeName, Mono>,
+    lead_ms: u64,
 }
 
 impl PeerClocks {
+    /// Creates the state of a node whose saved items are from a ring that the wall clock was this far ahead of.
+    pub fn after_stop(wall_ahead_ms: i64) -> Self {
+        Self { lead_ms: significant_lead(wall_ahead_ms.min(0).unsigned_abs()), ..Self::default() }
+    }
+
+    /// The *lead*: how far the time of this node's last ring was ahead of the wall clock. A new ring begins with it,
+    /// because saved expiry times and stamps are in that time. A starting node shows it in the time that it reports.
+    pub fn lead_ms(&self) -> u64 {
+        self.lead_ms
+    }
+
     /// Records the clocks in the reply to a ping that was sent at `sent`.
     pub fn record(&mut self, name: &NodeName, reported: &ReportedClocks, sent: Mono, now: Mono) {
         let rtt_ms = now.since(sent).as_millis() as u64;
@@ -158,7 +170,7 @@ impl PeerClocks {
     /// Decides which time a starting node uses; `own` is the base of its own clock.
     ///
     /// If a ring is visible, the node uses the ring's time, whatever its own clock shows. Otherwise more than half of
-    /// all clocks must be near their median, because nobody can know which of two clocks is right.
+    /// all wall clocks must be near their median, because nobody can know which of two clocks is right.
     pub fn decide_startup(&self, now: Mono, own: u64) -> StartupDecision {
         if let Some(ring_time_seen_at) = self.ring_time_seen_at {
             let synchronized = self.fresh(now).filter(|sample| sample.is_synchronized);
@@ -176,12 +188,13 @@ impl PeerClocks {
             return StartupDecision::Wait;
         }
 
-        let all: Vec<u64> = self.fresh(now).map(|sample| sample.estimate(sample.base_ms, own)).chain([own]).collect();
+        let all: Vec<u64> =
+            self.fresh(now).map(|sample| sample.estimate(sample.wall_base_ms, own)).chain([own]).collect();
         let count = all.len();
         let Some(base) = median(all.clone()) else { return StartupDecision::Synchronize(own) };
         let near = all.iter().filter(|other| other.abs_diff(base) <= SKEW_MAX_MS).count();
         if near * 2 > count {
-            StartupDecision::Synchronize(base)
+            StartupDecision::Synchronize(base.saturating_add(self.founders_lead_ms(now)))
         } else {
             StartupDecision::Skewed(self.describe_skew(now, own))
         }
@@ -222,6 +235,12 @@ impl PeerClocks {
         }
     }
 
+    /// The largest lead of any starting node. The items of a node with a smaller one expire early, and none late.
+    fn founders_lead_ms(&self, now: Mono) -> u64 {
+        let others = self.fresh(now).map(|sample| sample.base_ms.saturating_sub(sample.wall_base_ms));
+        others.map(significant_lead).fold(self.lead_ms, u64::max)
+    }
+
     fn fresh(&self, now: Mono) -> impl Iterator<Item = &ClockSample> {
         self.samples.values().filter(move |sample| is_fresh(sample, now))
     }
@@ -229,7 +248,7 @@ impl PeerClocks {
     fn describe_skew(&self, now: Mono, own: u64) -> String {
         let mut skews = Vec::new();
         for (name, sample) in self.samples.iter().filter(|(_, sample)| is_fresh(sample, now)) {
-            let seconds = (sample.base_ms as f64 - own as f64) / 1000.0;
+            let seconds = (sample.wall_base_ms as f64 - own as f64) / 1000.0;
             let direction = if seconds < 0.0 { "behind" } else { "ahead" };
             skews.push(format!("{name} {:.1} s {direction}", seconds.abs()));
         }
@@ -246,6 +265,11 @@ impl PeerClocks {
 pub fn slew_step(wall_ahead_ms: i64) -> Option<i64> {
     let is_slewed = (SLEW_ABOVE_MS..=SLEW_MAX_MS).contains(&wall_ahead_ms.unsigned_abs());
     is_slewed.then_some(wall_ahead_ms.signum() * SLEW_STEP_MS)
+}
+
+/// Returns 0 for a lead that may be a measuring error, or that slewing would not remove.
+fn significant_lead(lead_ms: u64) -> u64 {
+    if lead_ms > FOLLOW_ABOVE_MS && lead_ms <= SLEW_MAX_MS { lead_ms } else { 0 }
 }
 
 fn is_fresh(sample: &ClockSample, now: Mono) -> bool {

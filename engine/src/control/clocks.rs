@@ -23,6 +23,7 @@ use crate::cluster::ring::RingConsensus;
 use crate::effect::Effect;
 use crate::now::{ClusterTime, LocalClock, Mono, Now};
 use crate::state::Shared;
+use crate::state::saved::SavedCopies;
 
 /// How often the log repeats that differing clocks prevent the founding of a ring.
 const SKEW_LOG_EVERY: Duration = Duration::from_secs(10);
@@ -73,8 +74,9 @@ struct HeldConfig {
 }
 
 impl TimeSync {
-    pub(super) fn new(is_standalone: bool) -> Self {
-        Self { is_standalone, ..Self::default() }
+    pub(super) fn new(is_joining: bool, saved: Option<&SavedCopies>) -> Self {
+        let clocks = PeerClocks::after_stop(saved.map_or(0, |saved| saved.wall_ahead_ms));
+        Self { is_standalone: !is_joining && saved.is_none(), clocks, ..Self::default() }
     }
 
     pub(super) fn is_synchronized(&self) -> bool {
@@ -121,6 +123,7 @@ impl TimeSync {
             return self.synchronize(now, shared, wall_base, effects);
         }
 
+        self.follow_wall_clock(now, effects);
         match self.decide_startup(now, wall_base, consensus) {
             // The node that sent the ring config has a clock: wait for it.
             _ if self.awaits_ring_clock(now) => {}
@@ -195,13 +198,21 @@ impl TimeSync {
             tracing::info!("this machine was suspended for {:.1} s", suspended.as_secs_f64());
         }
 
-        if !self.is_synchronized && wall_base.abs_diff(time.base(now.mono)) > FOLLOW_ABOVE_MS {
-            // Nothing depends on this time yet, and a ring may be founded by it.
-            time = ClusterTime::of_base(wall_base);
-        }
-
         self.set_time(time, effects);
+        if !self.is_synchronized {
+            self.follow_wall_clock(now, effects);
+        }
         self.update_wall_offset(now, shared);
+    }
+
+    /// Sets the time of a starting node. Nothing depends on it yet, and a ring may be founded by it.
+    fn follow_wall_clock(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        let Some(OwnClocks { wall_base, time }) = self.own else { return };
+
+        let base = wall_base.saturating_add(self.clocks.lead_ms());
+        if base.abs_diff(time.base(now.mono)) > FOLLOW_ABOVE_MS {
+            self.set_time(ClusterTime::of_base(base), effects);
+        }
     }
 
     /// Whether this node knows of a ring of others, but has heard none of their clocks.

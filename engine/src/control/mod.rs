@@ -142,7 +142,7 @@ impl Control {
             membership.set_join_list(now, &JoinList::default(), &mut Vec::new());
         }
 
-        let is_standalone = !settings.joining && saved.is_none();
+        let time = TimeSync::new(settings.joining, saved.as_ref());
         let copies = LocalCopies::new(Arc::clone(&shared), saved);
         Self {
             membership,
@@ -150,7 +150,7 @@ impl Control {
             restart: restart::new_restart(settings, copies.last_stop()),
             rings: RingChanges::default(),
             calls: ControlCalls::default(),
-            time: TimeSync::new(is_standalone),
+            time,
             peers: PeerMonitor::new(Arc::clone(&shared)),
             copies,
             repair: AntiEntropy::new(Arc::clone(&shared)),

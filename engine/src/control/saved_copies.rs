@@ -29,8 +29,8 @@ use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId};
 use crate::cluster::saved_copies::{SavedCopyError, SavedCopyQuorum, SavedPlacement};
 use crate::now::Mono;
 use crate::replica::delta::Denial;
-use crate::state::Layout;
 use crate::state::saved::SavedCopies;
+use crate::state::{Layout, Shared};
 
 /// How long the founders of a ring have to report how they last stopped.
 const INQUIRY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,8 +38,8 @@ const INQUIRY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How soon a founder that has not answered is queried again.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// A new ring starts at wall-clock time. If that is further behind the old ring's, saved items would expire too late.
-const WALL_BEHIND_MAX_MS: i64 = 1000;
+/// If a new ring's time is further behind the old ring's, saved items would expire too late.
+const TIME_BEHIND_MAX_MS: i64 = 1000;
 
 /// The open question to the founders of a new ring: how did each of them last stop?
 struct LastStopQuery {
@@ -101,7 +101,8 @@ impl SavedCopyTracker {
     }
 
     /// Checks a ring config against the saved copies. Call it before the node uses the config.
-    pub(super) fn on_config(&mut self, now: Mono, layout: &Layout, me: &NodeName) -> Option<SavedCopyVerdict> {
+    pub(super) fn on_config(&mut self, now: Mono, layout: &Layout, shared: &Shared) -> Option<SavedCopyVerdict> {
+        let me = &shared.settings().name;
         let config = &*layout.config;
         if let Some((ring, epoch)) = self.first_config {
             // A later config. The candidates' quorums allow for one change of the ring (one epoch), and no more.
@@ -125,7 +126,7 @@ impl SavedCopyTracker {
         if config.epoch > Epoch(2) || config.voters().all(|voter| voter.name != *me) {
             return self.drop_all(SavedCopyError::OtherRing);
         }
-        if saved.wall_ahead_ms < -WALL_BEHIND_MAX_MS {
+        if shared.wall_ahead().0.min(0).saturating_sub(saved.wall_ahead_ms) > TIME_BEHIND_MAX_MS {
             return self.drop_all(SavedCopyError::ClockSetBack);
         }
 

@@ -65,7 +65,7 @@ impl LocalCopies {
 
     /// Keeps or drops saved copies for a new layout. Call it before the node uses the layout.
     pub(in crate::control) fn check_saved(&mut self, now: Now, layout: &Layout) {
-        if let Some(verdict) = self.saved.on_config(now.mono, layout, &self.shared.settings().name) {
+        if let Some(verdict) = self.saved.on_config(now.mono, layout, &self.shared) {
             self.apply_verdict(verdict);
         }
     }
