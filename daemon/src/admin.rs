@@ -247,6 +247,9 @@ struct StatusJson {
     status: StatusView,
     /// The counters of refusals and disk errors that have grown in the last minutes.
     recent: BTreeMap<String, u64>,
+    /// Why this start has not kept saved items.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    saved_item_losses: Vec<String>,
 }
 
 /// Returns the function that renders `config get status`: the engine's status, plus what only the server knows.
@@ -255,7 +258,8 @@ pub(crate) fn status_text(join_problems: Arc<JoinProblems>, context: Arc<ServerC
         let cluster = ClusterView { waiting: join_problems.waiting(shared), ..status.cluster };
         context.resources.publish_stats(shared);
         let recent = context.recent.growth(&stat_lines(shared, context.resources.clock.now().cluster, ""));
-        serde_json::to_string(&StatusJson { status: StatusView { cluster, ..status }, recent }).ok()
+        let status = StatusView { cluster, ..status };
+        serde_json::to_string(&StatusJson { status, recent, saved_item_losses: shared.loss_messages() }).ok()
     })
 }
 

@@ -64,6 +64,7 @@ fn own_report(admin: &Admin, cluster: &ClusterView) -> NodeReport {
         members: cluster.members.iter().map(member).collect(),
         recent: Some(context.recent.growth(&stats)),
         estimate: cluster.estimate.clone(),
+        saved_item_losses: Vec::new(),
     };
     let [stats, settings] =
         [(stats, &STATS[..]), (stat_lines(shared, now, "settings"), &SETTINGS[..])].map(|(lines, names)| {

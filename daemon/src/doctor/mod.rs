@@ -27,3 +27,13 @@ pub struct DoctorFinding {
     /// What the operator should do.
     pub remedy: Remedy,
 }
+
+/// What has happened to the nodes and needs no remedy now. Unlike a finding, a note is no fault of the cluster.
+pub fn notes(results: &[NodeResult]) -> Vec<String> {
+    let mut notes = Vec::new();
+    for report in results.iter().filter_map(|result| result.report.as_ref().ok()) {
+        let RingStatus { node, saved_item_losses, .. } = &report.status;
+        notes.extend(saved_item_losses.iter().map(|loss| format!("{node} lost saved items at its start: {loss}")));
+    }
+    notes
+}

@@ -78,6 +78,9 @@ pub struct RingStatus {
     pub recent: Option<BTreeMap<String, u64>>,
     /// The hit rate at other sizes of the cache, if the cluster has an estimate.
     pub estimate: Option<EstimateView>,
+    /// Why its start has not kept saved items. These messages name files, so the admin port leaves them out.
+    #[serde(skip_serializing)]
+    pub saved_item_losses: Vec<String>,
 }
 
 /// A member of a ring, as one node sees it.

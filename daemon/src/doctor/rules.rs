@@ -328,6 +328,7 @@ mod tests {
                     members: [1, 2, 3].map(|number| member(number, "alive")).to_vec(),
                     recent: Some(recent.map(|(name, count)| (name.to_owned(), count)).into()),
                     estimate: None,
+                    saved_item_losses: Vec::new(),
                 },
                 stats: map(&[
                     ("pid", "1"),

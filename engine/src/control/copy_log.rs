@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use crate::cluster::forecast::{Forecast, TimeLeft};
+use crate::cluster::forecast::TimeLeft;
 use crate::now::Mono;
+use crate::state::{LossCause, Shared};
 
 /// The time between two lines about the progress.
 const LOG_EVERY: Duration = Duration::from_secs(5);
@@ -25,7 +26,11 @@ pub(super) struct CopyLog {
 
 impl CopyLog {
     /// Logs the start of a recovery when `pending` becomes positive, and its statistics when it is zero again.
-    pub(super) fn on_pending(&mut self, now: Mono, pending: usize, forecast: &Forecast) {
+    pub(super) fn on_pending(&mut self, now: Mono, pending: usize, shared: &Shared) {
+        if pending == 0 {
+            self.report_dropped(shared);
+        }
+
         self.partitions = self.partitions.max(pending);
         match self.began {
             None if pending > 0 => {
@@ -41,7 +46,7 @@ impl CopyLog {
             Some(_) if pending != self.logged_pending && now.since(self.logged_at) >= LOG_EVERY => {
                 self.logged_at = now;
                 self.logged_pending = pending;
-                self.log_progress(pending, TimeLeft(forecast.seconds_left()));
+                self.log_progress(pending, TimeLeft(shared.cluster.forecast().seconds_left()));
             }
             None | Some(_) => {}
         }
@@ -54,15 +59,20 @@ impl CopyLog {
     }
 
     fn log_totals(&self, took: Duration) {
-        let Self { entries, bytes, kept, dropped, .. } = *self;
+        let Self { entries, bytes, kept, .. } = *self;
         let megabytes = bytes as f64 / 1e6;
         let seconds = took.as_secs_f64();
         let saved = if kept > 0 { format!("; kept the saved items of {kept} partitions") } else { String::new() };
         tracing::info!("copied {entries} items ({megabytes:.1} MB) in {seconds:.1} s{saved}");
+    }
 
+    fn report_dropped(&mut self, shared: &Shared) {
+        let dropped = std::mem::take(&mut self.dropped);
         if dropped > 0 {
-            tracing::warn!(
-                "dropped the saved items of {dropped} partitions: the other replicas could not prove that they are current"
+            let reason = "the other replicas could not prove that they are current";
+            shared.report_loss(
+                LossCause::Unconfirmed,
+                format!("dropped the saved items of {dropped} partitions: {reason}"),
             );
         }
     }

@@ -19,7 +19,7 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::FlushState;
 use memring_protocol::prefix_flush::PrefixTable;
 
-use crate::state::Settings;
+use crate::state::{LossCause, Settings};
 use crate::store::disk::HEADER_BYTES;
 
 /// One sector, so that the write is atomic.
@@ -75,6 +75,18 @@ pub(super) enum HeaderError {
     TooOld,
     #[error("it contains a pending flush, which must not reach the nodes that this node joins")]
     PendingFlush,
+}
+
+impl HeaderError {
+    pub(super) fn cause(&self) -> LossCause {
+        match self {
+            Self::Magic | Self::Version | Self::Owner => LossCause::Foreign,
+            Self::SegmentSize => LossCause::Limits,
+            Self::Damaged => LossCause::Damaged,
+            Self::TooOld => LossCause::TooOld,
+            Self::PendingFlush => LossCause::PendingFlush,
+        }
+    }
 }
 
 /// The constant start of the header: format, owner and segment size.

@@ -15,6 +15,7 @@ use memring_protocol::key::{PARTITIONS, Partition};
 use super::header::{self, CleanShutdown, HeaderError, RunRecord};
 use super::writer::{DiskWriter, Footer};
 use crate::now::Now;
+use crate::state::LossCause;
 use crate::store::disk::WriteStream;
 use crate::store::disk::footer::{END_BYTES, SegmentLabel, decode_label};
 
@@ -27,6 +28,8 @@ pub struct DiskScan {
     pub is_trusted: bool,
     /// The number of segments that were lost, fully or in part.
     pub damaged: u64,
+    /// The number of segments that a planned stop had no time to close.
+    pub unclosed: u64,
     /// Whether the file is marked as cleanly closed and could not be marked as in use. The node must not serve then: a
     /// later run would trust the file, and return values that this run has overwritten.
     pub stays_closed: bool,
@@ -60,7 +63,22 @@ impl DiskWriter {
             let _ = self.write_header(&last_run);
             return None;
         };
+        self.report_losses(&scan);
         Some(DiskScan { snapshot: last_run.snapshot, ..scan })
+    }
+
+    fn report_losses(&self, scan: &DiskScan) {
+        let DiskScan { damaged, unclosed, .. } = *scan;
+        let name = self.file.name();
+
+        if damaged > 0 {
+            let message = format!("{damaged} segments of {name} are damaged or not this node's; their values are lost");
+            self.shared.report_loss(LossCause::Damaged, message);
+        }
+        if unclosed > 0 {
+            let message = format!("the last stop did not close {unclosed} segments of {name}; their values are lost");
+            self.shared.report_loss(LossCause::Unsaved, message);
+        }
     }
 
     fn read_footers(
@@ -121,7 +139,10 @@ impl DiskWriter {
         match closed {
             // After a recorded stop, only the footers that this stop rewrote are free of outdated items.
             Some(closed) if closed.run == label.closed_by => {}
-            Some(_) => stubs.clear(),
+            Some(_) => {
+                scan.unclosed += u64::from(!stubs.is_empty());
+                stubs.clear();
+            }
             None => stubs.truncate(store.unverified_max(&self.tier) - scan.count),
         }
         let Some(first) = stubs.first() else { return self.erase_footer(region) };
@@ -155,7 +176,7 @@ impl DiskWriter {
             Err(reason) => reason,
         };
 
-        tracing::warn!("not trusting {}: {reason}", self.file.name());
+        self.shared.report_loss(reason.cause(), format!("not trusting {}: {reason}", self.file.name()));
         RunRecord::NONE
     }
 

@@ -43,7 +43,7 @@ use self::flush::FlushSync;
 pub(crate) use self::members::PingReport;
 pub use self::members::{Admission, CopyProgress, DrainState, DrainView, Layout, LinkPermit, PeerAddresses, Topology};
 use self::members::{ClusterState, Heartbeat, Lifecycle, PeerFeatures, PeerHealth, TopologyCache};
-pub use self::persistence::{saved, snapshot};
+pub use self::persistence::{LossCause, saved, snapshot};
 pub(crate) use self::settings::Transport;
 pub use self::settings::{
     ClientPorts, Levels, LevelsView, MemcachedCompatSettings, MemoryPortion, Namespace, NamespaceView, Settings,

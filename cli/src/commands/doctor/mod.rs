@@ -8,7 +8,7 @@ mod collect;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command};
-use memring_daemon::doctor::{DoctorFinding, findings};
+use memring_daemon::doctor::{DoctorFinding, findings, notes};
 
 use crate::output::outcome::{self, FAILED, Failure};
 use crate::output::{json, print};
@@ -23,7 +23,8 @@ pub(crate) fn command() -> Command {
             "Queries all servers of --server, and all nodes that they know. Run it where clients run: ports are tried from here.\n\
              The exit code is 1 if there are findings.\n\n\
              It checks members, the quorum, ports, names, clocks, limits, disks, versions and the size of the cache. Each finding\n\
-             has a remedy. Refusals and disk errors count for five minutes.\n\n\
+             has a remedy. Refusals and disk errors count for five minutes.\n\
+             A note says why a node has lost saved items. It is no finding, and goes to stderr with --json.\n\n\
              Examples:\n  memring doctor\n  memring doctor --server memring-0:11211,memring-1:11211,memring-2:11211",
         )
 }
@@ -38,7 +39,13 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
             return Err(Failure::Failed(why.collect::<Vec<_>>().join("; ")));
         }
         let found = findings(&visits);
-        print(&if json::is_enabled(matches) { as_json(&found) } else { as_text(&found, visits.len()) });
+        let notes: String = notes(&visits).iter().map(|note| format!("note: {}\n", outcome::one_line(note))).collect();
+        if json::is_enabled(matches) {
+            print(&as_json(&found));
+            eprint!("{notes}");
+        } else {
+            print(&(as_text(&found, visits.len()) + &notes));
+        }
         Ok(if found.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
     })
 }

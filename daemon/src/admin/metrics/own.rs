@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use memring_engine::report::{self, EstimateView, NodeStats, PeerStats};
-use memring_engine::state::{DrainState, NamespaceReport, OWN_STATS, StatInputs, StatSource};
+use memring_engine::state::{DrainState, LossCause, NamespaceReport, OWN_STATS, StatInputs, StatSource};
 use memring_engine::store::{DiskStats, MemoryShare};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::estimate::{SIZE_FACTORS, SIZES};
@@ -69,6 +69,10 @@ const ALWAYS: &[Metric] = &[
         vec![(vec![settings.name.to_string(), settings.zone.clone(), settings.cluster.clone()], Integer(1))]
     })),
     Metric("memring_ready", "1 if the node is in a ring and is not stopping.", One(|s| s.node.is_ready.into())),
+    Metric("memring_saved_item_losses_total", "Losses of saved items at this start, by cause. Each is an error in the log.",
+        Any(&["cause"], |s| LossCause::LABELS.map(|(cause, label)| {
+            (vec![label.to_owned()], Integer(s.context.shared.loss_count(cause)))
+        }).into())),
     Metric("memring_log_lines_suppressed_total", "Log lines suppressed because one call site logged too many.",
         One(|_| log::suppressed_lines())),
     Metric("process_resident_memory_bytes", "Resident memory of the process.", One(|_| process::resident_bytes())),

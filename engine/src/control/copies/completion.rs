@@ -39,7 +39,7 @@ impl LocalCopies {
             self.complete_some(now, repair);
         }
         self.shared.cluster.note_incomplete(now.mono, self.recovery.len());
-        self.log.on_pending(now.mono, self.recovery.len(), &self.shared.cluster.forecast());
+        self.log.on_pending(now.mono, self.recovery.len(), &self.shared);
 
         if self.is_recovering() || epoch <= self.reported_epoch || self.shared.topology().me().is_none() {
             return None;

@@ -11,10 +11,11 @@ use memring_protocol::message::{LastStop, Provenance};
 use memring_protocol::ring::NodeName;
 
 use super::LocalCopies;
+use crate::cluster::saved_copies::SavedCopyError;
 use crate::control::saved_copies::SavedCopyVerdict;
 use crate::now::{Mono, Now};
-use crate::state::Layout;
 use crate::state::saved::SavedCopies;
+use crate::state::{Layout, LossCause};
 
 /// The allowance for clock skew in the times of a saved copy. It must stay well below `--refound-after`.
 const CLOCK_MARGIN: Duration = Duration::from_secs(2);
@@ -101,10 +102,14 @@ impl LocalCopies {
                 // Saved flushes apply only now: they must not reach another ring, and delayed ones need cluster time.
                 self.shared.merge_flush(saved.flush);
                 self.shared.merge_prefixes(&saved.prefixes);
-                saved.partitions.into_iter().filter(|partition| !self.saved.is_candidate(*partition)).collect()
+
+                let mut unused = saved.partitions;
+                unused.retain(|partition| !self.saved.is_candidate(*partition));
+                self.report_dropped(&unused, &SavedCopyError::Moved);
+                unused
             }
             SavedCopyVerdict::Drop(partitions, reason) => {
-                tracing::warn!("dropping the saved items of {} partitions: {reason}", partitions.len());
+                self.report_dropped(&partitions, &reason);
                 self.shared.telemetry.counters.control.saved_partitions_dropped.add(partitions.len() as u64);
                 partitions
             }
@@ -113,6 +118,22 @@ impl LocalCopies {
         for partition in dropped {
             self.start_empty(partition);
         }
+    }
+
+    fn report_dropped(&self, partitions: &[Partition], reason: &SavedCopyError) {
+        if partitions.is_empty() {
+            return;
+        }
+
+        let cause = match reason {
+            SavedCopyError::OtherRing | SavedCopyError::Moved | SavedCopyError::ForeignMember(_) => {
+                LossCause::RingChanged
+            }
+            SavedCopyError::TooFew(..) => LossCause::Unconfirmed,
+            SavedCopyError::ClockSetBack => LossCause::Clock,
+        };
+        self.shared
+            .report_loss(cause, format!("dropping the saved items of {} partitions: {reason}", partitions.len()));
     }
 
     /// Empties a copy if it is a candidate.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::Mutex;
 
 use super::drain::DrainView;
-use crate::state::persistence::SavedCopies;
+use crate::state::persistence::{Losses, SavedCopies};
 
 #[derive(Default)]
 pub(crate) struct Lifecycle {
@@ -13,6 +13,7 @@ pub(crate) struct Lifecycle {
     restored: AtomicBool,
     /// What the last run knew of the copies that it saved, until the control thread starts.
     saved: Mutex<Option<SavedCopies>>,
+    pub(in crate::state) losses: Losses,
     /// A client has requested a drain, and the control thread has not started it yet.
     drain_requested: AtomicBool,
     pub(super) departure: Mutex<DepartureProgress>,

@@ -8,11 +8,15 @@
 //! | `snapshot` | the encoding of an item, and the pages of a node that is alone in its ring |
 //! | `saved` | the sections of a member of a larger ring, which add ballots, tombstones and eviction marks |
 //! | `saved_copies` | the first of those sections: what the member knew when it stopped |
+//! | `losses` | why a start has not kept saved items |
 //! | `disks` | items whose values are on disk, and the simulator's access to single items |
 
 mod disks;
+mod losses;
 pub mod saved;
 mod saved_copies;
 pub mod snapshot;
 
+pub use self::losses::LossCause;
+pub(super) use self::losses::Losses;
 pub(super) use self::saved_copies::SavedCopies;

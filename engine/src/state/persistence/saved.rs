@@ -27,7 +27,7 @@ use parking_lot::Mutex;
 
 pub use super::saved_copies::SavedCopies;
 use super::snapshot::{self, DECODED_ITEMS_MAX, ItemHead, PageBuffer, RestoreStats, SnapshotPage};
-use crate::state::Shared;
+use crate::state::{LossCause, Shared};
 use crate::store::{AccessState, ApplyOutcome, HandoverBatch, InheritedItem, WitnessState};
 
 // The tags of sections.
@@ -70,6 +70,16 @@ pub enum LoadError {
     /// How many values are lost, of how many.
     #[error("{0} of its {1} values on disk are lost")]
     Values(u64, u64),
+}
+
+impl LoadError {
+    /// The rule by which the items are lost.
+    pub fn cause(&self) -> LossCause {
+        match self {
+            Self::Section | Self::Owner(_) => LossCause::Foreign,
+            Self::Incomplete | Self::Values(..) => LossCause::Damaged,
+        }
+    }
 }
 
 /// Makes the sections of a node that was [sealed](crate::control::Control::seal), so that it takes no more writes.

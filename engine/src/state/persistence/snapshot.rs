@@ -17,7 +17,7 @@ use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition};
 use memring_protocol::message::FetchReply;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
-use crate::state::Shared;
+use crate::state::{LossCause, Shared};
 use crate::store::{AccessState, ApplyOutcome, Handover, HandoverBatch, HandoverItem, InheritedItem};
 
 /// A page is full from this size on. With its last item, whose value is in the store's log, it stays below
@@ -233,7 +233,8 @@ impl Shared {
             return false;
         }
 
-        tracing::warn!("dropping the items kept from the last run: the ring has other members with newer data");
+        let message = "dropping the items kept from the last run: the ring has other members with newer data";
+        self.report_loss(LossCause::RingChanged, message);
         true
     }
 

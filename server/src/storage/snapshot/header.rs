@@ -3,9 +3,14 @@
 //! The header holds the state of `flush_all`, which removes items by their stamp (logical write time): the `floor` up
 //! to which all are flushed, a `pending` flush with a delay, and a `paced` flush that is spread over some time.
 
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::time::Duration;
 
-use memring_engine::state::Settings;
+use memring_engine::state::saved::LoadError;
+use memring_engine::state::{LossCause, Settings, Shared};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::frame::cluster_hash;
@@ -53,6 +58,34 @@ pub(super) enum SnapshotRejection {
     CrashLoop(u16),
     #[error("another run has read it, or has used the disk file without it")]
     AlreadyUsed,
+    #[error("the last stop ended before it had saved the items; its log says why")]
+    Empty,
+    #[error("the file ends too early, as after an interrupted stop")]
+    Truncated,
+    #[error("{0}")]
+    Page(String),
+    #[error(transparent)]
+    Sections(#[from] LoadError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl SnapshotRejection {
+    pub(super) fn cause(&self) -> LossCause {
+        match self {
+            Self::Version(_) | Self::WrongCluster => LossCause::Foreign,
+            Self::BadMagic | Self::Damaged | Self::CrashLoop(_) | Self::Page(_) | Self::Io(_) => LossCause::Damaged,
+            Self::TooOld(..) => LossCause::TooOld,
+            Self::PendingFlush => LossCause::PendingFlush,
+            Self::AlreadyUsed => LossCause::Outdated,
+            Self::Empty | Self::Truncated => LossCause::Unsaved,
+            Self::Sections(error) => error.cause(),
+        }
+    }
+
+    pub(super) fn report(&self, shared: &Shared, path: &Path) {
+        shared.report_loss(self.cause(), format!("ignoring and deleting {}: {self}", path.display()));
+    }
 }
 
 /// The header of a snapshot file. The parent module documents its layout.
@@ -106,8 +139,18 @@ impl SnapshotHeader {
         bytes
     }
 
+    pub(super) fn read(file: &File) -> Result<Self, SnapshotRejection> {
+        let mut first = vec![0; file.metadata()?.len().min(BYTES as u64) as usize];
+        file.read_exact_at(&mut first, 0)?;
+        Self::parse(&first)
+    }
+
     /// Parses the header from the first [`BYTES`] bytes of a file, or from all of a shorter file.
-    pub(super) fn parse(bytes: &[u8]) -> Result<Self, SnapshotRejection> {
+    fn parse(bytes: &[u8]) -> Result<Self, SnapshotRejection> {
+        if bytes.is_empty() {
+            return Err(SnapshotRejection::Empty);
+        }
+
         let first =
             bytes.get(..V1_BYTES).filter(|first| first.starts_with(&MAGIC)).ok_or(SnapshotRejection::BadMagic)?;
         let u16_at = |at: usize| u16::from_le_bytes([first[at], first[at + 1]]);

@@ -16,9 +16,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
-use memring_engine::state::Shared;
 use memring_engine::state::saved::{BEFORE_ITEM_BYTES, SectionLoader};
 use memring_engine::state::snapshot::{ITEM_HEAD_BYTES_MAX, PAGE_BYTES_MAX, RestoreStats, item_head_len};
+use memring_engine::state::{LossCause, Shared};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::frame::{self, HEADER_BYTES};
 use memring_protocol::key::Partition;
@@ -27,7 +27,7 @@ use memring_protocol::message::{FetchReply, Message, Reply};
 use parking_lot::Mutex;
 
 use super::FileJob;
-use super::header::{self, ATTEMPTS_OFFSET, SnapshotHeader, SnapshotRejection};
+use super::header::{ATTEMPTS_OFFSET, SnapshotHeader, SnapshotRejection};
 
 /// The bytes before each page: its length and its checksum.
 const PAGE_PREFIX_BYTES: u64 = 8;
@@ -74,8 +74,7 @@ struct PageIndex {
     items: Option<u64>,
     /// The table of prefix flushes, if one was delayed.
     prefix_flushes: Option<PageExtent>,
-    /// Why the file is incomplete, if it is.
-    truncation: Option<&'static str>,
+    is_truncated: bool,
 }
 
 #[derive(Debug, Default)]
@@ -121,7 +120,7 @@ impl<'a> SnapshotReader<'a> {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return OpenedSnapshot::Missing,
             Err(error) => {
-                tracing::error!("ignoring and deleting {}: {error}", path.display());
+                SnapshotRejection::Io(error).report(shared, path);
                 remove(path, None);
                 return OpenedSnapshot::Rejected;
             }
@@ -142,7 +141,7 @@ impl<'a> SnapshotReader<'a> {
                 job,
             })),
             Err(why) => {
-                tracing::warn!("ignoring and deleting {}: {why}", path.display());
+                why.report(shared, path);
                 remove(path, Some(&file));
                 OpenedSnapshot::Rejected
             }
@@ -157,38 +156,34 @@ impl<'a> SnapshotReader<'a> {
         id: Option<u64>,
         shared: &'a Shared,
         job: &FileJob,
-    ) -> Result<(SnapshotHeader, PageIndex, Option<SectionLoader<'a>>, Vec<PageExtent>), String> {
-        let to_text = |error: io::Error| error.to_string();
-        let length = file.metadata().map_err(to_text)?.len();
-        let mut first = vec![0; length.min(header::BYTES as u64) as usize];
-        file.read_exact_at(&mut first, 0).map_err(to_text)?;
+    ) -> Result<(SnapshotHeader, PageIndex, Option<SectionLoader<'a>>, Vec<PageExtent>), SnapshotRejection> {
         let settings = shared.settings();
-        let check = |head: SnapshotHeader| head.check(settings, job.clock.now().cluster).map(|()| head);
-        let head = SnapshotHeader::parse(&first).and_then(check).map_err(|why: SnapshotRejection| why.to_string())?;
+        let length = file.metadata()?.len();
+        let head = SnapshotHeader::read(file)?;
+        head.check(settings, job.clock.now().cluster)?;
         if id.is_some_and(|id| id != head.id()) {
-            return Err(SnapshotRejection::AlreadyUsed.to_string());
+            return Err(SnapshotRejection::AlreadyUsed);
         }
+
         // Count the attempt first, so that a file that crashes the process is rejected after a few starts.
-        file.write_all_at(&(head.attempts + 1).to_le_bytes(), ATTEMPTS_OFFSET).map_err(to_text)?;
-        let index = PageIndex::scan(file, length, &head).map_err(to_text)?;
+        file.write_all_at(&(head.attempts + 1).to_le_bytes(), ATTEMPTS_OFFSET)?;
+        let index = PageIndex::scan(file, length, &head)?;
+        let read = |page: &PageExtent| {
+            read_page(file, page, &mut Vec::new()).map(<[u8]>::to_vec).map_err(SnapshotRejection::Page)
+        };
+
         let (member_loader, mut order) = if head.is_of_member() {
-            if let Some(why) = index.truncation {
-                return Err(why.to_owned());
-            }
             // A member's first page describes its state at the stop. The loader needs it before any items.
-            let (first, others) = index.pages.split_first().ok_or("it is empty")?;
-            let member_loader =
-                SectionLoader::new(shared, read_page(file, first, &mut Vec::new())?).map_err(|why| why.to_string())?;
-            (Some(member_loader), others.to_vec())
+            let pages = index.pages.split_first().filter(|_| !index.is_truncated);
+            let (first, others) = pages.ok_or(SnapshotRejection::Truncated)?;
+            (Some(SectionLoader::new(shared, &read(first)?)?), others.to_vec())
         } else {
             if let Some(table) = &index.prefix_flushes {
                 // A delayed flush must not reach the nodes that this node joins.
                 if settings.joining {
-                    return Err(SnapshotRejection::PendingFlush.to_string());
+                    return Err(SnapshotRejection::PendingFlush);
                 }
-                shared
-                    .import_prefix_flushes(read_page(file, table, &mut Vec::new())?)
-                    .map_err(|why| why.to_string())?;
+                shared.import_prefix_flushes(&read(table)?).map_err(|why| SnapshotRejection::Page(why.to_string()))?;
             }
             if !settings.joining {
                 shared.restore_flush(head.flush);
@@ -281,20 +276,25 @@ impl<'a> SnapshotReader<'a> {
         let RestoreTally { restored, lost, .. } = self.tally.into_inner();
         let (item_count, took) = (self.shared.items_held(), self.job.elapsed().as_millis());
         if let Some(member_loader) = self.member_loader {
-            let (path, item_count) = (self.path.display(), self.shared.keys_held());
+            let item_count = self.shared.keys_held();
             return match (member_loader.finish(lost.is_none()), lost) {
+                (Ok(()), _) if restored.too_large > 0 => {
+                    let message =
+                        format!("restored {item_count} items; {} are larger than --max-item-size", restored.too_large);
+                    self.shared.report_loss(LossCause::Limits, message);
+                }
                 (Ok(()), _) => tracing::info!(
                     "restored {item_count} items in {took} ms; they count once they are compared with the other nodes"
                 ),
-                (Err(_), Some((_, why))) => tracing::warn!("ignoring and deleting {path}: {why}"),
-                (Err(why), None) => tracing::warn!("ignoring and deleting {path}: {why}"),
+                (Err(_), Some((_, why))) => SnapshotRejection::Page(why).report(self.shared, &self.path),
+                (Err(why), None) => SnapshotRejection::Sections(why).report(self.shared, &self.path),
             };
         }
         let mut reasons = Vec::new();
         if let Some((pages, why)) = &lost {
             reasons.push(format!("{pages} of {} parts are damaged ({why})", self.index.pages.len()));
         }
-        reasons.extend(self.index.truncation.map(str::to_owned));
+        reasons.extend(self.index.is_truncated.then(|| SnapshotRejection::Truncated.to_string()));
         if restored.too_large > 0 {
             reasons.push(format!("{} are larger than --max-item-size", restored.too_large));
         }
@@ -309,7 +309,13 @@ impl<'a> SnapshotReader<'a> {
             return tracing::info!("restored {item_count} items in {took} ms{expired}");
         }
         let of_total = self.index.items.or(self.head.items).map_or_else(String::new, |items| format!(" of {items}"));
-        tracing::warn!("restored {item_count}{of_total} items in {took} ms{expired}: {}", reasons.join("; "));
+        let cause = match lost {
+            Some(_) => LossCause::Damaged,
+            None if self.index.is_truncated => LossCause::Unsaved,
+            None => LossCause::Limits,
+        };
+        let message = format!("restored {item_count}{of_total} items in {took} ms{expired}: {}", reasons.join("; "));
+        self.shared.report_loss(cause, message);
     }
 }
 
@@ -341,7 +347,7 @@ impl PageIndex {
             index.pages.push(page);
         }
         let is_complete = if head.version == 1 { at == length } else { index.items.is_some() };
-        index.truncation = (!is_complete).then_some("the file ends too early, as after an interrupted stop");
+        index.is_truncated = !is_complete;
         Ok(index)
     }
 

@@ -82,13 +82,10 @@ impl Disk {
             !job.is_cancelled()
         };
         let found = self.writer.lock().as_mut().and_then(|writer| writer.open(job.clock.now(), on_progress));
-        let Some(DiskScan { count, is_trusted, damaged, stays_closed, snapshot }) = found else { return };
+        let Some(DiskScan { count, is_trusted, stays_closed, snapshot, .. }) = found else { return };
         self.snapshot.store(snapshot, Ordering::Relaxed);
         self.stays_closed.store(stays_closed, Ordering::Relaxed);
         let (name, took) = (self.file.name(), job.elapsed().as_millis());
-        if damaged > 0 {
-            tracing::warn!("{damaged} segments of {name} are damaged or not this node's; their values are lost");
-        }
         if is_trusted {
             tracing::info!("restored {count} values of {name} in {took} ms");
         } else if count > 0 {
@@ -128,7 +125,7 @@ impl Disk {
         }
         match writer.close(clock.now(), on_progress(50, deadline)) {
             Ok(0) => tracing::info!("closed {name} in {} ms", job.elapsed().as_millis()),
-            Ok(left) => tracing::warn!("no time to close the {left} oldest segments of {name}; raise --stop-wait"),
+            Ok(left) => tracing::error!("no time to close the {left} oldest segments of {name}; raise --stop-wait"),
             Err(error) => tracing::error!("cannot close {name}: {error}"),
         }
     }

@@ -1,0 +1,78 @@
+//! Records why a start has not kept saved items, for the log, the metrics and `memring doctor`.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use parking_lot::Mutex;
+
+use crate::state::Shared;
+
+/// The rule by which saved items were lost. docs/restarts.md has a row for each.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum LossCause {
+    /// The last stop did not save all items.
+    Unsaved,
+    /// A file is damaged, or cannot be read.
+    Damaged,
+    /// A file is of another node, cluster or format.
+    Foreign,
+    /// A file is older than `--remove-after`.
+    TooOld,
+    /// The node has run since it wrote a file.
+    Outdated,
+    /// The ring has changed without the node.
+    RingChanged,
+    /// Too few replicas can confirm a saved copy.
+    Unconfirmed,
+    /// The wall clocks were set back.
+    Clock,
+    /// The items do not fit the node's present limits.
+    Limits,
+    /// A node that was alone had a delayed flush, and now joins others.
+    PendingFlush,
+}
+
+impl LossCause {
+    /// Each cause with its label in the metrics.
+    pub const LABELS: [(Self, &str); 10] = [
+        (Self::Unsaved, "unsaved"),
+        (Self::Damaged, "damaged"),
+        (Self::Foreign, "foreign"),
+        (Self::TooOld, "too_old"),
+        (Self::Outdated, "outdated"),
+        (Self::RingChanged, "ring_changed"),
+        (Self::Unconfirmed, "unconfirmed"),
+        (Self::Clock, "clock"),
+        (Self::Limits, "limits"),
+        (Self::PendingFlush, "pending_flush"),
+    ];
+}
+
+/// The losses of this process, by cause.
+#[derive(Default)]
+pub(crate) struct Losses(Mutex<BTreeMap<LossCause, LossRecord>>);
+
+struct LossRecord {
+    count: u64,
+    first_message: String,
+}
+
+impl Shared {
+    /// Logs an error about lost items, and keeps it for the metrics and `memring doctor`.
+    pub fn report_loss(&self, cause: LossCause, message: impl Display) {
+        tracing::error!("{message}");
+
+        let mut losses = self.lifecycle.losses.0.lock();
+        losses.entry(cause).or_insert_with(|| LossRecord { count: 0, first_message: message.to_string() }).count += 1;
+    }
+
+    /// How many losses with this cause were reported.
+    pub fn loss_count(&self, cause: LossCause) -> u64 {
+        self.lifecycle.losses.0.lock().get(&cause).map_or(0, |record| record.count)
+    }
+
+    /// The first message of each cause.
+    pub fn loss_messages(&self) -> Vec<String> {
+        self.lifecycle.losses.0.lock().values().map(|record| record.first_message.clone()).collect()
+    }
+}
