@@ -225,15 +225,16 @@ async fn run(
         tokio::task::spawn_local(joiner.run());
     }
 
-    let stopped = process.until_stopped(config, &control, &mut signals, &handles, must_exit).await;
+    let stopped = process.until_stopped(config, dir.as_ref(), &control, &mut signals, &handles, must_exit).await;
     recovery.stop();
-    let all_workers_exited = process.join_workers(handles).await;
+    let all_workers_exited = process.join_workers(handles, matches!(stopped, Ok(Some(_))), &mut signals).await;
     if let Ok(Some(signalled_at)) = stopped {
         control::save_hints(&control, &process.shared).await;
-        // A worker that still runs could acknowledge a write that the saved copies lack.
-        let control = all_workers_exited.then_some(&control);
-        let saved = process.save_items(config, dir.as_ref(), control, signalled_at, &mut signals);
-        tokio::join!(saved, Traces::flush(traces));
+        // A worker that still runs could acknowledge a write that the saved items lack.
+        if all_workers_exited {
+            let saved = process.save_items(config, dir.as_ref(), &control, signalled_at, &mut signals);
+            tokio::join!(saved, Traces::flush(traces));
+        }
     }
     stopped.map(drop)
 }
@@ -310,6 +311,7 @@ impl Process {
     async fn until_stopped(
         &self,
         config: &Config,
+        dir: Option<&DataDir>,
         control: &Rc<control::ControlLoop>,
         signals: &mut Signals,
         handles: &[JoinHandle<io::Result<()>>],
@@ -319,8 +321,13 @@ impl Process {
             stop = signals.next() => {
                 tracing::info!("{stop}");
                 let signalled = self.clock.mono();
+                self.mark_stop(config, dir).await;
+
                 let wait = config.stop_limit();
                 let is_planned = stop.is_graceful() && self.stop_gracefully(control, wait, signals).await;
+                if !is_planned && self.shared.settings().keeps_items {
+                    tracing::error!("the items are not saved, because the node stops at once; one SIGTERM saves them");
+                }
                 Ok(is_planned.then_some(signalled))
             }
             () = until_one_exits(handles) => Err("a worker thread has ended".to_owned()),

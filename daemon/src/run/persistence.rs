@@ -21,17 +21,23 @@ use memring_server::storage::snapshot::{SnapshotContent, SnapshotFile};
 
 use super::Process;
 
-/// A disk that has taken nothing for this long hangs.
-const SAVE_STALL_MAX: Duration = Duration::from_secs(60);
+/// A disk or a worker that has made no progress for this long hangs.
+pub(super) const SAVE_STALL_MAX: Duration = Duration::from_secs(60);
 
 impl Process {
-    /// Saves the items for the next start, if there is a data directory or a disk. Without `control`, a member of a
-    /// larger ring writes no snapshot.
+    /// Leaves a trace of this stop, in case it does not get to save the items.
+    pub(super) async fn mark_stop(&self, config: &Config, dir: Option<&DataDir>) {
+        if let Some(file) = self.snapshot_file(config, dir) {
+            file.mark_stop().await;
+        }
+    }
+
+    /// Saves the items for the next start, if there is a data directory or a disk.
     pub(super) async fn save_items(
         &self,
         config: &Config,
         dir: Option<&DataDir>,
-        control: Option<&Rc<ControlLoop>>,
+        control: &Rc<ControlLoop>,
         signalled_at: Mono,
         signals: &mut Signals,
     ) {
@@ -61,17 +67,15 @@ impl Process {
         &self,
         config: &Config,
         dir: Option<&DataDir>,
-        control: Option<&Rc<ControlLoop>>,
+        control: &Rc<ControlLoop>,
         until: Mono,
         signals: &mut Signals,
     ) {
         let mut snapshot_content = SnapshotContent::Nothing;
         if let Some(location) = self.snapshot_file(config, dir) {
             let mut saved = None;
-            if let Some(control) = control {
-                // Sealing freezes the control state, and returns what a ring member must save beside its items.
-                control.call(|control, now, _| saved = control.seal(now));
-            }
+            // Sealing freezes the control state, and returns what a ring member must save beside its items.
+            control.call(|control, now, _| saved = control.seal(now));
             snapshot_content = location.save(&self.shared, saved, until, self.job_runner(signals)).await;
         }
         if let Some(disks) = &self.context.disks {

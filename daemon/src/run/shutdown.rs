@@ -17,6 +17,7 @@ use memring_server::runtime::signals::Signals;
 use memring_server::worker::{Phase, STOP_GRACE};
 
 use super::Process;
+use super::persistence::SAVE_STALL_MAX;
 
 /// The time that the stop announcement gets to be sent on the open links.
 const ANNOUNCE_DELAY: Duration = Duration::from_millis(100);
@@ -73,18 +74,40 @@ impl Process {
         let _ = tokio::time::timeout(STOP_GRACE, finished).await;
     }
 
-    /// Makes the workers exit, and joins them. Returns false if one hangs.
-    pub(super) async fn join_workers(&self, handles: Vec<JoinHandle<io::Result<()>>>) -> bool {
+    /// Makes the workers exit, and joins them. Returns false if one hangs, or a signal ends the wait. It is worth a
+    /// long wait only if the node saves its items afterwards.
+    pub(super) async fn join_workers(
+        &self,
+        handles: Vec<JoinHandle<io::Result<()>>>,
+        is_planned: bool,
+        signals: &mut Signals,
+    ) -> bool {
         self.enter_phase(Phase::Ended);
         let exited = async {
             while !handles.iter().all(JoinHandle::is_finished) {
                 tokio::time::sleep(EXIT_POLL).await;
             }
         };
-        if tokio::time::timeout(STOP_GRACE, exited).await.is_err() {
-            tracing::warn!("a worker does not stop; exiting without it");
+
+        let saves_items = is_planned && self.shared.settings().keeps_items;
+        let timeout = if saves_items { SAVE_STALL_MAX } else { STOP_GRACE };
+        let have_exited = tokio::select! {
+            outcome = tokio::time::timeout(timeout, exited) => outcome.is_ok(),
+            stop = signals.next(), if saves_items => {
+                tracing::info!("{stop}");
+                false
+            }
+        };
+
+        if !have_exited {
+            if saves_items {
+                tracing::error!("the items are not saved, because a worker has not stopped");
+            } else {
+                tracing::warn!("a worker does not stop; exiting without it");
+            }
             return false;
         }
+
         for handle in handles {
             if let Ok(Err(error)) = handle.join() {
                 tracing::error!(%error, "a worker failed");

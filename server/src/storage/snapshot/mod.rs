@@ -3,7 +3,7 @@
 //! A stopping node writes it for as long as the stop may take, starting with the items that would be evicted last. The
 //! next start restores and removes it before the node serves, so that no stale items come back after a crash. If that
 //! start is interrupted, the file stays for the next one. A file of an unknown version, or older than `--remove-after`,
-//! is ignored with a log line.
+//! is ignored with a log line. An empty file means that the last stop saved nothing.
 //!
 //! A ring's only member writes version 2. Damaged pages are skipped and reported, and if the node then finds a ring
 //! with other members, the engine drops the items. Any other member writes version 3, which is restored completely or
@@ -33,6 +33,7 @@ mod write;
 
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -61,6 +62,9 @@ const THREADS_MAX: u16 = 32;
 
 /// The time that a member gets for writing even if it has used up `--stop-wait` waiting for other nodes.
 const MEMBER_SAVE_MIN: Duration = Duration::from_secs(10);
+
+/// How long a stop waits for the disk to create an empty file.
+const MARK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The path of a node's snapshot, with the operations that save and restore it.
 pub struct SnapshotFile {
@@ -113,6 +117,15 @@ impl SnapshotFile {
         self.path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
     }
 
+    /// Creates the file empty when a stop begins. If it stays so, the next start knows that this stop saved nothing.
+    pub async fn mark_stop(&self) {
+        let path = self.path.clone();
+        let create = move || File::options().write(true).create_new(true).mode(0o600).open(path);
+
+        // Saving reports a disk that fails or hangs.
+        let _ = tokio::time::timeout(MARK_TIMEOUT, tokio::task::spawn_blocking(create)).await;
+    }
+
     /// Saves the node's items, until the deadline or the next stop signal at most. `saved` is set for a member of a
     /// larger ring.
     pub async fn save(
@@ -134,6 +147,7 @@ impl SnapshotFile {
         }
         // Without `saved`, only a node that is alone may save. With a disk file, its values are written there instead.
         if !shared.is_only_member() || matches!(self.location, SnapshotLocation::BesideDisk { .. }) {
+            runner.save(move |_| drop(std::fs::remove_file(path))).await;
             return SnapshotContent::Nothing;
         }
         runner.save(move |job| write::write_items(&path, &shared, job, deadline)).await;

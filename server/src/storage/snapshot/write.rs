@@ -39,7 +39,7 @@ pub(super) fn write_items(path: &Path, shared: &Shared, job: &FileJob, deadline:
         && let Err(error) = append_prefix_flushes(path, shared, &written)
     {
         tracing::error!("cannot save a delayed prefix flush to {}, so no item is kept: {error}", path.display());
-        let _ = std::fs::remove_file(path);
+        truncate(path);
         return;
     }
     match written {
@@ -65,7 +65,7 @@ fn append_prefix_flushes(path: &Path, shared: &Shared, written: &io::Result<Writ
 /// Writes the items of a member of a larger ring, and returns the id of the file.
 ///
 /// The other nodes rely on a restored copy having every item that it had. So if space or time runs short, the file is
-/// begun again with fewer partitions, and an incomplete one is removed.
+/// begun again with fewer partitions, and an incomplete one is emptied.
 pub(super) fn write_copies(
     path: &Path,
     shared: &Shared,
@@ -107,9 +107,15 @@ pub(super) fn write_copies(
 
     let why = shortage.unwrap_or_default();
     tracing::error!("cannot save the items to {}: {why}; the next start fetches them from other nodes", path.display());
-    // If this fails, the next start finds the file incomplete.
-    let _ = std::fs::remove_file(path);
+    truncate(path);
     None
+}
+
+/// Empties a file that must not be restored, so that the next start reports the loss.
+fn truncate(path: &Path) {
+    if File::options().write(true).truncate(true).open(path).is_err() {
+        let _ = std::fs::remove_file(path);
+    }
 }
 
 fn log_saved(path: &Path, items: u64, bytes: u64, job: &FileJob) {
