@@ -885,4 +885,30 @@ mutant new_ring_forgets_lead planned_stops/a_cluster_whose_time engine/src/clust
   'base.saturating_add(self.founders_lead_ms(now))' \
   'base'
 
+# Saved items are kept, and are never outdated.
+mutant later_run_ignored planned_stops/nodes_that_return engine/src/cluster/runs.rs \
+  'is_comparable && seen_at > stopped_at' \
+  'is_comparable && false'
+mutant later_run_ignored_in_seeds sim/nothing_returns engine/src/cluster/runs.rs \
+  'is_comparable && seen_at > stopped_at' \
+  'is_comparable && false'
+mutant running_ring_not_asked planned_stops/a_running_ring engine/src/cluster/runs.rs \
+  '.chain(&report.seen_since)' \
+  ''
+mutant earlier_ring_is_foreign planned_stops/one_file_of engine/src/cluster/runs.rs \
+  ' || seen.earlier_rings.contains(&config.ring_id)' \
+  ''
+mutant unused_copies_not_saved planned_stops/nodes_that_are_stopped engine/src/control/copies/planned_stop.rs \
+  'self.saved.unused().cloned()' \
+  'None'
+mutant stop_before_confirmation planned_stops/a_stop_right_after engine/src/control/operator.rs \
+  'self.departure.wait_for_confirmation(now);' \
+  ''
+mutant founders_given_up planned_stops/founders_that_hang engine/src/control/inquiry.rs \
+  'if awaits_founder =>' \
+  'if false && awaits_founder =>'
+mutant new_ring_begins_earlier planned_stops/clocks_that_are_set engine/src/control/inquiry.rs \
+  '1..=CLOCK_WAIT_MAX_MS => return None,' \
+  '1..=CLOCK_WAIT_MAX_MS => {}'
+
 run_mutants

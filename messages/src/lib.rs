@@ -5,7 +5,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `message`, `write`, `lineage`, `anti_entropy`, `status` | the messages |
+//! | `message`, `write`, `lineage`, `runs`, `anti_entropy`, `status` | the messages |
 //! | `features` | what a peer supports, and what each release does |
 //! | `compat` | converts to and from the published types, and leaves out what an older peer cannot decode |
 //! | [`wire`] | messages to frames and back, for the server and the simulator |
@@ -17,6 +17,7 @@ mod compat;
 mod features;
 mod lineage;
 mod message;
+mod runs;
 mod status;
 pub mod wire;
 mod write;
@@ -25,5 +26,6 @@ pub use self::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest, DigestKind, D
 pub use self::features::{Features, RELEASES};
 pub use self::lineage::{LINEAGE_RECORDS_MAX, Lineage, LineageQuery, LineageRecord, Parent, Retry, WriteId};
 pub use self::message::{LeadOffer, Message, ReadRequest, Reply, Request};
+pub use self::runs::{RunQuery, RunReport, SeenMembers};
 pub use self::status::{ClientPorts, FeedAnnouncement, ListVersion, StatsReply};
 pub use self::write::{PartialReplicate, Replicate, ReplicateRef, WriteRequest, WriteSource};

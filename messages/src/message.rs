@@ -16,6 +16,7 @@ use memring_protocol::version::{Slot, Version};
 use crate::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest};
 use crate::features::Features;
 use crate::lineage::{Lineage, LineageQuery, LineageRecord};
+use crate::runs::{RunQuery, RunReport};
 use crate::status::{FeedAnnouncement, StatsReply};
 use crate::write::{Replicate, WriteRequest};
 
@@ -49,6 +50,8 @@ pub enum Request {
     Refetch(Box<RefetchRequest>),
     /// Requests the entries that a recovering copy lacks, or how the receiver last stopped.
     Recovery(Box<RecoveryRequest>),
+    /// Requests what the receiver knows about earlier runs. An older peer is asked only how it last stopped.
+    LastRun(Box<RunQuery>),
     /// Requests the receiver's flushes. Answered by a page without entries.
     FlushState(Epoch),
     /// Merges the sender's prefix flushes, and requests the receiver's.
@@ -92,6 +95,8 @@ pub enum Reply {
     Replicate(Acknowledgement),
     /// A page of entries.
     Fetch(FetchReply),
+    /// What the node knows about earlier runs.
+    LastRun(Box<RunReport>),
     /// The node's prefix flushes.
     Prefixes(Box<PrefixReply>),
     /// The differences between the copies.
@@ -140,7 +145,7 @@ impl Request {
             Self::Fetch(_) | Self::FlushState(_) => Features::NONE,
             Self::Lineage(_) => Features::WRITE_IDS,
             Self::Touch(..) | Self::Refetch(_) => Features::DISKS,
-            Self::Recovery(_) => Features::DELTAS,
+            Self::Recovery(_) | Self::LastRun(_) => Features::DELTAS,
             Self::Prefixes(_) => Features::PREFIX_FLUSHES,
             Self::LogFlush(_) | Self::OfferToLead(_) => Features::NOTICES,
             Self::Popular(_) | Self::Values(_) => Features::EVICTIONS,

@@ -3,9 +3,11 @@
 use std::num::NonZeroU64;
 
 use memring_engine::report::cluster_view;
+use memring_engine::state::LossCause;
 use memring_protocol::gossip::{Envelope, LoadingNotice};
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::Response;
+use memring_tests::sim::data_dir::DataDir;
 use memring_tests::sim::steps::{ALL, is_error, millis, seconds};
 use memring_tests::sim::value_disk::SimValueFile;
 use memring_tests::sim::{Cluster, ClusterOptions};
@@ -366,5 +368,127 @@ fn a_cluster_whose_time_is_seconds_off_the_wall_clock_keeps_its_items_and_prolon
         cluster.run_for(seconds(1));
         start(&mut cluster, &ALL);
         assert_eq!((get(&mut cluster, 0, "lock"), hits(&mut cluster, 0)), (None, KEYS), "{wall_ahead_ms}");
+    }
+}
+
+fn losses(cluster: &Cluster, cause: LossCause) -> [u64; 3] {
+    ALL.map(|node| cluster.shared(node).unwrap().loss_count(cause))
+}
+
+/// Restarts a node on another machine, and returns the file that stays on the first.
+fn move_away(cluster: &mut Cluster, node: usize) -> DataDir {
+    stop(cluster, &[node]);
+    let left_behind = std::mem::take(&mut cluster.data_dirs[node]);
+    start(cluster, &[node]);
+    left_behind
+}
+
+#[test]
+fn nodes_that_return_to_their_old_files_bring_nothing_back() {
+    let mut cluster = filled(options(3));
+    let old_files = ALL.map(|node| move_away(&mut cluster, node));
+    set(&mut cluster, 0, "k0", "new");
+
+    stop(&mut cluster, &ALL);
+    cluster.data_dirs = old_files.into();
+    start(&mut cluster, &ALL);
+
+    assert_eq!(hits(&mut cluster, 0), 0);
+    assert_eq!(losses(&cluster, LossCause::Outdated), [1, 1, 0]);
+    assert_eq!(losses(&cluster, LossCause::Unconfirmed), [0, 0, 1]);
+}
+
+#[test]
+fn a_running_ring_refuses_an_old_file_even_of_an_earlier_release() {
+    let mut cluster = filled(options(3));
+    let mut old_file = move_away(&mut cluster, 2);
+    old_file.stop_record = None;
+    assert_eq!(cluster.call(0, "delete k0"), Some(Response::Deleted));
+
+    stop(&mut cluster, &[2]);
+    cluster.data_dirs[2] = old_file;
+    start(&mut cluster, &[2]);
+
+    assert_eq!((losses(&cluster, LossCause::Outdated), hits(&mut cluster, 2)), ([0, 0, 1], KEYS - 1));
+}
+
+#[test]
+fn one_file_of_an_earlier_ring_costs_the_cluster_nothing() {
+    let mut cluster = filled(options(3));
+    stop(&mut cluster, &ALL);
+    cluster.data_dirs.iter_mut().for_each(|file| file.stop_record = None);
+    let old_file = cluster.data_dirs[0].clone();
+    start(&mut cluster, &ALL);
+    set(&mut cluster, 0, "k0", "new");
+
+    stop(&mut cluster, &ALL);
+    cluster.data_dirs[0] = old_file;
+    start(&mut cluster, &ALL);
+
+    assert_eq!((get(&mut cluster, 0, "k0").as_deref(), hits(&mut cluster, 0)), (Some("new"), KEYS));
+}
+
+#[test]
+fn nodes_that_are_stopped_before_they_have_a_ring_save_their_items_again() {
+    let mut cluster = filled(options(3));
+    stop(&mut cluster, &ALL);
+    cluster.start_all(&[0, 1]);
+    cluster.run_for(seconds(3));
+    stop(&mut cluster, &[0, 1]);
+
+    start(&mut cluster, &ALL);
+    assert_eq!(hits(&mut cluster, 0), KEYS);
+}
+
+/// Stops the cluster, and starts it until each node has just adopted the new ring.
+fn restart_until_founded(cluster: &mut Cluster) {
+    stop(cluster, &ALL);
+    cluster.start_all(&ALL);
+
+    let until_us = cluster.now_us() + 20_000_000;
+    while ALL.iter().any(|node| cluster.shared(*node).unwrap().topology().me().is_none()) {
+        assert!(cluster.step(until_us), "no ring is founded");
+    }
+}
+
+#[test]
+fn a_stop_right_after_the_start_waits_until_the_saved_copies_count() {
+    let mut cluster = filled(options(3));
+    restart_until_founded(&mut cluster);
+    ALL.into_iter().for_each(|node| cluster.terminate(node, seconds(30)));
+    cluster.await_exit(&ALL, seconds(40));
+
+    start(&mut cluster, &ALL);
+    assert_eq!(hits(&mut cluster, 0), KEYS);
+}
+
+#[test]
+fn founders_that_hang_do_not_cost_the_saved_items() {
+    let mut cluster = filled(options(1));
+    restart_until_founded(&mut cluster);
+    for node in ALL {
+        cluster.isolate(node);
+    }
+    cluster.pause(0);
+    cluster.run_for(seconds(15));
+    cluster.resume(0);
+    cluster.network.heal();
+
+    cluster.await_healthy(&ALL, seconds(60));
+    assert_eq!(hits(&mut cluster, 0), KEYS);
+}
+
+#[test]
+fn clocks_that_are_set_back_during_a_stop_bring_no_expired_item_back() {
+    for (back_ms, expected) in [(9000, KEYS), (60_000, 0)] {
+        let mut cluster = filled(options(3));
+        assert_eq!(cluster.call(0, "set lock 0 3 1\r\nx"), Some(Response::Stored));
+        stop(&mut cluster, &[0, 1]);
+        cluster.run_for(seconds(2));
+        stop(&mut cluster, &[2]);
+
+        cluster.skew_ms = vec![-back_ms; 3];
+        start(&mut cluster, &ALL);
+        assert_eq!((get(&mut cluster, 0, "lock"), hits(&mut cluster, 0)), (None, expected));
     }
 }

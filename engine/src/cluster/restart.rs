@@ -110,6 +110,16 @@ impl ClusterRestart {
         }
     }
 
+    /// Counts a node as having saved nothing, because its file is outdated.
+    pub fn on_outdated(&mut self, name: &NodeName) {
+        if *name == self.config.name {
+            self.own = LastStop::Unknown;
+        } else if let Some(stop) = self.present.get_mut(name).and_then(|node| node.stop.as_mut()) {
+            *stop = LastStop::Unknown;
+        }
+        self.settled = None;
+    }
+
     /// Records the notice of a node that is loading its items. Returns whether it shows progress.
     pub fn on_loading(&mut self, now: Mono, name: NodeName, percent: u8) -> bool {
         name != self.config.name && self.loading.on_notice(now, name, percent)

@@ -34,8 +34,11 @@ pub enum SavedCopyError {
     /// The ring may have gone on without the returning nodes.
     #[error("only {0} of the {1} earlier members are back with saved items")]
     TooFew(usize, usize),
+    /// The file lacks what this node has acknowledged in that run.
+    #[error("they are outdated: {0} has seen a later run of this node")]
+    LaterRun(NodeName),
     /// Saved expiry times are in the old ring's time.
-    #[error("the wall clocks were set back while the earlier ring ran")]
+    #[error("the wall clocks were set back, so the items would expire too late")]
     ClockSetBack,
 }
 

@@ -43,6 +43,9 @@ const ANNOUNCE_FOR: Duration = Duration::from_millis(300);
 /// How often a node that has to wait checks its partitions again. That takes a millisecond.
 const CHECK_EVERY: Duration = Duration::from_millis(250);
 
+/// How long a node that is stopped right after its start waits for its saved copies to be confirmed.
+const CONFIRMATION_WAIT: Duration = Duration::from_secs(10);
+
 /// The fewest members of which one can be down.
 const FAULT_TOLERANT_MEMBERS: usize = 3;
 
@@ -345,6 +348,14 @@ impl Departure {
                 None => format!("{} s", time_left.as_secs()),
             };
             tracing::info!("{}: waiting for up to {limit} (--stop-wait); a second signal stops at once", reason());
+        }
+    }
+
+    /// Keeps a stopping node running for a moment, because it could not save the copies that are still being compared.
+    pub(super) fn wait_for_confirmation(&mut self, now: Now) {
+        let has_time = self.give_up_at.is_some_and(|at| now.mono < at);
+        if has_time && now.mono.since(self.stop_began) < CONFIRMATION_WAIT {
+            self.may_stop = false;
         }
     }
 

@@ -47,6 +47,7 @@ impl Control {
             }
             Request::Control(ControlRequest::Ping(status)) => {
                 self.peers.on_ping(&status, &self.time);
+                self.runs.on_status(&self.shared, &status);
                 Reply::Control(ControlReply::Pong(self.peers.status(now, &self.time)))
             }
             Request::Control(ControlRequest::Ring { from, message }) => {
@@ -68,12 +69,13 @@ impl Control {
                 self.copies.send_page(now, reply_to, &refetch.fetch, known, effects);
                 return self.finish_input(now, effects);
             }
+            Request::LastRun(query) => Reply::LastRun(Box::new(self.runs.answer(&self.shared, &query))),
             Request::Recovery(request) => match *request {
                 RecoveryRequest::Delta(request) => {
                     return self.copies.send_delta(now, reply_to, request, &mut self.calls, effects);
                 }
                 RecoveryRequest::LastStop => {
-                    Reply::Control(ControlReply::LastStop(Box::new(self.copies.last_stop().clone())))
+                    Reply::Control(ControlReply::LastStop(Box::new(self.runs.own.stop.clone())))
                 }
             },
             request => {
@@ -147,6 +149,7 @@ impl Control {
                 self.peers.note_exchange(from, status_version);
                 self.time.record_clock(now, sent, &status);
                 self.peers.record_status(&status, &self.time);
+                self.runs.on_status(&self.shared, &status);
                 self.peers.on_pong(now, from, sent);
                 let pong = Pong { peer: from, sent, status: &status };
                 self.prefix_sync.on_pong(now, &self.shared, pong, &mut self.calls, effects);
@@ -161,9 +164,12 @@ impl Control {
             }
             (CallKind::Fetch(stream, _), _) => self.copies.on_fetch_lost(now, stream),
             (CallKind::LastStop(name), Some(Reply::Control(ControlReply::LastStop(stop)))) => {
-                self.on_last_stop(now, name, *stop, effects);
+                self.on_run_report(now, &name, (*stop).into(), effects);
             }
-            (CallKind::LastStop(name), _) => self.on_last_stop(now, name, LastStop::Unknown, effects),
+            (CallKind::LastStop(name), Some(Reply::LastRun(report))) => {
+                self.on_run_report(now, &name, *report, effects)
+            }
+            (CallKind::LastStop(name), _) => self.on_run_report(now, &name, LastStop::Unknown.into(), effects),
 
             (CallKind::Copies(slot), Some(Reply::AntiEntropy(reply))) => {
                 self.on_departure_reply(now, slot, Some(reply), effects);

@@ -24,6 +24,7 @@ mod estimate;
 mod fetcher;
 mod handover;
 mod hint_disk;
+mod inquiry;
 mod keepers;
 mod leader_transfer;
 mod merge;
@@ -60,6 +61,7 @@ pub use self::operator::{RemovalError, RemovalPlan};
 use self::peers::PeerMonitor;
 use self::prefixes::PrefixSync;
 use self::repair::AntiEntropy;
+use self::restart::KnownRuns;
 use self::spread::ConnectionSpreader;
 use crate::cluster::membership::{JoinKind, JoinList, Membership, MembershipConfig};
 use crate::cluster::restart::ClusterRestart;
@@ -88,6 +90,7 @@ pub struct Control {
     consensus: RingConsensus,
     /// Until this node is a member, if it saves its items.
     restart: Option<ClusterRestart>,
+    runs: KnownRuns,
     rings: RingChanges,
     calls: ControlCalls,
     time: TimeSync,
@@ -143,11 +146,13 @@ impl Control {
         }
 
         let time = TimeSync::new(settings.joining, saved.as_ref());
+        let runs = KnownRuns::new(&shared, saved.as_ref());
         let copies = LocalCopies::new(Arc::clone(&shared), saved);
         Self {
             membership,
             consensus,
-            restart: restart::new_restart(settings, copies.last_stop()),
+            restart: restart::new_restart(settings, &runs.own.stop),
+            runs,
             rings: RingChanges::default(),
             calls: ControlCalls::default(),
             time,
@@ -352,10 +357,7 @@ impl Control {
             self.copies.recover_after_isolation(now, majority_seen_at);
         }
 
-        for name in self.copies.poll_last_stops(now) {
-            self.query_last_stop(now, name, effects);
-        }
-
+        self.advance_inquiry(now, effects);
         self.copies.send_fetches(now, &mut self.calls, effects);
         if let Some(epoch) = self.copies.poll_synced(now, &mut self.peers, &mut self.repair) {
             self.with_consensus(now, effects, |consensus, out| consensus.on_synced(now.mono, epoch, out));
@@ -372,7 +374,9 @@ impl Control {
     /// Returns what a member of a larger ring must save beside its items, and then ignores all input: its copies and
     /// its ring config must stay as they are saved. Call it at a planned stop, after the workers and all jobs have ended.
     pub fn seal(&mut self, now: Now) -> Option<SavedCopies> {
-        let saved = self.copies.to_saved(now, self.peers.majority_seen_at(), self.departure.has_left_for_stop())?;
+        let mut saved = self.copies.to_saved(now, self.peers.majority_seen_at(), self.departure.has_left_for_stop())?;
+        saved.record.seen = self.runs.to_saved(&self.shared);
+
         self.is_sealed = true;
         Some(saved)
     }

@@ -170,6 +170,9 @@ impl Control {
             }
             self.departure.check_copies(now, &self.shared, &plan, &mut self.consensus, &mut self.calls, effects);
         }
+        if self.copies.has_unconfirmed() {
+            self.departure.wait_for_confirmation(now);
+        }
         self.departure.publish(&self.shared);
     }
 

@@ -1,16 +1,69 @@
-//! Connects [`ClusterRestart`], which chooses the founders of a ring after a stop, to gossip and to the ring's consensus.
+//! Exchanges reports on earlier runs. [`ClusterRestart`] chooses the founders of a ring by them, and the saved copies
+//! are kept or dropped.
 
-use memring_messages::Request;
-use memring_protocol::message::{LastStop, RecoveryRequest};
-use memring_protocol::ring::NodeName;
+use memring_messages::{Request, RunQuery, RunReport, SeenMembers};
+use memring_protocol::message::{LastStop, NodeStatus};
+use memring_protocol::ring::{MemberState, NodeName};
 
 use super::Control;
 use super::calls::CallKind;
 use crate::cluster::restart::{ClusterRestart, RestartConfig};
 use crate::cluster::ring::{Founders, VisibleNode};
+use crate::cluster::runs::{RunObserver, RunReports};
 use crate::effect::Effect;
 use crate::now::Now;
-use crate::state::Settings;
+use crate::state::saved::SavedCopies;
+use crate::state::{Settings, Shared};
+
+/// What this node knows about earlier runs, its own and those of others.
+pub(super) struct KnownRuns {
+    pub(super) own: RunReport,
+    pub(super) observer: RunObserver,
+    reports: RunReports,
+}
+
+impl KnownRuns {
+    pub(super) fn new(shared: &Shared, saved: Option<&SavedCopies>) -> Self {
+        let stop = match saved {
+            Some(saved) => {
+                LastStop::Member { config: saved.config.clone(), acknowledged_single_copies: saved.single_copies }
+            }
+            None if shared.lifecycle.has_restored() => LastStop::Alone,
+            None => LastStop::Unknown,
+        };
+        let stopped_at = saved.map(|saved| saved.at).or(shared.lifecycle.stopped_alone_at());
+        let own = RunReport { stop, stopped_at, seen_before: shared.lifecycle.take_seen_members(), seen_since: None };
+
+        let mut known =
+            Self { observer: RunObserver::new(own.seen_before.as_ref()), reports: RunReports::default(), own };
+        known.on_report(shared.settings().name.clone(), known.own.clone());
+        known
+    }
+
+    pub(super) fn answer(&self, shared: &Shared, query: &RunQuery) -> RunReport {
+        let seen_since = self.observer.seen_before(shared.wall_ahead(), query);
+        RunReport { seen_since: seen_since.filter(|_| shared.topology().layout().is_some()), ..self.own.clone() }
+    }
+
+    /// What to save at a stop. A run without a ring has seen nothing new.
+    pub(super) fn to_saved(&self, shared: &Shared) -> Option<SeenMembers> {
+        match shared.topology().layout() {
+            Some(_) => self.observer.seen_members(shared.wall_ahead()),
+            None => self.own.seen_before.clone(),
+        }
+    }
+
+    pub(super) fn on_status(&mut self, shared: &Shared, status: &NodeStatus) {
+        if let Some(layout) = shared.topology().layout() {
+            self.observer.on_status(&layout.config, status);
+        }
+    }
+
+    fn on_report(&mut self, from: NodeName, report: RunReport) {
+        self.observer.on_report(&report);
+        self.reports.insert(from, report);
+    }
+}
 
 /// Returns `None` for a node that saves nothing at a stop, and so takes the others to have nothing either.
 pub(super) fn new_restart(settings: &Settings, own: &LastStop) -> Option<ClusterRestart> {
@@ -40,7 +93,7 @@ impl Control {
         if self.shared.topology().me().is_some() {
             // The saved copies need not wait for the answers of members that are known to be away.
             for name in restart.absent_founders() {
-                self.copies.on_last_stop(name, LastStop::Unknown);
+                self.copies.on_last_stop(&name, &LastStop::Unknown);
             }
             self.restart = None;
             return self.consensus.set_founders(Founders::All);
@@ -51,22 +104,43 @@ impl Control {
 
         self.consensus.set_founders(restart.founders(now.mono));
         for name in restart.next_queries(now.mono) {
-            self.query_last_stop(now, name, effects);
+            self.query_last_run(now, name, effects);
         }
     }
 
-    pub(super) fn query_last_stop(&mut self, now: Now, name: NodeName, effects: &mut Vec<Effect>) {
-        if let Some(peer) = self.address_of(&name) {
-            let request = Request::Recovery(Box::new(RecoveryRequest::LastStop));
-            self.calls.send(now, peer, CallKind::LastStop(name), request, effects);
+    /// Queries the nodes that may know of a later run of this one, until its saved copies have their verdict.
+    pub(super) fn advance_inquiry(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        if !self.copies.is_inquiring() {
+            return;
+        }
+
+        let alive = self
+            .membership
+            .members()
+            .filter(|member| matches!(member.state, MemberState::Alive | MemberState::Suspect));
+        let alive: Vec<NodeName> = alive.map(|member| member.id.name).collect();
+        for name in self.copies.poll_inquiry(now, &self.runs.reports, &alive) {
+            self.query_last_run(now, name, effects);
         }
     }
 
-    pub(super) fn on_last_stop(&mut self, now: Now, from: NodeName, stop: LastStop, effects: &mut Vec<Effect>) {
+    pub(super) fn on_run_report(&mut self, now: Now, from: &NodeName, report: RunReport, effects: &mut Vec<Effect>) {
+        let stop = report.stop.clone();
+        self.runs.on_report(from.clone(), report);
+        self.copies.on_last_stop(from, &stop);
+
         if let Some(restart) = &mut self.restart {
-            restart.on_last_stop(&from, stop.clone());
+            restart.on_last_stop(from, stop);
+            self.runs.reports.outdated().for_each(|name| restart.on_outdated(name));
             self.advance_restart(now, effects);
         }
-        self.copies.on_last_stop(from, stop);
+    }
+
+    fn query_last_run(&mut self, now: Now, name: NodeName, effects: &mut Vec<Effect>) {
+        if let Some(peer) = self.address_of(&name) {
+            let settings = self.shared.settings();
+            let query = RunQuery { name: settings.name.clone(), generation: settings.generation };
+            self.calls.send(now, peer, CallKind::LastStop(name), Request::LastRun(Box::new(query)), effects);
+        }
     }
 }

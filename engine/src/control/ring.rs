@@ -112,7 +112,8 @@ impl Control {
         self.log_adoption(&config);
 
         let layout = Arc::new(Layout::of(config));
-        self.copies.check_saved(now, &layout);
+        self.runs.observer.on_config(&layout.config);
+        self.copies.check_saved(&layout);
         let topology = self.shared.topology().with_layout(Arc::clone(&layout), &self.shared.settings().name);
         let me = topology.me();
 

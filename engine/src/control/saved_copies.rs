@@ -2,9 +2,8 @@
 //!
 //! A *saved copy* has missed the writes since the stop, so no client sees its items until it is synced:
 //!
-//! 1. The first ring config gives the *verdict*: saved copies of partitions that this node still holds are
-//!    *candidates*. If the whole cluster had stopped, the new ring's members (its *founders*) first report how they
-//!    last stopped.
+//! 1. The first ring config and an [`Inquiry`] give the *verdict*: unless they are outdated, saved copies of partitions
+//!    that this node still holds are *candidates*.
 //! 2. Recovery compares a candidate with the other replicas, saved or running. It counts once it has its
 //!    [`SavedCopyQuorum`]: copies that together hold every acknowledged write. Otherwise it is emptied and refetched.
 //!
@@ -18,36 +17,22 @@
 //! other replica starts the partition empty, and no item returns after a client has seen a miss.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use litemap::LiteMap;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::message::{LastStop, Provenance, Refusal};
-use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId};
+use memring_protocol::ring::{Epoch, NodeName, RingId};
 
+use super::inquiry::Inquiry;
+use crate::cluster::runs::RunReports;
 use crate::cluster::saved_copies::{SavedCopyError, SavedCopyQuorum, SavedPlacement};
-use crate::now::Mono;
+use crate::now::{Mono, Now};
 use crate::replica::delta::Denial;
 use crate::state::saved::SavedCopies;
 use crate::state::{Layout, Shared};
 
-/// How long the founders of a ring have to report how they last stopped.
-const INQUIRY_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// How soon a founder that has not answered is queried again.
-const RETRY_AFTER: Duration = Duration::from_millis(200);
-
 /// If a new ring's time is further behind the old ring's, saved items would expire too late.
 const TIME_BEHIND_MAX_MS: i64 = 1000;
-
-/// The open question to the founders of a new ring: how did each of them last stop?
-struct LastStopQuery {
-    founders: Vec<NodeName>,
-    stops: LiteMap<NodeName, LastStop>,
-    request_at: Mono,
-    give_up_at: Mono,
-}
 
 pub(super) enum SavedCopyVerdict {
     /// Clear the partitions that are no candidates, and apply what was saved beside the items.
@@ -57,10 +42,9 @@ pub(super) enum SavedCopyVerdict {
 }
 
 pub(super) struct SavedCopyTracker {
-    last_stop: LastStop,
     /// The saved copies, until there is a verdict.
     undecided: Option<Box<SavedCopies>>,
-    query: Option<LastStopQuery>,
+    query: Option<Inquiry>,
     first_config: Option<(RingId, Epoch)>,
     provenance: Option<Provenance>,
     candidates: BTreeMap<Partition, SavedCopyQuorum>,
@@ -73,18 +57,8 @@ pub(super) struct SavedCopyTracker {
 }
 
 impl SavedCopyTracker {
-    /// `was_alone`: the node has restored the items of a ring in which it was the only member.
-    pub(super) fn new(saved: Option<SavedCopies>, was_alone: bool) -> Self {
-        let last_stop = match &saved {
-            Some(saved) => {
-                LastStop::Member { config: saved.config.clone(), acknowledged_single_copies: saved.single_copies }
-            }
-            None if was_alone => LastStop::Alone,
-            None => LastStop::Unknown,
-        };
-
+    pub(super) fn new(saved: Option<SavedCopies>) -> Self {
         Self {
-            last_stop,
             query: None,
             first_config: None,
             provenance: saved.as_ref().map(|saved| saved.provenance),
@@ -96,12 +70,19 @@ impl SavedCopyTracker {
         }
     }
 
-    pub(super) fn last_stop(&self) -> &LastStop {
-        &self.last_stop
+    /// The saved copies as they were loaded, while this run has had no ring.
+    pub(super) fn unused(&self) -> Option<&SavedCopies> {
+        self.undecided.as_deref().filter(|_| self.first_config.is_none())
+    }
+
+    /// How many saved copies have met a ring, and neither count nor are dropped yet.
+    pub(super) fn unconfirmed(&self) -> usize {
+        let undecided = self.undecided.as_ref().filter(|_| self.is_querying());
+        self.candidates.len() + undecided.map_or(0, |saved| saved.partitions.len())
     }
 
     /// Checks a ring config against the saved copies. Call it before the node uses the config.
-    pub(super) fn on_config(&mut self, now: Mono, layout: &Layout, shared: &Shared) -> Option<SavedCopyVerdict> {
+    pub(super) fn on_config(&mut self, layout: &Layout, shared: &Shared) -> Option<SavedCopyVerdict> {
         let me = &shared.settings().name;
         let config = &*layout.config;
         if let Some((ring, epoch)) = self.first_config {
@@ -118,24 +99,18 @@ impl SavedCopyTracker {
         self.first_config = Some((config.ring_id, config.epoch));
         let saved = self.undecided.as_ref()?;
         if saved.config.ring_id == config.ring_id {
-            return self.decide(SavedPlacement::in_same_ring(&saved.config, config), layout, me);
-        }
-
-        // Another ring inherits saved copies only if this node is one of its first members, and no move has ended since.
-        // The first move begins at once if other nodes wait to join.
-        if config.epoch > Epoch(2) || config.voters().all(|voter| voter.name != *me) {
+            if saved.partitions.is_empty() || config.member_named(me).is_none() {
+                return self.decide(SavedPlacement::in_same_ring(&saved.config, config), layout, me);
+            }
+        } else if config.epoch > Epoch(2) || config.voters().all(|voter| voter.name != *me) {
+            // Another ring inherits saved copies only if this node is one of its first members, and no move has ended
+            // since. The first move begins at once if other nodes wait to join.
             return self.drop_all(SavedCopyError::OtherRing);
-        }
-        if shared.wall_ahead().0.min(0).saturating_sub(saved.wall_ahead_ms) > TIME_BEHIND_MAX_MS {
+        } else if shared.wall_ahead().0.min(0).saturating_sub(saved.wall_ahead_ms) > TIME_BEHIND_MAX_MS {
             return self.drop_all(SavedCopyError::ClockSetBack);
         }
 
-        self.query = Some(LastStopQuery {
-            founders: config.voters().map(|member| member.name.clone()).collect(),
-            stops: LiteMap::from_iter([(me.clone(), self.last_stop.clone())]),
-            request_at: now,
-            give_up_at: now.after(INQUIRY_TIMEOUT),
-        });
+        self.query = Some(Inquiry::new(&layout.config, saved, shared.settings().start_wait));
         None
     }
 
@@ -144,25 +119,30 @@ impl SavedCopyTracker {
         self.query.is_some()
     }
 
-    pub(super) fn founders_to_query(&mut self, now: Mono) -> Vec<NodeName> {
-        let Some(query) = self.query.as_mut().filter(|query| query.request_at <= now) else { return Vec::new() };
-        query.request_at = now.after(RETRY_AFTER);
-        query.founders.iter().filter(|name| !query.stops.contains_key(*name)).cloned().collect()
+    pub(super) fn next_queries(&mut self, now: Mono, alive: &[NodeName]) -> BTreeSet<NodeName> {
+        self.query.as_mut().map(|query| query.next_queries(now, alive)).unwrap_or_default()
     }
 
-    pub(super) fn on_last_stop(&mut self, from: NodeName, stop: LastStop) {
-        if let Some(query) = &mut self.query {
+    pub(super) fn on_last_stop(&mut self, from: &NodeName, stop: &LastStop) {
+        if self.query.as_mut().is_some_and(|query| query.on_answer(from)) {
             self.single_copies |= matches!(stop, LastStop::Member { acknowledged_single_copies: true, .. });
-            query.stops.entry(from).or_insert(stop);
         }
     }
 
-    /// The verdict, once all founders have answered or their time is over.
-    pub(super) fn next_verdict(&mut self, now: Mono, layout: &Layout, me: &NodeName) -> Option<SavedCopyVerdict> {
-        let is_over = |query: &mut LastStopQuery| query.stops.len() == query.founders.len() || query.give_up_at <= now;
-        let query = self.query.take_if(is_over)?;
-        let saved: &RingConfig = &self.undecided.as_ref()?.config;
-        self.decide(SavedPlacement::in_new_ring(saved, &layout.config, &query.stops), layout, me)
+    /// The verdict, once the inquiry is over.
+    pub(super) fn next_verdict(
+        &mut self,
+        now: Now,
+        layout: &Layout,
+        reports: &RunReports,
+        alive: &[NodeName],
+    ) -> Option<SavedCopyVerdict> {
+        let saved = self.undecided.as_ref()?;
+        let outcome = self.query.as_ref()?.outcome(now, saved, &layout.config, reports, alive)?;
+
+        let me = saved.name.clone();
+        self.query = None;
+        self.decide(outcome, layout, &me)
     }
 
     /// Makes candidates of the saved copies that this node still holds, and that can get a quorum.

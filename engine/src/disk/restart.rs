@@ -95,7 +95,10 @@ impl DiskWriter {
         // Unverified values stop at a limit, so they load newest first.
         used.sort_unstable();
         match closed {
-            Some(closed) => self.shared.restore_flush(closed.flush),
+            Some(closed) => {
+                self.shared.note_stopped_alone(closed.at);
+                self.shared.restore_flush(closed.flush);
+            }
             None => used.reverse(),
         }
 
@@ -207,7 +210,9 @@ impl DiskWriter {
 
         // A node that has handed off its partitions, or has not recovered them yet, will need values that are not in
         // its store.
-        if self.shared.topology().me().is_none() || !self.shared.is_synced() {
+        let stopped_alone_at = self.shared.stop_time_if_alone(now.cluster);
+        let is_complete = self.shared.topology().me().is_some() && self.shared.is_synced();
+        if !is_complete && !self.shared.lifecycle.has_restored() {
             return Ok(0);
         }
 
@@ -215,8 +220,8 @@ impl DiskWriter {
         let run = self.shared.settings().seed | 1;
         // Times are saved by the wall clock, with which the next run begins.
         let ahead = self.shared.wall_ahead();
-        if self.shared.is_only_member() {
-            let closed = CleanShutdown { run, at: ahead.to_wall(now.cluster), flush: self.shared.flush_state() };
+        if let Some(at) = stopped_alone_at {
+            let closed = CleanShutdown { run, at, flush: self.shared.flush_state() };
 
             // A prefix flush that has happened needs no record, because the footers leave its items out.
             let delayed = self.shared.store.prefixes().table().only_delayed().map_times(|at| ahead.to_wall(at));

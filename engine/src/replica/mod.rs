@@ -148,6 +148,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
         Request::Write(_)
         | Request::Refetch(_)
         | Request::Recovery(_)
+        | Request::LastRun(_)
         | Request::Estimate(_)
         | Request::OfferToLead(_)
         | Request::Control(ControlRequest::Stats | ControlRequest::Ping(_) | ControlRequest::Ring { .. }) => None,

@@ -107,6 +107,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         // These versions are only compared, and not stored.
         | Request::Compare(_)
         | Request::Lineage(_)
+        | Request::LastRun(_)
         | Request::Popular(_)
         | Request::Values(_)
         | Request::Estimate(_)
@@ -169,6 +170,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         | Reply::Explain(_)
         | Reply::Stats(_)
         | Reply::Lineage(_)
+        | Reply::LastRun(_)
         | Reply::FeedAnnouncement(_)
         | Reply::Write(_) => true,
     }

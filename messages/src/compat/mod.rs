@@ -29,8 +29,8 @@ pub(crate) mod write;
 
 use memring_protocol::frame::FromFrame;
 use memring_protocol::message::{
-    self as published, ControlReply, ControlRequest, FetchRequest, FlushNotice, ReadMode, Reply as OldReply,
-    Request as OldRequest, RequestId,
+    self as published, ControlReply, ControlRequest, FetchRequest, FlushNotice, ReadMode, RecoveryRequest,
+    Reply as OldReply, Request as OldRequest, RequestId,
 };
 use memring_protocol::version::Ballot;
 
@@ -55,6 +55,7 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
                 Request::Fetch(fetch) => with_id(OldRequest::Fetch(fetch)),
                 Request::Refetch(refetch) => with_id(OldRequest::Refetch(refetch)),
                 Request::Recovery(request) => with_id(OldRequest::Recovery(request)),
+                Request::LastRun(_) => with_id(OldRequest::Recovery(Box::new(RecoveryRequest::LastStop))),
                 Request::FlushState(epoch) => with_id(OldRequest::Fetch(FetchRequest { epoch, ranges: Vec::new() })),
                 Request::Prefixes(request) => with_id(OldRequest::Prefixes(request)),
                 Request::LogFlush(notice) => with_id(notice.to_request()),
@@ -86,7 +87,7 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
                 Reply::Stats(stats) => with_id(status::publish_stats(stats)),
                 Reply::FeedAnnouncement(announcement) => with_id(status::publish_announcement(&announcement)),
                 Reply::Control(reply) => with_id(OldReply::Control(reply)),
-                Reply::Lineage(_) => unreachable!("it has a custom frame"),
+                Reply::Lineage(_) | Reply::LastRun(_) => unreachable!("it has a custom frame"),
             }
         }
     }

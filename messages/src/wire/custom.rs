@@ -4,17 +4,24 @@ use bytes::{Buf, BytesMut};
 use memring_protocol::codec::decode_all;
 use memring_protocol::frame::{CustomFrame, FrameError, HEADER_BYTES, decode_custom, encode_custom, is_for_requester};
 
+use crate::features::Features;
 use crate::message::{Message, Reply, Request};
 
 const LINEAGE_REQUEST: u8 = 0x30;
 const LINEAGE_REPLY: u8 = 0xb0;
+const LAST_RUN_REQUEST: u8 = 0x31;
+const LAST_RUN_REPLY: u8 = 0xb1;
 
-/// Appends the message's frame. Returns `None` for a message that has a published form.
+/// Appends the message's frame. Returns `None` for a message that the peer gets in a published form.
 #[inline(always)]
-pub(super) fn encode(message: &Message, out: &mut BytesMut) -> Option<Result<(), FrameError>> {
+pub(super) fn encode(message: &Message, peer: Features, out: &mut BytesMut) -> Option<Result<(), FrameError>> {
     match message {
         Message::Request(id, Request::Lineage(query)) => Some(encode_custom(LINEAGE_REQUEST, *id, query, out)),
         Message::Reply(id, Reply::Lineage(records)) => Some(encode_custom(LINEAGE_REPLY, *id, records, out)),
+        Message::Request(id, Request::LastRun(query)) if peer.supports(Features::RUN_REPORTS) => {
+            Some(encode_custom(LAST_RUN_REQUEST, *id, query, out))
+        }
+        Message::Reply(id, Reply::LastRun(report)) => Some(encode_custom(LAST_RUN_REPLY, *id, report, out)),
         _ => None,
     }
 }
@@ -27,6 +34,8 @@ pub(super) fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameErro
     let message = match kind {
         LINEAGE_REQUEST => Ok(Message::Request(id, Request::Lineage(decode_all(body)?))),
         LINEAGE_REPLY => Ok(Message::Reply(id, Reply::Lineage(decode_all(body)?))),
+        LAST_RUN_REQUEST => Ok(Message::Request(id, Request::LastRun(decode_all(body)?))),
+        LAST_RUN_REPLY => Ok(Message::Reply(id, Reply::LastRun(decode_all(body)?))),
         _ if is_for_requester(buffer) => Err(FrameError::Kind(kind)),
         _ => Err(FrameError::UnknownRequest { id, kind }),
     };

@@ -38,7 +38,7 @@ pub enum BorrowedMessage<'a> {
 /// Encodes a message in the form that the peer understands.
 #[inline]
 pub fn encode(message: Message, peer: Features, out: &mut BytesMut) -> Encoded {
-    if let Some(encoded) = custom::encode(&message, out) {
+    if let Some(encoded) = custom::encode(&message, peer, out) {
         return encoded.map(|()| None);
     }
 
@@ -99,7 +99,7 @@ pub fn encode_partial(
 /// Encodes a message for a peer whose features are not known yet. Fails with [`FrameError::Fraction`] if that would
 /// round an expiry. See also [`needs_features`].
 pub fn encode_for_any_peer(message: Message, out: &mut BytesMut) -> Encoded {
-    if let Some(encoded) = custom::encode(&message, out) {
+    if let Some(encoded) = custom::encode(&message, Features::NONE, out) {
         return encoded.map(|()| None);
     }
 
@@ -116,6 +116,7 @@ pub fn needs_features(message: &Message) -> bool {
         }
         Message::Request(_, Request::Touch(_, lineage)) => lineage.is_some(),
         Message::Request(_, Request::Write(write)) => write.source == WriteSource::Mirror || write.id != WriteId::NONE,
+        Message::Request(_, Request::LastRun(_)) => true,
         Message::Request(..) | Message::Reply(..) => false,
     }
 }

@@ -1,13 +1,14 @@
 //! The bytes of the frames that came after 0.3.0, and what that release gets in their place.
 
-use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks};
+use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::frame::{DecodedFrame, FrameDecoder, HEADER_BYTES};
 use memring_protocol::key::Key;
-use memring_protocol::message::{Mutation, TouchRequest};
-use memring_protocol::ring::Epoch;
+use memring_protocol::message::{Mutation, RecoveryRequest, TouchRequest};
+use memring_protocol::ring::{Epoch, NodeName, RingId};
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::*;
+use crate::runs::{RunQuery, RunReport, SeenMembers};
 use crate::{Lineage, LineageQuery, LineageRecord, Parent, Reply, Retry, WriteRequest};
 
 const ID: RequestId = RequestId(1);
@@ -139,5 +140,26 @@ fn an_unknown_custom_request_is_refused_and_an_unknown_reply_closes_the_link() {
         frame::encode_custom(kind, ID, &"later", &mut frame).unwrap();
         assert_eq!(decode(&mut frame).unwrap_err().is_fatal(), is_fatal);
         assert!(frame.is_empty());
+    }
+}
+
+#[test]
+fn reports_on_runs_keep_their_bytes_and_an_older_peer_is_asked_for_its_last_stop() {
+    let name = NodeName::new("a").unwrap();
+    let query = Message::Request(ID, Request::LastRun(Box::new(RunQuery { name: name.clone(), generation: 7 })));
+    let last_seen = [(name, UnixMillis(9))].into();
+    let seen = SeenMembers { ring: RingId(3), earlier_rings: vec![RingId(2)], wall_ahead_ms: -1, last_seen };
+    let report = RunReport { stopped_at: Some(UnixMillis(8)), seen_before: Some(seen), ..RunReport::default() };
+    let reply = Message::Reply(ID, Reply::LastRun(Box::new(report)));
+
+    let last_stop = Message::Request(ID, Request::Recovery(Box::new(RecoveryRequest::LastStop)));
+    assert_eq!(frame_for(Features::V0_3, &query), frame_for(Features::V0_3, &last_stop));
+
+    for (message, kind, body) in
+        [(query, 0x31, &[1, b'a', 7][..]), (reply, 0xb1, &[0, 1, 8, 1, 3, 1, 2, 1, 1, 1, b'a', 9, 0])]
+    {
+        let mut frame = frame_for(Features::CURRENT, &message);
+        assert_eq!((frame[KIND_OFFSET], &frame[HEADER_BYTES..]), (kind, body));
+        assert_eq!(decode(&mut frame), Ok(Some(message)));
     }
 }

@@ -101,7 +101,7 @@ impl LocalCopies {
         Self {
             recovery: Recovery::default(),
             fetcher: Fetcher::new(Arc::clone(&shared)),
-            saved: SavedCopyTracker::new(saved, shared.lifecycle.has_restored()),
+            saved: SavedCopyTracker::new(saved),
             jobs: RunningJobs::default(),
             log: CopyLog::default(),
             pages: PendingPages::default(),

@@ -2,6 +2,7 @@
 //!
 //! [`SavedCopyTracker`](super::SavedCopyTracker) decides. This file applies its verdicts to the store and to recovery.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,9 +12,11 @@ use memring_protocol::message::{LastStop, Provenance};
 use memring_protocol::ring::NodeName;
 
 use super::LocalCopies;
+use crate::cluster::runs::RunReports;
 use crate::cluster::saved_copies::SavedCopyError;
 use crate::control::saved_copies::SavedCopyVerdict;
 use crate::now::{Mono, Now};
+use crate::state::persistence::StopRecord;
 use crate::state::saved::SavedCopies;
 use crate::state::{Layout, LossCause};
 
@@ -22,10 +25,11 @@ const CLOCK_MARGIN: Duration = Duration::from_secs(2);
 
 impl LocalCopies {
     /// What to save beside the items at a planned stop; `None` unless this node shares a ring with other members, or
-    /// `has_left` one in order to stop. It then has no copies, but its config says who has them.
+    /// `has_left` one in order to stop. It then has no copies, but its config says who has them. A node that has
+    /// found no ring saves again what it has loaded.
     pub(in crate::control) fn to_saved(&self, now: Now, majority_seen_at: Mono, has_left: bool) -> Option<SavedCopies> {
         let topology = Arc::clone(&self.shared.topology());
-        let layout = topology.layout()?;
+        let Some(layout) = topology.layout() else { return self.saved.unused().cloned() };
         let shares_ring = topology.me().is_some() && layout.config.members.len() > 1;
         if !shares_ring && !has_left {
             return None;
@@ -34,6 +38,13 @@ impl LocalCopies {
         let partitions: Vec<_> = Partition::all().filter(|owned| self.shared.roles.is_synced(*owned)).collect();
         let counted_until = self.counted_until(now, majority_seen_at);
         let complete_since = partitions.iter().map(|saved| self.saved.complete_since(*saved)).max().unwrap_or_default();
+
+        let unsaved_partitions = self.saved.unconfirmed();
+        if unsaved_partitions > 0 {
+            tracing::error!(
+                "not saving {unsaved_partitions} partitions: since the last start, too few replicas have confirmed them"
+            );
+        }
 
         Some(SavedCopies {
             name: self.shared.settings().name.clone(),
@@ -46,6 +57,7 @@ impl LocalCopies {
             flush: self.shared.store.flush(),
             prefixes: (**self.shared.store.prefixes().table()).clone(),
             partitions,
+            record: StopRecord { seen: None, unsaved_partitions },
         })
     }
 
@@ -56,30 +68,36 @@ impl LocalCopies {
         UnixMillis((now.cluster.0 + margin.as_millis() as u64).saturating_sub(cut_off_ms))
     }
 
-    pub(in crate::control) fn last_stop(&self) -> &LastStop {
-        self.saved.last_stop()
+    pub(in crate::control) fn is_inquiring(&self) -> bool {
+        self.saved.is_querying()
     }
 
-    pub(in crate::control) fn on_last_stop(&mut self, from: NodeName, stop: LastStop) {
+    /// Whether a stop now would lose saved copies that recovery may still confirm.
+    pub(in crate::control) fn has_unconfirmed(&self) -> bool {
+        self.saved.unconfirmed() > 0
+    }
+
+    pub(in crate::control) fn on_last_stop(&mut self, from: &NodeName, stop: &LastStop) {
         self.saved.on_last_stop(from, stop);
     }
 
     /// Keeps or drops saved copies for a new layout. Call it before the node uses the layout.
-    pub(in crate::control) fn check_saved(&mut self, now: Now, layout: &Layout) {
-        if let Some(verdict) = self.saved.on_config(now.mono, layout, &self.shared) {
+    pub(in crate::control) fn check_saved(&mut self, layout: &Layout) {
+        if let Some(verdict) = self.saved.on_config(layout, &self.shared) {
             self.apply_verdict(verdict);
         }
     }
 
-    /// After the whole cluster has stopped, its nodes found a new ring, and query each other for the config in which
-    /// they stopped. Decides on the saved copies once all have answered. Returns the nodes to query now.
-    pub(in crate::control) fn poll_last_stops(&mut self, now: Now) -> Vec<NodeName> {
-        if !self.saved.is_querying() {
-            return Vec::new();
-        }
-        let Some(layout) = self.shared.topology().layout().cloned() else { return Vec::new() };
+    /// Decides on the saved copies once the other nodes have reported on earlier runs. Returns the nodes to query now.
+    pub(in crate::control) fn poll_inquiry(
+        &mut self,
+        now: Now,
+        reports: &RunReports,
+        alive: &[NodeName],
+    ) -> BTreeSet<NodeName> {
+        let Some(layout) = self.shared.topology().layout().cloned() else { return BTreeSet::new() };
 
-        if let Some(verdict) = self.saved.next_verdict(now.mono, &layout, &self.shared.settings().name) {
+        if let Some(verdict) = self.saved.next_verdict(now, &layout, reports, alive) {
             self.apply_verdict(verdict);
             // Plan each recovery again, now with the quorums of the candidates.
             for partition in Partition::all() {
@@ -92,7 +110,7 @@ impl LocalCopies {
             self.must_check_all = true;
         }
 
-        self.saved.founders_to_query(now.mono)
+        self.saved.next_queries(now.mono, alive)
     }
 
     /// Empties the saved copies that the ring gives this node no use for. The others stay until recovery decides.
@@ -130,6 +148,7 @@ impl LocalCopies {
                 LossCause::RingChanged
             }
             SavedCopyError::TooFew(..) => LossCause::Unconfirmed,
+            SavedCopyError::LaterRun(_) => LossCause::Outdated,
             SavedCopyError::ClockSetBack => LossCause::Clock,
         };
         self.shared

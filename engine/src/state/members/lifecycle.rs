@@ -1,7 +1,10 @@
 //! The start and the end of this process: what it has from its last run, and how far it is with stopping.
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use memring_messages::SeenMembers;
+use memring_protocol::entry::UnixMillis;
 use parking_lot::Mutex;
 
 use super::drain::DrainView;
@@ -13,6 +16,9 @@ pub(crate) struct Lifecycle {
     restored: AtomicBool,
     /// What the last run knew of the copies that it saved, until the control thread starts.
     saved: Mutex<Option<SavedCopies>>,
+    seen_members: Mutex<Option<SeenMembers>>,
+    /// When the last run stopped, by the wall clock, if it was alone.
+    stopped_alone_at: OnceLock<UnixMillis>,
     pub(in crate::state) losses: Losses,
     /// A client has requested a drain, and the control thread has not started it yet.
     drain_requested: AtomicBool,
@@ -47,6 +53,22 @@ impl Lifecycle {
 
     pub(crate) fn take_saved_copies(&self) -> Option<SavedCopies> {
         self.saved.lock().take()
+    }
+
+    pub(in crate::state) fn set_seen_members(&self, seen: Option<SeenMembers>) {
+        *self.seen_members.lock() = seen;
+    }
+
+    pub(crate) fn take_seen_members(&self) -> Option<SeenMembers> {
+        self.seen_members.lock().take()
+    }
+
+    pub(in crate::state) fn note_stopped_alone(&self, at: UnixMillis) {
+        self.stopped_alone_at.get_or_init(|| at);
+    }
+
+    pub(crate) fn stopped_alone_at(&self) -> Option<UnixMillis> {
+        self.stopped_alone_at.get().copied()
     }
 
     pub(crate) fn request_drain(&self) {

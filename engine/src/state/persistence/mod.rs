@@ -8,6 +8,7 @@
 //! | `snapshot` | the encoding of an item, and the pages of a node that is alone in its ring |
 //! | `saved` | the sections of a member of a larger ring, which add ballots, tombstones and eviction marks |
 //! | `saved_copies` | the first of those sections: what the member knew when it stopped |
+//! | `stop_record` | the page after those sections: when the member last saw the others |
 //! | `losses` | why a start has not kept saved items |
 //! | `disks` | items whose values are on disk, and the simulator's access to single items |
 
@@ -16,7 +17,9 @@ mod losses;
 pub mod saved;
 mod saved_copies;
 pub mod snapshot;
+mod stop_record;
 
 pub use self::losses::LossCause;
 pub(super) use self::losses::Losses;
 pub(super) use self::saved_copies::SavedCopies;
+pub(crate) use self::stop_record::StopRecord;

@@ -145,6 +145,11 @@ impl<'a> SectionWriter<'a> {
             "the loader accepts no other length"
         );
     }
+
+    /// The page for [`Shared::load_stop_record`], which follows the end of the sections.
+    pub fn stop_record(&self) -> SnapshotPage {
+        self.saved.record.to_page()
+    }
 }
 
 fn put_valueless(section: &mut SnapshotPage, key: KeyRef<'_>, entry: &Entry, witness: Option<WitnessState>) {

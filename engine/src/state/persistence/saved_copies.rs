@@ -1,6 +1,6 @@
 //! What a member saves beside its entries at a planned stop. Its fields are the format of a snapshot's first section.
 
-use memring_protocol::entry::UnixMillis;
+use memring_protocol::entry::{UnixMillis, WallOffset};
 use memring_protocol::flush::FlushState;
 use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::message::Provenance;
@@ -8,6 +8,8 @@ use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::ring::{NodeName, RingConfig};
 use memring_protocol::version::Stamp;
 use serde::{Deserialize, Serialize};
+
+use super::stop_record::StopRecord;
 
 /// What a member knows of its copies when it stops.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -28,14 +30,24 @@ pub struct SavedCopies {
     pub(crate) prefixes: PrefixTable,
     /// The complete copies, in order.
     pub(crate) partitions: Vec<Partition>,
+    /// It is saved after the sections.
+    #[serde(skip)]
+    pub(crate) record: StopRecord,
 }
 
 impl SavedCopies {
     /// Keeps this share of the partitions, and returns how many those are. All members keep the lowest, so that the
     /// saved copies of a partition can confirm each other.
     pub fn keep_share(&mut self, share: f64) -> usize {
-        self.partitions.truncate((self.partitions.len() as f64 * share) as usize);
+        let before = self.partitions.len();
+        self.partitions.truncate((before as f64 * share) as usize);
+        self.record.unsaved_partitions += before - self.partitions.len();
         self.partitions.len()
+    }
+
+    /// The time of the stop by the wall clock.
+    pub fn stopped_at(&self) -> UnixMillis {
+        WallOffset(self.wall_ahead_ms).to_wall(self.at)
     }
 
     /// Whether each partition is saved, by its index.

@@ -129,6 +129,20 @@ impl Shared {
         topology.me().is_some() && topology.layout().is_some_and(|layout| layout.config.members.len() == 1)
     }
 
+    /// Records when the ring's only member saved the items that are about to be restored, by the wall clock.
+    pub fn note_stopped_alone(&self, at: UnixMillis) {
+        self.lifecycle.note_stopped_alone(at);
+    }
+
+    /// The wall-clock time with which a stop saves the items as those of a ring's only member, or `None` if they are not.
+    /// Restored items that have not met a ring yet keep the time that they had.
+    pub fn stop_time_if_alone(&self, now: UnixMillis) -> Option<UnixMillis> {
+        if self.is_only_member() {
+            return Some(self.wall_ahead().to_wall(now));
+        }
+        self.lifecycle.stopped_alone_at().filter(|_| self.lifecycle.has_restored())
+    }
+
     /// The number of items held in memory, with expired ones that are not removed yet.
     pub fn items_held(&self) -> u64 {
         let all = self.store.stats().curr_items;

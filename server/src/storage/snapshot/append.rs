@@ -88,7 +88,8 @@ impl<'a> PageAppender<'a> {
         });
     }
 
-    pub(super) fn finish(self) -> io::Result<WriteSummary> {
+    /// Writes the trailer, and `last_page` after it.
+    pub(super) fn finish(self, last_page: Option<&SnapshotPage>) -> io::Result<WriteSummary> {
         let Self { mut file, written, .. } = self;
         if written.truncation.is_some() {
             // Without the partial page, the file is a valid snapshot of fewer items.
@@ -98,7 +99,11 @@ impl<'a> PageAppender<'a> {
 
         // The trailer: a page length of 0, the checksum of the item count, and the count.
         let count = written.items.to_le_bytes();
-        let end = [&[0; 4][..], &crc32fast::hash(&count).to_le_bytes(), &count].concat();
+        let mut end = [&[0; 4][..], &crc32fast::hash(&count).to_le_bytes(), &count].concat();
+        if let Some(page) = last_page {
+            FramedPage::new(page).write_to(&mut end)?;
+        }
+
         let truncation = file.write_all(&end).err().map(|error| error.to_string());
         Ok(WriteSummary { bytes: written.bytes + end.len() as u64, truncation, ..written })
     }
@@ -123,13 +128,13 @@ impl<'a> PageAppender<'a> {
 }
 
 /// A page with the length and the checksum that precede it in the file.
-pub(super) struct FramedPage<'a> {
+struct FramedPage<'a> {
     prefix: [[u8; 4]; 2],
     page: &'a SnapshotPage,
 }
 
 impl<'a> FramedPage<'a> {
-    pub(super) fn new(page: &'a SnapshotPage) -> Self {
+    fn new(page: &'a SnapshotPage) -> Self {
         let mut sum = crc32fast::Hasher::new();
         sum.update(&page.bytes);
         sum.update(&page.value);
@@ -139,7 +144,7 @@ impl<'a> FramedPage<'a> {
     }
 
     /// Returns the number of written bytes.
-    pub(super) fn write_to(&self, file: &mut File) -> io::Result<u64> {
+    fn write_to(&self, file: &mut impl Write) -> io::Result<u64> {
         let mut length = 0;
         for part in [self.prefix.as_flattened(), &self.page.bytes, &self.page.value] {
             file.write_all(part)?;

@@ -21,6 +21,7 @@
 //!     version 2: see the engine's `state::snapshot`; version 3: a tagged section, see its `state::saved`)
 //! from version 2 on: 0 u32, crc32 u32 of the count, count of the items u64; missing if not all of them were written
 //! version 2, only while a prefix flush is delayed: one more page, with the exported table of prefix flushes
+//! version 3, since release 0.4.0: one more page, the engine's stop record
 //! ```
 //!
 //! All numbers are little-endian.
@@ -146,11 +147,12 @@ impl SnapshotFile {
             return id.get().copied().flatten().map_or(SnapshotContent::Nothing, SnapshotContent::Copies);
         }
         // Without `saved`, only a node that is alone may save. With a disk file, its values are written there instead.
-        if !shared.is_only_member() || matches!(self.location, SnapshotLocation::BesideDisk { .. }) {
+        let is_in_data_dir = matches!(self.location, SnapshotLocation::InDataDir { .. });
+        let Some(stopped_at) = shared.stop_time_if_alone(runner.clock.now().cluster).filter(|_| is_in_data_dir) else {
             runner.save(move |_| drop(std::fs::remove_file(path))).await;
             return SnapshotContent::Nothing;
-        }
-        runner.save(move |job| write::write_items(&path, &shared, job, deadline)).await;
+        };
+        runner.save(move |job| write::write_items(&path, &shared, stopped_at, job, deadline)).await;
         SnapshotContent::Items
     }
 

@@ -72,8 +72,8 @@ struct PageIndex {
     pages: Vec<PageExtent>,
     /// The number of items, if the file is complete.
     items: Option<u64>,
-    /// The table of prefix flushes, if one was delayed.
-    prefix_flushes: Option<PageExtent>,
+    /// The page after the count: a member's stop record, or else the table of delayed prefix flushes.
+    last_page: Option<PageExtent>,
     is_truncated: bool,
 }
 
@@ -173,12 +173,16 @@ impl<'a> SnapshotReader<'a> {
         };
 
         let (member_loader, mut order) = if head.is_of_member() {
+            if let Some(record) = &index.last_page {
+                shared.load_stop_record(&read(record)?).map_err(|why| SnapshotRejection::Page(why.to_string()))?;
+            }
+
             // A member's first page describes its state at the stop. The loader needs it before any items.
             let pages = index.pages.split_first().filter(|_| !index.is_truncated);
             let (first, others) = pages.ok_or(SnapshotRejection::Truncated)?;
             (Some(SectionLoader::new(shared, &read(first)?)?), others.to_vec())
         } else {
-            if let Some(table) = &index.prefix_flushes {
+            if let Some(table) = &index.last_page {
                 // A delayed flush must not reach the nodes that this node joins.
                 if settings.joining {
                     return Err(SnapshotRejection::PendingFlush);
@@ -188,6 +192,7 @@ impl<'a> SnapshotReader<'a> {
             if !settings.joining {
                 shared.restore_flush(head.flush);
             }
+            shared.note_stopped_alone(head.written_at);
             (None, index.fitting(settings.store.memory_limit_bytes))
         };
         if settings.store.evict {
@@ -326,10 +331,10 @@ impl PageIndex {
         while at + PAGE_PREFIX_BYTES <= length {
             let page = PageExtent::read(file, at)?;
             if page.length == END_MARKER && head.version > 1 {
-                // The trailer: an 8-byte count of items, optionally followed by the page of prefix flushes.
+                // The trailer: an 8-byte count of items, optionally followed by one more page.
                 let mut count = [0; 8];
-                index.prefix_flushes = PageExtent::read_if_last(file, page.offset + 8, length)?;
-                if page.offset + 8 == length || index.prefix_flushes.is_some() {
+                index.last_page = PageExtent::read_if_last(file, page.offset + 8, length)?;
+                if page.offset + 8 == length || index.last_page.is_some() {
                     file.read_exact_at(&mut count, page.offset)?;
                 }
                 index.items = Some(u64::from_le_bytes(count)).filter(|_| crc32fast::hash(&count) == page.checksum);

@@ -11,8 +11,9 @@ use memring_engine::now::Mono;
 use memring_engine::state::Shared;
 use memring_engine::state::saved::{SavedCopies, SectionWriter};
 use memring_engine::state::snapshot::SnapshotPage;
+use memring_protocol::entry::UnixMillis;
 
-use super::append::{FramedPage, PageAppender, WriteSummary};
+use super::append::{PageAppender, WriteSummary};
 use super::header::SnapshotHeader;
 use super::pace::{OutOfTime, Pace};
 use super::{FileJob, thread_count};
@@ -24,23 +25,22 @@ const ATTEMPTS_MAX: usize = 4;
 const RETRY_MARGIN: f64 = 0.9;
 
 /// Writes the items of a ring's only member, until the job is cancelled or the deadline passes.
-pub(super) fn write_items(path: &Path, shared: &Shared, job: &FileJob, deadline: Mono) {
+pub(super) fn write_items(path: &Path, shared: &Shared, stopped_at: UnixMillis, job: &FileJob, deadline: Mono) {
     let (now, held) = (job.clock.now().cluster, shared.items_held());
-    let header =
-        SnapshotHeader::new(&shared.settings().cluster, shared.wall_ahead().to_wall(now), held, shared.flush_state());
+    let header = SnapshotHeader::new(&shared.settings().cluster, stopped_at, held, shared.flush_state());
+    let prefix_flushes = delayed_prefix_flushes(shared);
+
     let mut in_time = |_| if job.clock.mono() > deadline { Err(OutOfTime) } else { Ok(()) };
     let written = PageAppender::create(path, header, job, &mut in_time).and_then(|mut file| {
         let batches = shared.snapshot_batches();
         file.append_batches(thread_count(shared), batches, |batch, pages| shared.encode_batch(now, &batch, pages));
-        file.finish()
+        file.finish(prefix_flushes.as_ref())
     });
 
-    if shared.pending_prefixes().is_some_and(|table| table.next_due().is_some())
-        && let Err(error) = append_prefix_flushes(path, shared, &written)
-    {
-        tracing::error!("cannot save a delayed prefix flush to {}, so no item is kept: {error}", path.display());
-        truncate(path);
-        return;
+    if prefix_flushes.is_some() && !matches!(written, Ok(WriteSummary { truncation: None, .. })) {
+        let why = written.map_or_else(|error| error.to_string(), |written| written.truncation.unwrap_or_default());
+        tracing::error!("cannot save a delayed prefix flush to {}, so no item is kept: {why}", path.display());
+        return truncate(path);
     }
     match written {
         Ok(WriteSummary { items, bytes, truncation: None }) => log_saved(path, items, bytes, job),
@@ -52,14 +52,11 @@ pub(super) fn write_items(path: &Path, shared: &Shared, job: &FileJob, deadline:
     }
 }
 
-/// Appends the table of prefix flushes, so that a delayed one still happens after the restart. One that has already
-/// happened needs no record, because its items are not written.
-fn append_prefix_flushes(path: &Path, shared: &Shared, written: &io::Result<WriteSummary>) -> io::Result<()> {
-    if !matches!(written, Ok(WriteSummary { truncation: None, .. })) {
-        return Err(io::Error::other("the file is incomplete"));
-    }
-    let table = SnapshotPage { bytes: shared.export_prefix_flushes()[..].into(), ..SnapshotPage::default() };
-    FramedPage::new(&table).write_to(&mut File::options().append(true).open(path)?).map(drop)
+/// The table of prefix flushes, if a delayed one must still happen after the restart. One that has already happened
+/// needs no record, because its items are not written.
+fn delayed_prefix_flushes(shared: &Shared) -> Option<SnapshotPage> {
+    shared.pending_prefixes()?.next_due()?;
+    Some(SnapshotPage { bytes: shared.export_prefix_flushes()[..].into(), ..SnapshotPage::default() })
 }
 
 /// Writes the items of a member of a larger ring, and returns the id of the file.
@@ -73,7 +70,7 @@ pub(super) fn write_copies(
     job: &FileJob,
     deadline: Mono,
 ) -> Option<u64> {
-    let written_at = shared.wall_ahead().to_wall(job.clock.now().cluster);
+    let written_at = saved.stopped_at();
     let held = shared.keys_held();
     let mut expected = held;
     let mut shortage: Option<String> = None;
@@ -130,5 +127,5 @@ fn write_sections(mut file: PageAppender<'_>, shared: &Shared, saved: &SavedCopi
     file.append_batches(threads, shared.snapshot_batches(), |batch, sections| writer.put_items(&batch, sections));
     file.append_batches(threads, writer.partition_batches(), |batch, sections| writer.put_valueless(batch, sections));
     file.append(|sections| writer.put_marks(sections));
-    file.finish()
+    file.finish(Some(&writer.stop_record()))
 }

@@ -10,6 +10,8 @@ use memring_engine::state::snapshot::{PageBuffer, SnapshotPage};
 #[derive(Clone, Debug, Default)]
 pub struct DataDir {
     sections: Vec<SnapshotPage>,
+    /// `None` as release 0.3.0 saves it.
+    pub stop_record: Option<SnapshotPage>,
 }
 
 impl DataDir {
@@ -27,6 +29,7 @@ impl DataDir {
             self.append(|sections| writer.put_valueless(partitions, sections));
         }
         self.append(|sections| writer.put_marks(sections));
+        self.stop_record = Some(writer.stop_record());
     }
 
     fn append(&mut self, encode: impl FnOnce(&mut PageBuffer)) {
@@ -39,11 +42,17 @@ impl DataDir {
     pub(super) fn load(&mut self, shared: &Shared) {
         let sections = std::mem::take(&mut self.sections);
         let Some((first, others)) = sections.split_first() else { return };
+        if let Some(record) = self.stop_record.take() {
+            shared.load_stop_record(&record.bytes).expect("the node has written it");
+        }
+
         let loading = SectionLoader::new(shared, &first.bytes).expect("the node has written it");
         for section in others.iter().rev() {
             loading.load(&section.bytes, &section.value).expect("the node has written it");
         }
         // A file of values that has lost too much makes the node start empty.
-        let _ = loading.finish(true);
+        if let Err(error) = loading.finish(true) {
+            shared.report_loss(error.cause(), error);
+        }
     }
 }
