@@ -3,9 +3,11 @@
 //! `RESTART_MEMORY_MB` and `RESTART_VALUE_BYTES` change the size of the measurement.
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 use std::ops::Range;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
@@ -306,4 +308,45 @@ fn the_log_and_the_status_show_the_time_that_a_recovery_still_needs() {
         let (_, status, _) = capture(&mut memring(&["status", "--server", &cluster.nodes[0].address]));
         status.lines().any(|line| line.starts_with("copying: n2 has ") && line.ends_with(" left")).then_some(())
     });
+}
+
+#[test]
+fn a_killed_start_a_new_data_dir_and_a_lower_item_limit_keep_what_fits() {
+    /// Where a snapshot counts the starts that have begun to read it.
+    const ATTEMPTS_AT: u64 = 18;
+
+    let mut cluster = Cluster::start(&["-m", "32", "-I", "2m", "--disk", "{}:64m"]);
+    cluster.set(0..1, 1_200_000);
+    cluster.set(1..300, 10);
+    cluster.stop(0..3, "TERM");
+    for node in 0..3 {
+        let snapshot = File::options().write(true).open(cluster.path(node).with_extension("snapshot"));
+        snapshot.expect("it is beside the disk file").write_all_at(&[1], ATTEMPTS_AT).expect("written");
+    }
+
+    cluster.arguments = ["-m", "32", "--disk", "{}:64m", "--data-dir", "{}-data"].map(str::to_owned).into();
+    cluster.start_all();
+    assert_eq!(cluster.hits(0..300), 299);
+}
+
+#[test]
+fn a_stop_that_saves_nothing_is_an_error_in_the_log_and_a_note_of_the_doctor() {
+    let mut cluster = Cluster::start(&["--data-dir", "{}"]);
+    cluster.stop(2..3, "INT");
+    let mut log = cluster.nodes[2].log.by_ref().map(|line| line.expect("text"));
+    assert!(log.any(|line| line.contains("ERROR") && line.contains("the items are not saved")));
+
+    cluster.start_from(2);
+    let doctor = |options: &[&str]| {
+        eventually("the doctor finds nothing", || {
+            let (code, output, error) =
+                capture(memring(&["doctor", "--server", &cluster.nodes[0].address]).args(options));
+            (code == Some(0)).then_some((output, error))
+        })
+    };
+
+    let (json, note) = doctor(&["--json"]);
+    assert_eq!(json, "[]\n");
+    assert!(note.starts_with("note: n2 lost saved items") && note.contains("the last stop ended before"), "{note}");
+    assert_eq!(doctor(&[]).0, format!("3 nodes checked, nothing found\n{note}"));
 }

@@ -12,6 +12,7 @@ use memring_config::Config;
 use memring_config::DataDir;
 use memring_engine::cluster::departure::StopWait;
 use memring_engine::now::Mono;
+use memring_engine::state::LossCause;
 use memring_server::node::control::ControlLoop;
 use memring_server::node::volume;
 use memring_server::runtime::signals::Signals;
@@ -96,14 +97,35 @@ impl Process {
         {
             return Ok(false);
         }
-        let mut location = self.beside_disk(config);
-        if let Some(dir) = dir {
-            // The data directory takes precedence, so a snapshot beside the disk is deleted.
-            location.replace(SnapshotFile::in_data_dir(dir)).inspect(SnapshotFile::discard);
-        }
-        let Some(location) = location else { return Ok(true) };
+
+        let Some(location) = self.choose_snapshot(config, dir) else { return Ok(true) };
         let restored = location.restore(&self.shared, &self.restore_progress, self.job_runner(signals)).await;
-        restored.map_err(|error| format!("cannot start a thread: {error}"))
+        let is_restored = restored.map_err(|error| format!("cannot start a thread: {error}"))?;
+
+        // The disks are marked as in use by now, so the next start would trust neither them nor the snapshot.
+        if !is_restored && let Some(disks) = &self.context.disks {
+            let deadline = self.clock.mono().after(SAVE_STALL_MAX);
+            disks.save(deadline, SnapshotContent::Copies(disks.last_snapshot()), self.job_runner(signals)).await;
+        }
+        Ok(is_restored)
+    }
+
+    /// Returns the snapshot to restore. One beside the disk is deleted if the node has had a data directory before.
+    fn choose_snapshot(&self, config: &Config, dir: Option<&DataDir>) -> Option<SnapshotFile> {
+        let beside_disk = self.beside_disk(config);
+        let Some(dir) = dir else { return beside_disk };
+
+        let in_data_dir = SnapshotFile::in_data_dir(dir);
+        match beside_disk.filter(|file| file.path().exists()) {
+            Some(file) if dir.is_new() && !in_data_dir.path().exists() => return Some(file),
+            Some(file) => {
+                let message = format!("ignoring and deleting {}: --data-dir takes precedence", file.path().display());
+                self.shared.report_loss(LossCause::Outdated, message);
+                file.discard();
+            }
+            None => {}
+        }
+        Some(in_data_dir)
     }
 
     /// Starts to check that the items would fit into their snapshot, if the node writes one.

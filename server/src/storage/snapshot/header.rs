@@ -56,7 +56,7 @@ pub(super) enum SnapshotRejection {
     PendingFlush,
     #[error("the process ended {0} times while reading it")]
     CrashLoop(u16),
-    #[error("another run has read it, or has used the disk file without it")]
+    #[error("another run has used the disk file without it")]
     AlreadyUsed,
     #[error("the last stop ended before it had saved the items; its log says why")]
     Empty,
@@ -192,10 +192,6 @@ impl SnapshotHeader {
         }
         if settings.joining && self.has_pending_flush() {
             return Err(SnapshotRejection::PendingFlush);
-        }
-        // A member's file is good for one start only: the ring may have moved on during the run that has read it.
-        if self.is_of_member() && self.attempts > 0 {
-            return Err(SnapshotRejection::AlreadyUsed);
         }
         if self.attempts >= ATTEMPTS_MAX {
             return Err(SnapshotRejection::CrashLoop(self.attempts));

@@ -114,6 +114,10 @@ impl SnapshotFile {
         Ok(volume.f_bavail.saturating_mul(volume.f_frsize).saturating_add(discarded))
     }
 
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
     pub fn directory(&self) -> &Path {
         self.path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
     }

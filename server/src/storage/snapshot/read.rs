@@ -249,13 +249,17 @@ impl<'a> SnapshotReader<'a> {
     fn read_large(&self, page: &PageExtent) -> Result<RestoreStats, String> {
         let to_text = |error: io::Error| error.to_string();
         let tag_bytes = if self.member_loader.is_some() { BEFORE_ITEM_BYTES } else { 0 };
-        if page.length as usize > self.shared.settings().store.item_bytes_max + tag_bytes + ITEM_HEAD_BYTES_MAX {
-            return match self.member_loader {
-                // It cannot be skipped: the other nodes would take this copy for complete although it lacks the item.
-                Some(_) => Err("an item is larger than --max-item-size".to_owned()),
-                None => Ok(RestoreStats { items: 1, too_large: 1, ..RestoreStats::default() }),
-            };
+        let limits = &self.shared.settings().store;
+        if page.length as usize > limits.item_bytes_max + tag_bytes + ITEM_HEAD_BYTES_MAX {
+            if self.member_loader.is_none() {
+                return Ok(RestoreStats { items: 1, too_large: 1, ..RestoreStats::default() });
+            }
+            // A member cannot skip it: its loader must record that the copy lacks this version.
+            if page.length as usize > limits.memory_limit_bytes {
+                return Err("an item is larger than --memory-limit".to_owned());
+            }
         }
+
         // Read the item's head (key and metadata) at its largest size, cut it to its real size, then read the value.
         let _guard = self.large.lock();
         let mut head = [0; BEFORE_ITEM_BYTES + ITEM_HEAD_BYTES_MAX];
