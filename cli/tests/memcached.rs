@@ -14,6 +14,7 @@ use memring_launcher::prerequisite::{Provider, has_program, machine_allows, requ
 use crate::certificates::{Authority, for_days};
 use crate::operator::{finds, stores};
 use crate::real::{Node, Process, capture, eventually, memring, scratch_path, signal, text, with_few_files};
+use crate::text_client::send_and_quit;
 
 const MEMRING: &str = env!("CARGO_BIN_EXE_memring");
 
@@ -247,4 +248,34 @@ fn a_memory_file_gives_a_warm_restart() {
 
     // An unusable path does not prevent the start.
     stores(&Node::run(&mut serve(&file.join("below"))), "session", "new");
+}
+
+#[test]
+fn removing_the_memory_file_empties_the_cache_unless_an_earlier_release_has_saved_it() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("memory");
+    let marker = folder.path().join("memory.memring/memory-file");
+    let starts_warm = || {
+        let mut node =
+            Node::run(&mut memcached(&["-l", "127.0.0.1", "-p", "-1", "-t", "1", "-e", &file.to_string_lossy()]));
+        let replies = send_and_quit(&node, "add k 0 0 1\r\nx\r\nstats settings\r\n");
+        assert!(replies.contains(&format!("memory_file {}\r\n", file.display())), "{replies}");
+
+        signal("USR1", node.process.0.id());
+        assert!(node.process.0.wait().expect("it ends").success());
+        replies.starts_with("NOT_STORED")
+    };
+
+    assert!(!starts_warm());
+    let earlier_marker = fs::read(&marker).expect("a marker");
+    assert!(starts_warm());
+
+    fs::remove_file(&file).expect("the node has created it");
+    assert!(!starts_warm());
+
+    // Release 0.3.0 leaves neither of the two, or after a rollback the marker of an earlier snapshot.
+    fs::remove_file(&file).and(fs::remove_file(&marker)).expect("removed");
+    assert!(starts_warm());
+    fs::remove_file(&file).and(fs::write(&marker, earlier_marker)).expect("replaced");
+    assert!(starts_warm());
 }

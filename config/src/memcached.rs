@@ -58,7 +58,7 @@ pub fn from_memcached(
 
 impl Config {
     /// Applies memcached's `-e FILE`: a node that has no other place for its items gets a data directory beside the
-    /// file. The file itself may hold the items of a memcached, and is left alone.
+    /// file.
     pub fn keep_items_beside(&mut self, file: &str) -> Result<(), String> {
         if self.data_dir.is_some() || !self.disks.is_empty() {
             return Ok(());
@@ -70,6 +70,7 @@ impl Config {
         let path = format!("{file}.memring");
         let checked = data_dir(&path, self.user.as_ref()).map_err(|why| format!("cannot use {path}: {why}"))?;
         self.data_dir = Some(checked);
+        self.engine.memory_file = Some(file.to_owned());
         Ok(())
     }
 }

@@ -12,6 +12,7 @@ pub(crate) mod acceptor;
 pub(crate) mod banner;
 mod identity;
 mod loading;
+mod memory_file;
 mod ownership;
 mod persistence;
 mod preflight;

@@ -21,6 +21,7 @@ use memring_server::storage::job::JobRunner;
 use memring_server::storage::snapshot::{SnapshotContent, SnapshotFile};
 
 use super::Process;
+use super::memory_file::MemoryFile;
 
 /// A disk or a worker that has made no progress for this long hangs.
 pub(super) const SAVE_STALL_MAX: Duration = Duration::from_secs(60);
@@ -79,6 +80,9 @@ impl Process {
             control.call(|control, now, _| saved = control.seal(now));
             snapshot_content = location.save(&self.shared, saved, until, self.job_runner(signals)).await;
         }
+        if let Some(file) = MemoryFile::of(config, dir) {
+            file.on_saved();
+        }
         if let Some(disks) = &self.context.disks {
             disks.save(until, snapshot_content, self.job_runner(signals)).await;
         }
@@ -91,6 +95,10 @@ impl Process {
         dir: Option<&DataDir>,
         signals: &mut Signals,
     ) -> Result<bool, String> {
+        if let Some(file) = MemoryFile::of(config, dir) {
+            file.on_start();
+        }
+
         // Disks come first: the snapshot names values on them, and a stop after it is read would lose it.
         if let Some(disks) = &self.context.disks
             && !disks.restore(&self.restore_progress, self.job_runner(signals)).await?

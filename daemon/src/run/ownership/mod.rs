@@ -18,6 +18,7 @@ use memring_server::storage::hint_disk;
 use memring_server::storage::snapshot::{self, with_suffix};
 
 use self::directory::Directory;
+use super::memory_file::MARKER;
 use crate::net::sockets::try_connect;
 
 /// The number of root, and of its group.
@@ -106,6 +107,8 @@ impl Transfer<'_> {
         let Some(_locked) = warn_of_failure(&path.join(DataDir::LOCK), lock) else { return Ok(()) };
 
         self.snapshot(&directory, snapshot::NAME.as_ref());
+        // The marker of `-e` begins like a snapshot.
+        warn_of_failure(&path.join(MARKER), self.file(&directory, MARKER.as_ref(), FileKind::Snapshot));
         warn_of_failure(&path.join(hint_disk::DIRECTORY), self.hints(&directory));
         self.directory(&directory)
     }

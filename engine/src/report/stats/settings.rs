@@ -14,7 +14,7 @@ pub(super) fn lines(shared: &Shared) -> ReportLines {
     store_lines(shared, &mut lines);
     watch_and_extstore_lines(shared, &mut lines);
     tls_lines(shared, &mut lines);
-    last_memcached_lines(&mut lines);
+    last_memcached_lines(shared, &mut lines);
     memring_lines(shared, &mut lines);
     lines
 }
@@ -129,9 +129,9 @@ fn tls_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "ssl_min_version", if tls.requires_v1_3 { "tlsv1.3" } else { "tlsv1.2" });
 }
 
-fn last_memcached_lines(lines: &mut ReportLines) {
+fn last_memcached_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "num_napi_ids", 0);
-    put(lines, "memory_file", "(null)");
+    put(lines, "memory_file", one_word(shared.settings().memory_file.as_deref().unwrap_or("(null)")));
     put(lines, "client_flags_size", 4);
 }
 

@@ -92,6 +92,8 @@ pub struct Settings {
     pub cold_replicas: Option<u8>,
     /// Whether it saves its items at a planned stop, and so is expected back.
     pub keeps_items: bool,
+    /// The file of memcached's `-e`, if the node keeps its items beside it.
+    pub memory_file: Option<String>,
     /// The commit from which the program was built, if the build knew it.
     pub commit: Option<&'static str>,
     /// Vnodes of weight 100, when it founds a ring.
@@ -219,6 +221,7 @@ impl Default for Settings {
             is_replicas_given: false,
             cold_replicas: None,
             keeps_items: false,
+            memory_file: None,
             commit: None,
             vnodes: 256,
             read: None,

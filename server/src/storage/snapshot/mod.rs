@@ -45,6 +45,7 @@ use memring_engine::state::Shared;
 use memring_engine::state::saved::SavedCopies;
 
 pub use self::header::MAGIC;
+use self::header::SnapshotHeader;
 use self::read::{OpenedSnapshot, SnapshotReader};
 use crate::runtime::threads;
 use crate::storage::job::{FileJob, JobRunner, RestoreProgress};
@@ -116,6 +117,11 @@ impl SnapshotFile {
 
     pub fn path(&self) -> &Path {
         &self.path
+    }
+
+    /// The id that distinguishes the file from the node's other snapshots, if it has a valid header.
+    pub fn id(&self) -> Option<u64> {
+        SnapshotHeader::read(&File::open(&self.path).ok()?).ok().map(|header| header.id())
     }
 
     pub fn directory(&self) -> &Path {
