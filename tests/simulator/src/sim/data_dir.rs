@@ -15,6 +15,10 @@ pub struct DataDir {
 }
 
 impl DataDir {
+    pub(super) fn is_empty(&self) -> bool {
+        self.sections.is_empty()
+    }
+
     /// Saves the node's items, as at a planned stop.
     pub(super) fn save(&mut self, now: Now, shared: &Shared, control: &mut Control) {
         self.sections.clear();

@@ -1,7 +1,10 @@
 //! Nodes with a data directory stop and return: one, several or all, together or minutes apart, with writes and faults in between.
 //!
 //! One client writes one command at a time, so it knows what each key may hold. No read after a return may see anything else. With free
-//! memory and without crashes, no item may be missing either.
+//! memory and without crashes, no item may be missing either. After a crash, one may be missing only if a node names the rule.
+//!
+//! Nodes also hang before and during a stop, and start from any of their earlier files. All wall clocks are correct, so cluster time must
+//! stay near them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -10,10 +13,11 @@ use memring_engine::state::Settings;
 use memring_protocol::level::Level;
 use memring_protocol::text::Response;
 use rand::rngs::StdRng;
-use rand::seq::SliceRandom;
+use rand::seq::{IteratorRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
+use super::data_dir::DataDir;
 use super::network::{Coverage, NetConditions};
 use super::pressure::{MemoryPressure, memory_of};
 use super::runs::{SimReport, await_end_of_losses};
@@ -22,7 +26,7 @@ use crate::check::evictable::Memory;
 use crate::check::registers::Violation;
 
 /// The cases that a long run of seeds must cover.
-pub const COVERAGE: [&str; 14] = [
+pub const COVERAGE: [&str; 18] = [
     "quorum",
     "level one",
     "sloppy",
@@ -34,18 +38,25 @@ pub const COVERAGE: [&str; 14] = [
     "late return",
     "return after the wait",
     "isolation",
+    "hang",
+    "slow stop",
+    "earlier file",
+    "majority of earlier files",
     "storm",
     "flush",
     "hits after a stop of all",
 ];
 
 const KEYS: usize = 24;
-const EPISODES: usize = 2;
+const EPISODES: usize = 3;
 const STOP_WAIT: Duration = Duration::from_secs(1);
 const TTL_S: u64 = 3;
 
 /// How much sooner or later than its time to live a value may expire, in microseconds: clocks differ a little.
 const EXPIRY_MARGIN_US: u64 = 10_000;
+
+/// How far a node's cluster time may be from the true time.
+const TIME_ERROR_MAX_MS: u64 = 100;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum WriteMode {
@@ -73,6 +84,15 @@ struct PlannedStopRun {
     keys: BTreeMap<String, ExpectedValue>,
     report: SimReport,
     written: u64,
+    episode: usize,
+    /// Every file that a node has saved.
+    files: Vec<SavedFile>,
+}
+
+struct SavedFile {
+    node: usize,
+    episode: usize,
+    content: DataDir,
 }
 
 /// Runs one seed.
@@ -102,10 +122,20 @@ pub fn stop_and_return(seed: u64) -> SimReport {
     };
     let cluster = Cluster::started_with(options, memory_of(seed), seed);
     let report = SimReport { coverage: Coverage::from([(kind, 1)]), ..SimReport::default() };
-    let mut run = PlannedStopRun { cluster, random, mode, keys: BTreeMap::new(), report, written: 0 };
+    let mut run = PlannedStopRun {
+        cluster,
+        random,
+        mode,
+        keys: BTreeMap::new(),
+        report,
+        written: 0,
+        episode: 0,
+        files: Vec::new(),
+    };
     for episode in 0..EPISODES {
+        run.episode = episode;
         run.write(2 * KEYS);
-        run.stop_and_return(episode == 0);
+        run.stop_and_return(episode + 1 < EPISODES);
     }
     for violation in &run.report.violations {
         eprintln!("seed {seed}, {mode:?}, {nodes} nodes: {}", violation.0);
@@ -129,11 +159,16 @@ impl PlannedStopRun {
         let kind = if stopping.len() == 1 { "one member" } else { "several members" };
         self.maybe(if is_all { "whole cluster" } else { kind }, 1.0);
         let mut loses = !self.stop(&stopping, is_all);
+        let earlier_files = self.use_earlier_files(&stopping);
+        loses |= earlier_files > usize::from(self.mode == WriteMode::Quorum);
+        let has_no_files = stopping.iter().all(|node| self.cluster.data_dirs[*node].is_empty());
+
         self.cluster.network.heal();
         self.cluster.run_for(Duration::from_millis(self.random.random_range(0..4000)));
         stopping.shuffle(&mut self.random);
         for (index, node) in stopping.iter().enumerate() {
-            if is_all && index + 1 == all.len() && self.maybe("late return", 0.25) {
+            // The only node that knows of later runs must not come too late: that is a known gap.
+            if is_all && earlier_files == 0 && index + 1 == all.len() && self.maybe("late return", 0.25) {
                 // After `--start-wait` the others found a ring without it, and serve.
                 let is_too_late = self.maybe("return after the wait", 0.5);
                 self.cluster.run_for(seconds(if is_too_late { 75 } else { 13 }));
@@ -145,8 +180,11 @@ impl PlannedStopRun {
         }
         self.cluster.await_healthy(&all, seconds(90));
         self.cluster.network.conditions = NetConditions::good();
-        self.keys.values_mut().for_each(|expected| expected.may_be_absent |= loses);
         await_end_of_losses(&mut self.cluster);
+
+        let may_miss = loses && (has_no_files || self.has_named_loss(&stopping));
+        self.keys.values_mut().for_each(|expected| expected.may_be_absent |= may_miss);
+        self.check_time();
         let hits = self.check();
         *self.report.coverage.entry("hits after a stop of all").or_default() += if is_all { hits } else { 0 };
     }
@@ -156,12 +194,19 @@ impl PlannedStopRun {
         // Below a quorum, a node that stays up serves what it has, whatever it has missed.
         let has_faults = is_all || self.mode == WriteMode::Quorum;
         let mut keeps = true;
+        let mut is_contested = false;
         if has_faults && self.maybe("isolation", 0.4) {
             let node = self.random.random_range(0..self.cluster.size());
             self.cluster.isolate(node);
             // Sloppy writes on both sides may contest each other, and then neither is kept.
-            keeps = self.mode != WriteMode::Sloppy;
+            is_contested = self.mode == WriteMode::Sloppy;
             self.write(KEYS / 4);
+        }
+        while self.maybe("hang", 0.3) {
+            let node = self.random.random_range(0..self.cluster.size());
+            self.hang(node);
+            self.cluster.run_for(seconds(3));
+            self.check_time();
         }
         if self.mode == WriteMode::Quorum && self.maybe("storm", 0.25) {
             self.cluster.network.conditions = NetConditions::degraded();
@@ -178,6 +223,10 @@ impl PlannedStopRun {
                     self.cluster.move_to_disk(*node);
                 }
                 self.cluster.terminate(*node, STOP_WAIT);
+                if self.maybe("slow stop", 0.15) {
+                    self.cluster.run_for(Duration::from_millis(self.random.random_range(0..500)));
+                    self.hang(*node);
+                }
             }
             if is_apart {
                 self.cluster.await_exit(&[*node], 10 * STOP_WAIT);
@@ -189,7 +238,66 @@ impl PlannedStopRun {
             }
         }
         self.cluster.await_exit(stopping, 10 * STOP_WAIT);
+        self.keys.values_mut().for_each(|expected| expected.may_be_absent |= is_contested);
         keeps && (0..self.cluster.size()).all(|node| self.epoch(node).is_none_or(|now| Some(now) == epoch))
+    }
+
+    fn hang(&mut self, node: usize) {
+        if self.cluster.is_running(node) {
+            self.cluster.pause(node);
+            self.cluster.run_for(Duration::from_millis(self.random.random_range(500..6000)));
+            self.cluster.resume(node);
+        }
+    }
+
+    /// Gives some of the stopped nodes a file that they saved in an earlier episode. Returns how many got one.
+    fn use_earlier_files(&mut self, stopped: &[usize]) -> usize {
+        // The episode of the file that each node starts from.
+        let mut episodes = BTreeMap::new();
+        for &node in stopped.iter().filter(|node| !self.cluster.data_dirs[**node].is_empty()) {
+            self.files.push(SavedFile { node, episode: self.episode, content: self.cluster.data_dirs[node].clone() });
+            episodes.insert(node, self.episode);
+        }
+
+        // An earlier file is like a crash, and a running ring promises to survive only one, at quorum.
+        let is_all = stopped.len() == self.cluster.size();
+        let count_max = if is_all { stopped.len() } else { usize::from(self.mode == WriteMode::Quorum) };
+        let count = if self.random.random_bool(0.6) { self.random.random_range(0..=count_max) } else { 0 };
+
+        let mut chosen = Vec::new();
+        for &node in &stopped[..count] {
+            let earlier = self.files.iter().filter(|file| file.node == node && file.episode < self.episode);
+            chosen.extend(earlier.choose(&mut self.random));
+        }
+        episodes.extend(chosen.iter().map(|file| (file.node, file.episode)));
+
+        // The known gap: a majority of old files, and no node that knows better. Two can be a majority, because a ring
+        // of four may have removed a member while it stopped.
+        let latest = episodes.values().copied().max().filter(|latest| *latest < self.episode);
+        if is_all && episodes.values().filter(|episode| Some(**episode) == latest).count() >= 2 {
+            return 0;
+        }
+
+        for file in &chosen {
+            self.cluster.data_dirs[file.node] = file.content.clone();
+        }
+        let coverage = &mut self.report.coverage;
+        *coverage.entry("earlier file").or_default() += chosen.len() as u64;
+        *coverage.entry("majority of earlier files").or_default() += u64::from(2 * chosen.len() > self.cluster.size());
+        chosen.len()
+    }
+
+    fn has_named_loss(&self, nodes: &[usize]) -> bool {
+        nodes.iter().filter_map(|node| self.cluster.shared(*node)).any(|shared| !shared.loss_messages().is_empty())
+    }
+
+    fn check_time(&mut self) {
+        for node in 0..self.cluster.size() {
+            let error_ms = self.cluster.cluster_time(node).0.abs_diff(self.cluster.true_time().0);
+            if error_ms > TIME_ERROR_MAX_MS {
+                self.report.violations.push(Violation(format!("the time of node {node} is off by {error_ms} ms")));
+            }
+        }
     }
 
     fn epoch(&self, node: usize) -> Option<u64> {
