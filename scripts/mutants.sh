@@ -14,6 +14,7 @@ export CARGO_PROFILE_DEV_DEBUG_ASSERTIONS=false CARGO_PROFILE_DEV_OVERFLOW_CHECK
 
 # mutant NAME TEST FILE OLD NEW …: in FILE, each OLD (there exactly once, in a function) becomes its NEW; TEST must fail. TEST is
 # `sim`, `leases` (the part of it that is about them), the start of a scenario's name, or FILE/NAME for a test in another file.
+# cli:FILE/NAME is a test of real nodes.
 mutant() {
   local name=$1 test=$2 file=$3
   shift 3
@@ -33,7 +34,9 @@ mutant() {
 
 # run_test MUTANT TEST [SEED]: prints the test's output. One build has all mutants, and the variable MUTANT turns one on.
 run_test() {
-  MUTANT=$1 SIM_SEED=${3:-} SIM_SEEDS=$seeds "${command[@]}" "$2" -- --include-ignored --nocapture 2>&1
+  local executable=cluster
+  if [[ $2 == cli:* ]]; then executable=cli; fi
+  MUTANT=$1 SIM_SEED=${3:-} SIM_SEEDS=$seeds "${command[@]}" --test "$executable" "${2#cli:}" -- --include-ignored --nocapture 2>&1
 }
 
 # passes_unmutated TEST LOG: whether the test that failed in LOG passes without a mutant. Of a search through seeds, only the seed
@@ -46,11 +49,11 @@ passes_unmutated() {
 }
 
 run_mutants() {
-  local command=(cargo test --quiet --locked --manifest-path "$tree/Cargo.toml" --package memring-tests --test cluster)
+  local command=(cargo test --quiet --locked --manifest-path "$tree/Cargo.toml")
   local caught=0 survivors=0 broken=0 index name test log start
   local -A passed
   printf %s "$replacements" | scripts/mutate.py "$tree" || return
-  "${command[@]}" --no-run >"$work/build.log" 2>&1 || { echo "the mutants do not compile: $work/build.log" && return 1; }
+  "${command[@]}" --test cluster --test cli --no-run >"$work/build.log" 2>&1 || { echo "the mutants do not compile: $work/build.log" && return 1; }
   for index in "${!names[@]}"; do
     name=${names[index]} test=${tests[index]} start=$SECONDS
     log=$work/$name.log
@@ -910,5 +913,11 @@ mutant founders_given_up planned_stops/founders_that_hang engine/src/control/inq
 mutant new_ring_begins_earlier planned_stops/clocks_that_are_set engine/src/control/inquiry.rs \
   '1..=CLOCK_WAIT_MAX_MS => return None,' \
   '1..=CLOCK_WAIT_MAX_MS => {}'
+mutant slow_worker_given_up cli:restarts/workers_that_are daemon/src/run/shutdown.rs \
+  'if saves_items { SAVE_STALL_MAX } else { STOP_GRACE }' \
+  'STOP_GRACE'
+mutant memory_file_ignored cli:memcached/removing_the_memory daemon/src/run/memory_file.rs \
+  'self.snapshot.discard();' \
+  ''
 
 run_mutants

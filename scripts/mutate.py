@@ -11,7 +11,7 @@ from collections import defaultdict
 from pathlib import Path
 
 # rustfmt ends a function with a brace at the indentation of its first line.
-FUNCTION = re.compile(r"^( *)(?:pub(?:\([^)]*\))? )?fn [^;]*?\{\n(.*?)^\1\}$", re.MULTILINE | re.DOTALL)
+FUNCTION = re.compile(r"^( *)(?:pub(?:\([^)]*\))? )?(?:async )?fn [^;]*?\{\n(.*?)^\1\}$", re.MULTILINE | re.DOTALL)
 SWITCH = """{{
 static IS_ON: std::sync::LazyLock<bool> = std::sync::LazyLock::new(|| std::env::var("MUTANT").is_ok_and(|on| on == "{name}"));
 if *IS_ON {{ return {{ {body} }}; }}

@@ -6,8 +6,8 @@ cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
 all=(test lint slow-tests simulator races hostile-input schedules licences semver instructions quick-build tls-cost io-cost abuse import shares planned
-  chart interface e2e client epoll mutants old-kernel page top container packages systemd manual large-values pods idle short-faults faults soak
-  upgrade fuzz mirror mirror-bench crates release cargo-install arm musl macos)
+  busy-restarts chart interface e2e client epoll mutants old-kernel page top container packages systemd manual large-values pods idle
+  short-faults faults soak upgrade fuzz mirror mirror-bench crates release cargo-install arm musl macos)
 
 if [ "${1:-}" = list ]; then
   printf '%s\n' "${all[@]}"
@@ -83,12 +83,13 @@ run_part_with_binary() {
       [[ $selected == *" simulator "* ]] || simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim::
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
         --skip faults:: --skip client:: --skip hundred --skip repair::a_million --skip for_long --skip older_release --skip mixed_ring \
-        --skip growth::one_shard --skip races::every
+        --skip growth::one_shard --skip races::every --skip saturated_processors
       ;;
     large-values)
       step "a shard of more than 4 GiB" cargo test --locked --lib -- growth::one_shard --ignored
       step "nodes full of large values" env LARGE_MB="1024 2048" cargo test --locked --test cli -- large_values:: --ignored --show-output
       ;;
+    busy-restarts) alone "fifty restarts on busy processors" cargo test --locked --test cli -- saturated_processors --ignored ;;
     instructions) step "instruction counts" scripts/instructions.sh ;;
     interface) step "interface of the releases" scripts/interface.sh ;;
     quick-build) step "the binary of make run" scripts/quick-build.sh ;;

@@ -9,12 +9,13 @@ use std::net::TcpStream;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use memring_launcher::prerequisite::{Provider, has_program, require};
 use tempfile::TempDir;
 
-use crate::real::{Node, capture, copy_environment, eventually, memring, signal, unused_port};
+use crate::real::{Node, Process, capture, copy_environment, eventually, memring, signal, unused_port};
 use crate::text_client::send_and_quit;
 
 /// Requests that are sent before their answers are read.
@@ -349,4 +350,80 @@ fn a_stop_that_saves_nothing_is_an_error_in_the_log_and_a_note_of_the_doctor() {
     assert_eq!(json, "[]\n");
     assert!(note.starts_with("note: n2 lost saved items") && note.contains("the last stop ended before"), "{note}");
     assert_eq!(doctor(&[]).0, format!("3 nodes checked, nothing found\n{note}"));
+}
+
+#[test]
+#[ignore = "slow: holds the workers for four seconds"]
+#[expect(clippy::disallowed_methods, reason = "the workers must hang for a real time")]
+fn workers_that_are_slow_to_exit_do_not_cost_the_saved_items() {
+    if !has_program("python3") {
+        return;
+    }
+
+    let mut cluster = Cluster::start(&["--data-dir", "{}"]);
+    cluster.set(0..300, 100);
+
+    let mut command = Command::new("python3");
+    command.args(["-c", include_str!("hold_workers.py")]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    command.args(cluster.nodes.iter().map(|node| node.process.0.id().to_string()));
+    let mut holder = Process(command.spawn().expect("it starts"));
+
+    let mut held = String::new();
+    BufReader::new(holder.0.stdout.take().expect("a pipe")).read_line(&mut held).expect("text");
+    let allowed = held.strip_prefix("ptrace: ").map_or(Ok(()), Err);
+    if require(Provider::Machine, "ptrace", allowed).is_none() {
+        return;
+    }
+    assert_eq!(held, "3\n");
+
+    std::thread::scope(|scope| {
+        scope.spawn(|| cluster.stop(0..3, "TERM"));
+        std::thread::sleep(Duration::from_secs(4));
+        drop(holder.0.stdin.take());
+    });
+
+    cluster.start_all();
+    assert_eq!(cluster.hits(0..300), 300);
+}
+
+#[test]
+#[ignore = "slow, and disturbs other tests: make test-all PARTS=busy-restarts"]
+fn whole_restarts_on_saturated_processors_keep_all_items() {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let spin = |_| Process(Command::new("yes").stdout(Stdio::null()).spawn().expect("it starts"));
+    let _load: Vec<Process> = (0..4 * cores).map(spin).collect();
+
+    let mut cluster = Cluster::start(&["--data-dir", "{}"]);
+    for round in 1..=50 {
+        let keys = round * 40;
+        cluster.set(keys - 40..keys, 1000);
+        cluster.stop(0..3, "TERM");
+
+        cluster.start_all();
+        assert_eq!(cluster.hits(0..keys), keys, "restart {round}");
+    }
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn old_snapshots_bring_nothing_back_and_a_new_cluster_name_starts_empty() {
+    let mut cluster = Cluster::start(&["--data-dir", "{}"]);
+    let paths = [0, 1].map(|node| cluster.path(node).join("items.snapshot"));
+    cluster.set(0..300, 100);
+
+    cluster.stop(0..3, "TERM");
+    let old = paths.clone().map(|path| std::fs::read(path).expect("a snapshot"));
+    cluster.start_all();
+
+    cluster.stop(0..3, "TERM");
+    paths.iter().zip(old).for_each(|(path, bytes)| std::fs::write(path, bytes).expect("written"));
+    cluster.start_all();
+    assert_eq!(cluster.hits(0..300), 0);
+    assert!(send_and_quit(&cluster.nodes[0], "config get status\r\n").contains("n2 has seen a later run"));
+
+    cluster.set(0..300, 100);
+    cluster.stop(0..3, "TERM");
+    cluster.arguments.extend(["--cluster-name", "second"].map(str::to_owned));
+    cluster.start_all();
+    assert_eq!(cluster.hits(0..300), 0);
 }
