@@ -1,7 +1,9 @@
 //! Three full nodes with `--cold-replicas 1` and `--data-dir` change their release, and open each other's witness records.
 //!
-//! An upgrade must keep the cold items. The way back may lose them. No read may ever return an outdated value.
+//! An upgrade must keep the cold items. So must the way back, unless it leads to a release before 0.3.0.
+//! No read may ever return an outdated value.
 
+use std::process::Command;
 use std::time::Duration;
 
 use memring_launcher::clock::wait_for;
@@ -77,7 +79,12 @@ impl ColdCache {
         }
 
         self.replace_program(from, to)?;
-        let lost = self.check("after the upgrade")?.saturating_sub(missing_before);
+        self.check_kept("after the upgrade", missing_before)
+    }
+
+    /// Checks that the nodes have opened their snapshots, and have not fetched their items again.
+    fn check_kept(&self, when: &str, missing_before: usize) -> Result<(), String> {
+        let lost = self.check(when)?.saturating_sub(missing_before);
         if lost > LOST_MAX {
             return Err(format!("{lost} of {KEYS} items are lost"));
         }
@@ -94,8 +101,14 @@ impl ColdCache {
     fn roll_back(&mut self, from: &str, to: &str) -> Result<(), String> {
         // The nodes then save both inherited witness records and their own.
         self.change(0)?;
+        let missing_before = self.check("before the way back")?;
+
         self.replace_program(from, to)?;
-        self.check("after the way back")?;
+        if opens_current_snapshots(to)? {
+            self.check_kept("after the way back", missing_before)?;
+        } else {
+            self.check("after the way back")?;
+        }
 
         self.change(0)?;
         self.check("after further writes").map(drop)
@@ -210,6 +223,11 @@ impl ColdCache {
         let node = &self.cluster.nodes[node];
         Wire::connect(node.client).map_err(|error| format!("{}: {error}", node.name))
     }
+}
+
+fn opens_current_snapshots(program: &str) -> Result<bool, String> {
+    let output = Command::new(program).arg("--version").output().map_err(|error| format!("{program}: {error}"))?;
+    Ok(!output.stdout.starts_with(b"memring 0.2."))
 }
 
 fn value_of(key: usize, round: usize) -> String {
