@@ -360,7 +360,7 @@ disk:
   # -- Storage class of the disk. `-` sets an empty one
   # @default -- the cluster's default
   storageClass: ""
-  # -- A folder of each machine instead of a volume claim. It must exist, and the pod's user must be allowed to write there. Each pod has a file there, which you must remove when the pod has moved or gone. The Pod Security Standards allow host paths only at the level `privileged`
+  # -- A folder of each machine instead of a volume claim. It must exist, and the pod's user must be allowed to write there. Each pod has a file there, which you must remove when the pod has moved or gone: if most pods return together to old files, [outdated values can return](../../../docs/consistency.md#known-gaps). A new `clusterName` starts empty. The Pod Security Standards allow host paths only at the level `privileged`
   hostPath: ""
 
 persistence:
