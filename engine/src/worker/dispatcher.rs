@@ -80,7 +80,7 @@ impl Dispatcher {
         let Some(PendingLoad { key, waiters }) = ctx.loads.end(read) else { return };
 
         if let LoadOutcome::Value(value) = loaded
-            && waiters.iter().all(|waiter| self.is_background(ctx, waiter))
+            && waiters.iter().all(|waiter| self.is_background_load(ctx, waiter))
             && let Some(found) = ctx.shared.store.entry_from_disk(ctx.cluster_time(), &key, read, value)
         {
             for waiter in waiters {
@@ -107,7 +107,7 @@ impl Dispatcher {
 
     /// Whether a value is read for an export, import or replay. It then bypasses memory, so as to evict no client's
     /// item.
-    fn is_background(&self, ctx: &Context<'_>, waiter: &Waiter) -> bool {
+    fn is_background_load(&self, ctx: &Context<'_>, waiter: &Waiter) -> bool {
         match waiter {
             Waiter::Read(read_id) => !self.commands.reads.is_access(*read_id),
             Waiter::Peer { read, .. } => ctx.loads.peer_reads.get(read).is_some_and(|read| !read.options.is_access),

@@ -5,8 +5,6 @@ use std::fmt::Display;
 
 use parking_lot::Mutex;
 
-use crate::state::Shared;
-
 /// The rule by which saved items were lost. docs/restarts.md has a row for each.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LossCause {
@@ -54,25 +52,20 @@ pub(crate) struct Losses(Mutex<BTreeMap<LossCause, LossRecord>>);
 
 struct LossRecord {
     count: u64,
-    first_message: String,
+    first_description: String,
 }
 
-impl Shared {
-    /// Logs an error about lost items, and keeps it for the metrics and `memring doctor`.
-    pub fn report_loss(&self, cause: LossCause, message: impl Display) {
-        tracing::error!("{message}");
-
-        let mut losses = self.lifecycle.losses.0.lock();
-        losses.entry(cause).or_insert_with(|| LossRecord { count: 0, first_message: message.to_string() }).count += 1;
+impl Losses {
+    pub(super) fn add(&self, cause: LossCause, description: impl Display) {
+        let first = || LossRecord { count: 0, first_description: description.to_string() };
+        self.0.lock().entry(cause).or_insert_with(first).count += 1;
     }
 
-    /// How many losses with this cause were reported.
-    pub fn loss_count(&self, cause: LossCause) -> u64 {
-        self.lifecycle.losses.0.lock().get(&cause).map_or(0, |record| record.count)
+    pub(super) fn count(&self, cause: LossCause) -> u64 {
+        self.0.lock().get(&cause).map_or(0, |record| record.count)
     }
 
-    /// The first message of each cause.
-    pub fn loss_messages(&self) -> Vec<String> {
-        self.lifecycle.losses.0.lock().values().map(|record| record.first_message.clone()).collect()
+    pub(super) fn first_descriptions(&self) -> Vec<String> {
+        self.0.lock().values().map(|record| record.first_description.clone()).collect()
     }
 }

@@ -27,6 +27,7 @@ use parking_lot::Mutex;
 
 pub use super::saved_copies::SavedCopies;
 use super::snapshot::{self, DECODED_ITEMS_MAX, ItemHead, PageBuffer, RestoreStats, SnapshotPage};
+use super::stop_record::StopRecord;
 use crate::state::{LossCause, Shared};
 use crate::store::{AccessState, ApplyOutcome, HandoverBatch, InheritedItem, WitnessState};
 
@@ -148,7 +149,7 @@ impl<'a> SectionWriter<'a> {
 
     /// The page for [`Shared::load_stop_record`], which follows the end of the sections.
     pub fn stop_record(&self) -> SnapshotPage {
-        self.saved.record.to_page()
+        SnapshotPage { bytes: self.saved.record.encode(), ..SnapshotPage::default() }
     }
 }
 
@@ -202,6 +203,20 @@ fn witness_as_reads(witness: WitnessState) -> AccessState {
 fn witness_from_reads(reads: AccessState) -> WitnessState {
     let popularity = Popularity { is_promoted: reads.promoted, frequency: reads.frequency };
     WitnessState { value_len: reads.accessed_s as usize, popularity }
+}
+
+impl Shared {
+    /// Loads a stop record. Its evidence counts even if the rest of the snapshot turns out to be damaged.
+    pub fn load_stop_record(&self, page: &[u8]) -> Result<(), LoadError> {
+        let StopRecord { seen, unsaved_partitions } = StopRecord::decode(page).ok_or(LoadError::Section)?;
+
+        if unsaved_partitions > 0 {
+            let message = format!("the last stop did not save {unsaved_partitions} partitions; its log says why");
+            self.report_loss(LossCause::Unsaved, message);
+        }
+        self.lifecycle.set_seen_members(seen);
+        Ok(())
+    }
 }
 
 /// Loads sections, on any number of threads, before the node has a ring and after its disks were read.

@@ -10,6 +10,8 @@
 //!       flags u32, last access u32 (unix seconds), stamp u64, cas token u64, expiry u64 (unix ms; 0: never), key, value
 //! ```
 
+use std::fmt::Display;
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks, ItemRef, UnixMillis, ValueRef, WallOffset};
 use memring_protocol::flush::{FlushState, PacedFlush};
@@ -237,6 +239,22 @@ impl Shared {
             items.push(InheritedItem { key: key.into(), entry, access });
         }
         self.inherit(now, &mut items)
+    }
+
+    /// Logs an error about lost items, and keeps it for the metrics and `memring doctor`. It must name no key.
+    pub fn report_loss(&self, cause: LossCause, description: impl Display) {
+        tracing::error!("{description}");
+        self.lifecycle.losses.add(cause, description);
+    }
+
+    /// How many losses with this cause were reported.
+    pub fn loss_count(&self, cause: LossCause) -> u64 {
+        self.lifecycle.losses.count(cause)
+    }
+
+    /// The first report of each cause.
+    pub fn loss_messages(&self) -> Vec<String> {
+        self.lifecycle.losses.first_descriptions()
     }
 
     /// At its first ring config a node without other members keeps the restored items. Otherwise it must drop them,

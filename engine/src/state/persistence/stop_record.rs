@@ -7,13 +7,10 @@
 //! version u8 (1), codec of StopRecord. A reader ignores further bytes, and a record of another version.
 //! ```
 
-use bytes::BufMut;
+use bytes::{BufMut, BytesMut};
 use memring_messages::SeenMembers;
 use memring_protocol::codec;
 use serde::{Deserialize, Serialize};
-
-use super::snapshot::{BadPage, SnapshotPage};
-use crate::state::{LossCause, Shared};
 
 const VERSION: u8 = 1;
 
@@ -26,25 +23,18 @@ pub(crate) struct StopRecord {
 }
 
 impl StopRecord {
-    pub(super) fn to_page(&self) -> SnapshotPage {
-        let mut page = SnapshotPage::default();
-        page.bytes.put_u8(VERSION);
-        codec::encode(self, &mut page.bytes).expect("it is smaller than a ring config and the partitions");
-        page
+    pub(super) fn encode(&self) -> BytesMut {
+        let mut bytes = BytesMut::new();
+        bytes.put_u8(VERSION);
+        codec::encode(self, &mut bytes).expect("it is smaller than a ring config and the partitions");
+        bytes
     }
-}
 
-impl Shared {
-    /// Loads a stop record. Its evidence counts even if the rest of the snapshot turns out to be damaged.
-    pub fn load_stop_record(&self, page: &[u8]) -> Result<(), BadPage> {
-        let Some(mut body) = page.strip_prefix(&[VERSION]) else { return Ok(()) };
-        let StopRecord { seen, unsaved_partitions } = codec::decode(&mut body).map_err(|_| BadPage)?;
-
-        if unsaved_partitions > 0 {
-            let message = format!("the last stop did not save {unsaved_partitions} partitions; its log says why");
-            self.report_loss(LossCause::Unsaved, message);
+    /// Returns `None` if the record is malformed.
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        match bytes.strip_prefix(&[VERSION]) {
+            Some(mut body) => codec::decode(&mut body).ok(),
+            None => Some(Self::default()),
         }
-        self.lifecycle.set_seen_members(seen);
-        Ok(())
     }
 }

@@ -15,7 +15,8 @@ use memring_protocol::message::{Mutation, MutationOutcome, Refusal, StoreMode, S
 use memring_protocol::version::{EvictionMark, Stamp, Version};
 
 use super::certainty::{Certainty, Findings, LeaderLookup, knows_newest, local_parent};
-use super::retry::{FetchedLineage, Resolution, RetriedWrite};
+use super::lineage_query::FetchedLineage;
+use super::retry::{Resolution, RetriedWrite};
 use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, keeps_value, mutate, with_token};
 use crate::state::copies::Term;
 use crate::store::EntryChange::{self, Keep};

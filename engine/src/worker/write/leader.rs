@@ -31,9 +31,9 @@ use super::apply::{ApplyResult, apply_ordered, apply_unordered};
 use super::certainty::LeaderLookup;
 use super::feed::{Applied, is_logged_by_lookup};
 use super::flush_sync::FlushSyncQueue;
+use super::lineage_query::FetchedLineage;
 use super::lookup::repair_again_later;
 use super::replication::Replication;
-use super::retry::FetchedLineage;
 use super::takeover::Takeover;
 use crate::cluster::mutation::is_unordered_at_one;
 use crate::effect::{Effect, LinkId};
@@ -251,9 +251,37 @@ impl Leader {
         self.conclude(ctx, id, WriteReply::Refused(refusal));
     }
 
+    /// Has a retry wait for more records. It is in doubt if all replicas have answered already.
+    #[cold]
+    fn await_lineage(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let fetched =
+            write.fetched.get_or_insert_with(|| Box::new(FetchedLineage::query_replicas(ctx, id, &write.request)));
+        if fetched.pending == 0 {
+            return self.leave_in_doubt(ctx, id);
+        }
+
+        write.phase = WritePhase::AwaitLineage;
+        let deadline = write.deadline;
+        self.writes.set_timer(deadline, id, ctx);
+    }
+
+    /// Tries the write again with a replica's records.
+    #[cold]
+    pub(crate) fn on_lineage_reply(&mut self, ctx: &mut Context<'_>, id: OpId, reply: Option<Reply>) {
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let Some(fetched) = &mut write.fetched else { return };
+        fetched.on_reply(reply);
+
+        if matches!(write.phase, WritePhase::AwaitLineage) {
+            write.phase = WritePhase::AwaitTerm;
+            self.advance(ctx, id);
+        }
+    }
+
     /// Ends a retry that cannot find out whether its write has taken effect.
     #[cold]
-    pub(super) fn leave_in_doubt(&mut self, ctx: &mut Context<'_>, id: OpId) {
+    fn leave_in_doubt(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get(id) else { return };
         let needed = majority(ctx.current_replicas(write.request.key.partition()).len()) as u8;
         self.conclude(ctx, id, WriteReply::InDoubt { acknowledged: 0, needed });

@@ -5,6 +5,7 @@ use memring_protocol::entry::{AccessInfo, Item};
 use memring_protocol::message::{Mutation, MutationOutcome};
 use memring_protocol::version::{Ballot, Stamp};
 
+use super::lineage_query::FetchedLineage;
 use crate::cluster::lineage::{Ancestor, find_ancestor};
 use crate::cluster::mutation::{is_blind, mutate};
 use crate::cluster::repair::SETTLED_AFTER;
@@ -21,14 +22,6 @@ pub(super) enum Resolution {
     NeedsLineage,
     /// Nobody can tell.
     InDoubt,
-}
-
-/// What a retry has learned from the other replicas about the lineage of its key's versions.
-#[derive(Debug)]
-pub(super) struct FetchedLineage {
-    pub(super) records: Vec<LineageRecord>,
-    /// How many replicas may still answer.
-    pub(super) pending: usize,
 }
 
 /// A retry, and what the leader knows about its key.

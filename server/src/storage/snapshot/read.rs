@@ -174,7 +174,7 @@ impl<'a> SnapshotReader<'a> {
 
         let (member_loader, mut order) = if head.is_of_member() {
             if let Some(record) = &index.last_page {
-                shared.load_stop_record(&read(record)?).map_err(|why| SnapshotRejection::Page(why.to_string()))?;
+                shared.load_stop_record(&read(record)?)?;
             }
 
             // A member's first page describes its state at the stop. The loader needs it before any items.
