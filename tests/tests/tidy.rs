@@ -475,6 +475,13 @@ fn named_files(sources: &[Source]) -> BTreeMap<&str, BTreeSet<&str>> {
             .any(|word| has_word(code, &format!("{word} {item}")))
     };
     let layer = |path: &str| module_of(path).get(1).cloned();
+    let mut definers: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for (source, code) in sources.iter().zip(&codes) {
+        for rest in code.split("fn ").skip(1) {
+            definers.entry(leading_name(rest)).or_default().insert(&source.path);
+        }
+    }
+
     let mut named = BTreeMap::new();
     for (source, code) in sources.iter().zip(&codes) {
         let mut files = BTreeSet::new();
@@ -503,22 +510,20 @@ fn named_files(sources: &[Source]) -> BTreeMap<&str, BTreeSet<&str>> {
             files.extend(file.map(|file| file.path.as_str()));
         }
         for call in code.split('.').skip(1) {
-            let name =
-                call.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').next().unwrap_or_default();
+            let name = leading_name(call);
             let is_call =
                 call[name.len()..].starts_with(['(', ':']) && !name.is_empty() && !SHARED_NAMES.contains(&name);
-            let all = sources.iter().zip(&codes);
-            let mut owners = all.filter(|(_, text)| is_call && has_word(text, &format!("fn {name}")));
-            if let (Some((owner, _)), None) = (owners.next(), owners.next())
-                && layer(&owner.path) == layer(&source.path)
-            {
-                files.insert(&owner.path);
-            }
+            let owners = definers.get(name).filter(|owners| is_call && owners.len() == 1);
+            files.extend(owners.into_iter().flatten().filter(|owner| layer(owner) == layer(&source.path)));
         }
         files.remove(source.path.as_str());
         named.insert(source.path.as_str(), files);
     }
     named
+}
+
+fn leading_name(code: &str) -> &str {
+    code.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').next().unwrap_or_default()
 }
 
 /// All files that one leads to.
