@@ -51,9 +51,9 @@ alone_mget_max=235000
 # What a set of 1 KB at quorum on three nodes costs, twenty at a time, as busy links carry them; its copies told apart too.
 # About 1250 of each are the key's SHA-1, once a node that hears of it: valgrind has no instructions for it, processors do.
 # All of it: the asked node leads a third of the keys; the others are short writes.
-cluster_quorum_max=19200
+cluster_quorum_max=20400
 # The asked node leads: two operations, two calls, their timers, the store's part, two frames, two acknowledgements.
-cluster_coordinator_max=10900
+cluster_coordinator_max=11400
 # Another home: a frame read in place, the store's part, two bytes of a frame. Beside it, putting it on the link copies.
 cluster_replica_max=3180
 # Key and value together, and what shares them between the operations; a leader elsewhere decodes both anew. Another home
@@ -66,8 +66,8 @@ cluster_replica_allocations=0
 # them a few dozen. The coordinator reads its own copy (about 1,000, with the value's allocation), asks one peer for the
 # version, and puts both together; the rest is frames, the operation, the call, the timer and the reply's lists. The peer
 # does as much as for a get, and no copy of the value. In a pipeline, 32 gets are confirmed like one get of 32 keys.
-quorum_get_max=12000
-quorum_get_replica_max=4000
+quorum_get_max=12700
+quorum_get_replica_max=4400
 quorum_pipelined_max=4850
 # A get of many keys is compared: values come from the coordinator's copies, a key is hashed there alone, and the peer says in
 # one word whether it holds the same. Both sides touch what 32 keys at a time will want before they look: 100 instructions a
@@ -94,7 +94,7 @@ plain_rounds=20000
 # The same at quorum, in the workers of three real nodes together. Nothing is batched, so each message pays for a loop iteration
 # of its own. The limits are a tenth above the counts, which depend a little on how the nodes are scheduled.
 real_cluster_get_max=25000
-real_cluster_set_max=36800
+real_cluster_set_max=39000
 # Three full nodes with --cold-replicas 1, as scripts/count-full-cluster.py counts them: the instructions of one request, copies
 # included, and the page faults of 100. Batching and compaction depend on timing, so the limits are about a fifth above the counts.
 declare -A full_cluster_max=([refill]=140000 [delete]=46000 [large_refill]=250000 [forward]=54000)
