@@ -30,7 +30,7 @@ pub const SKEW_MAX_MS: u64 = 2000;
 /// explain, and much less than the tolerated error of an expiry.
 pub const FOLLOW_ABOVE_MS: u64 = 100;
 
-/// Cluster time is slewed by [`SLEW_STEP_MS`] this often. That is twice NTP's rate, and so slow that the oldest valid
+/// Cluster time is slewed by one [`slew_step`] this often. That is twice NTP's rate, and so slow that the oldest valid
 /// sample is off by less than [`FOLLOW_ABOVE_MS`].
 pub const SLEW_EVERY: Duration = Duration::from_secs(5);
 
