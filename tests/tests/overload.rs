@@ -70,7 +70,11 @@ impl Clients {
 }
 
 fn cluster_of(options: ClusterOptions, capacity: Capacity, seed: u64) -> Cluster {
-    let mut cluster = Cluster::started(ClusterOptions { workers: 1, memory_limit_bytes: 16 << 20, ..options }, seed);
+    cluster_with_memory(options, 16 << 20, capacity, seed)
+}
+
+fn cluster_with_memory(options: ClusterOptions, memory_limit_bytes: usize, capacity: Capacity, seed: u64) -> Cluster {
+    let mut cluster = Cluster::started(ClusterOptions { workers: 1, memory_limit_bytes, ..options }, seed);
     (0..KEYS).for_each(|key| cluster.set(0, &format!("key-{key}"), "0"));
     cluster.capacities.fill(Some(capacity));
     cluster
@@ -84,6 +88,14 @@ fn mixed(number: u64) -> String {
     match number % 3 {
         0 => format!("get key-{} key-{}", number * 7 % KEYS, number * 11 % KEYS),
         _ => set_of("key-", number, 2000),
+    }
+}
+
+/// Like [`mixed`], but no two clients write one key. Only then must every set survive the death of its leader.
+fn uncontended(number: u64) -> String {
+    match number % 3 {
+        0 => mixed(number),
+        _ => set_of(&format!("own-{number}-"), number, 2000),
     }
 }
 
@@ -120,20 +132,20 @@ fn saturated_processors_fail_no_request() {
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_dies_or_falls_silent_under_overload_is_avoided_within_half_a_second() {
     for_seeds(8, |seed| {
-        let mut cluster =
-            cluster_of(ClusterOptions::default(), if seed % 4 < 2 { SLOW_NETWORK } else { SLOW_PROCESSOR }, seed);
+        let capacity = if seed % 4 < 2 { SLOW_NETWORK } else { SLOW_PROCESSOR };
+        let mut cluster = cluster_with_memory(ClusterOptions::default(), 256 << 20, capacity, seed);
         let mut clients = Clients::default();
-        clients.run(&mut cluster, &[0, 1], 10_000, seconds(2), mixed);
+        clients.run(&mut cluster, &[0, 1], 10_000, seconds(2), uncontended);
 
         if seed % 2 == 0 {
             cluster.crash(2)
         } else {
             cluster.pause(2)
         }
-        let first = clients.run(&mut cluster, &[0, 1], 10_000, millis(550), mixed);
+        let first = clients.run(&mut cluster, &[0, 1], 10_000, millis(550), uncontended);
         assert_eq!(cluster.sum(&[0, 1], "peers_avoided"), 2);
 
-        let later = clients.run(&mut cluster, &[0, 1], 10_000, seconds(4), mixed);
+        let later = clients.run(&mut cluster, &[0, 1], 10_000, seconds(4), uncontended);
         assert!(first.failed + later.failed == 0 && later.done > 4000, "{first:?}, then {later:?}");
     });
 }
