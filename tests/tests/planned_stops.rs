@@ -455,9 +455,14 @@ fn restart_until_founded(cluster: &mut Cluster) {
 fn a_stop_right_after_the_start_waits_until_the_saved_copies_count() {
     let mut cluster = filled(options(3));
     restart_until_founded(&mut cluster);
-    ALL.into_iter().for_each(|node| cluster.terminate(node, seconds(30)));
+    for node in ALL {
+        // The comparison must take longer than the stop would.
+        cluster.network.slow_down(node, 20_000);
+        cluster.terminate(node, seconds(30));
+    }
     cluster.await_exit(&ALL, seconds(40));
 
+    cluster.network.heal();
     start(&mut cluster, &ALL);
     assert_eq!(hits(&mut cluster, 0), KEYS);
 }
