@@ -148,10 +148,10 @@ podAnnotations: {}
 nodeSelector: {}
 # -- Kubernetes field
 tolerations: []
-# -- Kubernetes field
+# -- Kubernetes field. A `podAntiAffinity` replaces the chart's
 affinity: {}
-# -- How to spread the pods. `[]` sets no rule
-# @default -- evenly over zones and hosts if possible
+# -- How to spread the pods, instead of the chart's soft constraints and anti-affinity. `[]` sets no rule
+# @default -- evenly over zones and machines if possible
 topologySpreadConstraints: null
 # -- Kubernetes field
 priorityClassName: ""

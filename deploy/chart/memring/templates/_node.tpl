@@ -257,14 +257,3 @@ memory_max = {{ toString . | toJson }}
 {{ toYaml . }}
 {{- end }}
 {{- end -}}
-
-{{- define "memring.topologySpread" -}}
-{{- range $key := list "topology.kubernetes.io/zone" "kubernetes.io/hostname" }}
-- maxSkew: 1
-  topologyKey: {{ $key }}
-  whenUnsatisfiable: ScheduleAnyway
-  labelSelector:
-    matchLabels:
-      {{- include "memring.selectorLabels" $ | nindent 6 }}
-{{- end }}
-{{- end -}}

@@ -30,9 +30,9 @@ dnsPolicy: {{ . }}
   {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end }}
-{{- with .Values.affinity }}
+{{- with include "memring.affinity" . }}
 affinity:
-  {{- tpl (toYaml .) $ | nindent 2 }}
+  {{- . | nindent 2 }}
 {{- end }}
 {{- if kindIs "invalid" .Values.topologySpreadConstraints }}
 topologySpreadConstraints:
