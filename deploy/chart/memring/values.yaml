@@ -9,11 +9,16 @@ global:
   imageRegistry: ""
   # -- Names of pull secrets, added to `image.pullSecrets`
   imagePullSecrets: []
+  # -- DNS domain of the Kubernetes cluster, if `clusterDomain` has its default
+  clusterDomain: ""
 
 # -- Replaces the chart name in object names
 nameOverride: ""
 # -- Replaces the full name `RELEASE-memring`. At most 50 characters
 fullnameOverride: ""
+# -- Namespace of the objects, which must exist
+# @default -- the release's
+namespaceOverride: ""
 # -- DNS domain of the Kubernetes cluster
 clusterDomain: cluster.local
 # -- Labels of all objects

@@ -73,7 +73,7 @@
 {{- fail (printf "memring: clusterName %s cannot be in a certificate: letters, digits, hyphens and dots can" $cluster) -}}
 {{- end -}}
 {{- $monitor := .Values.metrics.serviceMonitor -}}
-{{- $isElsewhere := ne ($monitor.namespace | default .Release.Namespace) .Release.Namespace -}}
+{{- $isElsewhere := and $monitor.namespace (ne $monitor.namespace (include "memring.namespace" .)) -}}
 {{- if and $monitor.enabled $isElsewhere (not $monitor.tlsConfig) -}}
 {{- fail (printf "memring: metrics.serviceMonitor.namespace %s has no Secret with the CA: set metrics.serviceMonitor.tlsConfig" $monitor.namespace) -}}
 {{- end -}}
@@ -85,7 +85,7 @@ Nodes with TLS and nodes without it refuse each other, so the first new pod of a
 nodes must accept both.
 */ -}}
 {{- define "memring.checkMove" -}}
-{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "memring.fullname" .) -}}
+{{- $live := lookup "apps/v1" "StatefulSet" (include "memring.namespace" .) (include "memring.fullname" .) -}}
 {{- if dig "spec" "replicas" 0 $live | int64 -}}
 {{- $before := include "memring.peersAccepted" (dig "spec" "template" "spec" "containers" list $live | toJson) -}}
 {{- $after := include "memring.peersAccepted" (include "memring.args" .) -}}

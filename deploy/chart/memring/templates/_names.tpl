@@ -14,6 +14,16 @@
 {{- .Values.nameOverride | default .Chart.Name | trunc 50 | trimSuffix "-" -}}
 {{- end -}}
 
+{{- define "memring.namespace" -}}
+{{- .Values.namespaceOverride | default .Release.Namespace -}}
+{{- end -}}
+
+{{- /* A parent chart's domain replaces only the default. It may end with a dot, which a certificate cannot have. */ -}}
+{{- define "memring.clusterDomain" -}}
+{{- $global := .Values.global.clusterDomain | default "" | trimSuffix "." -}}
+{{- if and $global (eq .Values.clusterDomain "cluster.local") }}{{ $global }}{{ else }}{{ .Values.clusterDomain }}{{ end -}}
+{{- end -}}
+
 {{- /* Selects the pods of the nodes. Must stay the same: the selector of a StatefulSet cannot change. */ -}}
 {{- define "memring.selectorLabels" -}}
 app.kubernetes.io/name: {{ include "memring.name" . }}
@@ -37,7 +47,7 @@ The metadata of an object. Parameters: `root`; optionally `name` or a `suffix` f
 {{- $labels = merge (dict) (.labels | default dict) $root.Values.commonLabels $labels -}}
 {{- $annotations := merge (dict) (.annotations | default dict) $root.Values.commonAnnotations -}}
 name: {{ .name | default (printf "%s%s" (include "memring.fullname" $root) (.suffix | default "")) }}
-namespace: {{ .namespace | default $root.Release.Namespace }}
+namespace: {{ .namespace | default (include "memring.namespace" $root) }}
 labels:
   {{- toYaml $labels | nindent 2 }}
 {{- with $annotations }}
@@ -70,7 +80,7 @@ true
 
 {{- /* Pull secrets are names, or objects with a name. */ -}}
 {{- define "memring.imagePullSecrets" -}}
-{{- with concat .Values.global.imagePullSecrets .Values.image.pullSecrets -}}
+{{- with concat (.Values.global.imagePullSecrets | default list) (.Values.image.pullSecrets | default list) -}}
 imagePullSecrets:
   {{- range . }}
   - name: {{ kindIs "map" . | ternary (get (kindIs "map" . | ternary . dict) "name") . }}

@@ -12,7 +12,7 @@ number would restart them. So there is no `--expect`: a node reads the number fr
   "conn-limit" .Values.connectionLimit
   "threads" .Values.threads
   "replicas" .Values.copies
-  "join" (printf "%s-peers.%s.svc.%s" (include "memring.fullname" .) .Release.Namespace .Values.clusterDomain)
+  "join" (printf "%s-peers.%s.svc.%s" (include "memring.fullname" .) (include "memring.namespace" .) (include "memring.clusterDomain" .))
   "cluster-name" (include "memring.clusterName" .)
   "hint-memory" (printf "%sm" (include "memring.hintMemoryMiB" .))
   "remove-after" .Values.removeAfter

@@ -156,15 +156,15 @@ Empty if Helm has no cluster to read, as in Argo CD.
 {{- define "memring.replicas" -}}
 {{- if or .Values.autoscaling.enabled .Values.keda.enabled -}}
 {{- $name := include "memring.fullname" . -}}
-{{- $number := dig "spec" "replicas" nil (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
+{{- $number := dig "spec" "replicas" nil (lookup "apps/v1" "StatefulSet" (include "memring.namespace" .) $name) -}}
 {{- if kindIs "invalid" $number -}}
 {{- $autoscaler := ternary (printf "keda-hpa-%s" $name) $name .Values.keda.enabled -}}
-{{- $live := lookup "autoscaling/v2" "HorizontalPodAutoscaler" .Release.Namespace $autoscaler -}}
+{{- $live := lookup "autoscaling/v2" "HorizontalPodAutoscaler" (include "memring.namespace" .) $autoscaler -}}
 {{- $number = dig "status" "desiredReplicas" nil $live -}}
 {{- end -}}
 {{- if not (kindIs "invalid" $number) -}}
 {{- int64 $number -}}
-{{- else if lookup "apps/v1" "StatefulSet" .Release.Namespace "" -}}
+{{- else if lookup "apps/v1" "StatefulSet" (include "memring.namespace" .) "" -}}
 {{- /* A cluster answers with a list, even if it is empty. */ -}}
 {{- include "memring.nodesMin" . -}}
 {{- end -}}

@@ -47,8 +47,8 @@ it, and so may be any value inside.
 {{- end -}}
 {{- range $suffix := $suffixes -}}
 {{- $service := printf "%s%s" (include "memring.fullname" $) $suffix -}}
-{{- $inside := printf "%s.%s" $service $.Release.Namespace -}}
-{{- $names = concat $names (list $service $inside (printf "%s.svc" $inside) (printf "%s.svc.%s" $inside $.Values.clusterDomain)) -}}
+{{- $inside := printf "%s.%s" $service (include "memring.namespace" $) -}}
+{{- $names = concat $names (list $service $inside (printf "%s.svc" $inside) (printf "%s.svc.%s" $inside (include "memring.clusterDomain" $))) -}}
 {{- end -}}
 {{- range .Values.tls.hosts -}}
 {{- if regexMatch "^[0-9.]+$|:" . -}}

@@ -1,6 +1,6 @@
 {{- /* The key that seals what nodes send each other by UDP. Upgrades keep it. Without a cluster, each rendering has a new one. */ -}}
 {{- if and (include "memring.hasTls" .) (not .Values.tls.gossipSecret) }}
-{{- $live := lookup "v1" "Secret" .Release.Namespace (include "memring.gossipSecret" .) }}
+{{- $live := lookup "v1" "Secret" (include "memring.namespace" .) (include "memring.gossipSecret" .) }}
 apiVersion: v1
 kind: Secret
 metadata:

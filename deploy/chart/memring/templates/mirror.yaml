@@ -9,7 +9,7 @@
 {{- $names = append $names .name }}
 {{- $selector := merge (dict "memring-mirror" .name) $labels }}
 
-{{- $from := printf "%s.%s.svc.%s:%v" $service $.Release.Namespace $.Values.clusterDomain $.Values.service.port }}
+{{- $from := printf "%s.%s.svc.%s:%v" $service (include "memring.namespace" $) (include "memring.clusterDomain" $) $.Values.service.port }}
 {{- $args := list "mirror" (print "--from=" $from) (print "--to=" .to) (print "--mode=" .mode) "--metrics-listen=$(POD_IP)" }}
 {{- range .prefixes }}
 {{- $args = append $args (print "--prefix=" .) }}

@@ -25,5 +25,5 @@ roleRef:
 subjects:
   - kind: ServiceAccount
     name: {{ include "memring.serviceAccountName" . }}
-    namespace: {{ .Release.Namespace }}
+    namespace: {{ include "memring.namespace" . }}
 {{- end }}

@@ -10,7 +10,7 @@ spec:
   jobLabel: app.kubernetes.io/instance
   namespaceSelector:
     matchNames:
-      - {{ $.Release.Namespace }}
+      - {{ include "memring.namespace" $ }}
   selector:
     matchLabels:
       app.kubernetes.io/name: {{ include "memring.name" $ }}

@@ -5,7 +5,7 @@ are no tests: the pods have no password.
 */ -}}
 {{- if and .Values.tests.enabled (not .Values.auth.existingSecret) }}
 {{- $service := printf "%s%s" (include "memring.fullname" .) (ternary "-tls" "" (eq (include "memring.hasPlainClients" .) "true")) }}
-{{- $server := printf "%s.%s.svc.%s:%v" $service .Release.Namespace .Values.clusterDomain .Values.service.port }}
+{{- $server := printf "%s.%s.svc.%s:%v" $service (include "memring.namespace" .) (include "memring.clusterDomain" .) .Values.service.port }}
 {{- $key := "memring-helm-test" }}
 {{- $deletion := ternary "before-hook-creation" "before-hook-creation,hook-succeeded" (eq (toString .Values.tests.keepPods) "true") }}
 {{- range $number, $args := list (list "stats" "cluster") (list "set" $key "ok" "--ttl" "5m") (list "get" $key) }}
