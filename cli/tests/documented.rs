@@ -9,6 +9,9 @@ use std::collections::BTreeSet;
 use crate::real::{Node, capture, memring};
 use crate::repository::{files, read, top};
 
+/// The label that the chart gives each series. Its name looks like a metric's.
+const CLUSTER_LABEL: &str = "memring_cluster";
+
 /// A page, without what stands in other pages.
 struct Page {
     path: String,
@@ -182,7 +185,8 @@ fn metrics_in_the_pages_exist() {
     // Names of crates begin in the same way, and capitals stand for any name.
     let is_crate = |name: &str| top().join(name.trim_start_matches("memring_")).join("Cargo.toml").exists();
     let is_metric = |name: &&str| {
-        name.starts_with("memring_") && !name.contains(|c: char| c == '.' || c.is_uppercase()) && !is_crate(name)
+        let is_other = is_crate(name) || *name == CLUSTER_LABEL;
+        name.starts_with("memring_") && !name.contains(|c: char| c == '.' || c.is_uppercase()) && !is_other
     };
     hold(&pages(), |code| {
         words(&code.text).filter(is_metric).filter(|name| !exists(name)).map(str::to_owned).collect()

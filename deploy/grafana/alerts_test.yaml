@@ -84,6 +84,19 @@ tests:
               summary: "memring nodes disagree about the ring"
               description: "Nodes of the same job have different ring configs. Some nodes are cut off, or have formed a ring of their own."
               runbook_url: docs/runbooks.md#memringringdisagrees
+  - name: MemringRingDisagrees, two caches in one job
+    interval: 1m
+    input_series:
+      - series: 'memring_ring_epoch{instance="n1:11213", job="memring", memring_cluster="chunks"}'
+        values: '3x30'
+      - series: 'memring_ring_epoch{instance="n2:11213", job="memring", memring_cluster="results"}'
+        values: '2x30'
+      - series: 'memring_members{instance="n1:11213", job="memring", memring_cluster="chunks", state="alive"}'
+        values: '1x30'
+      - series: 'memring_members{instance="n2:11213", job="memring", memring_cluster="results", state="alive"}'
+        values: '1x30'
+    alert_rule_test:
+      - {eval_time: 20m, alertname: MemringRingDisagrees, exp_alerts: []}
   - name: MemringRingDisagrees, two rings with the same epoch
     interval: 1m
     input_series:

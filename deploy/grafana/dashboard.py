@@ -13,7 +13,8 @@ PATH = os.path.join(os.path.dirname(os.path.abspath(__file__)), "dashboard.json"
 DATASOURCE = {"type": "prometheus", "uid": "${datasource}"}
 WIDTH, HEIGHT = 24, 8
 # The same variables as in dashboards for memcached, so that both select a cluster in the same way.
-VARIABLES = ("cluster", "namespace", "job", "instance")
+# memring_cluster tells apart the caches of one job.
+VARIABLES = ("cluster", "namespace", "job", "memring_cluster", "instance")
 CHOSEN = ", ".join(f'{name}=~"${name}"' for name in VARIABLES)
 READS, WRITES = 'command=~"get|gat|mg"', 'command!~"get|gat|mg|flush_all"'
 SECONDS, BYTES, RATE, SHARE, COUNT = "s", "bytes", "ops", "percentunit", "short"

@@ -32,10 +32,10 @@ WINDOW = "30s"
 ANSWERED_SECONDS_MAX = 40
 DRAIN_SECONDS_MAX = 60
 LINT_CODE = 3
-NAMES = re.compile(r"\b((?:memring|memcached|process)_[a-z_]*[a-z])\b")
+NAMES = re.compile(r"\b(?!memring_cluster\b)((?:memring|memcached|process)_[a-z_]*[a-z])\b")
 SUFFIXES = ("_bucket", "_sum", "_count")
 # As a node of a Kubernetes ring has them, to see that none of ours is in their way.
-TARGET_LABELS = {"cluster": "e2e", "namespace": "caches"}
+TARGET_LABELS = {"cluster": "e2e", "namespace": "caches", "memring_cluster": "cache-memring"}
 CONFIG = '[[namespace]]\nprefix = "tier:"\nread = "one"\nmemory_min = "10%"\nmemory_max = "90%"\n'
 
 
@@ -235,7 +235,7 @@ def expressions():
 
 
 def filled_in(query):
-    return re.sub(r"\$(cluster|namespace|job|instance)\b", ".*", query).replace("$__rate_interval", WINDOW)
+    return re.sub(r"\$(cluster|namespace|job|memring_cluster|instance)\b", ".*", query).replace("$__rate_interval", WINDOW)
 
 
 def same_as_exporter(nodes, report):

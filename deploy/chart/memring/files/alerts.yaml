@@ -1,4 +1,5 @@
 # Alert rules for memring. Thresholds are starting points: adapt them. docs/runbooks.md has a runbook for each alert.
+# If one job scrapes several caches, give each a label memring_cluster, as the chart does.
 # Each runbook_url is relative to the repository: put the address of your copy before it, as the chart does.
 # tests/e2e/metrics.py checks that the metrics exist, and alerts_test.yaml when each alert fires.
 groups:
@@ -23,7 +24,7 @@ groups:
           description: "The /readyz probe fails, so clients are not sent to the node. It finds no ring, or it takes long to stop."
           runbook_url: docs/runbooks.md#memringnotready
       - alert: MemringMemberFailed
-        expr: max by (cluster, namespace, job) (memring_members{state="failed"}) > 0
+        expr: max by (cluster, namespace, job, memring_cluster) (memring_members{state="failed"}) > 0
         for: 5m
         labels:
           severity: critical
@@ -43,9 +44,9 @@ groups:
       - alert: MemringRingDisagrees
         # The second part finds separate rings with the same epoch: more nodes are in a ring than any node knows as members.
         expr: >-
-          max by (cluster, namespace, job) (memring_ring_epoch) != min by (cluster, namespace, job) (memring_ring_epoch)
-          or count by (cluster, namespace, job) (memring_ring_epoch > 0 unless on (cluster, namespace, job, instance) memring_drain_state{state="none"} == 0)
-          > max by (cluster, namespace, job) (sum by (cluster, namespace, job, instance) (memring_members))
+          max by (cluster, namespace, job, memring_cluster) (memring_ring_epoch) != min by (cluster, namespace, job, memring_cluster) (memring_ring_epoch)
+          or count by (cluster, namespace, job, memring_cluster) (memring_ring_epoch > 0 unless on (cluster, namespace, job, memring_cluster, instance) memring_drain_state{state="none"} == 0)
+          > max by (cluster, namespace, job, memring_cluster) (sum by (cluster, namespace, job, memring_cluster, instance) (memring_members))
         for: 10m
         labels:
           severity: warning
@@ -115,7 +116,7 @@ groups:
           description: "The node serves from memory and from other copies, with fewer hits. Its log names the file and the cause."
           runbook_url: docs/runbooks.md#memringdiskfailing
       - alert: MemringReadsUnmet
-        expr: sum by (cluster, namespace, job) (rate(memring_reads_unmet_total[5m])) > 0
+        expr: sum by (cluster, namespace, job, memring_cluster) (rate(memring_reads_unmet_total[5m])) > 0
         for: 5m
         labels:
           severity: warning
@@ -124,7 +125,7 @@ groups:
           description: "Too few copies answer. Reads reported as misses or errors: {{ $value }} per second."
           runbook_url: docs/runbooks.md#memringreadsunmet
       - alert: MemringWritesUnmet
-        expr: sum by (cluster, namespace, job) (rate(memring_writes_unmet_total[5m])) > 0
+        expr: sum by (cluster, namespace, job, memring_cluster) (rate(memring_writes_unmet_total[5m])) > 0
         for: 5m
         labels:
           severity: critical
@@ -175,7 +176,7 @@ groups:
           description: "The process uses more than 95 % of the limit of its control group. Without such a limit, it uses more than 1.2 times --memory-limit plus 100 MiB. The system may kill it. memring_memory_bytes shows what uses the memory."
           runbook_url: docs/runbooks.md#memringmemoryabovereserve
       - alert: MemringWorkingSetTooLarge
-        expr: sum by (cluster, namespace, job) (rate(memring_evictions_total{queue="main"}[15m])) > sum by (cluster, namespace, job) (rate(memring_evictions_total{queue="small"}[15m]))
+        expr: sum by (cluster, namespace, job, memring_cluster) (rate(memring_evictions_total{queue="main"}[15m])) > sum by (cluster, namespace, job, memring_cluster) (rate(memring_evictions_total{queue="small"}[15m]))
         for: 1h
         labels:
           severity: info
@@ -201,7 +202,7 @@ groups:
           description: "The node has reached its connection limit. This is --conn-limit, or less if the system allows too few open files."
           runbook_url: docs/runbooks.md#memringconnectionsrefused
       - alert: MemringPeerAvoided
-        expr: max by (cluster, namespace, job, peer) (memring_peer_breaker_state{state!="closed"}) > 0
+        expr: max by (cluster, namespace, job, memring_cluster, peer) (memring_peer_breaker_state{state!="closed"}) > 0
         for: 10m
         labels:
           severity: warning
@@ -210,7 +211,7 @@ groups:
           description: "At least one node gets no reliable answers from it. The node hangs, or the network between them fails."
           runbook_url: docs/runbooks.md#memringpeeravoided
       - alert: MemringPeerSlow
-        expr: max by (cluster, namespace, job, peer) (memring_peer_slow) > 0
+        expr: max by (cluster, namespace, job, memring_cluster, peer) (memring_peer_slow) > 0
         for: 15m
         labels:
           severity: info
@@ -219,7 +220,7 @@ groups:
           description: "It takes at least five times as long to answer as the other nodes. They ask it last."
           runbook_url: docs/runbooks.md#memringpeerslow
       - alert: MemringSlowCommands
-        expr: histogram_quantile(0.99, sum by (cluster, namespace, job, le) (rate(memring_request_duration_seconds_bucket{level!="none"}[5m]))) > 0.1
+        expr: histogram_quantile(0.99, sum by (cluster, namespace, job, memring_cluster, le) (rate(memring_request_duration_seconds_bucket{level!="none"}[5m]))) > 0.1
         for: 10m
         labels:
           severity: warning

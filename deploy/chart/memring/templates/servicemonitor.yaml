@@ -6,7 +6,8 @@ kind: ServiceMonitor
 metadata:
   {{- include "memring.metadata" (dict "root" $ "component" "metrics" "namespace" .namespace "labels" .labels "annotations" .annotations) | nindent 2 }}
 spec:
-  {{- /* One job per release, because the alerts compare the nodes of a job. */}}
+  {{- /* A release has one job, but a parent chart can have several caches. The alerts compare the nodes of one `memring_cluster`. */}}
+  {{- $relabelings := prepend (.relabelings | default list) (dict "targetLabel" "memring_cluster" "replacement" (include "memring.fullname" $)) }}
   jobLabel: app.kubernetes.io/instance
   namespaceSelector:
     matchNames:
@@ -39,10 +40,8 @@ spec:
       {{- with .scrapeTimeout }}
       scrapeTimeout: {{ . }}
       {{- end }}
-      {{- with .relabelings }}
       relabelings:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- toYaml $relabelings | nindent 8 }}
       {{- with .metricRelabelings }}
       metricRelabelings:
         {{- toYaml . | nindent 8 }}
@@ -50,7 +49,9 @@ spec:
     {{- if $.Values.mirrors }}
     - port: http-mirror
       path: /metrics
-      {{- range $name, $value := pick . "interval" "scrapeTimeout" "relabelings" "metricRelabelings" }}
+      relabelings:
+        {{- toYaml $relabelings | nindent 8 }}
+      {{- range $name, $value := pick . "interval" "scrapeTimeout" "metricRelabelings" }}
       {{- if $value }}
       {{- dict $name $value | toYaml | nindent 6 }}
       {{- end }}
