@@ -48,7 +48,7 @@ copies: 3
 # -- [Copies that a rarely read item keeps](README.md#copies-of-cold-items) when memory is full, from 1 to `copies`. A change restarts the pods
 # @default -- as `copies`
 coldCopies: null
-# -- [Memory for items](../../../docs/sizing.md) per node, in MiB or with `Mi` or `Gi`
+# -- [Memory for items](../../../docs/sizing.md) per node, in MiB or with a unit: `512Mi`, `1.5Gi`
 memory: 1Gi
 # -- Largest key and value together, at most half of `memory`
 maxItemSize: 5m

@@ -8,7 +8,7 @@ number would restart them. So there is no `--expect`: a node reads the number fr
 {{- $flags := dict
   "listen" (include "memring.listen" .)
   "memory-limit" (printf "%sm" (include "memring.memoryMiB" .))
-  "max-item-size" (.Values.maxItemSize | toString | trimSuffix "i")
+  "max-item-size" (include "memring.wholeSize" .Values.maxItemSize | trimSuffix "i")
   "conn-limit" .Values.connectionLimit
   "threads" .Values.threads
   "replicas" .Values.copies
@@ -160,10 +160,10 @@ write = {{ toString . | toJson }}
 cold_replicas = {{ int64 . }}
 {{- end }}
 {{- with .memoryMin }}
-memory_min = {{ toString . | toJson }}
+memory_min = {{ include "memring.wholeSize" . | toJson }}
 {{- end }}
 {{- with .memoryMax }}
-memory_max = {{ toString . | toJson }}
+memory_max = {{ include "memring.wholeSize" . | toJson }}
 {{- end }}
 {{ end }}
 {{- end -}}

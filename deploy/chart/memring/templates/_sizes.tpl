@@ -1,15 +1,15 @@
 {{- /* Computes sizes, times and numbers of nodes from the values. */ -}}
 
-{{- /* Converts `text` to KiB. Its unit is k, m, g, Ki, Mi or Gi; without one, each counts as `unit` KiB. */ -}}
+{{- /* Converts `text` to whole KiB. Its unit is k, m, g, Ki, Mi or Gi; without one, each counts as `unit` KiB. */ -}}
 {{- define "memring.kibibytes" -}}
 {{- $text := .text | toString | lower | trimSuffix "i" -}}
-{{- $number := regexFind "^[0-9]+" $text | int64 -}}
-{{- if hasSuffix "t" $text -}}{{- mul $number 1073741824 -}}
-{{- else if hasSuffix "g" $text -}}{{- mul $number 1048576 -}}
-{{- else if hasSuffix "m" $text -}}{{- mul $number 1024 -}}
-{{- else if hasSuffix "k" $text -}}{{- $number -}}
-{{- else -}}{{- mul $number .unit -}}
+{{- $unit := get (dict "k" 1 "m" 1024 "g" 1048576 "t" 1073741824) (regexFind "[a-z]$" $text) | default .unit -}}
+{{- mulf (regexFind "^[0-9.]+" $text) $unit | int64 -}}
 {{- end -}}
+
+{{- /* A size for memring, which reads no fractions. */ -}}
+{{- define "memring.wholeSize" -}}
+{{- if contains "." (toString .) }}{{ include "memring.kibibytes" (dict "text" . "unit" 1024) }}k{{ else }}{{ . }}{{ end -}}
 {{- end -}}
 
 {{- /* Converts a share of `memory` to KiB: per cent, or a size as `memory` itself. */ -}}
