@@ -266,6 +266,8 @@ service:
   type: ClusterIP
   # -- Port of the client service
   port: 11211
+  # -- `appProtocol` of the ports for clients and peers. `tcp` keeps a service mesh from guessing the protocol
+  appProtocol: ""
   # -- Give clients the addresses of all nodes instead of one address
   headless: false
   # -- `PreferClose` keeps clients in their zone, from Kubernetes 1.31. That is [safe only with several pods in each zone](README.md#zones). Empty: no preference
@@ -473,7 +475,7 @@ networkPolicy:
   # -- Annotations of the NetworkPolicy
   annotations: {}
 
-# -- A Deployment of `memring mirror` from this cluster for each entry: `name`, `to` and `mode`, and optionally `prefixes`, `extraArgs` (a list), `resources`, and `existingSecret`, whose files are in `/etc/memring/target`
+# -- A Deployment of `memring mirror` from this cluster for each entry: `name`, `to` and `mode`, and optionally `prefixes`, `extraArgs` (a list), `resources`, `podLabels`, `podAnnotations`, `priorityClassName`, and `existingSecret`, whose files are in `/etc/memring/target`
 mirrors: []
 
 tests:

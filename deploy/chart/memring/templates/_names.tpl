@@ -106,3 +106,8 @@ ipFamilies:
   {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end -}}
+
+{{- /* The last line of a TCP port of a service. */ -}}
+{{- define "memring.appProtocol" -}}
+{{- with .Values.service.appProtocol }}{{ dict "appProtocol" . | toYaml | nindent 6 }}{{ end -}}
+{{- end -}}

@@ -48,8 +48,15 @@ spec:
   template:
     metadata:
       labels:
-        {{- merge (dict) $selector $.Values.commonLabels | toYaml | nindent 8 }}
+        {{- merge (dict) $selector (.podLabels | default dict) $.Values.commonLabels | toYaml | nindent 8 }}
+      {{- with merge (dict) (.podAnnotations | default dict) $.Values.commonAnnotations }}
+      annotations:
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
     spec:
+      {{- with .priorityClassName }}
+      priorityClassName: {{ . }}
+      {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
       {{- with include "memring.imagePullSecrets" $ }}

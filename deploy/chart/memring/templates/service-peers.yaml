@@ -17,6 +17,7 @@ spec:
       port: 11212
       targetPort: peers
       protocol: TCP
+      {{- include "memring.appProtocol" $ }}
     - name: peers-udp
       port: 11212
       targetPort: peers-udp

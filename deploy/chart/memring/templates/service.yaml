@@ -40,6 +40,7 @@ spec:
       port: {{ .Values.service.port }}
       targetPort: client
       protocol: TCP
+      {{- include "memring.appProtocol" $ }}
 {{- if include "memring.hasTls" . }}
 ---
 apiVersion: v1
@@ -66,6 +67,7 @@ spec:
       port: {{ .Values.service.port }}
       targetPort: 11211
       protocol: TCP
+      {{- include "memring.appProtocol" $ }}
 {{- end }}
 {{- range .Values.clientPorts }}
 ---
@@ -93,4 +95,5 @@ spec:
       port: {{ $.Values.service.port }}
       targetPort: c-{{ .name }}
       protocol: TCP
+      {{- include "memring.appProtocol" $ }}
 {{- end }}
