@@ -182,9 +182,7 @@ async fn run(
     let process = Process::new(config, identity, sockets.advertised, stops)?;
     let (handle, calls) = control::ControlHandle::new();
     let admin = Arc::new(process.admin(config, handle));
-    tokio::task::spawn_local(systemd::report(Arc::clone(&admin)));
-    tokio::task::spawn_local(admin::serve(sockets.admin, admin, Rc::clone(&tls)));
-    tokio::task::spawn_local(log::report_suppressed());
+    spawn_reporters(sockets.admin, admin, Rc::clone(&tls));
     process.spawn_reloader(config, hangups);
     let gossip = SecureGossipSocket::new(sockets.gossip, Arc::clone(&security), clock, &config.engine.cluster);
     let gossip = gossip.map_err(|error| format!("cannot seal gossip: {error}"))?;
@@ -231,13 +229,22 @@ async fn run(
     let all_workers_exited = process.join_workers(handles, matches!(stopped, Ok(Some(_))), &mut signals).await;
     if let Ok(Some(signalled_at)) = stopped {
         control::save_hints(&control, &process.shared).await;
-        // A worker that still runs could acknowledge a write that the saved items lack.
-        if all_workers_exited {
-            let saved = process.save_items(config, dir.as_ref(), &control, signalled_at, &mut signals);
-            tokio::join!(saved, Traces::flush(traces));
-        }
+        let saved = async {
+            // A worker that still runs could acknowledge a write that the saved items lack.
+            if all_workers_exited {
+                process.save_items(config, dir.as_ref(), &control, signalled_at, &mut signals).await;
+            }
+        };
+        tokio::join!(saved, Traces::flush(traces));
     }
     stopped.map(drop)
+}
+
+/// Starts the tasks that report on the node while it restores its items: to systemd, on the admin port and in the log.
+fn spawn_reporters(admin_port: tokio::net::TcpListener, admin: Arc<Admin>, tls: Rc<TlsAcceptor>) {
+    tokio::task::spawn_local(systemd::report(Arc::clone(&admin)));
+    tokio::task::spawn_local(admin::serve(admin_port, admin, tls));
+    tokio::task::spawn_local(log::report_suppressed());
 }
 
 impl Process {
