@@ -162,3 +162,35 @@ async fn the_client_library_logs_in_on_each_of_its_connections() {
         assert!(matches!(refused, Err(Error::Refused(why)) if why == "unauthenticated"), "{address}");
     }
 }
+
+/// Replaces the file as the kubelet updates a Secret: by a new link to a new file.
+fn publish(folder: &Folder, version: &str, content: &str) {
+    std::fs::write(folder.path(version), content).expect("written");
+    std::os::unix::fs::symlink(version, folder.path("next")).expect("a link");
+    std::fs::rename(folder.path("next"), folder.path("users")).expect("renamed");
+}
+
+#[test]
+#[ignore = "slow: a node notices each change after up to four seconds"]
+fn a_changed_file_of_passwords_takes_effect_by_itself_unless_it_is_invalid() {
+    let folder = Folder::new("changed-logins");
+    let mut node = Node::start(&["--replicas", "1", "--auth-file", &folder.path("users")]);
+    let address = node.address.clone();
+    let is_accepted = |password: &str| {
+        std::fs::write(folder.path("password"), password).expect("written");
+        let mut ping = memring(&["ping", "--server", &address, "--user", "ann"]);
+        capture(ping.env("MEMRING_PASSWORD_FILE", folder.path("password"))).0 == Some(0)
+    };
+    let mut log = node.log.by_ref().map(|line| line.expect("text"));
+    assert!(is_accepted("x"));
+
+    publish(&folder, "second", "ann:y\n");
+    assert!(log.any(|line| line.contains("reloaded --auth-file")));
+    assert!(is_accepted("y") && !is_accepted("x"));
+
+    for (version, content, reason) in [("empty", "", "empty"), ("invalid", "ann:z\nrubbish\n", "line 2")] {
+        publish(&folder, version, content);
+        assert!(log.any(|line| line.contains("cannot reload --auth-file") && line.contains(reason)));
+        assert!(is_accepted("y") && !is_accepted("z"), "{version}");
+    }
+}

@@ -100,7 +100,7 @@ impl fmt::Debug for Accounts {
 impl Accounts {
     /// Reads a file of `user:password` lines. An error gives the line's number but not its content.
     pub fn read(path: &str) -> Result<Self, String> {
-        // Opening a pipe would block until somebody writes to it, and stall the node at a SIGHUP.
+        // Opening a pipe would block until somebody writes to it, and stall the node at a reload.
         if !fs::metadata(path).map_err(|error| error.to_string())?.is_file() {
             return Err("not a regular file".to_owned());
         }

@@ -119,7 +119,7 @@ pub(crate) const OPTIONS: &[OptionSpec] = &[
         |c, t| put(&mut c.engine.compat.protocol,
         keyword(t, &[("auto", "auto-negotiate"), ("ascii", "ascii"), ("binary", "binary")]))),
     option("auth-file", Some('Y'), Value("FILE"), "",
-        "Require clients to log in with a user:password line of this file; SIGHUP reloads it",
+        "Require clients to log in with a user:password line of this file; it is read again when it changes",
         |c, t| put(&mut c.auth_file, auth_file(t, c.user.as_ref()).map(Some))),
     option("tls-cert", None, Value("FILE"), "",
         "Certificate (PEM): with it, the client port and the admin port speak TLS. Files of certificates and keys are \

@@ -47,7 +47,7 @@ use memring_server::limits::overload::OverloadSeconds;
 use memring_server::limits::rates::RateLimits;
 use memring_server::net::listener::ClientListener;
 use memring_server::net::reactor::ThreadWaker;
-use memring_server::node::context::{Auth, ServerContext};
+use memring_server::node::context::ServerContext;
 use memring_server::node::control::{self, ControlEffects};
 use memring_server::node::recovery::RecoveryThreads;
 use memring_server::node::resources::Resources;
@@ -56,6 +56,7 @@ use memring_server::runtime::clock::Clock;
 use memring_server::runtime::process;
 use memring_server::runtime::signals::{Hangups, Signals, StopReason};
 use memring_server::runtime::threads;
+use memring_server::security::auth::Auth;
 use memring_server::security::gossip::SecureGossipSocket;
 use memring_server::security::handshakes::TlsAcceptor;
 use memring_server::storage::hint_disk::HintDisk;
@@ -377,7 +378,7 @@ impl Process {
         }
     }
 
-    /// Reloads the configuration, accounts, certificates and keys at SIGHUP, and the last two also when they change.
+    /// Reloads the configuration, accounts, certificates and keys at SIGHUP, and the last three also when they change.
     fn spawn_reloader(&self, config: &Config, hangups: Hangups) {
         let (context, wakers) = (Arc::clone(&self.context), Rc::clone(&self.wakers));
         let mut reloader = Reloader::new(config, Arc::clone(&context));
@@ -388,8 +389,16 @@ impl Process {
             // `reload` logs an invalid file itself.
             let _ = context.security.reload();
         }));
+
         let security = Arc::clone(&self.context.security);
         tokio::task::spawn_local(async move { security.watch_files().await });
+
+        let context = Arc::clone(&self.context);
+        tokio::task::spawn_local(async move {
+            if let Some(auth) = &context.auth {
+                auth.watch_file().await;
+            }
+        });
     }
 
     /// Starts accepting on each listener once the node can answer. Earlier clients wait in the listener's backlog.

@@ -20,8 +20,9 @@ use super::pending::ReplyPart;
 use super::{Connection, Stall};
 use crate::limits::logins::LOGIN_WAIT;
 use crate::limits::registry::ConnectionEntry;
-use crate::node::context::{Auth, ServerContext};
+use crate::node::context::ServerContext;
 use crate::runtime::process;
+use crate::security::auth::Auth;
 
 /// The realm of users who name none. memcached takes the host name for it.
 static REALM: LazyLock<Option<String>> = LazyLock::new(process::host_name);

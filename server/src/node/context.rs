@@ -3,15 +3,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_config::{Accounts, AuthFile, Config};
+use memring_config::Config;
 use memring_engine::state::Shared;
-use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::limits::logins::LoginThrottle;
 use crate::node::resources::Resources;
 use crate::runtime::signals::StopReason;
 use crate::security::Security;
+use crate::security::auth::Auth;
 use crate::storage::value_disks::ValueDisks;
 use crate::telemetry::inspect::{History, SlowRequests};
 use crate::telemetry::recent::RecentCounts;
@@ -84,44 +84,6 @@ impl ServerContext {
             exemplars: Arc::default(),
             spans: Arc::default(),
             disks,
-        }
-    }
-}
-
-/// The current accounts of `--auth-file`.
-pub struct Auth {
-    path: String,
-    /// Locked only to clone the pointer at a login, and to replace it at a reload.
-    accounts: Mutex<Arc<Accounts>>,
-}
-
-impl Auth {
-    fn new(file: &AuthFile) -> Self {
-        let auth = Self { path: file.path.clone(), accounts: Mutex::new(Arc::new(file.accounts.clone())) };
-        auth.log_warnings(&file.accounts);
-        auth
-    }
-
-    pub(crate) fn accounts(&self) -> Arc<Accounts> {
-        Arc::clone(&self.accounts.lock())
-    }
-
-    fn log_warnings(&self, accounts: &Accounts) {
-        for warning in accounts.warnings() {
-            tracing::warn!("--auth-file {}: {warning}", self.path);
-        }
-    }
-
-    /// Reads the file again, and keeps the previous accounts if it is invalid. Clients that are logged in keep their
-    /// rights.
-    pub fn reload(&self) {
-        match Accounts::read(&self.path) {
-            Ok(accounts) => {
-                self.log_warnings(&accounts);
-                *self.accounts.lock() = Arc::new(accounts);
-                tracing::info!("reloaded --auth-file {}", self.path);
-            }
-            Err(why) => tracing::warn!("cannot reload --auth-file {}: {why}; keeping the previous accounts", self.path),
         }
     }
 }

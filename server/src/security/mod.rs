@@ -4,15 +4,16 @@
 //! An invalid file changes nothing, and neither does a certificate that clients or other nodes would refuse. Must not
 //! know sockets or application protocols.
 
+pub mod auth;
+mod file_watch;
 pub mod gossip;
 pub mod handshakes;
 mod plain_peers;
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,13 +24,10 @@ use memring_tls::{CaReport, Keyring, PeerConfigs, ServerConfig, ServerCredential
 use parking_lot::Mutex;
 use subtle::ConstantTimeEq;
 
+use self::file_watch::{FileWatch, POLL_INTERVAL};
 use self::plain_peers::PlainPeers;
 use crate::runtime::clock::Clock;
 use crate::runtime::counter::SharedCounter;
-
-/// How often the files are checked for changes. They are reloaded only after being unchanged for one interval, because
-/// a certificate and its key are separate files.
-const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How often the problems of unchanged files are logged, because certificates expire while a node runs.
 const REMINDER_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
@@ -164,33 +162,25 @@ impl Security {
 
     /// Reloads the files whenever they change, and repeats their warnings. Returns only if there are none.
     pub async fn watch_files(&self) {
-        let file_states = || -> Vec<Option<(u64, i64, i64, u64)>> {
-            // Follow symbolic links: Kubernetes updates a Secret by replacing the link.
-            let state =
-                |path| fs::metadata(path).ok().map(|file| (file.ino(), file.mtime(), file.mtime_nsec(), file.len()));
-            self.options.files().map(|(_, path)| state(path)).collect()
-        };
-        let (mut loaded, mut last_poll, mut failure) = (file_states(), file_states(), None);
+        let paths: Vec<PathBuf> = self.options.files().map(|(_, path)| path.to_owned()).collect();
+        if paths.is_empty() {
+            return;
+        }
+
+        let mut watch = FileWatch::new(paths);
+        watch.assume_loaded();
+
         let mut reminded_at = self.clock.mono();
-        while !loaded.is_empty() {
+        loop {
             tokio::time::sleep(POLL_INTERVAL).await;
             if self.clock.mono().since(reminded_at) >= REMINDER_INTERVAL {
                 reminded_at = self.clock.mono();
                 self.log_warnings();
             }
 
-            let now = file_states();
-            if now == last_poll && now != loaded {
-                // Refused files are tried again: a certificate may be valid in a moment, or a file may become readable.
-                match self.replace_current() {
-                    Ok(()) => loaded.clone_from(&now),
-                    Err(why) if failure.as_ref() == Some(&why) => {}
-                    Err(why) => warn_of_reload(failure.insert(why)),
-                }
-            } else {
-                failure = None;
+            if let Some(why) = watch.poll(|| self.replace_current()) {
+                warn_of_reload(why);
             }
-            last_poll = now;
         }
     }
 
