@@ -920,4 +920,12 @@ mutant memory_file_ignored cli:memcached/removing_the_memory daemon/src/run/memo
   'self.snapshot.discard();' \
   ''
 
+# A ring waits for a zone.
+mutant awaited_zone_removed zones/a_ring_waits engine/src/cluster/ring/state.rs \
+  'self.own.waits_for_zone && !ring.absent.is_empty()' \
+  'false'
+mutant late_nodes_of_zone_removed zones/a_ring_waits engine/src/cluster/ring/next_move.rs \
+  'awaited_at.unwrap_or(since)' \
+  'awaited_at.unwrap_or(since).min(since)'
+
 run_mutants

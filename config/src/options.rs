@@ -66,7 +66,10 @@ const HEADINGS: &[(&str, &[&str])] = &[
         "advertise-client-port", "advertise-admin-port", "rejoin-empty",
     ]),
     ("Replication and consistency", &["replicas", "cold-replicas", "read", "write", "unmet", "sloppy"]),
-    ("Failures and restarts", &["refound-after", "remove-after", "start-wait", "stop-wait", "hint-memory", "hint-disk", "hint-rate", "recovery-rate"]),
+    ("Failures and restarts", &[
+        "refound-after", "remove-after", "wait-for-zone", "start-wait", "stop-wait", "hint-memory", "hint-disk",
+        "hint-rate", "recovery-rate",
+    ]),
     ("Access control", &[
         "auth-file", "admin-token-file", "enable-shutdown", "disable-flush-all", "disable-drain", "disable-dumping",
         "disable-watch",
@@ -220,6 +223,9 @@ pub(crate) const OPTIONS: &[OptionSpec] = &[
     option("remove-after", None, Value("TIME"), "15m",
         "Remove a member from the ring when it has failed for this time; 0s for never",
         |c, t| put(&mut c.engine.remove_after, duration(t).map(|time| (!time.is_zero()).then_some(time)))),
+    option("wait-for-zone", None, Switch, "",
+        "Do not remove a whole zone of several nodes automatically if fewer zones than replicas would remain",
+        |c, t| put(&mut c.engine.waits_for_zone, boolean(t))),
     option("start-wait", None, Value("TIME"), "60s",
         "After a stop of the whole cluster, how long to wait for members with saved items; longer for those that are loading them",
         |c, t| put(&mut c.engine.start_wait, duration(t))),

@@ -1,6 +1,9 @@
-//! Failure domains: copies in distinct ones, and reads from the nearest.
+//! Failure domains: copies in distinct ones, reads from the nearest, and the loss of a whole one.
+
+use std::time::Duration;
 
 use memring_engine::state::Settings;
+use memring_protocol::ring::NodeName;
 use memring_protocol::text::Response;
 use memring_tests::sim::steps::{millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
@@ -64,4 +67,93 @@ fn a_zone_that_is_away_is_read_past() {
             assert!(matches!(&answer, Some(Response::Values { values, .. }) if values.len() == 1), "{answer:?}");
         }
     }
+}
+
+const REMOVE_AFTER: Duration = Duration::from_secs(40);
+
+/// The nodes of zone c, and those of the others.
+const LOST: [usize; 2] = [2, 5];
+const SURVIVORS: [usize; 4] = [0, 1, 3, 4];
+
+/// A cluster whose zone c has been down for twice `--remove-after`.
+fn without_a_zone(adjust: fn(&mut Settings)) -> Cluster {
+    let mut cluster = Cluster::started(ClusterOptions { adjust, ..ClusterOptions::ring_of(NODES) }, 1);
+    cluster.set(0, "key", "a");
+
+    LOST.into_iter().for_each(|node| cluster.crash(node));
+    cluster.run_for(2 * REMOVE_AFTER);
+    cluster
+}
+
+fn removes_soon(settings: &mut Settings) {
+    zoned(settings);
+    settings.remove_after = Some(REMOVE_AFTER);
+}
+
+fn waits_for_zone(settings: &mut Settings) {
+    removes_soon(settings);
+    settings.waits_for_zone = true;
+}
+
+fn members(cluster: &Cluster) -> usize {
+    cluster.view(0).expect("it runs").members.len()
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_ring_waits_for_a_zone_whose_nodes_return_one_after_the_other() {
+    let mut cluster = without_a_zone(waits_for_zone);
+    let epoch = cluster.epoch(0);
+    assert_eq!(members(&cluster), NODES);
+    assert_eq!(cluster.get(1, "key").as_deref(), Some("a"));
+
+    cluster.start(LOST[0]);
+    cluster.run_for(REMOVE_AFTER / 2);
+    cluster.start(LOST[1]);
+
+    cluster.await_healthy(&Vec::from_iter(0..NODES), seconds(60));
+    assert_eq!(cluster.epoch(0), epoch, "no member was removed");
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_node_that_does_not_return_with_its_zone_is_removed() {
+    let mut cluster = without_a_zone(waits_for_zone);
+
+    cluster.start(LOST[0]);
+    assert!(cluster.run_until(3 * REMOVE_AFTER, |cluster| members(cluster) == NODES - 1));
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_zone_is_removed_without_the_option_or_on_request() {
+    let mut cluster = without_a_zone(removes_soon);
+    cluster.await_healthy(&SURVIVORS, seconds(60));
+    assert_eq!(members(&cluster), SURVIVORS.len());
+
+    let mut cluster = without_a_zone(waits_for_zone);
+    let names = ["n3", "n6"].map(|name| NodeName::new(name).expect("a legal name"));
+    cluster.operate(0, |control, now, effects| control.remove_members(now, &names, false, effects).expect("a quorum"));
+    assert!(cluster.run_until(seconds(60), |cluster| members(cluster) == SURVIVORS.len()));
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn four_nodes_in_three_zones_keep_serving_without_the_larger_zone() {
+    let mut cluster = Cluster::started(ClusterOptions { adjust: waits_for_zone, ..ClusterOptions::ring_of(4) }, 1);
+    let keys: Vec<String> = (0..20).map(|number| format!("key-{number}")).collect();
+    keys.iter().for_each(|key| cluster.set(0, key, "0"));
+
+    [0, 3].into_iter().for_each(|node| cluster.crash(node));
+    for round in 0..4 {
+        cluster.run_for(REMOVE_AFTER / 2);
+        for key in &keys {
+            assert_eq!(cluster.get(1, key), Some(round.to_string()), "{key}");
+            cluster.set(2, key, &(round + 1).to_string());
+        }
+    }
+
+    cluster.start_all(&[0, 3]);
+    cluster.await_healthy(&[0, 1, 2, 3], seconds(90));
+    keys.iter().for_each(|key| assert_eq!(cluster.get(0, key).as_deref(), Some("4"), "{key} after the return"));
 }

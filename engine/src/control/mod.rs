@@ -412,6 +412,7 @@ fn new_consensus(now: Mono, settings: &Settings, has_saved_copies: bool) -> Ring
         nodes_total: settings.nodes_total,
         rejoin_empty: settings.rejoin_empty,
         remove_after: settings.remove_after,
+        waits_for_zone: settings.waits_for_zone,
     };
 
     let mut consensus = RingConsensus::new(config, now, settings.seed ^ 0x5eed);

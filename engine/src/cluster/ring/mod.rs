@@ -33,6 +33,7 @@ mod successor;
 mod tests;
 mod voter_recovery;
 mod wait_reason;
+mod zones;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -52,6 +53,7 @@ use self::replica_count::ReplicaCount;
 use self::state::RingState;
 pub use self::successor::inherits_copies;
 pub use self::wait_reason::WaitReason;
+pub use self::zones::{AwaitedZone, awaited_zones};
 use crate::now::Mono;
 
 /// How often a member advertises its epoch to a few others.
@@ -94,6 +96,8 @@ pub struct ConsensusConfig {
     pub rejoin_empty: bool,
     /// How long a member must have failed before this one proposes to remove it (`--remove-after`); `None`: never.
     pub remove_after: Option<Duration>,
+    /// Whether it leaves the members of an [`AwaitedZone`] in the ring (`--wait-for-zone`).
+    pub waits_for_zone: bool,
 }
 
 /// A node that gossip knows.

@@ -153,8 +153,12 @@ impl RingConsensus {
             return None;
         }
 
-        let observed_absence = |since: Mono| now.since(since.max(self.watching_since));
-        let (name, _) = ring.absent.iter().find(|(name, since)| observed_absence(**since) >= time(name))?;
+        let is_overdue = |name: &NodeName, since: Mono| match ring.awaited_at.get(name).copied() {
+            // The latest check has found its zone awaited.
+            Some(awaited_at) if awaited_at == self.watched_at => false,
+            awaited_at => now.since(awaited_at.unwrap_or(since).max(self.watching_since)) >= time(name),
+        };
+        let (name, _) = ring.absent.iter().find(|(name, since)| is_overdue(name, **since))?;
         Some(name)
     }
 

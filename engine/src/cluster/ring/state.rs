@@ -24,7 +24,7 @@ use super::acceptor::{Acceptor, VoterRecovery, VotingRight};
 use super::agreement::JoinRequest;
 use super::bootstrap::RingSearch;
 use super::proposal::Proposal;
-use super::{GOSSIP_FANOUT, NAMES_MAX, RETURN_TIME, RingConsensus, RingEffect, cancel, change, send, successor};
+use super::{GOSSIP_FANOUT, NAMES_MAX, RETURN_TIME, RingConsensus, RingEffect, cancel, change, send, successor, zones};
 use crate::cluster::loading::LoadingNodes;
 use crate::now::Mono;
 
@@ -66,6 +66,9 @@ pub(super) struct RingState {
     pub(super) synced: BTreeSet<NodeName>,
     /// Members that gossip does not have as alive, and since when.
     pub(super) absent: LiteMap<NodeName, Mono>,
+    /// When each absent member was last seen to belong to an awaited zone. Its nodes never return in the same instant,
+    /// so the time until a removal starts again when the first one does.
+    pub(super) awaited_at: LiteMap<NodeName, Mono>,
     /// The absent members that are loading their saved items.
     pub(super) loading: LoadingNodes,
     /// Whether this node has withdrawn its request to leave. It is reset when the leave is aborted or completed.
@@ -98,6 +101,7 @@ impl RingState {
             removals: BTreeSet::new(),
             synced: BTreeSet::new(),
             absent: LiteMap::new(),
+            awaited_at: LiteMap::new(),
             loading: LoadingNodes::default(),
             stays: false,
             announcement: None,
@@ -115,6 +119,7 @@ impl RingState {
         self.removals = old.removals.into_iter().filter(is_member).collect();
 
         self.absent = old.absent;
+        self.awaited_at = old.awaited_at;
         self.loading = old.loading;
         self.stays = old.stays && !cancel::is_leaving(&old.config, me);
     }
@@ -391,6 +396,13 @@ impl RingConsensus {
             ring.absent.insert(member.name.clone(), since);
         }
         ring.loading.retain(|name| ring.absent.contains_key(name));
+
+        ring.awaited_at.retain(|name, _| ring.absent.contains_key(name));
+        if self.own.waits_for_zone && !ring.absent.is_empty() {
+            for awaited in zones::awaited_zones(&ring.config, |name| !is_present(name)) {
+                ring.awaited_at.extend(awaited.members.into_iter().map(|name| (name.clone(), now)));
+            }
+        }
     }
 
     fn other_members(&self) -> impl Iterator<Item = NodeName> {

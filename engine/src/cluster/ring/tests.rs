@@ -79,6 +79,7 @@ fn config(text: &str, joining: bool) -> ConsensusConfig {
         nodes_total: None,
         rejoin_empty: false,
         remove_after: None,
+        waits_for_zone: false,
     }
 }
 

@@ -126,6 +126,8 @@ pub struct Settings {
     pub prefix_retention: Duration,
     /// How long a member must have failed before the others remove it from the ring; `None`: never.
     pub remove_after: Option<Duration>,
+    /// Whether an absent zone stays in the ring if the copies need it (`--wait-for-zone`).
+    pub waits_for_zone: bool,
     /// The most memory for hints.
     pub hint_memory_bytes: usize,
     /// The most bytes on disk for hints that do not fit into memory; 0 without a disk.
@@ -238,6 +240,7 @@ impl Default for Settings {
             start_wait: Duration::from_secs(60),
             prefix_retention: PREFIX_RETENTION,
             remove_after: Some(Duration::from_secs(15 * 60)),
+            waits_for_zone: false,
             hint_memory_bytes: 64 << 20,
             hint_disk_bytes: 1 << 30,
             hint_rate_bytes: 64 << 20,
