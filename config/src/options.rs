@@ -62,8 +62,8 @@ const HEADINGS: &[(&str, &[&str])] = &[
         "memory-limit", "max-item-size", "disable-evictions", "data-dir", "disk", "disk-min-value", "disk-threads",
     ]),
     ("Cluster", &[
-        "name", "join", "expect", "cluster-name", "zone", "weight", "peer-port", "peer-listen", "advertise",
-        "advertise-client-port", "advertise-admin-port", "rejoin-empty",
+        "name", "join", "expect", "cluster-name", "zone", "machine", "weight", "peer-port", "peer-listen",
+        "advertise", "advertise-client-port", "advertise-admin-port", "rejoin-empty",
     ]),
     ("Replication and consistency", &["replicas", "cold-replicas", "read", "write", "unmet", "sloppy"]),
     ("Failures and restarts", &[
@@ -159,7 +159,10 @@ pub(crate) const OPTIONS: &[OptionSpec] = &[
         |c, t| put(&mut c.name, NodeName::new(t).map(Some).map_err(|error| error.to_string()))),
     option("zone", None, Value("ZONE"), "",
         "Failure domain of this node; copies go to distinct zones first. Can change at a restart",
-        |c, t| put(&mut c.engine.zone, label(t))),
+        |c, t| put(&mut c.engine.zone, label(t, HOST_BYTES_MAX))),
+    option("machine", None, Value("NAME"), "the advertised address",
+        "Machine that this node runs on, by which memring doctor finds copies that share one; it does not place them",
+        |c, t| put(&mut c.engine.machine, label(t, HOST_BYTES_MAX))),
     option("weight", None, Value("WEIGHT"), "1",
         "Share of the data, relative to the other nodes. Can change at a restart",
         |c, t| put(&mut c.engine.weight, weight(t))),
@@ -259,7 +262,7 @@ pub(crate) const OPTIONS: &[OptionSpec] = &[
         |c, t| put(&mut c.engine.rejoin_empty, boolean(t))),
     option("cluster-name", None, Value("NAME"), "memring",
         "Cluster name; nodes with different cluster names never join each other",
-        |c, t| put(&mut c.engine.cluster, label(t))),
+        |c, t| put(&mut c.engine.cluster, label(t, CLUSTER_NAME_BYTES_MAX))),
     option("traces-to", None, Value("URL"), "",
         "Receiver of traces by OTLP over HTTP or HTTPS, for example http://tempo:4318",
         |c, t| put(&mut c.traces_to, receiver(t).map(Some))),
@@ -367,14 +370,14 @@ const HINT_RATE_MAX: u64 = 1 << 40;
 /// The longest path of a Unix socket: `sun_path` of unix(7), with its NUL.
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 
-/// The longest zone or cluster name, as for a Kubernetes label.
-const LABEL_BYTES_MAX: usize = 63;
+/// The longest cluster name, as for a Kubernetes label.
+const CLUSTER_NAME_BYTES_MAX: usize = 63;
 
-fn label(text: &str) -> Result<String, String> {
-    if text.len() <= LABEL_BYTES_MAX && text.bytes().all(|byte| byte.is_ascii_graphic()) {
+fn label(text: &str, bytes_max: usize) -> Result<String, String> {
+    if text.len() <= bytes_max && text.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(text.to_owned());
     }
-    Err(format!("expected at most {LABEL_BYTES_MAX} visible ASCII characters without spaces"))
+    Err(format!("expected at most {bytes_max} visible ASCII characters without spaces"))
 }
 
 /// The longest name of a host, as in RFC 1123.

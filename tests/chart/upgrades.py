@@ -10,7 +10,7 @@ from pathlib import Path
 import yaml
 from charts import RELEASE, run
 
-RELEASES = ("c1ad7e1", "b9dcb62", "8cb21fc")
+RELEASES = ("c1ad7e1", "b9dcb62", "8cb21fc", "03e0584")
 # Each may be the first value of a section that a released chart lacks.
 NEW_SETTINGS = (
     "memory=2Gi",
@@ -19,6 +19,8 @@ NEW_SETTINGS = (
     "tls.enabled=true",
     "autoscaling.enabled=true",
     "coldCopies=1",
+    "failureDomain=zone",
+    "metrics.serviceMonitor.enabled=true",
 )
 SIZES = (
     "replicas=1",

@@ -24,13 +24,10 @@ use crate::output::{outcome, print};
 use crate::remote::admin::ADMIN_PORT;
 use crate::remote::copying;
 use crate::remote::http::AdminClient;
-use crate::remote::kubernetes::{ApiError, ApiServer, CREDENTIALS, Pod, StatefulSet};
+use crate::remote::kubernetes::{ApiError, ApiServer, CREDENTIALS, Pod, RETRY_DELAY, StatefulSet};
 use crate::remote::tls::{self, NodeFiles, Trust};
 
 const API_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The delay before a retry. A busy API server requests a second or more (`Retry-After`).
-const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// How long the node may take to log a line.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);

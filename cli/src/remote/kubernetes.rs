@@ -1,8 +1,9 @@
-//! Reads a StatefulSet from the Kubernetes API server (`apps/v1`, GET by namespace and name).
+//! Reads a StatefulSet, or the zone of a Node, from the Kubernetes API server.
 //!
 //! It authenticates with the service account token that Kubernetes mounts into a pod, and trusts only the cluster's own
 //! CA.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 use std::path::Path;
@@ -12,6 +13,7 @@ use hyper::Request;
 use hyper::header::{ACCEPT, AUTHORIZATION, HOST};
 use memring_tls::{ClientFiles, SecureStream, Session, TlsError, client_config, server_name};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use tokio::net::TcpStream;
 
 use crate::remote::http;
@@ -20,8 +22,13 @@ use crate::remote::tls::read_token;
 /// The directory where Kubernetes mounts a pod's service account credentials.
 pub(crate) const CREDENTIALS: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 
+/// The delay before a retry. A busy API server requests a second or more (`Retry-After`).
+pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(2);
+
 /// The longest name of an object, as in RFC 1123.
 const NAME_BYTES_MAX: usize = 253;
+
+const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 
 /// A pod of a StatefulSet.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -35,18 +42,26 @@ impl Pod {
     /// Validates the names, and takes the ordinal from the pod's name, which is `SET-ORDINAL`.
     pub(crate) fn new(stateful_set: String, pod: &str, namespace: String) -> Result<Self, String> {
         for (flag, name) in [("statefulset", stateful_set.as_str()), ("namespace", &namespace)] {
-            let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.');
-            if name.len() > NAME_BYTES_MAX || !name.bytes().all(fits) {
+            if !is_object_name(name) {
                 return Err(format!("--{flag} {name}: expected a Kubernetes name"));
             }
         }
-        let number = pod.strip_prefix(&stateful_set).and_then(|rest| rest.strip_prefix('-'));
-        // `parse` would also accept a sign.
-        let number = number.filter(|number| number.bytes().all(|byte| byte.is_ascii_digit()));
-        let ordinal = number.and_then(|number| number.parse().ok());
+        let ordinal = ordinal_of(pod, &stateful_set);
         let ordinal = ordinal.ok_or_else(|| format!("--pod {pod}: not a pod of --statefulset {stateful_set}"))?;
         Ok(Self { stateful_set, namespace, ordinal })
     }
+}
+
+/// The ordinal in a pod's name, if it is a pod of this StatefulSet.
+pub(crate) fn ordinal_of(pod: &str, stateful_set: &str) -> Option<u32> {
+    let number = pod.strip_prefix(stateful_set)?.strip_prefix('-')?;
+    // `parse` would also accept a sign.
+    number.parse().ok().filter(|_| number.bytes().all(|byte| byte.is_ascii_digit()))
+}
+
+fn is_object_name(name: &str) -> bool {
+    let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.');
+    name.len() <= NAME_BYTES_MAX && name.bytes().all(fits)
 }
 
 /// The address of the API server, and the credentials for it.
@@ -73,6 +88,14 @@ pub(crate) struct StatefulSet {
 #[serde(rename_all = "camelCase")]
 struct ObjectMeta {
     deletion_timestamp: Option<String>,
+    #[serde(default)]
+    labels: BTreeMap<String, String>,
+}
+
+/// Kubernetes calls a machine a Node.
+#[derive(Deserialize)]
+struct Machine {
+    metadata: ObjectMeta,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Deserialize)]
@@ -139,7 +162,7 @@ pub(crate) struct ApiError {
     pub(crate) why: String,
     /// Whether a retry may succeed: the server is busy, restarting or unreachable.
     pub(crate) is_transient: bool,
-    /// Whether the account does not exist, or may not read the StatefulSet.
+    /// Whether the account does not exist, or may not read the object.
     pub(crate) is_forbidden: bool,
 }
 
@@ -173,13 +196,27 @@ impl From<io::Error> for ApiError {
 impl ApiServer<'_> {
     /// Fetches a StatefulSet; `None` if it does not exist.
     pub(crate) async fn stateful_set(&self, namespace: &str, name: &str) -> Result<Option<StatefulSet>, ApiError> {
-        let path = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}");
+        self.object(&format!("/apis/apps/v1/namespaces/{namespace}/statefulsets/{name}")).await
+    }
+
+    /// Fetches the zone label of a machine; `None` if it has none.
+    pub(crate) async fn zone_of(&self, machine: &str) -> Result<Option<String>, ApiError> {
+        if !is_object_name(machine) {
+            return Err("not a Kubernetes name".to_owned().into());
+        }
+
+        let found: Option<Machine> = self.object(&format!("/api/v1/nodes/{machine}")).await?;
+        let mut labels = found.ok_or_else(|| ApiError::status(404))?.metadata.labels;
+        Ok(labels.remove(ZONE_LABEL).filter(|zone| !zone.is_empty()))
+    }
+
+    async fn object<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, ApiError> {
         let timed_out = || ApiError {
             why: format!("no answer within {:?}", self.timeout),
             is_transient: true,
             is_forbidden: false,
         };
-        match tokio::time::timeout(self.timeout, self.get(&path)).await.map_err(|_elapsed| timed_out())?? {
+        match tokio::time::timeout(self.timeout, self.get(path)).await.map_err(|_elapsed| timed_out())?? {
             (200, body) => serde_json::from_slice(&body)
                 .map(Some)
                 .map_err(|error| format!("cannot parse the answer: {error}").into()),

@@ -1,7 +1,9 @@
-//! What `memring serve` learns from its StatefulSet before it starts in a pod.
+//! What `memring serve` learns from the API server before it starts in a pod.
 //!
 //! A pod's arguments cannot contain the number of pods: a change would restart them all, and `kubectl scale` does not
 //! update it. So the node queries the API server. Without an answer it starts as it would outside Kubernetes.
+//!
+//! Before Kubernetes 1.35 a pod is not told its zone, so the node reads the label of its machine.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,9 +12,12 @@ use memring_daemon::config::Config;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::output::outcome;
-use crate::remote::kubernetes::{ApiServer, CREDENTIALS, Pod, StatefulSet};
+use crate::remote::kubernetes::{ApiServer, CREDENTIALS, Pod, RETRY_DELAY, StatefulSet};
 
 const API_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How often the request for the zone is repeated if the API server is busy or unreachable.
+const ZONE_RETRIES: usize = 3;
 
 /// How long a new pod's address takes to reach the cluster's DNS. An earlier lookup of a Service without any address is
 /// answered with "no such name", which DNS caches keep for 30 s.
@@ -33,27 +38,92 @@ impl StartupPlan {
     }
 }
 
-/// Waits until the node may start, and returns its configuration. `None` if SIGTERM came meanwhile.
-pub(crate) fn prepare(mut config: Config) -> Option<Config> {
-    let Some(pod) = own_pod().filter(|pod| joins_own_pods(&config, pod)) else { return Some(config) };
-    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return Some(config) };
-    let start = runtime.block_on(async {
-        // The first process of a container ignores signals that it has no handler for.
-        let Ok(mut terminate) = signal(SignalKind::terminate()) else { return Some(StartupPlan::default()) };
-        tokio::select! {
-            start = wait(&pod) => Some(start),
-            _ = terminate.recv() => None,
-        }
-    });
-    runtime.shutdown_background();
-    config.engine.nodes_total = start?.nodes_total.filter(|_| config.engine.expect.is_none());
-    Some(config)
+/// Where a pod without a zone gets one, by the variable `POD_ZONE_FALLBACK`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum ZoneFallback {
+    /// The machine counts as a zone of its own.
+    MachineName,
+    /// The machine's zone label, or its name if it has none.
+    MachineLabel,
 }
 
-async fn wait(pod: &Pod) -> StartupPlan {
-    let Some(host) = variable("KUBERNETES_SERVICE_HOST") else { return StartupPlan::default() };
+/// Waits until the node may start, and returns its configuration. `None` if SIGTERM came meanwhile.
+pub(crate) fn prepare(mut config: Config) -> Option<Config> {
+    let fallback = zone_fallback(&config);
+    if fallback.is_some() {
+        config.engine.zone = config.engine.machine.clone();
+    }
+
+    let reads_label = fallback == Some(ZoneFallback::MachineLabel);
+    let pod = own_pod().filter(|pod| joins_own_pods(&config, pod));
+    let Some(host) = variable("KUBERNETES_SERVICE_HOST").filter(|_| reads_label || pod.is_some()) else {
+        return Some(config);
+    };
     let port = variable("KUBERNETES_SERVICE_PORT").and_then(|port| port.parse().ok()).unwrap_or(443);
     let api = ApiServer { host: &host, port, credentials: Path::new(CREDENTIALS), timeout: API_TIMEOUT };
+
+    let is_ready = unless_terminated(async {
+        if reads_label {
+            read_zone(&api, &mut config).await;
+        }
+        if let Some(pod) = &pod {
+            config.engine.nodes_total = wait(&api, pod).await.nodes_total.filter(|_| config.engine.expect.is_none());
+        }
+    });
+    is_ready.then_some(config)
+}
+
+/// Runs `queries`, if it can. Returns `false` if SIGTERM came first.
+fn unless_terminated(queries: impl Future<Output = ()>) -> bool {
+    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return true };
+    let is_ready = runtime.block_on(async {
+        // The first process of a container ignores signals that it has no handler for.
+        let Ok(mut terminate) = signal(SignalKind::terminate()) else { return true };
+        tokio::select! {
+            () = queries => true,
+            _ = terminate.recv() => false,
+        }
+    });
+
+    runtime.shutdown_background();
+    is_ready
+}
+
+fn zone_fallback(config: &Config) -> Option<ZoneFallback> {
+    let fallback = match variable("POD_ZONE_FALLBACK")?.as_str() {
+        "machine-name" => ZoneFallback::MachineName,
+        "machine-label" => ZoneFallback::MachineLabel,
+        _ => return None,
+    };
+    (config.engine.zone.is_empty() && !config.engine.machine.is_empty()).then_some(fallback)
+}
+
+/// Takes the zone from the machine's label. A wrong zone would move copies, so without an answer a member keeps its own.
+async fn read_zone(api: &ApiServer<'_>, config: &mut Config) {
+    let machine = &config.engine.machine;
+    let mut answer = api.zone_of(machine).await;
+    for _ in 0..ZONE_RETRIES {
+        if !answer.as_ref().is_err_and(|error| error.is_transient) {
+            break;
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
+        answer = api.zone_of(machine).await;
+    }
+
+    match answer {
+        Ok(Some(zone)) => config.engine.zone = zone,
+        Ok(None) => {}
+        Err(error) => {
+            outcome::print_error(&format!(
+                "cannot read the zone of Node {machine}: {}; a member keeps its zone, and a new one takes the machine's name",
+                error.why
+            ));
+            config.engine.is_zone_guessed = true;
+        }
+    }
+}
+
+async fn wait(api: &ApiServer<'_>, pod: &Pod) -> StartupPlan {
     let start = match api.stateful_set(&pod.namespace, &pod.stateful_set).await {
         Ok(set) => set.map(|set| StartupPlan::new(pod.ordinal, &set)).unwrap_or_default(),
         Err(error) => {

@@ -127,8 +127,11 @@ drainOnScaleIn:
 # @default -- `lingerSeconds` + longest drain + 30 + `stopWaitSeconds` or the [time to fill a node](README.md#rollouts)
 terminationGracePeriodSeconds: null
 
+# -- What the copies of an item [must not share](README.md#machines-and-zones): `machine` or `zone`. A change restarts the pods, and moves copies
+# @default -- by `zone.fromPodLabel` and `zone.name`
+failureDomain: ""
 zone:
-  # -- Read a node's zone from its pod's label `topology.kubernetes.io/zone`, so that the copies of an item go to different zones. Kubernetes sets the label from version 1.35. Before that, the zone is empty unless another tool sets it
+  # -- Without `failureDomain`, read a node's zone from its pod's label `topology.kubernetes.io/zone`. Kubernetes sets the label from version 1.35. Before that, the zone is empty unless another tool sets it
   fromPodLabel: true
   # -- Zone of all nodes instead of the label, if each zone has its own release
   name: ""
@@ -258,7 +261,7 @@ serviceAccount:
   # -- Annotations of the service account
   annotations: {}
 rbac:
-  # -- Let nodes read their own StatefulSet, as `drainOnScaleIn` needs
+  # -- Let nodes read their own StatefulSet, as `drainOnScaleIn` needs. With `failureDomain: zone` before Kubernetes 1.35, also let them read Nodes
   create: true
 
 service:

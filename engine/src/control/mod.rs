@@ -405,6 +405,7 @@ fn new_consensus(now: Mono, settings: &Settings, has_saved_copies: bool) -> Ring
         generation: settings.generation,
         cluster: settings.cluster.clone(),
         share: Share { zone: settings.zone.clone(), weight: settings.weight },
+        is_zone_guessed: settings.is_zone_guessed,
         replicas: settings.replicas,
         vnodes: settings.vnodes,
         joining: settings.joining || awaits_others,

@@ -2,6 +2,7 @@
 replicas: 3
 copies: 3
 memory: 4Gi
+failureDomain: zone
 topologySpreadConstraints:
   - maxSkew: 1
     topologyKey: topology.kubernetes.io/zone
@@ -14,6 +15,10 @@ autoscaling:
   enabled: true
   minReplicas: 3
   maxReplicas: 12
+  # Only a pod in each zone adds room.
+  scaleUp:
+    policies:
+      - {type: Pods, value: 3, periodSeconds: 180}
 podDisruptionBudget:
   labels:
     tier: cache

@@ -7,6 +7,9 @@
 {{- if and .Values.service.headless (ne .Values.service.type "ClusterIP") -}}
 {{- fail (printf "memring: service.headless needs service.type ClusterIP, not %s" .Values.service.type) -}}
 {{- end -}}
+{{- if and .Values.failureDomain .Values.zone.name -}}
+{{- fail "memring: set failureDomain or zone.name, not both" -}}
+{{- end -}}
 {{- include "memring.checkNode" . -}}
 {{- include "memring.checkTls" . -}}
 {{- include "memring.checkMove" . -}}

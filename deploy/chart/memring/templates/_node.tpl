@@ -22,6 +22,7 @@ number would restart them. So there is no `--expect`: a node reads the number fr
 {{- end -}}
 {{- with include "memring.stopWaitSeconds" . -}}{{- $_ := set $flags "stop-wait" (printf "%ss" .) -}}{{- end -}}
 {{- with .Values.coldCopies -}}{{- $_ := set $flags "cold-replicas" . -}}{{- end -}}
+{{- if .Values.failureDomain -}}{{- $_ := set $flags "wait-for-zone" true -}}{{- end -}}
 {{- /* Clients of a headless service choose their pod, and would return to it. */ -}}
 {{- if and .Values.spreadConnections (not .Values.service.headless) -}}{{- $_ := set $flags "spread-connections" true -}}{{- end -}}
 {{- if .Values.persistence.enabled -}}
@@ -110,12 +111,7 @@ Addresses for clients. With `tls.allowPlainClients`, each address also has a por
   valueFrom:
     fieldRef:
       fieldPath: status.podIP
-{{- if and .Values.zone.fromPodLabel (not .Values.zone.name) }}
-- name: MEMRING_ZONE
-  valueFrom:
-    fieldRef:
-      fieldPath: metadata.labels['topology.kubernetes.io/zone']
-{{- end }}
+{{ include "memring.placementEnv" . }}
 {{- if .Values.drainOnScaleIn.enabled }}
 - name: MEMRING_STATEFULSET
   value: {{ include "memring.fullname" . }}
@@ -192,7 +188,7 @@ memory_max = {{ include "memring.wholeSize" . | toJson }}
   mountPath: /etc/memring/tls
   readOnly: true
 {{- end }}
-{{- if .Values.drainOnScaleIn.enabled }}
+{{- if include "memring.usesApi" . }}
 - name: api-access
   mountPath: /var/run/secrets/kubernetes.io/serviceaccount
   readOnly: true
@@ -202,7 +198,7 @@ memory_max = {{ include "memring.wholeSize" . | toJson }}
 {{- end }}
 {{- end -}}
 
-{{- /* Mounts the API token explicitly, so that only the node container gets it, and only if it drains. */ -}}
+{{- /* Mounts the API token explicitly, so that only the node container gets it, and only if it needs it. */ -}}
 {{- define "memring.volumes" -}}
 {{- with .Values.disk }}
 {{- if and .size .hostPath }}
@@ -235,7 +231,7 @@ memory_max = {{ include "memring.wholeSize" . | toJson }}
           items:
             {{- include "memring.secretItems" (list "gossip.keys") | nindent 12 }}
 {{- end }}
-{{- if .Values.drainOnScaleIn.enabled }}
+{{- if include "memring.usesApi" . }}
 - name: api-access
   projected:
     sources:

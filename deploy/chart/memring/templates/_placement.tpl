@@ -28,3 +28,36 @@ machines, because the smallest zone limits what the cache holds.
 {{- end -}}
 {{- with $affinity }}{{ toYaml . }}{{ end -}}
 {{- end -}}
+
+{{- /* Whether nodes read the zone label of their machine. From 1.35, Kubernetes copies that label to the pod. */ -}}
+{{- define "memring.readsMachineZone" -}}
+{{- if and (eq (toString .Values.failureDomain) "zone") (semverCompare "<1.35-0" .Capabilities.KubeVersion.Version) }}true{{ end -}}
+{{- end -}}
+
+{{- define "memring.usesApi" -}}
+{{- if or .Values.drainOnScaleIn.enabled (include "memring.readsMachineZone" .) }}true{{ end -}}
+{{- end -}}
+
+{{- /* The variables from which a node takes its machine and its zone. */ -}}
+{{- define "memring.placementEnv" -}}
+{{- $domain := .Values.failureDomain | default "" -}}
+- name: MEMRING_MACHINE
+  valueFrom:
+    fieldRef:
+      fieldPath: spec.nodeName
+{{- if eq $domain "machine" }}
+- name: MEMRING_ZONE
+  valueFrom:
+    fieldRef:
+      fieldPath: spec.nodeName
+{{- else if or $domain (and .Values.zone.fromPodLabel (not .Values.zone.name)) }}
+- name: MEMRING_ZONE
+  valueFrom:
+    fieldRef:
+      fieldPath: metadata.labels['topology.kubernetes.io/zone']
+{{- end }}
+{{- if eq $domain "zone" }}
+- name: POD_ZONE_FALLBACK
+  value: {{ include "memring.readsMachineZone" . | empty | ternary "machine-name" "machine-label" }}
+{{- end }}
+{{- end -}}

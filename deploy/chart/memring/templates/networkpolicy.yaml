@@ -81,7 +81,7 @@ spec:
           protocol: UDP
         - port: 53
           protocol: TCP
-    {{- if $.Values.drainOnScaleIn.enabled }}
+    {{- if include "memring.usesApi" $ }}
     - ports:
         {{- range .egress.apiServerPorts }}
         - port: {{ int64 . }}

@@ -82,6 +82,8 @@ pub struct ConsensusConfig {
     pub cluster: String,
     /// Its share of the ring. A member that returns with another share changes the ring.
     pub share: Share,
+    /// Whether the zone of `share` is used only for joining. A member then keeps the zone that it has.
+    pub is_zone_guessed: bool,
     /// The number of replicas of a ring that it founds.
     pub replicas: u8,
     /// The number of virtual nodes of a ring that it founds.

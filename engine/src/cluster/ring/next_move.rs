@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use memring_protocol::ring::{MemberStatus, NodeName, RingConfig, RingId, RingMember};
+use memring_protocol::ring::{MemberStatus, NodeName, RingConfig, RingId, RingMember, Share};
 use memring_protocol::ring_message::RingMessage;
 
 use super::change::{self, RingMove};
@@ -67,8 +67,8 @@ impl RingConsensus {
             return Some(RingMove::Leave(name.clone()));
         }
 
-        if self.own.share.is_legal() && self.own_member().is_some_and(|member| member.share != self.own.share) {
-            return Some(RingMove::Change(self.own.name.clone(), self.own.share.clone()));
+        if let Some(share) = self.changed_share() {
+            return Some(RingMove::Change(self.own.name.clone(), share));
         }
 
         if let Some(join) = self.next_join(now) {
@@ -77,6 +77,15 @@ impl RingConsensus {
 
         let replicas = self.replica_count.next_step(now, &ring.config)?;
         Some(RingMove::Replicas(self.own.name.clone(), replicas))
+    }
+
+    /// The share that this node wants, if the ring has another one for it.
+    fn changed_share(&self) -> Option<Share> {
+        let current = &self.own_member()?.share;
+        let zone = if self.own.is_zone_guessed { &current.zone } else { &self.own.share.zone };
+
+        let wanted = Share { zone: zone.clone(), weight: self.own.share.weight };
+        (wanted.is_legal() && wanted != *current).then_some(wanted)
     }
 
     /// The member to remove next. An operator's requests come first, and the last member always stays.

@@ -72,6 +72,7 @@ fn config(text: &str, joining: bool) -> ConsensusConfig {
         generation: 1,
         cluster: "memring".to_owned(),
         share: share(100),
+        is_zone_guessed: false,
         replicas: 3,
         vnodes: 256,
         joining,
@@ -516,6 +517,21 @@ fn a_failed_member_can_be_removed() {
     world.run(5 * SECOND);
     world.act("n3", |consensus, now, out| consensus.remove(now, name("n2"), out));
     world.run_until(20 * SECOND, "n2 is out", |world| world.is_one_ring(&["n1", "n3"]));
+}
+
+#[test]
+fn a_member_that_could_not_look_its_zone_up_keeps_the_one_that_it_has() {
+    for (is_zone_guessed, expected) in [(true, ""), (false, "machine")] {
+        let mut world = ring_of(5, &["n1", "n2", "n3"]);
+        world.crash("n2");
+
+        let share = Share { zone: "machine".to_owned(), weight: 100 };
+        world.start(ConsensusConfig { share, is_zone_guessed, ..config("n2", true) });
+        world.run(30 * SECOND);
+
+        let ring = world.consensus("n1").config().expect("a ring");
+        assert_eq!(ring.member_named(&name("n2")).expect("a member").share.zone, expected);
+    }
 }
 
 /// Who sees nobody, or was stopped, has missed the others for long, and they are there.

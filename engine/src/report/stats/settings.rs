@@ -142,6 +142,7 @@ fn memring_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "node_version", env!("CARGO_PKG_VERSION"));
     put(lines, "node_commit", settings.commit.unwrap_or("unknown"));
     put(lines, "node_name", &settings.name);
+    put(lines, "machine", if settings.machine.is_empty() { "(null)" } else { &settings.machine });
     put(lines, "peer_port", settings.peer.port());
     put(lines, "admin_port", settings.admin_port);
     put(lines, "replicas", topology.layout().map_or(settings.replicas, |layout| layout.config.replicas));

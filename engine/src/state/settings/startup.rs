@@ -82,6 +82,10 @@ pub struct Settings {
     pub cluster: String,
     /// Its failure domain; may be empty.
     pub zone: String,
+    /// Whether `zone` only stands in for one that could not be looked up. A member then keeps the zone that it has.
+    pub is_zone_guessed: bool,
+    /// The machine that it runs on, for reports; may be empty.
+    pub machine: String,
     /// Its share of the ring in hundredths.
     pub weight: u32,
     /// The number of replicas (N), if this node founds a ring.
@@ -218,6 +222,8 @@ impl Default for Settings {
             name: NodeName::new("memring").expect("a valid name"),
             cluster: "memring".to_owned(),
             zone: String::new(),
+            is_zone_guessed: false,
+            machine: String::new(),
             weight: 100,
             replicas: 3,
             is_replicas_given: false,
