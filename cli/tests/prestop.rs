@@ -13,6 +13,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::certificates::Authority;
 use crate::real::{Node, eventually, memring, nobody, runtime, serve_command, text};
+use crate::text_client::{TextClient, ring_of};
 
 /// The start of the line that explains why the API server was not queried.
 const UNREACHABLE: &str = "the API server request failed, assuming a restart: ";
@@ -356,4 +357,44 @@ fn a_drain_that_takes_too_long_is_left_to_the_stop() {
     assert_eq!(code, Some(1));
     assert!(said.contains("25 %: 3 of 4 partitions left\n"), "{said}");
     assert!(said.ends_with("prestop: not drained within 1s: the pod stops anyway\n"), "{said}");
+}
+
+/// Starts a ring of these nodes, stores a key, and kills the last ones. Returns the first `running` nodes.
+fn ring_with_absent_members(names: &[&str], running: usize) -> Vec<Node> {
+    let mut nodes = ring_of(&Vec::from_iter(names.iter().map(|name| vec!["--name", name, "-t", "1"])));
+    TextClient::connect(&nodes[0].address).set("key", 0, "v");
+
+    nodes.truncate(running);
+    let absent = |node: &Node| node.get("/api/cluster").matches(r#""state":"failed""#).count();
+    eventually("all notice", || nodes.iter().all(|node| absent(node) == names.len() - running).then_some(()));
+    nodes
+}
+
+#[test]
+#[ignore = "slow: waits until a member counts as failed"]
+fn a_scale_in_beside_a_broken_pod_keeps_the_majority() {
+    let nodes = ring_with_absent_members(&["memring-0", "memring-2", "memring-3"], 2);
+
+    let authority = Authority::new();
+    let Ended { code, said, .. } =
+        prestop(&["--admin", &nodes[1].admin], &authority, &authority, vec![Some(set(r#""replicas": 1"#))]);
+    assert!(code == Some(0) && said.contains("prestop: removed memring-3 from the ring\n"), "{said}");
+
+    eventually("the first is alone", || (nodes[0].members() == 1).then_some(()));
+    let mut client = TextClient::connect(&nodes[0].address);
+    assert_eq!(client.request("get key\r\n"), "VALUE key 0 1\r\nv\r\nEND\r\n");
+    client.set("other", 0, "v");
+}
+
+#[test]
+#[ignore = "slow: waits until members count as failed"]
+fn the_hook_removes_only_the_pods_that_its_set_excludes() {
+    let names = ["memring-0", "memring-2", "memring-3", "memring-4", "memring-1", "memring-9", "other-9"];
+    let nodes = ring_with_absent_members(&names, 4);
+
+    let authority = Authority::new();
+    let Ended { code, said, .. } =
+        prestop(&["--admin", &nodes[1].admin], &authority, &authority, vec![Some(set(r#""replicas": 5"#))]);
+    assert!(code == Some(0) && said.contains("prestop: removed memring-9 from the ring\n"), "{said}");
+    assert_eq!(nodes[1].members(), names.len() - 1);
 }

@@ -92,16 +92,22 @@ impl TextClient {
 
 /// Nodes n1, n2 … with these arguments, when all are members with complete copies.
 pub(crate) fn ring(size: usize, arguments: &[&str]) -> Vec<Node> {
+    let names: Vec<String> = (1..=size).map(|number| format!("n{number}")).collect();
+    ring_of(&Vec::from_iter(names.iter().map(|name| [&["--name", name], arguments].concat())))
+}
+
+/// A node for each list of arguments, when all are members with complete copies.
+pub(crate) fn ring_of(arguments: &[Vec<&str>]) -> Vec<Node> {
+    let size = arguments.len();
     // They found the ring together, which is much faster than joining one by one.
     let (first_port, expected) = (unused_port().to_string(), size.to_string());
     let seed = format!("127.0.0.1:{first_port}");
     let start = |number: usize| {
-        let name = format!("n{number}");
-        let mut all = vec!["--name", &name];
+        let mut all = Vec::new();
         if size > 1 {
             all.extend(["--join", &seed, "--expect", &expected]);
         }
-        all.extend(arguments);
+        all.extend(&arguments[number - 1]);
         Node::start_at(if number == 1 { &first_port } else { "0" }, &all)
     };
     let nodes: Vec<Node> = (1..=size).map(start).collect();

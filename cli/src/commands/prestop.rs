@@ -5,8 +5,9 @@
 //! count of the pod's StatefulSet distinguishes the two. If the API server does not answer, the hook assumes a restart,
 //! which is the safe guess: a node that never returns is removed after `--remove-after`, and its copies are rebuilt.
 //!
-//! A pod that restarts during a scale-in first waits for the pods that drain into it. Errors are reported, but never
-//! keep the pod from stopping.
+//! A pod that restarts during a scale-in first waits for the pods that drain into it. A pod that is down runs no hook,
+//! and its vote would count against those that remain. So the other pods have the ring remove it, if the scale-in
+//! excludes it. Errors are reported, but never keep the pod from stopping.
 
 use std::cell::Cell;
 use std::num::NonZeroU16;
@@ -17,17 +18,21 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use memring_daemon::config;
+use memring_daemon::doctor::join_names;
 use tokio::time::Instant;
 
-use crate::commands::drain;
+use crate::commands::{drain, remove};
 use crate::output::{outcome, print};
-use crate::remote::admin::ADMIN_PORT;
+use crate::remote::admin::{ADMIN_PORT, fetch_cluster};
 use crate::remote::copying;
 use crate::remote::http::AdminClient;
-use crate::remote::kubernetes::{ApiError, ApiServer, CREDENTIALS, Pod, RETRY_DELAY, StatefulSet};
+use crate::remote::kubernetes::{ApiError, ApiServer, CREDENTIALS, Pod, RETRY_DELAY, StatefulSet, ordinal_of};
 use crate::remote::tls::{self, NodeFiles, Trust};
 
 const API_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How often a removal is tried. It fails if its member is only suspected, or if another pod's hook was faster.
+const REMOVAL_ATTEMPTS: usize = 3;
 
 /// How long the node may take to log a line.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -82,6 +87,7 @@ pub(crate) fn command() -> Command {
         .after_help(
             "The command queries the API server for how many pods the StatefulSet will have. If scaling in removes this pod, the\n\
              command drains the node, as memring drain does. A pod that will restart waits until a scale-in has ended.\n\
+             Both first remove the members that are down and that the scale-in excludes, as memring remove does without --force.\n\
              Nothing is drained if the StatefulSet is deleted or scaled to 0, or if the request fails.\n\n\
              The result is in the log of the node. The exit code is 1 if the request or the drain failed. Kubernetes then\n\
              records an event for the pod, and stops it anyway.\n\n\
@@ -216,57 +222,103 @@ impl Hook {
 
     async fn drain_if_scaled_in(&self, deadline: &Cell<Instant>) -> bool {
         let Some(pod) = &self.pod else { return self.done("no StatefulSet is set: assuming a restart").await };
-        match self.wait_for_scale_in(pod, deadline).await {
-            Ok(StopReason::Restart) => self.done("the pod will restart: nothing to drain").await,
-            Ok(StopReason::RestartDuringScaleIn) => {
+        let set = match self.wait_for_scale_in(pod, deadline).await {
+            Ok(set) => set,
+            Err(error) => {
+                return self.failed(&format!("the API server request failed, assuming a restart: {error}")).await;
+            }
+        };
+
+        match StopReason::of(pod.ordinal, set.as_ref()) {
+            StopReason::Restart => {
+                let is_removed = self.remove_excluded(pod, set.as_ref(), deadline).await;
+                self.done("the pod will restart: nothing to drain").await && is_removed
+            }
+            StopReason::RestartDuringScaleIn => {
                 self.failed(&format!("the scale-in has not ended within {}: the pod stops anyway", self.limit())).await
             }
-            Ok(StopReason::ScaledToZero) => {
+            StopReason::ScaledToZero => {
                 self.done(&format!("StatefulSet {} scales to 0 pods: nothing to drain", pod.stateful_set)).await
             }
-            Ok(StopReason::Deleted) => {
+            StopReason::Deleted => {
                 self.done(&format!("StatefulSet {} is deleted: nothing to drain", pod.stateful_set)).await
             }
-            Ok(StopReason::ScaledIn(replicas)) => {
+            StopReason::ScaledIn(replicas) => {
                 let line = format!("StatefulSet {} scales to {replicas} pods and removes this pod", pod.stateful_set);
                 self.done(&line).await;
-                self.drain(deadline).await
+
+                let is_removed = self.remove_excluded(pod, set.as_ref(), deadline).await;
+                self.drain(deadline).await && is_removed
             }
-            Err(error) => self.failed(&format!("the API server request failed, assuming a restart: {error}")).await,
         }
     }
 
     /// Holds a restart while other pods drain, because this node may be the only one that takes their items.
-    async fn wait_for_scale_in(&self, pod: &Pod, deadline: &Cell<Instant>) -> Result<StopReason, String> {
-        let mut stop_reason = self.stop_reason(pod, deadline.get()).await?;
-        if stop_reason == StopReason::RestartDuringScaleIn {
+    async fn wait_for_scale_in(&self, pod: &Pod, deadline: &Cell<Instant>) -> Result<Option<StatefulSet>, String> {
+        let must_wait =
+            |set: Option<&StatefulSet>| StopReason::of(pod.ordinal, set) == StopReason::RestartDuringScaleIn;
+
+        let mut set = self.stateful_set(pod, deadline.get()).await?;
+        if must_wait(set.as_ref()) {
             self.report("the pod will restart: waiting until the scale-in has ended", false).await;
         }
-        while stop_reason == StopReason::RestartDuringScaleIn && Instant::now() + RETRY_DELAY < deadline.get() {
+        while must_wait(set.as_ref()) && Instant::now() + RETRY_DELAY < deadline.get() {
             tokio::time::sleep(RETRY_DELAY).await;
-            stop_reason = self.stop_reason(pod, deadline.get()).await?;
+            set = self.stateful_set(pod, deadline.get()).await?;
         }
-        Ok(stop_reason)
+        Ok(set)
     }
 
     /// Queries the API server, and retries transient errors until `--api-wait` or the deadline is reached.
-    async fn stop_reason(&self, pod: &Pod, deadline: Instant) -> Result<StopReason, String> {
+    async fn stateful_set(&self, pod: &Pod, deadline: Instant) -> Result<Option<StatefulSet>, String> {
         let host = self.api_host.as_deref().ok_or("KUBERNETES_SERVICE_HOST is not set")?;
         let deadline = deadline.min(Instant::now() + self.api_wait);
         let timeout = API_TIMEOUT.min(self.api_wait);
         let api = ApiServer { host, port: self.api_port, credentials: &self.credentials, timeout };
         loop {
             match api.stateful_set(&pod.namespace, &pod.stateful_set).await {
-                Ok(set) => return Ok(StopReason::of(pod.ordinal, set.as_ref())),
+                Ok(set) => return Ok(set),
                 Err(ApiError { is_transient: true, .. }) if Instant::now() + RETRY_DELAY < deadline => {
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
-                Err(ApiError { is_forbidden: true, .. }) if self.refusal_means_deleted => {
-                    return Ok(StopReason::Deleted);
-                }
+                Err(ApiError { is_forbidden: true, .. }) if self.refusal_means_deleted => return Ok(None),
                 Err(ApiError { why, .. }) => return Err(why),
             }
         }
+    }
+
+    /// Has the ring remove the members that are down and that the StatefulSet no longer includes.
+    async fn remove_excluded(&self, pod: &Pod, set: Option<&StatefulSet>, deadline: &Cell<Instant>) -> bool {
+        let Some(set) = set else { return true };
+
+        let mut failure = String::new();
+        for attempt in 0..REMOVAL_ATTEMPTS {
+            let names = self.excluded_members(pod, set).await;
+            if names.is_empty() {
+                return true;
+            }
+
+            let listed = join_names(&names);
+            if attempt == 0 {
+                self.report(&format!("removing {listed}: down, and no longer in the StatefulSet"), false).await;
+            }
+            match before(deadline, remove::by_vote(&self.admin, names)).await {
+                Some(Ok(())) => return self.done(&format!("removed {listed} from the ring")).await,
+                Some(Err(error)) => failure = format!("{listed} not removed: {error}"),
+                None => return self.failed(&format!("{listed} not removed within {}", self.limit())).await,
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+        self.failed(&failure).await
+    }
+
+    /// A node that does not answer has no members to remove.
+    async fn excluded_members(&self, pod: &Pod, set: &StatefulSet) -> Vec<String> {
+        let Ok(ring) = fetch_cluster(&self.admin).await else { return Vec::new() };
+
+        let is_excluded = |name: &str| ordinal_of(name, &pod.stateful_set).is_some_and(|it| !set.has_ordinal(it));
+        let excluded = ring.members.into_iter().filter(|member| member.is_down() && is_excluded(&member.name));
+        excluded.map(|member| member.name).collect()
     }
 
     async fn drain(&self, deadline: &Cell<Instant>) -> bool {
@@ -274,18 +326,11 @@ impl Hook {
             drain::begin(&self.admin).await?;
             drain::watch(&self.admin).await
         };
-        tokio::pin!(drained);
 
-        let outcome = loop {
-            let outcome = tokio::time::timeout_at(deadline.get(), &mut drained).await;
-            if outcome.is_ok() || deadline.get() <= Instant::now() {
-                break outcome;
-            }
-        };
-        match outcome {
-            Ok(Ok(total)) => self.done(&format!("drained: other nodes hold all {total} partitions")).await,
-            Ok(Err(error)) => self.failed(&format!("not drained: {error}")).await,
-            Err(_elapsed) => self.failed(&format!("not drained within {}: the pod stops anyway", self.limit())).await,
+        match before(deadline, drained).await {
+            Some(Ok(total)) => self.done(&format!("drained: other nodes hold all {total} partitions")).await,
+            Some(Err(error)) => self.failed(&format!("not drained: {error}")).await,
+            None => self.failed(&format!("not drained within {}: the pod stops anyway", self.limit())).await,
         }
     }
 
@@ -311,6 +356,17 @@ impl Hook {
         let request = self.admin.post_json("/api/prestop", &report);
         // A hung node cannot log it. The exit code then has to suffice: Kubernetes records it as an event of the pod.
         let _ = tokio::time::timeout(REPORT_TIMEOUT, request).await;
+    }
+}
+
+/// Runs `work` until a deadline that may move meanwhile. `None` if the deadline comes first.
+async fn before<T>(deadline: &Cell<Instant>, work: impl Future<Output = T>) -> Option<T> {
+    tokio::pin!(work);
+    loop {
+        let outcome = tokio::time::timeout_at(deadline.get(), &mut work).await;
+        if outcome.is_ok() || deadline.get() <= Instant::now() {
+            return outcome.ok();
+        }
     }
 }
 

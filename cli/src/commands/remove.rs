@@ -80,6 +80,11 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     })
 }
 
+/// Removes members that are down, and waits until that is done. Without a quorum it fails and changes nothing.
+pub(crate) async fn by_vote(admin: &AdminClient, names: Vec<String>) -> Result<(), String> {
+    Removal { admin: admin.clone(), force: false, json: false }.run(names).await
+}
+
 /// The admin port of this server, or of a member if the server is still waiting to join.
 async fn member_admin(servers: &Servers, server: &str, token: Option<String>) -> Result<AdminClient, String> {
     let admin = admin_of(servers, server, token.clone()).await?;
