@@ -112,7 +112,7 @@ fn the_admin_port_has_the_same_findings() {
     capture(&mut memring(&["set", "k", &"x".repeat(2000), "--server", &second.address]));
     agree_on(&["nodes have different limits for values", "n2 has refused 1 value above 1024 bytes"]);
     // Anybody may read this port, and other settings name files with secrets.
-    assert_eq!(served("/api/report")["settings"].as_object().map(serde_json::Map::len), Some(8));
+    assert_eq!(served("/api/report")["settings"].as_object().map(serde_json::Map::len), Some(10));
     drop(second);
     agree_on(&["the ring has lost its quorum: n2 is down"]);
 }

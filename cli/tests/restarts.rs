@@ -349,7 +349,7 @@ fn a_stop_that_saves_nothing_is_an_error_in_the_log_and_a_note_of_the_doctor() {
     let (json, note) = doctor(&["--json"]);
     assert_eq!(json, "[]\n");
     assert!(note.starts_with("note: n2 lost saved items") && note.contains("the last stop ended before"), "{note}");
-    assert_eq!(doctor(&[]).0, format!("3 nodes checked, nothing found\n{note}"));
+    assert_eq!(doctor(&[]), ("3 nodes checked, nothing found\n".to_owned(), note));
 }
 
 #[test]

@@ -1,7 +1,7 @@
-//! What real nodes count of the bytes between them, and between their zones.
+//! What real nodes report about their zones and machines: the bytes between them, and the cost of losing one.
 
-use crate::real::{Node, eventually, unused_port};
-use crate::text_client::TextClient;
+use crate::real::{Node, capture, eventually, memring, unused_port};
+use crate::text_client::{TextClient, ring_of};
 
 const VALUES: u64 = 40;
 
@@ -77,4 +77,20 @@ fn nothing_crosses_zones_unless_both_nodes_name_different_ones() {
         assert!(metric(&second, RECEIVED) >= VALUES * VALUE_BYTES[0], "{zones:?}");
         assert_eq!([metric(&first, CROSS_ZONE), metric(&second, CROSS_ZONE)], [0, 0], "{zones:?}");
     }
+}
+
+#[test]
+fn copies_that_share_a_machine_are_a_note_and_no_finding() {
+    let machines = [("n1", "m1"), ("n2", "m2"), ("n3", "m2")];
+    let nodes = ring_of(&machines.map(|(name, machine)| vec!["--name", name, "--machine", machine, "-t", "1"]));
+
+    let (findings, notes) = eventually("the doctor finds nothing", || {
+        let (code, output, error) = capture(&mut memring(&["doctor", "--json", "--server", &nodes[0].address]));
+        (code == Some(0) && error.contains("(n2 and n3)")).then_some((output, error))
+    });
+    let note = "the loss of machine m2 (n2 and n3) would take several copies of 100 % of the keys, fail requests";
+    assert_eq!(findings, "[]\n");
+    assert!(notes.starts_with(&format!("note: {note}")) && notes.contains("\n  Spread the nodes"), "{notes}");
+
+    eventually("the page has the note", || nodes[0].get("/api/notes").contains(note).then_some(()));
 }

@@ -129,6 +129,7 @@ pub(crate) async fn serve(listener: TcpListener, admin: Arc<Admin>, guard: Rc<Tl
         .route("/api/safe-to-stop", get(stop::safe_to_stop))
         .route("/api/report", get(findings::report))
         .route("/api/findings", get(findings::findings))
+        .route("/api/notes", get(findings::notes))
         .route("/api/drain", post(ring::drain).get(ring::drain_progress))
         .route("/api/drain/cancel", post(ring::cancel_drain))
         .route("/api/remove", post(ring::remove).get(ring::remove))

@@ -1,5 +1,5 @@
-//! `/api/findings` runs the checks of `memring doctor` on the members whose admin ports this node can reach.
-//! `/api/report` is this node's input to them.
+//! `/api/findings` and `/api/notes` run the checks of `memring doctor` on the members whose admin ports this node can
+//! reach. `/api/report` is this node's input to them.
 
 use std::sync::Arc;
 
@@ -10,20 +10,23 @@ use memring_server::telemetry::recent::SAMPLE_PERIOD;
 
 use super::fan_out::QueryError;
 use super::{Admin, fan_out};
-use crate::doctor::{self, DoctorFinding, NodeReport, NodeResult, ReportedMember, RingStatus, SETTINGS, STATS};
+use crate::doctor::{
+    self, DoctorFinding, DoctorNote, NodeReport, NodeResult, ReportedMember, RingStatus, SETTINGS, STATS,
+};
 
 pub(super) async fn report(State(admin): State<Arc<Admin>>) -> Json<NodeReport> {
     Json(own_report(&admin, &cluster_view(&admin.shared)))
 }
 
 pub(super) async fn findings(State(admin): State<Arc<Admin>>) -> Json<Vec<DoctorFinding>> {
-    let cluster = cluster_view(&admin.shared);
-    let own = NodeResult { server: admin.shared.settings().peer.to_string(), report: Ok(own_report(&admin, &cluster)) };
-    let answers = fan_out::query_all(&admin, &cluster, |member| fetch_report(&admin, member)).await;
-    // A closed admin port is no fault, and a member that is down shows in the reports of the others.
-    let answered = answers.into_iter().filter_map(|(member, report)| Some((member, report.ok()?)));
-    let others = answered.map(|(member, report)| NodeResult { server: member.admin.clone(), report: Ok(report) });
-    Json(doctor::findings(&std::iter::once(own).chain(others).collect::<Vec<_>>()))
+    Json(doctor::findings(&collect_reports(&admin).await))
+}
+
+pub(super) async fn notes(State(admin): State<Arc<Admin>>) -> Json<Vec<DoctorNote>> {
+    let results = collect_reports(&admin).await;
+    // The placement of a large ring takes too long for the control thread.
+    let notes = tokio::task::spawn_blocking(move || doctor::notes(&results)).await;
+    Json(notes.unwrap_or_default())
 }
 
 /// Periodically samples the counters of refusals and disk errors. Never returns.
@@ -32,6 +35,17 @@ pub(super) async fn sample_counters(admin: Arc<Admin>) {
         tokio::time::sleep(SAMPLE_PERIOD).await;
         admin.metrics.context.recent.sample(&stat_lines(&admin.shared, admin.clock.now().cluster, ""));
     }
+}
+
+async fn collect_reports(admin: &Admin) -> Vec<NodeResult> {
+    let cluster = cluster_view(&admin.shared);
+    let own = NodeResult { server: admin.shared.settings().peer.to_string(), report: Ok(own_report(admin, &cluster)) };
+    let answers = fan_out::query_all(admin, &cluster, |member| fetch_report(admin, member)).await;
+
+    // A closed admin port is no fault, and a member that is down shows in the reports of the others.
+    let answered = answers.into_iter().filter_map(|(member, report)| Some((member, report.ok()?)));
+    let others = answered.map(|(member, report)| NodeResult { server: member.admin.clone(), report: Ok(report) });
+    std::iter::once(own).chain(others).collect()
 }
 
 async fn fetch_report(admin: &Admin, member: &MemberRow) -> Result<NodeReport, QueryError> {
@@ -52,6 +66,8 @@ fn own_report(admin: &Admin, cluster: &ClusterView) -> NodeReport {
     let member = |row: &MemberRow| ReportedMember {
         name: row.name.clone(),
         state: row.state.to_owned(),
+        zone: row.zone.clone(),
+        weight: row.weight,
         client: row.client.clone(),
         peer: row.peer.clone(),
         admin: row.admin.clone(),
@@ -59,6 +75,7 @@ fn own_report(admin: &Admin, cluster: &ClusterView) -> NodeReport {
     let status = RingStatus {
         node: cluster.node.clone(),
         ring_id: cluster.ring_id.clone(),
+        vnodes: Some(cluster.vnodes),
         waiting: admin.join_problems.waiting(shared),
         other_rings: cluster.other_rings.clone(),
         members: cluster.members.iter().map(member).collect(),

@@ -2,6 +2,7 @@
 //!
 //! The rules are pure functions of the nodes' reports. Must not know how those were fetched.
 
+mod failure_domains;
 mod remedy;
 mod report;
 mod rules;
@@ -28,12 +29,25 @@ pub struct DoctorFinding {
     pub remedy: Remedy,
 }
 
-/// What has happened to the nodes and needs no remedy now. Unlike a finding, a note is no fault of the cluster.
-pub fn notes(results: &[NodeResult]) -> Vec<String> {
-    let mut notes = Vec::new();
-    for report in results.iter().filter_map(|result| result.report.as_ref().ok()) {
-        let RingStatus { node, saved_item_losses, .. } = &report.status;
-        notes.extend(saved_item_losses.iter().map(|loss| format!("{node} lost saved items at its start: {loss}")));
+/// A risk or a past event. Unlike a finding, it is no fault of the cluster now. `/api/notes` is an array of these.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+pub struct DoctorNote {
+    /// A sentence that names its subject.
+    pub note: String,
+    /// What the operator can do; `None` if nothing needs to be done.
+    pub remedy: Option<String>,
+}
+
+/// Returns all notes: those on machines and zones, then the saved items that nodes have lost.
+pub fn notes(results: &[NodeResult]) -> Vec<DoctorNote> {
+    let reports: Vec<&NodeReport> = results.iter().filter_map(|result| result.report.as_ref().ok()).collect();
+    let mut notes = failure_domains::notes(&reports);
+
+    for NodeReport { status, .. } in reports {
+        for loss in &status.saved_item_losses {
+            let note = format!("{} lost saved items at its start: {loss}", status.node);
+            notes.push(DoctorNote { note, remedy: None });
+        }
     }
     notes
 }

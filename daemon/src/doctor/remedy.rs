@@ -68,13 +68,7 @@ pub enum Remedy {
 impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::RestartOrRemove(name) => {
-                return write!(
-                    f,
-                    "Start {name} again. If it is gone for good, run `memring remove {}`.",
-                    shell_quote(name)
-                );
-            }
+            Self::RestartOrRemove(name) => return f.write_str(&restart_or_remove(&[name])),
             Self::RestartOrForce(names) => {
                 let words: Vec<String> = names.iter().map(|name| shell_quote(name)).collect();
                 return write!(
@@ -136,6 +130,13 @@ impl Serialize for Remedy {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.collect_str(self)
     }
+}
+
+/// The remedy for members that are down while a majority is up.
+pub(super) fn restart_or_remove(names: &[&str]) -> String {
+    let words: Vec<String> = names.iter().map(|name| shell_quote(name)).collect();
+    let subject = if names.len() == 1 { "it is" } else { "they are" };
+    format!("Start {} again. If {subject} gone for good, run `memring remove {}`.", join_names(names), words.join(" "))
 }
 
 /// Formats names as "n1", "n1 and n2" or "n1, n2 and n3".

@@ -21,13 +21,15 @@ pub(crate) const STATS: [&str; 8] = [
 ];
 
 /// The lines of `stats settings` that the rules read.
-pub(crate) const SETTINGS: [&str; 8] = [
+pub(crate) const SETTINGS: [&str; 10] = [
     "node_version",
+    "machine",
     "peer_port",
     "item_size_max",
     "maxbytes",
     "replicas",
     "cold_replicas",
+    "wait_for_zone",
     "read_level",
     "write_level",
 ];
@@ -68,6 +70,8 @@ pub struct RingStatus {
     pub node: String,
     /// Empty without a ring.
     pub ring_id: String,
+    /// The ring's virtual nodes per full share.
+    pub vnodes: Option<u16>,
     /// What the node waits for while it is not a member.
     pub waiting: Option<String>,
     /// The other rings that its `--join` leads to.
@@ -91,6 +95,10 @@ pub struct ReportedMember {
     pub name: String,
     /// alive, suspect, failed, joining, leaving or restarting.
     pub state: String,
+    /// Its zone; may be empty.
+    pub zone: String,
+    /// Its share of the ring; 1 is one full share.
+    pub weight: f64,
     /// Its client address; empty if unknown, like the next two.
     pub client: String,
     /// Its peer address.

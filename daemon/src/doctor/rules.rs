@@ -323,6 +323,7 @@ mod tests {
                 status: RingStatus {
                     node: format!("n{number}"),
                     ring_id: "1".to_owned(),
+                    vnodes: None,
                     waiting: None,
                     other_rings: Vec::new(),
                     members: [1, 2, 3].map(|number| member(number, "alive")).to_vec(),

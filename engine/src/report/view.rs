@@ -40,6 +40,8 @@ pub struct ClusterView {
     pub epoch: u64,
     /// How many partitions a ring has.
     pub partitions: u16,
+    /// The virtual nodes of a member with weight 1.
+    pub vnodes: u16,
     /// The number of replicas (N).
     pub replicas: u8,
     /// The number of replicas that the ring is changing to.
@@ -167,6 +169,7 @@ pub(crate) fn cluster_view_for(shared: &Shared, client: Option<Transport>) -> Cl
         ring_id: String::new(),
         epoch: topology.epoch().0,
         partitions: PARTITIONS,
+        vnodes: shared.settings().vnodes,
         replicas: shared.settings().replicas,
         next_replicas: None,
         wanted_replicas: None,
@@ -184,6 +187,7 @@ pub(crate) fn cluster_view_for(shared: &Shared, client: Option<Transport>) -> Cl
     let config = &layout.config;
     view.cluster = config.cluster.clone();
     view.ring_id = config.ring_id.to_string();
+    view.vnodes = config.vnodes;
     view.replicas = config.replicas;
     view.next_replicas = config.next_replicas();
     view.members = config.members.iter().map(|member| member_row(shared, &topology, member, client)).collect();

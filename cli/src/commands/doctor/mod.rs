@@ -8,7 +8,7 @@ mod collect;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command};
-use memring_daemon::doctor::{DoctorFinding, findings, notes};
+use memring_daemon::doctor::{DoctorFinding, DoctorNote, findings, notes};
 
 use crate::output::outcome::{self, FAILED, Failure};
 use crate::output::{json, print};
@@ -24,7 +24,8 @@ pub(crate) fn command() -> Command {
              The exit code is 1 if there are findings.\n\n\
              It checks members, the quorum, ports, names, clocks, limits, disks, versions and the size of the cache. Each finding\n\
              has a remedy. Refusals and disk errors count for five minutes.\n\
-             A note says why a node has lost saved items. It is no finding, and goes to stderr with --json.\n\n\
+             Notes say what the loss of a machine or a zone would cost, and why a node has lost saved items. They are no findings,\n\
+             and go to stderr.\n\n\
              Examples:\n  memring doctor\n  memring doctor --server memring-0:11211,memring-1:11211,memring-2:11211",
         )
 }
@@ -39,15 +40,18 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
             return Err(Failure::Failed(why.collect::<Vec<_>>().join("; ")));
         }
         let found = findings(&visits);
-        let notes: String = notes(&visits).iter().map(|note| format!("note: {}\n", outcome::one_line(note))).collect();
-        if json::is_enabled(matches) {
-            print(&as_json(&found));
-            eprint!("{notes}");
-        } else {
-            print(&(as_text(&found, visits.len()) + &notes));
-        }
+        print(&if json::is_enabled(matches) { as_json(&found) } else { as_text(&found, visits.len()) });
+        // Scripts compare standard output with that of a healthy cluster.
+        notes(&visits).iter().for_each(print_note);
         Ok(if found.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
     })
+}
+
+fn print_note(DoctorNote { note, remedy }: &DoctorNote) {
+    eprintln!("note: {}", outcome::one_line(note));
+    if let Some(remedy) = remedy {
+        eprintln!("  {}", outcome::one_line(remedy));
+    }
 }
 
 fn as_json(found: &[DoctorFinding]) -> String {

@@ -39,11 +39,18 @@ const withCode = (text) => text.split('`').map((part, at) => (at % 2 ? element('
 export function drawFindings({ value: findings, error }) {
   byId('findings-card').classList.toggle('brief', !findings?.length);
   if (!findings?.length) return update(byId('findings'), note(error ?? 'None. All checks of memring doctor pass.'));
-  return update(byId('findings'), element('ul', '', ...findings.map(({ finding, remedy }) => element(
-    'li', '',
-    element('p', 'finding', ...withCode(finding)),
-    element('p', 'remedy', ...withCode(remedy)),
-  ))));
+  return update(byId('findings'), element('ul', '', ...findings.map(({ finding, remedy }) => withRemedy(finding, remedy))));
+}
+
+export function drawNotes({ value: notes = [] }) {
+  byId('notes-card').hidden = !notes.length;
+  update(byId('notes'), element('ul', '', ...notes.map(({ note: text, remedy }) => withRemedy(text, remedy))));
+}
+
+function withRemedy(text, remedy) {
+  const item = element('li', '', element('p', 'finding', ...withCode(text)));
+  if (remedy) item.append(element('p', 'remedy', ...withCode(remedy)));
+  return item;
 }
 
 const onCircle = (angle, radius) => [radius * Math.sin(angle), -radius * Math.cos(angle)].map((at) => Number(at.toFixed(2)));

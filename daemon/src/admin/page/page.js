@@ -1,7 +1,7 @@
 // Polls the node that serves the page, and passes its answers to the modules that draw them.
 
 import { drawCharts } from './charts.js';
-import { drawCluster, drawFindings, drawHealth } from './cluster.js';
+import { drawCluster, drawFindings, drawHealth, drawNotes } from './cluster.js';
 import { byId, note, update } from './dom.js';
 import { drawEstimate } from './estimate.js';
 import { drawEvents } from './events.js';
@@ -77,7 +77,10 @@ async function refresh() {
   draw();
 }
 
-const refreshFindings = poll(async () => drawFindings(await request('api/findings')), SLOW_INTERVAL_MS);
+const refreshFindings = poll(async () => {
+  drawFindings(await request('api/findings'));
+  drawNotes(await request('api/notes'));
+}, SLOW_INTERVAL_MS);
 const polls = [poll(refresh, LIVE_INTERVAL_MS), refreshFindings, poll(async () => drawUsage(await request('api/usage')), SLOW_INTERVAL_MS)];
 const refreshAll = () => polls.forEach((wake) => wake());
 
