@@ -12,7 +12,7 @@ from charts import Chart, run
 PAGE = "docs/query-tiers.md"
 CLIENTS_PORT = "memcached-client"
 # All that a reader has to choose.
-CHOSEN = {"memory", "image.registry"}
+CHOSEN = {"memory", "persistence.enabled", "persistence.size", "failureDomain", "image.registry"}
 WITHOUT_TLS = {"Thanos"}
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 # A name in a cluster, with its port if there is one.
@@ -22,18 +22,26 @@ ADDRESS = re.compile(r"[\w-]+\.[\w-]+\.svc\b[\w.]*(?::\d+)?")
 def check(report, chart):
     text = (chart.root / PAGE).read_text()
     blocks = BLOCK.findall(text)
-    commands = [shlex.split(line) for kind, block in blocks if kind == "sh" for line in block.splitlines()]
+    commands = [shlex.split(line) for kind, block in blocks if kind == "sh" for line in block.replace("\\\n", "").splitlines()]
     installs = [command for command in commands if command[:2] == ["helm", "install"]]
     wrong, hosts = [], {}
     for command in installs:
         done = run([chart.helms["4"], "template", *command[2:]], cwd=chart.root)
         if done.returncode:
             wrong.append(f"{shlex.join(command)}: {done.stderr.strip()}")
+        wrong += [f"{command[2]}: {size}" for size in unfit_volumes(done.stdout)]
         hosts |= clients_addresses(done.stdout)
     report.check(f"commands of {PAGE}", wrong or unlike_files(chart, installs))
     report.check(f"names in {PAGE}", unlike_names(text, hosts))
     report.check(f"TLS names in {PAGE}", [line for command in installs for line in uncertified(chart, command, text)])
     report.check(f"settings in {PAGE}", [line for kind, block in blocks if kind == "yaml" for line in unreadable(block)])
+
+
+def unfit_volumes(rendered: str) -> list[str]:
+    """A recipe's volume must have twice the memory."""
+    memory = re.findall(r"--memory-limit=(\d+)m", rendered)
+    storage = re.findall(r"storage: (\d+)Mi", rendered)
+    return [] if storage == [str(2 * int(size)) for size in memory] else [f"{storage} Mi of storage for {memory} Mi of memory"]
 
 
 def clients_addresses(rendered):
@@ -53,7 +61,8 @@ def unlike_files(chart, installs):
     there = {str(path.relative_to(chart.root)) for path in chart.tiers()}
     wrong = [f"{path}: not installed" for path in sorted(there - given)] + [f"{path}: not there" for path in given - there]
     for command in installs:
-        told = {word.split("=")[0] for word, flag in zip(command[1:], command) if flag == "--set"}
+        settings = ",".join(word for word, flag in zip(command[1:], command) if flag == "--set")
+        told = {setting.split("=")[0] for setting in settings.split(",")}
         wrong += [f"{command[2]} sets {sorted(told)}, not {sorted(CHOSEN)}"] if told != CHOSEN else []
     return wrong
 
