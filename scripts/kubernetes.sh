@@ -22,7 +22,7 @@ if [ -z "${MEMRING_BIN:-}" ]; then
 fi
 # `make upgrade` keeps its build of the release in the same place.
 OLDER_BIN=${OLDER_BIN:-$target/releases/memring-$RELEASED_COMMIT}
-if [[ ! -x $OLDER_BIN && " ${*:-released} " == *" released "* ]]; then
+if [[ ! -x $OLDER_BIN && " ${*:-released} " == *" released"* ]]; then
   rm -rf "$target/releases/source"
   mkdir -p "$target/releases/source"
   git archive "$RELEASED_COMMIT" | tar -x --touch -C "$target/releases/source"

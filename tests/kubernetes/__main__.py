@@ -4,6 +4,7 @@ Started by scripts/kubernetes.sh, inside the network of cluster.sh. Each scenari
 most can run at the same time.
 """
 
+import importlib
 import os
 import sys
 import time
@@ -13,8 +14,12 @@ from concurrent.futures import ThreadPoolExecutor
 import environment
 import readme
 from api import Failure
+from registry import SCENARIOS, Phase
 from release import Release
-from scenarios import SCENARIOS, Phase
+
+# Importing a module registers its scenarios, in the order in which they start.
+for module in ("scenarios", "recipes", "failure_domains"):
+    importlib.import_module(module)
 
 
 def run_scenario(name):
@@ -35,7 +40,7 @@ def run_scenario(name):
 
 
 def run(names):
-    environment.prepare(with_release="released" in names)
+    environment.prepare(with_release=any(name.startswith("released") for name in names))
     passed = []
     for phase in Phase:
         jobs = int(os.environ.get("JOBS", "6")) if phase is Phase.SHARED else 1
@@ -54,7 +59,7 @@ def main(command, *names):
         return f"kubernetes: no scenario {', '.join(unknown)}; there are: {' '.join(SCENARIOS)}"
     if command == "list":
         for name, scenario in SCENARIOS.items():
-            print(f"{name:14}{scenario.run.__doc__.splitlines()[0]}")
+            print(f"{name:16}{scenario.run.__doc__.splitlines()[0]}")
     return run([name for name in SCENARIOS if name in names or not names]) if command == "run" else 0
 
 

@@ -3,7 +3,9 @@
 import random
 import socket
 import threading
+import time
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
 KEYS = 600
@@ -19,6 +21,9 @@ WARM_UP_READS = 3
 CONNECTIONS = 6
 PAUSE_SECONDS = 0.01
 TIMEOUT_SECONDS = 5
+# With one dead pod of three, the chance that two thirds of so many connections fail is below one in a million.
+CONNECTION_ATTEMPTS = 60
+CONNECT_TIMEOUT_SECONDS = 3
 
 
 class ServerError(Exception):
@@ -98,7 +103,7 @@ class Key:
 
 
 class Counts(Counter):
-    """`hits` of `gets` that should have hit, `stale` values, `refused` and `failed` requests."""
+    """`hits` of `gets` that should have hit, `stale` values, `refused` and `failed` requests, and `slowest_ms`."""
 
     def hit_rate(self):
         return 100 * self["hits"] / max(1, self["gets"])
@@ -119,6 +124,10 @@ class Client:
         self.close()
         self.connections = [Connection(host, tls) for _ in range(CONNECTIONS)]
 
+    def connect_to_each(self, hosts):
+        self.close()
+        self.connections = [Connection(host, None) for host in hosts]
+
     def close(self):
         for connection in self.connections:
             connection.close()
@@ -126,6 +135,7 @@ class Client:
     def ask(self, request):
         """The reply or None, and whether the first attempt got it. Like careful clients, it retries once on a closed connection."""
         connection = self.random.choice(self.connections)
+        start = time.monotonic()
         for attempt in range(2):
             try:
                 return connection.ask(request), attempt == 0
@@ -137,6 +147,8 @@ class Client:
                 if attempt or isinstance(error, TimeoutError):
                     self.log(f"client: {request[:20]!r}: {error!r}")
                     break
+            finally:
+                self.counts["slowest_ms"] = max(self.counts["slowest_ms"], round(1000 * (time.monotonic() - start)))
         self.counts["failed"] += 1
         return None, False
 
@@ -242,3 +254,17 @@ class Client:
                         self.set(key)
         except Exception as error:  # noqa: BLE001 - `stop` raises it in the scenario's thread.
             self.crash = error
+
+
+def count_connections(host: str) -> int:
+    """How many of some simultaneous connections succeed."""
+
+    def connects(_: int) -> bool:
+        try:
+            socket.create_connection((host, 11211), CONNECT_TIMEOUT_SECONDS).close()
+        except OSError:
+            return False
+        return True
+
+    with ThreadPoolExecutor(CONNECTION_ATTEMPTS) as pool:
+        return sum(pool.map(connects, range(CONNECTION_ATTEMPTS)))

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# A real Kubernetes with three machines and a registry, in namespaces of its own and with no route out. Needs root and cgroup v1.
+# A plain Kubernetes, without zone labels or feature gates: three machines and a registry, with no route out. Needs root and cgroup v1.
 #   cluster.sh up            start it; IP_FAMILY=6 gives pods and Services IPv6 addresses
 #   cluster.sh in COMMAND…   run kubectl, helm or a client in its network
 #   cluster.sh load ARCHIVE  import an image into each machine
@@ -124,13 +124,12 @@ start_control_plane() {
   kubeadm init phase certs all "${kubeadm[@]}" --service-cidr "$services"
   kubeadm init phase kubeconfig super-admin "${kubeadm[@]}" --kubeconfig-dir "$run"
   daemon etcd --data-dir /run/etcd
-  # The feature gate gives pods the zone of their machine, as Kubernetes 1.35 does by default.
   daemon kube-apiserver --etcd-servers http://127.0.0.1:2379 --advertise-address "$api" --service-cluster-ip-range "$services" \
     --authorization-mode RBAC --client-ca-file "$pki/ca.crt" --kubelet-preferred-address-types InternalIP \
     --tls-cert-file "$pki/apiserver.crt" --tls-private-key-file "$pki/apiserver.key" \
     --kubelet-client-certificate "$pki/apiserver-kubelet-client.crt" --kubelet-client-key "$pki/apiserver-kubelet-client.key" \
     --service-account-key-file "$pki/sa.pub" --service-account-signing-key-file "$pki/sa.key" \
-    --service-account-issuer https://kubernetes.default.svc.cluster.local --feature-gates PodTopologyLabelsAdmission=true
+    --service-account-issuer https://kubernetes.default.svc.cluster.local
   retry kubectl get --raw /readyz
   daemon kube-controller-manager --kubeconfig "$KUBECONFIG" --leader-elect=false --secure-port 0 \
     --root-ca-file "$pki/ca.crt" --service-account-private-key-file "$pki/sa.key"
@@ -244,8 +243,7 @@ node() {
   configure_node "$n"
   daemon containerd --config containerd.toml
   retry test -S containerd.sock
-  daemon kubelet --config kubelet.yaml --kubeconfig "$KUBECONFIG" --node-ip "${lan}1$n" \
-    --node-labels "topology.kubernetes.io/zone=zone$n"
+  daemon kubelet --config kubelet.yaml --kubeconfig "$KUBECONFIG" --node-ip "${lan}1$n"
   retry kubectl get node "node$n"
   # With a limit of connections, kube-proxy would write settings of the whole machine.
   daemon kube-proxy --kubeconfig "$KUBECONFIG" --proxy-mode nftables --cluster-cidr "$pods" --conntrack-max-per-core 0 \

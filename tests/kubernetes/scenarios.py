@@ -1,55 +1,21 @@
 """What operators do to a release. `Release.step` checks each step for one ring, no stale value, and the hit rate."""
 
 import os
-import signal
-import socket
 import time
-from collections.abc import Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
 from datetime import datetime
-from enum import Enum
 
 import api
 import environment
 import pools
 from api import wait_until
+from checker import count_connections
+from registry import Phase, scenario
 from release import CHART, NAME, Release, ready_condition
 
-# With one dead pod of three, the chance that two thirds of so many connections fail is below one in a million.
-CONNECTION_ATTEMPTS = 60
-CONNECT_TIMEOUT_SECONDS = 3
 SPREAD_SECONDS = 300
 SPREAD_FAILED_SHARE_MAX = 0.005
-
-
-class Phase(Enum):
-    """Phases run in this order."""
-
-    # Alone, because it measures a time.
-    FIRST = 1
-    # At the same time as others. The longest come first.
-    SHARED = 2
-    # Alone, because it stops the pods of a machine.
-    LAST = 3
-
-
-@dataclass
-class Scenario:
-    run: Callable
-    phase: Phase
-
-
-SCENARIOS = {}
-
-
-def scenario(phase=Phase.SHARED):
-    def register(function):
-        SCENARIOS[function.__name__.replace("_", "-")] = Scenario(function, phase)
-        return function
-
-    return register
 
 
 def seconds_to_ready(release):
@@ -87,7 +53,7 @@ def install(release):
     release.figures.append(f"one ring, Ready {seconds_to_ready(release)} after the pods' start (the target is 20 s)")
     release.log_state()
     zones = {member["zone"] for member in release.views()[0]["members"]}
-    release.check(zones == {"zone1", "zone2", "zone3"}, f"the nodes' zones are {sorted(zones)}")
+    release.check(zones == set(environment.NODES), f"the nodes' zones are {sorted(zones)}")
     release.start_client(fill=False)
     with release.step("test", restarts=False):
         run_notes(release)
@@ -230,12 +196,32 @@ def volumes(release):
 
 @scenario()
 def released(release):
-    """An upgrade from the chart and image of the last release, and a rollback."""
+    """An upgrade from the chart and image of the last release with `--reuse-values`, and a rollback."""
+    upgrade_and_roll_back(release, f"--reuse-values --set image.registry={environment.registry()}")
+
+
+@scenario()
+def released_reset(release: Release) -> None:
+    """The same with the new chart's defaults."""
+    upgrade_and_roll_back(release, f"--reset-then-reuse-values --set image.registry={environment.registry()}")
+
+
+def upgrade_and_roll_back(release: Release, flags: str) -> None:
     release.begin(chart=environment.released_chart(), registry="released")
     with release.step("upgrade", mixed=True):
-        release.upgrade(f"image.registry={environment.registry()}")
+        release.helm(f"upgrade cache {CHART} {flags}")
     with release.step("rollback", mixed=True):
         release.helm("rollback cache 1")
+
+
+@scenario()
+def broken_pod(release: Release) -> None:
+    """An upgrade leaves a pod without a machine, and the next one scales to a single pod."""
+    release.begin()
+    with release.step("3 to 1", 1, outage=True):
+        release.upgrade("memory=64Gi")
+        wait_until("a pod is pending", lambda: any(pod["status"]["phase"] == "Pending" for pod in release.pods().values()))
+        release.upgrade("memory=16Mi,replicas=1")
 
 
 @scenario()
@@ -370,78 +356,14 @@ def ordered(release):
 
 @scenario()
 def auth(release):
-    """The commands of the notes work where clients must log in."""
+    """The commands of the notes work where clients must log in, and a changed Secret takes effect."""
     release.run("kubectl create secret generic users --from-literal=users=reader:not-a-secret")
     release.install("auth.existingSecret=users")
     release.settle(3)
     run_notes(release)
     release.figures.append("one ring")
 
-
-def other_machine(release):
-    """A machine with a pod, but not the one through which the client reaches Services."""
-    return max(pod["spec"]["nodeName"] for pod in release.pods().values())
-
-
-@scenario(Phase.LAST)
-def drain(release):
-    """A machine is drained."""
-    release.begin()
-    node = other_machine(release)
-    try:
-        with release.step("drain"):
-            release.run(f"kubectl drain {node} --force --timeout={api.TIMEOUT_SECONDS}s")
-    finally:
-        release.run(f"kubectl uncordon {node}")
-
-
-def count_connections(host: str) -> int:
-    """How many of some simultaneous connections succeed."""
-
-    def connects(_: int) -> bool:
-        try:
-            socket.create_connection((host, 11211), CONNECT_TIMEOUT_SECONDS).close()
-        except OSError:
-            return False
-        return True
-
-    with ThreadPoolExecutor(CONNECTION_ATTEMPTS) as pool:
-        return sum(pool.map(connects, range(CONNECTION_ATTEMPTS)))
-
-
-def begin_with_one_pod_in_zone(release: Release) -> str:
-    """Leaves the client's machine without a pod, and moves it into a zone that has one. Returns the machine of that pod."""
-    release.run("kubectl cordon node1")
-    release.begin()
-    release.run("kubectl uncordon node1")
-
-    machines = [pod["spec"]["nodeName"] for pod in release.pods().values()]
-    node = min(machines, key=machines.count)
-    release.run(f"kubectl label node node1 --overwrite topology.kubernetes.io/zone={node.replace('node', 'zone')}")
-    return node
-
-
-@scenario(Phase.LAST)
-def dead_machine(release):
-    """The machine with the only pod of the client's zone dies. It does not return, so this scenario is the last."""
-    node = begin_with_one_pod_in_zone(release)
-
-    # A second Service that prefers the zone proves that the zones of this test have an effect.
-    values = f"fullnameOverride={NAME}-close,service.trafficDistribution=PreferClose"
-    release.run(
-        f"helm template cache {CHART} --kube-version 1.34 --show-only templates/service.yaml --set {values} | kubectl apply -f -"
-    )
-    wait_until("the second Service answers", lambda: count_connections(release.host("-close")))
-
-    with release.step("death and replacement", forced=True):
-        release.run(f"ip link set {node} down")
-        os.kill(int((environment.state() / node / "pid").read_text()), signal.SIGKILL)
-
-        by_default = count_connections(release.host())
-        in_zone = count_connections(release.host("-close"))
-        figure = f"{by_default} of {CONNECTION_ATTEMPTS} connections succeed after the death, and {in_zone} with PreferClose"
-        release.figures.append(figure)
-        release.check(by_default >= CONNECTION_ATTEMPTS / 3 and in_zone == 0, figure)
-
-        wait_until("Kubernetes notices", lambda: len(release.ready_pods()) < 3)
-        release.run(f"kubectl taint node {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute")
+    release.run("kubectl create secret generic users --from-literal=users=reader:another --dry-run=client -o yaml | kubectl replace -f -")
+    for pod in release.pods():
+        wait_until(f"{pod} has the new password", lambda name=pod: "reloaded --auth-file" in release.run(f"kubectl logs {name}"))
+    run_notes(release)

@@ -1,0 +1,76 @@
+"""Scenarios that install a cache by docs/query-tiers.md, fill it, and restart its pods."""
+
+import re
+from contextlib import closing
+
+import environment
+from api import wait_until
+from checker import Connection, count_connections
+from registry import scenario
+from release import NAME, Release
+
+KEPT_PERCENT_MIN = 99
+# How much is written, as a multiple of all pods' memory.
+OVERFILL = 1.3
+
+
+def install(release: Release, product: str, memory_mib: int) -> None:
+    """Runs the recipe's command with this release's name and a smaller memory."""
+    page = (environment.ROOT / "docs/query-tiers.md").read_text().replace("\\\n", "")
+    flags = re.findall(rf"^helm install {product}-cache (\S+) .*? (--values .*)$", page, re.MULTILINE)[0]
+    command = f"helm install cache {' '.join(flags)}".replace("REGISTRY", environment.registry())
+
+    release.run(f"{command} --set memory={memory_mib}Mi,persistence.size={2 * memory_mib}Mi,threads=1,allocatedCPU=50m")
+    release.settle(3)
+
+
+def stored_keys(release: Release, keys: list[bytes]) -> list[bytes]:
+    wait_until("the Service answers", lambda: count_connections(release.host()))
+    with closing(Connection(release.host(), None)) as connection:
+        # Without the flag u, these reads would earn the items further copies, which evict others.
+        return [key for key in keys if connection.ask(b"mg %s v u\r\n" % key)[1]]
+
+
+def check_rollout(release: Release, product: str, prefix: bytes, value_bytes: int, memory_mib: int) -> None:
+    install(release, product, memory_mib)
+    keys = [b"%s%d" % (prefix, number) for number in range(int(OVERFILL * 3 * memory_mib * 2**20 / value_bytes))]
+
+    wait_until("the Service answers", lambda: count_connections(release.host()))
+    with closing(Connection(release.host(), None)) as connection:
+        for key in keys:
+            connection.ask(b"ms %s %d\r\n%s\r\n" % (key, value_bytes, b"v" * value_bytes))
+
+    before = stored_keys(release, keys)
+    release.check(len(before) < len(keys), "the cache is not full")
+
+    release.run(f"kubectl rollout restart statefulset {NAME}")
+    release.settle(3)
+    after = stored_keys(release, before)
+
+    figure = f"{len(after)} of {len(before)} items kept through a rollout"
+    release.figures.append(figure)
+    release.check(100 * len(after) >= KEPT_PERCENT_MIN * len(before), figure)
+
+
+@scenario()
+def loki(release: Release) -> None:
+    """Loki's recipe keeps a full cache through a rollout."""
+    check_rollout(release, "loki", b"fake/", 1_500_000, 128)
+
+
+@scenario()
+def mimir(release: Release) -> None:
+    """The same for Mimir."""
+    check_rollout(release, "mimir", b"subrange:", 16_000, 32)
+
+
+@scenario()
+def tempo(release: Release) -> None:
+    """The same for Tempo."""
+    check_rollout(release, "tempo", b"page:", 50_000, 32)
+
+
+@scenario()
+def thanos(release: Release) -> None:
+    """The same for Thanos."""
+    check_rollout(release, "thanos", b"subrange:", 16_000, 32)
