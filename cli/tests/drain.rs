@@ -81,8 +81,10 @@ fn every_read_hits_while_the_ring_changes() {
     std::thread::scope(|scope| {
         let changes = scope.spawn(|| {
             for _ in 0..10 {
-                assert_eq!(run(&nodes[3], &["drain"]).0, Some(0));
-                assert_eq!(run(&nodes[3], &["drain", "--cancel"]).0, Some(0));
+                for command in [&["drain"][..], &["drain", "--cancel"]] {
+                    let (code, _, error) = run(&nodes[3], command);
+                    assert_eq!(code, Some(0), "{command:?}: {error}");
+                }
                 sees(&nodes[3], "n1 alive, n2 alive, n3 alive, n4 alive");
             }
         });
