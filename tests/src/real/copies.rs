@@ -104,41 +104,44 @@ pub fn values_that_differ(nodes: &[SocketAddr], memory: Memory) -> Result<usize,
 
 /// Reads every register and counter through every node. Even a full cache must find those that a majority holds.
 pub fn read_everything(nodes: &[SocketAddr]) -> Result<ClientLog, String> {
-    let before = listings(nodes)?;
     let mut seen = ClientLog::default();
+    let mut before = listings(nodes)?;
+
     for (number, node) in nodes.iter().enumerate() {
-        let start_us = now_us();
-        for (key, reply) in read(*node, 0..counters().end, "v f")?.iter().enumerate() {
-            let outcome = outcome_of_read(key, reply).unwrap_or_else(|torn| {
-                seen.torn.push(torn);
-                RegisterOutcome::ReadFailed
-            });
-            if outcome == RegisterOutcome::ReadFailed {
-                seen.unexpected.push(format!("a stable cluster answered a read of {}: {}", key_name(key), reply.line));
+        let first = seen.history.len();
+        read_through(*node, number, &mut seen)?;
+
+        // Reads evict copies, and a later read of the key can restore them. A pass reads each key only once, so a copy
+        // that is listed before and after it was there at a miss.
+        let after = listings(nodes)?;
+        for miss in seen.history[first..].iter().filter(|read| read.outcome == RegisterOutcome::Saw(None)) {
+            let listed = format!("key={}", key_name(miss.key));
+            let holds = |node: &usize| before[*node].contains_key(&listed) && after[*node].contains_key(&listed);
+
+            if (0..nodes.len()).filter(holds).count() > nodes.len() / 2 {
+                seen.unexpected.push(format!("n{} missed {}, which a majority holds", number + 1, key_name(miss.key)));
             }
-            let end_us = now_us();
-            seen.history.push(RegisterOp {
-                key,
-                action: RegisterAction::Read,
-                node: number,
-                start_us,
-                end_us,
-                outcome,
-            });
         }
-    }
-
-    // Reads can restore and evict copies, so only those count that were there both before and after.
-    let after = listings(nodes)?;
-    for miss in seen.history.iter().filter(|read| read.outcome == RegisterOutcome::Saw(None)) {
-        let listed = format!("key={}", key_name(miss.key));
-        let holds = |node: &usize| before[*node].contains_key(&listed) && after[*node].contains_key(&listed);
-
-        if (0..nodes.len()).filter(holds).count() > nodes.len() / 2 {
-            seen.unexpected.push(format!("n{} missed {}, which a majority holds", miss.node + 1, key_name(miss.key)));
-        }
+        before = after;
     }
     Ok(seen)
+}
+
+fn read_through(node: SocketAddr, number: usize, seen: &mut ClientLog) -> Result<(), String> {
+    let start_us = now_us();
+    for (key, reply) in read(node, 0..counters().end, "v f")?.iter().enumerate() {
+        let outcome = outcome_of_read(key, reply).unwrap_or_else(|torn| {
+            seen.torn.push(torn);
+            RegisterOutcome::ReadFailed
+        });
+        if outcome == RegisterOutcome::ReadFailed {
+            seen.unexpected.push(format!("a stable cluster answered a read of {}: {}", key_name(key), reply.line));
+        }
+
+        let end_us = now_us();
+        seen.history.push(RegisterOp { key, action: RegisterAction::Read, node: number, start_us, end_us, outcome });
+    }
+    Ok(())
 }
 
 fn read(node: SocketAddr, keys: std::ops::Range<usize>, flags: &str) -> Result<Vec<WireReply>, String> {
