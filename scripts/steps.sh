@@ -102,7 +102,7 @@ summary() {
   for one in "${failures[@]}"; do
     read -r log name <<<"$one"
     echo "FAILED: $name"
-    { grep -m 8 -A 1 --no-group-separator -E '^test .* FAILED$|panicked at|ERROR: ' "$log"; tail -n 12 "$log"; } | sed 's/^/    /'
+    { grep -m 8 -A 1 --no-group-separator -E '^test .* FAILED$|: FAILED: |panicked at|ERROR: ' "$log"; tail -n 12 "$log"; } | sed 's/^/    /'
   done
   echo "$1: $((SECONDS - began)) s"
   [ "$skipped" = 0 ] || echo "tests skipped for a missing prerequisite: $skipped"
