@@ -52,8 +52,9 @@ impl NodeProcess {
         let start = |number| {
             let port = free_port_in(CHILD_PROCESSES);
             let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
-            let args =
-                [program, "-p", &port.to_string(), "-U", "0", "-l", "127.0.0.1", "-u", "root"].map(str::to_owned);
+            // With several threads, a read beside an `incr` can pair the old number with the new cas token.
+            let args = [program, "-t", "1", "-p", &port.to_string(), "-U", "0", "-l", "127.0.0.1", "-u", "root"]
+                .map(str::to_owned);
 
             let mut server = Self::new(format!("memcached-{number}"), address, address, args.to_vec(), logs);
             server.start()?;
