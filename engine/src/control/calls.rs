@@ -108,6 +108,11 @@ impl ControlCalls {
         self.open.extract_if(.., |_, call| call.peer == peer).map(|(_, call)| call.kind).collect()
     }
 
+    /// Ends calls early, so that their replies are ignored.
+    pub(super) fn cancel(&mut self, is_cancelled: impl Fn(&CallKind) -> bool) {
+        self.open.retain(|_, call| !is_cancelled(&call.kind));
+    }
+
     /// Restarts the timeout of a call whose reply is arriving.
     pub(super) fn extend(&mut self, now: Mono, peer: SocketAddr, id: RequestId) -> Option<&CallKind> {
         let call = self.open.get_mut(&id).filter(|call| call.peer == peer)?;

@@ -156,6 +156,9 @@ impl AntiEntropy {
             }
         };
 
+        // A late reply to the previous query would be read as the reply to this one.
+        calls.cancel(|call| matches!(call, CallKind::AntiEntropy(queried) if *queried == slot));
+
         self.queries.insert(slot, pending);
         let request = AntiEntropyRequest { epoch: topology.epoch(), sender: me, latest: shared.clock.latest(), query };
         calls.send(now, peer.address, CallKind::AntiEntropy(slot), Request::AntiEntropy(request), effects);
