@@ -819,6 +819,9 @@ mutant voided_set_repeated short_writes/a_set_that_a_lookup engine/src/worker/wr
 mutant lost_write_repeated retries/a_retried_delete engine/src/worker/write/mod.rs \
   'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
   'write.retry == Some(Retry::InDoubt)'
+mutant retry_leaves_no_tombstone retries/a_retried_delete_that_finds engine/src/worker/write/apply.rs \
+  'change == KeyChange::Keep && may_have_attempt' \
+  'change == KeyChange::Keep && may_have_attempt && request.retry.is_none()'
 mutant voided_set_in_seeds sim engine/src/worker/write/mod.rs \
   'write.retry = Some(Retry::Ordered(version));' \
   'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'

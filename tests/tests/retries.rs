@@ -19,12 +19,17 @@ struct Ring {
 impl Ring {
     /// Returns a ring in which "key" has the value "1".
     fn with_replicas(replicas: u8) -> Self {
+        Self::after(replicas, "set key 0 0 1\r\n1")
+    }
+
+    /// Returns a ring that has run one command on "key".
+    fn after(replicas: u8, line: &str) -> Self {
         let options = ClusterOptions { replicas, hint_memory_bytes: 0, ..ClusterOptions::ring_of(4) };
         let mut cluster = Cluster::started(options, 1);
         let replicas = cluster.replicas_of(0, "key");
         let coordinator = (0..4).find(|node| !replicas.contains(node)).expect("a node without a copy");
 
-        cluster.set(coordinator, "key", "1");
+        assert!(!is_error(&cluster.call(coordinator, line).expect("an answer")));
         cluster.run_for(seconds(1));
         Self { cluster, leader: replicas[0], followers: replicas[1..].to_vec(), coordinator }
     }
@@ -73,6 +78,32 @@ fn a_retried_delete_leaves_the_lock_of_the_next_holder() {
         assert_eq!(ring.meanwhile("add key 0 0 1\r\n2"), Response::Stored);
         assert_eq!(ring.finish(), (Response::Deleted, Some("2".into())), "{replicas} replicas");
     }
+}
+
+#[test]
+fn a_retried_delete_that_finds_nothing_cannot_take_effect_later() {
+    let Ring { mut cluster, leader, followers, coordinator } = Ring::after(3, "delete key");
+
+    // Only the leader holds these three writes.
+    for follower in followers {
+        cluster.network.cut(leader, follower);
+    }
+    let writes = [(leader, SET), (coordinator, "delete key"), (leader, "add key 0 0 1\r\n2")];
+    for (operation, (node, line)) in (WRITE..).zip(writes) {
+        assert!(cluster.request_line(node, operation, line));
+        cluster.run_for(millis(5));
+    }
+
+    cluster.network.cut(coordinator, leader);
+    cluster.reset_links(leader, coordinator);
+    cluster.run_for(millis(200));
+    let delete = cluster.take_answers_to(WRITE + 1..WRITE + 2).pop().expect("an answer to the delete");
+    assert_eq!(delete.response, Response::NotFound);
+
+    cluster.network.heal();
+    cluster.run_for(seconds(4));
+    let set = cluster.take_answers_to(WRITE..WRITE + 1).pop().expect("an answer to the set");
+    assert_eq!((set.response, cluster.get(coordinator, "key")), (Response::Stored, Some("5".into())));
 }
 
 #[test]

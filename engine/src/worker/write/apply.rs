@@ -214,14 +214,18 @@ impl<'a> OrderedWrite<'a, '_> {
             ctx.counters.unproven_dropped.increment();
         }
 
-        let change = if drops_unproven { KeyChange::Delete } else { change };
+        // A replica that has not answered may hold an earlier attempt, and only a newer version keeps that from returning.
+        let may_have_attempt = request.retry.is_some() && base.is_none() && certainty == Certainty::Newest;
+        let stays_absent = drops_unproven || (change == KeyChange::Keep && may_have_attempt);
+
+        let change = if stays_absent { KeyChange::Delete } else { change };
         let counts_as_read = change == KeyChange::MarkRead;
         if matches!(change, KeyChange::Put(_) | KeyChange::Delete) {
             ctx.shared.roles.begin_change(&request.key);
         }
 
-        // Dropping an unproven key is no effect of the command.
-        let lineage = Lineage { write: if drops_unproven { WriteId::NONE } else { request.id }, parent };
+        // Keeping a key absent is no effect of the command.
+        let lineage = Lineage { write: if stays_absent { WriteId::NONE } else { request.id }, parent };
         let next_version = || self.next_version(held, findings, lineage);
 
         match build_update(&request.mutation, outcome, change, next_version) {
