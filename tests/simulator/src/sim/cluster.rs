@@ -910,7 +910,12 @@ impl Cluster {
     pub fn run_for(&mut self, time: Duration) {
         let until = self.now_us + time.as_micros() as u64;
         while self.step(until) {}
-        self.now_us = until;
+        self.skip_to(until);
+    }
+
+    /// Advances the time to `until`. It may be later already, because a node's exit waits for its hints to be saved.
+    fn skip_to(&mut self, until: u64) {
+        self.now_us = self.now_us.max(until);
     }
 
     /// Runs the cluster until `done` holds, for `time` at most. Returns false on timeout.
@@ -925,7 +930,7 @@ impl Cluster {
                 check_at = self.now_us + 20_000;
             }
             if !self.step(until) {
-                self.now_us = until;
+                self.skip_to(until);
                 return done(self);
             }
         }
