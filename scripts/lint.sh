@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # `make lint`: scripts/lint.sh [rust|scripts]…, both by default.
 #   rust     rustfmt, clippy and rustdoc
-#   scripts  ruff and shellcheck on new Python and shell files, and mypy on new Python files that are not tests
+#   scripts  ruff and shellcheck on new Python and shell files, and mypy on the harness and on new Python files that are not tests
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit
 # shellcheck source=scripts/steps.sh
@@ -31,6 +31,10 @@ language() {
   esac
 }
 
+# The code that it checks may import the harness, and exempt modules.
+mypy=(env MYPYPATH=tests:scripts .tools/linters/bin/python -m mypy --cache-dir .tools/linters/cache --strict --allow-untyped-calls
+  --follow-imports=silent --ignore-missing-imports --)
+
 lint_scripts() {
   local file exempt_files python=() shell=()
   if ! git cat-file -e "$exempt_commit^{commit}" 2>/dev/null; then
@@ -55,11 +59,11 @@ lint_scripts() {
   if [ "${#python[@]}" -gt 0 ]; then
     step "ruff" .tools/linters/bin/ruff check --no-cache -- "${python[@]}"
   fi
+  step "mypy tests/harness" "${mypy[@]}" tests/harness
   for file in "${python[@]}"; do
     case /$file in */tests/* | */test_*.py | *_test.py) continue ;; esac
-    # One file at a time, because scripts of different folders may share a module name. They may import exempt modules.
-    step "mypy $file" .tools/linters/bin/python -m mypy --cache-dir .tools/linters/cache --strict --allow-untyped-calls \
-      --follow-imports=silent --ignore-missing-imports -- "$file"
+    # One file at a time, because scripts of different folders may share a module name.
+    step "mypy $file" "${mypy[@]}" "$file"
   done
 }
 
