@@ -17,5 +17,5 @@ if [ -z "${MEMRING_BIN:-}" ]; then
 fi
 
 scripts/install-tools.sh interface
-export MEMRING_BIN PYTHONDONTWRITEBYTECODE=1 PYTHONUTF8=1 PYTHONPATH=$PWD/tests:$PWD/scripts
+export MEMRING_BIN PYTHONDONTWRITEBYTECODE=1 PYTHONUTF8=1 PYTHONPATH=$PWD/tests
 exec .tools/interface/bin/python -u -m interface "$@"

@@ -13,7 +13,7 @@ from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
 from chart.charts import ROOT
-from e2e.cluster import die_with_parent
+from harness import die_with_parent
 
 from . import (
     changed_defaults,

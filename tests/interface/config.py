@@ -6,10 +6,11 @@ import shutil
 import tomllib
 from pathlib import Path
 
-from e2e.cluster import HOST, free_base_port
+from harness import Ports
 
 from . import masks, metrics, program, stats, traces
 from .observer import Observer
+from .program import HOST
 
 SAMPLES = tomllib.loads((Path(__file__).parent / "samples.toml").read_text())
 ANY_PORTS = "--port 0 --peer-port 0 --admin-port 0"
@@ -74,20 +75,20 @@ def observe_defaults(facts):
         if option["from"] == "default":
             facts.add("defaults: serve --check", {name: option["derived"] or json.dumps(option["value"])})
 
-    port = free_base_port(1)
-    with program.single_node(port, f"serve --port {port} --peer-port 0 --admin-port 0 --name n1 --threads 1") as node:
+    ports = Ports()
+    with program.single_node(ports, f"serve --port {ports.client} --peer-port 0 --admin-port 0 --name n1 --threads 1") as node:
         facts.add("defaults: stats settings", stats.portable(stats.settings(node)))
 
 
 def observe_samples(facts, source):
-    port = free_base_port(2)
+    ports = Ports()
     with_ports = {
-        "port": port,
-        "peer-port": port + 1,
-        "admin-port": port + 2,
-        "advertise-client-port": port,
-        "advertise-admin-port": port + 2,
-        "traces-to": f"http://{HOST}:{port + 10}",
+        "port": ports.client,
+        "peer-port": ports.peer,
+        "admin-port": ports.admin,
+        "advertise-client-port": ports.client,
+        "advertise-admin-port": ports.admin,
+        "traces-to": f"http://{HOST}:{Ports().client}",
     }
     arguments, environment = source(SAMPLES | with_ports)
 
@@ -96,7 +97,7 @@ def observe_samples(facts, source):
         value = "<as given>" if is_port else json.dumps(option["value"])
         facts.add(f"{source.__name__}: serve --check", {name: f"{value} from {option['from']}"})
 
-    with program.single_node(port, f"serve {arguments}", environment) as node:
+    with program.single_node(ports, f"serve {arguments}", environment) as node:
         observe_effects(facts, source.__name__, node)
 
     shutil.rmtree(SAMPLES["data-dir"])
@@ -104,7 +105,7 @@ def observe_samples(facts, source):
 
 def observe_effects(facts, state, node):
     """`--check` repeats the text of a value. Only a running node shows its unit and its effect."""
-    program.wait_until("the node is ready", lambda: node.admin("/startupz")[0] == 200)
+    node.wait_until_started()
     observer = Observer(facts, state, [node])
     observer.variables |= CLIENT_VARIABLES
 

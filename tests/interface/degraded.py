@@ -2,11 +2,12 @@
 
 from pathlib import Path
 
-from e2e.cluster import HOST, free_base_port
+from harness import Ports
 
 from . import masks, program, stats
 from .healthy import KEY_SIZE_AND_AGE, overview
 from .observer import Observer
+from .program import HOST
 
 HEALTH_METRICS = ("memring_members{", "memring_ready ", "memring_majority_lost ", "memring_partitions_without_quorum ")
 
@@ -27,7 +28,7 @@ def observe(facts):
 
 def kill(node, survivors):
     def has_noticed(survivor):
-        states = {member["name"]: member["state"] for member in program.api(survivor, "/api/cluster")["members"]}
+        states = {member["name"]: member["state"] for member in survivor.admin.json("/api/cluster")["members"]}
         return states[node.name] == "failed" and "suspect" not in states.values()
 
     node.kill()
@@ -59,7 +60,7 @@ def quorum_lost(observer):
     # The failed write has waited for its quorum, so this is where a slow request is certain.
     node = observer.nodes[0]
     observer.facts.add("quorum lost: stats slow", stats.describe(stats.query(node, "slow"), numbered=True))
-    observer.facts.add("quorum lost: GET /api/node", masks.types(program.api(node, "/api/node")["slow"], ".slow"))
+    observer.facts.add("quorum lost: GET /api/node", masks.types(node.admin.json("/api/node")["slow"], ".slow"))
 
     observer.route("POST /api/drain")
     observer.route("POST /api/remove?name=n2,n3")
@@ -68,19 +69,18 @@ def quorum_lost(observer):
 
 
 def health_metrics(observer):
-    lines = program.request(observer.nodes[0], "GET /metrics")[2].splitlines()
+    lines = observer.nodes[0].admin.get("/metrics").splitlines()
     values = dict(line.split() for line in lines if line.startswith(HEALTH_METRICS))
     observer.facts.add(f"{observer.state}: metrics", values)
 
 
 def no_ring(facts):
     Path("token").write_text("a-token-for-the-admin-port\n")
-    port = free_base_port(1)
-    ports = f"--port {port} --peer-port {port + 1} --admin-port {port + 2}"
-    arguments = f"serve --name n1 --threads 1 -c 500 {ports} --join {HOST}:{port + 1} --expect 3 --admin-token-file token"
+    ports = Ports()
+    arguments = f"serve --name n1 --threads 1 -c 500 {ports.options} --join {HOST}:{ports.peer} --expect 3 --admin-token-file token"
 
-    with program.single_node(port, arguments) as node:
-        program.wait_until("the admin port answers", lambda: node.admin("/livez")[0] == 200)
+    with program.single_node(ports, arguments) as node:
+        node.wait_until("the admin port answers", lambda: node.admin.request("GET", "/livez").status == 200)
         observer = Observer(facts, "no ring, no token", [node])
 
         for command in ("status", "doctor", "ring", "ping"):
@@ -94,5 +94,4 @@ def no_ring(facts):
             observer.route(f"POST {path}")
 
         facts.add("serve", {"exit code if its ports are in use": program.run(arguments).returncode})
-        node.process.terminate()
-        facts.add("serve", {"exit code after SIGTERM": node.process.wait(program.WAIT_SECONDS_MAX)})
+        facts.add("serve", {"exit code after SIGTERM": node.stop()})

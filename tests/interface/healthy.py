@@ -3,10 +3,9 @@
 import json
 from pathlib import Path
 
-from e2e.cluster import HOST
-
 from . import masks, mirror, program
 from .observer import Observer
+from .program import HOST
 
 # These fields of /api/node depend on the clock or on sampling. The parts `monitoring` and `degraded` record their types.
 HISTORY = ("steps", "changes", "hot", "slow", "log")
@@ -53,7 +52,7 @@ def inspection(observer):
         observer.report(arguments)
         observer.json(arguments)
 
-    observer.report(f"status --admin {HOST}:{observer.nodes[0].admin_port}")
+    observer.report(f"status --admin {HOST}:{observer.nodes[0].ports.admin}")
     observer.output("keys", mask=KEY_SIZE_AND_AGE)
     observer.output("keys 'no*match'")
     observer.json("keys greet", varying=("bytes",))
@@ -129,7 +128,7 @@ def transfers(observer):
 
 
 def tools(observer):
-    observer.output(f"prestop --admin {HOST}:{observer.nodes[0].admin_port}")
+    observer.output(f"prestop --admin {HOST}:{observer.nodes[0].ports.admin}")
     observer.report(f"{BENCH} --csv -", lines_max=1)
     observer.report(BENCH, mask=r"(?<![\w.:])\d+\.\d+|\d+(?= per second)", lines_max=10)
 

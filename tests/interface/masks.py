@@ -41,7 +41,7 @@ CLOCK_DISTANCE_SECONDS_MAX = 7200
 
 def text(value, nodes=()):
     for node in nodes:
-        for kind, port in (("client", node.port), ("peer", node.peer_port), ("admin", node.admin_port)):
+        for kind, port in (("client", node.ports.client), ("peer", node.ports.peer), ("admin", node.ports.admin)):
             value = re.sub(rf"127\.0\.0\.1:{port}\b", f"<{node.name} {kind}>", value)
 
     for pattern, placeholder in TEXT:

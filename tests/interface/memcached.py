@@ -2,9 +2,10 @@
 
 from pathlib import Path
 
-from e2e.cluster import HOST, free_base_port
+from harness import Ports
 
 from . import config, program, stats
+from .program import HOST
 
 SHORT = "-m 128 -I 2m -M -c 300 -b 77 -t 2 -B ascii -A -F -X -W -v -o idle_timeout=600"
 LONG = (
@@ -46,13 +47,13 @@ def observe(facts):
 
 
 def settings(arguments, client_variables=None):
-    port = free_base_port(1)
+    ports = Ports()
     variables = {"MEMRING_NAME": "n1", "MEMCACHED_SASL_PWDB": "users"}
 
-    with program.single_node(port, f"memcached -l {HOST} -p {port} -P pid {arguments}", variables) as node:
+    with program.single_node(ports, f"memcached -l {HOST} -p {ports.client} -P pid {arguments}", variables) as node:
         program.wait_until("-P writes the process id", lambda: has_pid_file(node))
         return stats.settings(node, client_variables)
 
 
 def has_pid_file(node):
-    return Path("pid").exists() and Path("pid").read_text().strip() == str(node.process.pid)
+    return Path("pid").exists() and Path("pid").read_text().strip() == str(node.pid)

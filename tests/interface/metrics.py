@@ -2,7 +2,7 @@
 
 import re
 
-from . import masks, program
+from . import masks
 
 # The workload and the options determine these values.
 EXACT = re.compile(
@@ -18,7 +18,7 @@ VARYING_LABELS = ("version", "commit", "slab")
 
 def describe(node):
     """Returns the type of each metric, its labels with each of their values, and the samples that are `EXACT`."""
-    text = program.request(node, "GET /metrics")[2]
+    text = node.admin.get("/metrics")
     found = dict(re.findall(r"(?m)^# TYPE (\S+) (\S+)", text))
 
     for name, labels, value in re.findall(r"(?m)^(\w+)(\{.*\})? (\S+)", text):

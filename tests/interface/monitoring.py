@@ -5,7 +5,7 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from e2e.cluster import free_base_port
+from harness import Ports
 
 from . import masks, metrics, program, stats
 
@@ -52,11 +52,10 @@ def observe(facts):
     with program.cluster("--config memring.toml") as nodes:
         after_workload(facts, nodes)
 
-    port = free_base_port(1)
-    ports = f"--port {port} --peer-port {port + 1} --admin-port {port + 2}"
+    ports = Ports()
     options = f"--name n1 -m 64 --config memring.toml --disk values:64m --data-dir state {program.CLUSTER_OPTIONS}"
 
-    with program.single_node(port, f"serve {ports} {options}") as node:
+    with program.single_node(ports, f"serve {ports.options} {options}") as node:
         under_load(facts, node)
 
 
@@ -97,7 +96,7 @@ def after_workload(facts, nodes):
 
 def under_load(facts, node):
     keys = [f"user:{number}" for number in range(1000)]
-    program.wait_until("the node is ready", lambda: node.admin("/startupz")[0] == 200)
+    node.wait_until_started()
     program.send(node, *(f"set {key} 0 0 1\r\nx" for key in keys))
 
     def is_sampled(group):
@@ -113,11 +112,11 @@ def under_load(facts, node):
         facts.add(f"under load, with a disk: {section}", additional)
 
     for path, names in (("/api/cluster", ["estimate"]), ("/api/node", ["steps", "changes", "hot", "log"])):
-        document = program.api(node, path)
+        document = node.admin.json(path)
         facts.add(f"under load: GET {path}", masks.types({name: document.get(name) for name in names}))
 
     for path in ("/api/usage", "/api/node/usage"):
-        facts.add(f"under load: GET {path}", masks.types(program.api(node, path)))
+        facts.add(f"under load: GET {path}", masks.types(node.admin.json(path)))
 
     # `top` has a hit rate only if there are reads while it measures.
     with ThreadPoolExecutor() as pool:

@@ -39,12 +39,14 @@ class Observer:
         self._add(arguments, json_facts(stdout, varying))
 
     def route(self, line, varying=(), body=True, headers=None):
-        status, content_type, text = program.request(self.nodes[0], line, headers)
-        self._add(line, {"status": status})
-        if content_type:
-            self._add(line, {"content type": content_type})
-        if body and content_type == "application/json":
-            self._add(line, json_facts(self._mask(text), varying))
+        method, path = line.split()
+        response = self.nodes[0].admin.request(method, path, headers)
+
+        self._add(line, {"status": response.status})
+        if response.content_type:
+            self._add(line, {"content type": response.content_type})
+        if body and response.content_type == "application/json":
+            self._add(line, json_facts(self._mask(response.text), varying))
 
     def _run(self, arguments, stdin=""):
         result = program.run(arguments, self.variables, stdin)

@@ -1,13 +1,13 @@
 """Commands without a cluster: usage errors, a port on which nobody listens, and commands that need no server."""
 
 import os
-import socket
 from pathlib import Path
 
-from e2e.cluster import HOST, Node
+from harness import Node, Ports
 
 from .config import ANY_PORTS
 from .observer import Observer
+from .program import HOST, MEMRING
 
 USAGE_ERRORS = (
     "no-such-command",
@@ -62,14 +62,12 @@ GOSSIP_KEY_NAME = r"\b[0-9a-f]{8}\b"
 
 
 def observe(facts):
-    # A bound socket that does not listen refuses connections, and keeps other processes from taking the port.
-    with socket.socket() as reserved:
-        reserved.bind((HOST, 0))
-        nodes = [Node("n1", reserved.getsockname()[1], None, None)]
+    # The node never starts, so its reserved ports refuse connections.
+    nodes = [Node("n1", [MEMRING], [], Ports())]
 
-        usage_errors(Observer(facts, "usage error", nodes))
-        nobody_listens(Observer(facts, "nobody listens", nodes))
-        local_commands(Observer(facts, "local", nodes))
+    usage_errors(Observer(facts, "usage error", nodes))
+    nobody_listens(Observer(facts, "nobody listens", nodes))
+    local_commands(Observer(facts, "local", nodes))
 
     for folder in ("tls", "pages"):
         facts.add(f"files in {folder}", dict.fromkeys(sorted(os.listdir(folder)), "exists"))

@@ -10,8 +10,8 @@ VARYING_SETTINGS = ("tcpport", "inter", "peer_port", "admin_port", "hashpower_in
 
 
 def query(node, group=""):
-    lines = program.send(node, f"stats {group}".strip())
-    return dict(line.split(" ", 2)[1:] for line in lines if line.startswith("STAT "))
+    with node.new_client() as client:
+        return client.stats(group)
 
 
 def settings(node, variables=None):

@@ -2,9 +2,10 @@
 
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
-from e2e.cluster import HOST, free_base_port
+from harness import Ports
 
 from . import program
+from .program import HOST
 
 HEADERS = ("content-type", "content-encoding", "x-tenant")
 
@@ -30,9 +31,9 @@ def observe(facts):
             "OTEL_EXPORTER_OTLP_TRACES_COMPRESSION": "gzip",
         }
 
-        port = free_base_port(1)
-        arguments = f"serve --port {port} --peer-port 0 --admin-port 0 --threads 1 --traces-ratio 1"
-        with program.single_node(port, arguments, variables) as node:
+        ports = Ports()
+        arguments = f"serve --port {ports.client} --peer-port 0 --admin-port 0 --threads 1 --traces-ratio 1"
+        with program.single_node(ports, arguments, variables) as node:
             program.wait_until("a trace arrives at OTEL_EXPORTER_OTLP_ENDPOINT", lambda: has_exported(node, server))
 
     facts.add("export with OTEL_EXPORTER_OTLP_ENDPOINT, _HEADERS and _TRACES_COMPRESSION", received)
