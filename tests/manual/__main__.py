@@ -10,7 +10,10 @@ import sys
 from contextlib import ExitStack
 from pathlib import Path
 
-from hosts import TOP, Hosts, eventually, own_control_group
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
+from harness import Failure, wait_until
+from hosts import POLL_SECONDS, TOP, WAIT_SECONDS, Hosts, own_control_group
 from pages import Example, blocks, examples, sections
 
 PAGES = ["first-cluster", "settings", "moving-from-memcached", "restarts", "scaling", "backup", "replacing-a-node"]
@@ -36,15 +39,18 @@ class Reader:
         print(f"manual: ok {heading}")
 
     def run(self, example: Example) -> None:
+        host = self.hosts[example.host]
         printed = ""
 
         def attempt() -> bool:
             nonlocal printed
-            printed = self.hosts[example.host].type(example.command)
+            printed = host.type(example.command)
             return example.shows(printed)
 
-        passed = eventually(attempt) if REPEATED.match(example.command) else attempt()
-        if not passed:
+        seconds = WAIT_SECONDS if REPEATED.match(example.command) else 0
+        try:
+            wait_until(example.command, attempt, seconds, POLL_SECONDS)
+        except Failure:
             sys.exit(f"manual: FAILED {example.command}\nThe page shows:\n{example.output}\nIt printed:\n{printed}")
 
     def configure(self, names: list[str], more: str = "") -> None:

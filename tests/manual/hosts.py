@@ -9,10 +9,10 @@ import shutil
 import signal
 import subprocess
 import tempfile
-import time
-from collections.abc import Callable
 from contextlib import ExitStack
 from pathlib import Path
+
+from harness import wait_until
 
 TOP = Path(__file__).resolve().parents[2]
 ADDRESSES = {f"cache-{number}": f"192.0.2.{number}" for number in range(1, 6)} | {
@@ -20,20 +20,12 @@ ADDRESSES = {f"cache-{number}": f"192.0.2.{number}" for number in range(1, 6)} |
     "client": "192.0.2.20",
 }
 WAIT_SECONDS = 120
+POLL_SECONDS = 0.5
 TERMINAL_CONTROL = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]")
 
 
 def call(*command: str | Path) -> str:
     return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True, timeout=WAIT_SECONDS).stdout.strip()
-
-
-def eventually(condition: Callable[[], bool]) -> bool:
-    deadline = time.monotonic() + WAIT_SECONDS
-    while not condition():
-        if time.monotonic() > deadline:
-            return False
-        time.sleep(0.5)
-    return True
 
 
 def own_control_group() -> Path | None:
@@ -62,9 +54,11 @@ class Host:
         return found.stdout.strip()
 
     def connect(self, network: str) -> None:
-        # Until the process is systemd, its root folder is that of the real machine.
-        if not eventually(lambda: bool(self.init()) and self.type("systemctl is-active basic.target") == "active"):
-            raise RuntimeError(f"systemd does not start on {self.name}")
+        def has_booted() -> bool:
+            # Until the process is systemd, its root folder is that of the real machine.
+            return bool(self.init()) and self.type("systemctl is-active basic.target") == "active"
+
+        wait_until(f"systemd starts on {self.name}", has_booted, WAIT_SECONDS, POLL_SECONDS)
 
         call("ip", "-n", network, "link", "add", self.name, "type", "veth", "peer", "name", "eth0", "netns", self.init())
         call("ip", "-n", network, "link", "set", self.name, "master", "hosts", "up")
