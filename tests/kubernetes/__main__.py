@@ -10,10 +10,13 @@ import sys
 import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
 
 import environment
 import readme
-from api import Failure
+from harness import Failure
 from registry import SCENARIOS, Phase
 from release import Release
 

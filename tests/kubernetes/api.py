@@ -1,18 +1,13 @@
-"""Requests to the API server through `kubectl proxy` and to pods, and waiting. Must not know the chart."""
+"""Requests to the API server through `kubectl proxy`, and waiting. Must not know the chart."""
 
-import http.client
 import json
-import time
 import urllib.request
-from contextlib import closing
+
+import harness
 
 PROXY = "http://127.0.0.1:8001"
 # Generous, because the machine may be busy. No test asserts a shorter time.
 TIMEOUT_SECONDS = 420
-
-
-class Failure(Exception):
-    """A scenario cannot continue."""
 
 
 def request(path, body=None, method=None):
@@ -26,20 +21,6 @@ def get(path):
     return json.loads(request(path))
 
 
-def status(address: str, port: int, path: str) -> int:
-    with closing(http.client.HTTPConnection(address, port, timeout=60)) as connection:
-        connection.request("GET", path)
-        return connection.getresponse().status
-
-
 def wait_until(what, condition):
     """Returns the first true result. A connection that fails counts as not yet."""
-    end, last_error = time.monotonic() + TIMEOUT_SECONDS, ""
-    while time.monotonic() < end:
-        try:
-            if result := condition():
-                return result
-        except OSError as error:
-            last_error = f" (last error: {error})"
-        time.sleep(1)
-    raise Failure(f"timed out waiting until {what}{last_error}")
+    return harness.wait_until(what, condition, TIMEOUT_SECONDS, pause_seconds=1, retry_on=(OSError,))

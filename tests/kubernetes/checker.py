@@ -1,13 +1,16 @@
 """A client that keeps a full cache evicting, and checks each value that it reads. Must not know Kubernetes."""
 
 import random
-import socket
+import ssl
 import threading
 import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 
+from harness import Client, Host, Reply, meta_set
+
+CLIENT_PORT = 11211
 KEYS = 600
 # The other keys are written once for each step, so that no write hides their loss.
 CHANGING_KEYS = 150
@@ -30,54 +33,15 @@ class ServerError(Exception):
     """The node has answered with an error."""
 
 
-class Connection:
-    """Connects when it is first used, and again after an error."""
+def new_client(host: str, tls: ssl.SSLContext | None = None) -> Client:
+    return Client(Host(host, tls), CLIENT_PORT, TIMEOUT_SECONDS)
 
-    def __init__(self, host, tls):
-        self.host, self.tls, self.stream = host, tls, None
 
-    def close(self):
-        stream, self.stream = self.stream, None
-        if stream:
-            try:
-                stream.close()
-            except OSError:
-                pass  # It could not send the rest of a request.
-
-    def ask(self, request):
-        """The first line of the reply, and the value if there is one."""
-        try:
-            if not self.stream:
-                self.stream = self.connect()
-            self.stream.write(request)
-            self.stream.flush()
-            line, value = self.line(), None
-            if line.startswith(b"VA "):
-                value = self.line()
-        except OSError:
-            self.close()
-            raise
-        if b"ERROR" in line:
-            raise ServerError(line.decode())
-        return line, value
-
-    def connect(self):
-        plain = socket.create_connection((self.host, 11211), TIMEOUT_SECONDS)
-        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        with self.tls.wrap_socket(plain, server_hostname=self.host) if self.tls else plain as connected:
-            return connected.makefile("rwb")
-
-    def line(self):
-        line = self.stream.readline()
-        if not line.endswith(b"\r\n"):
-            raise ConnectionResetError("closed by the node")
-        return line[:-2]
-
-    def evictions(self):
-        lines = [self.ask(b"stats\r\n")[0]]
-        while lines[-1] != b"END":
-            lines.append(self.line())
-        return next(int(line.split()[2]) for line in lines if line.startswith(b"STAT evictions "))
+def ask(client: Client, request: bytes) -> Reply:
+    [reply] = client.meta([request])
+    if b"ERROR" in reply.line:
+        raise ServerError(reply.line.decode())
+    return reply
 
 
 @dataclass
@@ -109,7 +73,7 @@ class Counts(Counter):
         return 100 * self["hits"] / max(1, self["gets"])
 
 
-class Client:
+class Checker:
     """One request at a time, over several connections, so that reads and writes of a key meet different nodes."""
 
     def __init__(self, host, log):
@@ -122,11 +86,11 @@ class Client:
 
     def connect_to(self, host, tls=None):
         self.close()
-        self.connections = [Connection(host, tls) for _ in range(CONNECTIONS)]
+        self.connections = [new_client(host, tls) for _ in range(CONNECTIONS)]
 
     def connect_to_each(self, hosts):
         self.close()
-        self.connections = [Connection(host, None) for host in hosts]
+        self.connections = [new_client(host) for host in hosts]
 
     def close(self):
         for connection in self.connections:
@@ -138,7 +102,7 @@ class Client:
         start = time.monotonic()
         for attempt in range(2):
             try:
-                return connection.ask(request), attempt == 0
+                return ask(connection, request), attempt == 0
             except ServerError as error:
                 self.counts["refused"] += 1
                 self.log(f"client: {request[:20]!r}: {error}")
@@ -154,7 +118,7 @@ class Client:
 
     def get(self, key):
         reply, _ = self.ask(b"mg %s v\r\n" % key.name)
-        value = reply and reply[1]
+        value = reply and reply.value
         if value and not key.allows(value):
             self.counts["stale"] += 1
             self.log(f"client: stale value {value[:30]!r}, expected version {key.current}")
@@ -165,8 +129,8 @@ class Client:
     def set(self, key):
         key.last_version += 1
         value = key.value(key.last_version)
-        reply, is_certain = self.ask(b"ms %s %d\r\n%s\r\n" % (key.name, len(value), value))
-        if reply and reply[0] == b"HD":
+        reply, is_certain = self.ask(meta_set(key.name, value))
+        if reply and reply.line == b"HD":
             key.current = key.last_version
         if not is_certain:
             key.sets_in_doubt.add(key.last_version)
@@ -179,7 +143,7 @@ class Client:
 
     def filler(self, flags=b""):
         self.fillers += 1
-        return b"ms filler:%d %d%s\r\n%s\r\n" % (self.fillers, len(FILLER), flags, FILLER)
+        return meta_set(b"filler:%d" % self.fillers, FILLER, flags)
 
     def fill(self):
         """Writes until a node evicts, and half as much again so that all do. Returns whether the cache is full."""
@@ -193,9 +157,8 @@ class Client:
 
     def has_evicted(self):
         try:
-            return self.connections[0].evictions() > 0
+            return int(self.connections[0].stats()["evictions"]) > 0
         except OSError:
-            self.connections[0].close()
             return False
 
     def write_fillers(self):
@@ -261,7 +224,7 @@ def count_connections(host: str) -> int:
 
     def connects(_: int) -> bool:
         try:
-            socket.create_connection((host, 11211), CONNECT_TIMEOUT_SECONDS).close()
+            Host(host).connect(CLIENT_PORT, CONNECT_TIMEOUT_SECONDS).close()
         except OSError:
             return False
         return True

@@ -1,15 +1,15 @@
 """Clients with pools of connections, from the library of Grafana's query tiers, and how they are spread over the pods."""
 
 import json
-import socket
 import subprocess
 import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from itertools import takewhile
 
+from checker import CLIENT_PORT
 from environment import ROOT
+from harness import Client, Host
 from release import Release
 
 # The most connections of a pod, as a multiple of the fewest.
@@ -20,7 +20,7 @@ LOAD_SAMPLE_SECONDS = 10
 @contextmanager
 def running(release: Release) -> Iterator[Callable[[], Counter[str]]]:
     """Yields a function that returns the number of `requests` so far, and of the `failed` ones."""
-    command = [str(ROOT / ".tools/dskit-load"), "pools", f"{release.host()}:11211"]
+    command = [str(ROOT / ".tools/dskit-load"), "pools", f"{release.host()}:{CLIENT_PORT}"]
     with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
 
         def totals() -> Counter[str]:
@@ -35,10 +35,8 @@ def statistic(release: Release, name: str) -> list[int]:
     """One value of `stats` from each pod."""
     values = []
     for pod in release.pods().values():
-        with socket.create_connection((pod["status"]["podIP"], 11211), 30) as link, link.makefile() as replies:
-            link.sendall(b"stats\r\n")
-            lines = takewhile(lambda line: line.startswith("STAT"), replies)
-            values += [int(line.split()[2]) for line in lines if line.split()[1] == name]
+        with Client(Host(pod["status"]["podIP"]), CLIENT_PORT) as client:
+            values.append(int(client.stats()[name]))
     return values
 
 

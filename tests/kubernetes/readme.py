@@ -3,8 +3,8 @@
 import re
 import textwrap
 
-from api import Failure
 from environment import ROOT
+from harness import Failure
 
 TEXT = (ROOT / "deploy/chart/memring/README.md").read_text()
 BLOCKS = [textwrap.dedent(block) for block in re.findall(r"^ *```sh\n(.*?)^ *```", TEXT, re.MULTILINE | re.DOTALL)]

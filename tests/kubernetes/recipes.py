@@ -1,11 +1,11 @@
 """Scenarios that install a cache by docs/query-tiers.md, fill it, and restart its pods."""
 
 import re
-from contextlib import closing
 
 import environment
 from api import wait_until
-from checker import Connection, count_connections
+from checker import ask, count_connections, new_client
+from harness import meta_set
 from registry import scenario
 from release import NAME, Release
 
@@ -26,9 +26,9 @@ def install(release: Release, product: str, memory_mib: int) -> None:
 
 def stored_keys(release: Release, keys: list[bytes]) -> list[bytes]:
     wait_until("the Service answers", lambda: count_connections(release.host()))
-    with closing(Connection(release.host(), None)) as connection:
+    with new_client(release.host()) as client:
         # Without the flag u, these reads would earn the items further copies, which evict others.
-        return [key for key in keys if connection.ask(b"mg %s v u\r\n" % key)[1]]
+        return [key for key in keys if ask(client, b"mg %s v u\r\n" % key).value]
 
 
 def check_rollout(release: Release, product: str, prefix: bytes, value_bytes: int, memory_mib: int) -> None:
@@ -36,9 +36,9 @@ def check_rollout(release: Release, product: str, prefix: bytes, value_bytes: in
     keys = [b"%s%d" % (prefix, number) for number in range(int(OVERFILL * 3 * memory_mib * 2**20 / value_bytes))]
 
     wait_until("the Service answers", lambda: count_connections(release.host()))
-    with closing(Connection(release.host(), None)) as connection:
+    with new_client(release.host()) as client:
         for key in keys:
-            connection.ask(b"ms %s %d\r\n%s\r\n" % (key, value_bytes, b"v" * value_bytes))
+            ask(client, meta_set(key, b"v" * value_bytes))
 
     before = stored_keys(release, keys)
     release.check(len(before) < len(keys), "the cache is not full")

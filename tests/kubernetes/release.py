@@ -1,9 +1,7 @@
 """A release of the chart in a namespace of its own: its commands, its pods and ring, and the checks of each step."""
 
-import http.client
 import json
 import os
-import socket
 import ssl
 import subprocess
 import time
@@ -13,11 +11,13 @@ from pathlib import Path
 import api
 import environment
 import readme
-from api import Failure, wait_until
-from checker import Client
+from api import wait_until
+from checker import Checker
+from harness import Admin, Failure, Host
 
 CHART = "deploy/chart/memring"
 NAME = "cache-memring"
+ADMIN_PORT = 11213
 # Small enough to fill quickly. All values other than sizes keep their defaults.
 SMALL = "memory=16Mi,maxItemSize=1m,threads=1,allocatedCPU=100m"
 HIT_RATE_LOSS_MAX = 2
@@ -128,15 +128,9 @@ class Release:
 
     def view(self, pod):
         """The cluster as this pod's node sees it."""
-        connection = http.client.HTTPConnection(self.host(), timeout=30)
-        connection.sock = socket.create_connection((pod["status"]["podIP"], 11213), 30)
-        try:
-            if any(argument.startswith("--gossip-keys") for argument in pod["spec"]["containers"][0]["args"]):
-                connection.sock = self.tls().wrap_socket(connection.sock, server_hostname=self.host())
-            connection.request("GET", "/api/cluster", headers={"Host": "localhost"})
-            return json.load(connection.getresponse())
-        finally:
-            connection.close()
+        has_tls = any(argument.startswith("--gossip-keys") for argument in pod["spec"]["containers"][0]["args"])
+        host = Host(pod["status"]["podIP"], self.tls() if has_tls else None, tls_name=self.host())
+        return json.loads(Admin(host, ADMIN_PORT).request("GET", "/api/cluster", {"Host": "localhost"}).text)
 
     def views(self):
         return [self.view(pod) for pod in self.pods().values()]
@@ -170,7 +164,7 @@ class Release:
         wait_until("each pod is a member with all its copies", lambda: all(map(is_healthy, self.views())))
 
     def start_client(self, fill=True):
-        self.client = Client(self.host(), self.log)
+        self.client = Checker(self.host(), self.log)
         wait_until("the Service answers", lambda: self.client.ask(b"mn\r\n")[0])
         if fill:
             self.check(self.client.fill(), "the cache does not fill")

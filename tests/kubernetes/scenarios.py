@@ -11,8 +11,9 @@ import environment
 import pools
 from api import wait_until
 from checker import count_connections
+from harness import Admin, Host
 from registry import Phase, scenario
-from release import CHART, NAME, Release, ready_condition
+from release import ADMIN_PORT, CHART, NAME, Release, ready_condition
 
 SPREAD_SECONDS = 300
 SPREAD_FAILED_SHARE_MAX = 0.005
@@ -125,7 +126,8 @@ def stuck(release: Release) -> None:
         release.run(f"kubectl rollout restart statefulset {NAME}")
         wait_until("the first pod is replaced", lambda: release.uids().get(first) not in (None, before[first]))
         address = wait_until("it has an address", lambda: release.pods()[first]["status"].get("podIP"))
-        wait_until("the probe that is not strict passes", lambda: api.status(address, 11213, "/startupz") == 200)
+        admin = Admin(Host(address), ADMIN_PORT)
+        wait_until("the probe that is not strict passes", lambda: admin.request("GET", "/startupz").status == 200)
 
         status = release.run(f"kubectl rollout status statefulset {NAME} --timeout=20s || true")
         release.check("timed out" in status, "kubectl reports no failure")
