@@ -8,5 +8,5 @@ if [ -z "${MEMRING_BIN:-}" ]; then
   cargo build --profile dist --locked --quiet --package memring
   MEMRING_BIN=${CARGO_TARGET_DIR:-target}/dist/memring
 fi
-export MEMRING_BIN PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$PWD/tests/e2e
+export MEMRING_BIN PYTHONDONTWRITEBYTECODE=1 PYTHONPATH=$PWD/tests
 exec .tools/charts/venv/bin/python -u tests/planned "$@"

@@ -9,7 +9,7 @@ import sys
 import time
 
 import load
-from ring import NODES, Ring
+from ring import NODES, Ring, started_ring
 
 # Keys of the cold items of each product.
 PREFIXES = {"loki": b"fake/57f628c7f6d57aad/", "mimir": b"subrange:01KDVDNA00ABYZR1S1G9JMY5HZ:", "tempo": b"page:"}
@@ -39,10 +39,10 @@ def keys_of(product, count):
 
 def refill(ring, keys):
     """Stores the keys that are missing, and returns all that hit then."""
-    held = load.found(ring.members[0], keys)
-    load.store(ring.members[0], [key for key in keys if key not in held])
+    held = load.found(ring.nodes[0], keys)
+    load.store(ring.nodes[0], [key for key in keys if key not in held])
     time.sleep(2)
-    return load.found(ring.members[0], keys)
+    return load.found(ring.nodes[0], keys)
 
 
 def capacity_of_one_node(ring, product):
@@ -50,7 +50,7 @@ def capacity_of_one_node(ring, product):
     keys = keys_of(product, TOO_MANY)
     with load.running(ring, keys):
         held = len(refill(ring, keys))
-    ring.run(ring.members[0], "flush")
+    ring.nodes[0].run("flush")
     return held // NODES
 
 
@@ -61,15 +61,15 @@ def check(label, ring, keys, operations, capacity=None):
         for operation in operations:
             before = refill(ring, keys)
             operation(ring)
-            ring.await_calm()
+            ring.wait_until_synced()
             time.sleep(SETTLE_SECONDS)
-            kept = before & load.found(ring.members[0], keys)
+            kept = before & load.found(ring.nodes[0], keys)
 
             hot = before.intersection(load.hot_of(keys))
             hot_share = len(hot & kept) / len(hot)
             share = len(kept) / (capacity or len(before))
             shortfall = max((CAPACITY_KEPT_GOAL if capacity else KEPT_GOAL) - share, KEPT_GOAL - hot_share)
-            is_known_miss = (capacity or ring.has_data_dir) and shortfall <= RESTART_SHORTFALL_MAX
+            is_known_miss = (capacity or ring.data) and shortfall <= RESTART_SHORTFALL_MAX
             verdict = "ok" if shortfall <= 0 else "MISSED" if is_known_miss else "FAIL"
             failures += verdict == "FAIL"
 
@@ -80,7 +80,7 @@ def check(label, ring, keys, operations, capacity=None):
 
 def check_product(binary, product):
     failures = 0
-    with Ring(binary, product, has_data_dir=False) as ring:
+    with started_ring(binary, product, has_data_dir=False) as ring:
         per_node = capacity_of_one_node(ring, product)
         for_two = keys_of(product, int(FILL * (NODES - 1) * per_node))
         for_three = keys_of(product, int(FILL * NODES * per_node))
@@ -89,7 +89,7 @@ def check_product(binary, product):
         failures += check(product, ring, for_three, WITH_ALL_NODES)
         failures += check(f"{product}, no room", ring, for_three, WITH_RESTARTS, capacity=(NODES - 1) * per_node)
 
-    with Ring(binary, product, has_data_dir=True) as ring:
+    with started_ring(binary, product, has_data_dir=True) as ring:
         failures += check(f"{product}, --data-dir", ring, for_three, (Ring.restart_all, *WITH_ALL_NODES, *WITH_RESTARTS))
     return failures
 

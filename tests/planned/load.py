@@ -2,14 +2,14 @@
 
 import contextlib
 import random
-import socket
 import threading
 import time
 
-from cluster import HOST
+from harness import meta_set
 
 VALUE = b"x" * 16_000
 BATCH = 50
+TIMEOUT_SECONDS = 10
 
 # The load reads this share of the items, and rewrites so many others that are not counted.
 HOT_SHARE = 0.05
@@ -17,10 +17,9 @@ REWRITTEN = 50
 
 
 def request(node, requests):
-    """Returns the lines of the replies, none of which may have a value."""
-    with socket.create_connection((HOST, node.port), timeout=10) as connection, connection.makefile("rb") as replies:
-        connection.sendall(b"".join(requests) + b"mn\r\n")
-        return [replies.readline() for _ in requests]
+    """Uses a new connection, because the node may have restarted."""
+    with node.new_client(TIMEOUT_SECONDS) as client:
+        return client.meta(requests)
 
 
 def batches(keys):
@@ -29,7 +28,7 @@ def batches(keys):
 
 def store(node, keys):
     for batch in batches(keys):
-        request(node, [b"ms %s %d\r\n%s\r\n" % (key, len(VALUE), VALUE) for key in batch])
+        request(node, [meta_set(key, VALUE) for key in batch])
         # Spare copies must wait for their keepers' acknowledgements.
         time.sleep(0.02)
 
@@ -37,7 +36,7 @@ def store(node, keys):
 def found(node, keys):
     """Returns the keys that hit, without making them popular."""
     replies = (reply for batch in batches(keys) for reply in request(node, [b"mg %s s u\r\n" % key for key in batch]))
-    return {key for key, reply in zip(keys, replies, strict=True) if reply.startswith(b"HD")}
+    return {key for key, reply in zip(keys, replies, strict=True) if reply.line.startswith(b"HD")}
 
 
 def hot_of(keys):
@@ -55,10 +54,10 @@ def running(ring, keys):
     def run():
         while not is_over.wait(0.02):
             requests = [b"mg %s s\r\n" % choose(hot) for _ in range(20)]
-            requests += [b"ms %s %d\r\n%s\r\n" % (choose(rewritten), len(VALUE), VALUE) for _ in range(2)]
+            requests += [meta_set(choose(rewritten), VALUE) for _ in range(2)]
             # The node may be restarting.
             with contextlib.suppress(OSError):
-                request(choose(list(ring.members)), requests)
+                request(choose(list(ring.nodes)), requests)
 
     thread = threading.Thread(target=run)
     thread.start()
