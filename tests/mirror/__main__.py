@@ -12,11 +12,14 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+
 import bench
 import move
 from faults import Faults
+from harness import Failure
 from network import Network
-from programs import CheckFailed, Setup
+from programs import Setup
 
 PARTS: dict[str, Callable[[Setup], None]] = {
     "beside-source": lambda setup: Faults(setup, setup.network.a).run(),
@@ -48,7 +51,7 @@ def main() -> int:
             with contextlib.ExitStack() as cleanup:
                 PARTS[part](Setup(str(options.binary.resolve()), network, logs, cleanup))
             shutil.rmtree(logs)
-        except CheckFailed as failure:
+        except Failure as failure:
             print(f"FAIL {failure}; the logs are in {logs}")
             failed += 1
 

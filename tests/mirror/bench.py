@@ -4,8 +4,9 @@ import itertools
 import statistics
 import time
 
+from harness import meta_set, wait_until
 from load import running
-from programs import Client, Cluster, Mirror, Setup, check, set_request, wait_until
+from programs import WAIT_SECONDS_MAX, Cluster, FailoverClient, Mirror, Setup, check
 
 RATE = 5000
 STEP_CHANGES = 50
@@ -20,13 +21,13 @@ class Writer:
     """Changes keys at a fixed rate, in turn through each node."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self.clients = [Client(cluster, node) for node in range(3)]
+        self.clients = [FailoverClient(cluster, node) for node in range(3)]
         self.numbers = itertools.count()
 
     def step(self, deletes_in_ten: int) -> None:
         numbers = list(itertools.islice(self.numbers, STEP_CHANGES))
         keys = [(b"key:%026d" % (number % (KEYS + 1)), number % 10 < deletes_in_ten) for number in numbers]
-        requests = (b"md %s\r\n" % key if deletes else set_request(key, VALUE) for key, deletes in keys)
+        requests = (b"md %s\r\n" % key if deletes else meta_set(key, VALUE) for key, deletes in keys)
         self.clients[numbers[0] // STEP_CHANGES % 3].send(requests)
 
 
@@ -44,8 +45,8 @@ class Probes:
     """Measures the time from a change in the source until the target no longer serves the old value."""
 
     def __init__(self, source: Cluster, target: Cluster, mode: str) -> None:
-        self.source = Client(source)
-        self.target = Client(target)
+        self.source = FailoverClient(source)
+        self.target = FailoverClient(target)
         self.mode = mode
         self.numbers = itertools.count()
         self.pending: dict[bytes, float] = {}
@@ -53,9 +54,9 @@ class Probes:
 
     def step(self) -> None:
         key = b"probe:%d" % next(self.numbers)
-        self.target.send([set_request(key, b"0")])
+        self.target.send([meta_set(key, b"0")])
         self.pending[key] = time.monotonic()
-        self.source.send([b"md %s\r\n" % key if self.mode == "deletes" else set_request(key, b"1")])
+        self.source.send([b"md %s\r\n" % key if self.mode == "deletes" else meta_set(key, b"1")])
         self.have_arrived()
 
     def have_arrived(self) -> bool:
@@ -68,7 +69,7 @@ class Probes:
 def lag(setup: Setup, mode: str) -> None:
     source = Cluster(setup, setup.network.a, "-m 256")
     target = Cluster(setup, setup.network.b, "-m 256")
-    mirror = Mirror(source.region, source, target, f"--mode {mode}")
+    mirror = Mirror(source.host, source, target, f"--mode {mode}")
 
     # The first write of each partition elects its leader, in both clusters.
     writers = [Writer(source)]
@@ -78,7 +79,7 @@ def lag(setup: Setup, mode: str) -> None:
     probes = Probes(source, target, mode)
     with running(probes.step):
         rate = write(writers, LAG_SECONDS, deletes_in_ten)
-    wait_until("all probes arrive", probes.have_arrived)
+    wait_until("all probes arrive", probes.have_arrived, WAIT_SECONDS_MAX)
 
     percentiles = statistics.quantiles(probes.lags, n=100)
     megabytes = mirror.peak_megabytes()
@@ -93,7 +94,7 @@ def cost(setup: Setup) -> None:
     """Two clusters get the same load at the same time, so that the machine's noise affects both."""
     plain, mirrored = clusters = [Cluster(setup, setup.network.a, "-m 256") for _ in range(2)]
     target = Cluster(setup, setup.network.b, "-m 256")
-    mirror = Mirror(mirrored.region, mirrored, target, "--mode deletes")
+    mirror = Mirror(mirrored.host, mirrored, target, "--mode deletes")
     writers = [Writer(plain), Writer(mirrored)]
     write(writers, KEYS // RATE, 0)
 

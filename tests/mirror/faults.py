@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from load import Deletes, Values, running
 from network import Region
-from programs import PORTS, Client, Cluster, Mirror, Setup, check
+from programs import Cluster, FailoverClient, Mirror, Setup, check
 
 FAULT_SECONDS = 2
 # Longer than the mirror's timeouts, so that it gives up connections with requests in them.
@@ -46,10 +46,11 @@ class Faults:
         with self.fault("a short cut"), self.network.cut():
             time.sleep(SHORT_CUT_SECONDS)
 
-        count = LOG_DELETES + (MIRROR_DELETES if self.region is self.source.region else 0)
+        count = LOG_DELETES + (MIRROR_DELETES if self.region is self.source.host else 0)
         with self.fault("a long cut", flushes=1), self.network.cut():
             time.sleep(FAULT_SECONDS)
-            Client(self.source).send(b"md %s:%0238d\r\n" % (prefix, number) for number in range(count) for prefix in (b"d", b"v"))
+            deletes = (b"md %s:%0238d\r\n" % (prefix, number) for number in range(count) for prefix in (b"d", b"v"))
+            FailoverClient(self.source).send(deletes)
 
         peak = max(mirror.peak_megabytes() for mirror in self.mirrors)
         check(peak < MIRROR_MEGABYTES_MAX, f"a mirror took at most {peak:.0f} MB")
@@ -57,22 +58,22 @@ class Faults:
     def restart_and_scale(self, side: str, cluster: Cluster) -> None:
         for number, node in enumerate(cluster.nodes, 1):
             with self.fault(f"SIGKILL of node {number} of the {side}"):
-                node.stop()
+                node.kill()
                 time.sleep(FAULT_SECONDS)
                 node.start()
                 cluster.wait_until_synced()
 
         with self.fault(f"a rolling restart of the {side}"):
             for node in cluster.nodes:
-                node.stop(signal.SIGTERM)
+                node.stop()
                 node.start()
                 cluster.wait_until_synced()
 
         with self.fault(f"a fourth node joins and leaves the {side}"):
-            cluster.nodes.append(cluster.start_node(next(PORTS)))
+            cluster.add()
             cluster.wait_until_synced()
             cluster.drain(cluster.nodes[-1])
-            cluster.nodes.pop().stop(signal.SIGTERM)
+            cluster.nodes.pop().stop()
 
     @contextlib.contextmanager
     def fault(self, name: str, flushes: int = 0) -> Iterator[None]:

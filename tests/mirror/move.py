@@ -4,8 +4,9 @@ import re
 import signal
 from pathlib import Path
 
+from harness import Process
 from load import Values, running
-from programs import PORTS, Cluster, Program, Setup, check, wait_until
+from programs import WAIT_SECONDS_MAX, Cluster, Setup, check
 
 PAGE = Path(__file__).parents[2] / "docs/mirror.md"
 ITEMS = 50_000
@@ -22,10 +23,11 @@ def run(setup: Setup) -> None:
     with running(values.step):
         new = Cluster(setup, setup.network.b, "")
         command = command.replace("old-cache", old.address).replace("new-cache", new.address)
-        mirror = Program(setup, old.region, next(PORTS), command)
-        wait_until(caught_up, lambda: caught_up in mirror.log.read_text())
+        mirror = Process("mirror", [setup.binary], command.split(), old.host, setup.logs, WAIT_SECONDS_MAX)
+        setup.cleanup.enter_context(mirror)
+        mirror.wait_until_logged(caught_up)
 
-    check(mirror.stop(signal.SIGINT) == 0 and stopped in mirror.log.read_text(), stopped)
+    check(mirror.stop(signal.SIGINT) == 0 and mirror.has_logged(stopped), stopped)
 
     outdated, copied = values.compare(new)
     changed = len(values.acknowledged)
