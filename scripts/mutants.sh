@@ -240,6 +240,9 @@ mutant missed_is_not_offered repair/an_entry_older engine/src/worker/write/repla
 mutant fenced_is_not_offered repair/an_entry_older engine/src/worker/write/replay.rs \
   'Some(entry) if entry.version == missed.version => self.offer(ctx, missed, entry, ballot),' \
   'Some(entry) if entry.version == missed.version && ballot.holder().is_none() => self.offer(ctx, missed, entry, ballot),'
+mutant late_repair_reply_read repair/a_replica_that_is_trusted engine/src/control/repair.rs \
+  'CallKind::AntiEntropy(queried) if *queried == slot' \
+  'CallKind::AntiEntropy(queried) if *queried == slot && false'
 mutant nothing_compared_after_a_heal repair/copies_that_differ engine/src/control/repair.rs \
   'pair.mark_all();' \
   'let _ = pair;' \

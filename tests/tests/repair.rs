@@ -351,3 +351,31 @@ fn a_million_items_that_differ_in_a_hundredth_become_equal_for_less_than_thrice_
     assert_eq!(entries, DIFFERING as u64, "each was sent once");
     assert!(sent <= 3 * differing);
 }
+
+/// A second open query would have each reply read as the reply to the other one. It shows as twice the rate.
+#[test]
+fn a_replica_that_is_trusted_again_gets_one_query_at_a_time() {
+    const PARTITIONS_PER_QUERY: u64 = 512;
+    const ROUND_TRIPS_PER_SECOND: u64 = 5;
+
+    let mut cluster = Cluster::started(ClusterOptions { replicas: 2, ..ClusterOptions::ring_of(2) }, 1);
+    let mut most_per_second = 0;
+
+    // The first return starts a comparison of all partitions, and the later ones fall into it.
+    for _ in 0..3 {
+        cluster.network.slow_down(1, 250_000);
+        for node in [0, 1] {
+            cluster.call(node, "get key");
+        }
+
+        cluster.network.slow_down(1, 500_000 / ROUND_TRIPS_PER_SECOND);
+        for _ in 0..5 {
+            let before = cluster.sum(&[0, 1], "partitions_compared");
+            cluster.run_for(seconds(1));
+            most_per_second = most_per_second.max(cluster.sum(&[0, 1], "partitions_compared") - before);
+        }
+    }
+
+    let queries = most_per_second.div_ceil(PARTITIONS_PER_QUERY);
+    assert!(queries.abs_diff(ROUND_TRIPS_PER_SECOND) <= 1, "{queries} queries in a second");
+}
