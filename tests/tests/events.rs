@@ -1,5 +1,5 @@
 //! What operators do and machines suffer, each mixed with another fault, in six simulated nodes, in thirty and in a hundred. `SIM_EVENTS=n`
-//! chooses how many seeds, `SIM_SEED=x` replays one, and `SIM_FROM=x` leaves out those before it.
+//! chooses how many seeds, `SIM_SEED=x` replays one, and `SIM_FROM=x` starts at another one.
 
 use memring_tests::sim::events::{COVERAGE, hundred_nodes, six_nodes, thirty_nodes};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};

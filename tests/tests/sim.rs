@@ -1,5 +1,5 @@
 //! Whole clusters through seeded faults. `SIM_SEEDS=n` chooses how many, `SIM_SEED=x` replays one, and
-//! `SIM_FROM=x` leaves out those before it. Even seeds run with full memory, and with `SIM_FULL=1` all.
+//! `SIM_FROM=x` starts at another one. Even seeds run with full memory, and with `SIM_FULL=1` all.
 
 use memring_messages::RELEASES;
 use memring_protocol::key::TokenMask;

@@ -1,4 +1,4 @@
-//! Runs one scenario for many seeds on all cores. `SIM_SEED=x` replays one seed, `SIM_FROM=x` skips those before it,
+//! Runs one scenario for many seeds on all cores. `SIM_SEED=x` replays one seed, `SIM_FROM=x` starts at another one,
 //! and `SIM_TRACE` logs the run (see `trace`).
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,8 +20,8 @@ const PROGRESS_EVERY: u64 = 500;
 /// Runs `count` seeds on all cores, or only `SIM_SEED`. Prints one line that begins with `name`, and returns the total
 /// coverage.
 pub fn run_seeds(name: &str, count: u64, scenario: fn(u64) -> SimReport) -> Coverage {
-    let from = env_number("SIM_FROM").unwrap_or(0).min(count);
-    let (first, count) = env_number("SIM_SEED").map_or((from, count - from), |seed| (seed, 1));
+    let from = env_number("SIM_FROM").unwrap_or(0);
+    let (first, count) = env_number("SIM_SEED").map_or((from, count), |seed| (seed, 1));
     let next = AtomicU64::new(first);
     let broken = AtomicU64::new(u64::MAX);
     let worker = || {
@@ -76,12 +76,15 @@ fn add(coverage: &mut Coverage, more: Coverage) {
     more.into_iter().for_each(|(what, count)| *coverage.entry(what).or_default() += count);
 }
 
-/// Prints the coverage. If the seeds were `enough`, asserts that each case of `all` occurred.
+/// Prints the coverage. If the seeds were `enough`, asserts that each case of `all` occurred. Other seeds than the usual
+/// ones can miss a rare case by chance.
 pub fn assert_coverage(name: &str, coverage: &Coverage, all: &[&str], enough: bool) {
     let counts: Vec<String> = coverage.iter().map(|(what, count)| format!("{what} {count}")).collect();
     println!("{name} met: {}", counts.join("; "));
     let missing: Vec<&&str> = all.iter().filter(|kind| coverage.get(**kind).is_none_or(|count| *count == 0)).collect();
-    assert!(!enough || env_number("SIM_SEED").is_some() || missing.is_empty(), "no seed has covered {missing:?}");
+
+    let are_usual = env_number("SIM_SEED").or(env_number("SIM_FROM")).is_none();
+    assert!(!enough || !are_usual || missing.is_empty(), "no seed has covered {missing:?}");
 }
 
 #[cfg(test)]
