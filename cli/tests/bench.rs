@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::real::{Node, Process, capture, eventually, memring, nobody, object, with_few_files};
+use crate::real::{Node, Process, capture, eventually, lone_node, memring, nobody, object, with_few_files};
 
 fn bench(node: &Node, words: &str) -> Command {
     let mut command = memring(&["bench", "--json", "--warm-up", "0s", "--server", &node.address]);
@@ -43,7 +43,7 @@ fn it_does_so_by_the_binary_protocol_too() {
 }
 
 fn sends_what_was_configured(protocol: &str) {
-    let node = Node::alone();
+    let node = lone_node();
     let words =
         "--fill --keys 500 --operations 5k --multi-get 3 --value-size 10..2k --pipeline 8 --threads 2 --connections 4";
     let (code, json, stderr) = capture(bench(&node, words).args(["--protocol", protocol]));
@@ -60,7 +60,7 @@ fn sends_what_was_configured(protocol: &str) {
 
 #[test]
 fn more_connections_than_files_at_first_are_made() {
-    let node = Node::alone();
+    let node = lone_node();
     let words = "--keys 50 --operations 1k --connections 200 --threads 1";
     let (code, json, stderr) = capture(&mut with_few_files(&bench(&node, words), 64));
     assert_eq!((code, stderr.as_str()), (Some(0), ""));
@@ -69,7 +69,7 @@ fn more_connections_than_files_at_first_are_made() {
 
 #[test]
 fn an_open_loop_sends_what_is_due_and_no_more() {
-    let node = Node::alone();
+    let node = lone_node();
     let words = "--keys 50 --rate 2k --duration 1s --ratio 0:1 --connections 3 --distribution uniform";
     let (code, json, _) = capture(&mut bench(&node, words));
     let report = object(&json);
@@ -81,7 +81,7 @@ fn an_open_loop_sends_what_is_due_and_no_more() {
 
 #[test]
 fn several_servers_have_their_share() {
-    let nodes = [Node::alone(), Node::alone()];
+    let nodes = [lone_node(), lone_node()];
     let servers = format!("{},{}", nodes[0].address, nodes[1].address);
     let words =
         ["bench", "--ratio", "1:0", "--operations", "1k", "--rate", "20k", "--warm-up", "0s", "--server", &servers];
@@ -93,7 +93,7 @@ fn several_servers_have_their_share() {
 
 #[test]
 fn ctrl_c_ends_a_load_and_reports_what_was_measured() {
-    let (node, folder) = (Node::alone(), tempfile::tempdir().expect("a folder"));
+    let (node, folder) = (lone_node(), tempfile::tempdir().expect("a folder"));
     let picture = folder.path().join("run.svg");
     let mut load = Process::start(bench(&node, "--duration 60s --plot").arg(&picture).stdout(Stdio::piped()));
     until_requested(&node, 100);
@@ -116,7 +116,7 @@ fn texts(path: &Path) -> Vec<String> {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_load_is_drawn_and_each_second_has_a_row() {
-    let (node, folder) = (Node::alone(), tempfile::tempdir().expect("a folder"));
+    let (node, folder) = (lone_node(), tempfile::tempdir().expect("a folder"));
     let [svg, png, csv] = ["run.svg", "run.PNG", "run.csv"].map(|name| folder.path().join(name));
     fs::write(&csv, "x".repeat(10_000)).expect("written");
     let mut load = bench(&node, "--rate 500 --duration 2s --plot");
@@ -142,7 +142,7 @@ fn a_load_is_drawn_and_each_second_has_a_row() {
 
 #[test]
 fn rows_can_be_printed() {
-    let node = Node::alone();
+    let node = lone_node();
     let words = ["bench", "--warm-up", "0s", "--operations", "100", "--csv", "-", "--server", &node.address];
     let (code, csv, _) = capture(&mut memring(&words));
     let lines: Vec<&str> = csv.lines().collect();
@@ -152,7 +152,7 @@ fn rows_can_be_printed() {
 
 #[test]
 fn results_of_two_runs_are_drawn_side_by_side() {
-    let (node, folder) = (Node::alone(), tempfile::tempdir().expect("a folder"));
+    let (node, folder) = (lone_node(), tempfile::tempdir().expect("a folder"));
     let runs = ["a <b>.json", "b.json"].map(|name| folder.path().join(name));
     for run in &runs {
         let (code, json, _) = capture(&mut bench(&node, "--operations 200"));
@@ -199,10 +199,10 @@ fn what_cannot_be_written_is_said_before_the_load() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_server_that_dies_is_counted_and_not_timed() {
-    let mut node = Node::alone();
+    let mut node = lone_node();
     let mut load = Process::start(bench(&node, "--rate 500 --duration 3s --timeout 500ms").stdout(Stdio::piped()));
     until_requested(&node, 10);
-    node.process.0.kill().and_then(|()| node.process.0.wait()).expect("it ends");
+    node.kill();
     let (code, json) = outcome(&mut load);
     assert_eq!(code, Some(0));
     let report = object(&json);

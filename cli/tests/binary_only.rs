@@ -1,10 +1,9 @@
 //! memring's commands against servers that allow only the binary protocol.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
 
 use crate::import::memcached_with;
-use crate::real::{Node, Process, capture, eventually, memring, unused_port};
+use crate::real::{Process, capture, eventually, lone_node, memring, start_node, unused_port};
 
 /// The commands that memcached has too.
 fn check_item_commands(run: impl Fn(&[&str]) -> (Option<i32>, String, String)) {
@@ -40,7 +39,7 @@ fn all_commands_work_with_a_node_that_requires_sasl() {
     let run = |words: &[&str]| anonymous(&[words, &["--server", &server, "--password-file", "users"]].concat());
     eventually("it stores", || (run(&["set", "k", "v"]).0 == Some(0)).then_some(()));
 
-    let target = Node::alone();
+    let target = lone_node();
     let import = ["import", "--from", &server, "--from-password-file", "users", "--server", &target.address];
     assert_eq!(anonymous(&import).1, "1 copied, 0 already there, 0 gone meanwhile, 0 refused\n");
     let bench = [
@@ -68,11 +67,10 @@ fn all_commands_work_with_a_node_that_requires_sasl() {
 
 #[test]
 fn a_binary_only_node_accepts_no_other_text_client() {
-    let node = Node::start(&["--replicas", "1", "--protocol", "binary"]);
+    let node = start_node(&["--replicas", "1", "--protocol", "binary"]);
     check_item_commands(|words| capture(memring(words).args(["--server", &node.address])));
     let answer = |parts: &[&str]| {
-        let mut stream = TcpStream::connect(&node.address).expect("it listens");
-        stream.set_nodelay(true).expect("a socket");
+        let mut stream = node.client();
         parts.iter().for_each(|part| stream.write_all(part.as_bytes()).expect("sent"));
         let mut answer = String::new();
         // A refused client may see a reset.
@@ -88,7 +86,7 @@ fn a_binary_only_memcached_serves_all_but_a_list_of_keys() {
     let Some((_memcached, server)) = memcached_with(&["-B", "binary"]) else { return };
     let folder = tempfile::tempdir().expect("a folder");
     let run = |words: &[&str]| capture(memring(words).args(["--server", &server]).current_dir(folder.path()));
-    let node = Node::alone();
+    let node = lone_node();
     assert_eq!(capture(&mut memring(&["set", "k", "v", "--server", &node.address])).0, Some(0));
     assert_eq!(run(&["import", "--from", &node.address]).0, Some(0));
     assert_eq!(run(&["get", "k"]).1, "v");

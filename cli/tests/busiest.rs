@@ -1,15 +1,13 @@
 //! Who uses the cache, on real nodes: `stats usage`, `/api/usage`, `memring top --usage` and `stats detail dump`.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::io::Read;
 
 use memring_daemon::{UsageReport, UsageRow};
 
-use crate::real::{capture, eventually, memring};
+use crate::real::{Client, capture, eventually, memring, ring};
 use crate::terminal::Terminal;
-use crate::text_client::{TextClient, admin_json, ring};
 
-fn usage(client: &mut TextClient) -> UsageReport {
+fn usage(client: &mut Client) -> UsageReport {
     let answer = client.request("stats usage\r\n");
     let stats = answer.lines().filter_map(|line| line.strip_prefix("STAT ")?.split_once(' '));
     UsageReport::from_stats(&stats.map(|(name, value)| (name.to_owned(), value.to_owned())).collect::<Vec<_>>())
@@ -24,14 +22,14 @@ fn ratios(rows: &[UsageRow]) -> Vec<(&str, Option<f64>, f64)> {
 #[test]
 fn a_cluster_sums_what_the_clients_of_its_nodes_do() {
     let nodes = ring(3, &[]);
-    let [mut first, mut second] = [0, 1].map(|index| TextClient::connect(&nodes[index].address));
+    let [mut first, mut second] = [0, 1].map(|index| nodes[index].client());
     first.set("user:1", 0, "ten bytes.");
     // So few requests are all sampled.
     first.request(&"get user:1 user:2 user:1 loki/a\r\n".repeat(4));
     second.request(&"mg user:1 v\r\nmg user:2 v\r\nmg loki/a v\r\n".repeat(2));
     second.request("delete plain\r\n");
     let json = eventually("all nodes answer", || {
-        Some(admin_json(&nodes[2], "/api/usage")).filter(|json| json["missing"] == serde_json::json!([]))
+        Some(nodes[2].get_json("/api/usage")).filter(|json| json["missing"] == serde_json::json!([]))
     });
     let report: UsageReport = serde_json::from_value(json).expect("a report");
     let prefixes = ratios(&report.prefixes);
@@ -54,7 +52,7 @@ fn a_cluster_sums_what_the_clients_of_its_nodes_do() {
     terminal.press("u");
     terminal.shows_so("the usage", |text| {
         // This keeps the prefix in the window however long the test takes.
-        TextClient::connect(&nodes[0].address).request("get user:1\r\n");
+        nodes[0].client().request("get user:1\r\n");
         ["Usage in the last", "127.0.0.1", "user:"].iter().all(|words| text.contains(words))
     });
     terminal.press("u");
@@ -64,7 +62,7 @@ fn a_cluster_sums_what_the_clients_of_its_nodes_do() {
 #[test]
 fn a_sample_of_many_requests_estimates_their_number() {
     let node = &ring(1, &["--replicas", "1", "--threads", "1"])[0];
-    let mut client = TextClient::connect(&node.address);
+    let mut client = node.client();
     client.set("hit:1", 0, "0123456789");
     for _ in 0..300 {
         let answer = client.request(&"get hit:1\r\nget hit:1 hit:1 hit:1 hit:1\r\nget miss:1\r\n".repeat(33));
@@ -82,16 +80,15 @@ fn a_sample_of_many_requests_estimates_their_number() {
 #[test]
 fn requests_of_the_binary_protocol_count() {
     let node = &ring(1, &["--replicas", "1"])[0];
-    let mut client = TextClient::connect(&node.address);
+    let mut client = node.client();
     client.set("a:1", 0, "seven b");
-    let mut binary = TcpStream::connect(&node.address).expect("it listens");
+    let mut binary = node.client();
     // The first request of a connection takes another way than the later ones.
     for (key, reply_bytes) in [(b"a:1", 35), (b"a:1", 35), (b"a:1", 35), (b"a:2", 33)] {
         let mut request = [0; 27];
         (request[0], request[3], request[11]) = (0x80, 3, 3);
         request[24..].copy_from_slice(key);
-        binary.write_all(&request).expect("sent");
-        binary.read_exact(&mut vec![0; reply_bytes]).expect("answered");
+        binary.send(request).read_exact(&mut vec![0; reply_bytes]).expect("answered");
     }
     let report = usage(&mut client);
     let [(name, Some(hit_rate), bytes)] = ratios(&report.prefixes)[..] else { panic!("{report:?}") };
@@ -105,8 +102,7 @@ fn users_are_listed_for_administrators_only() {
     std::fs::write(&users, "ops:secret\nweb:secret:role=read-write\nshop:secret:role=admin:prefix=shop:\n")
         .expect("written");
     let node = &ring(1, &["--replicas", "1", "--auth-file", &users])[0];
-    let [mut ops, mut web, mut shop] =
-        ["ops", "web", "shop"].map(|user| TextClient::log_in(&node.address, user, "secret"));
+    let [mut ops, mut web, mut shop] = ["ops", "web", "shop"].map(|user| node.client().log_in(user, "secret"));
     web.request(&"get page:1\r\n".repeat(10));
     shop.request(&"delete shop:1\r\n".repeat(5));
     let report = usage(&mut ops);
@@ -121,7 +117,7 @@ fn users_are_listed_for_administrators_only() {
 #[test]
 fn stats_detail_counts_exactly_in_a_cluster() {
     let nodes = ring(3, &[]);
-    let mut client = TextClient::connect(&nodes[0].address);
+    let mut client = nodes[0].client();
     client.set("a:1", 0, "x");
     client.request("stats detail on\r\nget a:1 a:2 b:1\r\nget a:1\r\nset b:1 0 0 1\r\nx\r\ndelete a:1\r\n");
     let dump = "PREFIX a get 3 hit 2 set 0 del 1\r\nPREFIX b get 1 hit 0 set 1 del 0\r\nEND\r\n";

@@ -4,8 +4,7 @@ use std::process::Command;
 
 use memring_launcher::prerequisite::{Provider, require};
 
-use crate::real::{Node, memring, text};
-use crate::text_client::{TextClient, admin_json};
+use crate::real::{Node, lone_node, memring, signal, text};
 
 fn expected_commit() -> Option<String> {
     if let Some(given) = option_env!("BUILD_MEMRING_COMMIT").filter(|given| !given.is_empty()) {
@@ -22,16 +21,16 @@ fn the_log_the_statistics_the_page_and_the_metrics_have_the_commit() {
     let expected = expected_commit().ok_or("git finds no commit");
     let Some(commit) = require(Provider::Setup, "a checkout", expected) else { return };
 
-    for mut node in [Node::alone(), Node::run(&mut memring(&["memcached", "-l", "127.0.0.1:0"]))] {
-        let settings = TextClient::connect(&node.address).request("stats settings\r\n");
+    for mut node in [lone_node(), Node::run(&mut memring(&["memcached", "-l", "127.0.0.1:0"]))] {
+        let settings = node.client().request("stats settings\r\n");
         assert!(settings.contains(&format!("STAT node_commit {commit}\r\n")), "{commit}: {settings}");
-        assert_eq!(admin_json(&node, "/api/live")["nodes"][0]["commit"], commit);
+        assert_eq!(node.get_json("/api/live")["nodes"][0]["commit"], commit);
 
         let metrics = node.get("/metrics");
         assert!(metrics.contains(&format!("memring_build_commit_info{{commit=\"{commit}\"}} 1")));
         assert!(metrics.contains(concat!("memring_build_info{version=\"", env!("CARGO_PKG_VERSION"), "\"} 1")));
 
-        node.process.interrupt();
-        assert!(node.log.any(|line| line.expect("text").ends_with(&format!("built from commit {commit}"))));
+        signal("INT", node.pid());
+        assert!(node.follow_log().any(|line| line.ends_with(&format!("built from commit {commit}"))));
     }
 }

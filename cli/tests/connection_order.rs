@@ -3,12 +3,9 @@
 //! With one copy on two nodes, a command for a local key ends at once, and one for a remote key after a round trip. So
 //! the local one overtakes the remote one whenever they overlap, and `watch` shows it.
 
-use std::time::Duration;
-
 use bytes::{BufMut, BytesMut};
 
-use crate::real::{Node, eventually};
-use crate::text_client::{Connection, TextClient, ring};
+use crate::real::{Client, Node, eventually, ring};
 
 /// A quarter of all pairs have a remote first key and a local second key.
 const PAIRS: usize = 64;
@@ -23,22 +20,22 @@ const DELETE_QUIET: u8 = 0x14;
 /// Two nodes, and the events of the first one's commands in the order in which they end.
 struct WatchedRing {
     nodes: Vec<Node>,
-    events: Connection,
+    events: Client,
     pairs_sent: usize,
 }
 
 impl WatchedRing {
     fn start() -> Self {
         let nodes = ring(2, &["--replicas", "1", "-t", "1", "-I", "100k"]);
-        let mut events = Connection::open(&nodes[0].address).with_timeout(Duration::from_secs(60));
+        let mut events = nodes[0].client();
         assert_eq!(events.send("watch fetchers mutations deletions\r\n").line(), "OK");
         Self { nodes, events, pairs_sent: 0 }
     }
 
     /// Sends the requests for many pairs of new keys, and returns whether a second key has overtaken its first.
     fn is_reordered(&mut self, requests_of: impl Fn(&str, &str) -> Vec<u8>) -> bool {
-        let mut client = Connection::open(&self.nodes[0].address).with_nodelay();
-        let mut unwatched = TextClient::connect(&self.nodes[1].address);
+        let mut client = self.nodes[0].client();
+        let mut unwatched = self.nodes[1].client();
 
         (0..PAIRS).any(|_| {
             self.pairs_sent += 1;
@@ -117,13 +114,13 @@ fn binary_requests_wait_for_quiet_writes_and_fences_and_for_nothing_else() {
 #[test]
 fn quiet_writes_that_wait_still_run_in_order_after_the_client_has_closed() {
     let nodes = ring(3, &[]);
-    let mut reader = TextClient::connect(&nodes[1].address);
+    let mut reader = nodes[1].client();
     reader.set("count", 0, "100");
 
     let writes = "incr count 1 noreply\r\nset other 0 0 1 noreply\r\nx\r\n".repeat(100);
-    Connection::open(&nodes[0].address).send(writes + "add done 0 0 1 noreply\r\nx\r\n");
+    nodes[0].client().send(writes + "add done 0 0 1 noreply\r\nx\r\n");
 
-    let is_done = || TextClient::connect(&nodes[2].address).request("mg done\r\n") == "HD\r\n";
+    let is_done = || nodes[2].client().request("mg done\r\n") == "HD\r\n";
     eventually("the last write has run", || is_done().then_some(()));
     assert_eq!(reader.request("mg count v\r\n"), "VA 3\r\n200\r\n");
 }

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::real::{Node, capture, eventually, memring, signal};
+use crate::real::{capture, eventually, memring, start_node};
 
 #[test]
 fn a_lone_node_does_not_start_while_it_cannot_mark_its_closed_file_as_in_use() {
@@ -11,12 +11,11 @@ fn a_lone_node_does_not_start_while_it_cannot_mark_its_closed_file_as_in_use() {
     let disk = format!("{file}:64m");
     let arguments = ["--replicas", "1", "--name", "n1", "--disk", &disk];
     let value = "x".repeat(1000);
-    let mut node = Node::start(&arguments);
+    let mut node = start_node(&arguments);
     eventually("it stores", || {
         (capture(&mut memring(&["set", "k", &value, "--server", &node.address])).0 == Some(0)).then_some(())
     });
-    signal("TERM", node.process.0.id());
-    assert!(node.process.0.wait().expect("it ends").success());
+    assert!(node.stop().expect("it ends").success());
 
     // A file size limit refuses writes of root too, which file permissions do not.
     let mut limited = Command::new("sh");
@@ -26,7 +25,7 @@ fn a_lone_node_does_not_start_while_it_cannot_mark_its_closed_file_as_in_use() {
     assert_eq!(code, Some(1), "{log}");
     assert!(log.contains(&format!("cannot mark the disk file {file} as in use")) && log.contains("delete it"), "{log}");
 
-    let node = Node::start(&arguments);
+    let node = start_node(&arguments);
     eventually("the value is back", || {
         capture(&mut memring(&["get", "k", "--server", &node.address])).1.contains(&value).then_some(())
     });

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use serde_json::Value;
 
 use crate::operator::{run, sees, three};
-use crate::real::{Node, capture, eventually, memring, nobody, signal};
+use crate::real::{Node, capture, eventually, memring, nobody, start_node};
 
 /// What it finds there: node and finding.
 fn found(servers: &[&str]) -> Vec<(String, String)> {
@@ -26,13 +26,13 @@ fn finds(servers: &[&str], node: &str, what: &str) {
 }
 
 fn alone(name: &str, more: &[&str]) -> Node {
-    Node::start(&[&["--replicas", "1", "--expect", "1", "--name", name], more].concat())
+    start_node(&[&["--replicas", "1", "--expect", "1", "--name", name], more].concat())
 }
 
 #[test]
 fn a_healthy_cluster_has_no_findings() {
-    let first = Node::start(&["--expect", "2", "--replicas", "2", "--name", "n1"]);
-    let second = Node::start(&["--expect", "2", "--replicas", "2", "--name", "n2", "--join", &first.peers]);
+    let first = start_node(&["--expect", "2", "--replicas", "2", "--name", "n1"]);
+    let second = start_node(&["--expect", "2", "--replicas", "2", "--name", "n2", "--join", &first.peers]);
     eventually("nothing is found", || found(&[&first.address]).is_empty().then_some(()));
     let (code, text, _) = capture(&mut memring(&["doctor", "--server", &second.address]));
     assert_eq!((code, text.as_str()), (Some(0), "2 nodes checked, nothing found\n"));
@@ -46,8 +46,7 @@ fn a_healthy_cluster_has_no_findings() {
 #[test]
 fn a_member_that_stays_stopped_is_a_finding() {
     let [first, _second, mut third] = three(&[]);
-    signal("TERM", third.process.0.id());
-    assert!(third.process.0.wait().expect("it ends").success());
+    assert!(third.stop().expect("it ends").success());
     sees(&first, "n1 alive, n2 alive, n3 restarting");
 
     let text = "n3 was stopped and has not returned";
@@ -63,9 +62,8 @@ fn a_member_that_stays_stopped_is_a_finding() {
 fn mistakes_of_one_node_are_named() {
     let node = alone("n1", &["--conn-limit", "10", "--max-item-size", "1k"]);
     eventually("it has a ring", || found(&[&node.address]).is_empty().then_some(()));
-    let mut client = TcpStream::connect(&node.address).expect("it listens");
-    client.write_all(&[&b"set k 0 0 2000\r\n"[..], &[b'x'; 2000], b"\r\n"].concat()).expect("sent");
-    client.read_exact(&mut [0; 10]).expect("answered");
+    let mut client = node.client();
+    client.send(format!("set k 0 0 2000\r\n{}\r\n", "x".repeat(2000))).line();
     finds(&[&node.address], "n1", "n1 has refused 1 value above 1024 bytes");
     let crowd: Vec<TcpStream> = (0..12).filter_map(|_| TcpStream::connect(&node.address).ok()).collect();
     // They are refused when the node comes to them.
@@ -78,9 +76,9 @@ fn mistakes_of_one_node_are_named() {
             .any(|(_, finding)| finding.ends_with(" in the last 5 minutes; its limit is 10"))
             .then_some(())
     });
-    let few = Node::start(&["--expect", "1", "--name", "few"]);
+    let few = start_node(&["--expect", "1", "--name", "few"]);
     finds(&[&few.address], "the ring", "the ring has 1 node for 3 copies");
-    let waits = Node::start(&["--expect", "3", "--name", "waits", "--join", &nobody()]);
+    let waits = start_node(&["--expect", "3", "--name", "waits", "--join", &nobody()]);
     finds(&[&waits.address], "waits", "waits has no ring: ");
 }
 
@@ -95,8 +93,8 @@ fn nodes_that_do_not_belong_together_are_named() {
 
 #[test]
 fn the_admin_port_has_the_same_findings() {
-    let first = Node::start(&["--replicas", "2", "--name", "n1"]);
-    let second = Node::start(&["--replicas", "2", "--name", "n2", "--join", &first.peers, "--max-item-size", "1k"]);
+    let first = start_node(&["--replicas", "2", "--name", "n1"]);
+    let second = start_node(&["--replicas", "2", "--name", "n2", "--join", &first.peers, "--max-item-size", "1k"]);
     let served = |path: &str| {
         let answer = first.get(path);
         serde_json::from_str::<Value>(answer.split_once("\r\n\r\n").expect("a body").1).expect("JSON")

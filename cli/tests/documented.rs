@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::real::{Node, capture, memring};
+use crate::real::{capture, memring, start_node};
 use crate::repository::{files, read, top};
 
 /// The label that the chart gives each series. Its name looks like a metric's.
@@ -197,7 +197,7 @@ fn metrics_in_the_pages_exist() {
 fn each_statistic_of_a_node_has_one_row() {
     let folder = tempfile::tempdir().expect("a folder");
     let disk = format!("{}:64m", folder.path().join("values").display());
-    let node = Node::start(&["--replicas", "1", "--idle-timeout", "1h", "--disk", &disk]);
+    let node = start_node(&["--replicas", "1", "--idle-timeout", "1h", "--disk", &disk]);
     let (_, stats, errors) = capture(&mut memring(&["stats", "--json", "--server", &node.address]));
     let stats: serde_json::Value = serde_json::from_str(&stats).expect(&errors);
     let page = read("docs/statistics.md");

@@ -6,13 +6,12 @@ use std::process::Stdio;
 use serde_json::Value;
 
 use crate::operator::{cluster, finds, run, sees, stores, three};
-use crate::real::{Node, Process, capture, memring};
-use crate::text_client::{TextClient, ring};
+use crate::real::{Process, capture, memring, node_pair, ring};
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_drain_is_reported_in_lines_and_again_when_it_is_over() {
-    let [first, second] = Node::pair(["n1", "n2"]);
+    let [first, second] = node_pair(["n1", "n2"]);
     let set = capture(&mut memring(&["set", "k", "v", "--server", &second.address]));
     assert_eq!(set, (Some(0), "stored\n".to_owned(), String::new()));
     let (code, lines, stderr) = capture(&mut memring(&["drain", "--json", "--server", &second.address]));
@@ -71,7 +70,7 @@ fn a_drain_that_costs_the_quorum_needs_force_and_can_be_cancelled() {
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn every_read_hits_while_the_ring_changes() {
     let nodes = ring(4, &["-t", "1", "--unmet", "error"]);
-    let mut client = TextClient::connect(&nodes[0].address);
+    let mut client = nodes[0].client();
     let mut reads = String::new();
     for number in 0..500 {
         client.set(&format!("k{number}"), 0, "v");

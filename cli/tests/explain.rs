@@ -2,8 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::real::{Node, capture, eventually, memring, unused_port};
-use crate::text_client::{TextClient, admin_json, ring};
+use crate::real::{Client, Node, capture, eventually, memring, ring, unused_port};
 
 /// The JSON of `memring explain`, whose exit code says whether the key was found.
 fn explain(server: &str, key: &str) -> Value {
@@ -20,7 +19,7 @@ fn column<'a>(explanation: &'a Value, field: &str) -> Vec<&'a Value> {
 /// What the command and the admin port say once all replicas answer: on a busy machine, one can be late.
 fn explanations(node: &Node, key: &str) -> [Value; 2] {
     eventually("all replicas answer", || {
-        let both = [explain(&node.address, key), admin_json(node, &format!("/api/explain?key={key}"))];
+        let both = [explain(&node.address, key), node.get_json(&format!("/api/explain?key={key}"))];
         both.iter().all(|explanation| !column(explanation, "holds").contains(&&json!("no_answer"))).then_some(both)
     })
 }
@@ -34,14 +33,14 @@ fn assert_reason(node: &Node, key: &str, reason: &str, words: &str) {
 }
 
 /// Writes so many values of 10 KB that nobody reads.
-fn fill(client: &mut TextClient, numbers: std::ops::Range<usize>) {
+fn fill(client: &mut Client, numbers: std::ops::Range<usize>) {
     let value = "x".repeat(10_000);
     numbers.for_each(|number| client.set(&format!("filler:{number}"), 0, &value));
 }
 
 fn await_miss(address: &str, key: &str) {
     eventually("a read misses", || {
-        (TextClient::connect(address).request(&format!("get {key}\r\n")) == "END\r\n").then_some(())
+        (Client::open(address).request(&format!("get {key}\r\n")) == "END\r\n").then_some(())
     });
 }
 
@@ -50,7 +49,7 @@ fn await_miss(address: &str, key: &str) {
 fn a_full_cluster_names_each_reason_for_a_miss() {
     let mut nodes = ring(3, &["--memory-limit", "8m", "--max-item-size", "64k", "--threads", "1"]);
     let (writer, queried) = (&nodes[0], &nodes[1]);
-    let mut client = TextClient::connect(&writer.address);
+    let mut client = writer.client();
     assert_reason(queried, "never", "unknown", "never written");
 
     client.set("evicted", 0, "value");
@@ -94,7 +93,7 @@ fn a_full_cluster_names_each_reason_for_a_miss() {
 
     client.set("stranded", 0, "value");
     nodes.truncate(1);
-    for explanation in [explain(&nodes[0].address, "stranded"), admin_json(&nodes[0], "/api/explain?key=stranded")] {
+    for explanation in [explain(&nodes[0].address, "stranded"), nodes[0].get_json("/api/explain?key=stranded")] {
         assert_eq!(explanation["reason"], "quorum_not_reached", "{explanation}");
         assert_eq!(column(&explanation, "holds").iter().filter(|holds| **holds == "no_answer").count(), 2);
     }
@@ -104,12 +103,12 @@ fn a_full_cluster_names_each_reason_for_a_miss() {
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_read_of_a_key_that_most_replicas_have_evicted_is_no_delete() {
     let nodes = ring(3, &["--memory-limit", "8m", "--max-item-size", "64k", "--threads", "1"]);
-    let mut client = TextClient::connect(&nodes[0].address);
+    let mut client = nodes[0].client();
     assert_eq!(client.request("cache_memlimit 64\r\n"), "OK\r\n");
     let keys: Vec<String> = (0..20).map(|number| format!("k{number}")).collect();
     keys.iter().for_each(|key| client.set(key, 0, "value"));
     fill(&mut client, 0..1000);
-    let mut other = TextClient::connect(&nodes[1].address);
+    let mut other = nodes[1].client();
     for key in &keys {
         let is_hit = other.request(&format!("get {key}\r\ntouch {key} 0\r\n")).contains("TOUCHED");
         let explanation = &explanations(&nodes[2], key)[0];
@@ -126,8 +125,7 @@ fn a_member_that_is_no_replica_reports_the_value_that_it_has_refused() {
     let nodes = ring(2, &["--replicas", "1", "--max-item-size", "1k"]);
     let is_on_n2 = |key: &String| explain(&nodes[1].address, key)["replicas"][0]["node"] == "n2";
     let key = (0..100).map(|number| format!("k{number}")).find(is_on_n2).expect("one of a hundred keys");
-    let refusal =
-        TextClient::connect(&nodes[0].address).request(&format!("add {key} 0 0 2000\r\n{}\r\n", "x".repeat(2000)));
+    let refusal = nodes[0].client().request(&format!("add {key} 0 0 2000\r\n{}\r\n", "x".repeat(2000)));
     assert!(refusal.contains("too large"), "{refusal}");
     eventually("n1 answers in time", || (explain(&nodes[1].address, &key)["reason"] == "too_large").then_some(()));
 }
@@ -135,7 +133,7 @@ fn a_member_that_is_no_replica_reports_the_value_that_it_has_refused() {
 #[test]
 fn explaining_changes_neither_counts_nor_popularity() {
     let node = &ring(1, &["--replicas", "1", "--memory-limit", "8m", "--max-item-size", "64k"])[0];
-    let mut client = TextClient::connect(&node.address);
+    let mut client = node.client();
     client.set("explained", 0, "value");
     client.set("read", 0, "value");
     // Reads right after a write do not count for eviction.
@@ -157,7 +155,7 @@ fn a_value_on_disk_stays_there() {
     let folder = tempfile::tempdir().expect("a folder");
     let disk = format!("{}:64m", folder.path().join("values").display());
     let node = &ring(1, &["--replicas", "1", "--memory-limit", "16m", "--max-item-size", "64k", "--disk", &disk])[0];
-    let mut client = TextClient::connect(&node.address);
+    let mut client = node.client();
     fill(&mut client, 0..2000);
     // A disk that falls behind does not get every value.
     let is_on_disk = |key: &String| client.request(&format!("stats explain {key}\r\n")).contains("location=disk");
@@ -175,7 +173,7 @@ fn logins_and_the_prefixes_of_users_and_ports_apply() {
     std::fs::write(&users, "ops:secret\nshop:secret:role=read-only:prefix=shop:\n").expect("written");
     let port = format!("127.0.0.1:{}", unused_port());
     let node = &ring(1, &["--replicas", "1", "--auth-file", &users, "--listen", &format!("127.0.0.1,{port}/shop:")])[0];
-    let mut ops = TextClient::log_in(&node.address, "ops", "secret");
+    let mut ops = node.client().log_in("ops", "secret");
     ops.set("shop:cart", 0, "value");
     ops.set("private", 0, "value");
 
@@ -184,13 +182,13 @@ fn logins_and_the_prefixes_of_users_and_ports_apply() {
     assert!(node.get("/api/explain?key=private").starts_with("HTTP/1.0 403"));
     assert!(node.get("/api/node/key?key=private").starts_with("HTTP/1.0 403"));
 
-    let mut shop = TextClient::log_in(&node.address, "shop", "secret");
+    let mut shop = node.client().log_in("shop", "secret");
     assert!(shop.request("stats explain shop:cart\r\n").starts_with("STAT found yes\r\n"));
     for request in ["stats explain private\r\n", "stats  explain cHJpdmF0ZQ== b\r\n"] {
         assert_eq!(shop.request(request), "CLIENT_ERROR key not allowed for this user\r\n");
     }
 
-    let mut at_port = TextClient::log_in(&port, "ops", "secret");
+    let mut at_port = Client::open(&port).log_in("ops", "secret");
     for (key, found) in [("cart", "yes"), ("Y2FydA== b", "yes"), ("private", "no"), ("shop:cart", "no")] {
         let answer = at_port.request(&format!("stats explain {key}\r\n"));
         assert!(answer.starts_with(&format!("STAT found {found}\r\n")) && !answer.contains("shop:"), "{answer}");
@@ -200,10 +198,10 @@ fn logins_and_the_prefixes_of_users_and_ports_apply() {
 #[test]
 fn any_key_can_be_explained_and_what_is_no_key_is_refused() {
     let node = &ring(1, &["--replicas", "1"])[0];
-    let mut client = TextClient::connect(&node.address);
+    let mut client = node.client();
     assert_eq!(client.request("ms /yA8Yj4= 1 b\r\nx\r\n"), "HD\r\n");
     assert!(client.request("stats explain /yA8Yj4= b\r\n").starts_with("STAT found yes\r\n"));
-    let explanation = admin_json(node, "/api/explain?key=%FF%20%3Cb%3E");
+    let explanation = node.get_json("/api/explain?key=%FF%20%3Cb%3E");
     assert_eq!((&explanation["key"], &explanation["found"]), (&json!("\\xff <b>"), &json!(true)));
     let too_long = "k".repeat(251);
     for arguments in ["", "a c", "! b", "a b c", &too_long, &format!("{} b", "a2tr".repeat(84))] {

@@ -1,16 +1,14 @@
 //! `memring export`, and `memring import` of its file, on real nodes.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::io::{BufRead, Read, Write};
 use std::process::Stdio;
 
-use crate::real::{Node, capture, empty_folder, eventually, memring};
-use crate::text_client::Connection;
+use crate::real::{Node, capture, empty_folder, eventually, lone_node, memring, node_pair, start_node};
 
 /// The lines that answer these requests, and values in between.
 fn exchange(node: &Node, requests: &[u8]) -> Vec<u8> {
-    let mut answers = Connection::open(&node.address).send(requests).send("mn\r\n").read_through("MN\r\n");
+    let mut answers = node.client().send(requests).send("mn\r\n").read_through("MN\r\n");
     answers.truncate(answers.len() - 4);
     answers
 }
@@ -19,7 +17,7 @@ fn exchange(node: &Node, requests: &[u8]) -> Vec<u8> {
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_file_brings_all_items_to_another_cluster() {
     let (pair, other, folder) =
-        (Node::pair(["a", "b"]), Node::start(&["--replicas", "1", "-I", "2m"]), empty_folder("exported"));
+        (node_pair(["a", "b"]), start_node(&["--replicas", "1", "-I", "2m"]), empty_folder("exported"));
     let mut requests: Vec<u8> =
         (0..1000).flat_map(|number| format!("ms item-{number} 3 q F{number} T600\r\nabc\r\n").into_bytes()).collect();
     requests.extend_from_slice(b"ms YSBiAA== 1 b q\r\nx\r\n");
@@ -51,7 +49,7 @@ fn a_file_brings_all_items_to_another_cluster() {
 
 #[test]
 fn a_cut_file_changes_nothing_unless_its_whole_items_are_wanted() {
-    let (node, folder) = (Node::alone(), empty_folder("cut"));
+    let (node, folder) = (lone_node(), empty_folder("cut"));
     let requests: String = (0..50).map(|number| format!("ms {number} 20 q\r\n{number:020}\r\n")).collect();
     exchange(&node, requests.as_bytes());
     let run = |words: &[&str]| capture(memring(words).args(["--server", &node.address]).current_dir(&folder));
@@ -89,7 +87,7 @@ fn a_cut_file_changes_nothing_unless_its_whole_items_are_wanted() {
 fn values_on_disk_are_exported_without_evicting_small_items() {
     let folder = empty_folder("export-from-disk");
     let disk = format!("{}:256m", folder.join("values").display());
-    let node = Node::start(&["--replicas", "1", "-t", "1", "-m", "16", "-I", "1m", "--disk", &disk]);
+    let node = start_node(&["--replicas", "1", "-t", "1", "-m", "16", "-I", "1m", "--disk", &disk]);
     let stat = |name: &str| {
         let stats = String::from_utf8(exchange(&node, b"stats\r\n")).expect("text");
         stats
@@ -114,7 +112,7 @@ fn values_on_disk_are_exported_without_evicting_small_items() {
 
 #[test]
 fn a_dash_is_standard_output_and_standard_input() {
-    let (source, target, folder) = (Node::alone(), Node::alone(), empty_folder("piped"));
+    let (source, target, folder) = (lone_node(), lone_node(), empty_folder("piped"));
     let requests: String = (0..100).map(|number| format!("ms {number} 20 q\r\n{number:020}\r\n")).collect();
     exchange(&source, requests.as_bytes());
     let export = || {
@@ -158,9 +156,9 @@ fn numbers_after(before: &str, bytes: &[u8]) -> BTreeSet<u32> {
 fn keys_and_export_agree_with_get_when_nodes_have_evicted_different_keys() {
     // At quorum, whether a single copy is found can depend on which replica is the fastest.
     let options = ["--replicas", "3", "--read", "all", "-t", "1"];
-    let first = Node::start(&[&options[..], &["--name", "a", "-m", "4"]].concat());
+    let first = start_node(&[&options[..], &["--name", "a", "-m", "4"]].concat());
     let [second, third] = [("b", "6"), ("c", "10")].map(|(name, memory)| {
-        Node::start(&[&options[..], &["--name", name, "-m", memory, "--join", &first.peers]].concat())
+        start_node(&[&options[..], &["--name", name, "-m", memory, "--join", &first.peers]].concat())
     });
     let nodes = [&first, &second, &third];
     let is_ready = |node: &&Node| node.members() == 3 && node.is_synced();
@@ -174,10 +172,8 @@ fn keys_and_export_agree_with_get_when_nodes_have_evicted_different_keys() {
     // the next.
     let held = nodes.map(|node| {
         assert_eq!(exchange(node, b"cache_memlimit 64\r\n"), b"OK\r\n");
-        let mut stream = BufReader::new(TcpStream::connect(&node.address).expect("it listens"));
-        stream.get_mut().write_all(b"lru_crawler metadump all\r\n").expect("sent");
-        let lines = stream.lines().map(|line| line.expect("a line")).take_while(|line| line != "END");
-        numbers_after("key=item-", lines.collect::<String>().as_bytes())
+        let lines = node.client().try_list("lru_crawler metadump all").expect("a list");
+        numbers_after("key=item-", lines.concat().as_bytes())
     });
     let output = |words: &[&str]| {
         let output = memring(words).args(["--server", &first.address]).output().expect("it runs");

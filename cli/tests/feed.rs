@@ -7,8 +7,7 @@ use bytes::BytesMut;
 use memring_client::feed::{ChangeKind, Page, Position};
 use memring_protocol::binary::BinaryRequest;
 
-use crate::real::{Node, eventually, unused_port};
-use crate::text_client::{Connection, TextClient, ring, send_and_quit};
+use crate::real::{Client, Node, eventually, lone_node, ring, send_and_quit, start_node, unused_port};
 
 const READ: &str = "feed read deletes * 0 0 1 *\r\n";
 
@@ -34,7 +33,7 @@ fn logged(nodes: &[Node], topic: &str) -> [Vec<String>; 2] {
 #[test]
 fn a_majority_logs_each_change_of_a_client_and_nothing_else() {
     let nodes = ring(3, &[]);
-    let mut client = TextClient::connect(&nodes[0].address);
+    let mut client = nodes[0].client();
     for number in 1..=6 {
         client.set(&format!("k{number}"), 0, "1");
     }
@@ -56,7 +55,7 @@ fn a_majority_logs_each_change_of_a_client_and_nothing_else() {
 #[ignore = "slow: fills three nodes"]
 fn a_full_cache_logs_deletes_of_absent_keys_and_no_evictions() {
     let nodes = ring(3, &["-m", "8"]);
-    let mut client = TextClient::connect(&nodes[0].address);
+    let mut client = nodes[0].client();
     logged(&nodes, "deletes");
 
     let value = "v".repeat(2000);
@@ -72,11 +71,11 @@ fn a_full_cache_logs_deletes_of_absent_keys_and_no_evictions() {
 
 #[test]
 fn a_node_that_joins_logs_changes_before_any_reader_has_found_it() {
-    let first = Node::start(&["--name", "a"]);
+    let first = start_node(&["--name", "a"]);
     page(&first, "deletes", Position::END);
     send_and_quit(&first, "feed note name text\r\n");
 
-    let second = Node::start(&["--name", "b", "--join", &first.peers]);
+    let second = start_node(&["--name", "b", "--join", &first.peers]);
     eventually("it has joined", || (second.is_synced() && first.members() == 2).then_some(()));
     assert_eq!(send_and_quit(&second, "delete k\r\n"), "NOT_FOUND\r\n");
 
@@ -87,7 +86,7 @@ fn a_node_that_joins_logs_changes_before_any_reader_has_found_it() {
 
 #[test]
 fn a_delayed_flush_is_logged_when_it_is_due() {
-    let node = Node::alone();
+    let node = lone_node();
     let start = page(&node, "deletes", Position::END).upto;
     send_and_quit(&node, "set k 0 0 1\r\nx\r\nflush_all 2\r\n");
 
@@ -98,7 +97,7 @@ fn a_delayed_flush_is_logged_when_it_is_due() {
 
 #[test]
 fn a_mirror_takes_no_lease_and_its_late_set_is_refused() {
-    let node = Node::alone();
+    let node = lone_node();
     let answers = send_and_quit(&node, "ms k 1\r\na\r\nmd k I\r\nms k 1 Pmirror1\r\nb\r\nmg k Pmirror\r\nmg k v\r\n");
     assert_eq!(answers, "HD\r\nHD\r\nSERVER_ERROR the deadline has passed\r\nHD X\r\nVA 1 X W\r\na\r\n");
 }
@@ -106,35 +105,35 @@ fn a_mirror_takes_no_lease_and_its_late_set_is_refused() {
 #[test]
 fn the_feed_is_refused_where_watch_or_a_list_of_keys_is() {
     for option in ["-W", "-X"] {
-        assert!(send_and_quit(&Node::start(&[option]), READ).ends_with("not allowed\r\n"), "{option}");
+        assert!(send_and_quit(&start_node(&[option]), READ).ends_with("not allowed\r\n"), "{option}");
     }
 
     let folder = tempfile::tempdir().expect("a folder");
     let users = folder.path().join("users").display().to_string();
     std::fs::write(&users, "ann:a:role=admin\nbob:b:role=read-write\ncy:c:role=admin:prefix=k\n").expect("written");
     let port = unused_port();
-    let node = Node::start(&["--auth-file", &users, "--listen", &format!("127.0.0.1,127.0.0.1:{port}/k")]);
+    let node = start_node(&["--auth-file", &users, "--listen", &format!("127.0.0.1,127.0.0.1:{port}/k")]);
     let prefixed = format!("127.0.0.1:{port}");
 
-    assert!(TextClient::log_in(&node.address, "ann", "a").request(READ).starts_with("CONFIG feed"));
+    assert!(node.client().log_in("ann", "a").request(READ).starts_with("CONFIG feed"));
     for (address, user, password) in [(&node.address, "bob", "b"), (&node.address, "cy", "c"), (&prefixed, "ann", "a")]
     {
         let requests = format!("{READ}stats {READ}feed notes\r\nfeed flush 0 *\r\nfeed delete k\r\n");
-        let answers = TextClient::log_in(address, user, password).request(&requests);
+        let answers = Client::open(address).log_in(user, password).request(&requests);
         assert_eq!(answers.matches("not allowed").count(), 5, "{user}: {answers}");
     }
 }
 
 #[test]
 fn stats_with_the_words_of_a_feed_command_is_an_error_and_removes_nothing() {
-    let node = Node::alone();
+    let node = lone_node();
     assert_eq!(send_and_quit(&node, "ms k 1\r\nx\r\n"), "HD\r\n");
 
     for line in ["feed", "feed delete k", "feed flush 0 *", "feed note name text", READ.trim_end()] {
         let mut request = BytesMut::new();
         BinaryRequest::Stats { arguments: line.as_bytes() }.put(&mut request);
         let mut header = [0; 24];
-        Connection::open(&node.address).send(request).0.read_exact(&mut header).expect("answered");
+        node.client().send(request).read_exact(&mut header).expect("answered");
         assert_eq!(header[6..8], [0, 1], "the status of {line} is \"not found\"");
 
         assert_eq!(send_and_quit(&node, &format!("stats {line}\r\nmg k\r\n")), "ERROR\r\nHD\r\n", "{line}");
@@ -145,7 +144,7 @@ fn stats_with_the_words_of_a_feed_command_is_an_error_and_removes_nothing() {
 
 #[test]
 fn a_malformed_or_disabled_feed_command_removes_nothing() {
-    let node = Node::start(&["--disable-flush-all"]);
+    let node = start_node(&["--disable-flush-all"]);
     assert_eq!(send_and_quit(&node, "ms k 1\r\nx\r\n"), "HD\r\n");
 
     for (line, error) in [

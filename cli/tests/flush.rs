@@ -2,17 +2,15 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use crate::real::{self, Node, Process, memring, nobody, object, text};
-use crate::text_client::Connection;
+use crate::real::{self, Node, Process, lone_node, memring, nobody, object, start_node, text};
 
 const KEYS: usize = 300;
 
 /// Sends a command and reads until the answer ends so.
 fn request(node: &Node, command: &str, end: &str) -> String {
-    let mut client = Connection::open(&node.address).with_timeout(Duration::from_secs(30));
-    text(&client.send(command).read_through(end)).to_owned()
+    text(&node.client().send(command).read_through(end)).to_owned()
 }
 
 fn fill(node: &Node) {
@@ -28,7 +26,7 @@ fn found(node: &Node) -> usize {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_flush_empties_a_node_at_once_or_over_a_time() {
-    let node = Node::alone();
+    let node = lone_node();
     fill(&node);
     assert_eq!(found(&node), KEYS);
     let Output { status, stdout, stderr } = memring(&["flush", "--server", &node.address]).output().expect("it runs");
@@ -55,7 +53,7 @@ fn a_flush_empties_a_node_at_once_or_over_a_time() {
 
 #[test]
 fn a_paced_flush_that_is_stopped_says_what_was_flushed_and_goes_on() {
-    let node = Node::alone();
+    let node = lone_node();
     fill(&node);
     let arguments = ["flush", "--over", "600s", "--server", &node.address];
     let mut paced = Process::start(memring(&arguments).stdout(Stdio::piped()).stderr(Stdio::piped()));
@@ -81,7 +79,7 @@ fn a_paced_flush_that_is_stopped_says_what_was_flushed_and_goes_on() {
 
 #[test]
 fn a_flush_with_json_prints_an_object_a_line() {
-    let node = Node::alone();
+    let node = lone_node();
     let (code, stdout, _) = real::capture(&mut memring(&["flush", "--json", "--server", &node.address]));
     assert_eq!((code, object(&stdout)), (Some(0), serde_json::json!({ "flushed": true })));
     let (code, stdout, _) =
@@ -109,7 +107,7 @@ fn what_cannot_be_flushed_is_one_line() {
 
 #[test]
 fn a_prefix_flush_removes_the_keys_with_the_prefix() {
-    let node = Node::alone();
+    let node = lone_node();
     fill(&node);
     let flush = |arguments: &[&str]| real::capture(memring(&["flush", "--server", &node.address]).args(arguments));
     let done = |text: &str| (Some(0), format!("{text}\n"), String::new());
@@ -125,7 +123,7 @@ fn a_prefix_flush_removes_the_keys_with_the_prefix() {
 
 #[tokio::test]
 async fn the_client_library_flushes_a_prefix() {
-    let node = Node::alone();
+    let node = lone_node();
     fill(&node);
     let client = memring_client::Client::connect([node.address.clone()]).await.expect("it connects");
     client.flush_prefix("key-2").await.expect("it is flushed");
@@ -135,7 +133,7 @@ async fn the_client_library_flushes_a_prefix() {
 
 #[test]
 fn a_prefix_flush_is_off_where_flush_all_is() {
-    let node = Node::start(&["--replicas", "1", "--disable-flush-all"]);
+    let node = start_node(&["--replicas", "1", "--disable-flush-all"]);
     fill(&node);
     assert_eq!(request(&node, "flush_prefix key\r\n", "\r\n"), "CLIENT_ERROR flush_all not allowed\r\n");
     assert_eq!(found(&node), KEYS);
@@ -148,7 +146,7 @@ fn a_prefix_flush_is_off_where_flush_all_is() {
 fn a_prefix_flush_of_a_million_items_leaves_the_other_million() {
     const BATCH: usize = 1000;
     let items: usize = std::env::var("MEMRING_ITEMS").map_or(2_000_000, |count| count.parse().expect("a number"));
-    let node = Node::start(&["--replicas", "1", "--memory-limit", "512"]);
+    let node = start_node(&["--replicas", "1", "--memory-limit", "512"]);
     let keys = |prefix: &'static str, batch: usize| (0..BATCH).map(move |key| format!("{prefix}{batch}-{key}"));
     let batches = items / 2 / BATCH;
     for batch in 0..batches {

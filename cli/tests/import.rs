@@ -10,38 +10,38 @@ use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use memring_client::{Access, Answer, BinaryPipeline, Connection, Item, Limits};
+use memring_launcher::client::Framing;
 use memring_launcher::prerequisite;
 use serde_json::Value;
 
-use crate::real::{self, Node, Process, capture, empty_folder, eventually, memring, runtime, unused_port};
-use crate::text_client;
+use crate::real::{
+    self, Client, Node, Process, capture, empty_folder, eventually, lone_node, memring, node_pair, runtime, start_node,
+};
 
-/// A memcached with items of up to 2 MB. None if there is no program.
-pub(crate) fn memcached() -> Option<(Process, String)> {
+/// A memcached with items of up to 2 MB, and its address. None if there is no program.
+pub(crate) fn memcached() -> Option<(Node, String)> {
     memcached_with(&[])
 }
 
 /// The same with these options besides.
-pub(crate) fn memcached_with(more: &[&str]) -> Option<(Process, String)> {
-    let program = prerequisite::memcached()?;
-    let port = unused_port().to_string();
-    let mut command = Command::new(program);
-    // As root, memcached requires `-u`.
-    command.args(["-p", &port, "-l", "127.0.0.1", "-U", "0", "-m", "256", "-I", "2m", "-u", "root"]).args(more);
-    let process = Process::start(&mut command);
-    let address = format!("127.0.0.1:{port}");
-    eventually("memcached listens", || TcpStream::connect(&address).ok());
-    Some((process, address))
+pub(crate) fn memcached_with(more: &[&str]) -> Option<(Node, String)> {
+    let mut server = Node::memcached(&prerequisite::memcached()?, "memcached");
+    server.add_options(["-m", "256", "-I", "2m"]).add_options(more.iter().copied());
+
+    server.start().and_then(|()| server.wait_listening()).expect("memcached listens");
+    let address = server.address.clone();
+    Some((server, address))
 }
 
 /// Flags, time left and value.
 type Found = (String, i64, Vec<u8>);
 
-struct Client(text_client::Connection);
+/// Writes and reads whole items by meta commands.
+struct Items(Client);
 
-impl Client {
+impl Items {
     fn of(address: &str) -> Self {
-        Self(text_client::Connection::open(address).with_nodelay())
+        Self(Client::open(address))
     }
 
     /// Stores items that are given as their `ms` lines and values; all must be taken.
@@ -75,14 +75,10 @@ impl Client {
     }
 
     fn found(&mut self) -> Option<Found> {
-        let line = self.0.line();
-        let mut words = line.strip_prefix("VA ")?.split(' ');
-        let bytes: usize = words.next()?.parse().ok()?;
+        let reply = self.0.try_reply(Framing::Single).expect("a reply");
+        let mut words = reply.line.strip_prefix("VA ")?.split(' ').skip(1);
         let (flags, ttl) = (words.next()?.to_owned(), words.next()?.strip_prefix('t')?.parse().ok()?);
-        let mut value = vec![0; bytes + 2];
-        self.0.0.read_exact(&mut value).expect("a value");
-        value.truncate(bytes);
-        Some((flags, ttl, value))
+        Some((flags, ttl, reply.block?))
     }
 }
 
@@ -103,8 +99,8 @@ fn times_to_live(number: usize) -> i64 {
 #[test]
 fn an_import_that_was_killed_goes_on_and_loses_nothing_while_clients_write() {
     let Some((_memcached, source)) = memcached() else { return };
-    let (node, folder) = (Node::start(&["--replicas", "1", "-m", "256", "-I", "2m"]), empty_folder("killed"));
-    let mut old = Client::of(&source);
+    let (node, folder) = (start_node(&["--replicas", "1", "-m", "256", "-I", "2m"]), empty_folder("killed"));
+    let mut old = Items::of(&source);
     #[expect(clippy::disallowed_methods, reason = "dates are of the real time")]
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("after 1970").as_secs() as i64;
     let exptime = |number| match times_to_live(number) {
@@ -119,7 +115,7 @@ fn an_import_that_was_killed_goes_on_and_loses_nothing_while_clients_write() {
     let done = AtomicBool::new(false);
     let late = std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
-            let (mut old, mut new, mut late) = (Client::of(&source), Client::of(&node.address), 0);
+            let (mut old, mut new, mut late) = (Items::of(&source), Items::of(&node.address), 0);
             while !done.load(Ordering::Relaxed) {
                 old.store([(format!("late-{late} 4 T600"), &b"late"[..])].into_iter());
                 if late < ITEMS / 10 {
@@ -146,7 +142,7 @@ fn an_import_that_was_killed_goes_on_and_loses_nothing_while_clients_write() {
     assert!(output.starts_with("continuing the import that memring-import.json describes\n"), "{output}");
     assert_eq!(std::fs::read_dir(&folder).expect("a folder").count(), 0, "nothing is left to go on with");
 
-    let mut new = Client::of(&node.address);
+    let mut new = Items::of(&node.address);
     let (mut lost, mut newer) = (Vec::new(), 0);
     let mut keys: Vec<String> = (0..ITEMS).map(|number| format!("item-{number}")).collect();
     keys.extend((0..late).map(|late| format!("late-{late}")).chain(["large".to_owned(), "YSBiAA== b".to_owned()]));
@@ -174,12 +170,12 @@ fn an_import_that_was_killed_goes_on_and_loses_nothing_while_clients_write() {
 #[test]
 fn a_prefix_a_refusal_and_a_second_run_are_counted() {
     let Some((_memcached, source)) = memcached() else { return };
-    let (node, folder) = (Node::alone(), empty_folder("counted"));
+    let (node, folder) = (lone_node(), empty_folder("counted"));
     let large = vec![b'v'; 20_000];
     let keys = ["user:1", "user:2", "user:3", "page:1"];
-    Client::of(&source).store(keys.into_iter().map(|key| (format!("{key} 1"), &b"x"[..])));
-    Client::of(&source).store([("user:large 20000".to_owned(), &large[..])].into_iter());
-    Client::of(&node.address).store([("user:2 1".to_owned(), &b"y"[..])].into_iter());
+    Items::of(&source).store(keys.into_iter().map(|key| (format!("{key} 1"), &b"x"[..])));
+    Items::of(&source).store([("user:large 20000".to_owned(), &large[..])].into_iter());
+    Items::of(&node.address).store([("user:2 1".to_owned(), &b"y"[..])].into_iter());
     let (code, output, errors) = capture(&mut import(&source, &node, &folder, &["--prefix", "user:"]));
     assert_eq!(
         (code, output.as_str()),
@@ -188,7 +184,7 @@ fn a_prefix_a_refusal_and_a_second_run_are_counted() {
     );
     let why = "object too large for cache (raise -I, --max-item-size, of the nodes)";
     assert_eq!(errors, format!("memring: 1 refused: {why}\n"));
-    let mut new = Client::of(&node.address);
+    let mut new = Items::of(&node.address);
     assert_eq!((new.look("page:1"), new.look("user:2").map(|found| found.2)), (None, Some(b"y".to_vec())));
     let (code, output, _) = capture(&mut import(&source, &node, &folder, &["--json", "--prefix", "user:1"]));
     let counts: BTreeMap<String, Value> = serde_json::from_str(&output).expect("JSON");
@@ -198,12 +194,12 @@ fn a_prefix_a_refusal_and_a_second_run_are_counted() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_ring_is_copied_each_item_once() {
-    let (pair, node, folder) = (Node::pair(["a", "b"]), Node::alone(), empty_folder("ring"));
-    Client::of(&pair[0].address).store((0..500).map(|number| (format!("item-{number} 1 F3 T600"), &b"x"[..])));
+    let (pair, node, folder) = (node_pair(["a", "b"]), lone_node(), empty_folder("ring"));
+    Items::of(&pair[0].address).store((0..500).map(|number| (format!("item-{number} 1 F3 T600"), &b"x"[..])));
     let (code, output, errors) = capture(&mut import(&pair[1].address, &node, &folder, &[]));
     let counted = "500 copied, 0 already there, 0 gone meanwhile, 0 refused\n";
     assert_eq!((code, output.as_str(), errors.as_str()), (Some(0), counted, ""));
-    let mut new = Client::of(&node.address);
+    let mut new = Items::of(&node.address);
     let found = (0..500).filter_map(|number| new.look(&format!("item-{number}")));
     assert_eq!(found.filter(|(flags, ttl, _)| flags == "f3" && (590..=600).contains(ttl)).count(), 500);
 }
@@ -219,8 +215,8 @@ fn a_source_may_want_a_login_and_tls_of_its_own() {
     std::fs::write(path("password"), "pass word\n").expect("written");
     std::fs::write(path("wrong"), "ann:y\n").expect("written");
     let (users, password, wrong) = (path("users"), path("password"), path("wrong"));
-    let source = Node::start(&["--replicas", "1", "--tls-cert", &cert, "--tls-key", &key, "--auth-file", &users]);
-    let node = Node::start(&["--replicas", "1", "--auth-file", &users]);
+    let source = start_node(&["--replicas", "1", "--tls-cert", &cert, "--tls-key", &key, "--auth-file", &users]);
+    let node = start_node(&["--replicas", "1", "--auth-file", &users]);
     let as_bob = ["--user", "bob", "--password-file", &password];
     let run = |words: &[&str], node: &Node, more: &[&str]| {
         capture(memring(words).args(["--server", &node.address]).args(as_bob).args(more))
@@ -257,13 +253,13 @@ fn a_source_may_want_a_login_and_tls_of_its_own() {
 
 #[test]
 fn a_memcached_that_does_not_list_its_keys_is_reported_with_the_remedy() {
-    let (node, folder) = (Node::alone(), empty_folder("unlisted"));
+    let (node, folder) = (lone_node(), empty_folder("unlisted"));
     for (option, why) in [
         (&["-o", "no_lru_crawler"][..], "its LRU crawler is off, which lists its keys: send it `lru_crawler enable`"),
         (&["-X"], "it runs with -X (--disable-dumping), and so does not list its keys"),
     ] {
         let Some((_memcached, source)) = memcached_with(option) else { return };
-        Client::of(&source).store([("k 1".to_owned(), &b"x"[..])].into_iter());
+        Items::of(&source).store([("k 1".to_owned(), &b"x"[..])].into_iter());
         let (code, output, errors) = capture(&mut import(&source, &node, &folder, &["--state", &source]));
         let expected = format!("memring: {source}: {why}; run the same command again to continue\n");
         assert_eq!((code, output.as_str(), errors), (Some(1), "", expected));
@@ -272,7 +268,7 @@ fn a_memcached_that_does_not_list_its_keys_is_reported_with_the_remedy() {
 
 #[test]
 fn a_memcached_that_is_too_old_is_reported_before_anything_is_listed() {
-    let (node, folder) = (Node::alone(), empty_folder("old"));
+    let (node, folder) = (lone_node(), empty_folder("old"));
     // It knows no command that came with 1.6.
     let old = TcpListener::bind("127.0.0.1:0").expect("a port");
     let source = old.local_addr().expect("an address").to_string();
@@ -299,7 +295,7 @@ fn a_memcached_that_is_too_old_is_reported_before_anything_is_listed() {
 
 #[test]
 fn what_cannot_be_imported_is_one_line() {
-    let (node, folder) = (Node::alone(), empty_folder("refused"));
+    let (node, folder) = (lone_node(), empty_folder("refused"));
     let nobody = real::nobody();
     std::fs::write(folder.join("notes.json"), "{}").expect("written");
     for (from, more, code, line) in [
@@ -311,7 +307,7 @@ fn what_cannot_be_imported_is_one_line() {
         assert_eq!((ended_with, output.as_str(), errors.lines().count()), (Some(code), "", 1), "{from}: {errors}");
         assert!(errors.starts_with(&line), "{from}: {errors}");
     }
-    let other = Node::alone();
+    let other = lone_node();
     let (code, _, errors) = capture(&mut import(&other.address, &node, &folder, &["--state", "notes.json"]));
     assert!(code == Some(1) && errors.starts_with("memring: notes.json: not the state of an import"), "{errors}");
 }
@@ -325,7 +321,7 @@ fn binary(server: &str, requests: &BinaryPipeline) -> Vec<Answer> {
 #[test]
 fn every_key_that_can_be_stored_is_imported_exported_and_imported_again() {
     let Some((_memcached, source)) = memcached() else { return };
-    let (first, second, folder) = (Node::alone(), Node::alone(), empty_folder("any-key"));
+    let (first, second, folder) = (lone_node(), lone_node(), empty_folder("any-key"));
     let mut keys = vec![b"a X".to_vec(), b"SELECT id\r\nFROM users".to_vec()];
     for byte in [b' ', b'\n', b'\r', b'\t', 0, 0x7f, 0xff, b'k'] {
         keys.extend([1, 186, 187, 250].map(|length| vec![byte; length]));
@@ -353,7 +349,7 @@ fn every_key_that_can_be_stored_is_imported_exported_and_imported_again() {
         assert!(ttl.is_some_and(|ttl| (400..=610).contains(&ttl)), "{line}");
     }
 
-    let text_only = Node::start(&["--replicas", "1", "--protocol", "ascii"]);
+    let text_only = start_node(&["--replicas", "1", "--protocol", "ascii"]);
     let (code, output, errors) = run(&["import", "items"], &text_only);
     assert_eq!((code, output.as_str()), (Some(1), "28 copied, 0 already there, 0 gone meanwhile, 6 refused\n"));
     assert!(errors.contains("needs the binary protocol"), "{errors}");
@@ -362,19 +358,19 @@ fn every_key_that_can_be_stored_is_imported_exported_and_imported_again() {
 #[test]
 fn a_key_on_several_servers_is_copied_only_if_they_agree() {
     let Some((_memcached, first)) = memcached() else { return };
-    let (second, node, folder) = (Node::alone(), Node::alone(), empty_folder("duplicates"));
+    let (second, node, folder) = (lone_node(), lone_node(), empty_folder("duplicates"));
     for (server, items) in [
         (&first, [("differs 1", b"a"), ("flags 1 F1", b"x"), ("same 1", b"x"), ("first 1", b"x")]),
         (&second.address, [("differs 1", b"b"), ("flags 1 F2", b"x"), ("same 1 T600", b"x"), ("second 1", b"x")]),
     ] {
-        Client::of(server).store(items.into_iter().map(|(line, value)| (line.to_owned(), &value[..])));
+        Items::of(server).store(items.into_iter().map(|(line, value)| (line.to_owned(), &value[..])));
     }
     // The memring node comes first, and must not be taken for the whole list.
     let from = format!("{},{first}", second.address);
     let left_out = "memring: 2 left out: several servers hold different values, and any may be outdated\n".to_owned();
     let copied = "3 copied, 0 already there, 0 gone meanwhile, 0 refused\n".to_owned();
     assert_eq!(capture(&mut import(&from, &node, &folder, &[])), (Some(0), copied, left_out.clone()));
-    let mut new = Client::of(&node.address);
+    let mut new = Items::of(&node.address);
     let found = ["differs", "flags", "same", "first", "second"].map(|key| new.look(key).map(|(_, ttl, _)| ttl > 0));
     assert_eq!(found, [None, None, Some(true), Some(false), Some(false)], "the earlier expiry counts");
     let exported = capture(memring(&["export", "items", "--server", &from]).current_dir(&folder));
@@ -415,8 +411,8 @@ fn refusing_proxy(server: &str, script: Vec<(&'static str, &'static str)>) -> (S
 #[test]
 fn temporary_refusals_of_the_source_are_retried() {
     let Some((_memcached, source)) = memcached() else { return };
-    let (node, folder) = (Node::alone(), empty_folder("retried"));
-    Client::of(&source).store([("k 1".to_owned(), &b"x"[..])].into_iter());
+    let (node, folder) = (lone_node(), empty_folder("retried"));
+    Items::of(&source).store([("k 1".to_owned(), &b"x"[..])].into_iter());
     let script = vec![
         ("version", "ERROR Too many open connections\r\n"),
         ("stats", "ERROR Too many open connections\r\n"),
@@ -434,9 +430,9 @@ fn temporary_refusals_of_the_source_are_retried() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_target_that_is_too_small_gets_a_warning() {
-    let (source, small) = (Node::alone(), Node::start(&["--replicas", "1", "-t", "1", "-m", "4"]));
+    let (source, small) = (lone_node(), start_node(&["--replicas", "1", "-t", "1", "-m", "4"]));
     let (value, folder) = ([b'v'; 8000], empty_folder("too-small"));
-    Client::of(&source.address).store((0..1000).map(|number| (format!("{number} 8000"), &value[..])));
+    Items::of(&source.address).store((0..1000).map(|number| (format!("{number} 8000"), &value[..])));
     let export =
         capture(memring(&["export", "items", "--rate", "0", "--server", &source.address]).current_dir(&folder));
     assert_eq!(export.0, Some(0));

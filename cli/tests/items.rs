@@ -5,11 +5,11 @@ use std::process::Stdio;
 
 use serde_json::json;
 
-use crate::real::{Node, capture, memring, nobody, object};
+use crate::real::{capture, lone_node, memring, nobody, object, signal};
 
 #[test]
 fn what_is_set_is_got_and_deleted() {
-    let node = Node::alone();
+    let node = lone_node();
     // A server that is not there is passed over.
     let servers = format!("{},{}", nobody(), node.address);
     let run = |words: &[&str]| capture(memring(words).args(["--server", &servers]));
@@ -31,7 +31,7 @@ fn what_is_set_is_got_and_deleted() {
 
 #[test]
 fn a_request_may_have_a_level_of_its_own() {
-    let node = Node::alone();
+    let node = lone_node();
     let run = |words: &[&str]| capture(memring(words).args(["--server", &node.address]));
     let done = |text: &str| (Some(0), text.to_owned(), String::new());
     assert_eq!(run(&["set", "a", "1", "--level", "quorum", "--flags", "7"]), done("stored\n"));
@@ -47,7 +47,7 @@ fn a_request_may_have_a_level_of_its_own() {
 
 #[test]
 fn bytes_go_through_as_they_are() {
-    let node = Node::alone();
+    let node = lone_node();
     let bytes = [0xff, 0, b'\r', b'\n', 0xfe];
     let mut set = memring(&["set", "raw", "-", "--json", "--server", &node.address]);
     let mut set = set.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("it runs");
@@ -65,7 +65,7 @@ fn bytes_go_through_as_they_are() {
 
 #[test]
 fn statistics_of_every_kind_are_shown() {
-    let node = Node::alone();
+    let node = lone_node();
     let stats = |words: &[&str]| capture(memring(&["stats", "--server", &node.address]).args(words));
     let (code, table, _) = stats(&["settings"]);
     assert_eq!(code, Some(0));
@@ -109,7 +109,7 @@ fn what_cannot_be_requested_is_one_line() {
 
 #[test]
 fn a_value_over_the_limit_is_reported_with_the_limit() {
-    let mut node = Node::alone();
+    let mut node = lone_node();
     let large = ["set", "k", &"v".repeat(20_000), "--server", &node.address];
     for _ in 0..2 {
         let (code, _, stderr) = capture(&mut memring(&large));
@@ -117,15 +117,15 @@ fn a_value_over_the_limit_is_reported_with_the_limit() {
             "key and value have 20001 bytes, more than the server's limit of 10240 bytes (its -I, --max-item-size)";
         assert_eq!((code, stderr), (Some(1), format!("memring: {line}\n")));
     }
-    node.process.interrupt();
-    let log: Vec<String> = node.log.by_ref().map(|line| line.expect("text")).collect();
+    signal("INT", node.pid());
+    let log: Vec<String> = node.follow_log().collect();
     let logged = log.iter().filter(|line| line.contains("may have 10240 bytes together (-I, --max-item-size)"));
     assert_eq!(logged.count(), 1, "once, however often: {log:?}");
 }
 
 #[test]
 fn keys_are_counted_and_touched_and_servers_pinged() {
-    let node = Node::alone();
+    let node = lone_node();
     let run = |words: &[&str]| capture(memring(words).args(["--server", &node.address]));
     let done = |text: &str| (Some(0), text.to_owned(), String::new());
     let missing = (Some(1), String::new(), "memring: n: not found\n".to_owned());
@@ -145,7 +145,7 @@ fn keys_are_counted_and_touched_and_servers_pinged() {
         "{text}"
     );
     // Each server is queried, even after one that is down.
-    let gone = Node::alone().address.clone();
+    let gone = lone_node().address.clone();
     let servers = format!("{gone},{}", node.address);
     let (code, text, error) = capture(&mut memring(&["ping", "--server", &servers]));
     assert_eq!((code, text.lines().count(), error.lines().count()), (Some(1), 1, 1), "{text}{error}");

@@ -4,10 +4,9 @@
 //! the same, byte for byte.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
 
 use crate::certificates::{Authority, for_days};
-use crate::real::{Node, capture, eventually, memring, serve_command, signal, unused_port};
+use crate::real::{Client, Node, capture, eventually, memring, serve_command, start_node, unused_port};
 
 const PREFIX: &str = "blooms:";
 
@@ -21,7 +20,7 @@ fn cluster() -> Vec<(Node, String)> {
         if let Some((first, _)) = nodes.first() {
             arguments.extend(["--join", &first.peers]);
         }
-        let node = Node::start(&arguments);
+        let node = start_node(&arguments);
         nodes.push((node, address));
     }
     eventually("all hold their share", || {
@@ -33,18 +32,13 @@ fn cluster() -> Vec<(Node, String)> {
 
 /// Sends all of this, and reads up to the answer to the last request, which ends so.
 fn say(address: &str, requests: &[u8], end: &[u8]) -> Vec<u8> {
-    let mut stream = TcpStream::connect(address).expect("it listens");
-    let mut writer = stream.try_clone().expect("a socket");
-    let (mut answers, mut part) = (Vec::new(), vec![0; 64 * 1024]);
+    let mut client = Client::open(address);
+    let mut writer = client.socket().try_clone().expect("a socket");
+
     std::thread::scope(|scope| {
         scope.spawn(|| writer.write_all(requests).expect("sent"));
-        while !answers.ends_with(end) {
-            let read = stream.read(&mut part).expect("answered");
-            assert!(read > 0, "closed after {}", answers.escape_ascii());
-            answers.extend_from_slice(&part[..read]);
-        }
-    });
-    answers
+        client.read_through(end)
+    })
 }
 
 fn say_text(address: &str, requests: &str) -> String {
@@ -191,7 +185,7 @@ fn serves_clients_that_look_for_a_ring(whole: &str, prefixed: &str) {
 #[test]
 fn a_flush_on_a_port_with_a_prefix_removes_only_its_keys() {
     let prefixed = &format!("127.0.0.1:{}", unused_port());
-    let node = Node::start(&["--replicas", "1", "--listen", &format!("127.0.0.1,{prefixed}/{PREFIX}")]);
+    let node = start_node(&["--replicas", "1", "--listen", &format!("127.0.0.1,{prefixed}/{PREFIX}")]);
     eventually("the node has a ring", || node.is_synced().then_some(()));
     let whole = &node.address;
     let binary = |opcode: u8| [&[0x80, opcode][..], &[0; 22]].concat();
@@ -206,7 +200,7 @@ fn a_flush_on_a_port_with_a_prefix_removes_only_its_keys() {
     ] {
         let sets = ["a1", "blooms:a1", "blooms:b1"].map(|key| format!("set {key} 0 0 1\r\nx\r\n")).concat();
         assert_eq!(say_text(whole, &sets), "STORED\r\n".repeat(3) + "MN\r\n");
-        assert_eq!(say(prefixed, &request, &answer[answer.len() - 4..]), answer);
+        Client::open(prefixed).check(&request, &answer);
         assert_eq!(say_text(whole, "get a1 blooms:a1 blooms:b1\r\n"), stored(left), "{}", request.escape_ascii());
     }
     assert_eq!(say_text(prefixed, "set a1 0 0 1\r\nx\r\nflush_all 3600\r\n"), "STORED\r\nOK\r\nMN\r\n");
@@ -272,12 +266,11 @@ fn a_delayed_flush_of_a_prefix_also_removes_the_values_that_a_lone_node_has_left
 fn restart_during_delayed_flush(storage: &[&str]) {
     let prefixed = format!("127.0.0.1:{}", unused_port());
     let listen = format!("127.0.0.1,{prefixed}/{PREFIX}");
-    let start = || Node::start(&[&["--replicas", "1", "--name", "n1", "--listen", &listen], storage].concat());
+    let start = || start_node(&[&["--replicas", "1", "--name", "n1", "--listen", &listen], storage].concat());
     let mut node = start();
     eventually("a ring", || say_text(&node.address, "ms other 1\r\nx\r\n").starts_with("HD").then_some(()));
     assert_eq!(say_text(&prefixed, "ms k 1\r\nx\r\nflush_all 3\r\n"), "HD\r\nOK\r\nMN\r\n");
-    signal("TERM", node.process.0.id());
-    node.process.0.wait().expect("it ends");
+    node.stop().expect("it ends");
     let node = start();
     let request = format!("mg other\r\nmg {PREFIX}k\r\n");
     eventually("the flush happens", || (say_text(&node.address, &request) == "HD\r\nEN\r\nMN\r\n").then_some(()));

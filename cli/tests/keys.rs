@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use crate::real::{Node, capture, memring};
+use crate::real::{Node, capture, lone_node, memring, node_pair, send_and_quit};
 use crate::terminal::Terminal;
-use crate::text_client::send_and_quit;
 
 fn store(node: &Node, requests: &str) {
     let answers = send_and_quit(node, requests);
@@ -15,7 +14,7 @@ fn store(node: &Node, requests: &str) {
 
 #[test]
 fn the_keys_of_all_nodes_are_listed_once() {
-    let pair = Node::pair(["a", "b"]);
+    let pair = node_pair(["a", "b"]);
     let keys = |words: &[&str]| capture(memring(words).args(["--server", &pair[1].address]));
     let items: String = (0..300).map(|number| format!("ms user:{number} 1 T600\r\nx\r\n")).collect();
     // The last key is `a`, Escape and `[2J`: what clears a terminal.
@@ -46,7 +45,7 @@ fn the_keys_of_all_nodes_are_listed_once() {
 
 #[test]
 fn a_pattern_selects_keys_and_only_a_terminal_gets_the_header() {
-    let node = Node::alone();
+    let node = lone_node();
     store(&node, "ms greeting 1\r\nx\r\nms green 1\r\nx\r\nms morning 1\r\nx\r\n");
     let keys = |pattern: &str| memring(&["keys", pattern, "--server", &node.address]);
     for (pattern, expected) in [("gr*", ["green", "greeting"]), ("*ing", ["greeting", "morning"])] {
@@ -62,7 +61,7 @@ fn a_pattern_selects_keys_and_only_a_terminal_gets_the_header() {
 
 #[test]
 fn a_pipe_gets_the_header_on_request() {
-    let node = Node::alone();
+    let node = lone_node();
     store(&node, "ms greeting 1\r\nx\r\n");
 
     let (code, listed, _) = capture(&mut memring(&["keys", "--header", "--server", &node.address]));
@@ -73,10 +72,9 @@ fn a_pipe_gets_the_header_on_request() {
 
 #[test]
 fn a_node_that_is_gone_is_made_up_for_by_its_copies_or_reported() {
-    let [first, mut second] = Node::pair(["a", "b"]);
+    let [first, mut second] = node_pair(["a", "b"]);
     store(&first, &(0..100).map(|number| format!("ms {number} 1\r\nx\r\n")).collect::<String>());
-    second.process.0.kill().expect("it ran");
-    second.process.0.wait().expect("it ended");
+    second.kill();
     let (code, listed, errors) = capture(&mut memring(&["keys", "--server", &first.address]));
     assert_eq!((code, listed.lines().count(), errors.as_str()), (Some(0), 100, ""));
 }

@@ -6,7 +6,6 @@ use std::ops::Range;
 use std::process::Command;
 
 use crate::real::{Node, capture, memring};
-use crate::text_client::Connection;
 
 const MB: usize = 1 << 20;
 
@@ -18,41 +17,10 @@ const TURNOVERS: usize = 5;
 /// Mappings for each GB, or part of one.
 const MAPPINGS_A_GB: usize = 200;
 
-struct Client {
-    connection: Connection,
-    block: Vec<u8>,
-}
-
-impl Client {
-    fn of(node: &Node) -> Self {
-        Self { connection: Connection::open(&node.address).with_nodelay(), block: vec![b'v'; VALUE_BYTES.end + 2] }
-    }
-
-    fn set(&mut self, key: usize, bytes: usize) -> String {
-        self.block[bytes..bytes + 2].copy_from_slice(b"\r\n");
-        self.connection.send(format!("set key-{key} 0 0 {bytes}\r\n")).send(&self.block[..bytes + 2]);
-        self.block[bytes..bytes + 2].fill(b'v');
-        self.connection.line()
-    }
-
-    fn stats<const N: usize>(&mut self, names: [&str; N]) -> [usize; N] {
-        self.connection.send("stats\r\n");
-        let mut found = [0; N];
-        loop {
-            let line = self.connection.line();
-            let mut words = line.split(' ').skip(1);
-            let Some(name) = words.next() else { return found };
-            if let Some(at) = names.iter().position(|wanted| *wanted == name) {
-                found[at] = words.next().and_then(|value| value.parse().ok()).expect("a number");
-            }
-        }
-    }
-}
-
 /// Resident bytes of a process, and its mappings.
 fn memory(node: &Node) -> (usize, usize) {
-    let maps = std::fs::read_to_string(format!("/proc/{}/maps", node.process.0.id())).expect("Linux");
-    (node.process.resident_bytes().expect("it runs") as usize, maps.lines().count())
+    let maps = std::fs::read_to_string(format!("/proc/{}/maps", node.pid())).expect("Linux");
+    (node.resident_bytes().expect("it runs") as usize, maps.lines().count())
 }
 
 #[test]
@@ -65,14 +33,17 @@ fn values_of_megabytes_fill_the_memory_and_stay_within_it() {
         let mut serve = Command::new(&binary);
         serve.env_clear().args(["serve", "--port", "0", "--peer-port", "0", "--admin-port", "0"]);
         let node = Node::run(serve.args(["--replicas", "1", "-I", "5m", "-m", &megabytes.to_string()]));
-        let (mut client, limit) = (Client::of(&node), megabytes * MB);
+        let (mut client, limit) = (node.client(), megabytes * MB);
+        let value = vec![b'v'; VALUE_BYTES.end];
         let (mut seed, mut written, mut at_first_eviction) = (1_u64, 0, None);
         let (mut resident_most, mut mappings_most, mut held_least) = (0, 0, usize::MAX);
         for key in 0.. {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             let bytes = VALUE_BYTES.start + (seed >> 33) as usize % VALUE_BYTES.len();
-            assert_eq!(client.set(key, bytes), "STORED", "{written} bytes written to {megabytes} MB");
-            let [evictions, held] = client.stats(["evictions", "bytes"]);
+            client.send(format!("set key-{key} 0 0 {bytes}\r\n")).send(&value[..bytes]).send("\r\n");
+            assert_eq!(client.line(), "STORED", "{written} bytes written to {megabytes} MB");
+            let stats = client.stats("stats");
+            let [evictions, held] = ["evictions", "bytes"].map(|name| stats.number(name).expect("a number") as usize);
             if evictions > 0 {
                 at_first_eviction.get_or_insert(written);
                 held_least = held_least.min(held);

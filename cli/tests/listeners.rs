@@ -1,11 +1,9 @@
 //! Listeners of `memring memcached` that have their own protocol or TLS.
 
-use std::io::{Read, Write};
-use std::net::TcpStream;
-use std::time::Duration;
+use std::io::Read;
 
 use crate::certificates::{Authority, for_days};
-use crate::real::{Node, capture, memring, unused_port};
+use crate::real::{Client, Node, capture, memring, unused_port};
 
 /// Starts a node with a listener behind each of these words, and returns their addresses.
 fn start<const N: usize>(words: [&str; N], arguments: &[&str]) -> (Node, [String; N]) {
@@ -16,11 +14,8 @@ fn start<const N: usize>(words: [&str; N], arguments: &[&str]) -> (Node, [String
 
 /// The first byte of the reply; `None` if the connection is closed without one.
 fn first_byte(address: &str, request: &[u8]) -> Option<u8> {
-    let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a socket");
-    stream.write_all(request).expect("sent");
     let mut byte = [0];
-    (stream.read(&mut byte).expect("a reply or the end") == 1).then_some(byte[0])
+    (Client::open(address).send(request).read(&mut byte).expect("a reply or the end") == 1).then_some(byte[0])
 }
 
 /// A certificate for 127.0.0.1, and the sub-options that name it.
@@ -60,7 +55,7 @@ fn without_a_ca_a_listener_that_needs_certificates_refuses_every_client() {
         let (mut node, addresses) =
             start(["btls:", "", "mtls:"], &["-Z", "-o", &format!("{options},ssl_verify_mode={mode}")]);
         assert_eq!(addresses.each_ref().map(is_served), expected, "ssl_verify_mode={mode}");
-        assert!(node.log.any(|line| line.expect("text").contains("refuses every client: set -o ssl_ca_cert")));
+        assert!(node.follow_log().any(|line| line.contains("refuses every client: set -o ssl_ca_cert")));
     }
 }
 

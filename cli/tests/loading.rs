@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::import::memcached;
-use crate::real::Node;
+use crate::real::lone_node;
 
 /// Far below the leases of these tests, so that only a release can end one in time.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -24,7 +24,7 @@ fn loading() -> Loading {
 
 /// Runs a test with two clients of a node, then with two of memcached.
 async fn on_both_servers(test: impl AsyncFn(Client, Client)) {
-    let (node, memcached) = (Node::alone(), memcached());
+    let (node, memcached) = (lone_node(), memcached());
     for server in [&node.address].into_iter().chain(memcached.as_ref().map(|(_, address)| address)) {
         let (deadline, attempt, connect_within) = (TIMEOUT, TIMEOUT, TIMEOUT);
         let options = memring_client::Options { deadline, attempt, connect_within, ..Default::default() };

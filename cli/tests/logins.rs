@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use memring_client::{Client, Error, Login, Options};
 use serde_json::Value;
 
-use crate::real::{Node, capture, eventually, memring, scratch_path};
+use crate::real::{capture, eventually, lone_node, memring, node_pair, scratch_path, start_node};
 
 /// A folder of its own for each test process, with a server's file and one with a password alone.
 struct Folder(PathBuf);
@@ -34,7 +34,7 @@ impl Drop for Folder {
 fn every_command_logs_in_where_the_server_wants_it() {
     let folder = Folder::new("logins");
     let (users, password) = (folder.path("users"), folder.path("password"));
-    let node = Node::start(&["--replicas", "1", "--auth-file", &users]);
+    let node = start_node(&["--replicas", "1", "--auth-file", &users]);
     let as_bob = |words: &[&str]| {
         let mut command = memring(words);
         command.env("MEMRING_SERVER", format!("{}\r", node.address)).env("MEMRING_USER", "bob\r");
@@ -85,7 +85,7 @@ fn every_command_logs_in_where_the_server_wants_it() {
 #[test]
 fn a_password_is_not_left_with_servers_that_want_none() {
     let folder = Folder::new("no-logins");
-    let node = Node::alone();
+    let node = lone_node();
     let login = ["--server", &node.address, "--user", "bob", "--password-file", &folder.path("password")];
     assert_eq!(capture(memring(&["set", "k", "v"]).args(login)).0, Some(0));
     let (_, stats, _) = capture(&mut memring(&["stats", "--json", "--server", &node.address]));
@@ -97,8 +97,8 @@ fn a_password_is_not_left_with_servers_that_want_none() {
 fn a_cluster_is_seen_and_left_by_a_unix_socket_alone() {
     let folder = Folder::new("sockets");
     let (one, two) = (folder.path("one"), folder.path("two"));
-    let first = Node::start(&["--name", "n1", "--replicas", "2", "--socket", &one]);
-    let second = Node::start(&["--name", "n2", "--replicas", "2", "--socket", &two, "--join", &first.peers]);
+    let first = start_node(&["--name", "n1", "--replicas", "2", "--socket", &one]);
+    let second = start_node(&["--name", "n2", "--replicas", "2", "--socket", &two, "--join", &first.peers]);
     assert_eq!(second.address, format!("unix:{two}"));
     eventually("both hold their share", || {
         let (code, text, _) = capture(&mut memring(&["status", "--server", &one]));
@@ -118,7 +118,7 @@ fn a_cluster_is_seen_and_left_by_a_unix_socket_alone() {
 
 #[test]
 fn a_failed_member_is_an_exit_code() {
-    let [first, second] = Node::pair(["n1", "n2"]);
+    let [first, second] = node_pair(["n1", "n2"]);
     let status = || capture(&mut memring(&["status", "--server", &first.address]));
     assert_eq!(status().0, Some(0));
     drop(second);
@@ -128,8 +128,8 @@ fn a_failed_member_is_an_exit_code() {
 
 #[test]
 fn a_node_may_take_a_drain_from_operators_alone() {
-    let first = Node::start(&["--replicas", "2", "--name", "n1"]);
-    let second = Node::start(&["--replicas", "2", "--name", "n2", "--join", &first.peers, "--disable-drain"]);
+    let first = start_node(&["--replicas", "2", "--name", "n1"]);
+    let second = start_node(&["--replicas", "2", "--name", "n2", "--join", &first.peers, "--disable-drain"]);
     eventually("both hold their share", || (second.is_synced() && first.members() == 2).then_some(()));
     // The command goes to the admin port then, where it can.
     let (code, text, error) = capture(&mut memring(&["drain", "--server", &second.address]));
@@ -139,9 +139,9 @@ fn a_node_may_take_a_drain_from_operators_alone() {
 #[tokio::test]
 async fn the_client_library_logs_in_on_each_of_its_connections() {
     let folder = Folder::new("library");
-    let by_port = Node::start(&["--replicas", "1", "--auth-file", &folder.path("users")]);
+    let by_port = start_node(&["--replicas", "1", "--auth-file", &folder.path("users")]);
     let by_socket =
-        Node::start(&["--replicas", "1", "--auth-file", &folder.path("users"), "--socket", &folder.path("s")]);
+        start_node(&["--replicas", "1", "--auth-file", &folder.path("users"), "--socket", &folder.path("s")]);
     let login = |password| Login::new("bob", password).expect("legal");
     for address in [&by_port.address, &by_socket.address] {
         let options = || Options { connections: 3, ..Options::default() };
@@ -174,14 +174,14 @@ fn publish(folder: &Folder, version: &str, content: &str) {
 #[ignore = "slow: a node notices each change after up to four seconds"]
 fn a_changed_file_of_passwords_takes_effect_by_itself_unless_it_is_invalid() {
     let folder = Folder::new("changed-logins");
-    let mut node = Node::start(&["--replicas", "1", "--auth-file", &folder.path("users")]);
+    let mut node = start_node(&["--replicas", "1", "--auth-file", &folder.path("users")]);
     let address = node.address.clone();
     let is_accepted = |password: &str| {
         std::fs::write(folder.path("password"), password).expect("written");
         let mut ping = memring(&["ping", "--server", &address, "--user", "ann"]);
         capture(ping.env("MEMRING_PASSWORD_FILE", folder.path("password"))).0 == Some(0)
     };
-    let mut log = node.log.by_ref().map(|line| line.expect("text"));
+    let mut log = node.follow_log();
     assert!(is_accepted("x"));
 
     publish(&folder, "second", "ann:y\n");

@@ -10,7 +10,6 @@ mod quorum;
 mod real;
 mod repository;
 mod terminal;
-mod text_client;
 
 mod bench;
 mod binary_only;
@@ -19,6 +18,7 @@ mod certs;
 mod commit;
 mod completions;
 mod connection_order;
+mod crash;
 mod disks;
 mod doctor;
 mod documented;

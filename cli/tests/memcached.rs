@@ -1,22 +1,20 @@
 //! The binary as a replacement for memcached: its name, its exit codes, a chart's arguments.
 
 use std::fs::{self, Permissions};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::TcpStream;
+use std::io::BufRead;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
-use std::time::Duration;
+use std::process::{Command, Output};
 
 use memring_launcher::prerequisite::{Provider, has_program, machine_allows, require};
 
 use crate::certificates::{Authority, for_days};
 use crate::operator::{finds, stores};
-use crate::real::{Node, Process, capture, eventually, memring, scratch_path, signal, text, with_few_files};
-use crate::text_client::send_and_quit;
-
-const MEMRING: &str = env!("CARGO_BIN_EXE_memring");
+use crate::real::{
+    Client, MEMRING, Node, Process, capture, eventually, memring, scratch_path, send_and_quit, signal, text,
+    with_few_files,
+};
 
 fn memcached(arguments: &[&str]) -> Command {
     let mut command = memring(&["memcached"]);
@@ -72,23 +70,12 @@ fn a_chart_starts_a_node_that_takes_its_largest_chunks() {
     let disk = folder.path().join("file");
     let extended = format!("--extended=modern,track_sizes,ext_path={}:9G,ext_wbuf_size=16", disk.display());
     let arguments = ["-m 8192", &extended, "-I 5m", "-c 16384", "-v", "-u 11211", "-t 4", "-l 127.0.0.1", "-p -1"];
-    let mut node = Process::start(memcached(&arguments).stderr(Stdio::piped()));
-    let mut lines = BufReader::new(node.0.stderr.take().expect("piped")).lines().map(|line| line.expect("text"));
-    assert_eq!(
-        lines.next().as_deref(),
-        Some("memring memcached: ignored options: -o modern, track_sizes, ext_wbuf_size")
-    );
-    let hello = lines.find_map(|line| Some(line.split_once("clients on tcp:")?.1.to_owned())).expect("it listens");
-    let address = hello.split(',').next().expect("one address");
+    let node = Node::run(&mut memcached(&arguments));
+    assert_eq!(node.log()[0], "memring memcached: ignored options: -o modern, track_sizes, ext_wbuf_size");
 
-    let mut client = TcpStream::connect(address).expect("it answers");
-    client.set_read_timeout(Some(Duration::from_secs(30))).expect("a socket");
     let value = "x".repeat(1_500_000);
-    write!(client, "set chunk 0 0 {}\r\n{value}\r\nget chunk\r\n", value.len()).expect("sent");
-    let expected = format!("STORED\r\nVALUE chunk 0 {}\r\n{value}\r\nEND\r\n", value.len());
-    let mut answer = vec![0; expected.len()];
-    client.read_exact(&mut answer).expect("answered");
-    assert!(answer == expected.as_bytes(), "{}", String::from_utf8_lossy(&answer[..80]));
+    let reply = node.client().until_end(&format!("set chunk 0 0 {}\r\n{value}\r\nget chunk\r\n", value.len()));
+    assert!(reply == format!("STORED\r\nVALUE chunk 0 {}\r\n{value}\r\nEND\r\n", value.len()), "{reply:.80}");
 }
 
 #[test]
@@ -98,33 +85,14 @@ fn a_node_alone_advertises_no_address_to_clients_of_other_hosts() {
         (&["-p", "-1"][..], "ERROR\r\n"),
         (&["-p", "-1", "-l", "127.0.0.1"], "CONFIG cluster 0 "),
     ] {
-        let mut node = Process::start(memcached(listen).stderr(Stdio::piped()));
-        let mut lines = BufReader::new(node.0.stderr.take().expect("piped")).lines().map(|line| line.expect("text"));
-        let hello = lines.find_map(|line| Some(line.split_once("clients on tcp:")?.1.to_owned())).expect("it listens");
-        let port = hello.split([',', ' ']).next().and_then(|address| address.rsplit(':').next()).expect("a port");
-        let mut client = TcpStream::connect(format!("127.0.0.1:{port}")).expect("it answers");
-        client.set_read_timeout(Some(Duration::from_secs(30))).expect("a socket");
-        write!(client, "config get cluster\r\n").expect("sent");
-        let mut reply = vec![0; answer.len()];
-        client.read_exact(&mut reply).expect("answered");
-        assert_eq!(String::from_utf8_lossy(&reply), answer, "{listen:?}");
+        let node = Node::run(&mut memcached(listen));
+        Client::open(("127.0.0.1", node.socket_address().port())).check("config get cluster\r\n", answer);
     }
 }
 
 /// Reads a value of `stats settings` over a Unix socket.
 fn setting(client: &UnixStream, name: &str) -> String {
-    let mut client = BufReader::new(client);
-    client.get_mut().write_all(b"stats settings\r\n").expect("sent");
-    let mut found = None;
-    loop {
-        let mut line = String::new();
-        client.read_line(&mut line).expect("a line");
-        if line == "END\r\n" {
-            return found.unwrap_or_else(|| panic!("no {name}"));
-        }
-        let value = line.trim_end().strip_prefix("STAT ").and_then(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        found = found.or(value.map(str::to_owned));
-    }
+    Client::new(client).stats("stats settings").0.remove(name).unwrap_or_else(|| panic!("no {name}"))
 }
 
 #[test]
@@ -201,7 +169,7 @@ fn root_changes_to_the_user_between_reading_keys_and_creating_files() {
     command.args(["-u", &USER.to_string(), "-s", &path("socket"), "-P", &path("pid"), "-Y", &path("users"), "-Z"]);
     command.args(["-o", &format!("ssl_chain_cert={cert},ssl_key={key},ext_path={disk}:64m")]);
     let mut node = Node::run(command.env("MEMRING_DATA_DIR", path("data")));
-    let process = node.process.0.id();
+    let process = node.pid();
     for thread in fs::read_dir(format!("/proc/{process}/task")).expect("it runs") {
         // A thread of the start may have ended by now.
         let Ok(status) = fs::read_to_string(thread.expect("a thread").path().join("status")) else { continue };
@@ -213,8 +181,8 @@ fn root_changes_to_the_user_between_reading_keys_and_creating_files() {
         let file = fs::metadata(path(name)).expect(name);
         assert_eq!((file.uid(), file.gid()), (USER, USER), "{name}");
     }
-    node.process.interrupt();
-    assert!(node.process.0.wait().expect("it ends").success());
+    signal("INT", node.pid());
+    assert!(node.wait_exit().expect("it ends").success());
     assert!(!Path::new(&path("pid")).exists() && !Path::new(&path("socket")).exists());
 }
 
@@ -240,8 +208,8 @@ fn a_memory_file_gives_a_warm_restart() {
 
     let mut first = Node::run(&mut serve(&file));
     stores(&first, "session", "kept");
-    signal("USR1", first.process.0.id());
-    assert!(first.process.0.wait().expect("it ends").success());
+    signal("USR1", first.pid());
+    assert!(first.wait_exit().expect("it ends").success());
 
     finds(&Node::run(&mut serve(&file)), "session", "kept");
     assert_eq!(fs::read_to_string(&file).expect("still there"), "of memcached");
@@ -261,8 +229,8 @@ fn removing_the_memory_file_empties_the_cache_unless_an_earlier_release_has_save
         let replies = send_and_quit(&node, "add k 0 0 1\r\nx\r\nstats settings\r\n");
         assert!(replies.contains(&format!("memory_file {}\r\n", file.display())), "{replies}");
 
-        signal("USR1", node.process.0.id());
-        assert!(node.process.0.wait().expect("it ends").success());
+        signal("USR1", node.pid());
+        assert!(node.wait_exit().expect("it ends").success());
         replies.starts_with("NOT_STORED")
     };
 

@@ -6,8 +6,9 @@ use std::time::Duration;
 use memring_launcher::http_get;
 use tempfile::NamedTempFile;
 
-use crate::real::{Node, Process, capture, eventually, memring, nobody, signal};
-use crate::text_client::send_and_quit;
+use crate::real::{
+    Node, Process, capture, eventually, lone_node, memring, nobody, node_pair, send_and_quit, signal, start_node,
+};
 
 struct Mirror {
     process: Process,
@@ -66,7 +67,7 @@ fn overflow(node: &Node) {
 
 #[test]
 fn two_mirrors_send_deletes_invalidations_and_flushes_and_nothing_echoes() {
-    let [a, b] = [Node::alone(), Node::alone()];
+    let [a, b] = [lone_node(), lone_node()];
     store(&a, "p:back");
     store(&b, "p:deleted p:stale p:set p:f:1 other");
     let there = Mirror::start(&a, &b, "--mode deletes --prefix p:", "started");
@@ -85,7 +86,7 @@ fn two_mirrors_send_deletes_invalidations_and_flushes_and_nothing_echoes() {
 
 #[test]
 fn a_repeat_removes_what_was_refilled_from_a_lagging_database() {
-    let [a, b] = [Node::alone(), Node::alone()];
+    let [a, b] = [lone_node(), lone_node()];
     let _mirror = Mirror::start(&a, &b, "--mode deletes --repeat-after 200ms", "started");
 
     send_and_quit(&a, "delete key\r\n");
@@ -94,7 +95,7 @@ fn a_repeat_removes_what_was_refilled_from_a_lagging_database() {
 
 #[test]
 fn values_are_copied_and_followed_and_deleted_if_they_do_not_fit() {
-    let [a, b] = [Node::start(&["-I", "100k"]), Node::alone()];
+    let [a, b] = [start_node(&["-I", "100k"]), lone_node()];
     store(&a, "kept deleted grows");
     store(&b, "own");
     send_and_quit(&a, "ms counter 1 F7\r\n1\r\nms YSBi 1 b\r\nx\r\n");
@@ -102,7 +103,7 @@ fn values_are_copied_and_followed_and_deleted_if_they_do_not_fit() {
     let mirror = Mirror::start(&a, &b, &format!("--mode values --metrics-listen {address}"), "clients can move");
 
     assert_eq!(present(&b, "kept deleted grows own"), "kept deleted grows own");
-    let metrics = http_get(address.parse().expect("an address"), "/metrics", Duration::from_secs(60)).expect("served");
+    let metrics = http_get(&address, "/metrics", Duration::from_secs(60)).expect("served");
     assert!(metrics.contains("\nmemring_mirror_sent_keys_total 5\n"), "{metrics}");
 
     let large = "v".repeat(50_000);
@@ -120,7 +121,7 @@ fn values_are_copied_and_followed_and_deleted_if_they_do_not_fit() {
 #[test]
 fn a_restart_resumes_and_only_a_gap_flushes_the_prefix() {
     const OPTIONS: &str = "--mode deletes --prefix p:";
-    let [a, b] = [Node::alone(), Node::alone()];
+    let [a, b] = [lone_node(), lone_node()];
     store(&b, "p:1 p:2 other");
     drop(Mirror::start(&a, &b, OPTIONS, "started"));
 
@@ -136,7 +137,7 @@ fn a_restart_resumes_and_only_a_gap_flushes_the_prefix() {
 
 #[test]
 fn without_a_prefix_a_gap_is_reported_until_it_is_acknowledged() {
-    let [a, b] = [Node::alone(), Node::alone()];
+    let [a, b] = [lone_node(), lone_node()];
     store(&b, "key");
     drop(Mirror::start(&a, &b, "--mode deletes", "started"));
     let acknowledge = || capture(&mut command(&a, &b, "--mode deletes --acknowledge-gap"));
@@ -155,13 +156,13 @@ fn without_a_prefix_a_gap_is_reported_until_it_is_acknowledged() {
 #[ignore = "slow: waits until a node is given up"]
 fn at_level_one_a_planned_stop_is_no_gap_and_a_crash_is_one() {
     for (name, remaining) in [("TERM", "p:1"), ("KILL", "")] {
-        let [first, mut second] = Node::pair(["a", "b"]);
-        let target = Node::alone();
+        let [first, mut second] = node_pair(["a", "b"]);
+        let target = lone_node();
         store(&target, "p:1");
         let mirror = Mirror::start(&first, &target, "--mode deletes --prefix p:", "caught up");
 
-        signal(name, second.process.0.id());
-        second.process.0.wait().expect("it exits");
+        signal(name, second.pid());
+        second.wait_exit().expect("it exits");
         let output = mirror.finish();
         assert_eq!(present(&target, "p:1"), remaining, "{output}");
     }
@@ -169,7 +170,7 @@ fn at_level_one_a_planned_stop_is_no_gap_and_a_crash_is_one() {
 
 #[test]
 fn mistakes_are_refused_with_their_reason() {
-    let [a, b, closed] = [Node::alone(), Node::alone(), Node::start(&["-W"])];
+    let [a, b, closed] = [lone_node(), lone_node(), start_node(&["-W"])];
     let mirror = Mirror::start(&a, &b, "--mode values --prefix p:", "caught up");
 
     for (from, to, options, code, reason) in [
@@ -198,7 +199,7 @@ fn each_side_has_its_own_tls_and_login() {
         std::fs::write(format!("{dir}/users"), format!("{side}:secret:role=admin\n")).expect("written");
 
         let options = format!("--name n --tls-cert {dir}/n.crt --tls-key {dir}/n.key --auth-file {dir}/users");
-        (Node::start(&Vec::from_iter(options.split(' '))), format!("--ca {dir}/ca.crt --password-file {dir}/users"))
+        (start_node(&Vec::from_iter(options.split(' '))), format!("--ca {dir}/ca.crt --password-file {dir}/users"))
     });
     capture(memring(&["set", "key", "value", "--server", &a.address]).args(from.split(' ')));
 

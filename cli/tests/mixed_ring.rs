@@ -2,8 +2,7 @@
 
 use crate::older_release::older_node;
 use crate::operator::{node, run, sees};
-use crate::real::{Node, eventually};
-use crate::text_client::TextClient;
+use crate::real::{Client, Node, eventually};
 
 /// The values take three times the memory of a node.
 const KEYS: usize = 3000;
@@ -16,7 +15,7 @@ fn value_of(key: usize, round: usize) -> String {
 }
 
 fn write_all(nodes: &[&Node], round: usize) {
-    let mut clients: Vec<TextClient> = nodes.iter().map(|node| TextClient::connect(&node.address)).collect();
+    let mut clients: Vec<Client> = nodes.iter().map(|node| node.client()).collect();
     for key in 0..KEYS {
         clients[(key + round) % nodes.len()].set(&format!("key-{key}"), 0, &value_of(key, round));
     }
@@ -26,7 +25,7 @@ fn write_all(nodes: &[&Node], round: usize) {
 fn check_all(nodes: &[&Node], round: usize) {
     let keys: Vec<usize> = (0..KEYS).collect();
     for node in nodes {
-        let (mut client, mut hits) = (TextClient::connect(&node.address), 0);
+        let (mut client, mut hits) = (node.client(), 0);
         for keys in keys.chunks(20) {
             let replies = client.request(&keys.iter().map(|key| format!("get key-{key}\r\n")).collect::<String>());
             let replies: Vec<&str> = replies.split_terminator("END\r\n").collect();
@@ -43,7 +42,7 @@ fn check_all(nodes: &[&Node], round: usize) {
 }
 
 fn has_dropped_copies(node: &Node) -> bool {
-    let stats = TextClient::connect(&node.address).request("stats\r\n");
+    let stats = node.client().request("stats\r\n");
     let count = stats.lines().find_map(|line| line.strip_prefix("STAT spares_dropped "));
     count.expect("the statistic exists") != "0"
 }

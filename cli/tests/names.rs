@@ -1,12 +1,11 @@
 //! Two real processes with one node name: one survives, and clients notice nothing.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::io::BufRead;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::real::{Node, Process, eventually, serve_command, signal};
+use crate::real::{Node, Process, eventually, serve_command, signal, start_node};
 
 /// How often a supervisor starts a process again that ends.
 const RESTARTS: usize = 4;
@@ -15,8 +14,8 @@ const RESTARTS_EVERY: Duration = Duration::from_secs(1);
 
 /// Three nodes that hold three copies.
 fn cluster() -> [Node; 3] {
-    let first = Node::start(&["--name", "n1", "--unmet", "error"]);
-    let join = |name| Node::start(&["--name", name, "--unmet", "error", "--join", &first.peers]);
+    let first = start_node(&["--name", "n1", "--unmet", "error"]);
+    let join = |name| start_node(&["--name", name, "--unmet", "error", "--join", &first.peers]);
     let (second, third) = (join("n2"), join("n3"));
     let nodes = [first, second, third];
     eventually("a whole ring", || {
@@ -29,17 +28,15 @@ fn cluster() -> [Node; 3] {
 /// Writes and reads back through a node until it is stopped, and returns how often.
 #[expect(clippy::disallowed_methods, reason = "real clients work for as long as the scenario takes")]
 fn work(node: &Node, name: &str, stops: &AtomicBool) -> u64 {
-    let mut stream = TcpStream::connect(&node.address).expect("it listens");
-    stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a socket");
-    let mut replies = BufReader::new(stream.try_clone().expect("a socket")).lines();
+    let mut client = node.client().with_timeout(Duration::from_secs(10));
     let mut done = 0;
     while !stops.load(Ordering::Relaxed) {
         done += 1;
         let key = format!("{name}{}", done % 50);
         // In one piece: the second of two small ones would wait for the first to be acknowledged.
         let requests = format!("set {key} 0 0 6\r\n{done:06}\r\nget {key}\r\n");
-        stream.write_all(requests.as_bytes()).expect("sent");
-        let said: Vec<String> = replies.by_ref().take(4).map(|line| line.expect("answered")).collect();
+        client.send(requests);
+        let said: Vec<String> = (0..4).map(|_| client.line()).collect();
         assert_eq!((said[0].as_str(), said.get(2)), ("STORED", Some(&format!("{done:06}"))), "{said:?}");
         std::thread::sleep(Duration::from_millis(2));
     }
@@ -83,13 +80,13 @@ fn a_supervisor_that_starts_a_second_process_again_and_again_changes_nothing_for
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn who_was_replaced_in_its_sleep_ends_when_it_wakes() {
     let [first, mut second, third] = cluster();
-    signal("STOP", second.process.0.id());
+    signal("STOP", second.pid());
     let mut later = Process::start(&mut twin(&first));
     eventually("the others know the later one", || {
         [&first, &third].iter().all(|node| !node.get("/api/cluster").contains(&second.peers)).then_some(())
     });
-    signal("CONT", second.process.0.id());
-    let ended = second.process.0.wait().expect("it ends");
+    signal("CONT", second.pid());
+    let ended = second.wait_exit().expect("it ends");
     assert_eq!(ended.code(), Some(1));
     assert!(later.0.try_wait().expect("a process").is_none(), "exactly one keeps running");
 }

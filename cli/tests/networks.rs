@@ -32,7 +32,7 @@ pub(crate) fn are_there_namespaces() -> bool {
 /// A command of the binary in a node's network.
 pub(crate) fn beside(node: &Node, arguments: &[&str]) -> Command {
     let mut command = Command::new("nsenter");
-    let process = node.process.0.id().to_string();
+    let process = node.pid().to_string();
     command.args(["--preserve-credentials", "-U", "-n", "-t", &process]).arg(env!("CARGO_BIN_EXE_memring"));
     command.args(arguments);
     command

@@ -1,28 +1,18 @@
 //! `memring doctor`, `remove` and `drain --cancel` in rings with a node of an earlier release. `OLDER_BIN` names its program;
 //! `scripts/upgrade.sh` sets it for each release.
 
-use std::io::{BufRead, BufReader};
-use std::net::TcpStream;
-use std::process::{Command, Stdio};
+use crate::operator::{cluster, doctor, findings, finds, join_option, node, run, sees, stores};
+use crate::real::{Node, Process, eventually, memring};
 
-use crate::operator::{cluster, doctor, findings, finds, node, run, sees, serve, stores};
-use crate::real::{Node, Process, eventually, memring, unused_port};
-
-/// A node of the earlier release. Its log has another form, so it gets its ports from here.
+/// A node of the earlier release, whose log does not name its ports as [`Node::run`] expects.
 pub(crate) fn older_node(name: &str, join: &[&Node], options: &[&str]) -> Node {
     let program = std::env::var_os("OLDER_BIN").expect("OLDER_BIN names the program of an earlier release");
-    let ports = [(); 3].map(|()| unused_port().to_string());
-    let [address, peers, admin] = ports.each_ref().map(|port| format!("127.0.0.1:{port}"));
-    let mut ports = ports.iter();
-    let template = serve(memring(&[]), name, join, options);
-    let mut command = Command::new(program);
-    for argument in template.get_args() {
-        command.arg(if argument == "0" { ports.next().expect("three ports").as_ref() } else { argument });
-    }
-    let mut process = Process::start(command.stderr(Stdio::piped()));
-    let log = BufReader::new(process.0.stderr.take().expect("piped")).lines();
-    eventually("it listens", || TcpStream::connect(&admin).ok());
-    Node { process, address, advertised: peers.clone(), peers, admin, log }
+    let mut node = Node::memring(program.to_str().expect("text"), name);
+
+    node.add_options(["--threads", "1"]).add_options(join_option(join)).add_options(options.iter().copied());
+    node.start().expect("it starts");
+    node.wait_until(|node| node.get_ok("/livez").map(drop)).expect("it listens");
+    node
 }
 
 /// n1 and n3 of this tree, and n2 of the earlier release.

@@ -49,7 +49,7 @@ impl Folder {
     }
 
     fn node(&self, name: &str, ca: &str) -> TlsNode {
-        TlsNode::start("n1", self.0.path(), &mut self.serve(name, ca))
+        TlsNode::start("n1", &mut self.serve(name, ca))
     }
 
     /// The error of `memring ping`, which is empty if it works.

@@ -5,7 +5,6 @@ use std::process::Command;
 use serde_json::Value;
 
 use crate::real::{Node, capture, eventually, memring};
-use crate::text_client::admin_json;
 
 /// A node with one thread that joins these others, or founds a ring.
 pub(crate) fn node(name: &str, join: &[&Node], options: &[&str]) -> Node {
@@ -14,11 +13,14 @@ pub(crate) fn node(name: &str, join: &[&Node], options: &[&str]) -> Node {
 
 pub(crate) fn serve(mut program: Command, name: &str, join: &[&Node], options: &[&str]) -> Command {
     program.args(["serve", "--port", "0", "--peer-port", "0", "--admin-port", "0", "--threads", "1", "--name", name]);
-    if !join.is_empty() {
-        program.args(["--join", &join.iter().map(|node| node.peers.as_str()).collect::<Vec<_>>().join(",")]);
-    }
-    program.args(options);
+    program.args(join_option(join)).args(options);
     program
+}
+
+/// Returns `--join` with the addresses of these nodes, or nothing without any.
+pub(crate) fn join_option(nodes: &[&Node]) -> Vec<String> {
+    let seeds: Vec<&str> = nodes.iter().map(|node| node.peers.as_str()).collect();
+    if seeds.is_empty() { Vec::new() } else { vec!["--join".to_owned(), seeds.join(",")] }
 }
 
 /// A whole ring of n1, n2 and n3.
@@ -32,7 +34,7 @@ pub(crate) fn three(options: &[&str]) -> [Node; 3] {
 
 /// The JSON of `/api/cluster`.
 pub(crate) fn cluster(node: &Node) -> Value {
-    admin_json(node, "/api/cluster")
+    node.get_json("/api/cluster")
 }
 
 /// Waits until a node lists these members, and all that are alive have their data.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -119,9 +119,7 @@ async fn serve(
 
 /// Causes so many spans.
 fn get(node: &Node, count: usize) {
-    let mut stream = TcpStream::connect(&node.address).expect("it listens");
-    stream.write_all("get k\r\n".repeat(count).as_bytes()).expect("sent");
-    stream.read_exact(&mut vec![0; count * "END\r\n".len()]).expect("answered");
+    node.client().send("get k\r\n".repeat(count)).read_exact(&mut vec![0; count * "END\r\n".len()]).expect("answered");
 }
 
 fn wait_for_counts(node: &Node, sent: usize, dropped: usize) {
@@ -132,9 +130,9 @@ fn wait_for_counts(node: &Node, sent: usize, dropped: usize) {
 
 /// Stops it as planned, and returns its warnings about traces.
 fn stop(mut node: Node) -> Vec<String> {
-    signal("TERM", node.process.0.id());
-    let log: Vec<_> = node.log.by_ref().map(|line| line.expect("text")).collect();
-    assert!(node.process.0.wait().expect("it ends").success(), "{log:#?}");
+    signal("TERM", node.pid());
+    let log: Vec<_> = node.follow_log().collect();
+    assert!(node.wait_exit().expect("it ends").success(), "{log:#?}");
     log.into_iter().filter(|line| line.contains(" WARN ") && line.contains("traces")).collect()
 }
 

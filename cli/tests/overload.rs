@@ -1,14 +1,13 @@
 //! What single clients of a real cluster get while hundreds of others overload it.
 
 use std::io::{Read, Write};
-use std::net::{Shutdown, TcpStream};
-use std::time::Duration;
+use std::net::Shutdown;
 
 use memring_launcher::flood::{Flood, FloodSize};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::operator::{finds, stores, three};
-use crate::real::{Node, eventually};
+use crate::real::{Client, Node, eventually};
 
 const FLOOD: FloodSize = FloodSize { connections: 600, pipeline_sets: 100 };
 
@@ -31,11 +30,10 @@ fn metric(node: &Node, name: &str) -> f64 {
     node.get("/metrics").lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
 }
 
-fn send(node: &Node, request: &str) -> TcpStream {
-    let mut stream = TcpStream::connect(&node.address).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    stream.write_all(request.as_bytes()).unwrap();
-    stream
+fn send(node: &Node, request: &str) -> Client {
+    let mut client = node.client();
+    client.send(request);
+    client
 }
 
 #[test]
@@ -51,7 +49,7 @@ fn under_overload_nothing_fails_and_a_half_closed_client_gets_its_replies() {
 
     while_overloaded(node, FLOOD, |flood| {
         let half_closed = send(node, "get kept\r\n");
-        half_closed.shutdown(Shutdown::Write).unwrap();
+        half_closed.socket().shutdown(Shutdown::Write).unwrap();
 
         assert_eq!(std::io::read_to_string(half_closed).unwrap(), "VALUE kept 0 3\r\nyes\r\nEND\r\n");
         assert!(flood.stored() > 0 && flood.failed() == 0, "{flood:?}");
@@ -70,7 +68,7 @@ fn a_connection_that_is_reset_while_it_waits_loses_its_reads_and_keeps_its_write
     while_overloaded(node, FLOOD, |_| {
         // A close with an unread reply is a reset.
         let mut client = send(node, "version\r\n");
-        client.read_exact(&mut [0]).unwrap();
+        client.socket().read_exact(&mut [0]).unwrap();
         client.write_all(b"get absent\r\nset written 0 0 3\r\nyes\r\nget absent absent\r\n").unwrap();
         drop(client);
 

@@ -9,7 +9,7 @@ use tempfile::TempDir;
 
 use crate::memcached::{USER, can_change_user};
 use crate::operator::{finds, stores};
-use crate::real::{Node, capture, memring, signal};
+use crate::real::{Node, capture, memring};
 
 const ROOT: u32 = 0;
 const SEGMENT: &str = "data/hints/0000000000000001.hints";
@@ -25,8 +25,7 @@ impl Host {
 
         let mut node = Node::run(&mut host.command(ROOT));
         stores(&node, "k", "v");
-        signal("TERM", node.process.0.id());
-        assert!(node.process.0.wait().expect("it ends").success());
+        assert!(node.stop().expect("it ends").success());
         Some(host)
     }
 

@@ -4,8 +4,7 @@
 
 use std::ops::Range;
 
-use crate::real::Node;
-use crate::text_client::{TextClient, ring};
+use crate::real::{Client, Node, ring};
 
 const PAGE_BYTES: usize = 4096;
 
@@ -19,7 +18,7 @@ const BATCH: usize = 4;
 fn values_that_are_stored_evicted_and_forwarded_need_few_new_pages() {
     for value_bytes in [50_000, 250_000] {
         let nodes = ring(2, &["--replicas", "1", "-m", "16", "-I", "1m"]);
-        let mut client = TextClient::connect(&nodes[0].address);
+        let mut client = nodes[0].client();
         let batches = ROUND_BYTES / value_bytes / BATCH;
         set_and_get(&mut client, 0..batches, value_bytes);
 
@@ -33,7 +32,7 @@ fn values_that_are_stored_evicted_and_forwarded_need_few_new_pages() {
 }
 
 /// Stores batches of new values, reads each back, and returns the number of hits.
-fn set_and_get(client: &mut TextClient, batches: Range<usize>, value_bytes: usize) -> usize {
+fn set_and_get(client: &mut Client, batches: Range<usize>, value_bytes: usize) -> usize {
     let value_of = |key: &str| key.repeat(value_bytes / key.len());
     let mut hits = 0;
 
@@ -55,7 +54,7 @@ fn set_and_get(client: &mut TextClient, batches: Range<usize>, value_bytes: usiz
 /// Adds up `minflt`, the tenth field in proc_pid_stat(5).
 fn page_faults(nodes: &[Node]) -> usize {
     let of_node = |node: &Node| -> usize {
-        let stat = std::fs::read_to_string(format!("/proc/{}/stat", node.process.0.id())).expect("it runs");
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", node.pid())).expect("it runs");
         stat.split(' ').nth(9).and_then(|field| field.parse().ok()).expect("a number")
     };
     nodes.iter().map(of_node).sum()

@@ -1,6 +1,6 @@
 //! Pipelined gets at quorum on real nodes, which confirm them in batches.
 
-use crate::text_client::{TextClient, ring};
+use crate::real::ring;
 
 #[test]
 fn pipelined_gets_are_answered_in_order_and_see_the_writes_between_them() {
@@ -8,7 +8,7 @@ fn pipelined_gets_are_answered_in_order_and_see_the_writes_between_them() {
     // Some are too large for a batch, and together they fill several of its buffers.
     let value_of = |key: usize| format!("{key}.").repeat(key * 100);
     let hit = |key: &str, value: &str| format!("VALUE {key} 0 {}\r\n{value}\r\nEND\r\n", value.len());
-    let mut writer = TextClient::connect(&nodes[0].address);
+    let mut writer = nodes[0].client();
     (0..80).for_each(|key| writer.set(&format!("key-{key}"), 0, &value_of(key)));
     for node in &nodes {
         let (mut requests, mut expected) = (String::new(), String::new());
@@ -20,7 +20,7 @@ fn pipelined_gets_are_answered_in_order_and_see_the_writes_between_them() {
             requests += &format!("set changing 0 0 1\r\n{digit}\r\nget key-1\r\nget changing\r\n");
             expected += &format!("STORED\r\n{}{}", hit("key-1", &value_of(1)), hit("changing", &digit.to_string()));
         }
-        assert!(TextClient::connect(&node.address).request(&requests) == expected, "through {}", node.address);
+        assert!(node.client().request(&requests) == expected, "through {}", node.address);
         let metrics = node.get("/metrics");
         let compared = metrics.lines().find(|line| line.contains("hops_total") && line.contains("\"compare\""));
         assert!(compared.is_some_and(|line| !line.ends_with(" 0")), "{compared:?}");
@@ -45,9 +45,9 @@ fn a_cluster_answers_a_pipeline_of_writes_to_few_keys_like_a_single_node() {
     }
 
     let single = ring(1, &[]);
-    let expected = TextClient::connect(&single[0].address).request(&requests);
+    let expected = single[0].client().request(&requests);
 
     for node in &ring(3, &[]) {
-        assert!(TextClient::connect(&node.address).request(&requests) == expected, "through {}", node.address);
+        assert!(node.client().request(&requests) == expected, "through {}", node.address);
     }
 }

@@ -1,7 +1,7 @@
 //! `memring prestop` against an API server with a made-up CA, and a node of a ring of two.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::Output;
 use std::sync::Arc;
@@ -12,8 +12,7 @@ use memring_tls::{SecureStream, ServerConfig, Session, Verify};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::certificates::Authority;
-use crate::real::{Node, eventually, memring, nobody, runtime, serve_command, text};
-use crate::text_client::{TextClient, ring_of};
+use crate::real::{Node, eventually, memring, nobody, node_pair, ring_of, runtime, serve_command, text};
 
 /// The start of the line that explains why the API server was not queried.
 const UNREACHABLE: &str = "the API server request failed, assuming a restart: ";
@@ -237,12 +236,9 @@ fn a_wrong_flag_is_one_line() {
 
 #[test]
 fn a_pod_that_scaling_in_removes_has_left_the_ring_when_the_hook_ends() {
-    let [first, mut second] = Node::pair(["memring-0", "memring-2"]);
-    let mut client = TcpStream::connect(&second.address).expect("it answers");
-    client.write_all(b"set key 0 0 1\r\nv\r\n").expect("sent");
-    let mut stored = [0; 8];
-    client.read_exact(&mut stored).expect("answered");
-    assert_eq!(&stored, b"STORED\r\n");
+    let [first, mut second] = node_pair(["memring-0", "memring-2"]);
+    let mut client = second.client();
+    client.check("set key 0 0 1\r\nv\r\n", "STORED\r\n");
 
     let authority = Authority::new();
     let two = set(r#""replicas": 2"#);
@@ -251,9 +247,8 @@ fn a_pod_that_scaling_in_removes_has_left_the_ring_when_the_hook_ends() {
     let expected = "prestop: StatefulSet memring scales to 2 pods and removes this pod\n";
     assert!(said.starts_with(expected) && said.contains("prestop: drained: "), "{said}");
     assert_eq!(code, Some(0));
-    let mut log = second.log.by_ref().map(|line| line.expect("text"));
-    assert!(log.any(|line| line.contains(expected.trim_end())), "the node logs what its hook says");
-    assert!(log.any(|line| line.contains("prestop: drained: ")));
+    assert!(second.follow_log().any(|line| line.contains(expected.trim_end())), "the node logs what its hook says");
+    assert!(second.follow_log().any(|line| line.contains("prestop: drained: ")));
     eventually("the other hears of it", || (first.members() == 1).then_some(()));
     assert!(second.get("/api/drain").contains(r#""state":"drained""#));
     client.write_all(b"get key\r\n").expect("sent");
@@ -361,8 +356,8 @@ fn a_drain_that_takes_too_long_is_left_to_the_stop() {
 
 /// Starts a ring of these nodes, stores a key, and kills the last ones. Returns the first `running` nodes.
 fn ring_with_absent_members(names: &[&str], running: usize) -> Vec<Node> {
-    let mut nodes = ring_of(&Vec::from_iter(names.iter().map(|name| vec!["--name", name, "-t", "1"])));
-    TextClient::connect(&nodes[0].address).set("key", 0, "v");
+    let mut nodes = ring_of(names.iter().map(|name| (*name, vec!["-t", "1"])));
+    nodes[0].client().set("key", 0, "v");
 
     nodes.truncate(running);
     let absent = |node: &Node| node.get("/api/cluster").matches(r#""state":"failed""#).count();
@@ -381,7 +376,7 @@ fn a_scale_in_beside_a_broken_pod_keeps_the_majority() {
     assert!(code == Some(0) && said.contains("prestop: removed memring-3 from the ring\n"), "{said}");
 
     eventually("the first is alone", || (nodes[0].members() == 1).then_some(()));
-    let mut client = TextClient::connect(&nodes[0].address);
+    let mut client = nodes[0].client();
     assert_eq!(client.request("get key\r\n"), "VALUE key 0 1\r\nv\r\nEND\r\n");
     client.set("other", 0, "v");
 }

@@ -7,7 +7,7 @@ use std::process::Stdio;
 use roxmltree::Document;
 use serde_json::Value;
 
-use crate::real::{Node, Process, eventually, memring};
+use crate::real::{Node, Process, eventually, lone_node, memring, start_node};
 
 const GRAPH: &str = "/debug/flamegraph";
 
@@ -51,7 +51,7 @@ fn shows(picture: &[u8], functions: &[&str]) -> bool {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_profile_shows_what_serves_requests_and_hurts_none() {
-    let node = Node::start(&["--replicas", "1", "--profiling"]);
+    let node = start_node(&["--replicas", "1", "--profiling"]);
     let mut load = memring(&["bench", "--json", "--fill", "--keys", "1k", "--duration", "10m", "--warm-up", "0s"]);
     let mut load = Process::start(load.args(["--server", &node.address]).stdout(Stdio::piped()));
     eventually("the load runs", || (!node.get("/api/node").contains(r#""items":0,"#)).then_some(()));
@@ -80,7 +80,7 @@ fn a_profile_shows_what_serves_requests_and_hurts_none() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn whoever_goes_away_ends_the_profile() {
-    let node = Node::start(&["--replicas", "1", "--profiling"]);
+    let node = start_node(&["--replicas", "1", "--profiling"]);
     let first = begin(&node, &format!("{GRAPH}?seconds=60"), "");
     eventually("the first has begun", || (refused(&node, &format!("{PPROF}?seconds=1")).0 == 409).then_some(()));
     drop(first);
@@ -91,8 +91,8 @@ fn whoever_goes_away_ends_the_profile() {
 
 #[test]
 fn profiles_are_off_until_enabled() {
-    let off = Node::alone();
-    let on = Node::start(&["--replicas", "1", "--profiling"]);
+    let off = lone_node();
+    let on = start_node(&["--replicas", "1", "--profiling"]);
     for path in [GRAPH, PPROF] {
         let why = "profiles are off: start the node with --profiling\n";
         assert_eq!(refused(&off, path), (404, why.to_owned()));
@@ -110,11 +110,11 @@ fn only_who_may_see_keys_may_take_profiles() {
     let [users, token] = ["users", "token"].map(|name| folder.path().join(name).to_string_lossy().into_owned());
     std::fs::write(&users, "ann:x\n").expect("written");
     std::fs::write(&token, TOKEN).expect("written");
-    let node = Node::start(&["--replicas", "1", "--profiling", "--auth-file", &users]);
+    let node = start_node(&["--replicas", "1", "--profiling", "--auth-file", &users]);
     let (status, why) = refused(&node, GRAPH);
     assert!(status == 403 && why.contains("--auth-file") && why.contains("--admin-token-file"), "{status} {why}");
 
-    let node = Node::start(&["--replicas", "1", "--profiling", "--admin-token-file", &token]);
+    let node = start_node(&["--replicas", "1", "--profiling", "--admin-token-file", &token]);
     for path in [GRAPH, PPROF] {
         let why = "this needs the token of --admin-token-file or a client certificate\n";
         assert_eq!(refused(&node, path), (403, why.to_owned()));

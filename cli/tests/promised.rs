@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::real::{Node, capture, memring};
+use crate::real::{capture, lone_node, memring};
 use crate::repository::{files, read};
 
 fn promised(list: &str) -> Vec<String> {
@@ -53,7 +53,7 @@ fn every_variable_and_configuration_key_counts() {
 
 #[test]
 fn every_metric_is_exported() {
-    let text = Node::alone().get("/metrics");
+    let text = lone_node().get("/metrics");
     for name in promised("metrics.txt") {
         assert!(text.contains(&format!("# TYPE {name} ")), "{name}");
     }

@@ -1,16 +1,11 @@
 //! What an operator sees of real nodes while members go: `status`, the log, the metrics and `/api/safe-to-stop`.
 
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::Duration;
-
-use crate::real::{Node, capture, eventually, memring, signal};
-
-const LOG_TIMEOUT: Duration = Duration::from_secs(60);
+use crate::real::{Node, capture, eventually, memring, signal, start_node};
 
 /// Three nodes with complete copies.
 fn ring() -> [Node; 3] {
-    let first = Node::start(&["--name", "n1", "-t", "1"]);
-    let [second, third] = ["n2", "n3"].map(|name| Node::start(&["--name", name, "-t", "1", "--join", &first.peers]));
+    let first = start_node(&["--name", "n1", "-t", "1"]);
+    let [second, third] = ["n2", "n3"].map(|name| start_node(&["--name", name, "-t", "1", "--join", &first.peers]));
     eventually("a whole ring", || {
         let is_whole = |node: &&Node| {
             node.get("/api/cluster").matches(r#""state":"alive""#).count() == 3
@@ -26,19 +21,9 @@ fn status(node: &Node) -> (Option<i32>, String) {
     (code, output)
 }
 
-/// The first log line with this text. The node is killed if that does not come, which ends its log.
+/// Waits for the next log line with this text.
 fn log_line(node: &mut Node, text: &str) -> String {
-    let (process, (found, is_found)) = (node.process.0.id(), mpsc::channel::<()>());
-    std::thread::scope(|scope| {
-        scope.spawn(move || {
-            if is_found.recv_timeout(LOG_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
-                signal("KILL", process);
-            }
-        });
-        let line = node.log.by_ref().map_while(Result::ok).find(|line| line.contains(text));
-        drop(found);
-        line.unwrap_or_else(|| panic!("not logged: {text}"))
-    })
+    node.follow_log().find(|line| line.contains(text)).unwrap_or_else(|| panic!("not logged: {text}"))
 }
 
 #[test]
@@ -57,10 +42,10 @@ fn a_stop_waits_while_another_node_is_down_and_a_lost_quorum_is_reported() {
     let answer = first.get("/api/safe-to-stop");
     assert!(answer.starts_with("HTTP/1.0 503") && answer.contains(r#""safe":false,"reason":"n3 is down"#), "{answer}");
 
-    signal("TERM", second.process.0.id());
+    signal("TERM", second.pid());
     log_line(&mut second, "waiting for up to");
     assert_eq!(capture(&mut memring(&["set", "k", "v", "--server", &second.address])).0, Some(0));
-    signal("TERM", second.process.0.id());
+    signal("TERM", second.pid());
     assert!(log_line(&mut first, "1 of 3 nodes is up; quorum lost: writes fail").contains("WARN"));
     assert!(status(&first).1.lines().next().is_some_and(|line| line.contains("quorum lost")));
     let metrics = first.get("/metrics");
@@ -72,8 +57,8 @@ fn a_stop_waits_while_another_node_is_down_and_a_lost_quorum_is_reported() {
 
 #[test]
 fn status_says_that_a_new_number_of_copies_waits_for_the_other_nodes() {
-    let first = Node::start(&["--name", "n1", "-t", "1"]);
-    let mut second = Node::start(&["--name", "n2", "-t", "1", "--replicas", "2", "--join", &first.peers]);
+    let first = start_node(&["--name", "n1", "-t", "1"]);
+    let mut second = start_node(&["--name", "n2", "-t", "1", "--replicas", "2", "--join", &first.peers]);
     assert!(
         log_line(&mut second, "keeps 3 copies of each item until all members are started with --replicas 2")
             .contains("WARN")

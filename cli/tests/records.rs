@@ -90,7 +90,7 @@ fn a_lone_node_answers_record_by_record() {
     sign(&files, "n1");
     for io in ["auto", "epoll"] {
         let options = ["--io", io, "--replicas", "1", "--max-item-size", "1m"];
-        let node = TlsNode::start("n1", &files.path(""), serve(&files, "n1").args(options));
+        let node = TlsNode::start("n1", serve(&files, "n1").args(options));
         eventually("it has its ring", || (node.healthy_members() == ["n1"]).then_some(()));
         assert_replies_follow_requests(&node, &files);
         let mut client = Client::connect(&node, &files);
@@ -109,7 +109,7 @@ fn a_session_continues_on_another_worker() {
 
     for io in ["auto", "epoll"] {
         let options = ["--io", io, "--replicas", "1", "--threads", "2"];
-        let node = TlsNode::start("n1", &files.path(""), serve(&files, "n1").args(options));
+        let node = TlsNode::start("n1", serve(&files, "n1").args(options));
 
         eventually("a move", || {
             let mut client = Client::connect(&node, &files);

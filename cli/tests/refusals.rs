@@ -50,7 +50,7 @@ impl TlsCluster {
 /// A node that wants to be the fourth.
 fn fourth(cluster: &TlsCluster, serve: &mut Command) -> TlsNode {
     let join: Vec<String> = cluster.nodes.iter().map(|node| node.peers.to_string()).collect();
-    TlsNode::start("n4", &cluster.files.path(""), serve.args(["--join", &join.join(",")]))
+    TlsNode::start("n4", serve.args(["--join", &join.join(",")]))
 }
 
 /// It says why it is not let in.
@@ -79,7 +79,7 @@ fn a_probe_of_the_port_for_nodes_is_no_refusal() {
     write_key(&files, '1');
     sign(&files, "n1");
     for (name, mut serve) in [("n1", serve(&files, "n1")), ("n2", serve_plain("n2"))] {
-        let node = TlsNode::start(name, &files.path(""), &mut serve);
+        let node = TlsNode::start(name, &mut serve);
         let mut probe = TcpStream::connect(node.peers).expect("it listens");
         probe.shutdown(Shutdown::Write).expect("closed");
         probe.read_to_end(&mut Vec::new()).expect("the node closes too");
@@ -96,7 +96,7 @@ fn a_handshake_that_is_begun_and_left_is_a_refusal() {
     let files = Authority::new();
     write_key(&files, '1');
     sign(&files, "n1");
-    let node = TlsNode::start("n1", &files.path(""), &mut serve(&files, "n1"));
+    let node = TlsNode::start("n1", &mut serve(&files, "n1"));
     // The first bytes of a record of TLS.
     TcpStream::connect(node.peers).and_then(|mut other| other.write_all(&[22, 3, 1])).expect("sent");
     eventually("it is refused", || node.log().into_iter().find(|line| line.contains("refused a node")));
@@ -189,7 +189,7 @@ fn a_node_that_was_killed_is_not_taken_for_another() {
     drop(killed);
     let mut serve = serve(&cluster.files, "n2");
     serve.env("MEMRING_PEER_PORT", port.port().to_string()).args(["--join", &join.to_string()]);
-    cluster.nodes.push(TlsNode::start("n2", &cluster.files.path(""), &mut serve));
+    cluster.nodes.push(TlsNode::start("n2", &mut serve));
     eventually("it has rejoined", || cluster.is_healthy().then_some(()));
     assert!(cluster.nodes.iter().all(|node| node.tls_stat("refused_peers") == 0));
 }

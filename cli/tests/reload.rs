@@ -1,10 +1,8 @@
 //! SIGHUP applies a changed configuration file to a real node, and logs what it did.
 
-use std::cell::RefCell;
 use std::path::PathBuf;
 
-use crate::real::{Node, eventually, signal};
-use crate::text_client::Connection;
+use crate::real::{Client, Node, eventually, signal, start_node};
 
 const RATE_EXCEEDED: &str = "SERVER_ERROR rate limit exceeded";
 
@@ -20,7 +18,7 @@ impl Configured {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("memring.toml");
         std::fs::write(&path, text).expect("written");
-        let node = Node::start(&[&["--config", path.to_str().expect("text")], arguments].concat());
+        let node = start_node(&[&["--config", path.to_str().expect("text")], arguments].concat());
         Self { node, path, _folder: folder }
     }
 
@@ -31,10 +29,10 @@ impl Configured {
     }
 
     fn hang_up(&mut self) -> Vec<String> {
-        signal("HUP", self.node.process.0.id());
+        signal("HUP", self.node.pid());
         let mut lines = Vec::new();
-        for line in self.node.log.by_ref() {
-            let line = line.expect("text").replace(self.path.to_str().expect("text"), "FILE");
+        for line in self.node.follow_log() {
+            let line = line.replace(self.path.to_str().expect("text"), "FILE");
             let line = line.split_once(' ').expect("a time").1.trim_start().to_owned();
             let is_last = line.contains("reloaded --config") || line.contains("cannot reload");
             if is_last || line.starts_with("INFO changed ") || line.starts_with("WARN cannot change ") {
@@ -48,80 +46,68 @@ impl Configured {
     }
 
     fn connect(&self) -> Client {
-        Client(RefCell::new(Connection::open(&self.node.address)))
+        self.node.client()
     }
 }
 
-struct Client(RefCell<Connection>);
+/// Returns the first line of the reply.
+fn request(client: &mut Client, request: &str) -> String {
+    client.send(format!("{request}\r\n")).line()
+}
 
-impl Client {
-    fn line(&self) -> String {
-        self.0.borrow_mut().line()
-    }
+fn stat(client: &mut Client, group: &str, name: &str) -> String {
+    client.stats(&format!("stats {group}")).0.remove(name).expect(name)
+}
 
-    /// The first line of the answer.
-    fn request(&self, request: &str) -> String {
-        self.0.borrow_mut().send(format!("{request}\r\n")).line()
-    }
+fn megabytes(client: &mut Client, group: &str, name: &str) -> u64 {
+    stat(client, group, name).parse::<u64>().expect("a number") >> 20
+}
 
-    fn stat(&self, group: &str, name: &str) -> String {
-        let lines =
-            std::iter::once(self.request(&format!("stats {group}"))).chain(std::iter::repeat_with(|| self.line()));
-        let lines: Vec<String> = lines.take_while(|line| line != "END").collect();
-        lines.iter().find_map(|line| line.strip_prefix(&format!("STAT {name} "))).expect(name).to_owned()
+fn fill(client: &mut Client, prefix: &str, megabytes: usize) {
+    let value = "x".repeat(8192);
+    for number in 0..megabytes * 128 {
+        assert_eq!(request(client, &format!("set {prefix}{number} 0 0 8192\r\n{value}")), "STORED");
     }
+}
 
-    fn megabytes(&self, group: &str, name: &str) -> u64 {
-        self.stat(group, name).parse::<u64>().expect("a number") >> 20
-    }
-
-    fn fill(&self, prefix: &str, megabytes: usize) {
-        let value = "x".repeat(8192);
-        for number in 0..megabytes * 128 {
-            assert_eq!(self.request(&format!("set {prefix}{number} 0 0 8192\r\n{value}")), "STORED");
-        }
-    }
-
-    /// How many of 20 pipelined gets are refused.
-    fn refusals(&self, key: &str) -> usize {
-        let first = self.request(&vec![format!("get {key}"); 20].join("\r\n"));
-        let answers = std::iter::once(first).chain((1..20).map(|_| self.line()));
-        answers.filter(|answer| answer == RATE_EXCEEDED).count()
-    }
+/// How many of 20 pipelined gets are refused.
+fn refusals(client: &mut Client, key: &str) -> usize {
+    client.send(format!("get {key}\r\n").repeat(20));
+    (0..20).filter(|_| client.line() == RATE_EXCEEDED).count()
 }
 
 #[test]
 fn a_full_cache_grows_and_shrinks_with_the_memory_limit() {
     let mut node = Configured::start("memory-limit = 8", &["--replicas", "1"]);
-    let client = node.connect();
-    client.fill("old", 10);
+    let mut client = node.connect();
+    fill(&mut client, "old", 10);
     assert_eq!(
         node.reload("memory-limit = '16m'"),
         ["INFO changed memory-limit from 8m to 16m", "INFO reloaded --config FILE: 1 applied, 0 not applied"]
     );
-    client.fill("new", 10);
-    assert!(client.megabytes("", "bytes") >= 12);
+    fill(&mut client, "new", 10);
+    assert!(megabytes(&mut client, "", "bytes") >= 12);
     assert_eq!(node.reload("memory-limit = 4")[0], "INFO changed memory-limit from 16m to 4m");
-    eventually("items are evicted without further writes", || (client.megabytes("", "bytes") < 4).then_some(()));
-    assert_ne!(client.stat("", "curr_items"), "0");
+    eventually("items are evicted without further writes", || (megabytes(&mut client, "", "bytes") < 4).then_some(()));
+    assert_ne!(stat(&mut client, "", "curr_items"), "0");
 
-    assert_eq!(client.request("cache_memlimit 32"), "OK");
+    assert_eq!(request(&mut client, "cache_memlimit 32"), "OK");
     assert_eq!(node.hang_up(), ["INFO reloaded --config FILE: 0 applied, 0 not applied"]);
-    assert_eq!(client.megabytes("settings", "maxbytes"), 32);
+    assert_eq!(megabytes(&mut client, "settings", "maxbytes"), 32);
 }
 
 #[test]
 fn a_memory_limit_that_would_do_harm_is_refused() {
     let mut node = Configured::start("memory-limit = 128\nmax-item-size = '2m'", &["--replicas", "1", "-M"]);
-    let client = node.connect();
-    client.fill("key", 6);
+    let mut client = node.connect();
+    fill(&mut client, "key", 6);
     for (text, end) in [
         ("", "64m: the file no longer sets it; set it to evict items"),
         ("memory-limit = 2", "2m: it is less than twice the max-item-size in force, 2m"),
         ("memory-limit = 4", "4m: the items do not fit, and evictions are disabled"),
     ] {
         assert_eq!(node.reload(text)[0], format!("WARN cannot change memory-limit from 128m to {end}"));
-        assert_eq!(client.megabytes("settings", "maxbytes"), 128);
+        assert_eq!(megabytes(&mut client, "settings", "maxbytes"), 128);
     }
 }
 
@@ -129,12 +115,12 @@ fn a_memory_limit_that_would_do_harm_is_refused() {
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn levels_decide_the_next_request() {
     let mut node = Configured::start("", &["--replicas", "2", "--name", "n1"]);
-    let second = Node::start(&["--replicas", "2", "--name", "n2", "--join", &node.node.peers]);
+    let second = start_node(&["--replicas", "2", "--name", "n2", "--join", &node.node.peers]);
     eventually("both hold their share", || (second.is_synced() && node.node.members() == 2).then_some(()));
     drop(second);
-    let client = node.connect();
-    let set = |key: &str| client.request(&format!("set {key} 0 0 1\r\nx"));
-    eventually("one copy is enough", || (set("key") == "STORED").then_some(()));
+    let mut client = node.connect();
+    let set = |client: &mut Client, key: &str| request(client, &format!("set {key} 0 0 1\r\nx"));
+    eventually("one copy is enough", || (set(&mut client, "key") == "STORED").then_some(()));
 
     assert_eq!(
         node.reload("read = 'all'\nunmet = 'error'\n[[namespace]]\nprefix = 'lock:'\nwrite = 'all'"),
@@ -145,22 +131,22 @@ fn levels_decide_the_next_request() {
             "INFO reloaded --config FILE: 3 applied, 0 not applied",
         ]
     );
-    assert!(client.request("get key").starts_with("SERVER_ERROR"));
-    assert!(set("lock:1").starts_with("SERVER_ERROR"));
-    assert_eq!(client.stat("settings", "namespace_1"), "prefix=lock:,read=all,write=all");
+    assert!(request(&mut client, "get key").starts_with("SERVER_ERROR"));
+    assert!(set(&mut client, "lock:1").starts_with("SERVER_ERROR"));
+    assert_eq!(stat(&mut client, "settings", "namespace_1"), "prefix=lock:,read=all,write=all");
 
     node.reload("write = 'all'");
-    assert!(set("key").starts_with("SERVER_ERROR"));
+    assert!(set(&mut client, "key").starts_with("SERVER_ERROR"));
     assert_eq!(node.reload("write = 'all'\nsloppy = true")[0], "INFO changed sloppy from false to true");
-    eventually("a hint counts as a copy", || (set("key") == "STORED").then_some(()));
-    assert_eq!(client.request("mg key"), "HD");
+    eventually("a hint counts as a copy", || (set(&mut client, "key") == "STORED").then_some(()));
+    assert_eq!(request(&mut client, "mg key"), "HD");
 }
 
 #[test]
 fn shares_of_known_prefixes_change() {
     let table = |prefix: &str, max: &str| format!("[[namespace]]\nprefix = '{prefix}'\nmemory_max = '{max}'\n");
     let mut node = Configured::start(&table("a:", "50%"), &["--replicas", "1"]);
-    let client = node.connect();
+    let mut client = node.connect();
     assert_eq!(
         node.reload(&(table("a:", "2m") + &table("b:", "1m"))),
         [
@@ -169,31 +155,33 @@ fn shares_of_known_prefixes_change() {
             "INFO reloaded --config FILE: 1 applied, 1 not applied",
         ]
     );
-    client.fill("a:", 8);
-    eventually("the prefix keeps to its share", || (client.megabytes("namespaces", "1:bytes") <= 3).then_some(()));
+    fill(&mut client, "a:", 8);
+    eventually("the prefix keeps to its share", || {
+        (megabytes(&mut client, "namespaces", "1:bytes") <= 3).then_some(())
+    });
 }
 
 #[test]
 fn rate_limits_reach_open_connections() {
     let mut node = Configured::start("", &["--replicas", "1"]);
-    let client = node.connect();
-    assert_eq!(client.refusals("a:1"), 0);
+    let mut client = node.connect();
+    assert_eq!(refusals(&mut client, "a:1"), 0);
     let limit = |rate: &str| format!("[[limit]]\nprefix = 'a:'\n{rate}");
     assert_eq!(
         node.reload(&limit("operations = 1"))[0],
         "INFO changed operations of limit \"prefix=a:\" from unlimited to 1"
     );
-    eventually("a new limit applies", || (client.refusals("a:1") > 0).then_some(()));
-    assert_eq!(client.refusals("b:1"), 0);
+    eventually("a new limit applies", || (refusals(&mut client, "a:1") > 0).then_some(()));
+    assert_eq!(refusals(&mut client, "b:1"), 0);
     node.reload(&limit("operations = 1000000"));
-    eventually("a higher limit applies", || (client.refusals("a:1") == 0).then_some(()));
+    eventually("a higher limit applies", || (refusals(&mut client, "a:1") == 0).then_some(()));
     node.reload(&limit("bytes = 10"));
-    eventually("a limit of bytes applies", || (client.refusals("a:1") > 0).then_some(()));
-    let refused = |client: &Client| client.stat("", "requests_limited").parse::<u64>().expect("a number");
-    let before = refused(&client);
+    eventually("a limit of bytes applies", || (refusals(&mut client, "a:1") > 0).then_some(()));
+    let refused = |client: &mut Client| client.stat("requests_limited");
+    let before = refused(&mut client);
     assert_eq!(node.reload("")[0], "INFO changed bytes of limit \"prefix=a:\" from 10 to unlimited");
-    eventually("the limit is gone", || (client.refusals("a:1") == 0).then_some(()));
-    assert!(before > 0 && refused(&client) >= before, "the counter never goes back");
+    eventually("the limit is gone", || (refusals(&mut client, "a:1") == 0).then_some(()));
+    assert!(before > 0 && refused(&mut client) >= before, "the counter never goes back");
 }
 
 #[test]
@@ -201,13 +189,13 @@ fn a_user_gets_new_limits_and_keeps_the_same_rights() {
     let users = tempfile::NamedTempFile::new().expect("a file");
     std::fs::write(users.path(), "ann:x:role=read-only\nbob:y\n").expect("written");
     let mut node = Configured::start("", &["--replicas", "1", "--auth-file", users.path().to_str().expect("text")]);
-    let [ann, bob, stranger] = [(); 3].map(|()| node.connect());
-    assert_eq!([ann.request("set a 0 0 5\r\nann x"), bob.request("set a 0 0 5\r\nbob y")], ["STORED"; 2]);
+    let [mut ann, mut bob, mut stranger] = [(); 3].map(|()| node.connect());
+    assert_eq!([request(&mut ann, "set a 0 0 5\r\nann x"), request(&mut bob, "set a 0 0 5\r\nbob y")], ["STORED"; 2]);
     node.reload("[[limit]]\nuser = 'ann'\noperations = 1");
-    eventually("the user's limit applies", || (ann.refusals("key") > 0).then_some(()));
-    assert_eq!(bob.refusals("key"), 0);
-    assert!(ann.request("delete key").starts_with("CLIENT_ERROR"));
-    assert_eq!(stranger.request("get key"), "CLIENT_ERROR unauthenticated");
+    eventually("the user's limit applies", || (refusals(&mut ann, "key") > 0).then_some(()));
+    assert_eq!(refusals(&mut bob, "key"), 0);
+    assert!(request(&mut ann, "delete key").starts_with("CLIENT_ERROR"));
+    assert_eq!(request(&mut stranger, "get key"), "CLIENT_ERROR unauthenticated");
 }
 
 #[test]
@@ -223,8 +211,11 @@ fn every_change_that_is_not_applied_is_logged_with_its_reason() {
             "INFO reloaded --config FILE: 0 applied, 4 not applied",
         ]
     );
-    let client = node.connect();
-    assert_eq!((client.megabytes("settings", "maxbytes"), &*client.stat("settings", "write_level")), (32, "quorum"));
+    let mut client = node.connect();
+    assert_eq!(
+        (megabytes(&mut client, "settings", "maxbytes"), &*stat(&mut client, "settings", "write_level")),
+        (32, "quorum")
+    );
     let tables: String = (0..50).map(|number| format!("[[namespace]]\nprefix = 'p{number}'\nread = 1\n")).collect();
     assert_eq!(node.reload(&format!("replicas = 1\nthreads = 1\n{tables}")).len(), 51, "no line is suppressed");
 }
@@ -232,11 +223,14 @@ fn every_change_that_is_not_applied_is_logged_with_its_reason() {
 #[test]
 fn a_bad_file_changes_nothing() {
     let mut node = Configured::start("memory-limit = 32", &["--replicas", "1"]);
-    let client = node.connect();
-    let check = |lines: Vec<String>, reason: &str| {
+    let mut client = node.connect();
+    let mut check = |lines: Vec<String>, reason: &str| {
         let is_logged = lines[0].starts_with("ERROR cannot reload the configuration, so nothing changed: ");
         assert!(is_logged && lines[0].contains(reason), "{lines:?}");
-        assert_eq!((client.megabytes("settings", "maxbytes"), &*client.stat("settings", "read_level")), (32, "quorum"));
+        assert_eq!(
+            (megabytes(&mut client, "settings", "maxbytes"), &*stat(&mut client, "settings", "read_level")),
+            (32, "quorum")
+        );
     };
     for (rest, reason) in [
         ("= 1", "FILE: line 3"),

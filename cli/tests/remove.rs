@@ -3,11 +3,11 @@
 use serde_json::{Value, json};
 
 use crate::operator::{finds, run, sees, stores, three};
-use crate::real::{Node, eventually, signal};
+use crate::real::{eventually, node_pair, signal};
 
 #[test]
 fn only_a_member_that_is_down_is_removed() {
-    let [first, _second] = Node::pair(["n1", "n2"]);
+    let [first, _second] = node_pair(["n1", "n2"]);
     for (arguments, code, error) in [
         (&["n2"][..], 1, "n2 is up: run memring drain with its address, or stop it first"),
         (&["--force", "n1"], 1, "n1 is up: "),
@@ -26,7 +26,7 @@ fn only_a_member_that_is_down_is_removed() {
 fn a_removed_node_that_returns_starts_empty() {
     let [first, second, third] = three(&[]);
     assert_eq!(run(&first, &["set", "old", "v", "--level", "all"]).0, Some(0));
-    signal("STOP", third.process.0.id());
+    signal("STOP", third.pid());
     sees(&first, "n1 alive, n2 alive, n3 failed");
     let (code, output, error) = run(&first, &["remove", "n3", "--json"]);
     let plan = json!({"remove": ["n3"], "remain": ["n1", "n2"], "quorum": true, "partitions_lost": 0, "partitions_at_risk": 0});
@@ -35,7 +35,7 @@ fn a_removed_node_that_returns_starts_empty() {
     assert_eq!(run(&first, &["remove", "n3"]).1, "already removed: n3\n");
     eventually("it is deleted", || (run(&first, &["delete", "old"]).0 == Some(0)).then_some(()));
     stores(&first, "new", "v");
-    signal("CONT", third.process.0.id());
+    signal("CONT", third.pid());
     sees(&first, "n1 alive, n2 alive, n3 alive");
     finds(&third, "new", "v");
     assert_eq!(run(&third, &["get", "old", "--level", "one"]).1, "");
@@ -47,7 +47,7 @@ fn members_that_fall_silent_together_can_be_removed_by_force() {
     let [first, second, third] = three(&[]);
     stores(&first, "k", "v");
     finds(&first, "k", "v");
-    [&second, &third].iter().for_each(|node| signal("STOP", node.process.0.id()));
+    [&second, &third].iter().for_each(|node| signal("STOP", node.pid()));
     eventually("the quorum is lost", || {
         first.get("/api/findings").contains("memring remove --force n2 n3").then_some(())
     });

@@ -36,7 +36,7 @@ fn a_certificate_that_others_would_refuse_is_not_taken() {
     let (files, other) = (Authority::new(), Authority::new());
     write_key(&files, '1');
     sign(&files, "n1");
-    let node = TlsNode::start("n1", &files.path(""), &mut serve(&files, "n1"));
+    let node = TlsNode::start("n1", &mut serve(&files, "n1"));
     let expires = node.tls_stat("cert_expires");
     let assert_refused = |why: &str| {
         assert!(refresh(&node).starts_with("SERVER_ERROR"), "{why}");
@@ -59,7 +59,7 @@ fn a_fault_of_the_certificate_in_use_is_logged_and_holds_no_other_file_back() {
     let files = Authority::new();
     write_key(&files, '1');
     renew(&files, ended());
-    let node = TlsNode::start("n1", &files.path(""), &mut serve(&files, "n1"));
+    let node = TlsNode::start("n1", &mut serve(&files, "n1"));
     assert!(has_warned(&node, "its certificate has expired"), "{:#?}", node.log());
     let before = stats(&node, "stats tls").remove("gossip_keys");
     write_key(&files, '2');
@@ -73,7 +73,7 @@ fn a_certificate_from_a_clock_that_is_ahead_is_taken_once_it_is_valid() {
     let files = Authority::new();
     write_key(&files, '1');
     sign(&files, "n1");
-    let node = TlsNode::start("n1", &files.path(""), &mut serve(&files, "n1"));
+    let node = TlsNode::start("n1", &mut serve(&files, "n1"));
     assert!(uses_its_file(&node, &files));
     // The CA dates its certificates back by an hour.
     let validity = for_days(3);
@@ -87,11 +87,7 @@ fn statistics_describe_tls_as_memcacheds_do() {
     let files = Authority::new();
     write_key(&files, '1');
     sign(&files, "n1");
-    let node = TlsNode::start(
-        "n1",
-        &files.path(""),
-        serve(&files, "n1").args(["--tls-verify", "require", "--tls-min-version", "1.3"]),
-    );
+    let node = TlsNode::start("n1", serve(&files, "n1").args(["--tls-verify", "require", "--tls-min-version", "1.3"]));
     let settings = stats(&node, "stats settings");
     for (name, value) in [
         ("ssl_enabled", "yes"),
@@ -110,7 +106,7 @@ fn statistics_describe_tls_as_memcacheds_do() {
     let is_reset = || refresh(&node) == "OK" && number("time_since_server_cert_refresh") == 0;
     eventually("a refresh resets the time", || is_reset().then_some(()));
 
-    let plain = TlsNode::start("n2", &files.path(""), &mut serve_plain("n2"));
+    let plain = TlsNode::start("n2", &mut serve_plain("n2"));
     assert_eq!(stats(&plain, "stats settings")["ssl_enabled"], "no");
     assert!(!stats(&plain, "stats").contains_key("time_since_server_cert_refresh"));
 }
@@ -130,7 +126,7 @@ fn the_check_and_the_log_name_cas_that_are_refused_or_expire_soon() {
     let (code, _, warnings) = capture(serve(&files, "n1").arg("--check"));
     assert_eq!((code, warnings.lines().count()), (Some(0), 3), "{warnings}");
 
-    let node = TlsNode::start("n1", &files.path(""), &mut serve(&files, "n1"));
+    let node = TlsNode::start("n1", &mut serve(&files, "n1"));
     for expected in [
         r#"ca.crt: certificate 2 ("n1.prod.memring") is not marked"#,
         r#"ca.crt: certificate 3 ("memring CA") has expired"#,
@@ -150,7 +146,7 @@ fn ssl_cert_file_replaces_the_cas_of_the_system() {
     let files = Authority::new();
     write_key(&files, '1');
     sign(&files, "n1");
-    let node = TlsNode::start("n1", &files.path(""), &mut serve(&files, "n1"));
+    let node = TlsNode::start("n1", &mut serve(&files, "n1"));
     let ping = |file: String| {
         let mut ping = memring(&["ping", "--tls", "--server", &node.clients.to_string()]);
         capture(ping.env("SSL_CERT_FILE", file).env_remove("SSL_CERT_DIR"))

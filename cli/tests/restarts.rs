@@ -5,7 +5,6 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
@@ -13,54 +12,43 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use memring_launcher::prerequisite::{Provider, has_program, require};
-use tempfile::TempDir;
 
-use crate::real::{Node, Process, capture, copy_environment, eventually, memring, signal, unused_port};
-use crate::text_client::send_and_quit;
+use crate::real::{Cluster, MEMRING, Node, Process, capture, eventually, memring, send_and_quit};
 
 /// Requests that are sent before their answers are read.
 const BATCH: usize = 16;
 
-struct Cluster {
-    folder: TempDir,
-    ports: [u16; 3],
-    /// `{}` stands for a path of the node's own.
-    arguments: Vec<String>,
-    file_bytes_max: Option<usize>,
-    nodes: Vec<Node>,
-}
+/// The nodes n0, n1 and n2.
+struct Restartable(Cluster);
 
-impl Cluster {
-    fn start(arguments: &[&str]) -> Self {
-        Self::start_with_limit(arguments, None)
+impl Restartable {
+    fn start(options: &[&str]) -> Self {
+        Self::start_under(&[], options)
     }
 
-    fn start_with_limit(arguments: &[&str], file_bytes_max: Option<usize>) -> Self {
-        let (folder, ports) = (tempfile::tempdir().expect("a folder"), [(); 3].map(|()| unused_port()));
-        let arguments = arguments.iter().map(|argument| (*argument).to_owned()).collect();
-        let mut cluster = Self { folder, ports, arguments, file_bytes_max, nodes: Vec::new() };
+    /// Starts the nodes through a program such as a shell.
+    fn start_under(wrapper: &[&str], options: &[&str]) -> Self {
+        let nodes = ["n0", "n1", "n2"].map(|name| Node::memring(MEMRING, name));
+        let mut cluster = Self(Cluster::new(nodes).expect("a folder"));
+        for node in &mut cluster.0.nodes {
+            node.add_options(["-t", "1", "--unmet", "error"]).wrap(wrapper.iter().copied());
+        }
+
+        cluster.set_options(options);
         cluster.start_all();
         cluster
     }
 
-    fn path(&self, node: usize) -> PathBuf {
-        self.folder.path().join(format!("n{node}"))
+    /// Replaces the options of later starts. `{}` stands for a path of the node's own.
+    fn set_options(&mut self, options: &[&str]) {
+        for node in 0..3 {
+            let path = self.path(node).display().to_string();
+            self.0.nodes[node].set_overrides(options.iter().map(|option| option.replace("{}", &path)));
+        }
     }
 
-    fn spawn(&self, node: usize) -> Node {
-        let (name, join) = (format!("n{node}"), self.ports.map(|port| format!("127.0.0.1:{port}")).join(","));
-        let path = self.path(node).display().to_string();
-        let own: Vec<String> = self.arguments.iter().map(|argument| argument.replace("{}", &path)).collect();
-        let mut arguments = vec!["--name", &name, "--join", &join, "--expect", "3", "-t", "1", "--unmet", "error"];
-        arguments.extend(own.iter().map(String::as_str));
-        let peer_port = self.ports[node].to_string();
-        let Some(bytes) = self.file_bytes_max else { return Node::start_at(&peer_port, &arguments) };
-
-        let serve = memring(&["serve", "--port", "0", "--peer-port", &peer_port, "--admin-port", "0"]);
-        let mut limited = Command::new("sh");
-        limited.args(["-c", &format!("trap '' XFSZ; ulimit -f {}; exec \"$0\" \"$@\"", bytes / 512)]);
-        copy_environment(&serve, &mut limited);
-        Node::run(limited.arg(serve.get_program()).args(serve.get_args()).args(arguments))
+    fn path(&self, node: usize) -> PathBuf {
+        self.0.folder.join(format!("n{node}"))
     }
 
     fn start_all(&mut self) {
@@ -69,29 +57,29 @@ impl Cluster {
 
     /// Starts this node and all later ones at once.
     fn start_from(&mut self, first: usize) {
-        let started: Vec<Node> = std::thread::scope(|scope| {
-            let cluster = &*self;
-            let starting: Vec<_> = (first..3).map(|node| scope.spawn(move || cluster.spawn(node))).collect();
-            starting.into_iter().map(|node| node.join().expect("it starts")).collect()
-        });
-        self.nodes.splice(first.., started);
-        self.nodes.iter().for_each(until_synced);
+        self.0.nodes[first..].iter_mut().try_for_each(Node::start).expect("they start");
+
+        for node in &mut self.0.nodes {
+            node.wait_until(|node| node.get_ok("/startupz").map(drop)).expect("it holds its share");
+        }
     }
 
-    fn stop(&mut self, nodes: Range<usize>, signal_name: &str) {
-        self.nodes[nodes.clone()].iter().for_each(|node| signal(signal_name, node.process.0.id()));
-        for node in &mut self.nodes[nodes] {
-            node.process.0.wait().expect("it ends");
+    fn stop(&mut self, nodes: Range<usize>, signal: &str) {
+        self.0.nodes[nodes.clone()].iter().try_for_each(|node| node.signal(signal)).expect("they run");
+
+        for node in &mut self.0.nodes[nodes] {
+            node.wait_exit().expect("it exits");
         }
     }
 
     /// Starts the last node again. Returns its log line about the copying, and its traffic with the other nodes until then.
     fn start_last(&mut self) -> (String, u64) {
-        self.nodes[2] = self.spawn(2);
-        let mut lines = self.nodes[2].log.by_ref().map(|line| line.expect("text"));
-        lines.find(|line| line.contains("copying ")).expect("it logs the beginning");
-        let end = lines.find_map(|line| Some(line[line.find("copied ")?..].to_owned())).expect("it logs the end");
-        (end, tcp_bytes(&self.nodes[2]))
+        let node = &mut self.0.nodes[2];
+        node.start().expect("it starts");
+
+        node.follow_log().find(|line| line.contains("copying ")).expect("it logs the beginning");
+        let end = node.follow_log().find_map(|line| Some(line[line.find("copied ")?..].to_owned()));
+        (end.expect("it logs the end"), tcp_bytes(node))
     }
 
     fn set(&self, keys: Range<usize>, value_bytes: usize) {
@@ -112,27 +100,20 @@ impl Cluster {
         request: impl Fn(usize) -> String,
         is_good: impl Fn(&str) -> bool,
     ) -> Vec<String> {
-        let stream = TcpStream::connect(&self.nodes[0].address).expect("it listens");
-        let send_batch = |batch: &[usize]| {
-            let requests: String = batch.iter().map(|key| request(*key)).collect();
-            (&stream).write_all(requests.as_bytes()).expect("sent");
-            let lines = BufReader::new(&stream).lines().take(batch.len());
-            let answers: Vec<String> = lines.map(|line| line.expect("an answer")).collect();
+        let mut client = self.0.nodes[0].client();
+        let mut send_batch = |batch: &[usize]| {
+            client.send(batch.iter().map(|key| request(*key)).collect::<String>());
+            let answers: Vec<String> = batch.iter().map(|_| client.line()).collect();
             answers.iter().all(|line| is_good(line)).then_some(answers)
         };
+
         let keys: Vec<usize> = keys.collect();
         keys.chunks(BATCH).flat_map(|batch| eventually("the cluster answers", || send_batch(batch))).collect()
     }
 }
 
-fn until_synced(node: &Node) {
-    eventually("it holds its share", || node.is_synced().then_some(()));
-}
-
 fn stat(node: &Node, name: &str) -> u64 {
-    let stats = send_and_quit(node, "stats\r\n");
-    let value = stats.lines().find_map(|line| line.strip_prefix(&format!("STAT {name} ")));
-    value.expect("it has this statistic").parse().expect("a number")
+    node.client().stat(name)
 }
 
 fn stored_keys(node: &Node) -> BTreeSet<String> {
@@ -143,7 +124,7 @@ fn stored_keys(node: &Node) -> BTreeSet<String> {
 /// What a node has sent and received on its open TCP connections, as the kernel counts it.
 fn tcp_bytes(node: &Node) -> u64 {
     let (_, sockets, _) = capture(Command::new("ss").arg("-tinpHO"));
-    let own = sockets.lines().filter(|line| line.contains(&format!("pid={},", node.process.0.id())));
+    let own = sockets.lines().filter(|line| line.contains(&format!("pid={},", node.pid())));
     let count =
         |word: &str| word.strip_prefix("bytes_acked:").or(word.strip_prefix("bytes_received:"))?.parse::<u64>().ok();
     own.flat_map(str::split_whitespace).filter_map(count).sum()
@@ -159,11 +140,11 @@ fn size(name: &str, default: usize) -> usize {
 #[expect(clippy::disallowed_methods, reason = "the node must be away for a real time")]
 fn a_full_cache_survives_the_restart_of_one_member_and_of_all() {
     let (megabytes, value_bytes) = (size("RESTART_MEMORY_MB", 256), size("RESTART_VALUE_BYTES", 16_000));
-    let mut cluster = Cluster::start(&["-m", &megabytes.to_string(), "-I", "1m", "--data-dir", "{}"]);
+    let mut cluster = Restartable::start(&["-m", &megabytes.to_string(), "-I", "1m", "--data-dir", "{}"]);
     let filled = (megabytes << 20) / value_bytes * 11 / 10;
     cluster.set(0..filled, value_bytes);
-    assert!(stat(&cluster.nodes[2], "evictions") > 0, "the cache is full");
-    let data = stat(&cluster.nodes[2], "curr_items") * value_bytes as u64;
+    assert!(stat(&cluster.0.nodes[2], "evictions") > 0, "the cache is full");
+    let data = stat(&cluster.0.nodes[2], "curr_items") * value_bytes as u64;
     let percent = |bytes: u64| bytes as f64 * 100.0 / data as f64;
 
     cluster.stop(2..3, "TERM");
@@ -195,19 +176,19 @@ fn a_full_cache_survives_the_restart_of_one_member_and_of_all() {
 #[expect(clippy::disallowed_methods, reason = "the nodes must be away for a real time")]
 fn a_full_sloppy_cache_survives_a_long_stop_of_the_majority() {
     let options = ["-m", "16", "--data-dir", "{}", "--sloppy", "--refound-after", "10s", "--stop-wait", "1s"];
-    let mut cluster = Cluster::start(&options);
+    let mut cluster = Restartable::start(&options);
     let keys = 0..3000;
     cluster.set(keys.clone(), 8000);
-    assert!(stat(&cluster.nodes[0], "evictions") > 0, "the cache is full");
+    assert!(stat(&cluster.0.nodes[0], "evictions") > 0, "the cache is full");
     // Each node evicts on its own, and with `--sloppy` a saved item is kept only if no replica has evicted it.
-    let before = cluster.nodes.iter().map(stored_keys).reduce(|all, own| &all & &own).expect("there are nodes").len();
+    let before = cluster.0.nodes.iter().map(stored_keys).reduce(|all, own| &all & &own).expect("there are nodes").len();
 
     cluster.stop(1..3, "TERM");
     std::thread::sleep(Duration::from_secs(12));
     cluster.start_from(1);
     let after = cluster.hits(keys);
     assert!(before > 1000 && after * 100 >= before * 99, "{after} of {before} items kept");
-    for node in &cluster.nodes[1..] {
+    for node in &cluster.0.nodes[1..] {
         let fetched = stat(node, "recovery_bytes");
         assert!(fetched < 1 << 20, "it fetched {fetched} bytes instead of keeping its saved items");
     }
@@ -215,12 +196,12 @@ fn a_full_sloppy_cache_survives_a_long_stop_of_the_majority() {
 
 #[test]
 fn a_cluster_with_disks_and_no_data_dir_returns_warm_but_uses_no_snapshot_twice() {
-    let mut cluster = Cluster::start(&["-m", "8", "-I", "2m", "--disk", "{}:64m"]);
+    let mut cluster = Restartable::start(&["-m", "8", "-I", "2m", "--disk", "{}:64m"]);
     cluster.set(0..300, 30_000);
     cluster.set(300..400, 10);
     cluster.set(400..401, 1_200_000);
     let before = cluster.hits(0..401);
-    assert!(before > 390 && stat(&cluster.nodes[0], "extstore_objects_used") > 0);
+    assert!(before > 390 && stat(&cluster.0.nodes[0], "extstore_objects_used") > 0);
     cluster.stop(0..3, "TERM");
     let paths = [0, 1, 2].map(|node| cluster.path(node).with_extension("snapshot"));
     let snapshots = paths.clone().map(|path| std::fs::read(path).expect("it is beside the disk file"));
@@ -236,7 +217,7 @@ fn a_cluster_with_disks_and_no_data_dir_returns_warm_but_uses_no_snapshot_twice(
 
 #[test]
 fn a_damaged_snapshot_costs_its_member_a_copy_and_the_cluster_nothing() {
-    let mut cluster = Cluster::start(&["--data-dir", "{}"]);
+    let mut cluster = Restartable::start(&["--data-dir", "{}"]);
     cluster.set(0..300, 5000);
     cluster.stop(0..3, "TERM");
     let path = cluster.path(2).join("items.snapshot");
@@ -246,18 +227,18 @@ fn a_damaged_snapshot_costs_its_member_a_copy_and_the_cluster_nothing() {
     std::fs::write(&path, bytes).expect("written");
     cluster.start_all();
     assert_eq!(cluster.hits(0..300), 300);
-    assert!(stat(&cluster.nodes[2], "recovery_bytes") >= 300 * 5000 && !path.exists());
+    assert!(stat(&cluster.0.nodes[2], "recovery_bytes") >= 300 * 5000 && !path.exists());
 }
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn members_whose_volumes_are_too_small_keep_the_partitions_that_fit() {
     // The kernel refuses to write more than half of the items, as if the volume were full.
-    let mut cluster = Cluster::start_with_limit(&["--data-dir", "{}"], Some(4 << 20));
+    let limit = format!("trap '' XFSZ; ulimit -f {}; exec \"$0\" \"$@\"", (4 << 20) / 512);
+    let mut cluster = Restartable::start_under(&["sh", "-c", &limit], &["--data-dir", "{}"]);
     cluster.set(0..1000, 8000);
     cluster.stop(0..3, "TERM");
-    let mut log = cluster.nodes[0].log.by_ref().map(|line| line.expect("text"));
-    assert!(log.any(|line| line.contains("saved only") && line.contains("of 1000 items")));
+    assert!(cluster.0.nodes[0].follow_log().any(|line| line.contains("saved only") && line.contains("of 1000 items")));
 
     cluster.start_all();
     let hits = cluster.hits(0..1000);
@@ -267,7 +248,7 @@ fn members_whose_volumes_are_too_small_keep_the_partitions_that_fit() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_cluster_of_one_copy_whose_nodes_stopped_in_turn_returns_warm() {
-    let mut cluster = Cluster::start(&["--data-dir", "{}", "--replicas", "1"]);
+    let mut cluster = Restartable::start(&["--data-dir", "{}", "--replicas", "1"]);
     cluster.set(0..300, 100);
     (0..3).for_each(|node| cluster.stop(node..node + 1, "TERM"));
 
@@ -278,10 +259,10 @@ fn a_cluster_of_one_copy_whose_nodes_stopped_in_turn_returns_warm() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_export_without_the_keeper_of_some_items_fails_and_leaves_the_last_one() {
-    let mut cluster = Cluster::start(&["-m", "8", "--cold-replicas", "1", "--data-dir", "{}"]);
+    let mut cluster = Restartable::start(&["-m", "8", "--cold-replicas", "1", "--data-dir", "{}"]);
     cluster.set(0..1900, 8000);
-    let address = cluster.nodes[0].address.clone();
-    let folder = cluster.folder.path().to_owned();
+    let address = cluster.0.nodes[0].address.clone();
+    let folder = cluster.0.folder.clone();
     let run = |words: &[&str]| capture(memring(words).args(["--server", &address]).current_dir(&folder));
     assert_eq!(run(&["export", "backup", "--rate", "0"]).0, Some(0));
     let whole = std::fs::read(folder.join("backup")).expect("a file");
@@ -296,17 +277,19 @@ fn an_export_without_the_keeper_of_some_items_fails_and_leaves_the_last_one() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn the_log_and_the_status_show_the_time_that_a_recovery_still_needs() {
-    let mut cluster = Cluster::start(&["--recovery-rate", "64k"]);
+    let mut cluster = Restartable::start(&["--recovery-rate", "64k"]);
     cluster.set(0..1000, 4000);
     cluster.stop(2..3, "KILL");
-    cluster.nodes[2] = cluster.spawn(2);
+    cluster.0.nodes[2].start().expect("it starts");
 
-    let mut lines = cluster.nodes[2].log.by_ref().map(|line| line.expect("text"));
-    let line = lines.find(|line| line.contains("copying partitions: ") || line.contains("copied ")).expect("it logs");
+    let line = cluster.0.nodes[2]
+        .follow_log()
+        .find(|line| line.contains("copying partitions: ") || line.contains("copied "))
+        .expect("it logs");
     assert!(line.contains(" MB), about ") && line.ends_with(" left"), "{line}");
 
     eventually("another node shows the time left", || {
-        let (_, status, _) = capture(&mut memring(&["status", "--server", &cluster.nodes[0].address]));
+        let (_, status, _) = capture(&mut memring(&["status", "--server", &cluster.0.nodes[0].address]));
         status.lines().any(|line| line.starts_with("copying: n2 has ") && line.ends_with(" left")).then_some(())
     });
 }
@@ -316,7 +299,7 @@ fn a_killed_start_a_new_data_dir_and_a_lower_item_limit_keep_what_fits() {
     /// Where a snapshot counts the starts that have begun to read it.
     const ATTEMPTS_AT: u64 = 18;
 
-    let mut cluster = Cluster::start(&["-m", "32", "-I", "2m", "--disk", "{}:64m"]);
+    let mut cluster = Restartable::start(&["-m", "32", "-I", "2m", "--disk", "{}:64m"]);
     cluster.set(0..1, 1_200_000);
     cluster.set(1..300, 10);
     cluster.stop(0..3, "TERM");
@@ -325,23 +308,24 @@ fn a_killed_start_a_new_data_dir_and_a_lower_item_limit_keep_what_fits() {
         snapshot.expect("it is beside the disk file").write_all_at(&[1], ATTEMPTS_AT).expect("written");
     }
 
-    cluster.arguments = ["-m", "32", "--disk", "{}:64m", "--data-dir", "{}-data"].map(str::to_owned).into();
+    cluster.set_options(&["-m", "32", "--disk", "{}:64m", "--data-dir", "{}-data"]);
     cluster.start_all();
     assert_eq!(cluster.hits(0..300), 299);
 }
 
 #[test]
 fn a_stop_that_saves_nothing_is_an_error_in_the_log_and_a_note_of_the_doctor() {
-    let mut cluster = Cluster::start(&["--data-dir", "{}"]);
+    let mut cluster = Restartable::start(&["--data-dir", "{}"]);
     cluster.stop(2..3, "INT");
-    let mut log = cluster.nodes[2].log.by_ref().map(|line| line.expect("text"));
-    assert!(log.any(|line| line.contains("ERROR") && line.contains("the items are not saved")));
+    assert!(
+        cluster.0.nodes[2].follow_log().any(|line| line.contains("ERROR") && line.contains("the items are not saved"))
+    );
 
     cluster.start_from(2);
     let doctor = |options: &[&str]| {
         eventually("the doctor finds nothing", || {
             let (code, output, error) =
-                capture(memring(&["doctor", "--server", &cluster.nodes[0].address]).args(options));
+                capture(memring(&["doctor", "--server", &cluster.0.nodes[0].address]).args(options));
             (code == Some(0)).then_some((output, error))
         })
     };
@@ -360,12 +344,12 @@ fn workers_that_are_slow_to_exit_do_not_cost_the_saved_items() {
         return;
     }
 
-    let mut cluster = Cluster::start(&["--data-dir", "{}"]);
+    let mut cluster = Restartable::start(&["--data-dir", "{}"]);
     cluster.set(0..300, 100);
 
     let mut command = Command::new("python3");
     command.args(["-c", include_str!("hold_workers.py")]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    command.args(cluster.nodes.iter().map(|node| node.process.0.id().to_string()));
+    command.args(cluster.0.nodes.iter().map(|node| node.pid().to_string()));
     let mut holder = Process(command.spawn().expect("it starts"));
 
     let mut held = String::new();
@@ -393,7 +377,7 @@ fn whole_restarts_on_saturated_processors_keep_all_items() {
     let spin = |_| Process(Command::new("yes").stdout(Stdio::null()).spawn().expect("it starts"));
     let _load: Vec<Process> = (0..4 * cores).map(spin).collect();
 
-    let mut cluster = Cluster::start(&["--data-dir", "{}"]);
+    let mut cluster = Restartable::start(&["--data-dir", "{}"]);
     for round in 1..=50 {
         let keys = round * 40;
         cluster.set(keys - 40..keys, 1000);
@@ -407,7 +391,7 @@ fn whole_restarts_on_saturated_processors_keep_all_items() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn old_snapshots_bring_nothing_back_and_a_new_cluster_name_starts_empty() {
-    let mut cluster = Cluster::start(&["--data-dir", "{}"]);
+    let mut cluster = Restartable::start(&["--data-dir", "{}"]);
     let paths = [0, 1].map(|node| cluster.path(node).join("items.snapshot"));
     cluster.set(0..300, 100);
 
@@ -419,11 +403,11 @@ fn old_snapshots_bring_nothing_back_and_a_new_cluster_name_starts_empty() {
     paths.iter().zip(old).for_each(|(path, bytes)| std::fs::write(path, bytes).expect("written"));
     cluster.start_all();
     assert_eq!(cluster.hits(0..300), 0);
-    assert!(send_and_quit(&cluster.nodes[0], "config get status\r\n").contains("n2 has seen a later run"));
+    assert!(send_and_quit(&cluster.0.nodes[0], "config get status\r\n").contains("n2 has seen a later run"));
 
     cluster.set(0..300, 100);
     cluster.stop(0..3, "TERM");
-    cluster.arguments.extend(["--cluster-name", "second"].map(str::to_owned));
+    cluster.set_options(&["--data-dir", "{}", "--cluster-name", "second"]);
     cluster.start_all();
     assert_eq!(cluster.hits(0..300), 0);
 }

@@ -2,11 +2,11 @@
 
 use serde_json::Value;
 
-use crate::real::{Node, capture, eventually, memring};
+use crate::real::{capture, eventually, memring, start_node};
 
 #[test]
 fn a_ring_and_a_key_are_shown() {
-    let node = Node::start(&["--replicas", "1", "--name", "n1", "--zone", "a"]);
+    let node = start_node(&["--replicas", "1", "--name", "n1", "--zone", "a"]);
     // The ring of one is founded some moments after the node listens.
     let json = eventually("the node has a ring", || {
         let (code, json, _) = capture(&mut memring(&["ring", "--json", "--server", &node.address]));

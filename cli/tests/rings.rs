@@ -4,8 +4,7 @@
 use std::net::{TcpListener, TcpStream, UdpSocket};
 
 use crate::operator::cluster as view;
-use crate::real::{Node, capture, eventually, memring, nobody, unused_port};
-use crate::text_client::Connection;
+use crate::real::{Node, capture, eventually, memring, nobody, start_node, start_node_at, unused_port};
 
 fn metric(node: &Node, name: &str) -> u64 {
     let text = node.get("/metrics");
@@ -14,7 +13,7 @@ fn metric(node: &Node, name: &str) -> u64 {
 
 /// The first line of the answer.
 fn request(node: &Node, request: &str) -> String {
-    Connection::open(&node.address).send(request).line()
+    node.client().send(request).line()
 }
 
 fn store(node: &Node, key: &str) {
@@ -40,8 +39,8 @@ fn port_of(address: &str) -> String {
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_at_an_address_of_another_cluster_with_the_same_names_disturbs_neither() {
     let cluster = || {
-        let first = Node::start(&["-t", "1", "--name", "n1", "--replicas", "2"]);
-        let second = Node::start_at(&unused_port().to_string(), &["-t", "1", "--name", "n2", "--join", &first.peers]);
+        let first = start_node(&["-t", "1", "--name", "n1", "--replicas", "2"]);
+        let second = start_node_at(&unused_port().to_string(), &["-t", "1", "--name", "n2", "--join", &first.peers]);
         until_whole(&[&first, &second]);
         (first, second)
     };
@@ -50,7 +49,7 @@ fn a_node_at_an_address_of_another_cluster_with_the_same_names_disturbs_neither(
     store(&test, "test");
     let port = port_of(&prod_second.peers);
     drop((prod_second, test_second));
-    let moved = Node::start_at(&port, &["-t", "1", "--name", "n2", "--join", &test.peers]);
+    let moved = start_node_at(&port, &["-t", "1", "--name", "n2", "--join", &test.peers]);
     until_whole(&[&test, &moved]);
     eventually("gossip of the other ring", || (metric(&moved, "memring_foreign_packets_total") > 1).then_some(()));
     assert_eq!(view(&moved)["ring_id"], view(&test)["ring_id"]);
@@ -64,12 +63,12 @@ fn a_node_at_an_address_of_another_cluster_with_the_same_names_disturbs_neither(
 #[test]
 fn a_node_without_join_returns_to_the_ring_that_lists_it_and_keeps_the_cache() {
     let (port, options) = (unused_port().to_string(), ["-t", "1", "--name", "n1", "--replicas", "2"]);
-    let first = Node::start_at(&port, &options);
-    let second = Node::start(&["-t", "1", "--name", "n2", "--join", &first.peers]);
+    let first = start_node_at(&port, &options);
+    let second = start_node(&["-t", "1", "--name", "n2", "--join", &first.peers]);
     until_whole(&[&first, &second]);
     assert_eq!(request(&second, "ms kept 1 Lall\r\nv\r\n"), "HD");
     drop(first);
-    let first = Node::start_at(&port, &options);
+    let first = start_node_at(&port, &options);
     store(&first, "meanwhile");
     until_whole(&[&first, &second]);
     assert_eq!(view(&first)["ring_id"], view(&second)["ring_id"]);
@@ -80,9 +79,9 @@ fn a_node_without_join_returns_to_the_ring_that_lists_it_and_keeps_the_cache() {
 #[ignore = "slow: a ring is founded after ten seconds"]
 fn a_node_founds_a_ring_alone_only_if_its_join_names_nobody_else() {
     let [waiting, by_name, by_alias] = [(); 3].map(|()| unused_port().to_string());
-    let waits = Node::start_at(&waiting, &["-t", "1", "--join", &format!("127.0.0.1:{waiting},{}", "x".repeat(64))]);
-    let by_name = Node::start_at(&by_name, &["-t", "1", "--join", "localhost"]);
-    let by_alias = Node::start_at(&by_alias, &["-t", "1", "--advertise", &nobody(), "--join", "127.0.0.1"]);
+    let waits = start_node_at(&waiting, &["-t", "1", "--join", &format!("127.0.0.1:{waiting},{}", "x".repeat(64))]);
+    let by_name = start_node_at(&by_name, &["-t", "1", "--join", "localhost"]);
+    let by_alias = start_node_at(&by_alias, &["-t", "1", "--advertise", &nobody(), "--join", "127.0.0.1"]);
     store(&by_name, "k");
     store(&by_alias, "k");
     assert!(request(&waits, "set k 0 0 1\r\nv\r\n").starts_with("SERVER_ERROR no ring yet"));
@@ -92,10 +91,10 @@ fn a_node_founds_a_ring_alone_only_if_its_join_names_nobody_else() {
 #[ignore = "slow: a ring is founded after ten seconds"]
 fn status_doctor_and_a_metric_name_a_split() {
     let port = unused_port().to_string();
-    let early = Node::start(&["-t", "1", "--name", "early", "--expect", "1", "--join", &format!("127.0.0.1:{port}")]);
+    let early = start_node(&["-t", "1", "--name", "early", "--expect", "1", "--join", &format!("127.0.0.1:{port}")]);
     store(&early, "k");
     assert_eq!(metric(&early, "memring_other_rings"), 0);
-    let late = Node::start_at(&port, &["-t", "1", "--name", "late"]);
+    let late = start_node_at(&port, &["-t", "1", "--name", "late"]);
     eventually("the split is seen", || (metric(&early, "memring_other_rings") == 1).then_some(()));
     let named =
         format!("another ring, {}, through late at {}", view(&late)["ring_id"].as_str().expect("an id"), late.peers);
@@ -133,13 +132,11 @@ fn publish(port: u16, to: u16) {
 fn a_node_with_published_ports_joins_and_advertises_those_ports() {
     let (inner, published) = (unused_port(), unused_port());
     publish(published, inner);
-    let first = Node::start(&["-t", "1", "--name", "n1", "--replicas", "2"]);
+    let first = start_node(&["-t", "1", "--name", "n1", "--replicas", "2"]);
     let peer = format!("127.0.0.1:{published}");
     let ports = ["--advertise", &peer, "--advertise-client-port", "31211", "--advertise-admin-port", "31213"];
-    let second = Node::start_at(
-        &inner.to_string(),
-        &[&ports[..], &["-t", "1", "--name", "n2", "--join", &first.peers]].concat(),
-    );
+    let second =
+        start_node_at(&inner.to_string(), &[&ports[..], &["-t", "1", "--name", "n2", "--join", &first.peers]].concat());
     until_whole(&[&first, &second]);
     assert_eq!(request(&first, "ms k 1 Lall\r\nv\r\n"), "HD");
     for node in [&first, &second] {

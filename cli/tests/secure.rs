@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use memring_client::{Access, Client, Options, Tls};
 
-use crate::real::{Node, capture, eventually, memring};
+use crate::real::{Node, capture, eventually, lone_node, memring, start_node};
 
 /// A folder of certificates, and three nodes that read it.
 struct Cluster {
@@ -30,7 +30,7 @@ impl Cluster {
             let (ca, keys) = (own.path("ca.crt"), own.path("gossip.keys"));
             words.extend(["--tls-cert", &cert, "--tls-key", &key, "--tls-ca", &ca, "--gossip-keys", &keys]);
             words.extend(options);
-            let node = Node::start(&words);
+            let node = start_node(&words);
             own.nodes.push(node);
         }
         eventually("all hold their share", || {
@@ -60,7 +60,7 @@ fn plaintext_at_a_tls_node_and_the_reverse_are_reported() {
     assert_eq!((code, error), (Some(1), format!("memring: {address}: the other side requires a certificate\n")));
     let (_, _, error) = capture(&mut memring(&["ping", "--server", address]));
     assert!(error.contains("the server speaks TLS: set --tls or --ca"), "{error}");
-    let plain = Node::alone();
+    let plain = lone_node();
     let (_, _, error) = cluster.run(&["ping"], &plain.address);
     assert!(error.contains("does it speak TLS?") && error.contains(&plain.address), "{error}");
 }

@@ -5,9 +5,7 @@ use std::process::{Command, Output};
 
 use crate::certificates::{Authority, for_days};
 use crate::guarded::write_key;
-use crate::real::{Node, capture, memring, scratch_path, unused_port};
-
-const MEMRING: &str = env!("CARGO_BIN_EXE_memring");
+use crate::real::{MEMRING, capture, memring, scratch_path, start_node, unused_port};
 
 /// A config file of its own for each test process.
 fn config_file(name: &str, text: &str) -> String {
@@ -117,7 +115,7 @@ fn a_check_passes_beside_the_node_that_it_is_to_replace() {
     let files = ["--data-dir", &data, "--disk", &disk, "--socket", &socket];
     let (code, _, error) = capture(memring(&["serve", "--check"]).args(files));
     assert_eq!((code, error.as_str()), (Some(0), ""), "the start creates the folder");
-    let node = Node::start(&files);
+    let node = start_node(&files);
     let port = node.admin.rsplit(':').next().expect("a port");
     let (code, text, error) =
         capture(memring(&["serve", "--check", "--peer-port", "0", "--admin-port", port]).args(files));

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use memring_launcher::clock::{now_us, seconds_since, wait_for};
 
-use crate::real::Node;
+use crate::real::{Client, Node, ring};
 use crate::repository;
-use crate::text_client::{TextClient, ring};
 
 const NODES: usize = 3;
 const COPIES: usize = 3;
@@ -145,7 +144,7 @@ struct Measurement {
 fn measure(formula: &Formula, case: &Case) -> Measurement {
     let started_us = now_us();
     let nodes = case.start();
-    let mut clients: Vec<TextClient> = nodes.iter().map(|node| TextClient::connect(&node.address)).collect();
+    let mut clients: Vec<Client> = nodes.iter().map(|node| node.client()).collect();
 
     let planned = formula.items(case);
     let stride = planned.div_ceil(SAMPLES);
@@ -171,7 +170,7 @@ fn measure(formula: &Formula, case: &Case) -> Measurement {
 }
 
 /// Stores these items for a day, through all nodes in turn.
-fn write(clients: &mut [TextClient], case: &Case, numbers: Range<usize>) {
+fn write(clients: &mut [Client], case: &Case, numbers: Range<usize>) {
     let value = "v".repeat(case.value_bytes);
     let set = |number: &usize| format!("set {} 0 86400 {}\r\n{value}\r\n", case.key(*number), value.len());
     let numbers: Vec<usize> = numbers.collect();
@@ -183,7 +182,7 @@ fn write(clients: &mut [TextClient], case: &Case, numbers: Range<usize>) {
 }
 
 /// Reads these items through all nodes in turn.
-fn hit_rate(clients: &mut [TextClient], case: &Case, numbers: impl Iterator<Item = usize>) -> f64 {
+fn hit_rate(clients: &mut [Client], case: &Case, numbers: impl Iterator<Item = usize>) -> f64 {
     let gets: Vec<String> = numbers.map(|number| format!("get {}\r\n", case.key(number))).collect();
 
     let mut hits = 0;
@@ -196,7 +195,7 @@ fn hit_rate(clients: &mut [TextClient], case: &Case, numbers: impl Iterator<Item
 }
 
 /// Repeats a pipeline until no request fails. In a new ring or on a busy machine, one can miss its level.
-fn request(client: &mut TextClient, requests: &str) -> String {
+fn request(client: &mut Client, requests: &str) -> String {
     let attempt = || {
         let replies = client.request(requests);
         let error = replies.lines().find(|line| line.starts_with("SERVER_ERROR")).map(str::to_owned);
@@ -206,7 +205,7 @@ fn request(client: &mut TextClient, requests: &str) -> String {
     wait_for(RETRY_TIMEOUT, attempt).expect("the requests succeed")
 }
 
-fn print_stats(clients: &mut [TextClient]) {
+fn print_stats(clients: &mut [Client]) {
     let names = ["curr_items", "bytes", "hash_bytes", "spare_bytes", "witness_records", "witness_bytes", "evictions"];
     let is_shown = |stat: &&str| stat.split_once(' ').is_some_and(|(name, _)| names.contains(&name));
 

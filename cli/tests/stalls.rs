@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use memring_launcher::clock::pause;
 
-use crate::real::{Node, eventually, signal};
+use crate::real::{Node, eventually, lone_node, signal};
 
 fn metric(node: &Node, series: &str) -> f64 {
     let metrics = node.get("/metrics");
@@ -14,24 +14,24 @@ fn metric(node: &Node, series: &str) -> f64 {
 
 #[test]
 fn a_node_that_was_frozen_reports_a_stall_of_each_thread() {
-    let mut node = Node::alone();
+    let mut node = lone_node();
     for (thread, work) in [("worker", "messages"), ("control", "other")] {
         let longest = format!("memring_thread_longest_step_seconds{{thread=\"{thread}\",work=\"{work}\"}}");
         eventually("a step is measured", || (metric(&node, &longest) > 0.0).then_some(()));
     }
 
     // Each loop has a timer within a second.
-    signal("STOP", node.process.0.id());
+    signal("STOP", node.pid());
     pause(Duration::from_secs(2));
-    signal("CONT", node.process.0.id());
+    signal("CONT", node.pid());
 
     for thread in ["worker", "control"] {
         let stalls = format!("memring_thread_stalls_total{{thread=\"{thread}\",cause=\"blocked\"}}");
         eventually("the stall is counted", || (metric(&node, &stalls) > 0.0).then_some(()));
     }
 
-    signal("TERM", node.process.0.id());
-    let log: String = node.log.by_ref().map(|line| line.expect("text")).collect();
+    signal("TERM", node.pid());
+    let log: String = node.follow_log().collect();
     assert!(log.contains("WARN worker thread stalled: it waited"), "{log}");
     assert!(log.contains("WARN control thread stalled: it waited"), "{log}");
 }

@@ -1,7 +1,6 @@
 //! Statistics of real nodes that have disks and shares of the memory.
 
-use crate::real::{Node, capture, eventually, memring};
-use crate::text_client::send_and_quit;
+use crate::real::{capture, eventually, memring, send_and_quit, start_node};
 
 #[test]
 fn nodes_with_a_disk_and_the_most_shares_are_all_in_the_sums() {
@@ -12,7 +11,7 @@ fn nodes_with_a_disk_and_the_most_shares_are_all_in_the_sums() {
     std::fs::write(path("config"), (0..256).map(table).collect::<String>()).expect("written");
     let start = |name: &str, more: &[&str]| {
         let (config, disk) = (path("config"), format!("{}:64m", path(name)));
-        Node::start(&[&["--replicas", "2", "--name", name, "--config", &config, "--disk", &disk], more].concat())
+        start_node(&[&["--replicas", "2", "--name", name, "--config", &config, "--disk", &disk], more].concat())
     };
     let first = start("n1", &[]);
     let _second = start("n2", &["--join", &first.peers]);
@@ -33,7 +32,7 @@ fn nodes_with_a_disk_and_the_most_shares_are_all_in_the_sums() {
 #[test]
 fn ext_item_size_is_the_smallest_value_for_disks() {
     for (arguments, bytes) in [(&[][..], 512), (&["--disk-min-value", "2k"], 2048)] {
-        let node = Node::start(&[&["--replicas", "1"], arguments].concat());
+        let node = start_node(&[&["--replicas", "1"], arguments].concat());
         let settings = send_and_quit(&node, "stats settings\r\n");
         assert!(settings.contains(&format!("STAT ext_item_size {bytes}\r\n")), "{settings}");
     }

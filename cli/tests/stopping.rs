@@ -4,8 +4,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::real::{Node, capture, memring, signal};
-use crate::text_client::send_and_quit;
+use crate::real::{Node, capture, lone_node, memring, send_and_quit, signal, start_node};
 
 /// What a new client of a node meets.
 #[derive(PartialEq, Eq, Debug)]
@@ -33,16 +32,16 @@ fn knock(address: &str) -> Met {
 
 #[test]
 fn clients_can_connect_up_to_the_end() {
-    let mut node = Node::alone();
+    let mut node = lone_node();
     // A client that does not take what it is owed holds the node up for a second.
     let mut slow = TcpStream::connect(&node.address).expect("it listens");
     slow.write_all(format!("set k 0 0 9000\r\n{}\r\n", "x".repeat(9000)).as_bytes()).expect("sent");
     slow.set_write_timeout(Some(Duration::from_millis(200))).expect("a socket");
     let _ = slow.write_all("get k\r\n".repeat(2000).as_bytes());
     assert_eq!(knock(&node.address), Met::Answer);
-    signal("TERM", node.process.0.id());
+    signal("TERM", node.pid());
     let (mut closed, mut refused) = (0, 0);
-    while node.process.0.try_wait().expect("a process").is_none() {
+    while !node.has_exited() {
         match knock(&node.address) {
             Met::Answer => {}
             Met::End => closed += 1,
@@ -51,19 +50,19 @@ fn clients_can_connect_up_to_the_end() {
     }
     // The last ones may have come when all was over.
     assert!(closed > refused, "{closed} clients were closed at once, {refused} refused");
-    assert_eq!(node.process.0.wait().expect("it has ended").code(), Some(0));
+    assert_eq!(node.wait_exit().expect("it has ended").code(), Some(0));
 }
 
 #[test]
 fn memcached_s_graceful_stop_keeps_the_items() {
     let folder = tempfile::tempdir().expect("a folder");
     let folder = folder.path().to_str().expect("text");
-    let start = || Node::start(&["--replicas", "1", "--name", "n1", "--data-dir", folder]);
+    let start = || start_node(&["--replicas", "1", "--name", "n1", "--data-dir", folder]);
     let item = |node: &Node, words: &[&str]| capture(memring(words).args(["--server", &node.address]));
     let mut node = start();
     assert_eq!(item(&node, &["set", "k", "kept"]).0, Some(0));
-    signal("USR1", node.process.0.id());
-    assert_eq!(node.process.0.wait().expect("it ends").code(), Some(0));
+    signal("USR1", node.pid());
+    assert_eq!(node.wait_exit().expect("it ends").code(), Some(0));
     let node = start();
     assert_eq!(item(&node, &["get", "k"]).1.trim_end(), "kept");
 }
@@ -79,10 +78,9 @@ fn values_on_disks_outlast_a_planned_stop_and_no_crash_of_a_node_that_is_alone()
     let folder = tempfile::tempdir().expect("a folder");
     let [one, two, data] = ["one:64m", "two:128m", "data"].map(|name| folder.path().join(name).display().to_string());
     let start =
-        |disks: &str, more: &[&str]| Node::start(&[&["--replicas", "1", "-m", "4", "--disk", disks], more].concat());
+        |disks: &str, more: &[&str]| start_node(&[&["--replicas", "1", "-m", "4", "--disk", disks], more].concat());
     let stop = |mut node: Node| {
-        signal("TERM", node.process.0.id());
-        assert_eq!(node.process.0.wait().expect("it ends").code(), Some(0));
+        assert_eq!(node.stop().expect("it ends").code(), Some(0));
     };
     // One after the other: a busy machine is a slow disk.
     let hits = |node: &Node| (0..1500).map(|key| count(node, &format!("mg k{key} v\r\n"), "VA 9000")).sum::<usize>();

@@ -3,7 +3,7 @@
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
-use crate::real::{Node, nobody, serve_command, signal};
+use crate::real::{Node, lone_node, nobody, serve_command, signal, start_node};
 
 /// More than a node sends in a minute.
 const MESSAGES_MAX: usize = 200;
@@ -26,7 +26,7 @@ fn notifying(arguments: &[&str]) -> (Node, impl Iterator<Item = String> + use<>)
 
 #[test]
 fn a_node_is_ready_when_it_is_filled_and_extends_a_stop_that_waits() {
-    let first = Node::start(&["--name", "n1"]);
+    let first = start_node(&["--name", "n1"]);
     let (second, mut messages) = notifying(&["--name", "n2", "--join", &first.peers]);
 
     let after_start = messages.find(|message| !message.contains("\nEXTEND_TIMEOUT_USEC="));
@@ -34,7 +34,7 @@ fn a_node_is_ready_when_it_is_filled_and_extends_a_stop_that_waits() {
     assert_eq!(second.members(), 2);
 
     drop(first);
-    signal("TERM", second.process.0.id());
+    signal("TERM", second.pid());
     let extensions = messages.filter(|message| message.contains("\nSTOPPING=1\nEXTEND_TIMEOUT_USEC="));
     assert_eq!(extensions.take(2).count(), 2);
 }
@@ -50,7 +50,7 @@ fn the_first_node_of_a_cluster_is_ready_without_a_ring() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_the_others_refuse_is_not_ready_even_in_a_ring_of_its_own() {
-    let other = Node::alone();
+    let other = lone_node();
     let (_node, mut messages) = notifying(&["--cluster-name", "wrong", "--expect", "1", "--join", &other.peers]);
 
     let last = messages.find(|message| !message.contains("\nEXTEND_TIMEOUT_USEC=")).expect("it gives up");

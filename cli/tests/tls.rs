@@ -8,7 +8,7 @@ use memring_tls::{SecureStream, ServerConfig, Session, Verify};
 use tokio::io::AsyncReadExt;
 
 use crate::certificates::{self, Authority, ended as long_ago};
-use crate::real::{Node, capture, memring, runtime};
+use crate::real::{capture, lone_node, memring, runtime};
 
 /// Passes on to `target` what comes by TLS: where. Its thread ends with the test's process.
 fn before(target: &str, config: &Arc<ServerConfig>) -> String {
@@ -49,7 +49,7 @@ fn run(words: &[&str], server: &str, flags: &[&str]) -> (Option<i32>, String, St
 
 #[test]
 fn every_client_command_speaks_tls() {
-    let (authority, node) = (Authority::new(), Node::alone());
+    let (authority, node) = (Authority::new(), lone_node());
     let server = before(&node.address, &authority.server(&["127.0.0.1"], Verify::None));
     let trusting = ["--ca", &authority.text("ca.crt")];
     let large = "x".repeat(9000);
@@ -83,7 +83,7 @@ fn every_client_command_speaks_tls() {
 
 #[test]
 fn a_load_counts_what_it_sends_by_tls_and_connects_again() {
-    let (authority, node) = (Authority::new(), Node::alone());
+    let (authority, node) = (Authority::new(), lone_node());
     let server = before(&node.address, &authority.server(&["127.0.0.1"], Verify::None));
     let words = "bench --json --keys 50 --operations 3k --warm-up 0s --pipeline 8 --connections 4 --threads 2 --fill";
     let words: Vec<&str> = words.split(' ').collect();
@@ -109,7 +109,7 @@ fn a_load_counts_what_it_sends_by_tls_and_connects_again() {
 
 #[test]
 fn who_is_not_trusted_is_reported_in_one_line() {
-    let (authority, other, node) = (Authority::new(), Authority::new(), Node::alone());
+    let (authority, other, node) = (Authority::new(), Authority::new(), lone_node());
     authority.sign("old", &["127.0.0.1"], long_ago());
     authority.sign("ann", &["ann"], certificates::for_days(1));
     let own = authority.server(&["127.0.0.1"], Verify::None);
@@ -166,13 +166,13 @@ fn prestop(admin: &str, environment: &[(&str, &str)]) -> Command {
 
 #[test]
 fn a_hook_finds_its_own_node_by_the_environment_alone() {
-    let (authority, mut node) = (Authority::new(), Node::alone());
+    let (authority, mut node) = (Authority::new(), lone_node());
     // No name in the certificate says where the hook finds it.
     let admin = before(&node.admin, &authority.server(&["n1.prod.memring"], Verify::Request));
     let [cert, key, ca] = ["server.crt", "server.key", "ca.crt"].map(|name| authority.text(name));
     let environment = [("MEMRING_TLS_CERT", &*cert), ("MEMRING_TLS_KEY", &key), ("MEMRING_TLS_CA", &ca)];
     let expected = "prestop: no StatefulSet is set: assuming a restart";
     assert_eq!(capture(&mut prestop(&admin, &environment)), (Some(0), format!("{expected}\n"), String::new()));
-    let mut log = node.log.by_ref().map(|line| line.expect("text"));
+    let mut log = node.follow_log();
     assert!(log.any(|line| line.contains(expected)), "the node heard of it");
 }

@@ -11,7 +11,7 @@ use std::process::Command;
 use ratatui::widgets::Widget;
 use screen::Screen;
 
-use crate::real::{self, Node, capture, memring, signal, unused_port};
+use crate::real::{self, Node, capture, lone_node, memring, node_pair, signal, start_node, unused_port};
 use crate::terminal::Terminal;
 
 const UP: &str = "\x1b[A";
@@ -33,7 +33,7 @@ fn line<'a>(text: &'a str, node: &str) -> &'a str {
 
 #[test]
 fn a_person_watches_sorts_looks_into_a_node_and_leaves() {
-    let [first, _second] = Node::pair(["n1", "n2"]);
+    let [first, _second] = node_pair(["n1", "n2"]);
     let mut terminal = Terminal::run(&top(&first.address), 80, 24);
     let text = terminal.shows(&["memring: 2 of 2 nodes alive", "NAME▲", "OPS/S", "P99", "EVICT/S", "q quit"]);
     assert!(text.find("\nn1 ") < text.find("\nn2 ") && line(&text, "n2").contains("alive"), "{text}");
@@ -76,11 +76,10 @@ fn a_person_watches_sorts_looks_into_a_node_and_leaves() {
 
 #[test]
 fn a_killed_node_shows_at_once_and_the_next_one_reports_the_cluster() {
-    let [mut first, _second] = Node::pair(["n1", "n2"]);
+    let [mut first, _second] = node_pair(["n1", "n2"]);
     let terminal = Terminal::run(&top(&first.address), 80, 24);
     terminal.shows_so("both answer", |text| ["n1", "n2"].iter().all(|node| line(text, node).contains("B/64M")));
-    first.process.0.kill().expect("it runs");
-    first.process.0.wait().expect("it ends");
+    first.kill();
     let text = terminal.shows_so("n1 failed", |text| line(text, "n1").contains("failed"));
     assert!(line(&text, "n2").contains("alive"), "{text}");
     terminal.shows(&["1 of 2 nodes alive; n1 is down"]);
@@ -110,7 +109,7 @@ fn a_server_that_is_gone_is_awaited() {
 
 #[test]
 fn a_terminal_of_any_size_shows_what_fits() {
-    let node = Node::alone();
+    let node = lone_node();
     let terminal = Terminal::run(&top(&node.address), 40, 24);
     let text = terminal.shows(&["1 of 1 nodes alive", "NAME▲", "STATE", "OPS/S"]);
     assert!(!text.contains("EVICT/S"), "{text}");
@@ -134,7 +133,7 @@ fn a_terminal_of_any_size_shows_what_fits() {
 
 #[test]
 fn a_signal_gives_the_terminal_back() {
-    let node = Node::alone();
+    let node = lone_node();
     for (name, code) in [("TERM", 143), ("HUP", 129), ("INT", 130)] {
         let mut terminal = Terminal::run(&top(&node.address), 80, 24);
         terminal.shows(&["1 of 1 nodes alive"]);
@@ -170,7 +169,7 @@ fn a_panic_gives_the_terminal_back_before_it_says_why() {
 
 #[test]
 fn a_shell_suspends_it_and_has_its_screen_meanwhile() {
-    let node = Node::alone();
+    let node = lone_node();
     let mut shell = Command::new("bash");
     shell.args(["--norc", "--noprofile", "-i"]).env("PS1", "ready> ").env("HISTFILE", "/dev/null");
     let terminal = Terminal::run(&shell, 80, 24);
@@ -203,7 +202,7 @@ fn without_colours_there_are_none() {
 
 #[test]
 fn a_terminal_that_has_only_lines_gets_one_table() {
-    let node = Node::alone();
+    let node = lone_node();
     let mut terminal = Terminal::run(top(&node.address).env("TERM", "dumb"), 80, 24);
     let text = terminal.shows(&["EVICT/S", "alive"]);
     assert!(!text.contains("q quit"), "{text}");
@@ -212,7 +211,7 @@ fn a_terminal_that_has_only_lines_gets_one_table() {
 
 #[test]
 fn without_a_terminal_there_is_one_table() {
-    let [first, _second] = Node::pair(["n1", "n2"]);
+    let [first, _second] = node_pair(["n1", "n2"]);
     let (code, table, complaint) = capture(&mut top(&first.address));
     assert_eq!((code, complaint.as_str()), (Some(0), ""));
     assert_eq!(table.lines().count(), 3, "{table}");
@@ -237,7 +236,7 @@ fn without_a_terminal_there_is_one_table() {
 fn disks_have_a_column() {
     let folder = tempfile::tempdir().expect("a folder");
     let disk = format!("{}:64m", folder.path().join("values").display());
-    let node = Node::start(&["--replicas", "1", "--name", "n1", "--disk", &disk]);
+    let node = start_node(&["--replicas", "1", "--name", "n1", "--disk", &disk]);
     let terminal = Terminal::run(&top(&node.address), 100, 24);
     let text = terminal.shows(&["DISK", "disk 0B/"]);
     assert_eq!(line(&text, "n1").matches('/').count(), 2, "{text}");

@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use parking_lot::Mutex;
 
-use crate::real::{self, Node, eventually};
+use crate::real::{self, Node, eventually, start_node};
 
 /// What a field of protobuf holds.
 #[derive(Clone, Debug)]
@@ -148,10 +148,7 @@ impl Receiver {
 }
 
 fn request(node: &Node, request: &str) -> String {
-    let mut stream = TcpStream::connect(&node.address).expect("it listens");
-    stream.write_all(format!("{request}mn\r\n").as_bytes()).expect("sent");
-    let mut lines = BufReader::new(stream).lines().map(|line| line.expect("text"));
-    lines.by_ref().take_while(|line| line != "MN").collect::<Vec<_>>().join("\n")
+    node.client().request(request).lines().collect::<Vec<_>>().join("\n")
 }
 
 /// Whether each question has the answer of another node, and all belong to one request.
@@ -196,8 +193,8 @@ fn traced(receiver: &Receiver, copies: usize, request: impl Fn(&str)) -> (String
 fn a_request_at_quorum_arrives_whole_from_all_nodes() {
     let (receiver, url) = Receiver::start();
     let options = ["--traces-to", &url, "--traces-ratio", "0"];
-    let first = Node::start(&[&options[..], &["--name", "n1"]].concat());
-    let joins = |name| Node::start(&[&options[..], &["--name", name, "--join", &first.peers]].concat());
+    let first = start_node(&[&options[..], &["--name", "n1"]].concat());
+    let joins = |name| start_node(&[&options[..], &["--name", name, "--join", &first.peers]].concat());
     let others = [joins("n2"), joins("n3")];
     let has_copies = |node: &Node| node.is_synced() && node.members() == 3;
     eventually("all have copies", || others.iter().all(has_copies).then_some(()));
@@ -244,7 +241,7 @@ fn a_request_at_quorum_arrives_whole_from_all_nodes() {
 fn a_share_of_the_requests_is_traced_and_a_receiver_that_is_gone_costs_nothing() {
     let (receiver, url) = Receiver::start();
     let alone = ["--expect", "1", "--replicas", "1", "--traces-ratio", "1"];
-    let node = Node::start(&[&alone[..], &["--traces-to", &url]].concat());
+    let node = start_node(&[&alone[..], &["--traces-to", &url]].concat());
     eventually("it stores", || (request(&node, "set k 0 0 1\r\nx\r\n") == "STORED").then_some(()));
     assert_eq!(request(&node, "get k\r\nget none\r\nversion\r\ndelete k\r\n").lines().count(), 6);
     let names = || {
@@ -253,7 +250,7 @@ fn a_share_of_the_requests_is_traced_and_a_receiver_that_is_gone_costs_nothing()
     };
     let expected = ["delete hit", "get hit", "get miss", "set hit"].map(str::to_owned);
     eventually("all are exported", || expected.iter().all(|name| names().contains(name)).then_some(()));
-    let lost = Node::start(&[&alone[..], &["--traces-to", &real::nobody()]].concat());
+    let lost = start_node(&[&alone[..], &["--traces-to", &real::nobody()]].concat());
     eventually("it stores", || (request(&lost, "set k 0 0 1\r\nx\r\n") == "STORED").then_some(()));
     // More than wait to be sent.
     let many = request(&lost, &"set k 0 0 1\r\nx\r\n".repeat(20_000));

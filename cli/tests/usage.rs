@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::process::Stdio;
 
-use crate::real::{Node, Process, capture, eventually, memring, unused_port};
+use crate::real::{Node, Process, capture, eventually, lone_node, memring, start_node, unused_port};
 
 fn output(words: &[&str]) -> String {
     let (code, output, errors) = capture(&mut memring(words));
@@ -48,11 +48,11 @@ fn the_options_of_a_node_have_headings() {
 
 #[test]
 fn durations_are_seconds_or_have_a_unit() {
-    let node = Node::alone();
+    let node = lone_node();
     for (text, seconds) in [("90", 90), ("90s", 90), ("5m", 300), ("1d", 86_400)] {
         let options = ["--idle-timeout", "--request-timeout", "--refound-after", "--remove-after", "--stop-wait"];
         let options: Vec<&str> = options.into_iter().flat_map(|option| [option, text]).collect();
-        let configured = Node::start(&options);
+        let configured = start_node(&options);
         let settings = output(&["stats", "settings", "--json", "--server", &configured.address]);
         assert!(settings.contains(&format!("\"idle_timeout\":{seconds},")), "{settings}");
 
@@ -65,7 +65,7 @@ fn durations_are_seconds_or_have_a_unit() {
 
 #[test]
 fn client_commands_take_a_port() {
-    let (node, other) = (Node::alone(), Node::alone());
+    let (node, other) = (lone_node(), lone_node());
     let port = port_of(&node);
     output(&["set", "key", "value", "-p", port]);
     assert!(output(&["get", "key", "--server", "127.0.0.1", "--port", port]).starts_with("value"));
@@ -80,7 +80,7 @@ fn client_commands_take_a_port() {
 
 #[test]
 fn an_unknown_group_of_statistics_lists_the_groups() {
-    let node = Node::alone();
+    let node = lone_node();
     let (code, _, error) = capture(&mut memring(&["stats", "setings", "-p", port_of(&node)]));
     assert_eq!(code, Some(1));
     let groups = error.trim_end().strip_prefix("memring: the server has no group \"setings\"; memring has ");
@@ -93,7 +93,7 @@ fn an_unknown_group_of_statistics_lists_the_groups() {
 
 #[test]
 fn stats_prints_dumps() {
-    let node = Node::alone();
+    let node = lone_node();
     let run = |words: &[&str]| output(&[words, &["-p", port_of(&node)]].concat());
     run(&["stats", "detail", "on"]);
     run(&["set", "user:1", "hello"]);
@@ -112,9 +112,9 @@ fn stats_prints_dumps() {
 fn status_shows_the_disks_of_the_members_that_have_some() {
     let folder = tempfile::tempdir().expect("a folder");
     let disk = format!("{}:64m", folder.path().join("values").display());
-    let first = Node::start(&["--replicas", "2", "--name", "n1"]);
+    let first = start_node(&["--replicas", "2", "--name", "n1"]);
     assert!(!output(&["status", "-p", port_of(&first)]).contains("DISK"));
-    let _second = Node::start(&["--replicas", "2", "--name", "n2", "--join", &first.peers, "--disk", &disk]);
+    let _second = start_node(&["--replicas", "2", "--name", "n2", "--join", &first.peers, "--disk", &disk]);
     let status = eventually("the disk of the other member is shown", || {
         Some(capture(&mut memring(&["status", "-p", port_of(&first)])).1).filter(|status| status.contains("DISK"))
     });

@@ -1,10 +1,8 @@
 //! Nodes with `--join` that find no peer: what they log, and what their clients get.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::real::{Node, capture, eventually, memring, nobody, unused_port};
+use crate::real::{Node, capture, eventually, lone_node, memring, nobody, start_node, start_node_at, unused_port};
 
 /// More than any answer takes that waits for nobody.
 const AT_ONCE: Duration = Duration::from_millis(500);
@@ -19,7 +17,7 @@ fn until_logged(node: &Node, text: &str) {
 
 #[test]
 fn what_is_wrong_with_a_join_address_is_logged() {
-    let other = Node::alone();
+    let other = lone_node();
     let nobody = nobody();
     // Longer than any DNS label, so the resolver sends no query.
     let no_name = "x".repeat(64);
@@ -38,8 +36,7 @@ fn what_is_wrong_with_a_join_address_is_logged() {
         ),
         (&no_name, "--expect=2", format!("cannot resolve {no_name} (")),
     ];
-    let nodes =
-        cases.map(|(address, more, message)| (Node::start(&["--name", "n1", "--join", address, more]), message));
+    let nodes = cases.map(|(address, more, message)| (start_node(&["--name", "n1", "--join", address, more]), message));
     for (node, message) in &nodes {
         until_logged(node, message);
     }
@@ -49,27 +46,26 @@ fn what_is_wrong_with_a_join_address_is_logged() {
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_whose_join_addresses_are_all_itself_says_so() {
     let port = unused_port().to_string();
-    let node = Node::start_at(&port, &["--expect", "2", "--join", &format!("127.0.0.1:{port}")]);
+    let node = start_node_at(&port, &["--expect", "2", "--join", &format!("127.0.0.1:{port}")]);
     until_logged(&node, "--join names only this node");
     // By another address than the one that it advertises.
     let port = unused_port().to_string();
     let node =
-        Node::start_at(&port, &["--expect=2", "--peer-listen", "0.0.0.0", "--join", &format!("127.0.0.1:{port}")]);
+        start_node_at(&port, &["--expect=2", "--peer-listen", "0.0.0.0", "--join", &format!("127.0.0.1:{port}")]);
     until_logged(&node, "--join names only this node");
 }
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn clients_of_a_node_without_a_ring_get_misses_and_refusals_at_once() {
-    let mut node = Node::start(&["--name", "n1", "--expect", "2", "--join", &nobody()]);
+    let mut node = start_node(&["--name", "n1", "--expect", "2", "--join", &nobody()]);
     until_logged(&node, "nothing listens");
     let (code, text, _) = capture(&mut memring(&["status", "--server", &node.address]));
     assert!(
         code == Some(1) && text.contains("no ring yet: 1 of 2 ") && text.contains("; nothing listens at "),
         "{text}"
     );
-    let mut client = BufReader::new(TcpStream::connect(&node.address).expect("a connection"));
-    client.get_ref().set_read_timeout(Some(AT_ONCE)).expect("a socket");
+    let mut client = node.client().with_timeout(AT_ONCE);
     let refusal = "SERVER_ERROR no ring yet: 1 of 2 expected nodes is here";
     for (request, answer) in [
         ("get k\r\n", "END"),
@@ -84,13 +80,10 @@ fn clients_of_a_node_without_a_ring_get_misses_and_refusals_at_once() {
         ("md k\r\n", refusal),
         ("flush_all\r\n", refusal),
     ] {
-        client.get_mut().write_all(request.as_bytes()).expect("sent");
-        let mut line = String::new();
-        client.read_line(&mut line).expect("an answer, at once");
-        assert_eq!(line.trim_end(), answer, "to {request:?}");
+        assert_eq!(client.send(request).line(), answer, "to {request:?}");
     }
     // The log repeats it.
-    let message = node.log.by_ref().map(|line| line.expect("text")).filter(|line| line.contains("nothing listens at"));
+    let message = node.follow_log().filter(|line| line.contains("nothing listens at"));
     assert_eq!(message.take(2).count(), 2);
 }
 
@@ -100,11 +93,11 @@ fn the_strict_startup_probe_passes_only_for_a_full_member() {
         let answer = node.get("/startupz?strict");
         (answer.starts_with(&format!("HTTP/1.0 {status}")) && answer.contains(&format!("\r\n\r\n{body}"))).then_some(())
     };
-    let first = Node::start(&["--name", "n1", "--expect", "2", "--join", &nobody()]);
+    let first = start_node(&["--name", "n1", "--expect", "2", "--join", &nobody()]);
     eventually("the reason", || says(&first, "503", "no ring yet: 1 of 2 expected nodes"));
     assert!(first.get("/startupz?strict=maybe").starts_with("HTTP/1.0 400"));
 
-    let second = Node::start(&["--name", "n2", "--expect", "2", "--join", &first.peers]);
+    let second = start_node(&["--name", "n2", "--expect", "2", "--join", &first.peers]);
     eventually("both are filled", || says(&first, "200", "ok").and(says(&second, "200", "ok")));
 
     assert_eq!(capture(&mut memring(&["drain", "--server", &second.address])).0, Some(0));
@@ -114,11 +107,10 @@ fn the_strict_startup_probe_passes_only_for_a_full_member() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_start_without_progress_is_reported_as_stuck() {
-    let mut node = Node::start(&["--expect", "2", "--join", &nobody(), "--refound-after", "1s"]);
+    let mut node = start_node(&["--expect", "2", "--join", &nobody(), "--refound-after", "1s"]);
 
     // The node logs what it waits for every ten seconds.
-    let mut lines = node.log.by_ref().take(30).map(|line| line.expect("text"));
-    assert!(lines.any(|line| line.contains("the start is stuck for ")));
+    assert!(node.follow_log().take(30).any(|line| line.contains("the start is stuck for ")));
 
     let answer = node.get("/startupz?strict");
     assert!(answer.contains("\r\n\r\nstuck for ") && answer.contains(" s: no ring yet: 1 of 2 "), "{answer}");

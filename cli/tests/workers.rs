@@ -1,13 +1,9 @@
 //! Which workers of a cluster's node serve its clients, as the load changes.
 
-use std::io::{BufRead, BufReader, Write};
-use std::net::TcpStream;
+use std::io::BufRead;
 use std::process::Stdio;
-use std::time::Duration;
 
-use crate::real::{Node, Process, eventually, memring};
-
-const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
+use crate::real::{Client, Node, Process, eventually, memring, start_node};
 
 const ACTIVE: &str = "memring_active_workers";
 const MOVES: &str = "memring_connections_moved_total";
@@ -15,8 +11,8 @@ const MOVES: &str = "memring_connections_moved_total";
 /// Starts two nodes of two workers each, which need each other for every request.
 fn pair(io: &str) -> [Node; 2] {
     let options = ["--replicas", "2", "--read", "all", "--write", "all", "--threads", "2", "--io", io];
-    let first = Node::start(&[&options[..], &["--name", "n1"]].concat());
-    let second = Node::start(&[&options[..], &["--name", "n2", "--join", &first.peers]].concat());
+    let first = start_node(&[&options[..], &["--name", "n1"]].concat());
+    let second = start_node(&[&options[..], &["--name", "n2", "--join", &first.peers]].concat());
 
     eventually("a ring of two", || (second.is_synced() && first.members() == 2).then_some(()));
     [first, second]
@@ -29,16 +25,15 @@ fn metric(node: &Node, name: &str) -> u64 {
 }
 
 /// Sends gets one by one without waiting, and then checks that each has its reply.
-fn pipeline_gets(mut stream: &TcpStream) {
+fn pipeline_gets(client: &mut Client) {
     const GETS: usize = 200;
 
     for number in 0..GETS {
-        stream.write_all(format!("mg k{number} k\r\n").as_bytes()).expect("sent");
+        client.send(format!("mg k{number} k\r\n"));
     }
 
-    let mut replies = BufReader::new(stream).lines();
     for number in 0..GETS {
-        assert_eq!(replies.next().expect("a reply").expect("text"), format!("EN kk{number}"));
+        assert_eq!(client.line(), format!("EN kk{number}"));
     }
 }
 
@@ -46,15 +41,11 @@ fn pipeline_gets(mut stream: &TcpStream) {
 fn a_pipeline_loses_no_reply_when_its_connection_moves() {
     for io in ["auto", "epoll"] {
         let [node, _peer] = pair(io);
-        let clients = [(); 4].map(|()| TcpStream::connect(&node.address).expect("the node listens"));
-        for client in &clients {
-            client.set_read_timeout(Some(REPLY_TIMEOUT)).expect("a valid timeout");
-            client.set_nodelay(true).expect("a socket");
-        }
+        let mut clients = [(); 4].map(|()| node.client());
 
         eventually("a move", || {
             eventually("one active worker", || (metric(&node, ACTIVE) == 1).then_some(()));
-            clients.iter().for_each(pipeline_gets);
+            clients.iter_mut().for_each(pipeline_gets);
             (metric(&node, MOVES) > 0).then_some(())
         });
     }

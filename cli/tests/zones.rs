@@ -1,7 +1,6 @@
 //! What real nodes report about their zones and machines: the bytes between them, and the cost of losing one.
 
-use crate::real::{Node, capture, eventually, memring, unused_port};
-use crate::text_client::{TextClient, ring_of};
+use crate::real::{Node, capture, eventually, memring, ring_of, start_node_at, unused_port};
 
 const VALUES: u64 = 40;
 
@@ -21,7 +20,7 @@ fn pair(zones: [&str; 2]) -> [Node; 2] {
         if !zone.is_empty() {
             arguments.extend(["--zone", zone]);
         }
-        Node::start_at(port, &arguments)
+        start_node_at(port, &arguments)
     };
 
     let nodes = [start("n1", &first_port, zones[0]), start("n2", "0", zones[1])];
@@ -30,7 +29,7 @@ fn pair(zones: [&str; 2]) -> [Node; 2] {
 }
 
 fn write_through(node: &Node, value_bytes: u64) {
-    let mut client = TextClient::connect(&node.address);
+    let mut client = node.client();
     let value = "v".repeat(value_bytes as usize);
     for number in 0..VALUES {
         client.set(&format!("key-{number}"), 0, &value);
@@ -62,7 +61,7 @@ fn a_value_from_another_zone_is_counted_once_by_its_receiver() {
 
     // A value that goes to its leader may come back as a copy. Counting at both ends would double the sum.
     let written = 2 * VALUES * VALUE_BYTES.iter().sum::<u64>();
-    let stats = TextClient::connect(&first.address).request("stats cluster\r\n");
+    let stats = first.client().request("stats cluster\r\n");
     for name in ["STAT peer_bytes_read", "STAT cross_zone_bytes_read"] {
         assert_eq!(number_after(&stats, name) / written, 1, "{stats}");
     }
@@ -82,7 +81,7 @@ fn nothing_crosses_zones_unless_both_nodes_name_different_ones() {
 #[test]
 fn copies_that_share_a_machine_are_a_note_and_no_finding() {
     let machines = [("n1", "m1"), ("n2", "m2"), ("n3", "m2")];
-    let nodes = ring_of(&machines.map(|(name, machine)| vec!["--name", name, "--machine", machine, "-t", "1"]));
+    let nodes = ring_of(machines.map(|(name, machine)| (name, vec!["--machine", machine, "-t", "1"])));
 
     let (findings, notes) = eventually("the doctor finds nothing", || {
         let (code, output, error) = capture(&mut memring(&["doctor", "--json", "--server", &nodes[0].address]));

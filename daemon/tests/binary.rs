@@ -3,13 +3,12 @@
 //! The status codes of logins are those of memcached 1.6.45 with Cyrus SASL.
 
 use std::io::Read;
-use std::net::TcpStream;
 
 use hmac::{Hmac, KeyInit, Mac};
 use md5::Md5;
 use memring_daemon::config::{Accounts, AuthFile, Config, ListenAddress};
 
-use crate::node::{Client, OneNode, free_port};
+use crate::node::{Client, OneNode, connect, free_port};
 
 const GET: u8 = 0x00;
 const FLUSH: u8 = 0x08;
@@ -31,19 +30,19 @@ fn node(users: &str, config: Config) -> OneNode {
 }
 
 /// Sends a request, and returns the status and the body of its reply.
-fn request(client: &mut Client<TcpStream>, opcode: u8, key: &str, value: &str) -> (u16, String) {
+fn request(client: &mut Client, opcode: u8, key: &str, value: &str) -> (u16, String) {
     let body_len = ((key.len() + value.len()) as u32).to_be_bytes();
     let start = [0x80, opcode, 0, key.len() as u8, 0, 0, 0, 0];
     client.send(&[&start[..], &body_len, &[0; 12], key.as_bytes(), value.as_bytes()].concat());
     let mut header = [0; 24];
-    client.0.read_exact(&mut header).expect("a header");
+    client.read_exact(&mut header).expect("a header");
     let mut body = vec![0; u32::from_be_bytes([header[8], header[9], header[10], header[11]]) as usize];
-    client.0.read_exact(&mut body).expect("a body");
+    client.read_exact(&mut body).expect("a body");
     (u16::from_be_bytes([header[6], header[7]]), String::from_utf8(body).expect("text"))
 }
 
 /// Starts a CRAM-MD5 login, and returns the response to its challenge.
-fn cram_md5(client: &mut Client<TcpStream>, user: &str, password: &str) -> String {
+fn cram_md5(client: &mut Client, user: &str, password: &str) -> String {
     let (status, challenge) = request(client, START, "CRAM-MD5", "");
     assert_eq!(status, CONTINUE);
     let mac = Hmac::<Md5>::new_from_slice(password.as_bytes()).expect("any length").chain_update(challenge);
@@ -115,7 +114,7 @@ fn logins_are_answered_at_a_port_with_a_key_prefix() {
     listen.push(ListenAddress { port: Some(port), prefix: "a:".to_owned(), ..listen[0].clone() });
     let node = node("u:p", Config { listen, ..Config::default() });
     node.connect().check("set auth 0 0 3\r\nu p\r\nset a:k 0 0 1\r\nv\r\n", "STORED\r\nSTORED\r\n");
-    let mut client = Client::over_tcp("127.0.0.1", port);
+    let mut client = connect("127.0.0.1", port);
     assert_eq!(request(&mut client, START, "PLAIN", "\0u\0p").0, OK);
     assert_eq!(request(&mut client, LIST, "", "").0, OK);
     // With its key, which must come without the prefix.

@@ -1,6 +1,5 @@
 //! Values in a real file: those that do not fit in memory can be read by every command. Also files that cannot be used.
 
-use std::net::TcpStream;
 use std::process::ExitCode;
 
 use memring_daemon::config::{Config, DiskSpec};
@@ -16,7 +15,7 @@ fn value(number: usize) -> String {
 }
 
 /// Writes three times what memory holds.
-fn fill(client: &mut Client<TcpStream>) {
+fn fill(client: &mut Client) {
     for number in 0..VALUES {
         let value = value(number);
         client.check(format!("set key-{number} 7 0 {}\r\n{value}\r\n", value.len()), "STORED\r\n");

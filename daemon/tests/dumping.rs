@@ -1,7 +1,7 @@
 //! `lru_crawler metadump` and `mgdump`: lists of what a node holds, in memcached 1.6.45's form.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, Read};
 use std::time::Duration;
 
 use memring_daemon::config::Config;
@@ -12,11 +12,9 @@ use crate::node::{OneNode, config_with, pause};
 fn dump(node: &OneNode, request: &str, end: &str) -> Vec<String> {
     let mut client = node.connect();
     client.send(request.as_bytes());
-    let mut lines = BufReader::new(client.0);
     let mut found = Vec::new();
     loop {
-        let mut line = String::new();
-        assert!(lines.read_line(&mut line).expect("a line") > 0, "closed after {found:?}");
+        let line = client.raw_line();
         if line == end {
             found.sort();
             return found;
@@ -113,7 +111,7 @@ fn ten_thousand_items_are_dumped_to_a_slow_reader_in_nobodys_way() {
     let (mut text, mut piece) = (Vec::new(), vec![0; 64 * 1024]);
     while !text.ends_with(b"\r\nEN\r\n") {
         // Two megabytes in all: more than the server may hold for a client that does not read.
-        let count = slow.0.read(&mut piece).expect("more");
+        let count = slow.read(&mut piece).expect("more");
         assert!(count > 0, "closed");
         text.extend_from_slice(&piece[..count]);
         client.check(format!("get {}\r\n", name(1)), format!("VALUE {} 0 4\r\nabcd\r\nEND\r\n", name(1)));
@@ -124,6 +122,6 @@ fn ten_thousand_items_are_dumped_to_a_slow_reader_in_nobodys_way() {
     let text = String::from_utf8(text).expect("text");
     let keys: BTreeSet<&str> = text.lines().filter_map(|line| line.strip_prefix("mg ")).collect();
     assert_eq!((keys.len(), text.lines().count()), (ITEMS, ITEMS + 2), "each once, OK and EN");
-    slow.0.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
+    slow.socket().set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
     slow.check("get nothing\r\n", "END\r\n");
 }

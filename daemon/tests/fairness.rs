@@ -1,6 +1,6 @@
 //! One worker serves all its clients: one that never stops sending, or never reads, does not hold up the others.
 
-use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use memring_daemon::config::Config;
 use socket2::SockRef;
 
-use crate::node::OneNode;
+use crate::node::{Client, OneNode};
 
 /// Pipelined gets of a greedy client: far more than one time slice answers.
 const GREEDY_GETS: usize = 200_000;
@@ -49,7 +49,7 @@ fn get_one_by_one(node: &OneNode, times: usize) {
 fn a_deep_pipeline_does_not_starve_others() {
     let node = one_worker();
     let (mut sender, answered) = (node.connect(), AtomicUsize::new(0));
-    let mut reading = sender.0.try_clone().expect("a second handle");
+    let mut reading = sender.socket().try_clone().expect("a second handle");
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let mut buffer = vec![0; 64 * 1024];
@@ -74,12 +74,12 @@ fn a_client_that_never_reads_holds_nobody_up() {
     let node = one_worker();
     let mut lazy = node.connect();
     // Far more replies than the node keeps for it, and than the sockets' buffers take.
-    let mut unread = lazy.0.try_clone().expect("a second handle");
+    let mut unread = lazy.socket().try_clone().expect("a second handle");
     unread.set_write_timeout(Some(Duration::from_millis(200))).expect("a timeout");
     let sent = unread.write_all(GET.repeat(GREEDY_GETS).as_bytes());
     get_one_by_one(&node, SINGLE_GETS);
     let mut first = [0; 9];
-    lazy.0.read_exact(&mut first).expect("its replies wait for it");
+    lazy.read_exact(&mut first).expect("its replies wait for it");
     assert_eq!(&first, b"VALUE key", "{sent:?}");
 }
 
@@ -94,10 +94,10 @@ impl Stream {
     fn connect(node: &OneNode, number: usize) -> Self {
         let mut client = node.connect();
         client.check("mn\r\n", "MN\r\n");
-        client.0.set_nonblocking(true).expect("a non-blocking socket");
-        SockRef::from(&client.0).set_send_buffer_size(128 * 1024).expect("a buffer size");
+        client.socket().set_nonblocking(true).expect("a non-blocking socket");
+        SockRef::from(client.socket()).set_send_buffer_size(128 * 1024).expect("a buffer size");
         let set = format!("set stream-{number} 0 0 {VALUE_BYTES} noreply\r\n{}\r\n", "v".repeat(VALUE_BYTES));
-        Self { socket: client.0, commands: set.repeat(128).into_bytes(), sent: 0 }
+        Self { socket: client.into_socket(), commands: set.repeat(128).into_bytes(), sent: 0 }
     }
 
     /// Sends what the socket takes at once.
@@ -110,15 +110,13 @@ impl Stream {
 }
 
 /// Deletes the keys of all streams until each was set again three times.
-fn see_all_streams_served(mut observer: TcpStream) {
+fn see_all_streams_served(mut observer: Client) {
     let deletes: String = (0..STREAMS).map(|number| format!("delete stream-{number}\r\n")).collect();
-    let mut replies = BufReader::new(observer.try_clone().expect("a second handle")).lines();
     let mut seen = [0; STREAMS];
     for _ in 0..ROUNDS_MAX {
-        observer.write_all(deletes.as_bytes()).expect("sent");
+        observer.send(&deletes);
         for count in &mut seen {
-            let reply = replies.next().expect("an open connection").expect("a reply beside the streams");
-            *count += usize::from(reply == "DELETED");
+            *count += usize::from(observer.line() == "DELETED");
         }
         if seen.iter().all(|count| *count >= 3) {
             return;
@@ -136,7 +134,7 @@ fn more_busy_clients_than_receive_buffers_are_all_served() {
     let mut feed = || streams.iter_mut().for_each(Stream::feed);
     (0..3).for_each(|_| feed());
     std::thread::scope(|scope| {
-        let observing = scope.spawn(|| see_all_streams_served(observer.0));
+        let observing = scope.spawn(|| see_all_streams_served(observer));
         while !observing.is_finished() {
             feed();
         }

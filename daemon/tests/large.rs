@@ -44,13 +44,13 @@ fn statistic(node: &OneNode, name: &str) -> u64 {
 }
 
 /// A client whose system takes little before the client reads.
-fn slow_client(node: &OneNode) -> Client<TcpStream> {
+fn slow_client(node: &OneNode) -> Client {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     socket.set_recv_buffer_size(64 * 1024).expect("set");
     socket.connect(&SocketAddr::from(([127, 0, 0, 1], node.config.port)).into()).expect("a connection");
     let stream = TcpStream::from(socket);
     stream.set_read_timeout(Some(LONG_TIMEOUT)).expect("a timeout");
-    Client(stream)
+    Client::new(stream)
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_value_that_does_not_come_whole_is_never_seen() {
         other.send(&value(1, MIB / 2));
         until(|| statistic(&node, "large_bytes_in") == MIB as u64);
         client.check("get k\r\n", hit("k", b"old"));
-        other.0.shutdown(ends).expect("ended");
+        other.socket().shutdown(ends).expect("ended");
         until(|| statistic(&node, "large_bytes_in") == 0);
         client.check("get k\r\n", hit("k", b"old"));
     }
@@ -140,8 +140,8 @@ fn who_sends_a_large_value_too_slowly_does_not_hold_up_others() {
     slow.send(b"set k 0 0 600000\r\n");
     until(|| statistic(&node, "large_bytes_in") == 600_000);
     thread::scope(|threads| {
-        threads.spawn(move || until(|| slow.0.write_all(b"a few bytes").is_err()));
-        client.0.set_read_timeout(Some(LONG_TIMEOUT)).expect("a timeout");
+        threads.spawn(move || until(|| slow.write_all(b"a few bytes").is_err()));
+        client.socket().set_read_timeout(Some(LONG_TIMEOUT)).expect("a timeout");
         client.check(set("set k 0 0 600000", &large), "STORED\r\n");
     });
     assert_eq!(statistic(&node, "slow_senders_closed"), 1);
@@ -181,14 +181,14 @@ fn clients_that_stand_still_are_closed() {
     sender.send(&set("version\r\nset k 0 0 100000", &value(2, 100_000))[..90_000]);
     until(|| statistic(&node, "large_bytes_in") == 100_000);
     let mut answer = String::new();
-    sender.0.read_to_string(&mut answer).expect("the end");
+    sender.read_to_string(&mut answer).expect("the end");
     assert_eq!(answer, "VERSION 1.6.45\r\n");
     until(|| statistic(&node, "slow_readers_closed") == 1);
     assert_eq!(statistic(&node, "slow_senders_closed"), 1);
     assert_eq!((statistic(&node, "large_bytes_in"), statistic(&node, "large_bytes_out")), (0, 0));
     // Of the value only what was under way already.
     let mut answer = Vec::new();
-    let _ = reader.0.read_to_end(&mut answer);
+    let _ = reader.read_to_end(&mut answer);
     assert!(answer.len() < large.len());
     client.check("get k\r\n", hit("k", &large));
     slow_reader.check("", owed);

@@ -4,12 +4,12 @@
 //! moment, so nothing here depends on how fast the machine is.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
 use memring_daemon::config::{Config, LimitScope, RateLimit};
 use socket2::{Domain, Socket, Type};
 
-use crate::node::{Client, OneNode, config_with, pause, until};
+use crate::node::{Client, OneNode, config_with, pause, stat_lines, until};
 
 const LIMITED: &str = "SERVER_ERROR rate limit exceeded";
 
@@ -24,7 +24,7 @@ fn limit(prefix: &str, operations: Option<u64>, bytes: Option<u64>) -> RateLimit
 }
 
 /// Sends this and an `mn` in one piece; returns the lines of the answers.
-fn exchange(client: &mut Client<TcpStream>, requests: &str) -> Vec<String> {
+fn exchange(client: &mut Client, requests: &str) -> Vec<String> {
     client.send(format!("{requests}mn\r\n").as_bytes());
     String::from_utf8(client.read_through("MN\r\n")).expect("text").lines().map(str::to_owned).collect()
 }
@@ -34,11 +34,11 @@ fn count(lines: &[String], wanted: &str) -> usize {
 }
 
 /// A client of another address of this machine.
-fn from_elsewhere(node: &OneNode) -> Client<TcpStream> {
+fn from_elsewhere(node: &OneNode) -> Client {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
     socket.bind(&SocketAddr::from(([127, 0, 0, 2], 0)).into()).expect("bound");
     socket.connect(&SocketAddr::from(([127, 0, 0, 1], node.config.port)).into()).expect("a connection");
-    Client(socket.into())
+    Client::new(socket.into())
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn one_address_has_only_so_many_connections() {
     }
     assert_eq!(node.connect().until_closed(""), "ERROR Too many open connections\r\n");
     let mut other = from_elsewhere(&node);
-    let stats = other.stats("stats\r\n");
+    let stats = stat_lines(&mut other, "stats\r\n");
     for line in ["rejected_connections 1", "rejected_by_address 1", "curr_connections 3"] {
         assert!(stats.contains(&line.to_owned()), "{line}: {stats:?}");
     }
@@ -58,7 +58,7 @@ fn one_address_has_only_so_many_connections() {
     until(|| {
         let mut client = node.connect();
         let mut answer = [0; 7];
-        client.0.write_all(b"bogus\r\n").is_ok() && client.0.read_exact(&mut answer).is_ok() && answer == *b"ERROR\r\n"
+        client.write_all(b"bogus\r\n").is_ok() && client.read_exact(&mut answer).is_ok() && answer == *b"ERROR\r\n"
     });
 }
 
@@ -70,14 +70,14 @@ fn a_request_that_never_ends_is_given_up_and_an_idle_client_is_not() {
     line.check("bogus\r\nget a", "ERROR\r\n");
     value.check("bogus\r\nset a 0 0 9000\r\n", "ERROR\r\n");
     for client in [&mut line, &mut value] {
-        client.0.set_nonblocking(true).expect("set");
+        client.socket().set_nonblocking(true).expect("set");
         until(|| {
             // More and more of it comes, but no end.
-            let _ = client.0.write_all(b"x");
+            let _ = client.write_all(b"x");
             client.is_closed().unwrap_or_else(|error| error.kind() != std::io::ErrorKind::WouldBlock)
         });
     }
-    let stats = idle.stats("stats\r\n");
+    let stats = stat_lines(&mut idle, "stats\r\n");
     assert!(stats.contains(&"slow_senders_closed 2".to_owned()), "{stats:?}");
 }
 
@@ -93,7 +93,7 @@ fn whoever_guesses_passwords_is_slowed_down_and_nobody_is_locked_out() {
     honest.check("set a 0 0 11\r\nuser secret\r\nget a\r\n", "STORED\r\nEND\r\n");
     let mut other = from_elsewhere(&node);
     other.check("set a 0 0 11\r\nuser secret\r\n", "STORED\r\n");
-    let stats = honest.stats("stats\r\n");
+    let stats = stat_lines(&mut honest, "stats\r\n");
     for (line, is_there) in [("auth_cmds 14", true), ("auth_errors 12", true), ("logins_delayed 0", false)] {
         assert_eq!(stats.contains(&line.to_owned()), is_there, "{line}: {stats:?}");
     }
@@ -113,7 +113,7 @@ fn requests_above_a_rate_are_refused_and_the_connection_stays() {
     let many = ["VALUE p:a 0 1", "x", "END", LIMITED, LIMITED, LIMITED, "MN"];
     assert_eq!(lines, [&sets[..], &others, &many].concat());
     until(|| exchange(&mut client, "get p:a\r\n").len() == 4);
-    let stats = client.stats("stats\r\n");
+    let stats = stat_lines(&mut client, "stats\r\n");
     assert!(!stats.contains(&"requests_limited 0".to_owned()), "{stats:?}");
     let metrics = node.http("GET", "/metrics");
     let writes = r#"memring_requests_limited_total{limit="prefix=p:",kind="write"} 18"#;
@@ -150,7 +150,7 @@ fn users_and_addresses_have_limits_of_their_own() {
         RateLimit { addresses: LimitScope::Each, ..limit("only:", Some(2), None) },
     ];
     let node = OneNode::with_users("a:x\nb:x\nc:x\nd:x\ne:x\n", Config { limits, ..Config::default() });
-    let enter = |mut client: Client<TcpStream>, user: &str| {
+    let enter = |mut client: Client, user: &str| {
         client.check(format!("set a 0 0 3\r\n{user} x\r\n"), "STORED\r\n");
         client
     };

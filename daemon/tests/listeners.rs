@@ -12,7 +12,7 @@ use std::process::Command;
 use memring_daemon::config::{Accounts, AuthFile, Config, ListenAddress, ListenTls};
 use memring_launcher::prerequisite::{Provider, require};
 
-use crate::node::{Client, OneNode, config_with, free_port, pause, until};
+use crate::node::{Client, OneNode, config_with, connect, free_port, pause, stat_lines, until};
 
 fn listen_address(host: &str, port: Option<u16>) -> ListenAddress {
     ListenAddress { host: host.to_owned(), port, tls: ListenTls::Inherit, protocol: None, prefix: String::new() }
@@ -42,10 +42,10 @@ fn clients_come_through_a_unix_socket() {
     let node = OneNode::start(config);
     let mode = fs::metadata(&path).expect("a file").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
-    let mut client = Client(UnixStream::connect(&path).expect("a connection"));
+    let mut client = Client::new(UnixStream::connect(&path).expect("a connection"));
     client.check("set a 0 0 1\r\nx\r\n", "STORED\r\n");
     node.connect().check("get a\r\n", "VALUE a 0 1\r\nx\r\nEND\r\n");
-    let lines = client.stats("stats conns\r\n");
+    let lines = stat_lines(&mut client, "stats conns\r\n");
     assert!(lines.contains(&format!("2:addr unix:{path}")), "{lines:?}");
 }
 
@@ -55,7 +55,7 @@ fn there_may_be_no_tcp_for_clients() {
     let config = Config { tcp_for_clients: false, ..config_with(|engine| engine.socket = Some(path.clone())) };
     let node = OneNode::start(config);
     assert!(TcpStream::connect(("127.0.0.1", node.config.port)).is_err());
-    Client(UnixStream::connect(&path).expect("a connection")).check("bogus\r\n", "ERROR\r\n");
+    Client::new(UnixStream::connect(&path).expect("a connection")).check("bogus\r\n", "ERROR\r\n");
 }
 
 #[test]
@@ -73,10 +73,10 @@ fn a_node_listens_on_several_addresses() {
     let node = OneNode::start(Config { listen, ..Config::default() });
     node.connect().check("set a 0 0 1\r\nx\r\n", "STORED\r\n");
     for port in [second, third] {
-        Client::over_tcp("127.0.0.1", port).check("get a\r\n", "VALUE a 0 1\r\nx\r\nEND\r\n");
+        connect("127.0.0.1", port).check("get a\r\n", "VALUE a 0 1\r\nx\r\nEND\r\n");
     }
     if has_ipv6 {
-        Client::over_tcp("::1", node.config.port).check("get a\r\n", "VALUE a 0 1\r\nx\r\nEND\r\n");
+        connect("::1", node.config.port).check("get a\r\n", "VALUE a 0 1\r\nx\r\nEND\r\n");
     }
 }
 
@@ -89,7 +89,7 @@ fn every_address_of_both_kinds_can_be_listened_on() {
     let config = Config { listen, peer_listen: Some("127.0.0.1".to_owned()), ..Config::default() };
     let node = OneNode::start(config);
     for host in ["127.0.0.1", "::1"] {
-        Client::over_tcp(host, node.config.port).check("bogus\r\n", "ERROR\r\n");
+        connect(host, node.config.port).check("bogus\r\n", "ERROR\r\n");
     }
     // The peer ports listen only on the configured address.
     assert!(TcpStream::connect(("::1", node.config.admin_port)).is_err());
@@ -116,15 +116,15 @@ fn connections_are_listed() {
     };
     let mut listed = |request: &str| {
         let (silent, lines): (Vec<_>, Vec<_>) =
-            observer.stats(request).into_iter().partition(|line| line.contains(":secs_since_last_cmd "));
+            stat_lines(&mut observer, request).into_iter().partition(|line| line.contains(":secs_since_last_cmd "));
         assert_eq!(silent.len(), lines.iter().filter(|line| line.contains(":state ")).count());
         lines
     };
     let address = listed("stats conns\r\n")[8..].to_vec();
     // The first read of a fresh connection may come after the others are listed.
-    let stream = half.0.try_clone().expect("a handle");
+    let stream = half.socket().try_clone().expect("a handle");
     until(|| listed("stats conns\r\n").contains(&"2:state conn_nread".to_owned()));
-    let all = expected(&[(2, &stream, "conn_nread"), (3, &idle.0, "conn_read")]);
+    let all = expected(&[(2, &stream, "conn_nread"), (3, idle.socket(), "conn_read")]);
     let now = listed("stats conns and what stands behind\r\n");
     assert_eq!(now[..8], all);
     assert_eq!(now[8..], address);
@@ -138,7 +138,7 @@ fn statistics_are_current() {
     let node = OneNode::start(Config::default());
     let mut client = node.connect();
     let mut check = |expected: &[&str]| {
-        let lines = client.stats("stats\r\n");
+        let lines = stat_lines(&mut client, "stats\r\n");
         for line in expected {
             assert!(lines.contains(&(*line).to_owned()), "{line}: {lines:?}");
         }
@@ -157,7 +157,7 @@ fn an_idle_client_is_closed_without_a_word() {
     let mut stalled = node.connect();
     stalled.send(b"get a");
     for client in [&mut idle, &mut stalled] {
-        client.0.set_nonblocking(true).expect("set");
+        client.socket().set_nonblocking(true).expect("set");
     }
     until(|| {
         active.check("bogus\r\n", "ERROR\r\n");
@@ -228,13 +228,13 @@ fn nothing_is_answered_before_a_login() {
             clean.check("get k\r\n", "END\r\n");
             if byte_by_byte {
                 // What the server has closed takes no more.
-                let _ = request.as_bytes().chunks(1).try_for_each(|byte| client.0.write_all(byte));
+                let _ = request.as_bytes().chunks(1).try_for_each(|byte| client.write_all(byte));
             } else {
                 client.send(request.as_bytes());
             }
             client.check("", answers.concat());
             if stays {
-                client.0.set_nonblocking(true).expect("set");
+                client.socket().set_nonblocking(true).expect("set");
                 assert!(client.is_closed().is_err(), "{request:?} is answered too much, or closed");
             } else {
                 assert!(client.is_closed().unwrap_or(true), "{request:?}");
@@ -253,7 +253,7 @@ fn the_accounts_are_read_again_at_a_hangup() {
         let mut client = node.connect();
         client.send(format!("set a 0 0 {}\r\n{login}\r\n", login.len()).as_bytes());
         let mut answer = [0; 8];
-        client.0.read_exact(&mut answer).expect("an answer");
+        client.read_exact(&mut answer).expect("an answer");
         answer == *b"STORED\r\n"
     };
     let hang_up = || {

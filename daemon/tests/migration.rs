@@ -1,7 +1,5 @@
 //! A connection that moves between workers keeps its state, with epoll and with io_uring.
 
-use std::net::TcpStream;
-
 use memring_daemon::config::{Config, IoBackend};
 
 use crate::node::{Client, OneNode, until};
@@ -13,7 +11,7 @@ fn configs() -> [Config; 2] {
 }
 
 /// Returns the node's only client, whose origin is the second worker.
-fn second_client(node: &OneNode) -> Client<TcpStream> {
+fn second_client(node: &OneNode) -> Client {
     node.connect().until_closed("quit\r\n");
     node.connect()
 }

@@ -19,7 +19,7 @@ fn commands_are_answered_in_order_however_they_arrive() {
         "STORED\r\nVALUE a 0 1\r\nx\r\nEND\r\nVALUE b 5 2\r\nyz\r\nVALUE a 0 1\r\nx\r\nEND\r\nERROR\r\nVALUE a 0 1\r\nx\r\nEND\r\n",
     );
     for byte in b"set c 0 0 1\r\nz\r\nget " {
-        client.send(&[*byte]);
+        client.send([*byte]);
     }
     client.check("c\r\n", "STORED\r\nVALUE c 0 1\r\nz\r\nEND\r\n");
 }
@@ -55,9 +55,9 @@ fn a_client_that_ends_its_side_with_its_last_request_is_answered_and_closed() {
             let mut client = node.connect();
             client.check("get a\r\n", "END\r\n");
             client.send(b"get a\r\n");
-            client.0.shutdown(Shutdown::Write).expect("ended");
+            client.socket().shutdown(Shutdown::Write).expect("ended");
             let mut rest = Vec::new();
-            client.0.read_to_end(&mut rest).expect("the end, in time");
+            client.read_to_end(&mut rest).expect("the end, in time");
             assert_eq!(rest, b"END\r\n");
         }
     }
@@ -99,8 +99,8 @@ fn a_get_line_may_have_megabytes() {
     let longest = format!("get{}", format!(" {}", "k".repeat(63)).repeat((8 << 20) / 64));
     client.check(longest[..(8 << 20) - 2].to_owned() + "\r\n", "END\r\n");
     // It can be closed before all is sent.
-    let _ = client.0.write_all(longest.as_bytes());
-    assert_eq!(client.0.read(&mut [0]).unwrap_or(0), 0);
+    let _ = client.write_all(longest.as_bytes());
+    assert_eq!(client.read(&mut [0]).unwrap_or(0), 0);
 }
 
 #[test]
@@ -121,9 +121,9 @@ fn a_connection_ends_after_what_it_is_owed() {
     ] {
         assert_eq!(node.connect().until_closed(request), answer, "{request:?}");
     }
-    let client = node.connect();
-    (&client.0).write_all(b"bogus\r\n").expect("sent");
-    client.0.shutdown(Shutdown::Write).expect("ended");
+    let mut client = node.connect();
+    client.send("bogus\r\n");
+    client.socket().shutdown(Shutdown::Write).expect("ended");
     assert_eq!(client.until_closed(""), "ERROR\r\n");
 }
 
@@ -155,8 +155,8 @@ fn connections_above_the_limit_get_an_error_and_are_closed() {
     loop {
         let mut client = node.connect();
         let mut answer = [0; 10];
-        if client.0.write_all(b"bogus\r\n").is_ok()
-            && client.0.read(&mut answer).is_ok_and(|count| &answer[..count] == b"ERROR\r\n")
+        if client.write_all(b"bogus\r\n").is_ok()
+            && client.read(&mut answer).is_ok_and(|count| &answer[..count] == b"ERROR\r\n")
         {
             break;
         }
@@ -169,10 +169,10 @@ fn a_client_that_never_reads_is_not_read_for_ever() {
     let node = OneNode::start(Config::default());
     let mut client = node.connect();
     client.check(["set a 0 0 9000\r\n", &"x".repeat(9000), "\r\n"].concat(), "STORED\r\n");
-    client.0.set_write_timeout(Some(Duration::from_millis(500))).expect("a timeout");
+    client.socket().set_write_timeout(Some(Duration::from_millis(500))).expect("a timeout");
     let gets = "get a\r\n".repeat(1000);
     let stopped = loop {
-        if let Err(error) = client.0.write_all(gets.as_bytes()) {
+        if let Err(error) = client.write_all(gets.as_bytes()) {
             break error.kind();
         }
     };

@@ -2,7 +2,7 @@
 
 use memring_daemon::config::{Accounts, AuthFile, Config};
 
-use crate::node::{OneNode, until};
+use crate::node::{OneNode, stat_lines, until};
 
 /// An answer's head and body.
 fn get(node: &OneNode, path: &str, more: &str) -> (String, String) {
@@ -75,13 +75,13 @@ fn a_key_that_is_read_much_is_seen() {
     for _ in 0..10 {
         client.check("get <b>ä\r\n".repeat(1000), &value);
     }
-    let lines = client.stats("stats hotkeys\r\n");
+    let lines = stat_lines(&mut client, "stats hotkeys\r\n");
     assert!(lines[0].starts_with("1 reads=") && lines[0].ends_with(" key=%3Cb%3E%C3%A4"), "{lines:?}");
-    assert!(client.stats("stats slow\r\n").is_empty());
+    assert!(stat_lines(&mut client, "stats slow\r\n").is_empty());
     let (_, live) = get(&node, "/api/live", "");
     assert!(live.contains(r#""shows_keys":true"#) && live.contains(r#"{"key":"<b>ä","reads":"#), "{live}");
     // A step has ended by then.
-    until(|| !client.stats("stats latency\r\n").is_empty());
+    until(|| !stat_lines(&mut client, "stats latency\r\n").is_empty());
     let (_, node_view) = get(&node, "/api/node?keys=false", "");
     assert!(!node_view.contains("<b>") && node_view.contains(r#""hits":10000"#), "{node_view}");
 }
@@ -117,7 +117,7 @@ fn where_clients_log_in_strangers_see_no_keys() {
     let mut writer = enter("writer w");
     writer.check("set secret 0 0 1\r\nx\r\n", "STORED\r\n");
     writer.check("get secret\r\n".repeat(1000), "VALUE secret 0 1\r\nx\r\nEND\r\n".repeat(1000));
-    assert!(!writer.stats("stats hotkeys\r\n").is_empty());
+    assert!(!stat_lines(&mut writer, "stats hotkeys\r\n").is_empty());
     for command in ["stats hotkeys\r\n", "stats slow\r\n"] {
         enter("reader r").check(command, "CLIENT_ERROR command not allowed for this user\r\n");
     }

@@ -7,11 +7,11 @@ use std::time::{Duration, SystemTime};
 use memring_daemon::config::{Config, JoinTarget, SecurityOptions};
 use memring_tls::{Authority, Validity};
 
-use crate::node::{Client, OneNode, config_with, free_port, until};
+use crate::node::{OneNode, config_with, connect, free_port, until};
 
 /// The status code for a request of these lines.
 fn status(node: &OneNode, head: &str) -> String {
-    let answer = Client::over_tcp("127.0.0.1", node.config.admin_port).until_closed(format!("{head}\r\n\r\n"));
+    let answer = connect("127.0.0.1", node.config.admin_port).until_closed(format!("{head}\r\n\r\n"));
     answer.split(' ').nth(1).expect("a status line").to_owned()
 }
 

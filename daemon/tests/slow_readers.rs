@@ -25,9 +25,9 @@ fn clients_that_do_not_read_are_bounded_together_and_closed() {
     let slow: Vec<_> = (0..SLOW_CLIENTS)
         .map(|_| {
             let mut slow = node.connect();
-            slow.0.set_write_timeout(Some(Duration::from_millis(200))).expect("set");
+            slow.socket().set_write_timeout(Some(Duration::from_millis(200))).expect("set");
             // Not all of it may be taken: then the server has stopped reading.
-            if let Err(error) = slow.0.write_all("get k\r\n".repeat(GETS).as_bytes()) {
+            if let Err(error) = slow.write_all("get k\r\n".repeat(GETS).as_bytes()) {
                 assert!(matches!(
                     error.kind(),
                     ErrorKind::WouldBlock | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe

@@ -1,7 +1,6 @@
 //! A node that is alone keeps its items in `--data-dir` while its process does not run, and takes them back once.
 
 use std::io::Read;
-use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 
 use memring_daemon::config::{Config, JoinTarget};
@@ -34,14 +33,14 @@ fn snapshot(dir: &Path) -> PathBuf {
     dir.join("items.snapshot")
 }
 
-fn fill(client: &mut Client<TcpStream>) {
+fn fill(client: &mut Client) {
     for number in 0..ITEMS {
         client.check(format!("set k{number} 7 0 {}\r\n{number}\r\n", number.to_string().len()), "STORED\r\n");
     }
 }
 
 /// What a get or gets of one key is answered: the words of its first line, and the value; `None` is a miss.
-fn exchange(client: &mut Client<TcpStream>, request: &str) -> Option<(Vec<String>, String)> {
+fn exchange(client: &mut Client, request: &str) -> Option<(Vec<String>, String)> {
     let text = client.until_end(&format!("{request}\r\n"));
     let mut lines = text.lines();
     let words = lines.next().filter(|line| line.starts_with("VALUE "))?.split(' ').map(str::to_owned).collect();
@@ -49,7 +48,7 @@ fn exchange(client: &mut Client<TcpStream>, request: &str) -> Option<(Vec<String
 }
 
 /// How many of them a node has, each whole.
-fn held(client: &mut Client<TcpStream>) -> usize {
+fn held(client: &mut Client) -> usize {
     let has = |number: &usize| {
         let found = exchange(client, &format!("get k{number}"));
         if let Some((words, value)) = &found {
@@ -98,7 +97,7 @@ fn what_was_flushed_is_not_kept() {
     node.connect().check("get old new\r\n", "VALUE new 0 1\r\n2\r\nEND\r\n");
 }
 
-fn items(client: &mut Client<TcpStream>) -> usize {
+fn items(client: &mut Client) -> usize {
     client.stat("curr_items") as usize
 }
 
@@ -227,7 +226,7 @@ fn values_of_every_size_are_kept() {
         let expected = [format!("VALUE v{size} 0 {size}\r\n").as_bytes(), &value(size), b"\r\nEND\r\n"].concat();
         client.send(format!("get v{size}\r\n").as_bytes());
         let mut answer = vec![0; expected.len()];
-        client.0.read_exact(&mut answer).expect("an answer");
+        client.read_exact(&mut answer).expect("an answer");
         assert!(answer == expected, "{size} bytes");
     }
 }

@@ -2,11 +2,9 @@
 //!
 //! Each test has its own node on free ports; nodes end with the process.
 
-use std::net::TcpStream;
-
 use memring_daemon::config::Config;
 
-use crate::node::{Client, OneNode, config_with};
+use crate::node::{Client, OneNode, config_with, stat_lines};
 
 const USERS: &str = "old:pass:word\nreader:r:role=read-only\nwriter:w:role=read-write\nadmin:a:role=admin\n\
                      tenant:t:role=read-write:prefix=t:\nguest:g:role=read-only:prefix=t:\nkeeper:k:role=admin:prefix=t:\n";
@@ -15,20 +13,22 @@ const COMMAND: &str = "CLIENT_ERROR command not allowed for this user\r\n";
 const KEY: &str = "CLIENT_ERROR key not allowed for this user\r\n";
 
 /// A client that has logged in.
-fn enter(node: &OneNode, user: &str, password: &str) -> Client<TcpStream> {
+fn enter(node: &OneNode, user: &str, password: &str) -> Client {
     let (mut client, login) = (node.connect(), format!("{user} {password}"));
     client.check(format!("set auth 0 0 {}\r\n{login}\r\n", login.len()), "STORED\r\n");
     client
 }
 
 /// Sends all of it at once, then each command by itself, byte by byte.
-fn check(client: &mut Client<TcpStream>, commands: &[(&str, &str)]) {
+fn check(client: &mut Client, commands: &[(&str, &str)]) {
     let (requests, replies): (String, String) = commands.iter().copied().unzip();
     client.check(requests, replies);
     for (request, reply) in commands {
         client.check(request, reply);
         let (last, before) = request.as_bytes().split_last().expect("a request");
-        before.iter().for_each(|byte| client.send(&[*byte]));
+        before.iter().for_each(|byte| {
+            client.send([*byte]);
+        });
         client.check([*last], reply);
     }
 }
@@ -140,7 +140,7 @@ fn what_concerns_the_whole_node_is_for_admins() {
     }
     keeper.check("cache_memlimit 64\r\nset a 0 0 1\r\nx\r\n", ["OK\r\n", KEY].concat());
     let refused = commands.len() * 3 * 4 + 5;
-    let stats = enter(&node, "writer", "w").stats("stats\r\n");
+    let stats = stat_lines(&mut enter(&node, "writer", "w"), "stats\r\n");
     assert!(stats.contains(&format!("commands_denied {refused}")), "{refused}: {stats:?}");
 }
 

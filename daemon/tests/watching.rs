@@ -3,21 +3,21 @@
 //! The tables were recorded from memcached 1.6.45. Times, line numbers and connections differ from run to run, and size
 //! classes from store to store: they are checked for their form and then left out.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{Shutdown, TcpStream};
+use std::io::{BufRead, Read, Write};
+use std::net::Shutdown;
 use std::time::Duration;
 
 use memring_daemon::config::Config;
 
-use crate::node::{Client, OneNode, config_with, until};
+use crate::node::{Client, OneNode, config_with, stat_lines, until};
 
-struct Watcher(BufReader<TcpStream>);
+struct Watcher(Client);
 
 impl Watcher {
     fn start(node: &OneNode, command: &str) -> Self {
         let mut client = node.connect();
         client.check(format!("{command}\r\n"), "OK\r\n");
-        Self(BufReader::new(client.0))
+        Self(client)
     }
 
     fn line(&mut self) -> String {
@@ -347,7 +347,7 @@ fn lines_are_numbered_and_name_the_connection() {
         let gid: u64 = field(&line, "gid").parse().expect("a number");
         assert!(last.is_none_or(|last| gid == last + 1), "{line}");
         last = Some(gid);
-        let conns = client.stats("stats conns\r\n");
+        let conns = stat_lines(&mut client, "stats conns\r\n");
         let own = format!("{}:addr ", field(&line, "cfd"));
         assert!(conns.iter().any(|line| line.starts_with(&own)), "{line}: {conns:?}");
     }
@@ -359,7 +359,7 @@ fn connections_are_reported_as_they_open_and_close() {
     let mut watcher = Watcher::start(&node, "watch connevents");
     for (words, reason) in [("quit\r\n", "normal"), ("GET / HTTP/1.1\r\n", "error")] {
         let client = node.connect();
-        let port = client.0.local_addr().expect("an address").port();
+        let port = client.socket().local_addr().expect("an address").port();
         assert_eq!(client.until_closed(words), "");
         let opened = watcher.line();
         let closed = watcher.line();
@@ -430,7 +430,7 @@ fn a_watcher_only_watches_and_frees_its_slot_when_it_closes() {
     let first = watchers.last_mut().expect("twenty");
     assert_eq!(field(&first.line(), "key"), "a");
     // Nothing of this is run, or answered.
-    first.0.get_ref().write_all(b"get b\r\nquit\r\n").expect("sent");
+    first.0.socket().write_all(b"get b\r\nquit\r\n").expect("sent");
     client.check("get c\r\n", "END\r\n");
     assert_eq!(field(&first.line(), "key"), "c");
     watchers.pop();
@@ -438,7 +438,7 @@ fn a_watcher_only_watches_and_frees_its_slot_when_it_closes() {
         let mut client = node.connect();
         client.send(b"watch\r\n");
         let mut answer = [0; 2];
-        client.0.read_exact(&mut answer).expect("an answer");
+        client.read_exact(&mut answer).expect("an answer");
         answer == *b"OK"
     });
 }
@@ -447,7 +447,7 @@ fn a_watcher_only_watches_and_frees_its_slot_when_it_closes() {
 fn a_watcher_that_has_ended_its_side_still_watches() {
     let node = OneNode::start(Config::default());
     let mut watcher = Watcher::start(&node, "watch fetchers");
-    watcher.0.get_ref().shutdown(Shutdown::Write).expect("ended");
+    watcher.0.socket().shutdown(Shutdown::Write).expect("ended");
     let mut client = node.connect();
     for key in ["a", "b", "c"] {
         client.check(format!("get {key}\r\n"), "END\r\n");
@@ -457,7 +457,7 @@ fn a_watcher_that_has_ended_its_side_still_watches() {
     // What is sent to one that is gone comes back as an error.
     until(|| {
         client.check("get d\r\n", "END\r\n");
-        client.stats("stats\r\n").contains(&"curr_connections 1".to_owned())
+        stat_lines(&mut client, "stats\r\n").contains(&"curr_connections 1".to_owned())
     });
 }
 
@@ -473,7 +473,7 @@ fn a_slow_watcher_learns_how_much_it_missed() {
     for _ in 0..800 {
         client.check(format!("get{keys}\r\n"), "END\r\n");
     }
-    watcher.0.get_ref().set_read_timeout(Some(Duration::from_millis(300))).expect("a timeout");
+    watcher.0.socket().set_read_timeout(Some(Duration::from_millis(300))).expect("a timeout");
     let (mut lines, mut skipped, mut first, mut last) = (0, 0, None, 0);
     let mut text = String::new();
     while skipped == 0 || !text.contains("key=sentinel ") {
@@ -502,7 +502,7 @@ fn a_watcher_ends_with_the_node() {
     let node = OneNode::start(config_with(|engine| engine.shutdown_enabled = true));
     let watcher = Watcher::start(&node, "watch connevents");
     let mut rest = String::new();
-    assert_eq!(Client(node.connect().0).until_closed("shutdown graceful\r\n"), "");
+    assert_eq!(node.connect().until_closed("shutdown graceful\r\n"), "");
     let mut stream = watcher.0;
     stream.read_to_string(&mut rest).expect("the end");
     assert!(rest.contains(" type=conn_new "), "{rest}");

@@ -20,13 +20,14 @@ mod workloads;
 
 use std::io::{Error, Result};
 
+use memring_launcher::Node;
 use memring_launcher::clock::pause;
 
 use crate::clock::Stopwatch;
+use crate::pipeline::Pipeline;
 use crate::protocols::ServerProtocol;
 use crate::selection::Selection;
-use crate::servers::{Contestant, Server, ServerSettings};
-use crate::wire::Client;
+use crate::servers::{Contestant, ServerSettings};
 pub(crate) use run::Plan;
 use run::{Run, Score};
 use workloads::{CAP_MIB, WORKLOADS, Workload};
@@ -66,14 +67,14 @@ pub(crate) fn run(contestants: &[Contestant], plan: Plan, selection: &Selection)
 struct Column<'a> {
     name: &'a str,
     run: Run,
-    client: Client,
-    _server: Server,
+    client: Pipeline,
+    _server: Node,
 }
 
 impl<'a> Column<'a> {
     fn start(contestant: &'a Contestant, workload: &Workload, plan: Plan) -> Result<Self> {
         let server = contestant.start(&ServerSettings { threads: 1, ..ServerSettings::of_cap(CAP_MIB) }, "")?;
-        let client = Client::new(server.connect()?, ServerProtocol::Memcached, 0)?;
+        let client = Pipeline::new(server.connect()?, ServerProtocol::Memcached, 0);
 
         Ok(Self { name: &contestant.name, run: Run::new((workload.roles)(), plan), client, _server: server })
     }

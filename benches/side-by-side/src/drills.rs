@@ -9,7 +9,7 @@
 mod client;
 mod cluster;
 mod load;
-mod node;
+mod member;
 pub(crate) mod size;
 pub(crate) mod soak;
 

@@ -8,6 +8,7 @@ use memring_launcher::clock::Deadline;
 use crate::bars::judge_points;
 use crate::clock::Stopwatch;
 use crate::items::{KEY_BYTES, Sizes};
+use crate::pipeline::{Pipeline, Stored};
 use crate::policies::{Belady, Lru, Policy, S3Fifo};
 use crate::protocols::ServerProtocol;
 use crate::recorded::Recording;
@@ -15,7 +16,6 @@ use crate::report::{Table, percent};
 use crate::selection::Selection;
 use crate::servers::{Contestant, ServerSettings};
 use crate::traces::{GENERATORS, Scale, Trace};
-use crate::wire::{Client, Stored};
 
 /// Keys per get, before the sets of those that missed: so few that a key rarely misses twice in one step.
 pub(crate) const STEP_KEYS: usize = 32;
@@ -75,7 +75,7 @@ impl<P: Policy> Cache for Offline<P> {
 }
 
 struct Online {
-    client: Client,
+    client: Pipeline,
     sizes: Sizes,
     missed: Vec<u32>,
     stored: Stored,
@@ -110,7 +110,7 @@ fn replay(requests: &[u32], cache: &mut impl Cache) -> Result<Rates> {
 
 fn replay_on(contestant: &Contestant, trace: &Trace, cap_mib: u64) -> Result<Rates> {
     let server = contestant.start(&ServerSettings::of_cap(cap_mib), "")?;
-    let client = Client::new(server.connect()?, ServerProtocol::Memcached, trace.sizes.most())?;
+    let client = Pipeline::new(server.connect()?, ServerProtocol::Memcached, trace.sizes.most());
     let deadline = Deadline::after(MILLION_TIME_MAX.mul_f64(trace.requests.len() as f64 / 1e6));
     let mut cache = Online { client, sizes: trace.sizes, missed: Vec::new(), stored: Stored::default(), deadline };
     let watch = Stopwatch::start();

@@ -6,13 +6,14 @@
 use std::io::Result;
 use std::time::Duration;
 
+use memring_launcher::Node;
 use memring_launcher::clock::{Deadline, pause};
 
 use crate::clock::Stopwatch;
 use crate::items::{KEY_BYTES, Sizes};
+use crate::pipeline::{Held, Pipeline, Store, Stored};
 use crate::random::{hash, seeded};
-use crate::servers::{Contestant, Server, ServerSettings};
-use crate::wire::{Client, Held, Store, Stored};
+use crate::servers::{Contestant, ServerSettings};
 
 /// The share of the cap that is written before a store that is not full is measured. Every server holds that much.
 const PARTLY: f64 = 0.6;
@@ -119,8 +120,8 @@ pub(crate) struct Flipped {
 
 /// A server, a connection to it, and what to say on standard error.
 struct Session<'a> {
-    server: Server,
-    client: Client,
+    server: Node,
+    client: Pipeline,
     label: String,
     plan: &'a Plan,
 }
@@ -149,7 +150,7 @@ impl Session<'_> {
 
 fn begin<'a>(contestant: &Contestant, plan: &'a Plan, load: &str, sizes: Sizes) -> Result<Session<'a>> {
     let server = contestant.start(&ServerSettings::of_cap(plan.cap_mib), "")?;
-    let client = Client::new(server.connect()?, contestant.words(), sizes.most())?;
+    let client = Pipeline::new(server.connect()?, contestant.words(), sizes.most());
     Ok(Session { server, client, label: format!("{load}, {}", contestant.name), plan })
 }
 
@@ -213,7 +214,7 @@ fn overwrites(load: &Load, keys: u64, is_expiring: bool) -> impl Iterator<Item =
 }
 
 /// The resident memory, once it has stopped moving.
-pub(crate) fn settled_bytes(server: &Server) -> Result<u64> {
+pub(crate) fn settled_bytes(server: &Node) -> Result<u64> {
     let mut last = server.resident_bytes()?;
     for _ in 0..LOOKS_MAX {
         pause(SETTLE_TIME);
@@ -252,7 +253,7 @@ impl MemorySample {
 mod tests {
     use super::{MemorySample, Plan, keys_within, overwrites};
     use crate::items::Sizes;
-    use crate::wire::{Held, Stored};
+    use crate::pipeline::{Held, Stored};
 
     const PLAN: Plan = Plan { cap_mib: 1, overwrites_small: 10_000, overwrites_large: 10_000 };
 

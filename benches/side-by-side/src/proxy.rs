@@ -2,10 +2,13 @@
 
 use std::io::{Error, Result};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::process::{self, Command};
+use std::path::Path;
+use std::process::Command;
 
-use crate::servers::{Server, free_ports, launch};
+use memring_launcher::Node;
+
+use crate::protocols::ServerProtocol;
+use crate::servers::{confine, start_ready};
 
 /// The keys of a server that fails go to the others, and the proxy tries that server again after two seconds.
 /// The default hash would put keys that differ only in their last digits on the same server.
@@ -22,7 +25,7 @@ const POOL_SETTINGS: [&str; 6] = [
 pub(crate) struct Proxy {
     /// With its version.
     pub(crate) name: String,
-    binary: PathBuf,
+    binary: String,
 }
 
 impl Proxy {
@@ -35,23 +38,21 @@ impl Proxy {
         let text = String::from_utf8_lossy(&output.stderr);
         let version = text.split_ascii_whitespace().find_map(|word| word.strip_prefix("nutcracker-"));
         let version = version.ok_or_else(|| failed(Error::other("does not print nutcracker's version")))?;
-        Ok(Self { name: format!("twemproxy {version}"), binary: binary.to_owned() })
+        Ok(Self { name: format!("twemproxy {version}"), binary: binary.display().to_string() })
     }
 
     /// Starts one proxy for these servers with the extra options `more`, and waits until it is ready.
-    pub(crate) fn start(&self, servers: &[Server], cores: Option<&str>, more: &str) -> Result<Server> {
-        let [port, statistics, _] = free_ports();
-        let addresses: Vec<SocketAddr> = servers.iter().map(Server::address).collect();
-        let file = std::env::temp_dir().join(format!("side-by-side-{}-{port}.yml", process::id()));
-        std::fs::write(&file, configuration(port, &addresses))?;
+    pub(crate) fn start(&self, servers: &[Node], cores: Option<&str>, more: &str) -> Result<Node> {
+        let file = tempfile::NamedTempFile::new()?;
+        let mut proxy = Node::other(&self.binary, "twemproxy", |[_, statistics, _]| {
+            format!("-c {} -s {statistics} -a 127.0.0.1 -i 3600000 -o /dev/null {more}", file.path().display())
+        });
 
-        let binary = self.binary.display();
-        let line =
-            format!("{binary} -c {} -s {statistics} -a 127.0.0.1 -i 3600000 -o /dev/null {more}", file.display());
-        let started = launch(line.split_ascii_whitespace(), cores, port).and_then(Server::ready);
+        let addresses: Vec<SocketAddr> = servers.iter().map(Node::socket_address).collect();
+        std::fs::write(&file, configuration(proxy.socket_address().port(), &addresses))?;
 
-        std::fs::remove_file(&file)?;
-        started
+        confine(&mut proxy, cores);
+        start_ready(proxy, ServerProtocol::Memcached)
     }
 }
 

@@ -1,22 +1,16 @@
-//! Starts and stops the servers that are compared, and reads their resident memory.
+//! The servers that are compared, and their command lines.
 
-use std::io::{Error, Read, Result, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::io::{Error, Result};
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
-use memring_launcher::clock::{Deadline, pause};
-use memring_launcher::ports::{BENCHMARKS, free_port_in};
-use memring_launcher::{KILL_WITH_PARENT, Process};
+use memring_launcher::{Client, Cluster, KILL_WITH_PARENT, Node};
 
 use crate::protocols::ServerProtocol;
 
-/// A server answers within this time of its start, or never.
-const READY_TIME_MAX: Duration = Duration::from_secs(20);
-
-/// Another program may take a port between its choice and its use: then the start is tried again, so often.
-pub(crate) const STARTS_MAX: usize = 3;
+/// A node that takes longer for a probe counts as not ready.
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Which command line a binary has.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -51,7 +45,7 @@ pub(crate) struct Contestant {
     pub(crate) kind: ServerKind,
     /// The name and version that the binary prints.
     pub(crate) name: String,
-    binary: PathBuf,
+    binary: String,
 }
 
 impl Contestant {
@@ -74,169 +68,96 @@ impl Contestant {
         if !output.status.success() || name.is_empty() {
             return Err(failed(Error::other("does not print its version")));
         }
-        Ok(Self { kind, name, binary: binary.to_owned() })
+        Ok(Self { kind, name, binary: binary.display().to_string() })
     }
 
     pub(crate) fn words(&self) -> ServerProtocol {
         if self.kind == ServerKind::Redis { ServerProtocol::Redis } else { ServerProtocol::Memcached }
     }
 
-    pub(crate) fn binary(&self) -> &Path {
+    pub(crate) fn binary(&self) -> &str {
         &self.binary
     }
 
     /// Starts an empty server with the extra options `more`, and waits until it is ready.
-    pub(crate) fn start(&self, settings: &ServerSettings, more: &str) -> Result<Server> {
-        let mut last = Error::other("never started");
-        for _ in 0..STARTS_MAX {
-            match self.launch(settings, free_ports(), more).and_then(Server::ready) {
-                Ok(server) => return Ok(server),
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
+    pub(crate) fn start(&self, settings: &ServerSettings, more: &str) -> Result<Node> {
+        start_ready(self.prepare("side", settings, more), self.words())
     }
 
-    /// A process that may not be ready yet, with ports for clients, peers and administrators, and more options.
-    pub(crate) fn launch(&self, settings: &ServerSettings, ports: [u16; 3], more: &str) -> Result<Server> {
-        let name = if self.kind == ServerKind::Memring { format!("--name side-{}", ports[0]) } else { String::new() };
-        self.launch_with_log(settings, ports, &format!("{name} {more}"), Stdio::null())
-    }
-
-    /// Like [`Self::launch`], with a destination for its standard error. `more` must give a memring node its name.
-    pub(crate) fn launch_with_log(
+    /// Starts memring nodes, and waits until each holds its share. `more` gives the extra options of a node by its index.
+    pub(crate) fn start_cluster(
         &self,
         settings: &ServerSettings,
-        ports: [u16; 3],
-        more: &str,
-        log: Stdio,
-    ) -> Result<Server> {
-        let line = format!("{} {} {more}", self.binary.display(), self.command(settings, ports));
-        let mut server = spawn(line.split_ascii_whitespace(), settings.cores, ports[0], log)?;
-        server.is_redis = self.kind == ServerKind::Redis;
-        Ok(server)
+        nodes: usize,
+        more: &dyn Fn(usize) -> String,
+    ) -> Result<Cluster> {
+        // With the same names, each run puts the same keys on a node.
+        let prepare = |node| self.prepare(&format!("side-{node}"), settings, &more(node));
+
+        let mut cluster = Cluster::new((0..nodes).map(prepare))?;
+        cluster.start()?;
+        Ok(cluster)
     }
 
-    fn command(&self, settings: &ServerSettings, ports: [u16; 3]) -> String {
-        let ServerSettings { cap_mib, threads, connections_max, .. } = settings;
-        let [port, peers, administrators] = ports;
-        match self.kind {
-            ServerKind::Memring => format!(
-                "serve -p {port} -l 127.0.0.1 -m {cap_mib} -I 1m -t {threads} -c {connections_max} \
-                 --peer-port {peers} --admin-port {administrators}"
-            ),
-            // `-u` counts only for root, whom memcached refuses without.
-            ServerKind::Memcached => {
-                format!("-p {port} -l 127.0.0.1 -m {cap_mib} -t {threads} -c {connections_max} -U 0 -u root")
+    /// Returns a server with the extra options `more`. It is not started.
+    pub(crate) fn prepare(&self, name: &str, settings: &ServerSettings, more: &str) -> Node {
+        let ServerSettings { cap_mib, threads, connections_max, cores } = settings;
+        let limits = format!("-m {cap_mib} -t {threads} -c {connections_max}");
+
+        let (mut node, options) = match self.kind {
+            ServerKind::Memring => {
+                (Node::memring(&self.binary, name), format!("-l 127.0.0.1 --advertise 127.0.0.1 -I 1m {limits}"))
             }
+            ServerKind::Memcached => (Node::memcached(&self.binary, name), limits),
             // Nothing is saved within the first months.
-            ServerKind::Redis => format!(
-                "--port {port} --bind 127.0.0.1 --maxmemory {cap_mib}mb --maxmemory-policy allkeys-lru \
-                 --maxclients {connections_max} --save 9999999 1 --appendonly no"
+            ServerKind::Redis => (
+                Node::other(&self.binary, name, |[port, ..]| format!("--port {port} --bind 127.0.0.1")),
+                format!(
+                    "--maxmemory {cap_mib}mb --maxmemory-policy allkeys-lru --maxclients {connections_max} \
+                     --save 9999999 1 --appendonly no"
+                ),
             ),
-        }
-    }
-}
-
-/// Starts a program that listens on a port. It is killed at the latest when the calling thread exits.
-pub(crate) fn launch<'a>(words: impl Iterator<Item = &'a str>, cores: Option<&'a str>, port: u16) -> Result<Server> {
-    spawn(words, cores, port, Stdio::null())
-}
-
-fn spawn<'a>(words: impl Iterator<Item = &'a str>, cores: Option<&'a str>, port: u16, log: Stdio) -> Result<Server> {
-    let words: Vec<&str> = cores.iter().flat_map(|cores| ["taskset", "-c", cores]).chain(words).collect();
-    let [program, options @ ..] = KILL_WITH_PARENT;
-    let mut command = Command::new(program);
-    // Servers also take options from the environment.
-    command.env_clear().args(options).args(&words);
-    let process = Process::spawn(command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log))?;
-    Ok(Server { process, port, line: words.join(" "), is_redis: false })
-}
-
-/// A running server, killed when dropped.
-pub(crate) struct Server {
-    process: Process,
-    port: u16,
-    /// The command that started it.
-    line: String,
-    is_redis: bool,
-}
-
-impl Server {
-    /// Waits until it does what it is for.
-    pub(crate) fn ready(self) -> Result<Self> {
-        let deadline = Deadline::after(READY_TIME_MAX);
-        while !self.is_ready() {
-            if deadline.has_passed() || self.resident_bytes().is_err() {
-                return Err(Error::other(format!("did not start: {}", self.line)));
-            }
-            pause(Duration::from_millis(20));
-        }
-        Ok(self)
-    }
-
-    pub(crate) fn pid(&self) -> u32 {
-        self.process.0.id()
-    }
-
-    pub(crate) fn has_exited(&mut self) -> bool {
-        self.process.has_exited()
-    }
-
-    pub(crate) fn address(&self) -> SocketAddr {
-        SocketAddr::from((Ipv4Addr::LOCALHOST, self.port))
-    }
-
-    pub(crate) fn connect(&self) -> Result<TcpStream> {
-        TcpStream::connect(self.address())
-    }
-
-    /// Returns its resident memory (VmRSS) in bytes.
-    pub(crate) fn resident_bytes(&self) -> Result<u64> {
-        self.process.resident_bytes()
-    }
-
-    /// Returns the bytes that a memcached has allocated for items.
-    pub(crate) fn slab_bytes(&self) -> Result<u64> {
-        self.stat("stats slabs", "total_malloced")
-    }
-
-    /// Returns one number from the reply to a `stats` command.
-    pub(crate) fn stat(&self, command: &str, name: &str) -> Result<u64> {
-        let mut stream = self.connect()?;
-        stream.set_read_timeout(Some(READY_TIME_MAX))?;
-        stream.write_all(format!("{command}\r\nquit\r\n").as_bytes())?;
-
-        let stats = std::io::read_to_string(stream)?;
-        let prefix = format!("STAT {name} ");
-        let value = stats.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok());
-        value.ok_or_else(|| Error::other(format!("`{command}` has no {name}")))
-    }
-
-    /// Whether a set is done: a node that has no ring yet answers otherwise.
-    fn is_ready(&self) -> bool {
-        let probe = || -> Result<bool> {
-            let mut stream = self.connect()?;
-            stream.set_read_timeout(Some(Duration::from_secs(1)))?;
-            if self.is_redis {
-                stream.write_all(b"PING stored\r\n")?;
-                let mut answer = [0; 12];
-                stream.read_exact(&mut answer)?;
-                return Ok(answer == *b"$6\r\nstored\r\n");
-            }
-            stream.write_all(b"set ready 0 0 1\r\n1\r\n")?;
-            let mut answer = [0; 8];
-            stream.read_exact(&mut answer)?;
-            stream.write_all(b"delete ready noreply\r\n")?;
-            Ok(answer == *b"STORED\r\n")
         };
-        probe().unwrap_or(false)
+
+        node.admin_timeout = ADMIN_TIMEOUT;
+        node.add_options(options.split_ascii_whitespace()).add_options(more.split_ascii_whitespace());
+        confine(&mut node, *cores);
+        node
     }
 }
 
-/// Returns free ports for clients, peers and administrators.
-pub(crate) fn free_ports() -> [u16; 3] {
-    [(); 3].map(|()| free_port_in(BENCHMARKS))
+/// Keeps a server on these cores, and has it killed at the latest when the thread that starts it exits.
+pub(crate) fn confine(node: &mut Node, cores: Option<&str>) {
+    if let Some(cores) = cores {
+        node.wrap(["taskset", "-c", cores]);
+    }
+    node.wrap(KILL_WITH_PARENT);
+}
+
+/// Starts a server, and waits until it does what it is for.
+pub(crate) fn start_ready(mut node: Node, protocol: ServerProtocol) -> Result<Node> {
+    node.start()?;
+    node.wait_until(|node| probe(&mut node.connect()?, protocol).map_err(|error| node.error(error)))?;
+    Ok(node)
+}
+
+/// Returns the bytes that a memcached has allocated for items.
+pub(crate) fn slab_bytes(memcached: &Node) -> Result<u64> {
+    Ok(memcached.stat("stats slabs", "total_malloced")?)
+}
+
+/// A node that has no ring yet refuses a set.
+fn probe(client: &mut Client, protocol: ServerProtocol) -> Result<()> {
+    let (request, expected) = match protocol {
+        ServerProtocol::Redis => ("PING\r\n", "+PONG"),
+        ServerProtocol::Memcached => ("set ready 0 0 1\r\n1\r\ndelete ready noreply\r\n", "STORED"),
+    };
+
+    client.try_send(request)?;
+    match client.try_line()? {
+        line if line == expected.as_bytes() => Ok(()),
+        line => Err(Error::other(format!("it answers {}", line.escape_ascii()))),
+    }
 }
 
 #[cfg(test)]
@@ -253,9 +174,8 @@ mod tests {
 
     #[test]
     fn a_program_that_is_no_server_is_not_taken_for_one_that_started() {
-        let contestant =
-            Contestant { kind: ServerKind::Memcached, name: "true".to_owned(), binary: Path::new("true").to_owned() };
-        let error = contestant.start(&ServerSettings::of_cap(1), "").err().expect("it ended at once");
-        assert!(error.to_string().contains("did not start: true -p"), "{error}");
+        let contestant = Contestant { kind: ServerKind::Memcached, name: "true".to_owned(), binary: "true".to_owned() };
+        let error = contestant.start(&ServerSettings::of_cap(1), "").expect_err("it ended at once");
+        assert!(error.to_string().contains("has exited: setpriv --pdeathsig=KILL -- true -l"), "{error}");
     }
 }

@@ -1,38 +1,29 @@
-//! A cluster of three real nodes with TLS on all ports and sealed gossip, each with its own log file.
+//! A cluster of three real nodes with TLS on all ports and sealed gossip.
 
 pub(crate) mod forgery;
 
-use std::fs::File;
-use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
+use std::io::BufRead;
+use std::net::SocketAddr;
 use std::process::Command;
-use std::time::Duration;
 
-use memring_launcher::http_get;
 use memring_protocol::gossip::NodeId;
 use memring_protocol::ring::NodeName;
 
 use crate::certificates::{Authority, for_days};
-use crate::real::{Process, address_after, eventually, memring};
+use crate::real::{Client, Node, eventually, memring};
 
 pub(crate) const CLUSTER: &str = "prod";
-
-/// How long an answer may take.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One process that listens with TLS, and for this test without it, too.
 pub(crate) struct TlsNode {
     pub(crate) name: String,
-    #[expect(dead_code, reason = "dropping it stops the node")]
-    process: Process,
+    node: Node,
     /// With TLS.
     pub(crate) clients: SocketAddr,
     /// The client port without TLS.
     pub(crate) open: SocketAddr,
     pub(crate) peers: SocketAddr,
     pub(crate) admin: SocketAddr,
-    log: PathBuf,
 }
 
 /// How a node of this name is started without TLS, but for whom it joins.
@@ -73,38 +64,36 @@ pub(crate) fn sign(files: &Authority, name: &str) {
 }
 
 impl TlsNode {
-    /// Starts it; its log is `NAME.log` in this folder.
-    pub(crate) fn start(name: &str, logs: &Path, serve: &mut Command) -> Self {
-        let log = logs.join(format!("{name}.log"));
-        let process = Process::start(serve.stderr(File::create(&log).expect("a log")));
-        let hello = eventually("it listens", || lines(&log).into_iter().find(|line| line.contains("clients on ")));
-        let after = |label: &str| address_after(&hello, label).parse().expect("an address");
-        let (clients, peers) = (after("clients on tcp:"), after("peers on "));
-        let (open, admin) = (after(&format!("tcp:{clients}, tcp:")), after("://"));
-        Self { name: name.to_owned(), process, clients, open, peers, admin, log }
+    pub(crate) fn start(name: &str, serve: &mut Command) -> Self {
+        let node = Node::run(serve);
+
+        // The listener without TLS is the second one in the log.
+        let after_first = format!("clients on tcp:{}, tcp:", node.address);
+        let log = node.log();
+        let open = log.iter().find_map(|line| line.split_once(&after_first)?.1.split([',', ' ']).next());
+
+        let addresses = [&node.address, open.expect("two listeners"), &node.peers, &node.admin];
+        let [clients, open, peers, admin] = addresses.map(|address| address.parse().expect("an address"));
+        Self { name: name.to_owned(), node, clients, open, peers, admin }
     }
 
     pub(crate) fn log(&self) -> Vec<String> {
-        lines(&self.log)
+        self.node.log()
     }
 
     /// The lines of an answer that ends with END.
     pub(crate) fn request(&self, command: &str) -> Vec<String> {
-        let mut stream = TcpStream::connect(self.open).expect("it listens");
-        stream.set_read_timeout(Some(TIMEOUT)).expect("a socket");
-        stream.write_all(format!("{command}\r\n").as_bytes()).expect("sent");
-        let answer = BufReader::new(stream).lines().map(|line| line.expect("answered"));
-        answer.take_while(|line| line != "END").collect()
+        let mut client = Client::open(self.open);
+        client.send(format!("{command}\r\n"));
+        std::iter::repeat_with(|| client.line()).take_while(|line| line != "END").collect()
     }
 
     pub(crate) fn tls_stat(&self, name: &str) -> u64 {
-        let lines = self.request("stats tls");
-        let value = lines.iter().find_map(|line| line.strip_prefix("STAT ")?.strip_prefix(name)?.strip_prefix(' '));
-        value.unwrap_or_else(|| panic!("{name} in {lines:?}")).parse().expect("a number")
+        Client::open(self.open).stats("stats tls").number(name).expect("a statistic")
     }
 
     pub(crate) fn metric(&self, name: &str) -> u64 {
-        let text = http_get(self.admin, "/metrics", TIMEOUT).expect("the admin port answers");
+        let text = self.node.get("/metrics");
         let values =
             text.lines().filter(|line| line.starts_with(name)).map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
         values.sum::<Option<u64>>().expect("numbers")
@@ -119,12 +108,6 @@ impl TlsNode {
         let healthy = members.iter().filter(|member| member["state"] == "alive" && member["synced"] == 1.0);
         healthy.filter_map(|member| Some(member["name"].as_str()?.to_owned())).collect()
     }
-}
-
-fn lines(log: &Path) -> Vec<String> {
-    // The last line may not be whole yet.
-    let text = std::fs::read_to_string(log).expect("a log");
-    text.split_inclusive('\n').filter_map(|line| Some(line.strip_suffix('\n')?.to_owned())).collect()
 }
 
 /// Three nodes with TLS and sealed gossip, and their certificate authority.
@@ -150,7 +133,7 @@ impl TlsCluster {
             if let Some(first) = nodes.first() {
                 serve.args(["--join", &format!("{},{address}", first.peers)]);
             }
-            nodes.push(TlsNode::start(name, &files.path(""), &mut serve));
+            nodes.push(TlsNode::start(name, &mut serve));
         }
         let cluster = Self { files, nodes };
         eventually("a whole ring", || cluster.is_healthy().then_some(()));

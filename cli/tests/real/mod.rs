@@ -1,24 +1,21 @@
 //! Runs the `memring` binary in tests: as a command, or as a node that is killed when its test ends.
 
-use std::io::{BufRead, BufReader, Lines};
 use std::path::{Path, PathBuf};
-use std::process::{ChildStderr, Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::time::Duration;
 
-pub(crate) use memring_launcher::Process;
 use memring_launcher::clock::{Deadline, pause};
-use memring_launcher::http_get;
+use memring_launcher::command_without_configuration;
 use memring_launcher::ports::{CHILD_PROCESSES, free_port_in};
+pub(crate) use memring_launcher::{Client, Cluster, Node, Process};
+
+/// The path of the binary.
+pub(crate) const MEMRING: &str = env!("CARGO_BIN_EXE_memring");
 
 /// Returns a command for the binary, without the environment variables that would configure it.
 pub(crate) fn memring(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_memring"));
+    let mut command = command_without_configuration(MEMRING);
     command.args(arguments);
-    let is_config =
-        |name: &str| ["MEMRING_", "POD_", "KUBERNETES_", "OTEL_"].iter().any(|prefix| name.starts_with(prefix));
-    for (name, _) in std::env::vars_os().filter(|(name, _)| is_config(&name.to_string_lossy())) {
-        command.env_remove(name);
-    }
     command
 }
 
@@ -71,7 +68,7 @@ pub(crate) fn runtime() -> tokio::runtime::Runtime {
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Polls until there is a result, and panics on timeout.
-pub(crate) fn eventually<T>(what: &str, poll: impl Fn() -> Option<T>) -> T {
+pub(crate) fn eventually<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let deadline = Deadline::after(TIMEOUT);
     loop {
         if let Some(answer) = poll() {
@@ -105,75 +102,54 @@ pub(crate) fn with_few_files(command: &Command, files: u32) -> Command {
     shell
 }
 
-/// Returns the address that follows `label` in the line that a node logs when it starts to listen.
-pub(crate) fn address_after<'a>(line: &'a str, label: &str) -> &'a str {
-    let rest = line.split_once(label).unwrap_or_else(|| panic!("no {label:?} in {line}")).1;
-    rest.split([',', ' ']).next().expect("an address")
+/// Starts a node on free ports, with these further arguments.
+#[track_caller]
+pub(crate) fn start_node(arguments: &[&str]) -> Node {
+    start_node_at("0", arguments)
 }
 
-/// A node that ends with the test.
-pub(crate) struct Node {
-    pub(crate) process: Process,
-    /// Its client port.
-    pub(crate) address: String,
-    pub(crate) peers: String,
-    /// The peer address that it advertises.
-    pub(crate) advertised: String,
-    pub(crate) admin: String,
-    /// What it says next. Open for as long as the node runs.
-    pub(crate) log: Lines<BufReader<ChildStderr>>,
+/// Like [`start_node`], with this port for other nodes.
+#[track_caller]
+pub(crate) fn start_node_at(peer_port: &str, arguments: &[&str]) -> Node {
+    Node::run(memring(&["serve", "--port", "0", "--peer-port", peer_port, "--admin-port", "0"]).args(arguments))
 }
 
-impl Node {
-    /// On free ports, with these arguments besides.
-    pub(crate) fn start(arguments: &[&str]) -> Self {
-        Self::start_at("0", arguments)
-    }
+#[track_caller]
+pub(crate) fn lone_node() -> Node {
+    start_node(&["--replicas", "1"])
+}
 
-    /// The same, with this port for other nodes.
-    pub(crate) fn start_at(peer_port: &str, arguments: &[&str]) -> Self {
-        let mut serve = memring(&["serve", "--port", "0", "--peer-port", peer_port, "--admin-port", "0"]);
-        serve.args(arguments);
-        Self::run(&mut serve)
-    }
+/// Starts a node and a second one that joins it. Both keep all items.
+pub(crate) fn node_pair(names: [&str; 2]) -> [Node; 2] {
+    let first = start_node(&["--replicas", "2", "--name", names[0]]);
+    let second = start_node(&["--replicas", "2", "--name", names[1], "--join", &first.peers]);
 
-    pub(crate) fn run(serve: &mut Command) -> Self {
-        let mut process = Process::start(serve.stderr(Stdio::piped()));
-        let mut log = BufReader::new(process.0.stderr.take().expect("piped")).lines();
-        let mut lines = log.by_ref().map(|line| line.expect("text"));
-        let hello = lines.find(|line| line.contains("clients on ")).expect("it listens");
-        let after = |label: &str| address_after(&hello, label).to_owned();
-        let (peers, admin, advertised) = (after("peers on "), after("admin on "), after("advertised as "));
-        let admin = admin.split_once("://").expect("a scheme").1.to_owned();
-        // A Unix socket keeps its word, by which commands know it.
-        let clients = after("clients on ");
-        let address = clients.trim_start_matches("tcp:").trim_start_matches("tcp6:").to_owned();
-        Self { process, address, peers, advertised: advertised.trim_end_matches(')').to_owned(), admin, log }
-    }
+    eventually("both hold their share", || (second.is_synced() && first.members() == 2).then_some(()));
+    [first, second]
+}
 
-    pub(crate) fn alone() -> Self {
-        Self::start(&["--replicas", "1"])
-    }
+/// Returns the nodes n1, n2 … of a healthy cluster with these options.
+#[track_caller]
+pub(crate) fn ring(size: usize, options: &[&str]) -> Vec<Node> {
+    Cluster::run(MEMRING, size, options).expect("a healthy cluster").nodes
+}
 
-    /// Two that keep two copies, and both hold their share.
-    pub(crate) fn pair(names: [&str; 2]) -> [Self; 2] {
-        let first = Self::start(&["--replicas", "2", "--name", names[0]]);
-        let second = Self::start(&["--replicas", "2", "--name", names[1], "--join", &first.peers]);
-        eventually("both hold their share", || (second.is_synced() && first.members() == 2).then_some(()));
-        [first, second]
-    }
+/// Returns the nodes of a healthy cluster, each with its own name and options.
+#[track_caller]
+pub(crate) fn ring_of<'a>(members: impl IntoIterator<Item = (&'a str, Vec<&'a str>)>) -> Vec<Node> {
+    let prepare = |(name, options): (&str, Vec<&str>)| {
+        let mut node = Node::memring(MEMRING, name);
+        node.add_options(options);
+        node
+    };
 
-    /// What its admin port says.
-    pub(crate) fn get(&self, path: &str) -> String {
-        http_get(self.admin.parse().expect("an address"), path, TIMEOUT).expect("the admin port answers")
-    }
+    let mut cluster = Cluster::new(members.into_iter().map(prepare)).expect("a folder");
+    cluster.start().expect("a healthy cluster");
+    cluster.nodes
+}
 
-    /// Whether the startup probe passes: the node holds its share of the data.
-    pub(crate) fn is_synced(&self) -> bool {
-        self.get("/startupz").starts_with("HTTP/1.0 200")
-    }
-
-    pub(crate) fn members(&self) -> usize {
-        self.get("/api/cluster").matches(r#""name":"#).count()
-    }
+/// Sends requests and `quit` on a new connection, and returns all replies.
+#[track_caller]
+pub(crate) fn send_and_quit(node: &Node, requests: &str) -> String {
+    node.client().until_closed(format!("{requests}quit\r\n"))
 }

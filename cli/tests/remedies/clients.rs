@@ -7,7 +7,6 @@ use super::{Prescribed, prescribed};
 use crate::certificates::{Authority, for_days};
 use crate::operator::{doctor, findings, node, run, stores};
 use crate::real::{Node, eventually, memring};
-use crate::text_client::Connection;
 
 pub(super) fn nodes_are_named_as_in_their_own_certificates() -> Prescribed {
     let files = Authority::new();
@@ -30,7 +29,7 @@ pub(super) fn nodes_are_named_as_in_their_own_certificates() -> Prescribed {
 pub(super) fn a_shorter_prefix_is_flushed() -> Prescribed {
     let node = node("n1", &[], &["--replicas", "1"]);
     stores(&node, "user:last:cart", "full");
-    let mut client = Connection::open(&node.address);
+    let mut client = node.client();
     let mut is_flushed = |prefix: &str| client.send(format!("flush_prefix {prefix}\r\n")).raw_line() == "OK\r\n";
 
     assert!((0..PREFIXES_MAX).all(|user| is_flushed(&format!("user:{user}:"))));

@@ -23,7 +23,7 @@ impl CpuLimit {
         let version_1 = PathBuf::from("/sys/fs/cgroup/cpu");
         let (root, file) =
             if version_1.exists() { (version_1, "cpu.cfs_quota_us") } else { ("/sys/fs/cgroup".into(), "cpu.max") };
-        let pid = node.process.0.id();
+        let pid = node.pid();
 
         let limit = Self(root.join(format!("memring-test-{pid}")));
         std::fs::create_dir(&limit.0)?;

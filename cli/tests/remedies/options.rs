@@ -9,7 +9,6 @@ use super::{Prescribed, prescribed};
 use crate::networks::{are_there_namespaces, beside, within};
 use crate::operator::{are_healthy, doctor, findings, node, run, serve, stores};
 use crate::real::{Node, eventually, memring};
-use crate::text_client::Connection;
 
 fn alone(options: &[&str]) -> Node {
     let node = node("n1", &[], &[&["--replicas", "1"], options].concat());
@@ -19,7 +18,7 @@ fn alone(options: &[&str]) -> Node {
 
 /// Sets 24 MB in values of 100 KB. Returns how many were refused.
 pub(super) fn fill(node: &Node) -> usize {
-    let mut client = Connection::open(&node.address);
+    let mut client = node.client();
     let is_refused = |number: &usize| {
         client.send(format!("set k{number} 0 0 100000\r\n{}\r\n", "x".repeat(100_000))).raw_line() != "STORED\r\n"
     };

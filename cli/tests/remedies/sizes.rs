@@ -8,7 +8,6 @@ use memring_daemon::doctor::Remedy;
 use super::{Prescribed, prescribed};
 use crate::operator::{are_healthy, doctor, findings, node, run, stores};
 use crate::real::{Node, empty_folder, eventually};
-use crate::text_client::TextClient;
 
 const VALUE_BYTES: usize = 10_000;
 
@@ -20,7 +19,7 @@ fn alone(megabytes: &str) -> Node {
 
 /// Reads these keys, fifty at a time, and stores those that are missing. Returns the hit rate.
 fn read_through(node: &Node, keys: Range<usize>) -> f64 {
-    let (mut client, value) = (TextClient::connect(&node.address), "v".repeat(VALUE_BYTES));
+    let (mut client, value) = (node.client(), "v".repeat(VALUE_BYTES));
     let mut hits = 0;
     for group in keys.clone().collect::<Vec<_>>().chunks(50) {
         let replies = client.request(&group.iter().map(|key| format!("mg k{key}\r\n")).collect::<String>());
@@ -36,7 +35,7 @@ fn read_through(node: &Node, keys: Range<usize>) -> f64 {
 fn loops(node: &Node) -> f64 {
     eventually("the estimate has seen the loop", || {
         let hit_rate = read_through(node, 0..1200);
-        let stats = TextClient::connect(&node.address).request("stats estimate\r\n");
+        let stats = node.client().request("stats estimate\r\n");
         let twice: f64 = stats.lines().find_map(|line| line.strip_prefix("STAT hit_rate_2x ")?.parse().ok())?;
         (twice > 0.7).then_some(hit_rate)
     })
@@ -76,7 +75,7 @@ pub(super) fn a_cache_that_is_too_large_gives_memory_up() -> Prescribed {
 }
 
 pub(super) fn cold_items_keep_one_copy() -> Prescribed {
-    let ring = |options: &[&str]| crate::text_client::ring(3, &[&["-m", "8", "--threads", "1"], options].concat());
+    let ring = |options: &[&str]| crate::real::ring(3, &[&["-m", "8", "--threads", "1"], options].concat());
     let all = ring(&[]);
     let before = loops(&all[0]);
     let remedy = prescribed(|| doctor(&[&all[1]]), Remedy::KeepOneColdReplica);
@@ -92,13 +91,13 @@ pub(super) fn cold_items_keep_one_copy() -> Prescribed {
 
     // The exempt keys outlast a crash, although later writes have made the nodes drop spare copies.
     let locks: Vec<String> = (0..20).map(|number| format!("lock:{number}")).collect();
-    let mut client = TextClient::connect(&one[0].address);
+    let mut client = one[0].client();
     locks.iter().for_each(|lock| client.set(lock, 0, &"v".repeat(VALUE_BYTES)));
     read_through(&one[0], 1200..1500);
     drop(one.pop());
 
     eventually("all locks are read", || {
-        let replies = TextClient::connect(&one[0].address).request(&format!("get {}\r\n", locks.join(" ")));
+        let replies = one[0].client().request(&format!("get {}\r\n", locks.join(" ")));
         (replies.matches("VALUE ").count() == locks.len()).then_some(())
     });
     remedy

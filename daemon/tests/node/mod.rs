@@ -1,8 +1,8 @@
-//! One node in this process, on free ports, and clients that check its replies byte by byte.
+//! One node in this process, on free ports.
 //!
 //! A node exits when it is stopped, or with the process.
 
-use std::io::{self, Read, Write};
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::ExitCode;
 use std::thread::JoinHandle;
@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use memring_daemon::config::{Accounts, AuthFile, Config, IoBackend};
 use memring_engine::state::Settings;
+pub(crate) use memring_launcher::Client;
 use memring_launcher::ports::{IN_PROCESS, free_port_in};
 
 /// Longer than any answer takes on a busy machine.
@@ -76,8 +77,8 @@ impl OneNode {
         node
     }
 
-    pub(crate) fn connect(&self) -> Client<TcpStream> {
-        Client::over_tcp("127.0.0.1", self.config.port)
+    pub(crate) fn connect(&self) -> Client {
+        connect("127.0.0.1", self.config.port)
     }
 
     pub(crate) fn http(&self, method: &str, path: &str) -> String {
@@ -86,9 +87,9 @@ impl OneNode {
 
     /// With more lines in its head.
     pub(crate) fn http_with(&self, method: &str, path: &str, more: &str) -> String {
-        let stream = TcpStream::connect(self.admin()).expect("a connection");
-        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-        Client(stream).until_closed(format!("{method} {path} HTTP/1.1\r\nHost: n1\r\nConnection: close\r\n{more}\r\n"))
+        let (host, port) = self.admin();
+        connect(host, port)
+            .until_closed(format!("{method} {path} HTTP/1.1\r\nHost: n1\r\nConnection: close\r\n{more}\r\n"))
     }
 
     pub(crate) fn until_ended(self) {
@@ -101,74 +102,13 @@ impl OneNode {
     }
 }
 
-pub(crate) struct Client<S>(pub(crate) S);
-
-impl Client<TcpStream> {
-    pub(crate) fn over_tcp(host: &str, port: u16) -> Self {
-        let stream = TcpStream::connect((host, port)).expect("a connection");
-        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-        stream.set_nodelay(true).expect("set");
-        Self(stream)
-    }
+pub(crate) fn connect(host: &str, port: u16) -> Client {
+    Client::open((host, port)).with_timeout(TIMEOUT)
 }
 
-impl<S: Read + Write> Client<S> {
-    pub(crate) fn check(&mut self, request: impl AsRef<[u8]>, expected: impl AsRef<[u8]>) {
-        self.send(request.as_ref());
-        let mut answer = vec![0; expected.as_ref().len()];
-        self.0.read_exact(&mut answer).expect("an answer as long as expected");
-        let shown = |bytes: &[u8]| bytes.escape_ascii().to_string();
-        assert_eq!(shown(&answer), shown(expected.as_ref()), "to {}", shown(request.as_ref()));
-    }
-
-    pub(crate) fn send(&mut self, request: &[u8]) {
-        self.0.write_all(request).expect("sent");
-    }
-
-    /// Reads until the replies end with `end`, which must be the last bytes that the server sends.
-    pub(crate) fn read_through(&mut self, end: &str) -> Vec<u8> {
-        let (mut answer, mut piece) = (Vec::new(), [0; 65536]);
-        while !answer.ends_with(end.as_bytes()) {
-            let count = self.0.read(&mut piece).expect("more");
-            assert!(count > 0, "the server has closed");
-            answer.extend_from_slice(&piece[..count]);
-        }
-        answer
-    }
-
-    /// Sends a request and returns its reply through `END`, without reading further.
-    pub(crate) fn until_end(&mut self, request: &str) -> String {
-        self.send(request.as_bytes());
-        let mut answer = Vec::new();
-        while !answer.ends_with(b"END\r\n") {
-            let mut byte = [0];
-            self.0.read_exact(&mut byte).expect("more");
-            answer.extend(byte);
-        }
-        String::from_utf8(answer).expect("text")
-    }
-
-    /// Sends this and returns what comes until the server closes.
-    pub(crate) fn until_closed(mut self, request: impl AsRef<[u8]>) -> String {
-        self.send(request.as_ref());
-        io::read_to_string(self.0).expect("text until the end")
-    }
-
-    /// Returns the lines of a `stats` reply, without `STAT`.
-    pub(crate) fn stats(&mut self, request: &str) -> Vec<String> {
-        self.until_end(request).lines().filter_map(|line| line.strip_prefix("STAT ").map(str::to_owned)).collect()
-    }
-
-    pub(crate) fn stat(&mut self, name: &str) -> u64 {
-        let lines = self.stats("stats\r\n");
-        let number = lines.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
-        number.unwrap_or_else(|| panic!("no {name} in {lines:?}")).parse().expect("a number")
-    }
-
-    /// Whether nothing has come although there was time for it.
-    pub(crate) fn is_closed(&mut self) -> io::Result<bool> {
-        self.0.read(&mut [0]).map(|count| count == 0)
-    }
+/// Returns the lines of a `stats` reply in their order, without `STAT`.
+pub(crate) fn stat_lines(client: &mut Client<impl Read + Write>, request: &str) -> Vec<String> {
+    client.until_end(request).lines().filter_map(|line| line.strip_prefix("STAT ").map(str::to_owned)).collect()
 }
 
 /// A port that no other test of this process gets.

@@ -1,92 +1,21 @@
-//! Starts, signals, loads, observes and kills the real processes of tests and benchmarks.
+//! The harness of all Rust tests and benchmarks that use real servers: one [`Node`], one [`Cluster`] and one [`Client`].
 //!
-//! It is a crate without dependencies, so that the CLI's tests and the benchmarks need not build the simulator. Must
-//! not know what a process is started for.
+//! It depends on no part of memring, so it sees of a server what a user sees, and runs earlier releases and other
+//! servers too. Must not know what a process is started for.
 
+pub mod client;
 pub mod clock;
+mod cluster;
+mod error;
 pub mod flood;
+mod log;
+mod node;
 pub mod ports;
 pub mod prerequisite;
+mod process;
 
-use std::io::{Error, Read, Result, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command};
-use std::time::Duration;
-
-/// A command prefix that makes Linux kill the process when the thread that started it exits, even if it is stopped.
-pub const KILL_WITH_PARENT: [&str; 3] = ["setpriv", "--pdeathsig=KILL", "--"];
-
-/// A child process that is killed on drop.
-#[derive(Debug)]
-pub struct Process(pub Child);
-
-impl Process {
-    /// Starts a command.
-    pub fn spawn(command: &mut Command) -> Result<Self> {
-        command.spawn().map(Self)
-    }
-
-    /// Starts a command, and panics if that fails.
-    #[track_caller]
-    pub fn start(command: &mut Command) -> Self {
-        Self::spawn(command).expect("the process starts")
-    }
-
-    /// Sends SIGINT, as Ctrl-C does, and panics if that fails.
-    pub fn interrupt(&self) {
-        signal("INT", self.0.id()).expect("the process can be signalled");
-    }
-
-    /// Whether the process has exited.
-    pub fn has_exited(&mut self) -> bool {
-        self.0.try_wait().is_ok_and(|status| status.is_some())
-    }
-
-    /// Returns the resident memory (VmRSS) in bytes. Fails if the process has exited.
-    pub fn resident_bytes(&self) -> Result<u64> {
-        let path = format!("/proc/{}/status", self.0.id());
-        resident_bytes_in(&std::fs::read_to_string(&path)?).ok_or_else(|| Error::other(format!("{path}: no VmRSS")))
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // An error means that it has already exited.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// Sends a signal, named without `SIG`, to a process.
-pub fn signal(name: &str, pid: u32) -> Result<()> {
-    let line = format!("kill -s {name} {pid}");
-    let status = Command::new("sh").args(["-c", &line]).status()?;
-    if status.success() { Ok(()) } else { Err(Error::other(format!("{line} failed"))) }
-}
-
-/// Sends an HTTP/1.0 GET to a node's admin port, and returns the response with its status line and headers.
-pub fn http_get(admin: SocketAddr, path: &str, timeout: Duration) -> Result<String> {
-    let mut stream = TcpStream::connect_timeout(&admin, timeout)?;
-    stream.set_read_timeout(Some(timeout))?;
-    stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    Ok(response)
-}
-
-fn resident_bytes_in(status: &str) -> Option<u64> {
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kilobytes: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    Some(kilobytes << 10)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::resident_bytes_in;
-
-    #[test]
-    fn resident_memory_is_read_in_bytes() {
-        assert_eq!(resident_bytes_in("Name:\tmemring\nVmRSS:\t    2048 kB\nThreads:\t3\n"), Some(2 << 20));
-        assert_eq!(resident_bytes_in("Name:\tmemring\nState:\tZ (zombie)\n"), None);
-    }
-}
+pub use client::Client;
+pub use cluster::Cluster;
+pub use error::{Error, Result};
+pub use node::{Hosts, Node, http_get};
+pub use process::{KILL_WITH_PARENT, Process, command_without_configuration, signal};

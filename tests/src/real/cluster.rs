@@ -1,26 +1,23 @@
-//! Three real nodes that form a ring: on loopback, with a relay between them, or each in a network namespace.
+//! Where the three nodes of a scenario run: on loopback, with a relay between them, or each in a network namespace.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
+use std::path::Path;
 use std::time::Duration;
 
-use memring_launcher::KILL_WITH_PARENT;
-use memring_launcher::clock::wait_for;
-use memring_launcher::ports::is_free_on;
-use rand::RngExt;
-use rand::rngs::StdRng;
+use memring_launcher::{Client, Cluster, Hosts, KILL_WITH_PARENT, Node};
 
 use super::namespaces::NetNamespaces;
-use super::node::NodeProcess;
 
 /// How many nodes.
 pub const NODES: usize = 3;
 
-/// How long after a start or restart every node may take to see all members alive and synced.
-const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
+/// How long a client waits for a reply: longer than any node retries, and than any pause of a node.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// The distance between the ports of consecutive nodes.
-const PORTS_PER_NODE: u16 = 10;
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+const ADMIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How the nodes of a cluster reach each other.
 #[derive(Clone, Copy, Debug)]
@@ -43,168 +40,72 @@ pub fn relay_address(node: usize) -> Ipv4Addr {
     Ipv4Addr::new(127, 0, 78, 1 + node as u8)
 }
 
-/// A cluster of `memring serve` processes.
-#[derive(Debug)]
-pub struct RealCluster {
-    /// The nodes, running or not.
-    pub nodes: Vec<NodeProcess>,
-    /// The directory of the nodes' logs.
-    pub logs: PathBuf,
-    /// Their peer ports; with [`Networking::Relayed`] also those of the relay.
-    pub peer_ports: Vec<u16>,
+/// Prepares a node for each program, with these options. None is started.
+pub(super) fn prepare(
+    programs: [&str; NODES],
+    networking: Networking<'_>,
+    options: &[&str],
+    logs: &Path,
+) -> Result<Cluster, String> {
+    let nodes = (0..NODES).map(|number| node(programs[number], number, networking, options));
+    Ok(Cluster::in_folder(nodes, logs)?)
 }
 
-impl RealCluster {
-    /// Prepares a node for each program, with its addresses, the nodes to join, and the extra arguments. None is
-    /// started.
-    pub fn new(
-        programs: [&str; NODES],
-        networking: Networking<'_>,
-        extra_args: &[&str],
-        logs: &Path,
-        random: &mut StdRng,
-    ) -> Result<Self, String> {
-        std::fs::create_dir_all(logs).map_err(|error| format!("{}: {error}", logs.display()))?;
-        let base = match networking {
-            Networking::Namespaces(_) => 11_211,
-            _ => free_base_port(random)?,
-        };
-        let ports: Vec<u16> = match networking {
-            Networking::Namespaces(_) => vec![base; NODES],
-            _ => (0..NODES as u16).map(|node| base + PORTS_PER_NODE * node).collect(),
-        };
-        let advertised: Vec<IpAddr> = (0..NODES).map(|node| advertised_address(networking, node)).collect();
-        let join: Vec<String> = advertised.iter().zip(&ports).map(|(ip, port)| format!("{ip}:{}", port + 1)).collect();
-        let mut nodes = Vec::new();
-        for (number, port) in ports.iter().copied().enumerate() {
-            let (client, peer) = match networking {
-                Networking::Relayed => (Ipv4Addr::LOCALHOST.into(), IpAddr::from(peer_address(number))),
-                _ => (advertised[number], advertised[number]),
-            };
-            let command = match networking {
-                Networking::Namespaces(namespaces) => namespaces.exec_prefix(number),
-                _ => Vec::new(),
-            };
-            let addresses = NodeAddresses { client, peer, advertised: advertised[number], port };
-            nodes.push(addresses.node(number, command, programs[number], &join, extra_args, logs));
-        }
-        let peer_ports = ports.iter().map(|port| port + 1).collect();
-        Ok(Self { nodes, logs: logs.to_owned(), peer_ports })
-    }
-
-    /// Prepares one more node on loopback that joins the others. It is not started.
-    pub fn add(&mut self, program: &str, extra_args: &[&str]) -> Result<&mut NodeProcess, String> {
-        let after = self.nodes.iter().map(|node| node.client.port()).max().unwrap_or_default();
-        let is_free = |port: &u16| (*port..port + 3).all(|port| is_free_on(Ipv4Addr::LOCALHOST, port));
-        let mut ports = (1..100).map(|number| after + PORTS_PER_NODE * number);
-        let port = ports.find(is_free).ok_or("no free ports found")?;
-        let join: Vec<String> = self.peer_ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
-        let here = IpAddr::from(Ipv4Addr::LOCALHOST);
-        let addresses = NodeAddresses { client: here, peer: here, advertised: here, port };
-        self.nodes.push(addresses.node(self.nodes.len(), Vec::new(), program, &join, extra_args, &self.logs));
-        self.peer_ports.push(port + 1);
-        Ok(self.nodes.last_mut().expect("it was just added"))
-    }
-
-    /// Starts all nodes and waits until the cluster is healthy.
-    pub fn start(&mut self) -> Result<(), String> {
-        for node in &mut self.nodes {
-            node.start()?;
-        }
-        self.wait_healthy()
-    }
-
-    /// Returns the nodes' client addresses.
-    pub fn clients(&self) -> Vec<SocketAddr> {
-        self.nodes.iter().map(|node| node.client).collect()
-    }
-
-    /// Waits until every node sees all members alive and synced.
-    pub fn wait_healthy(&mut self) -> Result<(), String> {
-        wait_for(HEALTHY_WITHIN, || {
-            if let Some(node) = self.nodes.iter_mut().find_map(|node| node.has_exited().then(|| node.name.clone())) {
-                return Err(format!("{node} has exited unexpectedly"));
-            }
-            self.nodes.iter().try_for_each(|node| sees_all_healthy(node, self.nodes.len()))
-        })
-        .map_err(|why| format!("the cluster is not healthy {why}"))
-    }
+/// Prepares one more node on loopback that joins the others. It is not started.
+pub(super) fn add<'a>(cluster: &'a mut Cluster, program: &str, options: &[&str]) -> Result<&'a mut Node, String> {
+    Ok(cluster.add(node(program, cluster.nodes.len(), Networking::Loopback, options))?)
 }
 
-struct NodeAddresses {
-    client: IpAddr,
-    peer: IpAddr,
-    /// The address that peers connect to.
-    advertised: IpAddr,
-    /// The client port. The peer and admin ports follow it.
-    port: u16,
-}
+/// Starts this many memcached servers on loopback, and waits until they listen.
+pub(super) fn start_memcached(program: &str, count: usize, logs: &Path) -> Result<Vec<Node>, String> {
+    std::fs::create_dir_all(logs).map_err(|error| format!("{}: {error}", logs.display()))?;
 
-impl NodeAddresses {
-    /// Prepares a node that runs `program`. `command` is a prefix for its command line, and may be empty.
-    fn node(
-        &self,
-        number: usize,
-        mut command: Vec<String>,
-        program: &str,
-        join: &[String],
-        extra_args: &[&str],
-        logs: &Path,
-    ) -> NodeProcess {
-        let (name, port) = (format!("n{}", number + 1), self.port);
-        let options = [
-            ("--name", name.clone()),
-            ("--listen", self.client.to_string()),
-            ("--peer-listen", self.peer.to_string()),
-            ("--advertise", self.advertised.to_string()),
-            ("--port", port.to_string()),
-            ("--peer-port", (port + 1).to_string()),
-            ("--admin-port", (port + 2).to_string()),
-            ("--join", join.join(",")),
-            ("--expect", NODES.to_string()),
-        ];
-        command.extend([&KILL_WITH_PARENT[..], &[program, "serve"]].concat().into_iter().map(str::to_owned));
-        command.extend(options.into_iter().flat_map(|(option, value)| [option.to_owned(), value]));
-        command.extend(extra_args.iter().map(|&word| word.to_owned()));
-        let (client, admin) = (SocketAddr::new(self.client, port), SocketAddr::new(self.peer, port + 2));
-        NodeProcess::new(name, client, admin, command, logs)
-    }
-}
+    let start = |number| {
+        let mut server = Node::memcached(program, &format!("memcached-{number}"));
+        server.log_to(&logs.join(format!("memcached-{number}.log")))?;
 
-fn advertised_address(networking: Networking<'_>, node: usize) -> IpAddr {
-    match networking {
-        Networking::Loopback => Ipv4Addr::LOCALHOST.into(),
-        Networking::Relayed => relay_address(node).into(),
-        Networking::Namespaces(namespaces) => namespaces.address(node).into(),
-    }
-}
-
-/// Checks on a node's admin port that it sees exactly `count` members, all alive and synced.
-pub(super) fn sees_all_healthy(node: &NodeProcess, count: usize) -> Result<(), String> {
-    let (_, body) = node.admin("/api/cluster")?;
-    let view: serde_json::Value = serde_json::from_str(&body).map_err(|error| format!("{}: {error}", node.name))?;
-    let members = view["members"].as_array().ok_or_else(|| format!("{} lists no members", node.name))?;
-    let is_healthy = |member: &&serde_json::Value| member["state"] == "alive" && member["synced"] == 1.0;
-    if members.len() == count && members.iter().filter(is_healthy).count() == count {
-        return Ok(());
-    }
-    let seen = members.iter().map(|member| format!("{} {} {}", member["name"], member["state"], member["synced"]));
-    Err(format!("{} sees {}", node.name, seen.collect::<Vec<_>>().join(", ")))
-}
-
-/// Returns a base port, below the ephemeral range, from which the ports of all nodes are free.
-fn free_base_port(random: &mut StdRng) -> Result<u16, String> {
-    let is_free = |port: u16| {
-        let mut hosts = vec![Ipv4Addr::LOCALHOST];
-        hosts.extend((0..NODES).flat_map(|node| [peer_address(node), relay_address(node)]));
-        hosts.into_iter().all(|host| is_free_on(host, port))
+        // With several threads, a read beside an `incr` can pair the old number with the new cas token.
+        server.add_options(["-t", "1"]).start()?;
+        server.wait_listening()?;
+        Ok(server)
     };
-    for _ in 0..100 {
-        let base = random.random_range(1200..3000) * 10;
-        let mut ports = (0..NODES as u16).flat_map(|node| (0..3).map(move |port| base + PORTS_PER_NODE * node + port));
-        if ports.all(is_free) {
-            return Ok(base);
-        }
+    (0..count).map(start).collect()
+}
+
+/// Connects a client that gives up on a node that hangs.
+pub(super) fn connect(node: SocketAddr) -> io::Result<Client> {
+    Client::over_tcp(TcpStream::connect_timeout(&node, CONNECT_TIMEOUT)?, REPLY_TIMEOUT)
+}
+
+/// Returns the numeric values of a node's `stats`.
+pub(super) fn stats(node: &Node) -> Result<BTreeMap<String, u64>, String> {
+    let stats = connect(node.socket_address()).and_then(|mut client| client.try_stats("stats"));
+    let stats = stats.map_err(|error| format!("{} stats: {error}", node.name))?;
+
+    Ok(stats.0.into_iter().filter_map(|(name, value)| Some((name, value.parse().ok()?))).collect())
+}
+
+fn node(program: &str, number: usize, networking: Networking<'_>, options: &[&str]) -> Node {
+    let mut node = Node::memring(program, &format!("n{}", number + 1));
+    node.admin_timeout = ADMIN_TIMEOUT;
+    node.set_hosts(hosts(networking, number)).add_options(options.iter().copied()).wrap(KILL_WITH_PARENT);
+
+    if let Networking::Namespaces(namespaces) = networking {
+        node.wrap(namespaces.exec_prefix(number));
     }
-    Err("no free ports found".to_owned())
+    node
+}
+
+fn hosts(networking: Networking<'_>, node: usize) -> Hosts {
+    let all_on = |host: Ipv4Addr| Hosts { clients: host.into(), peers: host.into(), advertised: host.into() };
+
+    match networking {
+        Networking::Loopback => all_on(Ipv4Addr::LOCALHOST),
+        Networking::Namespaces(namespaces) => all_on(namespaces.address(node)),
+        Networking::Relayed => Hosts {
+            clients: Ipv4Addr::LOCALHOST.into(),
+            peers: IpAddr::from(peer_address(node)),
+            advertised: IpAddr::from(relay_address(node)),
+        },
+    }
 }

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use memring_launcher::client::Reply;
 use memring_launcher::clock::pause;
 use memring_protocol::text::{MetaLine, Response};
 use parking_lot::Mutex;
@@ -11,7 +12,6 @@ use rand::{RngExt, SeedableRng};
 
 use super::context::{ClientContext, UnmetReply};
 use super::transcript::{Exchange, RecordingClient};
-use super::wire::WireReply;
 use crate::check::key_order::{KeyAction, KeyOp, KeyOutcome};
 use crate::sim::contention::{classic, meta, meta_outcome, random_action};
 use crate::sim::key_pool::KeyPool;
@@ -108,7 +108,7 @@ fn request_for(key: &str, action: KeyAction, random: &mut StdRng) -> String {
     if reads || random.random_bool(0.5) { meta(key, action) } else { classic(key, action) }
 }
 
-fn outcome_of(action: KeyAction, reply: &WireReply) -> KeyOutcome {
+fn outcome_of(action: KeyAction, reply: &Reply) -> KeyOutcome {
     let number = reply.line.parse::<u64>();
     match (reply.line.as_str(), number) {
         (line, _) if line.starts_with("SERVER_ERROR") => KeyOutcome::InDoubt,

@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use memring_launcher::client::{Framing, Reply};
 use memring_launcher::clock::{now_us, pause, seconds_since};
 
+use super::cluster::connect;
 use super::history::counters;
 use super::registers::{ClientLog, REGISTERS, key_name, outcome_of_read};
-use super::wire::{Framing, Wire, WireReply};
 use crate::check::evictable::Memory;
 use crate::check::registers::{RegisterAction, RegisterOp, RegisterOutcome};
 
@@ -67,7 +68,7 @@ fn listings(nodes: &[SocketAddr]) -> Result<Vec<ItemListing>, String> {
 
 /// Lists a node's own items: expiry, cas token and size by key.
 fn listing(node: SocketAddr) -> Result<ItemListing, String> {
-    let lines = Wire::connect(node).and_then(|mut conn| conn.lines("lru_crawler metadump all"));
+    let lines = connect(node).and_then(|mut conn| conn.try_list("lru_crawler metadump all"));
     let lines = lines.map_err(|error| format!("{node} lru_crawler metadump: {error}"))?;
     let names = ["exp=", "cas=", "size="];
     let row = |line: &String| {
@@ -144,16 +145,16 @@ fn read_through(node: SocketAddr, number: usize, seen: &mut ClientLog) -> Result
     Ok(())
 }
 
-fn read(node: SocketAddr, keys: std::ops::Range<usize>, flags: &str) -> Result<Vec<WireReply>, String> {
+fn read(node: SocketAddr, keys: std::ops::Range<usize>, flags: &str) -> Result<Vec<Reply>, String> {
     let describe = |error: std::io::Error| format!("{node}: {error}");
-    let mut conn = Wire::connect(node).map_err(describe)?;
+    let mut conn = connect(node).map_err(describe)?;
     let mut replies = Vec::with_capacity(keys.len());
     let keys: Vec<usize> = keys.collect();
     for some in keys.chunks(PIPELINE) {
         let requests: String = some.iter().map(|key| format!("mg {} {flags}\r\n", key_name(*key))).collect();
-        conn.send(requests.as_bytes()).map_err(describe)?;
+        conn.try_send(requests.as_bytes()).map_err(describe)?;
         for _ in some {
-            replies.push(conn.read(Framing::Single).map_err(describe)?);
+            replies.push(conn.try_reply(Framing::Single).map_err(describe)?);
         }
     }
     Ok(replies)
@@ -162,9 +163,10 @@ fn read(node: SocketAddr, keys: std::ops::Range<usize>, flags: &str) -> Result<V
 /// Creates the counters at 0.
 pub fn create_counters(node: SocketAddr) -> Result<(), String> {
     let describe = |error: std::io::Error| format!("{node}: {error}");
-    let mut conn = Wire::connect(node).map_err(describe)?;
+    let mut conn = connect(node).map_err(describe)?;
     for key in REGISTERS..counters().end {
-        let reply = conn.request(&format!("set {} 0 0 1\r\n0", key_name(key)), Framing::Single).map_err(describe)?;
+        let reply =
+            conn.try_request(&format!("set {} 0 0 1\r\n0", key_name(key)), Framing::Single).map_err(describe)?;
         if reply.line != "STORED" {
             return Err(format!("a stable cluster answered a set: {}", reply.line));
         }

@@ -8,14 +8,15 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use memring_launcher::Cluster;
+use memring_launcher::client::Framing;
 use memring_launcher::clock::{Deadline, now_us, pause};
 
-use super::cluster::RealCluster;
+use super::cluster::{connect, stats};
 use super::context::UnmetReply;
 use super::history::HistoryReport;
 use super::registers::{ClientLog, key_name};
 use super::scenarios::FaultOptions;
-use super::wire::{Framing, Wire};
 use crate::check::evictable::Memory;
 use crate::check::registers::{RegisterAction, RegisterOp, RegisterOutcome};
 
@@ -45,18 +46,18 @@ pub fn disks(options: &FaultOptions) -> Result<(), String> {
     outcome
 }
 
-fn run_scenario(cluster: &mut RealCluster) -> Result<(), Box<dyn std::error::Error>> {
+fn run_scenario(cluster: &mut Cluster) -> Result<(), Box<dyn std::error::Error>> {
     cluster.start()?;
     let mut client = DiskClient { nodes: cluster.clients(), seen: ClientLog::default() };
     client.perform(0, (0..KEYS).map(|key| (key, RegisterAction::Write(1))))?;
     pause(REPLICATION_DELAY);
     for (round, how) in ["SIGTERM", "kill -9"].into_iter().enumerate() {
         let node = &mut cluster.nodes[2];
-        let on_disk = node.stats()?["extstore_bytes_used"];
+        let on_disk = stats(node)?["extstore_bytes_used"];
         if round == 0 {
-            node.stop()?
+            node.stop()?;
         } else {
-            node.kill()
+            node.kill();
         }
         let (back, first) = (Deadline::after(DOWNTIME), 2 * round * CHANGED);
         client.read_all(0)?;
@@ -74,10 +75,10 @@ fn run_scenario(cluster: &mut RealCluster) -> Result<(), Box<dyn std::error::Err
         client.read_all(0)?;
         cluster.wait_healthy()?;
         client.read_all(2)?;
-        let stats = cluster.nodes[2].stats()?;
+        let returned = stats(&cluster.nodes[2])?;
         let repaired: u64 =
-            cluster.nodes.iter().map(|node| node.stats().map(|stats| stats["repair_bytes"])).sum::<Result<_, _>>()?;
-        let (fetched, restored) = (stats["recovery_bytes"] + repaired, stats["disk_restored_bytes"]);
+            cluster.nodes.iter().map(|node| stats(node).map(|stats| stats["repair_bytes"])).sum::<Result<_, _>>()?;
+        let (fetched, restored) = (returned["recovery_bytes"] + repaired, returned["disk_restored_bytes"]);
         let percent = fetched as f64 * 100.0 / on_disk as f64;
         println!("disks: {how}: {on_disk} bytes on disk, {restored} restored, {fetched} fetched ({percent:.2} %)");
         if percent > 1.0 {
@@ -100,7 +101,7 @@ impl DiskClient {
     }
 
     fn perform(&mut self, node: usize, actions: impl Iterator<Item = (usize, RegisterAction)>) -> io::Result<()> {
-        let mut conn = Wire::connect(self.nodes[node])?;
+        let mut conn = connect(self.nodes[node])?;
         for (key, action) in actions {
             let (name, start_us) = (key_name(key), now_us());
             let request = match action {
@@ -108,7 +109,7 @@ impl DiskClient {
                 RegisterAction::Delete(_) => format!("md {name}"),
                 RegisterAction::Read | RegisterAction::Increment => format!("mg {name} v"),
             };
-            let reply = conn.request(&request, Framing::Single)?;
+            let reply = conn.try_request(&request, Framing::Single)?;
             let outcome = match (reply.line.as_str(), &reply.block) {
                 ("HD", _) => RegisterOutcome::Acknowledged,
                 ("EN", _) => RegisterOutcome::Saw(None),

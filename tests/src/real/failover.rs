@@ -8,11 +8,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::ScopedJoinHandle;
 use std::time::Duration;
 
+use memring_launcher::Cluster;
 use memring_launcher::clock::{now_us, pause};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::cluster::{NODES, Networking, RealCluster};
+use super::cluster::{NODES, Networking};
 use super::context::{ClientContext, UnmetReply};
 use super::scenarios::FaultOptions;
 use super::transcript::{Exchange, RecordingClient, add_final_reads, check_none_failed};
@@ -74,7 +75,7 @@ pub fn failover(options: &FaultOptions) -> Result<(), String> {
 
         let mut transcript = [log.own_writes, log.contended_writes, log.reads].into_iter().flatten().collect();
         add_final_reads(&mut transcript, &ctx.clients)?;
-        failures.extend(porcupine::check(name, &transcript, options.memory, &cluster.logs).err());
+        failures.extend(porcupine::check(name, &transcript, options.memory, &cluster.folder).err());
     }
 
     if failures.is_empty() { Ok(()) } else { Err(failures.join("\n")) }
@@ -82,21 +83,21 @@ pub fn failover(options: &FaultOptions) -> Result<(), String> {
 
 impl Fault {
     /// Takes a node away and brings it back. Returns when it was away.
-    fn inject(self, cluster: &mut RealCluster, victim: usize, time: Duration) -> Result<Range<u64>, String> {
+    fn inject(self, cluster: &mut Cluster, victim: usize, time: Duration) -> Result<Range<u64>, String> {
         let node = &mut cluster.nodes[victim];
         pause(HEALTHY_TIME);
 
         let start_us = now_us();
         match self {
             Self::Crash => node.kill(),
-            Self::Hang => node.freeze()?,
+            Self::Hang => node.signal("STOP")?,
         }
         pause(time);
         let end_us = now_us();
 
         match self {
             Self::Crash => node.start()?,
-            Self::Hang => node.resume()?,
+            Self::Hang => node.signal("CONT")?,
         }
         cluster.wait_healthy()?;
         pause(HEALTHY_TIME);

@@ -3,11 +3,12 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use memring_launcher::Cluster;
 use memring_launcher::clock::{Deadline, now_us, pause, seconds_since};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::cluster::{NODES, Networking, RealCluster};
+use super::cluster::{NODES, Networking};
 use super::context::UnmetReply;
 use super::copies::create_counters;
 use super::monitor::Monitor;
@@ -41,29 +42,29 @@ struct KillCounts {
 }
 
 impl KillCounts {
-    fn freeze(&mut self, cluster: &RealCluster, random: &mut StdRng) -> Result<(), String> {
+    fn freeze(&mut self, cluster: &Cluster, random: &mut StdRng) -> Result<(), String> {
         let node = &cluster.nodes[random.random_range(0..NODES)];
-        node.freeze()?;
+        node.signal("STOP")?;
         pause(between(random, 300, 4000));
         self.freezes += 1;
-        node.resume()
+        Ok(node.signal("CONT")?)
     }
 
     /// Kills a node, restarts it, and waits until the cluster is healthy. No other node dies meanwhile, which would
     /// exceed the guarantees.
-    fn kill(&mut self, cluster: &mut RealCluster, monitor: &mut Monitor, random: &mut StdRng) -> Result<(), String> {
+    fn kill(&mut self, cluster: &mut Cluster, monitor: &mut Monitor, random: &mut StdRng) -> Result<(), String> {
         let victim = random.random_range(0..NODES);
         let other = (victim + random.random_range(1..NODES)) % NODES;
         let (during_recovery, without_majority) = (self.rounds % 3 == 1, self.rounds % 3 == 2);
         self.rounds += 1;
         monitor.sample_before_exit(cluster, victim);
         if without_majority {
-            cluster.nodes[other].freeze()?;
+            cluster.nodes[other].signal("STOP")?;
         }
         cluster.nodes[victim].kill();
         pause(between(random, 100, 3000));
         if without_majority {
-            cluster.nodes[other].resume()?;
+            cluster.nodes[other].signal("CONT")?;
         }
         cluster.nodes[victim].start()?;
         if during_recovery {

@@ -6,9 +6,10 @@
 
 use std::time::Duration;
 
+use memring_launcher::Cluster;
 use memring_launcher::clock::pause;
 
-use super::cluster::{NODES, Networking, RealCluster};
+use super::cluster::{NODES, Networking};
 use super::context::UnmetReply;
 use super::namespaces::NetNamespaces;
 use super::porcupine;
@@ -33,16 +34,12 @@ pub fn locks(options: &FaultOptions, namespaces: &NetNamespaces) -> Result<(), S
         cluster.wait_healthy()?;
 
         add_final_reads(&mut transcript, &cluster.clients())?;
-        porcupine::check(&name, &transcript, options.memory, &cluster.logs)?;
+        porcupine::check(&name, &transcript, options.memory, &cluster.folder)?;
     }
     Ok(())
 }
 
-fn release_during_loss(
-    cluster: &RealCluster,
-    namespaces: &NetNamespaces,
-    node: usize,
-) -> Result<Vec<Exchange>, String> {
+fn release_during_loss(cluster: &Cluster, namespaces: &NetNamespaces, node: usize) -> Result<Vec<Exchange>, String> {
     let nodes = cluster.clients();
     let unheard = (node + 2) % NODES;
     let locks: Vec<String> = (0..LOCKS).map(|number| format!("lock-{number}")).collect();

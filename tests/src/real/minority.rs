@@ -6,13 +6,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use memring_launcher::client::Framing;
 use memring_launcher::clock::{now_us, pause, seconds_since};
+use memring_launcher::{Client, Cluster};
 
-use super::cluster::RealCluster;
+use super::cluster::connect;
 use super::copies::{Convergence, wait_equal};
 use super::namespaces::NetNamespaces;
 use super::scenarios::FaultOptions;
-use super::wire::{Framing, Wire};
 use crate::check::evictable::Memory;
 
 /// The node that is cut off.
@@ -93,7 +94,7 @@ const COMMANDS: &[Case] = &[
 
 /// Cuts a node off, checks and prints the replies of both sides, and measures how soon the copies are equal after the
 /// heal.
-pub fn run(cluster: &mut RealCluster, namespaces: &NetNamespaces, options: &FaultOptions) -> Result<(), String> {
+pub fn run(cluster: &mut Cluster, namespaces: &NetNamespaces, options: &FaultOptions) -> Result<(), String> {
     let nodes = cluster.clients();
     fill(nodes[0], "before", 0)?;
     let tokens = prepare(nodes[0])?;
@@ -149,14 +150,14 @@ fn error_text(error: io::Error) -> String {
 
 /// Stores the items, except the first `deleted`, which it deletes.
 fn fill(node: SocketAddr, what: &str, deleted: usize) -> Result<(), String> {
-    let mut conn = Wire::connect(node).map_err(error_text)?;
+    let mut conn = connect(node).map_err(error_text)?;
     let mut requests: Vec<(String, &str)> = (0..deleted).map(|item| (format!("md item-{item}"), "HD")).collect();
     requests.extend((deleted..ITEMS).map(|item| (format!("ms item-{item} {} T0\r\n{what}", what.len()), "HD")));
     for some in requests.chunks(100) {
         let bytes: String = some.iter().map(|(request, _)| format!("{request}\r\n")).collect();
-        conn.send(bytes.as_bytes()).map_err(error_text)?;
+        conn.try_send(bytes.as_bytes()).map_err(error_text)?;
         for (request, expected) in some {
-            let reply = conn.read(Single).map_err(error_text)?;
+            let reply = conn.try_reply(Single).map_err(error_text)?;
             if !reply.line.starts_with(expected) {
                 return Err(format!("{request:?} was answered {}", reply.line));
             }
@@ -174,7 +175,7 @@ fn case_key(command: usize, case: &str) -> String {
 
 /// Stores the items that exist before the cut. Returns their cas tokens by command and key state.
 fn prepare(node: SocketAddr) -> Result<Vec<Vec<u64>>, String> {
-    let mut conn = Wire::connect(node).map_err(error_text)?;
+    let mut conn = connect(node).map_err(error_text)?;
     let mut tokens = Vec::new();
     for command in 0..COMMANDS.len() {
         let mut of_command = Vec::new();
@@ -187,8 +188,8 @@ fn prepare(node: SocketAddr) -> Result<Vec<Vec<u64>>, String> {
 }
 
 /// Stores the value 1 and returns its cas token.
-fn store_one(conn: &mut Wire, key: &str) -> Result<u64, String> {
-    let reply = conn.request(&format!("ms {key} 1 c\r\n1"), Single).map_err(error_text)?;
+fn store_one(conn: &mut Client, key: &str) -> Result<u64, String> {
+    let reply = conn.try_request(&format!("ms {key} 1 c\r\n1"), Single).map_err(error_text)?;
     let token = reply.line.strip_prefix("HD c").and_then(|token| token.parse().ok());
     token.ok_or_else(|| format!("a set of {key} was answered {}", reply.line))
 }
@@ -202,7 +203,7 @@ fn change_keys(majority: &[SocketAddr], cut_us: u64, memory: Memory) -> Result<f
             let request = if *case == "deleted" { format!("md {key}") } else { format!("ms {key} 1\r\n5") };
             let mut may_be_gone = memory == Memory::Full;
             retry_until_served(majority[command % ISOLATED], cut_us, |conn| {
-                let reply = conn.request(&request, Single)?;
+                let reply = conn.try_request(&request, Single)?;
                 may_be_gone |= reply.is_in_doubt();
 
                 match reply.line.as_str() {
@@ -222,11 +223,11 @@ fn change_keys(majority: &[SocketAddr], cut_us: u64, memory: Memory) -> Result<f
 fn retry_until_served(
     node: SocketAddr,
     cut_us: u64,
-    mut attempt: impl FnMut(&mut Wire) -> io::Result<Result<(), String>>,
+    mut attempt: impl FnMut(&mut Client) -> io::Result<Result<(), String>>,
 ) -> Result<usize, String> {
     let mut refused = 0;
     loop {
-        let mut conn = Wire::connect(node).map_err(error_text)?;
+        let mut conn = connect(node).map_err(error_text)?;
         match attempt(&mut conn).map_err(error_text)? {
             Ok(()) => return Ok(refused),
             Err(why) if seconds_since(cut_us) > SERVED_WITHIN.as_secs_f64() => {
@@ -242,11 +243,11 @@ fn retry_until_served(
 fn query_isolated(node: SocketAddr, tokens: &[Vec<u64>], answers: &mut [BTreeSet<String>]) -> Result<(), String> {
     let query = |command: usize| -> io::Result<Vec<String>> {
         let Case(request, ends, ..) = &COMMANDS[command];
-        let mut conn = Wire::connect(node)?;
+        let mut conn = connect(node)?;
         let mut replies = Vec::new();
         for (case, token) in KEY_STATES.iter().zip(&tokens[command]) {
             let request = request.replace("{k}", &case_key(command, case)).replace("{t}", &token.to_string());
-            replies.push(conn.request(&request, *ends)?.line);
+            replies.push(conn.try_request(&request, *ends)?.line);
         }
         Ok(replies)
     };
@@ -290,7 +291,7 @@ fn query_majority(majority: &[SocketAddr], cut_us: u64, options: &FaultOptions) 
                     let token = if is_present { store_one(conn, &key) } else { Ok(1) };
                     let Ok(token) = token else { return Ok(Err(format!("a set of {key}"))) };
                     let fill = |text: &str| text.replace("{k}", &key).replace("{t}", &token.to_string());
-                    let line = conn.request(&fill(request), *ends)?.line;
+                    let line = conn.try_request(&fill(request), *ends)?.line;
                     if line.starts_with(&fill(expected)) {
                         return Ok(Ok(()));
                     }
@@ -321,7 +322,7 @@ fn query_majority(majority: &[SocketAddr], cut_us: u64, options: &FaultOptions) 
 
 /// Tests `flush_all` on both sides. It comes last, because a flush in doubt may take effect later and leave nothing to
 /// compare.
-fn flush(cluster: &mut RealCluster, namespaces: &NetNamespaces) -> Result<Vec<String>, String> {
+fn flush(cluster: &mut Cluster, namespaces: &NetNamespaces) -> Result<Vec<String>, String> {
     let nodes = cluster.clients();
     cut_off(namespaces)?;
     let mut wrong = Vec::new();
@@ -333,7 +334,7 @@ fn flush(cluster: &mut RealCluster, namespaces: &NetNamespaces) -> Result<Vec<St
     ] {
         let begin_us = now_us();
         let line =
-            Wire::connect(nodes[node]).and_then(|mut conn| conn.request(request, Single)).map_err(error_text)?.line;
+            connect(nodes[node]).and_then(|mut conn| conn.try_request(request, Single)).map_err(error_text)?.line;
         let side = if node == ISOLATED { "alone" } else { "majority" };
         println!("minority: {side} {request:<18} {line} ({:.1} s)", seconds_since(begin_us));
         if !line.starts_with(allowed) {

@@ -5,9 +5,9 @@
 //! its reply is read, on the monotonic clock of one process. `scripts/faults.sh` runs the scenarios.
 //!
 //! ```text
-//! processes  node, cluster, monitor (limits of memory and hints)
+//! processes  cluster (where the nodes run), monitor (limits of memory and hints)
 //! network    namespaces (cuts and loss, by nft), relay (delay, reordering, duplication)
-//! clients    wire (one connection), context (shared state), registers, contention, pressure (keeps memory full),
+//! clients    context (shared state), registers, contention, pressure (keeps memory full),
 //!            transcript (records requests and replies)
 //! checks     history (runs the simulator's checkers), porcupine, copies (compares the replicas)
 //! scenarios  scenarios (the runner and the short ones), kills, minority, upgrade, restarts, disks, own_writes,
@@ -28,7 +28,6 @@ pub mod locks;
 pub mod minority;
 pub mod monitor;
 pub mod namespaces;
-pub mod node;
 pub mod overload;
 pub mod own_writes;
 mod porcupine;
@@ -44,4 +43,3 @@ pub mod scenarios;
 pub mod tls_migration;
 mod transcript;
 pub mod upgrade;
-pub mod wire;

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use memring_launcher::Cluster;
 use memring_launcher::clock::{Deadline, pause};
 
-use super::cluster::{NODES, RealCluster};
+use super::cluster::{NODES, stats};
 
 pub(super) const MIB: u64 = 1024 * 1024;
 
@@ -44,7 +45,7 @@ impl RunningTotal {
 
 impl Monitor {
     /// Starts to monitor a new cluster. Counts from its startup are excluded.
-    pub(super) fn new(cluster: &RealCluster) -> Self {
+    pub(super) fn new(cluster: &Cluster) -> Self {
         let mut monitor = Self::default();
         monitor.sample(cluster);
         for counter in monitor.unmet.iter_mut().chain(&mut monitor.refounded) {
@@ -53,17 +54,17 @@ impl Monitor {
         monitor
     }
 
-    pub(super) fn sample(&mut self, cluster: &RealCluster) {
+    pub(super) fn sample(&mut self, cluster: &Cluster) {
         for number in 0..NODES {
             self.sample_node(cluster, number);
         }
     }
 
     /// Samples one node. If it does not answer, the next sample catches up.
-    fn sample_node(&mut self, cluster: &RealCluster, number: usize) {
+    fn sample_node(&mut self, cluster: &Cluster, number: usize) {
         let node = &cluster.nodes[number];
-        self.resident_bytes = self.resident_bytes.max(node.resident_bytes());
-        let Ok(stats) = node.stats() else { return };
+        self.resident_bytes = self.resident_bytes.max(node.resident_bytes().unwrap_or(0));
+        let Ok(stats) = stats(node) else { return };
         let stat = |name: &str| stats.get(name).copied().unwrap_or_default();
         self.hint_bytes = self.hint_bytes.max(stat("hint_bytes"));
         self.evictions = self.evictions.max(stat("evictions"));
@@ -72,7 +73,7 @@ impl Monitor {
     }
 
     /// Samples all nodes periodically for this time.
-    pub(super) fn watch(&mut self, cluster: &RealCluster, time: Duration) {
+    pub(super) fn watch(&mut self, cluster: &Cluster, time: Duration) {
         let deadline = Deadline::after(time);
         while !deadline.has_passed() {
             self.sample(cluster);
@@ -86,7 +87,7 @@ impl Monitor {
     }
 
     /// Takes the last sample of a node before its process exits.
-    pub(super) fn sample_before_exit(&mut self, cluster: &RealCluster, number: usize) {
+    pub(super) fn sample_before_exit(&mut self, cluster: &Cluster, number: usize) {
         self.sample_node(cluster, number);
         self.unmet[number].last = 0;
         self.refounded[number].last = 0;

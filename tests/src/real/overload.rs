@@ -1,10 +1,11 @@
 //! The scenario `overload`: many more requests than the nodes can serve, first alone, then with a kill and a restart.
 
+use memring_launcher::Cluster;
 use memring_launcher::clock::{now_us, seconds_since};
 use memring_launcher::flood::{Flood, FloodSize};
 use rand::RngExt;
 
-use super::cluster::{NODES, Networking, RealCluster};
+use super::cluster::{NODES, Networking};
 use super::context::UnmetReply;
 use super::copies::create_counters;
 use super::monitor::Monitor;
@@ -33,13 +34,13 @@ pub fn overload(options: &FaultOptions) -> Result<(), String> {
 
 fn run_phases(
     options: &FaultOptions,
-    cluster: &mut RealCluster,
+    cluster: &mut Cluster,
     monitor: &mut Monitor,
     flood: &Flood,
 ) -> Result<(), String> {
     check_phase("all nodes up", flood, || {
         monitor.watch(cluster, options.fault);
-        cluster.wait_healthy()
+        Ok(cluster.wait_healthy()?)
     })?;
 
     if flood.failed() > 0 {
@@ -57,7 +58,7 @@ fn run_phases(
     check_phase("the node returns", flood, || {
         cluster.nodes[victim].start()?;
         monitor.watch(cluster, options.fault);
-        cluster.wait_healthy()
+        Ok(cluster.wait_healthy()?)
     })
 }
 

@@ -4,10 +4,11 @@
 use std::io;
 use std::net::SocketAddr;
 
+use memring_launcher::client::{Framing, Reply};
 use memring_launcher::clock::{now_us, seconds_since};
 
+use super::cluster::{add, connect};
 use super::scenarios::FaultOptions;
-use super::wire::{Framing, Wire, WireReply};
 
 /// Nodes added to the first three, so that most nodes are not replicas of a given key.
 const MORE_NODES: usize = 3;
@@ -32,14 +33,15 @@ pub fn own_writes(options: &FaultOptions) -> Result<(), String> {
     let mut cluster = options.loopback("own", &more)?;
     options.start(&mut cluster)?;
     for _ in 0..MORE_NODES {
-        cluster.add(&options.binary, &more)?.start()?;
+        add(&mut cluster, &options.binary, &more)?.start()?;
     }
     cluster.wait_healthy()?;
     let mut broken = false;
     for (number, node) in cluster.nodes.iter().enumerate() {
         let pairs = if number == 0 { options.writes } else { options.writes / OTHERS_SHARE };
         let began = now_us();
-        let anomalies = read_back(node.client, &node.name, pairs).map_err(|error| format!("{}: {error}", node.name))?;
+        let anomalies =
+            read_back(node.socket_address(), &node.name, pairs).map_err(|error| format!("{}: {error}", node.name))?;
         println!(
             "own: {pairs} writes read back through {}: {} misses, {} old values, in {:.1} s",
             node.name,
@@ -56,29 +58,29 @@ pub fn own_writes(options: &FaultOptions) -> Result<(), String> {
 }
 
 fn read_back(node: SocketAddr, name: &str, pairs: u64) -> io::Result<Anomalies> {
-    let mut conn = Wire::connect(node)?;
+    let mut conn = connect(node)?;
     let (mut anomalies, keys) = (Anomalies::default(), (pairs / WRITES_PER_KEY).max(1));
     for number in 0..pairs {
         let (key, value) = (format!("own-{name}-{}", number % keys), number.to_string());
-        expect(&conn.request(&format!("set {key} 0 0 {}\r\n{value}", value.len()), Framing::Single)?, "STORED")?;
+        expect(&conn.try_request(&format!("set {key} 0 0 {}\r\n{value}", value.len()), Framing::Single)?, "STORED")?;
         let what = format!("{key} after set {value}");
-        anomalies.check(&conn.request(&format!("get {key}"), Framing::UntilEnd)?, Some(&value), &what);
+        anomalies.check(&conn.try_request(&format!("get {key}"), Framing::UntilEnd)?, Some(&value), &what);
         match number % 40 {
             10 => {
-                expect(&conn.request(&format!("incr {key} 1"), Framing::Single)?, &(number + 1).to_string())?;
-                let found = conn.request(&format!("mg {key} v"), Framing::Single)?;
+                expect(&conn.try_request(&format!("incr {key} 1"), Framing::Single)?, &(number + 1).to_string())?;
+                let found = conn.try_request(&format!("mg {key} v"), Framing::Single)?;
                 anomalies.check(&found, Some(&(number + 1).to_string()), &format!("{key} after incr"));
             }
             20 => {
-                expect(&conn.request(&format!("touch {key} 1000"), Framing::Single)?, "TOUCHED")?;
+                expect(&conn.try_request(&format!("touch {key} 1000"), Framing::Single)?, "TOUCHED")?;
                 // The first key of the request comes first in the reply.
-                let found = conn.request(&format!("get {key} own-{name}-0 own-{name}-1"), Framing::UntilEnd)?;
+                let found = conn.try_request(&format!("get {key} own-{name}-0 own-{name}-1"), Framing::UntilEnd)?;
                 anomalies.check(&found, Some(&value), &format!("{key} after touch"));
             }
             30 => {
-                expect(&conn.request(&format!("delete {key}"), Framing::Single)?, "DELETED")?;
+                expect(&conn.try_request(&format!("delete {key}"), Framing::Single)?, "DELETED")?;
                 anomalies.check(
-                    &conn.request(&format!("get {key}"), Framing::UntilEnd)?,
+                    &conn.try_request(&format!("get {key}"), Framing::UntilEnd)?,
                     None,
                     &format!("{key} after delete"),
                 );
@@ -89,12 +91,12 @@ fn read_back(node: SocketAddr, name: &str, pairs: u64) -> io::Result<Anomalies> 
     Ok(anomalies)
 }
 
-fn expect(reply: &WireReply, line: &str) -> io::Result<()> {
+fn expect(reply: &Reply, line: &str) -> io::Result<()> {
     if reply.line == line { Ok(()) } else { Err(io::Error::other(format!("{} and not {line}", reply.line))) }
 }
 
 impl Anomalies {
-    fn check(&mut self, reply: &WireReply, expected: Option<&str>, what: &str) {
+    fn check(&mut self, reply: &Reply, expected: Option<&str>, what: &str) {
         let found = reply.block.as_deref().map(|block| String::from_utf8_lossy(block).trim_end().to_owned());
         if found.as_deref() == expected {
             return;

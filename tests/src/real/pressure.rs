@@ -2,13 +2,14 @@
 
 use std::net::SocketAddr;
 
+use memring_launcher::Cluster;
+use memring_launcher::client::Framing;
 use memring_launcher::clock::pause;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::cluster::{NODES, RealCluster};
+use super::cluster::{NODES, connect};
 use super::context::ClientContext;
-use super::wire::{Framing, Wire};
 use crate::check::evictable::Memory;
 
 /// `-m` of each node, in megabytes. The registers of the other clients take four.
@@ -22,7 +23,7 @@ const KEYS: usize = 2400;
 const REQUEST_EVERY: std::time::Duration = std::time::Duration::from_millis(3);
 
 /// Gives the nodes little memory, from their next start on.
-pub(super) fn limit_memory(cluster: &mut RealCluster) {
+pub(super) fn limit_memory(cluster: &mut Cluster) {
     for (node, megabytes) in cluster.nodes.iter_mut().zip(MEGABYTES.into_iter().cycle()) {
         node.add_options(["-m".to_owned(), megabytes.to_string()]);
     }
@@ -30,9 +31,9 @@ pub(super) fn limit_memory(cluster: &mut RealCluster) {
 
 /// Stores the working set once, so that every further write evicts.
 pub(super) fn fill(node: SocketAddr) -> std::io::Result<()> {
-    let (mut conn, value) = (Wire::connect(node)?, "x".repeat(VALUE_BYTES));
+    let (mut conn, value) = (connect(node)?, "x".repeat(VALUE_BYTES));
     (0..KEYS).try_for_each(|key| {
-        conn.request(&format!("set filler-{key} 0 0 {VALUE_BYTES}\r\n{value}"), Framing::Single).map(drop)
+        conn.try_request(&format!("set filler-{key} 0 0 {VALUE_BYTES}\r\n{value}"), Framing::Single).map(drop)
     })
 }
 
@@ -46,11 +47,11 @@ pub(super) fn keep_full(ctx: &ClientContext) {
     let (mut random, value) = (StdRng::seed_from_u64(ctx.seed), "x".repeat(VALUE_BYTES));
     for node in ctx.clients.iter().cycle().take_while(|_| !ctx.is_done()) {
         pause(REQUEST_EVERY);
-        let Ok(mut conn) = Wire::connect(*node) else { continue };
+        let Ok(mut conn) = connect(*node) else { continue };
         let mut fetch = || {
             let key = format!("filler-{}", random.random_range(0..KEYS));
-            if conn.request(&format!("mg {key}"), Framing::Single)?.line == "EN" {
-                conn.request(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{value}"), Framing::Single)?;
+            if conn.try_request(&format!("mg {key}"), Framing::Single)?.line == "EN" {
+                conn.try_request(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{value}"), Framing::Single)?;
             }
             pause(REQUEST_EVERY);
             std::io::Result::Ok(())

@@ -11,10 +11,9 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{RngExt, SeedableRng};
 
-use super::cluster::{NODES, Networking};
+use super::cluster::{NODES, Networking, start_memcached};
 use super::contention::{CONTENDERS, ContendedKeys};
 use super::context::{ClientContext, UnmetReply};
-use super::node::NodeProcess;
 use super::scenarios::FaultOptions;
 use super::transcript::{Exchange, RecordingClient, add_final_reads, check_none_failed};
 use super::{porcupine, pressure};
@@ -33,7 +32,7 @@ pub fn races(options: &FaultOptions) -> Result<(), String> {
     let cluster = options.cluster("races", Networking::Loopback, UnmetReply::Error)?;
     let transcript = run_clients(&options.context(&cluster, UnmetReply::Error))?;
 
-    porcupine::check("races", &transcript, options.memory, &cluster.logs)
+    porcupine::check("races", &transcript, options.memory, &cluster.folder)
 }
 
 /// Runs the scenario `control`: one memcached must pass, and three must fail even if evictions are allowed.
@@ -43,9 +42,9 @@ pub fn control(options: &FaultOptions) -> Result<(), String> {
     for (servers, model) in [(1, Memory::Free), (NODES, Memory::Full)] {
         let name = format!("control: {servers} memcached");
         let logs = options.logs.join(format!("control-{servers}"));
-        let running = NodeProcess::start_memcached(&program, servers, &logs)?;
+        let running = start_memcached(&program, servers, &logs)?;
 
-        let addresses = running.iter().map(|server| server.client).cycle().take(NODES).collect();
+        let addresses = running.iter().map(|server| server.socket_address()).cycle().take(NODES).collect();
         let transcript = run_clients(&ClientContext::new(addresses, UnmetReply::Error, options.seed))?;
 
         match porcupine::violations(&name, &transcript, model, &logs)? {

@@ -8,15 +8,15 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use memring_launcher::client::Framing;
 use memring_launcher::clock::{now_us, pause, seconds_since, wait_for};
+use memring_launcher::{Client, Cluster, Node};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::cluster::{NODES, Networking, RealCluster};
-use super::node::NodeProcess;
+use super::cluster::{NODES, Networking, add, connect, prepare, stats};
 use super::scenarios::FaultOptions;
-use super::wire::{Framing, Wire};
 
 const HOT_KEYS: usize = 2000;
 
@@ -66,7 +66,7 @@ struct BackgroundLoad {
 pub fn replace(options: &FaultOptions) -> Result<(), String> {
     under_load("replace", "3", options, |cluster, load, baseline| {
         for old in 0..NODES {
-            let new = cluster.add(&options.binary, &["-m", MEMORY])?;
+            let new = add(cluster, &options.binary, &["-m", MEMORY])?;
             load.start(new)?;
             load.stop(&mut cluster.nodes[old])?;
             load.check(&format!("replace: n{} by n{}", old + 1, NODES + old + 1), baseline)?;
@@ -85,9 +85,9 @@ pub fn copies(options: &FaultOptions) -> Result<(), String> {
                 node.set_overrides(vec!["--replicas".to_owned(), replicas.to_string()]);
                 load.start(node)?;
             }
-            let has_changed = |node: &NodeProcess| match node.admin("/api/cluster")? {
-                (_, view) if view.contains(&format!("\"replicas\":{replicas},")) => Ok(()),
-                (_, view) => Err(view),
+            let has_changed = |node: &Node| match node.get_ok("/api/cluster")? {
+                view if view.contains(&format!("\"replicas\":{replicas},")) => Ok(()),
+                view => Err(view),
             };
             wait_for(STEP_WITHIN, || cluster.nodes.iter().try_for_each(has_changed))?;
             load.check(&format!("copies: change to {replicas}"), baseline)?;
@@ -103,14 +103,12 @@ fn under_load(
     name: &str,
     replicas: &str,
     options: &FaultOptions,
-    steps: impl FnOnce(&mut RealCluster, &BackgroundLoad, f64) -> Result<(), String>,
+    steps: impl FnOnce(&mut Cluster, &BackgroundLoad, f64) -> Result<(), String>,
 ) -> Result<(), String> {
     let (more, logs) = (["--replicas", replicas, "-m", MEMORY], options.logs.join(name));
-    let mut random = options.random(name);
-    let mut cluster =
-        RealCluster::new([options.binary.as_str(); NODES], Networking::Loopback, &more, &logs, &mut random)?;
+    let mut cluster = prepare([options.binary.as_str(); NODES], Networking::Loopback, &more, &logs)?;
     cluster.start()?;
-    let mut conn = Wire::connect(cluster.nodes[0].client).map_err(|error| error.to_string())?;
+    let mut conn = connect(cluster.nodes[0].socket_address()).map_err(|error| error.to_string())?;
     (0..FILLERS).try_for_each(|key| store(&mut conn, &format!("filler-{key}"))).map_err(|error| error.to_string())?;
     let load = BackgroundLoad {
         targets: Mutex::new(cluster.clients().into_iter().map(|at| (at, false)).collect()),
@@ -119,7 +117,7 @@ fn under_load(
     std::thread::scope(|scope| {
         scope.spawn(|| load.run(options.seed));
         let outcome = load.baseline_hit_rate().and_then(|baseline| {
-            let evictions = cluster.nodes[0].stats()?["evictions"];
+            let evictions = stats(&cluster.nodes[0])?["evictions"];
             println!("{name}: {baseline:.1} % hits at the start, after {evictions} evictions on n1");
             if evictions == 0 { Err("the cache is not full".to_owned()) } else { steps(&mut cluster, &load, baseline) }
         });
@@ -138,8 +136,8 @@ impl BackgroundLoad {
                 0 => format!("cold-{iteration}"),
                 _ => format!("hot-{}", random.random_range(0..HOT_KEYS)),
             };
-            let outcome = conns.remove(&target).map_or_else(|| Wire::connect(target), Ok).and_then(|mut conn| {
-                let is_hit = conn.request(&format!("get {key}"), Framing::UntilEnd)?.block.is_some();
+            let outcome = conns.remove(&target).map_or_else(|| connect(target), Ok).and_then(|mut conn| {
+                let is_hit = conn.try_request(&format!("get {key}"), Framing::UntilEnd)?.block.is_some();
                 if !is_hit {
                     store(&mut conn, &key)?;
                 }
@@ -177,21 +175,18 @@ impl BackgroundLoad {
         Ok(std::mem::take(&mut *self.counts.lock()).hit_rate())
     }
 
-    fn start(&self, node: &mut NodeProcess) -> Result<(), String> {
+    fn start(&self, node: &mut Node) -> Result<(), String> {
         node.start()?;
-        wait_for(STEP_WITHIN, || match node.admin("/startupz")? {
-            (200, _) => Ok(()),
-            (_, why) => Err(format!("{}: {why}", node.name)),
-        })?;
-        self.targets.lock().insert(node.client, false);
+        wait_for(STEP_WITHIN, || Ok(node.get_ok("/startupz").map(drop)?))?;
+        self.targets.lock().insert(node.socket_address(), false);
         Ok(())
     }
 
-    fn stop(&self, node: &mut NodeProcess) -> Result<(), String> {
+    fn stop(&self, node: &mut Node) -> Result<(), String> {
         let began = now_us();
-        self.targets.lock().insert(node.client, true);
+        self.targets.lock().insert(node.socket_address(), true);
         node.stop()?;
-        self.targets.lock().remove(&node.client);
+        self.targets.lock().remove(&node.socket_address());
         println!("  {} stopped after {:.1} s", node.name, seconds_since(began));
         Ok(())
     }
@@ -214,8 +209,8 @@ impl BackgroundLoad {
     }
 }
 
-fn store(conn: &mut Wire, key: &str) -> std::io::Result<()> {
+fn store(conn: &mut Client, key: &str) -> std::io::Result<()> {
     let reply =
-        conn.request(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{}", "x".repeat(VALUE_BYTES)), Framing::Single)?;
+        conn.try_request(&format!("set {key} 0 0 {VALUE_BYTES}\r\n{}", "x".repeat(VALUE_BYTES)), Framing::Single)?;
     if reply.line == "STORED" { Ok(()) } else { Err(std::io::Error::other(reply.line)) }
 }

@@ -6,12 +6,14 @@
 
 use std::io;
 
+use memring_launcher::Client;
+use memring_launcher::client::{Framing, Reply};
 use memring_launcher::clock::{now_us, pause};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
+use super::cluster::connect;
 use super::context::ClientContext;
-use super::wire::{Framing, Wire, WireReply};
 use crate::check::evictable::Memory;
 use crate::check::key_order::flags_of;
 use crate::check::registers::{RegisterAction, RegisterOp, RegisterOutcome};
@@ -97,7 +99,7 @@ pub struct RegisterClient<'a> {
     number: usize,
     random: StdRng,
     node: usize,
-    conn: Option<Wire>,
+    conn: Option<Client>,
     written: Vec<OwnRegister>,
     log: ClientLog,
 }
@@ -123,7 +125,7 @@ impl<'a> RegisterClient<'a> {
                 self.next_node();
             }
             let node = self.node % self.ctx.clients.len();
-            let mut conn = match self.conn.take().map_or_else(|| Wire::connect(self.ctx.clients[node]), Ok) {
+            let mut conn = match self.conn.take().map_or_else(|| connect(self.ctx.clients[node]), Ok) {
                 Ok(conn) => conn,
                 Err(_) => {
                     pause(RETRY_AFTER);
@@ -192,13 +194,13 @@ impl<'a> RegisterClient<'a> {
         }
     }
 
-    fn send_pipeline(&mut self, conn: &mut Wire, node: usize, planned: &[PlannedOp]) -> io::Result<()> {
+    fn send_pipeline(&mut self, conn: &mut Client, node: usize, planned: &[PlannedOp]) -> io::Result<()> {
         let mut requests = Vec::with_capacity(PIPELINE * 200);
         for op in planned {
             put_request(&mut requests, op, self.number);
         }
         let start_us = now_us();
-        let mut state = conn.send(&requests);
+        let mut state = conn.try_send(&requests);
         for &op in planned {
             let reply = match state {
                 Ok(()) => {
@@ -207,7 +209,7 @@ impl<'a> RegisterClient<'a> {
                     } else {
                         Framing::Single
                     };
-                    conn.read(ends)
+                    conn.try_reply(ends)
                 }
                 Err(error) => Err(error),
             };
@@ -237,7 +239,7 @@ impl<'a> RegisterClient<'a> {
         self.log.history.push(RegisterOp { key, action, node, start_us, end_us, outcome });
     }
 
-    fn outcome_of(&mut self, op: PlannedOp, reply: &WireReply) -> RegisterOutcome {
+    fn outcome_of(&mut self, op: PlannedOp, reply: &Reply) -> RegisterOutcome {
         if reply.is_in_doubt() {
             return if op.action == RegisterAction::Read {
                 RegisterOutcome::ReadFailed
@@ -325,7 +327,7 @@ fn checksum(bytes: &[u8]) -> u64 {
 }
 
 /// Decodes the reply to a read. Returns an error if the value is torn.
-fn read_outcome(key: usize, reply: &WireReply) -> Result<RegisterOutcome, String> {
+fn read_outcome(key: usize, reply: &Reply) -> Result<RegisterOutcome, String> {
     let Some(block) = &reply.block else {
         let is_miss = matches!(reply.line.as_str(), "END" | "EN");
         return if is_miss {
@@ -345,7 +347,7 @@ fn read_outcome(key: usize, reply: &WireReply) -> Result<RegisterOutcome, String
 }
 
 /// Returns the outcome of a read of a register or counter, or an error if the value is torn.
-pub fn outcome_of_read(key: usize, reply: &WireReply) -> Result<RegisterOutcome, String> {
+pub fn outcome_of_read(key: usize, reply: &Reply) -> Result<RegisterOutcome, String> {
     if reply.is_in_doubt() { Ok(RegisterOutcome::ReadFailed) } else { read_outcome(key, reply) }
 }
 
@@ -366,9 +368,9 @@ fn count_of(block: &[u8]) -> Option<u64> {
 mod tests {
     use super::*;
 
-    fn shown(key: usize, number: u64, value: &str) -> WireReply {
+    fn shown(key: usize, number: u64, value: &str) -> Reply {
         let line = format!("VALUE {} {} {} 9", key_name(key), flags_of(number), value.len());
-        WireReply { line, block: Some(value.as_bytes().to_vec()) }
+        Reply { line, block: Some(value.as_bytes().to_vec()) }
     }
 
     #[test]

@@ -4,11 +4,12 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use memring_launcher::Cluster;
+use memring_launcher::client::Framing;
 use memring_launcher::clock::{now_us, pause, seconds_since, wait_for};
 
-use super::cluster::{NODES, RealCluster};
+use super::cluster::{NODES, connect};
 use super::scenarios::FaultOptions;
-use super::wire::{Framing, Wire};
 
 /// The number of items, each of [`VALUE_BYTES`].
 const ITEMS: usize = 200_000;
@@ -33,9 +34,9 @@ pub fn restarts(options: &FaultOptions) -> Result<(), String> {
     let more = ["--replicas", "1", "--memory-limit", "512m"];
     let mut cluster = options.loopback("restarts", &more)?;
     cluster.start()?;
-    fill(cluster.nodes[0].client).map_err(|error| format!("filling: {error}"))?;
+    fill(cluster.nodes[0].socket_address()).map_err(|error| format!("filling: {error}"))?;
     for number in 0..NODES {
-        let other = cluster.nodes[(number + 1) % NODES].client;
+        let other = cluster.nodes[(number + 1) % NODES].socket_address();
         let began = now_us();
         let node = &mut cluster.nodes[number];
         node.stop()?;
@@ -43,10 +44,7 @@ pub fn restarts(options: &FaultOptions) -> Result<(), String> {
         let kept_meanwhile = kept(other).map_err(|error| format!("reading while {} is down: {error}", node.name))?;
         let began = now_us();
         node.start()?;
-        wait_for(RETURNS_WITHIN, || match node.admin("/startupz")? {
-            (200, _) => Ok(()),
-            (status, body) => Err(format!("{} /startupz: {status} {body}", node.name)),
-        })?;
+        wait_for(RETURNS_WITHIN, || Ok(node.get_ok("/startupz").map(drop)?))?;
         let back = seconds_since(began);
         println!(
             "restarts: {} stopped after {stopped:.1} s, {kept_meanwhile} of {ITEMS} held meanwhile, back after {back:.1} s",
@@ -57,7 +55,7 @@ pub fn restarts(options: &FaultOptions) -> Result<(), String> {
         }
     }
     for node in &cluster.nodes {
-        let kept = kept(node.client).map_err(|error| format!("reading in the end: {error}"))?;
+        let kept = kept(node.socket_address()).map_err(|error| format!("reading in the end: {error}"))?;
         println!(
             "restarts: {kept} of {ITEMS} items through {} ({:.2} %)",
             node.name,
@@ -71,28 +69,28 @@ pub fn restarts(options: &FaultOptions) -> Result<(), String> {
 }
 
 /// Checks that a node whose peers do not answer waits to hand over its share, and exits at once on a second SIGTERM.
-fn second_signal(cluster: &mut RealCluster) -> Result<(), String> {
-    cluster.nodes[1].freeze()?;
-    cluster.nodes[2].freeze()?;
+fn second_signal(cluster: &mut Cluster) -> Result<(), String> {
+    cluster.nodes[1].signal("STOP")?;
+    cluster.nodes[2].signal("STOP")?;
     let node = &mut cluster.nodes[0];
-    node.terminate()?;
+    node.signal("TERM")?;
     pause(MIN_STOP_WAIT);
     if node.has_exited() {
         return Err(format!("{} did not wait for its share to be lent", node.name));
     }
-    node.terminate()?;
+    node.signal("TERM")?;
     let exited = || if node.has_exited() { Ok(()) } else { Err("it still runs".to_owned()) };
     wait_for(FORCED_STOP_WITHIN, exited).map_err(|why| format!("{} got SIGTERM twice: {why}", node.name))
 }
 
 fn fill(node: SocketAddr) -> std::io::Result<()> {
-    let mut conn = Wire::connect(node)?;
+    let mut conn = connect(node)?;
     let value = "x".repeat(VALUE_BYTES);
     for first in (0..ITEMS).step_by(PIPELINE) {
         let set = |item: usize| format!("set item-{item} 0 0 {VALUE_BYTES}\r\n{value}\r\n");
-        conn.send((first..first + PIPELINE).map(set).collect::<String>().as_bytes())?;
+        conn.try_send((first..first + PIPELINE).map(set).collect::<String>().as_bytes())?;
         for _ in 0..PIPELINE {
-            let reply = conn.read(Framing::Single)?;
+            let reply = conn.try_reply(Framing::Single)?;
             if reply.line != "STORED" {
                 return Err(std::io::Error::other(reply.line));
             }
@@ -103,12 +101,14 @@ fn fill(node: SocketAddr) -> std::io::Result<()> {
 
 /// Counts the items that can be read through a node.
 fn kept(node: SocketAddr) -> std::io::Result<usize> {
-    let mut conn = Wire::connect(node)?;
+    let mut conn = connect(node)?;
     let mut found = 0;
     for first in (0..ITEMS).step_by(PIPELINE) {
-        conn.send((first..first + PIPELINE).map(|item| format!("get item-{item}\r\n")).collect::<String>().as_bytes())?;
+        conn.try_send(
+            (first..first + PIPELINE).map(|item| format!("get item-{item}\r\n")).collect::<String>().as_bytes(),
+        )?;
         for _ in 0..PIPELINE {
-            let reply = conn.read(Framing::UntilEnd)?;
+            let reply = conn.try_reply(Framing::UntilEnd)?;
             found += usize::from(reply.block.is_some_and(|block| block.len() == VALUE_BYTES));
         }
     }

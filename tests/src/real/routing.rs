@@ -10,14 +10,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use memring_client::{CasOutcome, Client, Error, Hash, Options};
+use memring_launcher::Cluster;
 use memring_launcher::clock::{now_us, pause, seconds_since, wait_for};
-use rand::SeedableRng;
-use rand::rngs::StdRng;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
-use super::cluster::{NODES, Networking, RealCluster};
-use super::node::NodeProcess;
+use super::cluster::{NODES, Networking, add, prepare, start_memcached, stats};
 
 /// The number of keys in each test.
 const KEYS: usize = 2000;
@@ -46,7 +44,7 @@ pub fn routes_to_replicas(binary: &str, logs: &Path) -> Result<(), String> {
     runtime.block_on(fill(&client))?;
     check_round("three nodes", &runtime, &client, &cluster)?;
 
-    cluster.add(binary, &more)?.start()?;
+    add(&mut cluster, binary, &more)?.start()?;
     cluster.wait_healthy()?;
     let epoch = |client: &Client| {
         client.topology().ring().map(|ring| (ring.config().members.len(), ring.config().is_in_transition()))
@@ -58,16 +56,16 @@ pub fn routes_to_replicas(binary: &str, logs: &Path) -> Result<(), String> {
     })
     .map_err(|why| format!("the client does not know of the new node {why}"))?;
     check_round("four nodes", &runtime, &client, &cluster)?;
-    let gets = cluster.nodes[NODES].stats()?.get("cmd_get").copied().unwrap_or_default();
+    let gets = stats(&cluster.nodes[NODES])?.get("cmd_get").copied().unwrap_or_default();
     if gets == 0 { Err("the new node got no request".to_owned()) } else { Ok(()) }
 }
 
 /// Reads every key several times, and checks how many reads the nodes had to forward.
-fn check_round(what: &str, runtime: &Runtime, client: &Client, cluster: &RealCluster) -> Result<(), String> {
+fn check_round(what: &str, runtime: &Runtime, client: &Client, cluster: &Cluster) -> Result<(), String> {
     let counts = || -> Result<(u64, u64), String> {
         let mut sums = (0, 0);
         for node in &cluster.nodes {
-            let stats = node.stats()?;
+            let stats = stats(node)?;
             sums.0 += stats.get("reads_forwarded").copied().ok_or("reads_forwarded is not reported")?;
             sums.1 += stats.get("cmd_get").copied().unwrap_or_default();
         }
@@ -184,10 +182,10 @@ async fn read_until(client: &Client, is_done: &Arc<AtomicBool>) -> ReadTally {
 
 /// Tests every call against memcached servers, with keys distributed by each of the two hashes.
 pub fn memcached(binary: &str, logs: &Path) -> Result<(), String> {
-    let servers = NodeProcess::start_memcached(binary, 3, logs)?;
+    let servers = start_memcached(binary, 3, logs)?;
     let runtime = runtime()?;
     for hash in [Hash::Ketama, Hash::Jump] {
-        let seeds = servers.iter().map(|server| server.client.to_string());
+        let seeds = servers.iter().map(|server| server.socket_address().to_string());
         runtime.block_on(async {
             let client =
                 Client::connect_with(seeds, Options { hash, ..Options::default() }).await.map_err(error_text)?;
@@ -201,7 +199,7 @@ pub fn memcached(binary: &str, logs: &Path) -> Result<(), String> {
         })?;
     }
     for server in &servers {
-        let items = server.stats()?.get("curr_items").copied().unwrap_or_default();
+        let items = stats(server)?.get("curr_items").copied().unwrap_or_default();
         if items < KEYS as u64 / 10 {
             return Err(format!("{} has {items} of {KEYS} items", server.name));
         }
@@ -271,9 +269,8 @@ pub fn every_call(binary: &str, logs: &Path) -> Result<(), String> {
     })
 }
 
-pub(super) fn started(binary: &str, more: &[&str], logs: &Path) -> Result<RealCluster, String> {
-    let mut random = StdRng::seed_from_u64(u64::from(std::process::id()) ^ now_us());
-    let mut cluster = RealCluster::new([binary; NODES], Networking::Loopback, more, logs, &mut random)?;
+pub(super) fn started(binary: &str, more: &[&str], logs: &Path) -> Result<Cluster, String> {
+    let mut cluster = prepare([binary; NODES], Networking::Loopback, more, logs)?;
     cluster.start()?;
     Ok(cluster)
 }
@@ -282,9 +279,9 @@ pub(super) fn runtime() -> Result<Runtime, String> {
     tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())
 }
 
-fn connect(runtime: &Runtime, cluster: &RealCluster) -> Result<Client, String> {
+fn connect(runtime: &Runtime, cluster: &Cluster) -> Result<Client, String> {
     // One node is enough to find the others.
-    runtime.block_on(Client::connect([cluster.nodes[0].client.to_string()])).map_err(error_text)
+    runtime.block_on(Client::connect([cluster.nodes[0].socket_address().to_string()])).map_err(error_text)
 }
 
 pub(super) fn error_text(error: Error) -> String {

@@ -6,12 +6,12 @@
 use std::process::Command;
 use std::time::Duration;
 
+use memring_launcher::client::{Framing, Reply};
 use memring_launcher::clock::wait_for;
+use memring_launcher::{Client, Cluster, Node};
 
-use super::cluster::{NODES, RealCluster};
-use super::node::NodeProcess;
+use super::cluster::{NODES, connect, stats};
 use super::scenarios::FaultOptions;
-use super::wire::{Framing, Wire, WireReply};
 
 /// With `--unmet error`, a miss means that the item is lost.
 const NODE_OPTIONS: [&str; 6] = ["-m", "16", "--cold-replicas", "1", "--unmet", "error"];
@@ -49,13 +49,13 @@ pub fn upgrade_and_roll_back(options: &FaultOptions) -> Result<(), String> {
     for (name, restart) in [("witnesses-at-once", Restart::AllAtOnce), ("witnesses-in-turn", Restart::NodeByNode)] {
         let mut cluster = all_older.loopback(name, &NODE_OPTIONS)?;
         for node in &mut cluster.nodes {
-            node.add_options(["--data-dir".to_owned(), cluster.logs.join(&node.name).display().to_string()]);
+            node.add_options(["--data-dir".to_owned(), cluster.folder.join(&node.name).display().to_string()]);
         }
         cluster.start()?;
 
         let mut cache = ColdCache { name, restart, cluster, written_in: vec![None; KEYS], round: 0 };
-        cache.upgrade(older, &options.binary).map_err(|why| format!("{name}, upgrade: {why}"))?;
-        cache.roll_back(&options.binary, older).map_err(|why| format!("{name}, way back: {why}"))?;
+        cache.upgrade(&options.binary).map_err(|why| format!("{name}, upgrade: {why}"))?;
+        cache.roll_back(older).map_err(|why| format!("{name}, way back: {why}"))?;
     }
     Ok(())
 }
@@ -64,21 +64,21 @@ pub fn upgrade_and_roll_back(options: &FaultOptions) -> Result<(), String> {
 struct ColdCache {
     name: &'static str,
     restart: Restart,
-    cluster: RealCluster,
+    cluster: Cluster,
     /// For each key, the round of its current value, or `None` if it is deleted.
     written_in: Vec<Option<usize>>,
     round: usize,
 }
 
 impl ColdCache {
-    fn upgrade(&mut self, from: &str, to: &str) -> Result<(), String> {
+    fn upgrade(&mut self, to: &str) -> Result<(), String> {
         self.fill()?;
         let missing_before = self.check("before the upgrade")?;
         if missing_before > KEYS / 20 {
             return Err(format!("{missing_before} items are missing before any restart"));
         }
 
-        self.replace_program(from, to)?;
+        self.replace_program(to)?;
         self.check_kept("after the upgrade", missing_before)
     }
 
@@ -90,7 +90,7 @@ impl ColdCache {
         }
 
         for node in &self.cluster.nodes {
-            let fetched = node.stats()?["recovery_bytes"];
+            let fetched = stats(node)?["recovery_bytes"];
             if fetched > FETCHED_BYTES_MAX {
                 return Err(format!("{} has fetched {fetched} bytes in spite of its saved items", node.name));
             }
@@ -98,12 +98,12 @@ impl ColdCache {
         self.check_witnesses()
     }
 
-    fn roll_back(&mut self, from: &str, to: &str) -> Result<(), String> {
+    fn roll_back(&mut self, to: &str) -> Result<(), String> {
         // The nodes then save both inherited witness records and their own.
         self.change(0)?;
         let missing_before = self.check("before the way back")?;
 
-        self.replace_program(from, to)?;
+        self.replace_program(to)?;
         if opens_current_snapshots(to)? {
             self.check_kept("after the way back", missing_before)?;
         } else {
@@ -127,16 +127,15 @@ impl ColdCache {
         self.check_witnesses()
     }
 
-    fn replace_program(&mut self, from: &str, to: &str) -> Result<(), String> {
-        self.cluster.nodes.iter_mut().for_each(|node| node.replace_program(from, to));
+    fn replace_program(&mut self, to: &str) -> Result<(), String> {
+        for node in &mut self.cluster.nodes {
+            node.set_program(to);
+        }
 
         if self.restart == Restart::AllAtOnce {
-            self.cluster.nodes.iter().try_for_each(NodeProcess::terminate)?;
+            self.cluster.nodes.iter().try_for_each(|node| node.signal("TERM"))?;
             for node in &mut self.cluster.nodes {
-                wait_for(
-                    TIMEOUT,
-                    || if node.has_exited() { Ok(()) } else { Err(format!("{} still runs", node.name)) },
-                )?;
+                node.wait_exit()?;
             }
             self.cluster.start()?;
             return self.cluster.nodes.iter().try_for_each(wait_started);
@@ -216,12 +215,12 @@ impl ColdCache {
     }
 
     fn witnesses(&self) -> Result<Vec<u64>, String> {
-        self.cluster.nodes.iter().map(|node| Ok(node.stats()?["witness_records"])).collect()
+        self.cluster.nodes.iter().map(|node| Ok(stats(node)?["witness_records"])).collect()
     }
 
-    fn connect(&self, node: usize) -> Result<Wire, String> {
+    fn connect(&self, node: usize) -> Result<Client, String> {
         let node = &self.cluster.nodes[node];
-        Wire::connect(node.client).map_err(|error| format!("{}: {error}", node.name))
+        connect(node.socket_address()).map_err(|error| format!("{}: {error}", node.name))
     }
 }
 
@@ -234,17 +233,14 @@ fn value_of(key: usize, round: usize) -> String {
     format!("{:.<VALUE_BYTES$}", format!("key {key}, round {round}"))
 }
 
-fn wait_started(node: &NodeProcess) -> Result<(), String> {
-    wait_for(TIMEOUT, || match node.admin("/startupz")? {
-        (200, _) => Ok(()),
-        (status, body) => Err(format!("{} /startupz: {status} {body}", node.name)),
-    })
+fn wait_started(node: &Node) -> Result<(), String> {
+    wait_for(TIMEOUT, || Ok(node.get_ok("/startupz").map(drop)?))
 }
 
 /// Sends a meta command, and expects one of these codes. Repeats it after a server error, which a change of leaders can cause.
-fn request(wire: &mut Wire, line: &str, codes: &[&str]) -> Result<WireReply, String> {
+fn request(wire: &mut Client, line: &str, codes: &[&str]) -> Result<Reply, String> {
     let command = line.lines().next().unwrap_or_default();
-    let outcome = wait_for(TIMEOUT, || match wire.request(line, Framing::Single) {
+    let outcome = wait_for(TIMEOUT, || match wire.try_request(line, Framing::Single) {
         Ok(reply) if reply.is_in_doubt() => Err(format!("{command}: {}", reply.line)),
         outcome => Ok(outcome),
     })?;

@@ -1,15 +1,17 @@
 //! The runner of fault scenarios on three real nodes, the checks that end each, and the short scenarios.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use memring_launcher::clock::{now_us, pause, seconds_since, wait_for};
+use memring_launcher::{Cluster, Node};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::cluster::{NODES, Networking, RealCluster};
+use super::cluster::{NODES, Networking, prepare, stats};
 use super::contention::{CONTENDERS, ContendedKeys, ContentionLog};
 use super::context::{ClientContext, UnmetReply};
 use super::copies::{Convergence, create_counters, read_everything, values_that_differ, wait_equal};
@@ -52,29 +54,23 @@ pub struct FaultOptions {
 }
 
 impl FaultOptions {
-    pub(super) fn cluster(
-        &self,
-        name: &str,
-        networking: Networking<'_>,
-        unmet: UnmetReply,
-    ) -> Result<RealCluster, String> {
+    pub(super) fn cluster(&self, name: &str, networking: Networking<'_>, unmet: UnmetReply) -> Result<Cluster, String> {
         let more: &[&str] = if unmet == UnmetReply::Error { &["--unmet", "error"] } else { &[] };
-        let mut random = StdRng::seed_from_u64(self.seed ^ u64::from(std::process::id()));
-        let mut cluster = RealCluster::new(self.programs(), networking, more, &self.logs.join(name), &mut random)?;
+        let mut cluster = prepare(self.programs(), networking, more, &self.logs.join(name))?;
         self.start(&mut cluster)?;
         Ok(cluster)
     }
 
     /// Prepares nodes of `binary` on loopback with these arguments. None is started.
-    pub(super) fn loopback(&self, name: &str, more: &[&str]) -> Result<RealCluster, String> {
+    pub(super) fn loopback(&self, name: &str, more: &[&str]) -> Result<Cluster, String> {
         let (programs, logs) = ([self.binary.as_str(); NODES], self.logs.join(name));
-        RealCluster::new(programs, Networking::Loopback, more, &logs, &mut self.random(name))
+        prepare(programs, Networking::Loopback, more, &logs)
     }
 
     /// Starts the nodes, and fills them if memory is to be full.
-    pub(super) fn start(&self, cluster: &mut RealCluster) -> Result<(), String> {
+    pub(super) fn start(&self, cluster: &mut Cluster) -> Result<(), String> {
         if self.memory == Memory::Free {
-            return cluster.start();
+            return Ok(cluster.start()?);
         }
 
         pressure::limit_memory(cluster);
@@ -85,10 +81,10 @@ impl FaultOptions {
         }
 
         cluster.start()?;
-        pressure::fill(cluster.nodes[0].client).map_err(|error| format!("filling the memory: {error}"))
+        pressure::fill(cluster.nodes[0].socket_address()).map_err(|error| format!("filling the memory: {error}"))
     }
 
-    pub(super) fn context(&self, cluster: &RealCluster, unmet: UnmetReply) -> ClientContext {
+    pub(super) fn context(&self, cluster: &Cluster, unmet: UnmetReply) -> ClientContext {
         let mut ctx = ClientContext::new(cluster.clients(), unmet, self.seed).with_memory(self.memory);
         ctx.is_mixed = self.older.is_some();
         ctx
@@ -145,7 +141,7 @@ pub(super) fn with_clients<T>(
 /// Checks a scenario after its last fault: equal copies, the clients' histories, and the nodes' limits.
 pub(super) fn verify(
     name: &str,
-    cluster: &mut RealCluster,
+    cluster: &mut Cluster,
     ctx: &ClientContext,
     mut histories: Histories,
     mut monitor: Monitor,
@@ -184,7 +180,7 @@ pub(super) fn verify(
         monitor.refounded()
     );
     let mut broken = Vec::new();
-    broken.extend(porcupine::check(name, &histories.contended.transcript, ctx.memory, &cluster.logs).err());
+    broken.extend(porcupine::check(name, &histories.contended.transcript, ctx.memory, &cluster.folder).err());
     if report.violations() > 0 {
         broken.push(format!("{} promises broken:\n{}", report.violations(), report.first_details()));
     }
@@ -207,11 +203,11 @@ pub(super) fn verify(
         println!("{name}: ok");
         return Ok(());
     }
-    Err(format!("{}; logs: {}", broken.join("; "), cluster.logs.display()))
+    Err(format!("{}; logs: {}", broken.join("; "), cluster.folder.display()))
 }
 
 /// Reads all keys once through each node of a healthy cluster, which must meet the level of every read.
-fn read_finally(cluster: &RealCluster, histories: &mut Histories) -> Result<(), String> {
+fn read_finally(cluster: &Cluster, histories: &mut Histories) -> Result<(), String> {
     let nodes = cluster.clients();
     let unmet_before = unmet_now(cluster)?;
 
@@ -224,9 +220,9 @@ fn read_finally(cluster: &RealCluster, histories: &mut Histories) -> Result<(), 
     }
 }
 
-fn unmet_now(cluster: &RealCluster) -> Result<u64, String> {
+fn unmet_now(cluster: &Cluster) -> Result<u64, String> {
     let of = |stats: std::collections::BTreeMap<String, u64>| stats.get("reads_unmet").copied().unwrap_or_default();
-    cluster.nodes.iter().map(|node| node.stats().map(of)).sum()
+    cluster.nodes.iter().map(|node| stats(node).map(of)).sum()
 }
 
 pub(super) fn between(random: &mut StdRng, from_ms: u64, to_ms: u64) -> Duration {
@@ -287,7 +283,7 @@ fn all_checkers_reject_level_one(options: &FaultOptions) -> Result<bool, String>
             now_us(),
         );
         println!("weak: {report}");
-        let violations = porcupine::violations("weak", &histories.contended.transcript, ctx.memory, &cluster.logs)?;
+        let violations = porcupine::violations("weak", &histories.contended.transcript, ctx.memory, &cluster.folder)?;
         Ok(report.stale > 0 && report.non_linearizable > 0 && violations.is_some())
     })
 }
@@ -302,7 +298,7 @@ pub(super) fn print_speed(name: &str, ctx: &ClientContext, seconds: f64) {
 /// Runs the scenario `minority`: one node is cut off, and the replies of both sides are checked.
 pub fn minority(options: &FaultOptions, namespaces: &NetNamespaces) -> Result<(), String> {
     let mut cluster = options.cluster("minority", Networking::Namespaces(namespaces), UnmetReply::Miss)?;
-    let logs = cluster.logs.clone();
+    let logs = cluster.folder.clone();
     minority::run(&mut cluster, namespaces, options).map_err(|why| format!("{why}; logs: {}", logs.display()))
 }
 
@@ -363,14 +359,15 @@ fn behind_relay<T>(
     name: &str,
     more: &[&str],
     conditions: RelayConditions,
-    scenario: impl FnOnce(&mut RealCluster, &RelayState) -> Result<T, String>,
+    scenario: impl FnOnce(&mut Cluster, &RelayState) -> Result<T, String>,
 ) -> Result<T, String> {
     let dir = options.logs.join(name);
-    let mut ports = StdRng::seed_from_u64(options.seed ^ u64::from(std::process::id()));
-    let mut cluster = RealCluster::new(options.programs(), Networking::Relayed, more, &dir, &mut ports)?;
+    let mut cluster = prepare(options.programs(), Networking::Relayed, more, &dir)?;
+    let peer_port = |node: &Node| node.peers.parse::<SocketAddr>().expect("an address").port();
+    let peer_ports: Vec<u16> = cluster.nodes.iter().map(peer_port).collect();
     let (state, is_done, is_ready) = (Arc::new(RelayState::new(NODES)), AtomicBool::new(false), AtomicBool::new(false));
     std::thread::scope(|scope| {
-        let (peer_ports, seed, ready, over) = (cluster.peer_ports.clone(), options.seed, &is_ready, &is_done);
+        let (seed, ready, over) = (options.seed, &is_ready, &is_done);
         let relay_state = Arc::clone(&state);
         let relay = scope.spawn(move || {
             relay::run(&peer_ports, conditions, seed, &relay_state, over, || ready.store(true, Ordering::Relaxed))
@@ -388,7 +385,7 @@ fn behind_relay<T>(
 
 fn run_relayed(
     options: &FaultOptions,
-    cluster: &mut RealCluster,
+    cluster: &mut Cluster,
     state: &RelayState,
     random: &mut StdRng,
 ) -> Result<(), String> {

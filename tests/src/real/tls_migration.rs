@@ -10,12 +10,13 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use memring_client::{Access, Connection, Limits, Tls};
+use memring_launcher::Cluster;
 use memring_launcher::clock::{now_us, seconds_since, wait_for};
 use memring_protocol::ring::MemberState;
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 
-use super::cluster::{NODES, Networking, RealCluster, sees_all_healthy};
+use super::cluster::{NODES, Networking, prepare};
 use super::scenarios::FaultOptions;
 use crate::check::evictable::Memory;
 
@@ -33,7 +34,7 @@ const REQUEST_PAUSE: Duration = Duration::from_millis(2);
 /// How long after a restart all nodes may take to see each other alive and synced.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
 
-/// The distance from the plaintext port to the TLS port.
+/// The distance from the plaintext port to the TLS port, which lies in the block of ports that a node reserves.
 const TLS_PORT_OFFSET: u16 = 3;
 
 /// The states of a node for its clients: down, serving plaintext, or serving TLS too.
@@ -65,13 +66,13 @@ struct MigrationLoad {
 pub fn migrate(options: &FaultOptions) -> Result<(), String> {
     let logs = options.logs.join("tls");
     let plain = options.older.as_ref().map_or(&options.binary, |(older, _)| older);
-    let mut cluster = RealCluster::new([plain; NODES], Networking::Loopback, &[], &logs, &mut options.random("tls"))?;
+    let mut cluster = prepare([plain; NODES], Networking::Loopback, &[], &logs)?;
     let dir = logs.join("certificates");
     memring(options, &["certs", "create", &dir.to_string_lossy(), "--node", "n1", "--node", "n2", "--node", "n3"])?;
     options.start(&mut cluster)?;
     let tls = Tls::with_ca(dir.join("ca.crt")).map_err(|error| error.to_string())?;
     let (runtime, load) = (runtime()?, MigrationLoad::default());
-    runtime.block_on(fill(cluster.nodes[0].client)).map_err(|error| format!("filling: {error}"))?;
+    runtime.block_on(fill(cluster.nodes[0].socket_address())).map_err(|error| format!("filling: {error}"))?;
     load.nodes.iter().for_each(|node| node.store(PLAINTEXT, Ordering::Relaxed));
     let nodes = cluster.clients();
     let summary = std::thread::scope(|scope| {
@@ -109,7 +110,7 @@ struct Migration<'a> {
     /// The program without TLS.
     plain: &'a str,
     dir: &'a Path,
-    cluster: &'a mut RealCluster,
+    cluster: &'a mut Cluster,
     links: [PeerSecurity; NODES],
     load: &'a MigrationLoad,
 }
@@ -138,23 +139,16 @@ impl Migration<'_> {
 
     fn restart(&mut self, number: usize, links: PeerSecurity) -> Result<(), String> {
         self.load.nodes[number].store(DOWN, Ordering::Relaxed);
-        let (from, to) = match links {
-            PeerSecurity::Plain => (self.options.binary.as_str(), self.plain),
-            _ => (self.plain, self.options.binary.as_str()),
-        };
+        let program = if links == PeerSecurity::Plain { self.plain } else { self.options.binary.as_str() };
         let args = self.args(number, links);
         let node = &mut self.cluster.nodes[number];
         node.stop()?;
-        if !node.runs(to) {
-            node.replace_program(from, to);
-        }
-        node.set_overrides(args);
-        node.start()?;
+        node.set_program(program).set_overrides(args).start()?;
         self.links[number] = links;
         wait_for(HEALTHY_WITHIN, || {
             self.cluster.nodes.iter().zip(self.links).try_for_each(|(node, links)| match links {
-                PeerSecurity::Plain => sees_all_healthy(node, NODES),
-                _ => has_healthy_ring(node.client),
+                PeerSecurity::Plain => Ok(node.check_members(NODES)?),
+                _ => has_healthy_ring(node.socket_address()),
             })
         })?;
         let state = if links == PeerSecurity::Plain { PLAINTEXT } else { TLS };
@@ -168,7 +162,7 @@ impl Migration<'_> {
         }
         let node = &self.cluster.nodes[number];
         let file = |name: &str| self.dir.join(name).to_string_lossy().into_owned();
-        let (host, port) = (node.client.ip(), node.client.port() + TLS_PORT_OFFSET);
+        let (host, port) = (node.socket_address().ip(), node.socket_address().port() + TLS_PORT_OFFSET);
         let mut args = vec!["--listen".to_owned(), format!("{host}:{port},notls:{host}")];
         for (option, value) in [
             ("--tls-cert", file(&format!("{}.crt", node.name))),
@@ -186,7 +180,7 @@ impl Migration<'_> {
 
     /// Rotates the certificates and keys with `memring certs rotate`.
     fn rotate(&self) -> Result<(), String> {
-        let node = self.cluster.nodes[0].client;
+        let node = self.cluster.nodes[0].socket_address();
         let server = SocketAddr::new(node.ip(), node.port() + TLS_PORT_OFFSET).to_string();
         memring(self.options, &["certs", "rotate", &self.dir.to_string_lossy(), "--server", &server])
     }
@@ -206,7 +200,7 @@ async fn connect(to: SocketAddr, access: &Access) -> Result<Connection, memring_
     Connection::open_by(&to.to_string(), Limits::default(), access).await
 }
 
-/// Like `sees_all_healthy`, but through the plaintext client port.
+/// Like [`memring_launcher::Node::check_members`], but through the plaintext client port.
 fn has_healthy_ring(node: SocketAddr) -> Result<(), String> {
     let reply = runtime()?.block_on(async { connect(node, &Access::default()).await?.ring().await });
     let ring = reply.map_err(|error| format!("{node}: {error}"))?.ok_or_else(|| format!("{node} has no ring"))?;

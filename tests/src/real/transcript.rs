@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 
+use memring_launcher::Client;
+use memring_launcher::client::{Framing, Reply};
 use memring_launcher::clock::now_us;
 
-use super::wire::{Framing, Wire, WireReply};
+use super::cluster::connect;
 
 /// How many of the final reads are pipelined.
 const PIPELINE: usize = 256;
@@ -18,14 +20,14 @@ pub(super) struct Exchange {
     pub(super) node: usize,
     pub(super) request: String,
     /// `None` if the connection failed first.
-    pub(super) reply: Option<WireReply>,
+    pub(super) reply: Option<Reply>,
     pub(super) start_us: u64,
     pub(super) end_us: u64,
 }
 
 impl Exchange {
     pub(super) fn is_in_doubt(&self) -> bool {
-        self.reply.as_ref().is_none_or(WireReply::is_in_doubt)
+        self.reply.as_ref().is_none_or(Reply::is_in_doubt)
     }
 
     pub(super) fn is_answered(&self, line: &str) -> bool {
@@ -43,8 +45,8 @@ impl Exchange {
 impl fmt::Display for Exchange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let reply = match &self.reply {
-            Some(WireReply { line, block: Some(block) }) => format!("{line}\r\n{}", String::from_utf8_lossy(block)),
-            Some(WireReply { line, block: None }) => line.clone(),
+            Some(Reply { line, block: Some(block) }) => format!("{line}\r\n{}", String::from_utf8_lossy(block)),
+            Some(Reply { line, block: None }) => line.clone(),
             None => String::new(),
         };
         write!(f, "n{}\t{}\t{}\t{:?}\t{reply:?}", self.node + 1, self.start_us, self.end_us, self.request)
@@ -54,7 +56,7 @@ impl fmt::Display for Exchange {
 /// A client with a connection to each node that it uses.
 pub(super) struct RecordingClient<'a> {
     nodes: &'a [SocketAddr],
-    conns: Vec<Option<Wire>>,
+    conns: Vec<Option<Client>>,
     transcript: Vec<Exchange>,
     /// The exchanges from this index on wait for their replies.
     waiting_from: usize,
@@ -66,9 +68,9 @@ impl<'a> RecordingClient<'a> {
     }
 
     /// Returns the connection to a node, and opens it if there is none.
-    pub(super) fn connect(&mut self, node: usize) -> Result<&mut Wire, String> {
+    pub(super) fn connect(&mut self, node: usize) -> Result<&mut Client, String> {
         let address = self.nodes[node];
-        let conn = self.conns[node].take().map_or_else(|| Wire::connect(address), Ok);
+        let conn = self.conns[node].take().map_or_else(|| connect(address), Ok);
         Ok(self.conns[node].insert(conn.map_err(|error| format!("{address}: {error}"))?))
     }
 
@@ -78,7 +80,7 @@ impl<'a> RecordingClient<'a> {
         let start_us = now_us();
 
         // If this fails, so does the read of the reply.
-        let _ = conn.send(format!("{request}\r\n").as_bytes());
+        let _ = conn.try_send(format!("{request}\r\n").as_bytes());
 
         self.transcript.push(Exchange { key: key.to_owned(), node, request, reply: None, start_us, end_us: start_us });
         Ok(())
@@ -93,7 +95,7 @@ impl<'a> RecordingClient<'a> {
             let framing = if is_retrieval { Framing::UntilEnd } else { Framing::Single };
             let conn = &mut self.conns[exchange.node];
 
-            exchange.reply = conn.as_mut().and_then(|conn| conn.read(framing).ok());
+            exchange.reply = conn.as_mut().and_then(|conn| conn.try_reply(framing).ok());
             exchange.end_us = now_us();
             if exchange.reply.is_none() {
                 *conn = None;

@@ -44,8 +44,7 @@ fn replace(options: &FaultOptions, name: &str, (from, to): (&str, &str), order: 
             monitor.watch(&cluster, MIXED_FOR);
             monitor.sample_before_exit(&cluster, *node);
             cluster.nodes[*node].stop()?;
-            cluster.nodes[*node].replace_program(from, to);
-            cluster.nodes[*node].start()?;
+            cluster.nodes[*node].set_program(to).start()?;
             cluster.wait_healthy()?;
         }
         monitor.watch(&cluster, MIXED_FOR);

@@ -5,8 +5,8 @@ use std::io::Result;
 use memring_launcher::clock::seconds_since;
 use memring_splitmix::SplitMix64;
 
+use crate::pipeline::Pipeline;
 use crate::requests::{Command, Request};
-use crate::wire::Client;
 
 /// A server, or a model of one.
 pub(super) trait Cache {
@@ -17,7 +17,7 @@ pub(super) trait Cache {
     fn seconds(&self) -> f64;
 }
 
-impl Cache for Client {
+impl Cache for Pipeline {
     fn execute(&mut self, requests: &[Request]) -> Result<Vec<bool>> {
         self.exchange(requests)
     }

@@ -2,13 +2,14 @@
 
 use std::io::{Error, Result};
 
+use memring_launcher::Node;
+
 use super::workloads::Request;
 use crate::hits::STEP_KEYS;
 use crate::items::Sizes;
+use crate::pipeline::Pipeline;
 use crate::protocols::ServerProtocol;
 use crate::random::hash;
-use crate::servers::Server;
-use crate::wire::Client;
 
 /// How requests find their server.
 #[derive(Clone, Copy, PartialEq)]
@@ -40,7 +41,7 @@ impl std::iter::Sum for Counts {
 pub(super) struct ClusterClient {
     routing: Routing,
     sizes: Sizes,
-    connections: Vec<Option<Client>>,
+    connections: Vec<Option<Pipeline>>,
     /// The node of the last step.
     turn: usize,
     /// Sets that go out before the next gets: one list for each server, or a single one for all.
@@ -49,7 +50,7 @@ pub(super) struct ClusterClient {
 }
 
 impl ClusterClient {
-    pub(super) fn new(servers: &[Server], routing: Routing, sizes: Sizes) -> Result<Self> {
+    pub(super) fn new(servers: &[Node], routing: Routing, sizes: Sizes) -> Result<Self> {
         let connections = servers.iter().map(|_| None).collect();
         let pending = vec![Vec::new(); if routing == Routing::ByKey { servers.len() } else { 1 }];
         let mut client = Self { routing, sizes, connections, turn: 0, pending, refused_sets: 0 };
@@ -57,8 +58,8 @@ impl ClusterClient {
         Ok(client)
     }
 
-    fn connect(&mut self, node: usize, server: &Server) -> Result<()> {
-        self.connections[node] = Some(Client::new(server.connect()?, ServerProtocol::Memcached, self.sizes.most())?);
+    fn connect(&mut self, node: usize, server: &Node) -> Result<()> {
+        self.connections[node] = Some(Pipeline::new(server.connect()?, ServerProtocol::Memcached, self.sizes.most()));
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use crate::bars::{judge, judge_points};
 use crate::clock::Stopwatch;
 use crate::recorded::Recording;
 use crate::report::{Table, percent};
-use crate::servers::Server;
+use crate::servers::slab_bytes;
 
 /// Points that memring with one cold copy may be below memcached on a trace, while all nodes run.
 const BELOW_MEMCACHED_MAX: f64 = 1.0;
@@ -80,14 +80,14 @@ fn measure(comparison: &Comparison, setup: Setup, size: ClusterSize, workload: &
     let phases = workload.phases(comparison.plan)?;
     let watch = Stopwatch::start();
     let mut cluster = Cluster::start(comparison, setup, size, &|_| String::new())?;
-    let mut client = ClusterClient::new(cluster.nodes(), cluster.routing(), workload.sizes)?;
+    let mut client = ClusterClient::new(&cluster.nodes, cluster.routing(), workload.sizes)?;
 
     client.replay(phases.warm_up)?;
     let calm = client.replay(phases.calm)?.hit_rate();
     let total_mib = if setup.is_memring() {
         size.total_mib
     } else {
-        cluster.nodes().iter().map(Server::slab_bytes).sum::<Result<u64>>()? >> 20
+        cluster.nodes.iter().map(slab_bytes).sum::<Result<u64>>()? >> 20
     };
 
     cluster.kill_first()?;

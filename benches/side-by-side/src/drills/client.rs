@@ -1,9 +1,12 @@
 //! The items of a drill, and a connection that checks the replies.
 
-use std::io::{BufRead, BufReader, Error, ErrorKind, Read, Result, Write};
+use std::io::{Error, ErrorKind, Result};
 use std::net::{SocketAddr, TcpStream};
 use std::ops::Range;
 use std::time::Duration;
+
+use memring_launcher::Client;
+use memring_launcher::client::{Framing, Reply};
 
 use crate::random::hash;
 
@@ -51,7 +54,7 @@ impl Items {
     /// Stores these items as fast as the server takes them. Returns the errors that it has answered.
     pub(super) fn fill(self, address: SocketAddr, numbers: Range<u64>, exptime: u64) -> Result<Vec<String>> {
         let fill_part = |part: usize| {
-            let mut client = Client::connect(address, self)?;
+            let mut client = Checker::connect(address, self)?;
             let mut errors = Vec::new();
 
             for first in numbers.clone().step_by(FILL_BATCH).skip(part).step_by(FILL_CONNECTIONS) {
@@ -82,18 +85,16 @@ impl Items {
     }
 }
 
-pub(super) struct Client {
-    stream: BufReader<TcpStream>,
+/// A client that checks each value against its key.
+pub(super) struct Checker {
+    client: Client,
     items: Items,
 }
 
-impl Client {
+impl Checker {
     pub(super) fn connect(address: SocketAddr, items: Items) -> Result<Self> {
         let stream = TcpStream::connect_timeout(&address, REPLY_TIMEOUT)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
-        stream.set_write_timeout(Some(REPLY_TIMEOUT))?;
-        Ok(Self { stream: BufReader::new(stream), items })
+        Ok(Self { client: Client::over_tcp(stream, REPLY_TIMEOUT)?, items })
     }
 
     /// Sends one request. Fails if the reply is an error or has a wrong value.
@@ -103,32 +104,24 @@ impl Client {
     }
 
     pub(super) fn send(&mut self, requests: &str) -> Result<()> {
-        self.stream.get_mut().write_all(requests.as_bytes())
+        self.client.try_send(requests)
     }
 
     fn read_reply(&mut self) -> Result<()> {
         loop {
-            let mut line = String::new();
-            self.stream.read_line(&mut line)?;
+            let reply = self.client.try_reply(Framing::Single)?;
 
-            match line.strip_suffix("\r\n").ok_or(ErrorKind::UnexpectedEof)? {
+            match reply.line.as_str() {
                 "STORED" | "END" | "NOT_STORED" | "DELETED" | "TOUCHED" | "NOT_FOUND" | "OK" | "RESET" => return Ok(()),
-                header => self.read_value(header)?,
+                _ if self.is_right_value(&reply) => {}
+                _ => return Err(Error::new(ErrorKind::InvalidData, reply.line)),
             }
         }
     }
 
-    fn read_value(&mut self, header: &str) -> Result<()> {
-        let wrong = || Error::new(ErrorKind::InvalidData, header);
-        let (key, bytes) = header.strip_prefix("VALUE ").and_then(|rest| rest.split_once(" 0 ")).ok_or_else(wrong)?;
-        let expected = self.items.value(key.parse().map_err(|_| wrong())?);
-        if bytes.parse() != Ok(expected.len()) {
-            return Err(wrong());
-        }
-
-        let mut block = vec![0; expected.len() + 2];
-        self.stream.read_exact(&mut block)?;
-        if block.starts_with(expected.as_bytes()) { Ok(()) } else { Err(wrong()) }
+    fn is_right_value(&self, reply: &Reply) -> bool {
+        let key = reply.line.strip_prefix("VALUE ").and_then(|rest| rest.split_once(" 0 ")?.0.parse().ok());
+        key.is_some_and(|key| reply.block.as_deref() == Some(self.items.value(key).as_bytes()))
     }
 }
 

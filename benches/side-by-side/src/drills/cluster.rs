@@ -4,18 +4,17 @@ use std::fs;
 use std::io::{Error, Result};
 use std::ops::Range;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use memring_launcher::clock::{Deadline, now_us, pause};
-use memring_launcher::{Process, signal};
+use memring_launcher::{Node, Process, command_without_configuration};
 
-use super::client::Client;
+use super::client::Checker;
 use super::load::{Load, Outcomes, Workload};
-use super::node::{Identity, Node, Step, reported_down};
+use super::member::{Member, Step, reported_down};
 use crate::clock::Stopwatch;
-use crate::ring::all_hold_their_share;
-use crate::servers::{Contestant, ServerSettings, free_ports};
+use crate::servers::{Contestant, ServerSettings};
 
 /// The default of `--replicas`, and the number of nodes between operations.
 pub(super) const COPIES: usize = 3;
@@ -55,7 +54,7 @@ pub(super) struct Cluster {
     settings: ServerSettings,
     workload: Workload,
     folder: PathBuf,
-    nodes: Vec<Node>,
+    nodes: Vec<Member>,
     names_used: usize,
     /// The node that may be reported down.
     absent: Option<String>,
@@ -86,21 +85,21 @@ impl Cluster {
         Ok(cluster)
     }
 
-    pub(super) fn first(&self) -> &Node {
+    pub(super) fn first(&self) -> &Member {
         &self.nodes[0]
     }
 
-    pub(super) fn node(&self, index: usize) -> &Node {
+    pub(super) fn node(&self, index: usize) -> &Member {
         &self.nodes[index]
     }
 
-    pub(super) fn connect(&self) -> Result<Client> {
-        Client::connect(self.first().server.address(), self.workload.items)
+    pub(super) fn connect(&self) -> Result<Checker> {
+        Checker::connect(self.first().server.socket_address(), self.workload.items)
     }
 
     /// Returns the items that the nodes hold, without their copies.
     pub(super) fn items(&self) -> Result<u64> {
-        let copies: Result<u64> = self.nodes.iter().map(|node| node.server.stat("stats", "curr_items")).sum();
+        let copies: Result<u64> = self.nodes.iter().map(|node| Ok(node.server.stat("stats", "curr_items")?)).sum();
         Ok(copies? / self.nodes.len().min(COPIES) as u64)
     }
 
@@ -121,12 +120,14 @@ impl Cluster {
 
     /// Makes the nodes forget their longest steps.
     pub(super) fn reset_stats(&self) -> Result<()> {
-        let reset = |node: &Node| Client::connect(node.server.address(), self.workload.items)?.call("stats reset\r\n");
+        let reset = |node: &Member| {
+            Checker::connect(node.server.socket_address(), self.workload.items)?.call("stats reset\r\n")
+        };
         self.nodes.iter().try_for_each(reset)
     }
 
     pub(super) fn fill(&mut self, numbers: Range<u64>, exptime: u64) -> Result<()> {
-        let errors = self.workload.items.fill(self.first().server.address(), numbers, exptime)?;
+        let errors = self.workload.items.fill(self.first().server.socket_address(), numbers, exptime)?;
         self.observed.outcomes.failures.extend(errors);
         Ok(())
     }
@@ -135,25 +136,24 @@ impl Cluster {
     pub(super) fn join(&mut self, count: usize) -> Result<()> {
         for _ in 0..count {
             self.names_used += 1;
-            let identity = Identity { name: format!("n{}", self.names_used), ports: free_ports() };
-            self.launch(self.nodes.len(), identity)?;
+            self.launch(self.nodes.len(), self.prepare(&format!("n{}", self.names_used))?)?;
         }
         self.settle()
     }
 
     /// Kills a node, and starts it again once it is reported down.
     pub(super) fn crash(&mut self, index: usize) -> Result<()> {
-        let identity = self.end(index, "KILL")?;
+        let server = self.end(index, "KILL")?;
         self.wait_for_report()?;
 
-        self.launch(index, identity)?;
+        self.launch(index, server)?;
         self.settle()
     }
 
     /// Stops a node as planned, and starts it again with the items that it has saved.
     pub(super) fn restart(&mut self, index: usize) -> Result<()> {
-        let identity = self.end(index, "TERM")?;
-        self.launch(index, identity)?;
+        let server = self.end(index, "TERM")?;
+        self.launch(index, server)?;
         self.settle()
     }
 
@@ -161,10 +161,10 @@ impl Cluster {
     pub(super) fn freeze(&mut self, index: usize) -> Result<()> {
         self.stop_load(index);
         self.set_absent(Some(index))?;
-        signal("STOP", self.nodes[index].server.pid())?;
+        self.nodes[index].server.signal("STOP")?;
         self.wait_for_report()?;
 
-        signal("CONT", self.nodes[index].server.pid())?;
+        self.nodes[index].server.signal("CONT")?;
         self.settle()?;
         self.start_load(index)
     }
@@ -172,8 +172,8 @@ impl Cluster {
     /// Drains the newest node, and stops it.
     pub(super) fn drain(&mut self) -> Result<()> {
         let index = self.nodes.len() - 1;
-        let mut command = Command::new(self.memring.binary());
-        command.env_clear().args(["drain", "--json", "--server", &self.nodes[index].server.address().to_string()]);
+        let mut command = command_without_configuration(self.memring.binary());
+        command.args(["drain", "--json", "--server", &self.nodes[index].server.address]);
 
         let mut drain = Process::spawn(command.stdout(Stdio::null()))?;
         self.wait("the drain", |_| Ok(drain.has_exited()))?;
@@ -202,15 +202,24 @@ impl Cluster {
         }
     }
 
-    fn launch(&mut self, index: usize, identity: Identity) -> Result<()> {
+    /// Returns a node that keeps its data and its log in the folder.
+    fn prepare(&self, name: &str) -> Result<Node> {
         // A read that fails must not pass for a miss.
-        let mut options = format!("--advertise 127.0.0.1 --unmet error --cluster-name drill-{}", std::process::id());
-        let peers: Vec<_> = self.nodes.iter().map(|node| format!("127.0.0.1:{}", node.identity.ports[1])).collect();
+        let options = format!("--unmet error --cluster-name drill-{}", std::process::id());
+        let data_dir = self.folder.join(name);
+
+        let mut server = self.memring.prepare(name, &self.settings, &options);
+        server.add_options(["--data-dir", &data_dir.to_string_lossy()]).log_to(&data_dir.with_extension("log"))?;
+        Ok(server)
+    }
+
+    fn launch(&mut self, index: usize, mut server: Node) -> Result<()> {
+        let peers: Vec<&str> = self.nodes.iter().map(|node| node.server.peers.as_str()).collect();
         if !peers.is_empty() {
-            options += &format!(" --join {}", peers.join(","));
+            server.set_overrides(["--join", &peers.join(",")]);
         }
 
-        self.nodes.insert(index, Node::launch(&self.memring, &self.settings, identity, &self.folder, &options)?);
+        self.nodes.insert(index, Member::start(server)?);
         self.start_load(index)
     }
 
@@ -219,13 +228,13 @@ impl Cluster {
         self.wait("a node to be ready", |cluster| {
             let node = &mut cluster.nodes[index];
             if node.server.has_exited() {
-                return Err(Error::other(format!("{} did not start", node.identity.name)));
+                return Err(Error::other(format!("{} did not start", node.server.name)));
             }
-            Ok(node.get("/readyz").is_some())
+            Ok(node.server.is_ready())
         })?;
 
         let node = &mut self.nodes[index];
-        node.load = Some(Load::start(node.server.address(), self.workload, now_us())?);
+        node.load = Some(Load::start(node.server.socket_address(), self.workload, now_us())?);
         Ok(())
     }
 
@@ -237,13 +246,13 @@ impl Cluster {
     }
 
     /// Signals a node, which keeps its load, and waits for its exit.
-    fn end(&mut self, index: usize, signal_name: &str) -> Result<Identity> {
+    fn end(&mut self, index: usize, signal_name: &str) -> Result<Node> {
         self.set_absent(Some(index))?;
 
         let node = &self.nodes[index];
         self.observed.steps.extend(node.longest_steps());
         node.load.iter().for_each(Load::expect_close);
-        signal(signal_name, node.server.pid())?;
+        node.server.signal(signal_name)?;
 
         self.wait("a node to exit", |cluster| {
             cluster.observed.steps.extend(cluster.nodes[index].longest_steps());
@@ -252,7 +261,7 @@ impl Cluster {
         })?;
 
         self.stop_load(index);
-        Ok(self.nodes.remove(index).identity)
+        Ok(self.nodes.remove(index).server)
     }
 
     /// This wait also proves that the logs are understood, so that a false report would be noticed.
@@ -262,9 +271,8 @@ impl Cluster {
 
     fn settle(&mut self) -> Result<()> {
         self.wait("all nodes to hold their share", |Self { nodes, .. }| {
-            let has_started = |node: &Node| node.get("/startupz?strict").is_some();
-            let is_complete = |view: String| all_hold_their_share(&view, nodes.len());
-            let sees_all = |node: &Node| node.get("/api/cluster").is_some_and(is_complete);
+            let has_started = |node: &Member| node.server.get_ok("/startupz?strict").is_ok();
+            let sees_all = |node: &Member| node.server.check_members(nodes.len()).is_ok();
             Ok(nodes.iter().rev().all(has_started) && nodes.iter().all(sees_all))
         })?;
         self.set_absent(None)
@@ -273,7 +281,7 @@ impl Cluster {
     fn set_absent(&mut self, index: Option<usize>) -> Result<()> {
         // Earlier log lines are judged by the earlier state.
         self.observe()?;
-        self.absent = index.map(|index| self.nodes[index].identity.name.clone());
+        self.absent = index.map(|index| self.nodes[index].server.name.clone());
         self.is_absence_reported = false;
         Ok(())
     }
@@ -285,17 +293,17 @@ impl Cluster {
         for node in &mut self.nodes {
             match node.take_peak_bytes() {
                 Some(bytes) => self.observed.peak_bytes = self.observed.peak_bytes.max(bytes),
-                None if is_absent(&node.identity.name) => {}
-                None => return Err(Error::other(format!("{} has exited", node.identity.name))),
+                None if is_absent(&node.server.name) => {}
+                None => return Err(Error::other(format!("{} has exited", node.server.name))),
             }
             self.observed.cpu_s += node.take_cpu_seconds()?;
             self.observed.outcomes.add(node.load.as_ref().map(Load::take).unwrap_or_default());
 
-            for line in node.take_log()? {
+            for line in node.server.take_log() {
                 let names = reported_down(&line);
                 self.is_absence_reported |= names.iter().copied().any(is_absent);
                 if !names.into_iter().all(is_absent) {
-                    self.observed.false_reports.push(format!("{} logged {line}", node.identity.name));
+                    self.observed.false_reports.push(format!("{} logged {line}", node.server.name));
                 }
             }
         }

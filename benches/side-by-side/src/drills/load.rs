@@ -11,7 +11,7 @@ use memring_launcher::clock::pause;
 use memring_splitmix::SplitMix64;
 use parking_lot::Mutex;
 
-use super::client::{Client, Items, LONG_TTL_S, is_wrong_reply};
+use super::client::{Checker, Items, LONG_TTL_S, is_wrong_reply};
 use crate::clock::Stopwatch;
 use crate::random::seeded;
 
@@ -128,7 +128,7 @@ impl LoadState {
     }
 
     fn use_connection(&self, address: SocketAddr, workload: Workload, random: &mut SplitMix64) -> Result<()> {
-        let mut client = Client::connect(address, workload.items)?;
+        let mut client = Checker::connect(address, workload.items)?;
 
         for _ in (0..REQUESTS_PER_CONNECTION).take_while(|_| !self.is_stopped.load(Ordering::SeqCst)) {
             let request = workload.request(random);

@@ -4,16 +4,17 @@
 use std::io::Result;
 use std::time::Duration;
 
+use memring_launcher::Node;
 use memring_launcher::clock::pause;
 
 use super::client::{Items, LONG_TTL_S};
 use super::cluster::{COPIES, Cluster};
 use super::load::{Load, Workload};
-use super::node::Node;
+use super::member::Member;
 use super::{MIB, print_header, quantile};
 use crate::bars::judge;
 use crate::clock::Stopwatch;
-use crate::servers::{Contestant, Server, ServerSettings};
+use crate::servers::{Contestant, ServerSettings};
 use crate::speed::processes::cpu_seconds;
 
 pub(crate) const MINUTES: u64 = 60;
@@ -81,7 +82,7 @@ pub(crate) fn run(memring: &Contestant, memcached: &Contestant, cap_mib: u64, du
     // A run has whole rounds, and at least two, so that the compared parts follow the same faults.
     while soak.watch.elapsed() < duration || soak.samples.len() < 2 * FAULTS.len() {
         // The cluster is refilled once a round. Without the same for memcached, the ratios would drift.
-        soak.items.fill(soak.memcached.address(), 0..soak.items.count, LONG_TTL_S)?;
+        soak.items.fill(soak.memcached.socket_address(), 0..soak.items.count, LONG_TTL_S)?;
         for fault in &FAULTS {
             soak.run_fault(fault, (duration / CALM_DIVISOR).max(CALM_MIN))?;
         }
@@ -94,7 +95,7 @@ pub(crate) fn run(memring: &Contestant, memcached: &Contestant, cap_mib: u64, du
 struct Soak {
     cluster: Cluster,
     items: Items,
-    memcached: Server,
+    memcached: Node,
     memcached_load: Load,
     watch: Stopwatch,
     samples: Vec<Sample>,
@@ -115,7 +116,7 @@ impl Soak {
         cluster.join(COPIES - 1)?;
 
         let memcached = memcached.start(&settings, "")?;
-        let memcached_load = Load::start(memcached.address(), workload, 0)?;
+        let memcached_load = Load::start(memcached.socket_address(), workload, 0)?;
 
         Ok(Self {
             cluster,
@@ -162,7 +163,7 @@ impl Soak {
     fn sample(&self, time: Duration) -> Result<Sample> {
         let old = self.cluster.first();
         let young = self.cluster.node(YOUNG);
-        let cpu_s = |node: &Node| cpu_seconds(&[node.server.pid()]);
+        let cpu_s = |node: &Member| cpu_seconds(&[node.server.pid()]);
         let old_before_s = cpu_s(old)?;
         let young_before_s = cpu_s(young)?;
         self.memcached_load.take();

@@ -5,11 +5,12 @@ use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
 
+use memring_launcher::Node;
+
 use super::clients::ReplyCounter;
 use super::workloads::{Request, Requests, Workload, filler};
 use crate::proxy::Proxy;
-use crate::ring::Ring;
-use crate::servers::{Contestant, Server, ServerKind, ServerSettings};
+use crate::servers::{Contestant, ServerKind, ServerSettings};
 
 pub(super) const MEMORY_MIB: u64 = 256;
 const NODES: usize = 3;
@@ -31,11 +32,11 @@ pub(super) struct Cluster {
 }
 
 enum Servers {
-    Memring(Ring),
+    Memring(Vec<Node>),
     /// Each holds all keys, so that a client can ask any of them.
-    Memcached(Vec<Server>),
+    Memcached(Vec<Node>),
     /// The first is a proxy, which divides the keys among the others.
-    Proxied(Vec<Server>),
+    Proxied(Vec<Node>),
 }
 
 /// The worst that the checks during one workload have found.
@@ -79,7 +80,7 @@ impl Cluster {
     /// Starts the servers, and fills their memory.
     pub(super) fn start(contestant: &Contestant, setup: &Setup) -> Result<Self> {
         let servers = if contestant.kind == ServerKind::Memring {
-            Servers::Memring(Ring::start(contestant, &settings(), NODES, &|_| setup.options())?)
+            Servers::Memring(contestant.start_cluster(&settings(), NODES, &|_| setup.options())?.nodes)
         } else {
             Servers::Memcached(start_memcached(contestant)?)
         };
@@ -110,7 +111,7 @@ impl Cluster {
 
     pub(super) fn addresses(&self) -> Vec<SocketAddr> {
         let endpoints = if matches!(self.servers, Servers::Proxied(_)) { 1 } else { NODES };
-        self.servers()[..endpoints].iter().map(Server::address).collect()
+        self.servers()[..endpoints].iter().map(Node::socket_address).collect()
     }
 
     /// Stores the keys of a workload, and reads them so that they are not the first to be evicted.
@@ -128,9 +129,7 @@ impl Cluster {
         let mut buffer = vec![0; 256 * 1024];
 
         for server in &self.servers()[..receivers] {
-            let mut stream = server.connect()?;
-            stream.set_nodelay(true)?;
-            stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
+            let mut stream = server.connect()?.with_timeout(REPLY_TIMEOUT);
 
             for (request, succeeded) in requests.iter().zip(&mut succeeded) {
                 stream.write_all(&request.bytes)?;
@@ -156,8 +155,8 @@ impl Cluster {
         for server in self.servers() {
             health.resident_bytes = health.resident_bytes.max(server.resident_bytes()?);
         }
-        if let Servers::Memring(ring) = &self.servers {
-            health.was_reported_down |= (0..NODES).any(|node| !ring.is_ready(node) || ring.sees_failure(node));
+        if let Servers::Memring(nodes) = &self.servers {
+            health.was_reported_down |= nodes.iter().any(|node| !node.is_ready() || node.sees_failure());
         }
 
         health.peer_trips = self.peer_trips()? - health.trips_before;
@@ -166,7 +165,7 @@ impl Cluster {
 
     /// Returns the kernel's memory for the client sockets of the first server, as ss(8) reports it.
     pub(super) fn socket_bytes(&self) -> Result<u64> {
-        let filter = format!("sport = :{}", self.servers()[0].address().port());
+        let filter = format!("sport = :{}", self.servers()[0].socket_address().port());
         let output = Command::new("ss").args(["-tmnH", &filter]).output();
         let output = output.map_err(|error| Error::other(format!("cannot run ss, of iproute2: {error}")))?;
 
@@ -177,15 +176,13 @@ impl Cluster {
 
     /// Returns how often a node has begun to avoid another one.
     fn peer_trips(&self) -> Result<u64> {
-        let Servers::Memring(ring) = &self.servers else { return Ok(0) };
-        ring.servers().iter().map(|server| server.stat("stats", "peer_trips")).sum()
+        let Servers::Memring(nodes) = &self.servers else { return Ok(0) };
+        nodes.iter().map(|node| Ok(node.stat("stats", "peer_trips")?)).sum()
     }
 
-    fn servers(&self) -> &[Server] {
-        match &self.servers {
-            Servers::Memring(ring) => ring.servers(),
-            Servers::Memcached(servers) | Servers::Proxied(servers) => servers,
-        }
+    fn servers(&self) -> &[Node] {
+        let (Servers::Memring(servers) | Servers::Memcached(servers) | Servers::Proxied(servers)) = &self.servers;
+        servers
     }
 }
 
@@ -193,6 +190,6 @@ fn settings() -> ServerSettings {
     ServerSettings { connections_max: 4096, ..ServerSettings::of_cap(MEMORY_MIB) }
 }
 
-fn start_memcached(memcached: &Contestant) -> Result<Vec<Server>> {
+fn start_memcached(memcached: &Contestant) -> Result<Vec<Node>> {
     (0..NODES).map(|_| memcached.start(&settings(), "")).collect()
 }

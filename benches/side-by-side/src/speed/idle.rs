@@ -57,7 +57,7 @@ fn bytes_each(contestant: &Contestant) -> Result<f64> {
     let server = &target.servers()[0];
     let before = settled_bytes(server)?;
     let connections: Vec<TcpStream> =
-        (0..CONNECTIONS).map(|_| after_one_get(server.connect()?)).collect::<Result<_>>()?;
+        (0..CONNECTIONS).map(|_| after_one_get(server.connect()?.into_socket())).collect::<Result<_>>()?;
     let after = settled_bytes(server)?;
     Ok((after as f64 - before as f64) / connections.len() as f64)
 }

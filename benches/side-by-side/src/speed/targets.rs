@@ -5,11 +5,11 @@ use std::io::{Error, Result};
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use memring_launcher::Node;
 use memring_launcher::clock::{Deadline, pause};
 
 use crate::proxy::Proxy;
-use crate::ring::Ring;
-use crate::servers::{Contestant, Server, ServerKind, ServerSettings};
+use crate::servers::{Contestant, ServerKind, ServerSettings};
 use crate::speed::generator::{Generator, Keys};
 use crate::speed::replies::Order;
 use crate::speed::workloads::{Command, Items, Workload};
@@ -31,7 +31,7 @@ pub(crate) struct Target {
     pub(crate) pids: Vec<u32>,
     pub(crate) order: Order,
     is_redis: bool,
-    servers: Vec<Server>,
+    servers: Vec<Node>,
 }
 
 impl Target {
@@ -42,7 +42,7 @@ impl Target {
     /// Starts a single server with the extra options `more`.
     pub(crate) fn alone_with(contestant: &Contestant, settings: &ServerSettings, more: &str) -> Result<Self> {
         let server = contestant.start(settings, more)?;
-        let target = Self::of(contestant.name.clone(), vec![server.address()], vec![server], Order::AsRequested);
+        let target = Self::of(contestant.name.clone(), vec![server.socket_address()], vec![server], Order::AsRequested);
         Ok(Self { is_redis: contestant.kind == ServerKind::Redis, ..target })
     }
 
@@ -53,23 +53,23 @@ impl Target {
         nodes: usize,
         more: &str,
     ) -> Result<Self> {
-        let servers = Ring::start(contestant, settings, nodes, &|_| more.to_owned())?.into_servers();
-        let addresses = servers.iter().map(Server::address).collect();
+        let servers = contestant.start_cluster(settings, nodes, &|_| more.to_owned())?.nodes;
+        let addresses = servers.iter().map(Node::socket_address).collect();
         Ok(Self::of(contestant.name.clone(), addresses, servers, Order::AsRequested))
     }
 
     /// A proxy in front of three servers, each of which keeps a third of the items.
     pub(crate) fn proxied(proxy: &Proxy, contestant: &Contestant, settings: &ServerSettings) -> Result<Self> {
-        let behind: Vec<Server> = (0..PROXIED).map(|_| contestant.start(settings, "")).collect::<Result<_>>()?;
+        let behind: Vec<Node> = (0..PROXIED).map(|_| contestant.start(settings, "")).collect::<Result<_>>()?;
         let server = proxy.start(&behind, settings.cores, "")?;
-        let address = server.address();
+        let address = server.socket_address();
         let servers = std::iter::once(server).chain(behind).collect();
         let name = format!("{} and {PROXIED} {}", proxy.name, contestant.name);
         Ok(Self::of(name, vec![address], servers, Order::Any))
     }
 
-    fn of(name: String, addresses: Vec<SocketAddr>, servers: Vec<Server>, order: Order) -> Self {
-        let pids = servers.iter().map(Server::pid).collect();
+    fn of(name: String, addresses: Vec<SocketAddr>, servers: Vec<Node>, order: Order) -> Self {
+        let pids = servers.iter().map(Node::pid).collect();
         Self { name, addresses, pids, order, is_redis: false, servers }
     }
 
@@ -83,7 +83,7 @@ impl Target {
         Self { name: name.to_owned(), ..self }
     }
 
-    pub(crate) fn servers(&self) -> &[Server] {
+    pub(crate) fn servers(&self) -> &[Node] {
         &self.servers
     }
 

@@ -2,23 +2,24 @@
 
 use std::collections::BTreeSet;
 use std::io::{Error, Result};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::Duration;
+
+use memring_launcher::{Client, Node};
 
 use super::workload::{Operation, Request, Step, Workload};
 use crate::clock::Stopwatch;
 use crate::clusters::clients::{Counts, Routing};
 use crate::clusters::cluster::Cluster;
+use crate::pipeline::Pipeline;
 use crate::protocols::ServerProtocol;
 use crate::random::hash;
-use crate::servers::Server;
-use crate::wire::Client;
 
 pub(super) struct WorkloadClient<'a> {
     workload: &'a Workload,
     routing: Routing,
     proxy: Option<SocketAddr>,
-    connections: Vec<Option<Client>>,
+    connections: Vec<Option<Pipeline>>,
     /// The connection of the last step.
     turn: usize,
     /// Why the first connection that has failed did so.
@@ -42,11 +43,11 @@ struct Batch<'a> {
 
 impl<'a> WorkloadClient<'a> {
     pub(super) fn new(cluster: &Cluster, workload: &'a Workload) -> Result<Self> {
-        let open = |server: &Server| connect(server.address()).map(Some);
+        let open = |server: &Node| connect(server.socket_address()).map(Some);
         Ok(Self {
             workload,
             routing: cluster.routing(),
-            proxy: cluster.proxy().map(Server::address),
+            proxy: cluster.proxy.as_ref().map(Node::socket_address),
             connections: cluster.endpoints().iter().map(open).collect::<Result<_>>()?,
             turn: 0,
             error: None,
@@ -56,8 +57,8 @@ impl<'a> WorkloadClient<'a> {
         })
     }
 
-    pub(super) fn reconnect(&mut self, node: usize, server: &Server) -> Result<()> {
-        self.connections[node] = Some(connect(server.address())?);
+    pub(super) fn reconnect(&mut self, node: usize, server: &Node) -> Result<()> {
+        self.connections[node] = Some(connect(server.socket_address())?);
         Ok(())
     }
 
@@ -151,7 +152,7 @@ impl<'a> WorkloadClient<'a> {
         self.refused_writes += self.with_connection(node, |connection| connection.write_each(writes, put)).unwrap_or(0);
     }
 
-    fn with_connection<T>(&mut self, node: usize, call: impl FnOnce(&mut Client) -> Result<T>) -> Option<T> {
+    fn with_connection<T>(&mut self, node: usize, call: impl FnOnce(&mut Pipeline) -> Result<T>) -> Option<T> {
         let result = call(self.connections[node].as_mut()?);
         if let Err(error) = &result {
             self.disconnect(node);
@@ -161,6 +162,6 @@ impl<'a> WorkloadClient<'a> {
     }
 }
 
-fn connect(address: SocketAddr) -> Result<Client> {
-    Client::new(TcpStream::connect(address)?, ServerProtocol::Memcached, 0)
+fn connect(address: SocketAddr) -> Result<Pipeline> {
+    Ok(Pipeline::new(Client::connect(address)?, ServerProtocol::Memcached, 0))
 }

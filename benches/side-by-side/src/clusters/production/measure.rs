@@ -12,6 +12,7 @@ use super::workload::{Step, Workload};
 use crate::clusters::clients::Counts;
 use crate::clusters::cluster::Cluster;
 use crate::clusters::{ClusterSize, Comparison, Setup};
+use crate::servers::slab_bytes;
 use crate::speed::processes::cpu_seconds;
 
 const ROUNDS: usize = 7;
@@ -112,7 +113,7 @@ impl<'a> Run<'a> {
         self.client.replay(&self.workload.warm_up).map_err(&failed)?;
         self.client.latencies.clear();
 
-        for (node, server) in self.cluster.nodes().iter().enumerate() {
+        for (node, server) in self.cluster.nodes.iter().enumerate() {
             if server.stat("stats", "evictions")? == 0 {
                 return Err(failed(Error::other(format!("node {node} has evicted nothing during the warm-up"))));
             }
@@ -123,8 +124,8 @@ impl<'a> Run<'a> {
     /// Returns the mean memory of memcached's items and hash table, rounded up. memring's `-m` includes its index too.
     pub(super) fn allocated_mib(&self) -> Result<u64> {
         let mut bytes = 0;
-        for server in self.cluster.nodes() {
-            bytes += server.slab_bytes()? + server.stat("stats", "hash_bytes")?;
+        for server in &self.cluster.nodes {
+            bytes += slab_bytes(server)? + server.stat("stats", "hash_bytes")?;
         }
         Ok(bytes.div_ceil((self.workload.nodes as u64) << 20))
     }
@@ -166,7 +167,7 @@ impl<'a> Run<'a> {
         }
 
         self.cluster.kill_first()?;
-        if self.cluster.proxy().is_none() {
+        if self.cluster.proxy.is_none() {
             self.client.disconnect(0);
         }
         Ok(self.client.replay(after_kill)?.hit_rate())

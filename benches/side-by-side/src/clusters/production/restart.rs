@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use memring_launcher::clock::pause;
-use memring_launcher::signal;
 
 use super::client::WorkloadClient;
 use super::measure::Run;
@@ -106,18 +105,18 @@ fn measure(run: Run, workload: &Workload) -> Result<Outcome> {
 
 fn restart(cluster: &mut Cluster, node: usize, load: &mut Load) -> Result<()> {
     let steps_min = load.steps.len() + NODE_SECONDS_MIN * STEPS_PER_SECOND;
-    signal("TERM", cluster.nodes()[node].pid())?;
-    load.send_until(|| Ok(cluster.has_exited(node)))?;
+    cluster.nodes[node].signal("TERM")?;
+    load.send_until(|| Ok(cluster.nodes[node].has_exited()))?;
 
-    cluster.relaunch(node)?;
+    cluster.nodes[node].start()?;
     load.send_until(|| {
-        if cluster.has_exited(node) {
+        if cluster.nodes[node].has_exited() {
             return Err(Error::other(format!("node {node} exited after its restart")));
         }
         Ok(cluster.is_ready(node))
     })?;
-    if cluster.proxy().is_none() {
-        load.client.reconnect(node, &cluster.nodes()[node])?;
+    if cluster.proxy.is_none() {
+        load.client.reconnect(node, &cluster.nodes[node])?;
     }
 
     load.send_until(|| Ok(cluster.is_complete()))?;

@@ -1,27 +1,16 @@
 //! One process of a node, and what its log, its metrics and the kernel say about it.
 
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Error, Result, Seek, SeekFrom};
-use std::net::Ipv4Addr;
-use std::path::Path;
+use std::fs;
+use std::io::{Error, Result};
 use std::time::Duration;
 
-use memring_launcher::http_get;
+use memring_launcher::Node;
 
 use super::load::Load;
-use crate::servers::{Contestant, Server, ServerSettings};
 use crate::speed::processes::lifetime_cpu_seconds;
 
 /// Long enough for a stalled control thread, so that the stall is measured and does not end the run.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// What a node keeps through a restart.
-#[derive(Clone)]
-pub(super) struct Identity {
-    pub(super) name: String,
-    /// For clients, peers and administrators.
-    pub(super) ports: [u16; 3],
-}
 
 /// The longest step of a kind of thread.
 #[derive(Debug, PartialEq)]
@@ -31,54 +20,23 @@ pub(super) struct Step {
     pub(super) ms: f64,
 }
 
-pub(super) struct Node {
-    pub(super) identity: Identity,
-    pub(super) server: Server,
+pub(super) struct Member {
+    pub(super) server: Node,
     pub(super) load: Option<Load>,
-    log: BufReader<File>,
-    partial_line: String,
     counted_cpu_s: f64,
 }
 
-impl Node {
-    /// Starts a process with its data and its log in `folder`, and does not wait for it.
-    pub(super) fn launch(
-        memring: &Contestant,
-        settings: &ServerSettings,
-        identity: Identity,
-        folder: &Path,
-        options: &str,
-    ) -> Result<Self> {
-        let data_dir = folder.join(&identity.name);
-        let log_path = data_dir.with_extension("log");
-        let output = File::options().create(true).append(true).open(&log_path)?;
-        let mut log = BufReader::new(File::open(&log_path)?);
-        log.seek(SeekFrom::End(0))?;
-
-        let options = format!("--name {} --data-dir {} {options}", identity.name, data_dir.display());
-        let server = memring.launch_with_log(settings, identity.ports, &options, output.into())?;
-        Ok(Self { identity, server, load: None, log, partial_line: String::new(), counted_cpu_s: 0.0 })
-    }
-
-    /// Returns the response of the admin port if its status is 200.
-    pub(super) fn get(&self, path: &str) -> Option<String> {
-        let [_, _, admin] = self.identity.ports;
-        let response = http_get((Ipv4Addr::LOCALHOST, admin).into(), path, ADMIN_TIMEOUT);
-        response.ok().filter(|response| response.starts_with("HTTP/1.0 200"))
+impl Member {
+    /// Starts a process, and does not wait for it.
+    pub(super) fn start(mut server: Node) -> Result<Self> {
+        server.admin_timeout = ADMIN_TIMEOUT;
+        server.start()?;
+        Ok(Self { server, load: None, counted_cpu_s: 0.0 })
     }
 
     /// Returns nothing if the node does not answer, or is of a release without the metric.
     pub(super) fn longest_steps(&self) -> Vec<Step> {
-        self.get("/metrics").unwrap_or_default().lines().filter_map(step_in).collect()
-    }
-
-    /// Returns the lines that were logged since the last call.
-    pub(super) fn take_log(&mut self) -> Result<Vec<String>> {
-        let mut lines = Vec::new();
-        while self.log.read_line(&mut self.partial_line)? > 0 && self.partial_line.ends_with('\n') {
-            lines.push(std::mem::take(&mut self.partial_line));
-        }
-        Ok(lines)
+        self.server.get_ok("/metrics").unwrap_or_default().lines().filter_map(step_in).collect()
     }
 
     /// Returns the processor time since the last call. It works until the process is reaped.
@@ -108,7 +66,7 @@ impl Node {
         let status = fs::read_to_string(format!("/proc/{}/status", self.server.pid()))?;
         let value = status.lines().find_map(|line| line.strip_prefix(field)?.strip_suffix("kB"));
         let kib: Option<u64> = value.and_then(|value| value.trim().parse().ok());
-        kib.map(|kib| kib << 10).ok_or_else(|| Error::other(format!("{} has exited", self.identity.name)))
+        kib.map(|kib| kib << 10).ok_or_else(|| Error::other(format!("{} has exited", self.server.name)))
     }
 }
 

@@ -1,20 +1,16 @@
-//! A pipelining client of one connection, with just the commands that these comparisons need.
+//! Pipelines the commands of these comparisons on one connection.
 //!
 //! Any unexpected reply is an error that quotes it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{Error, Read, Result, Write};
-use std::net::TcpStream;
-use std::time::Duration;
 
+use memring_launcher::Client;
 use memring_launcher::clock::Deadline;
 
 use crate::items::{KEY_BYTES, Sizes, key_number, put_key};
 use crate::protocols::{ServerProtocol, decimal};
 use crate::requests::{Command, Request};
-
-/// A server that says nothing for so long is given up.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// Requests sent at once: their short replies fit into any socket's buffer, so that neither side waits for the other.
 const BURST_REQUESTS_MAX: usize = 256;
@@ -25,8 +21,8 @@ const BURST_BYTES_MAX: usize = 64 << 10;
 /// Bursts that are on their way while the oldest one's replies are read.
 const BURSTS_MAX: usize = 2;
 
-/// What is read at once, at least.
-const READ_BYTES: usize = 256 << 10;
+/// What is read at once, at most.
+const READ_BYTES: usize = 512 << 10;
 
 /// One write.
 #[derive(Clone, Copy, Debug)]
@@ -62,29 +58,17 @@ pub(crate) struct Held {
     pub(crate) bytes: u64,
 }
 
-pub(crate) struct Client {
-    stream: TcpStream,
+pub(crate) struct Pipeline {
+    client: Client,
     words: ServerProtocol,
     out: Vec<u8>,
     value: Vec<u8>,
-    replies: Replies,
 }
 
-/// What has come and was not read yet: `bytes[start..end]`.
-struct Replies {
-    bytes: Vec<u8>,
-    start: usize,
-    end: usize,
-}
-
-impl Client {
+impl Pipeline {
     /// For values of at most so many bytes, of a server that understands these words.
-    pub(crate) fn new(stream: TcpStream, words: ServerProtocol, value_bytes_max: usize) -> Result<Self> {
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(SILENCE_MAX))?;
-        stream.set_write_timeout(Some(SILENCE_MAX))?;
-        let replies = Replies { bytes: vec![0; 2 * READ_BYTES], start: 0, end: 0 };
-        Ok(Self { stream, words, out: Vec::new(), value: vec![b'v'; value_bytes_max], replies })
+    pub(crate) fn new(client: Client, words: ServerProtocol, value_bytes_max: usize) -> Self {
+        Self { client: client.with_buffer(READ_BYTES), words, out: Vec::new(), value: vec![b'v'; value_bytes_max] }
     }
 
     /// Sets all, or as many as the time allows.
@@ -138,7 +122,7 @@ impl Client {
             if burst == 0 || bursts.len() >= BURSTS_MAX {
                 let Some(oldest) = bursts.pop_front() else { return Ok(()) };
                 for _ in 0..oldest {
-                    take(self.replies.line(&mut self.stream)?)?;
+                    take(self.client.try_line()?)?;
                 }
             }
         }
@@ -168,10 +152,10 @@ impl Client {
         let mut stored = Stored::default();
         for _ in sets {
             stored.writes += 1;
-            stored.refused += u64::from(self.replies.line(&mut self.stream)? != b"STORED");
+            stored.refused += u64::from(self.client.try_line()? != b"STORED");
         }
         let (mut hits, mut requested) = (0, keys.iter());
-        while let Some((found, bytes)) = self.replies.value(&mut self.stream)? {
+        while let Some((found, bytes)) = skip_value(&mut self.client)? {
             // Values come in the order of the keys: those passed over are not held.
             loop {
                 match requested.next() {
@@ -220,7 +204,7 @@ impl Client {
         // A proxy does not keep the order of the keys.
         let mut has_hit: BTreeMap<&[u8], bool> = keys.iter().map(|key| (key.as_bytes(), false)).collect();
         loop {
-            let line = self.replies.line(&mut self.stream)?;
+            let line = self.client.try_line()?;
             if line == b"END" {
                 return Ok(Some((0..keys.len()).filter(|at| !has_hit[keys[*at].as_bytes()]).collect()));
             }
@@ -230,7 +214,7 @@ impl Client {
 
             let (key, bytes) = key_and_length(line).ok_or_else(|| unexpected(line))?;
             *has_hit.get_mut(key).ok_or_else(|| unexpected(line))? = true;
-            self.replies.skip_value(&mut self.stream, bytes)?;
+            self.client.skip_block(bytes)?;
         }
     }
 
@@ -256,12 +240,12 @@ impl Client {
     /// Reads the reply to a request.
     fn outcome(&mut self, request: Request) -> Result<bool> {
         if request.command != Command::Get {
-            let line = self.replies.line(&mut self.stream)?;
+            let line = self.client.try_line()?;
             return request.command.has_succeeded(line).ok_or_else(|| unexpected(line));
         }
 
-        let Some((key, _)) = self.replies.value(&mut self.stream)? else { return Ok(false) };
-        if key != request.key || self.replies.value(&mut self.stream)?.is_some() {
+        let Some((key, _)) = skip_value(&mut self.client)? else { return Ok(false) };
+        if key != request.key || skip_value(&mut self.client)?.is_some() {
             return Err(Error::other(format!("a get of key {} was answered with another", request.key)));
         }
         Ok(true)
@@ -272,67 +256,23 @@ impl Client {
     }
 
     fn send(&mut self) -> Result<()> {
-        self.stream.write_all(&self.out)?;
+        self.client.try_send(&self.out)?;
         self.out.clear();
         Ok(())
     }
 }
 
-impl Replies {
-    /// The next line, without its end.
-    fn line(&mut self, stream: &mut impl Read) -> Result<&[u8]> {
-        let mut looked = self.start;
-        loop {
-            if let Some(at) = self.bytes[looked..self.end].iter().position(|byte| *byte == b'\n') {
-                let line = self.start..looked + at;
-                self.start = line.end + 1;
-                return self.bytes[line].strip_suffix(b"\r").ok_or_else(|| Error::other("a line ends in a bare LF"));
-            }
-            let seen = self.end - self.start;
-            self.read(stream)?;
-            looked = self.start + seen;
-        }
+/// Reads the next value of a get's reply, and returns its key's number and its length. Returns nothing at the end.
+fn skip_value(client: &mut Client<impl Read + Write>) -> Result<Option<(u64, usize)>> {
+    let line = client.try_line()?;
+    if line == b"END" {
+        return Ok(None);
     }
 
-    /// The next value of a get's answer, which is passed over: its key's number and its length; nothing at the end.
-    fn value(&mut self, stream: &mut impl Read) -> Result<Option<(u64, usize)>> {
-        let line = self.line(stream)?;
-        if line == b"END" {
-            return Ok(None);
-        }
-        let (key, bytes) = key_and_length(line).ok_or_else(|| unexpected(line))?;
-        let key = key_number(key).ok_or_else(|| unexpected(line))?;
-        self.skip_value(stream, bytes)?;
-        Ok(Some((key, bytes)))
-    }
-
-    /// Skips a value of so many bytes, and its line end.
-    fn skip_value(&mut self, stream: &mut impl Read, bytes: usize) -> Result<()> {
-        let mut left = bytes + 2;
-        while left > self.end - self.start {
-            left -= self.end - self.start;
-            self.start = self.end;
-            self.read(stream)?;
-        }
-        self.start += left;
-        Ok(())
-    }
-
-    /// Reads at least one more byte.
-    fn read(&mut self, stream: &mut impl Read) -> Result<()> {
-        if self.bytes.len() - self.end < READ_BYTES {
-            self.bytes.copy_within(self.start..self.end, 0);
-            (self.start, self.end) = (0, self.end - self.start);
-            self.bytes.resize(self.bytes.len().max(self.end + READ_BYTES), 0);
-        }
-        match stream.read(&mut self.bytes[self.end..])? {
-            0 => Err(Error::other("the server has closed the connection")),
-            more => {
-                self.end += more;
-                Ok(())
-            }
-        }
-    }
+    let (key, bytes) = key_and_length(line).ok_or_else(|| unexpected(line))?;
+    let key = key_number(key).ok_or_else(|| unexpected(line))?;
+    client.skip_block(bytes)?;
+    Ok(Some((key, bytes)))
 }
 
 fn miss(key: u32, missed: &mut Vec<u32>) {
@@ -354,51 +294,26 @@ fn unexpected(line: &[u8]) -> Error {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read, Write};
+    use std::io::{Cursor, Read, Write};
     use std::net::{Ipv4Addr, TcpListener};
 
-    use super::{Client, Held, Replies, Store, Stored};
+    use super::{Client, Held, Pipeline, Store, Stored, skip_value};
     use crate::items::Sizes;
     use crate::protocols::ServerProtocol;
     use crate::requests::{Command, Request, Value};
     use memring_launcher::clock::Deadline;
 
-    /// Gives its bytes a few at a time.
-    struct Dribble<'a>(&'a [u8]);
-
-    impl Read for Dribble<'_> {
-        fn read(&mut self, into: &mut [u8]) -> std::io::Result<usize> {
-            let now = self.0.len().min(3);
-            into[..now].copy_from_slice(&self.0[..now]);
-            self.0 = &self.0[now..];
-            Ok(now)
-        }
-    }
-
-    fn replies() -> Replies {
-        Replies { bytes: Vec::new(), start: 0, end: 0 }
-    }
-
-    #[test]
-    fn replies_are_read_however_they_are_cut() {
-        let mut stream = Dribble(b"VALUE side-by-side:00000000000000009 0 12\r\nEND\r\nVALUE 5\r\nEND\r\nSTORED\r\n");
-        let mut replies = replies();
-        assert_eq!(replies.value(&mut stream).expect("a value"), Some((9, 12)));
-        assert_eq!(replies.value(&mut stream).expect("no value"), None);
-        assert_eq!(replies.line(&mut stream).expect("a line"), b"STORED");
-        assert!(replies.line(&mut stream).is_err(), "the stream has ended");
-    }
-
     #[test]
     fn what_is_not_an_answer_to_a_get_is_an_error_that_quotes_it() {
         for line in ["SERVER_ERROR out of memory", "VALUE other:9 0 12", "VALUE side-by-side:00000000000000009 0"] {
-            let error = replies().value(&mut Dribble(format!("{line}\r\n").as_bytes())).expect_err("no answer");
+            let mut client = Client::new(Cursor::new(format!("{line}\r\n").into_bytes()));
+            let error = skip_value(&mut client).expect_err("no answer");
             assert!(error.to_string().contains(line), "{error}");
         }
     }
 
     /// A client of a server that takes `request` and answers `answer`.
-    fn against<T>(request: &str, answer: &str, call: impl FnOnce(&mut Client) -> T) -> T {
+    fn against<T>(request: &str, answer: &str, call: impl FnOnce(&mut Pipeline) -> T) -> T {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = listener.local_addr().expect("it is bound");
         std::thread::scope(|scope| {
@@ -409,8 +324,7 @@ mod tests {
                 assert_eq!(String::from_utf8_lossy(&found), request);
                 stream.write_all(answer.as_bytes()).expect("the client listens");
             });
-            let stream = std::net::TcpStream::connect(address).expect("the server listens");
-            call(&mut Client::new(stream, ServerProtocol::Memcached, 100).expect("a socket's options"))
+            call(&mut Pipeline::new(Client::open(address), ServerProtocol::Memcached, 100))
         })
     }
 
@@ -438,7 +352,7 @@ mod tests {
     #[test]
     fn values_may_come_in_any_order_and_a_repeated_key_misses_at_each_of_its_positions() {
         let keys = ["a", "b", "a", "b", "c"];
-        let get = |client: &mut Client| client.send_get(&keys).and_then(|()| client.missing(&keys));
+        let get = |client: &mut Pipeline| client.send_get(&keys).and_then(|()| client.missing(&keys));
         let missed = |answer| against("get a b a b c\r\n", answer, get);
 
         let answer = "VALUE c 0 1\r\nv\r\nVALUE b 0 1\r\nv\r\nVALUE b 0 1\r\nv\r\nEND\r\n";
