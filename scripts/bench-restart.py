@@ -11,7 +11,6 @@ import contextlib
 import os
 import resource
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
@@ -19,69 +18,43 @@ from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 
-from local_cluster import Client
-from servers import free_ports, wait
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+
+from harness import Cluster, Node
 
 # The memory for each item, with which nothing is evicted.
 ITEM_BYTES = 360
 ITEMS_PER_REQUEST = 5000
 WAIT_SECONDS_MAX = 600
-POLL_SECONDS = 0.01
 
 # Seconds by the clock and of the processors in each round, by step and binary.
 Samples = dict[str, dict[str, list[tuple[float, float]]]]
 
 
-class Node:
-    def __init__(self, stack: contextlib.ExitStack, binary: str, name: str, options: list[str]) -> None:
-        self.port, self.peer, admin = free_ports(3)
-        directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        own = f"--name {name} --port {self.port} --peer-port {self.peer} --admin-port {admin}".split()
-        self.command = [binary, "serve", *own, "--data-dir", str(directory / "data"), *options]
-        self.log = directory / "log"
-        self.start()
-        stack.callback(self.kill)
+def start_filled(stack: contextlib.ExitStack, binary: str, items: int, threads: int) -> Cluster:
+    """Returns a cluster of one node."""
+    data = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+    options = ["--memory-limit", str(max(64, items * ITEM_BYTES >> 20)), "--threads", str(threads)]
+    cluster = stack.enter_context(Cluster([binary], 1, options, data=data, wait_seconds=WAIT_SECONDS_MAX))
+    [node] = cluster.nodes
 
-    def start(self) -> None:
-        with self.log.open("w") as log:
-            self.process = subprocess.Popen(self.command, stderr=log)
+    request = b"set key:%032d 0 %d 224 noreply\r\n" + b"v" * 224 + b"\r\n"
+    with node.client as client:
+        for first in range(0, items, ITEMS_PER_REQUEST):
+            numbers = range(first, min(first + ITEMS_PER_REQUEST, items))
+            client.send(b"".join(request % (number, 7200 + number % 3600) for number in numbers))
+        client.ask(b"")
 
-    def stop(self) -> None:
-        self.process.terminate()
-        self.process.wait()
+    expect_items(node, items)
+    return cluster
 
-    def kill(self) -> None:
-        self.process.kill()
-        self.process.wait()
 
-    def await_log(self, text: str) -> None:
-        give_up = time.monotonic() + WAIT_SECONDS_MAX
-        while text not in self.log.read_text():
-            if self.process.poll() is not None or time.monotonic() > give_up:
-                sys.exit(f"a node has not logged {text!r}:\n{self.log.read_text()}")
-            time.sleep(POLL_SECONDS)
-
-    @contextlib.contextmanager
-    def connect(self) -> Iterator[Client]:
-        wait(self.port, self.process)
-        client = Client(self.port)
-        with client.socket:
-            yield client
-
-    def fill(self, items: int) -> None:
-        request = b"set key:%032d 0 %d 224 noreply\r\n" + b"v" * 224 + b"\r\n"
-        with self.connect() as client:
-            for first in range(0, items, ITEMS_PER_REQUEST):
-                numbers = range(first, min(first + ITEMS_PER_REQUEST, items))
-                client.socket.sendall(b"".join(request % (number, 7200 + number % 3600) for number in numbers))
-            client.request(b"")
-        self.expect_items(items)
-
-    def expect_items(self, items: int) -> None:
-        with self.connect() as client:
-            held = int(client.stats(b"")["curr_items"])
-        if held != items:
-            sys.exit(f"a node holds {held} of {items} items:\n{self.log.read_text()}")
+def expect_items(node: Node, items: int) -> None:
+    node.wait_until_listening()
+    with node.client as client:
+        held = int(client.stats()["curr_items"])
+    if held != items:
+        sys.exit(f"{node.name} holds {held} of {items} items")
 
 
 def processor_seconds(nodes: list[Node]) -> float:
@@ -89,8 +62,8 @@ def processor_seconds(nodes: list[Node]) -> float:
     ended = resource.getrusage(resource.RUSAGE_CHILDREN)
     ticks = 0
     for node in nodes:
-        if node.process.returncode is None:
-            fields = Path(f"/proc/{node.process.pid}/stat").read_text().rsplit(")", 1)[1].split()
+        if node.popen.returncode is None:
+            fields = Path(f"/proc/{node.pid}/stat").read_text().rsplit(")", 1)[1].split()
             ticks += int(fields[11]) + int(fields[12])
     return ended.ru_utime + ended.ru_stime + ticks / os.sysconf("SC_CLK_TCK")
 
@@ -101,42 +74,36 @@ def measure(samples: Samples, step: str, nodes: list[Node]) -> Iterator[None]:
     yield
     wall, processor = time.monotonic() - began, processor_seconds(nodes) - used
 
-    binary = nodes[0].command[0]
+    binary = nodes[0].program[0]
     samples[step][binary].append((wall, processor))
     print(f"{step}, {binary}: {wall:.2f} s, {processor:.2f} s of the processors", file=sys.stderr)
 
 
-def sized(items: int, threads: int) -> list[str]:
-    return ["--memory-limit", str(max(64, items * ITEM_BYTES >> 20)), "--threads", str(threads)]
-
-
 def restart(samples: Samples, node: Node, role: str, items: int) -> None:
     with measure(samples, f"{role} saves {items:,} items", [node]):
-        node.stop()
+        # `stop` has a timeout, and so notices the exit up to 50 ms late.
+        node.popen.terminate()
+        node.popen.wait()
     with measure(samples, f"{role} loads {items:,} items", [node]):
         node.start()
-        node.await_log(f"restored {items} items")
+        node.wait_until_logged(f"restored {items} items")
 
 
 def run_alone(samples: Samples, binaries: list[str], items: int, threads: int, rounds: int) -> None:
     with contextlib.ExitStack() as stack:
-        nodes = [Node(stack, binary, "alone", sized(items, threads)) for binary in binaries]
-        for node in nodes:
-            node.fill(items)
-
+        nodes = [start_filled(stack, binary, items, threads).nodes[0] for binary in binaries]
         for node in nodes * rounds:
             restart(samples, node, "a lone node", items)
-            node.expect_items(items)
+            expect_items(node, items)
 
 
 def start_cluster(stack: contextlib.ExitStack, binary: str, items: int, threads: int) -> list[Node]:
-    nodes = [Node(stack, binary, "first", sized(items, threads))]
-    nodes[0].fill(items)
-    for name in ("second", "third"):
-        nodes.append(Node(stack, binary, name, [*sized(items, threads), "--join", f"127.0.0.1:{nodes[0].peer}"]))
-        nodes[-1].await_log("copied ")
-        nodes[-1].await_log(" has joined")
-    return nodes
+    cluster = start_filled(stack, binary, items, threads)
+    for _ in range(2):
+        node = cluster.add()
+        node.wait_until_logged("copied ")
+        node.wait_until_logged(" has joined")
+    return cluster.nodes
 
 
 def run_cluster(samples: Samples, binaries: list[str], items: int, threads: int, rounds: int) -> None:
@@ -146,13 +113,13 @@ def run_cluster(samples: Samples, binaries: list[str], items: int, threads: int,
             node = nodes[-1]
             node.kill()
             node.start()
-            node.await_log("copying ")
+            node.wait_until_logged("copying ")
             with measure(samples, f"a member recovers {items:,} items", nodes):
-                node.await_log("copied ")
-            node.expect_items(items)
+                node.wait_until_logged("copied ")
+            expect_items(node, items)
 
             restart(samples, node, "a member", items)
-            node.await_log("copied ")
+            node.wait_until_logged("copied ")
 
 
 def print_table(samples: Samples, binaries: list[str]) -> None:

@@ -9,12 +9,12 @@ trap 'rm -rf "$root"' EXIT
 
 cargo install --locked --git "file://$PWD" --rev "$commit" --root "$root" --target-dir "${CARGO_TARGET_DIR:-target}/install" memring
 
-PYTHONPATH=scripts python3 -B - "$root/bin/memring" <<'PYTHON'
+PYTHONPATH=tests python3 -B - "$root/bin/memring" <<'PYTHON'
 import sys
 
-from local_cluster import cluster
+from harness import measured_cluster
 
-with cluster([sys.argv[1]], 1, []) as [node]:
+with measured_cluster([sys.argv[1]], 1) as [node]:
     replies = node.client.exchange(b"set k 0 0 2\r\nhi\r\nget k\r\n", b"END\r\n")
     assert replies == b"STORED\r\nVALUE k 0 2\r\nhi\r\nEND\r\n", replies
 PYTHON

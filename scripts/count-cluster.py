@@ -9,9 +9,12 @@ A worker also wakes by the clock, and that can only add instructions, so the lea
 
 import functools
 import sys
+from pathlib import Path
 
-from callgrind_cluster import counted_cluster
-from local_cluster import Node
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+
+from harness import Node
+from harness.callgrind import counted_cluster
 
 NODES = 3
 ROUNDS = 5

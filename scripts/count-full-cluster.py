@@ -23,9 +23,10 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-import callgrind_cluster
-from callgrind_cluster import Meter, Round, counted_cluster
-from local_cluster import Node, cluster
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+
+from harness import Node, callgrind, measured_cluster
+from harness.callgrind import Meter, Round, counted_cluster
 
 NODES = 3
 OPTIONS = ["-I", "512k", "--cold-replicas", "1", "--unmet", "error"]
@@ -54,7 +55,7 @@ def keys(prefix: str, count: int) -> list[bytes]:
 def expect(node: Node, requests: bytes, expected: bytes) -> None:
     """Repeats requests that fail, because nodes under callgrind can time out on a busy machine. That only adds to a round."""
     for attempt in range(ATTEMPTS_MAX):
-        replies = node.client.exchange(requests + b"mn\r\n", b"MN\r\n").removesuffix(b"MN\r\n")
+        replies = node.client.ask(requests)
         if attempt > 0:
             replies = replies.replace(b"NOT_FOUND", b"DELETED")
         if b"SERVER_ERROR" not in replies:
@@ -83,7 +84,7 @@ def fill(nodes: list[Node], stored: list[bytes], size: int) -> None:
     """Stores values that evict others. The spare copies of earlier items go first."""
     store(nodes, stored, size)
 
-    if any(node.client.stats(b"")["evictions"] == "0" for node in nodes):
+    if any(node.client.stats()["evictions"] == "0" for node in nodes):
         sys.exit("count-full-cluster: a node is not full")
 
 
@@ -105,9 +106,9 @@ def delete(nodes: list[Node], held: list[bytes]) -> None:
 
 def last_replica(binary: str, nodes: list[Node], key: bytes) -> Node:
     """Only the first replica of a key keeps its value."""
-    command = [binary, "ring", key.decode(), "--json", "--server", f"127.0.0.1:{nodes[0].port}"]
-    name = json.loads(subprocess.check_output(command, timeout=60))["homes"][-1]["name"]
-    return nodes[int(name.removeprefix("n"))]
+    ring = subprocess.check_output([binary, "ring", key.decode(), "--json", "--server", nodes[0].address], timeout=60)
+    name = json.loads(ring)["homes"][-1]["name"]
+    return next(node for node in nodes if node.name == name)
 
 
 def least(meter: Meter, send: Callable[[list[bytes]], None], requested: list[bytes]) -> float:
@@ -157,7 +158,7 @@ def count_page_faults(nodes: list[Node], rounds: Sequence[Round]) -> list[int]:
 
 
 def main(binary: str) -> None:
-    with cluster([binary], NODES, [*callgrind_cluster.OPTIONS, *OPTIONS, "-m", str(NATIVE_MIB)]) as nodes:
+    with measured_cluster([binary], NODES, [*callgrind.OPTIONS, *OPTIONS, "-m", str(NATIVE_MIB)]) as nodes:
         faults = measure(binary, nodes, NATIVE_MIB, functools.partial(count_page_faults, nodes))
 
     os.environ["GLIBC_TUNABLES"] = GLIBC_TUNABLES

@@ -16,7 +16,9 @@ import sys
 import time
 from pathlib import Path
 
-from local_cluster import Client, cluster
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+
+from harness import Client, measured_cluster, meta_set
 
 ERROR_POINTS_MAX = 3.0
 KEYS_PER_STEP = 50
@@ -30,10 +32,10 @@ Step = list[tuple[bytes, int]]
 
 def read_through(client: Client, step: Step) -> int:
     """Returns the number of misses."""
-    replies = client.request(b"".join([b"mg %s\r\n" % key for key, _ in step]))
+    replies = client.ask(b"".join([b"mg %s\r\n" % key for key, _ in step])).splitlines()
     missed = [item for item, reply in zip(step, replies, strict=True) if reply == b"EN"]
     if missed:
-        client.request(b"".join(b"ms %s %d q\r\n%s\r\n" % (key, size, VALUE[:size]) for key, size in missed))
+        client.ask(b"".join(meta_set(key, VALUE[:size], b" q") for key, size in missed))
     return len(missed)
 
 
@@ -54,11 +56,11 @@ def replay(clients: list[Client], steps: list[Step], seconds: float) -> tuple[fl
     half = len(steps) // 2
     read_all(clients, steps[:half], seconds / 2)
     time.sleep(settle_s)
-    clients[0].request(b"stats reset\r\n")
+    clients[0].ask(b"stats reset\r\n")
     time.sleep(settle_s / 5)
     misses = read_all(clients, steps[half:], seconds / 2)
     time.sleep(settle_s)
-    return 100 - 100 * misses / sum(map(len, steps[half:])), clients[-1].stats(b"estimate")
+    return 100 - 100 * misses / sum(map(len, steps[half:])), clients[-1].stats("estimate")
 
 
 def recorded_keys(path: str, key_bytes: int, value_bytes: int, reads_max: int) -> list[Step]:
@@ -88,7 +90,7 @@ def blocks_of_sizes(path: str, megabytes: int) -> list[Step]:
 def compare(arguments: argparse.Namespace, name: str, steps: list[Step], nodes: int) -> bool:
     def run(megabytes: int) -> tuple[float, dict[str, str]]:
         options = ["-m", str(megabytes), "-I", "5m", *arguments.options.split()]
-        with cluster([arguments.binary], nodes, options) as running:
+        with measured_cluster([arguments.binary], nodes, options) as running:
             return replay([node.client for node in running], steps, arguments.seconds if megabytes == arguments.memory else 0)
 
     own, estimate = run(arguments.memory)

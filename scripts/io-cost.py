@@ -10,70 +10,60 @@ script is. The two nodes take turns, so other load on the machine affects both. 
 import os
 import resource
 import signal
-import socket
 import statistics
-import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from servers import free_ports, wait
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+
+from harness import Client, Cluster, Node
 
 CONNECTIONS = 8000
 CONNECTS_AT_ONCE = 500
+TIMEOUT_SECONDS = 120
 RATIO_MAX = 1.5
 VALUE = b"v" * 100
 REPLY = b"VALUE key 0 100\r\n" + VALUE + b"\r\nEND\r\n"
 
 
 @dataclass
-class Node:
-    pid: int
-    clients: list[socket.socket]
-
-    def processor_us(self) -> float:
-        threads = Path(f"/proc/{self.pid}/task").glob("*/schedstat")
-        return sum(int(thread.read_text().split()[0]) for thread in threads) / 1000
+class ConnectedNode:
+    node: Node
+    clients: list[Client]
 
     def measure_get_us(self) -> float:
-        os.kill(self.pid, signal.SIGSTOP)
-        os.waitpid(self.pid, os.WUNTRACED)
+        os.kill(self.node.pid, signal.SIGSTOP)
+        os.waitpid(self.node.pid, os.WUNTRACED)
         for client in self.clients:
-            client.sendall(b"get key\r\n")
-        before = self.processor_us()
-        os.kill(self.pid, signal.SIGCONT)
+            client.send(b"get key\r\n")
+
+        before = self.node.processor_seconds()
+        os.kill(self.node.pid, signal.SIGCONT)
         for client in self.clients:
-            expect(client, REPLY)
-        return (self.processor_us() - before) / len(self.clients)
+            expect(client.receive(b"END\r\n"), REPLY)
+        return 1e6 * (self.node.processor_seconds() - before) / len(self.clients)
 
 
-def expect(client: socket.socket, reply: bytes) -> None:
-    received = b""
-    while len(received) < len(reply) and (more := client.recv(len(reply))):
-        received += more
+def expect(received: bytes, reply: bytes) -> None:
     if received != reply:
         sys.exit(f"io-cost: expected {reply!r}, received {received!r}")
 
 
 @contextmanager
-def start(memring: str, io: str) -> Iterator[Node]:
-    (port,) = free_ports(1)
-    command = [memring, "serve", "--name", "n1", "--replicas", "1", "--threads", "1", "--io", io]
-    command += ["--port", str(port), "--peer-port", "0", "--admin-port", "0", "--conn-limit", str(CONNECTIONS + 10)]
-    with subprocess.Popen(command, stdin=subprocess.DEVNULL) as process, ExitStack() as stack:
-        stack.callback(process.kill)
-        wait(port, process)
-        clients = [stack.enter_context(socket.socket()) for _ in range(CONNECTIONS)]
-        for number, client in enumerate(clients, start=1):
-            client.connect(("127.0.0.1", port))
-            client.settimeout(120)
+def start(memring: str, io: str) -> Iterator[ConnectedNode]:
+    options = f"--replicas 1 --threads 1 --io {io} --conn-limit {CONNECTIONS + 10}".split()
+    with Cluster([memring], 1, options) as cluster, ExitStack() as stack:
+        [node] = cluster.nodes
+        clients = []
+        for number in range(1, CONNECTIONS + 1):
+            clients.append(stack.enter_context(node.new_client(TIMEOUT_SECONDS)))
             # Waiting for a reply now and then keeps the listener's queue from overflowing.
             if number % CONNECTS_AT_ONCE == 0:
-                client.sendall(b"set key 0 0 100\r\n" + VALUE + b"\r\n")
-                expect(client, b"STORED\r\n")
-        yield Node(process.pid, clients)
+                expect(clients[-1].exchange(b"set key 0 0 100\r\n" + VALUE + b"\r\n", b"\r\n"), b"STORED\r\n")
+        yield ConnectedNode(node, clients)
 
 
 def main(memring: str, rounds: str = "9") -> None:

@@ -20,9 +20,11 @@ import subprocess
 import sys
 import threading
 import time
+from pathlib import Path
 
-from local_cluster import cluster
-from servers import free_ports, wait
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+
+from harness import Node, Ports, measured_cluster
 
 DELAY_SECONDS = 0.0005
 LOCAL_ADDRESS, DELAYED_ADDRESS = "192.0.2.1", "192.0.2.2"
@@ -53,9 +55,9 @@ def reflect(device: int) -> None:
             os.write(device, queue.popleft()[1])
 
 
-def bench(binary: str, ports: list[int], options: str) -> dict[str, float]:
+def bench(binary: str, nodes: list[Node], options: str) -> dict[str, float]:
     """Returns the percentiles in microseconds, from the time when a request was due."""
-    servers = ",".join(f"127.0.0.1:{port}" for port in ports)
+    servers = ",".join(node.address for node in nodes)
     command = [binary, "bench", "--server", servers, *f"--json --keys 20k --value-size 1000 {options}".split()]
     result = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
     if result["errors_total"] or result["misses"]:
@@ -64,16 +66,15 @@ def bench(binary: str, ports: list[int], options: str) -> dict[str, float]:
     return percentiles
 
 
-def start_servers(stack: contextlib.ExitStack, memring: str, memcached: str) -> dict[str, list[int]]:
-    """Returns the client ports of each setup."""
-    [port] = free_ports(1)
-    process = stack.enter_context(subprocess.Popen([memcached, *f"-l 127.0.0.1 -p {port} -t 1 -u root".split()]))
-    stack.callback(process.kill)
-    wait(port, process)
-    setups = {"one memcached": [port]}
+def start_servers(stack: contextlib.ExitStack, memring: str, memcached: str) -> dict[str, list[Node]]:
+    """Returns the servers of each setup."""
+    ports = Ports()
+    single = stack.enter_context(Node("memcached", [memcached], f"-l 127.0.0.1 -p {ports.client} -t 1 -u root".split(), ports))
+    single.wait_until_listening()
+
+    setups = {"one memcached": [single]}
     for name, address in (("three nodes", LOCAL_ADDRESS), ("three nodes, 0.5 ms apart", DELAYED_ADDRESS)):
-        nodes = stack.enter_context(cluster([memring], 3, ["-l", "0.0.0.0", "--advertise", address]))
-        setups[name] = [node.port for node in nodes]
+        setups[name] = stack.enter_context(measured_cluster([memring], 3, ["-l", "0.0.0.0", "--advertise", address]))
     return setups
 
 
@@ -92,13 +93,13 @@ def main() -> None:
     results = collections.defaultdict(list)
     with contextlib.ExitStack() as stack:
         setups = start_servers(stack, arguments.memring, arguments.memcached)
-        for ports in setups.values():
-            bench(arguments.memring, ports, "--fill --rate 100 --warm-up 100ms --duration 1s")
+        for nodes in setups.values():
+            bench(arguments.memring, nodes, "--fill --rate 100 --warm-up 100ms --duration 1s")
         for _ in range(arguments.rounds):
             for load, ratio in LOADS.items():
-                for name, ports in setups.items():
+                for name, nodes in setups.items():
                     options = f"--ratio {ratio} --rate {arguments.rate} --warm-up 200ms --duration 1s"
-                    results[name, load].append(bench(arguments.memring, ports, options))
+                    results[name, load].append(bench(arguments.memring, nodes, options))
     columns = [(load, percentile) for load in LOADS for percentile in ("p50", "p99")]
     print("| ms | " + " | ".join(map(" ".join, columns)) + " |\n|---|---|---|---|---|")
     for name in setups:

@@ -7,15 +7,14 @@ COMMAND runs the other binary, for example through an emulator.
 import contextlib
 import random
 import shutil
-import subprocess
 import sys
 import tempfile
-import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from local_cluster import Client
-from servers import free_ports, wait
+sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
+
+from harness import Client, Cluster, stop_together, wait_until
 
 # More than a node waits for the others at its start or its stop.
 WAIT_SECONDS_MAX = 90
@@ -32,11 +31,14 @@ def make_items(prefix: bytes) -> Items:
 
 def exchange_until(client: Client, request: bytes, expected: bytes) -> None:
     """Repeats the request while it is refused, as it is during a start. Any other reply is a failure, also a miss."""
-    give_up = time.monotonic() + WAIT_SECONDS_MAX
-    while (reply := client.exchange(request + b"mn\r\n", b"MN\r\n")) != expected + b"MN\r\n":
-        if b"SERVER_ERROR" not in reply or time.monotonic() > give_up:
-            sys.exit(f"targets: {request[:60]!r} got {reply[:200]!r}")
-        time.sleep(0.2)
+
+    def accepted_reply() -> bytes | None:
+        reply = client.ask(request)
+        return None if b"SERVER_ERROR" in reply else reply
+
+    reply = wait_until(f"{request[:60]!r} is accepted", accepted_reply, WAIT_SECONDS_MAX, pause_seconds=0.2)
+    if reply != expected:
+        sys.exit(f"targets: {request[:60]!r} got {reply[:200]!r}")
 
 
 def write(client: Client, items: Items) -> None:
@@ -55,30 +57,17 @@ def verify(client: Client, items: Items) -> None:
 @contextlib.contextmanager
 def ring(programs: list[list[str]], folder: Path) -> Iterator[list[Client]]:
     """Runs a node of each program. At the end they stop together, and save their items in the folder."""
-    ports = free_ports(2 * len(programs))
     # At level `all`, no request succeeds without the other binary.
-    common = ["--threads", "1", "-m", "64m", "--admin-port", "0", "--read", "all", "--write", "all", "--unmet", "error"]
-    if len(programs) > 1:
-        common += ["--join", f"127.0.0.1:{ports[1]}", "--expect", str(len(programs))]
+    options = ["--threads", "1", "-m", "64m", "--read", "all", "--write", "all", "--unmet", "error"]
+    cluster = Cluster(programs[0], len(programs), options, data=folder, wait_seconds=WAIT_SECONDS_MAX)
+    for node, program in zip(cluster.nodes, programs, strict=True):
+        node.program = program
 
-    with contextlib.ExitStack() as stack:
-        processes, clients = [], []
-        for number, program in enumerate(programs):
-            port, peer_port = ports[2 * number : 2 * number + 2]
-            own = f"--name n{number} --port {port} --peer-port {peer_port}".split()
-            command = [*program, "serve", *own, *common, "--data-dir", str(folder / f"n{number}")]
-            processes.append(stack.enter_context(subprocess.Popen(command)))
-            stack.callback(processes[-1].kill)
+    with cluster:
+        with contextlib.ExitStack() as connections:
+            yield [connections.enter_context(node.client) for node in cluster.nodes]
 
-            wait(port, processes[-1])
-            clients.append(Client(port))
-
-        yield clients
-
-        for process, client in zip(processes, clients, strict=True):
-            client.socket.close()
-            process.terminate()
-        if any(process.wait(WAIT_SECONDS_MAX) for process in processes):
+        if any(stop_together(cluster.nodes)):
             sys.exit("targets: a node has stopped with an error")
 
 
@@ -106,7 +95,7 @@ def check_ring(native: list[str], other: list[str], folder: Path) -> None:
     print(f"targets: in a ring with two native nodes, each node returns all {2 * ITEMS} items")
 
     # Only the snapshots that the other binary opens can bring the items back.
-    shutil.rmtree(folder / "n2")
+    shutil.rmtree(folder / "n3")
     with ring([other, other, native], folder) as clients:
         for client in clients:
             verify(client, first | second)

@@ -3,12 +3,13 @@
 import contextlib
 import re
 import subprocess
-import sys
 import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
-from local_cluster import Node, cluster
+from .cluster import measured_cluster
+from .node import Node
+from .wait import Failure
 
 # valgrind does not know io_uring, and makes a node many times slower.
 OPTIONS = ["--io", "epoll", "--request-timeout", "20s"]
@@ -24,14 +25,14 @@ def counted_cluster(program: list[str], size: int, options: list[str]) -> Iterat
     """`program` is the binary, after any more options of callgrind."""
     with tempfile.TemporaryDirectory() as folder:
         valgrind = ["valgrind", "--tool=callgrind", "--separate-threads=yes", f"--callgrind-out-file={folder}/counts.%p"]
-        with cluster([*valgrind, *program], size, [*OPTIONS, *options]) as nodes:
+        with measured_cluster([*valgrind, *program], size, [*OPTIONS, *options]) as nodes:
             yield nodes, lambda rounds: count_instructions(nodes, Path(folder), rounds)
 
 
 def send_to_callgrind(nodes: list[Node], command: str) -> None:
     calls = [subprocess.Popen(["vgdb", f"--pid={node.pid}", command], stderr=subprocess.DEVNULL) for node in nodes]
     if any(call.wait(60) for call in calls):
-        sys.exit("vgdb cannot reach a node")
+        raise Failure("vgdb cannot reach a node")
 
 
 def count_instructions(nodes: list[Node], folder: Path, rounds: Sequence[Round]) -> list[int]:
@@ -46,7 +47,7 @@ def count_round(nodes: list[Node], folder: Path, send: Round) -> int:
 
     # A worker is recognised by its clients, and a round may have left a node out.
     for node in nodes:
-        node.client.request(b"")
+        node.client.ask(b"")
     send_to_callgrind(nodes, "dump")
 
     totals = []
@@ -56,5 +57,5 @@ def count_round(nodes: list[Node], folder: Path, send: Round) -> int:
         if "memring_server::connection::Client" in profile:
             totals += [int(total) for total in re.findall(r"^totals: (\d+)", profile, re.MULTILINE)]
     if len(totals) != len(nodes):
-        sys.exit(f"{len(totals)} threads have served clients, not {len(nodes)}")
+        raise Failure(f"{len(totals)} threads have served clients, not {len(nodes)}")
     return sum(totals)
