@@ -4,7 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
-  # Advisories appear without any change here.
+  # The long checks. Advisories and fresh seeds can also fail without any change here.
   schedule:
     - cron: "17 5 * * *"
   workflow_dispatch:
@@ -27,12 +27,12 @@ jobs:
         command:
           - bash .ci/run
           - make test-all PARTS="licences crates arm musl macos"
-    container:
+    container: &container
       # The scripts install Debian's packages. The compiler is pinned, because the warnings of a newer one would fail the lint.
       image: rust:1.95-bookworm
       # The tests need namespaces and io_uring, and a process 1 that reaps nodes in the background.
       options: --privileged --init
-    steps:
+    steps: &steps
       - uses: actions/checkout@v5
         with:
           # Several checks compare with earlier releases.
@@ -44,6 +44,27 @@ jobs:
         with:
           init-shell: none
       - run: ${{ matrix.command }}
+
+  scheduled:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          # Each run has seeds of its own. A failure prints the one that replays it.
+          - SIM_FROM=$((GITHUB_RUN_NUMBER * 1000)) make sim
+          - SIM_FROM=$((GITHUB_RUN_NUMBER * 1000)) make sim-events SEEDS=30
+          - FAULT_SEED=$GITHUB_RUN_NUMBER make faults
+          - make upgrade
+          - make mutants
+          - make fuzz
+          - make test-all PARTS="repair races hostile-input shuttle"
+          - make test-all PARTS="manual planned busy-restarts import mirror shares large-values page top"
+          - make test-all PARTS="packages release-files cargo-install quick-build"
+    container: *container
+    steps: *steps
 
   advisories:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
