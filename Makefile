@@ -6,15 +6,18 @@ PREFIX ?= /usr/local
 DESTDIR ?=
 
 .DEFAULT_GOAL := help
-.PHONY: help run install deb image release check test test-all lint fmt sim sim-events repair cycles mutants faults idle abuse upgrade interface semver advisories shuttle fuzz bench bench-production bench-rooms bench-memory bench-hits bench-overload bench-size soak bench-disk e2e chart survive kubernetes page dskit clean
+.PHONY: $(shell sed -nE 's/^([a-z0-9-]+):.*/\1/p' Makefile)
+
+# Prints the headings and the described targets of its input.
+DESCRIBE = sed -nE 's/^\#\#@ (.*)/\n\1/p; s/^([a-z0-9-]+):.*\#\# /  \1\t/p' | expand -t 20 | tail -n +2
 
 ##@ Every day
 
-run: ## build, then run a cluster of three nodes in the foreground (Ctrl-C stops it)
+run: ## build and run three nodes; Ctrl-C stops them
 	$(CARGO) build --profile quick --locked --package memring
 	$${CARGO_TARGET_DIR:-target}/quick/memring cluster --nodes 3
 
-test: ## before a commit: unit tests, the protocol, simulated clusters and real nodes (installs nothing)
+test: ## before a commit: the fast tests (installs nothing)
 	scripts/test.sh
 
 check: ## after an edit: format, clippy and unit tests
@@ -22,21 +25,25 @@ check: ## after an edit: format, clippy and unit tests
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) test --locked --quiet --lib --bins
 
-lint: ## rustfmt, clippy, rustdoc, and ruff, mypy and shellcheck on new scripts (installs these three)
+lint: ## before a commit: all linters (installs those for scripts)
 	scripts/lint.sh
 
 fmt: ## format the code
 	$(CARGO) fmt --all
 
-test-all: ## every check, or those of PARTS="name name"; PARTS=list names them (installs what it needs; root)
+test-all: ## all checks, or those of PARTS="name name" (hours; root)
 	scripts/test-all.sh $(PARTS)
 
-help: ## list the targets
-	@sed -nE 's/^##@ (.*)/\n\1/p; s/^([a-z0-9-]+):.*## /  \1\t/p' Makefile | expand -t 16 | tail -n +2
+help: ## this list
+	@sed '/^##@ Simulator/,$$d' Makefile | $(DESCRIBE)
+	@printf '\n`make help-all` also lists each check and benchmark.\n'
+
+help-all: ## all targets
+	@<Makefile $(DESCRIBE)
 
 ##@ Install
 
-install: ## build, then install binary, manual, completions, systemd unit and configuration below PREFIX (/usr/local)
+install: ## binary, manual and systemd unit, below PREFIX (/usr/local)
 	$(if $(MEMRING_BIN),,$(CARGO) build --profile dist --locked --package memring)
 	install -D -m 0755 $(or $(MEMRING_BIN),$${CARGO_TARGET_DIR:-target}/dist/memring) $(DESTDIR)$(PREFIX)/bin/memring
 	$(DESTDIR)$(PREFIX)/bin/memring manual $(DESTDIR)$(PREFIX)/share/man/man1
@@ -45,16 +52,16 @@ install: ## build, then install binary, manual, completions, systemd unit and co
 	sed 's|/usr/bin/memring|$(PREFIX)/bin/memring|' deploy/systemd/memring.service > $(DESTDIR)$(PREFIX)/lib/systemd/system/memring.service
 	test -e $(DESTDIR)/etc/memring/memring.toml || install -D -m 0644 deploy/systemd/memring.toml $(DESTDIR)/etc/memring/memring.toml
 
-deb: ## build, then make a Debian package in target/debian
+deb: ## a Debian package, in target/debian
 	$(CARGO) build --profile dist --locked --package memring
 	mkdir -p $${CARGO_TARGET_DIR:-target}/debian
 	scripts/deb.sh $${CARGO_TARGET_DIR:-target}/dist/memring $${CARGO_TARGET_DIR:-target}/debian
 
-image: ## build, then make the container image as an OCI archive, target/image/memring.tar (needs no Docker)
+image: ## the container image, in target/image (needs no Docker)
 	$(if $(MEMRING_BIN),,$(CARGO) build --profile dist --locked --package memring)
 	scripts/image.py $(or $(MEMRING_BIN),$${CARGO_TARGET_DIR:-target}/dist/memring) target/image/memring.tar
 
-release: ## build archives, packages, image and chart, with checksums, into target/memring-VERSION (publishes nothing)
+release: ## all files of a release, in target/memring-VERSION
 	scripts/release.sh
 
 clean: ## remove what was built and installed here
@@ -63,7 +70,7 @@ clean: ## remove what was built and installed here
 
 ##@ Simulator
 
-sim: ## simulated clusters, SEEDS of them; SIM_SEED=N replays one
+sim: ## simulated clusters, SEEDS of them; SIM_SEED=N replays one, and SIM_FROM=N starts there
 	SIM_SEEDS=$(SEEDS) $(CARGO) test --locked --test cluster -- sim:: connection_order:: scenarios:: rules:: reconfiguration:: removals:: --include-ignored --nocapture
 
 sim-events: ## six and thirty simulated nodes killed, stopped, rolled, scaled and lost, mixed with faults: SEEDS of each
@@ -72,16 +79,25 @@ sim-events: ## six and thirty simulated nodes killed, stopped, rolled, scaled an
 repair: ## copies that differ become equal: a million items, a hundredth of them different, and the bytes that it takes
 	$(CARGO) test --locked --test cluster -- repair:: --include-ignored --nocapture
 
+races: ## two commands on one key, in all orders of their messages within a bound
+	scripts/test-all.sh $@
+
 mutants: ## break one rule of the cluster at a time: the simulator must notice (MUTANTS="name name" runs some)
 	scripts/mutants.sh
 
 ##@ Real nodes
+
+slow-tests: ## the tests that are too slow for `make test`, and 20 seeds
+	scripts/test-all.sh $@
 
 e2e: ## three real nodes against the clients, exporters and chart arguments that people use
 	scripts/e2e.sh
 
 faults: ## real nodes through kills, cuts, loss and delay, and what their clients saw (WRITES=1000000: long; FAULT_SEED=N; root)
 	scripts/faults.sh
+
+short-faults: ## CI's share of the fault runs (root)
+	scripts/test-all.sh $@
 
 upgrade: ## each release before and this tree in one ring: replaced node by node, both ways, and faults with both (root)
 	scripts/upgrade.sh
@@ -99,8 +115,73 @@ idle: ## what idle nodes cost, 4 and 30 of them; a hundred real ones agree, rest
 page: ## the page on the admin port in a real browser; makes the pictures of docs/page anew
 	scripts/page.sh --write
 
-dskit: ## the cache client of Grafana's products while a node is killed, with memring and with memcached
-	scripts/dskit.sh
+client: ## the client library against real nodes and memcached
+	scripts/test-all.sh $@
+
+epoll: ## the protocol and slow clients with --io epoll
+	scripts/test-all.sh $@
+
+manual: ## the procedures of the manual, word for word (root)
+	scripts/test-all.sh $@
+
+planned: ## planned operations with the chart's values lose no item
+	scripts/test-all.sh $@
+
+busy-restarts: ## fifty restarts of a whole cluster on saturated processors
+	scripts/test-all.sh $@
+
+import: ## half a million items, copied from memcached
+	scripts/test-all.sh $@
+
+mirror: ## mirrors between two regions, through faults (root)
+	scripts/test-all.sh $@
+
+shares: ## a scan beside a namespace with a share of the memory
+	scripts/test-all.sh $@
+
+large-values: ## values of megabytes, and a shard of more than 4 GiB
+	scripts/test-all.sh $@
+
+top: ## `memring top` in a terminal
+	scripts/test-all.sh $@
+
+##@ Packages and platforms
+
+packages: ## `make install` and the Debian package (root)
+	scripts/test-all.sh $@
+
+systemd: ## the unit under systemd (root)
+	scripts/test-all.sh $@
+
+container: ## the container image (root)
+	scripts/test-all.sh $@
+
+release-files: ## the files of `make release`
+	scripts/test-all.sh $@
+
+crates: ## the packages of the published crates
+	scripts/test-all.sh $@
+
+cargo-install: ## `cargo install --git`
+	scripts/test-all.sh $@
+
+quick-build: ## the binary of `make run`
+	scripts/test-all.sh $@
+
+licences: ## the licences of the dependencies
+	scripts/test-all.sh $@
+
+arm: ## the server for Arm
+	scripts/test-all.sh $@
+
+musl: ## the server for musl
+	scripts/test-all.sh $@
+
+macos: ## the client for macOS
+	scripts/test-all.sh $@
+
+old-kernel: ## io_uring on Linux 6.1, in qemu
+	scripts/test-all.sh $@
 
 ##@ Other checks
 
@@ -122,6 +203,9 @@ kubernetes: ## the chart on a real Kubernetes, with clients at work (SCENARIOS="
 
 fuzz: ## fuzz every decoder, and the store, for a minute
 	scripts/fuzz.sh 60
+
+hostile-input: ## a million generated inputs for the parser and the frames
+	scripts/test-all.sh $@
 
 shuttle: ## the store under thousands of orders of threads, those of its locks and atomics
 	scripts/shuttle.sh
@@ -155,8 +239,26 @@ bench-disk: ## values on disk beside memcached's: hits, processor time, writes; 
 	scripts/install-tools.sh memcached
 	scripts/bench-disk.py "$${CARGO_TARGET_DIR:-target}/dist/memring" .tools/bin/memcached
 
-bench-rooms: ## criterion benchmarks of the parser, the frames, the ring and the store
+bench-micro: ## criterion benchmarks of the parser, the frames, the ring and the store
 	$(CARGO) bench --profile dist --locked --package memring-benches
+
+instructions: ## the instructions of requests, against their limits
+	scripts/test-all.sh $@
+
+tls-cost: ## the processor time of TLS, beside memcached
+	scripts/test-all.sh $@
+
+io-cost: ## the processor time of io_uring and epoll with 8,000 ready connections
+	scripts/test-all.sh $@
+
+mirror-bench: ## the lag and the cost of a mirror (root)
+	scripts/test-all.sh $@
+
+dskit: ## the cache client of Grafana's products while a node is killed, with memring and with memcached
+	scripts/dskit.sh
 
 survive: ## what clients see while nodes come and go, beside memcached, written into docs/survive.md (RUNS=3: medians)
 	scripts/survive.sh --write
+
+# An earlier name.
+bench-rooms: bench-micro

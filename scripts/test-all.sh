@@ -1,18 +1,32 @@
 #!/usr/bin/env bash
 # `make test-all`: scripts/test-all.sh [PART]…, all parts by default. Each part installs and builds what it needs.
-# `scripts/test-all.sh list` names the parts. `.ci/run` runs some of them.
+# `scripts/test-all.sh list` names the parts. Each is also a target of make. `.ci/run` runs some of them.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
-all=(test lint slow-tests simulator races hostile-input schedules licences semver instructions quick-build tls-cost io-cost abuse import shares planned
-  busy-restarts chart interface e2e client epoll mutants old-kernel page top container packages systemd manual large-values pods idle
-  short-faults faults soak upgrade fuzz mirror mirror-bench crates release cargo-install arm musl macos)
+all=(test lint slow-tests sim sim-events repair races hostile-input shuttle licences semver instructions quick-build tls-cost io-cost abuse
+  import shares planned busy-restarts chart interface e2e client epoll mutants old-kernel page top container packages systemd manual
+  large-values kubernetes idle short-faults faults soak upgrade fuzz mirror mirror-bench crates release-files cargo-install arm musl macos)
 
 if [ "${1:-}" = list ]; then
   printf '%s\n' "${all[@]}"
   exit
 fi
+
+# Earlier names keep working.
+named=()
+for part; do
+  case $part in
+    simulator) named+=(sim sim-events repair) ;;
+    schedules) named+=(shuttle) ;;
+    pods) named+=(kubernetes) ;;
+    release) named+=(release-files) ;;
+    *) named+=("$part") ;;
+  esac
+done
+set -- "${named[@]}"
+
 for part; do
   if [[ " ${all[*]} " != *" $part "* ]]; then
     echo "test-all: unknown part $part: one of ${all[*]}" >&2
@@ -49,16 +63,19 @@ run_part() {
       step "linters" scripts/install-tools.sh linters
       beside "make lint" chrt --idle 0 scripts/lint.sh
       ;;
-    simulator)
+    sim)
       simulate "100 simulated clusters" SIM_SEEDS=100 --test cluster -- sim:: removals:: --include-ignored
       simulate "replaced nodes and other numbers of copies" SIM_SEEDS=50 --test cluster -- reconfiguration:: --include-ignored
+      simulate "long simulations" RUST_TEST_THREADS=1 --tests -- for_long --ignored
+      ;;
+    sim-events)
       simulate "simulated rings of thirty" SIM_EVENTS=12 --test cluster -- events::no_event_in_thirty --include-ignored
       simulate "simulated rings of a hundred" SIM_EVENTS=2 --test cluster -- hundred --ignored
-      simulate "long simulations" RUST_TEST_THREADS=1 --tests -- repair::a_million for_long --ignored
       ;;
+    repair) simulate "repair of a million items" RUST_TEST_THREADS=1 --test cluster -- repair::a_million --ignored ;;
     races) simulate "all small races" RUST_TEST_THREADS=1 --test cluster -- races::every --ignored ;;
     hostile-input) simulate "a million hostile inputs" MEMRING_CASES=1000000 --test protocol -- frame_hostile:: text_properties:: ;;
-    schedules) beside "the store's schedules" chrt --idle 0 scripts/shuttle.sh ;;
+    shuttle) beside "the store's schedules" chrt --idle 0 scripts/shuttle.sh ;;
     licences) step "licences" scripts/licences.sh ;;
     semver)
       step "cargo-semver-checks" scripts/install-tools.sh semver
@@ -79,8 +96,8 @@ run_part_with_binary() {
     # More seeds, and every ignored test that no other part runs.
     slow-tests)
       install_prerequisites
-      # The seeds of `simulator` include these.
-      [[ $selected == *" simulator "* ]] || simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim::
+      # The seeds of `sim` include these.
+      [[ $selected == *" sim "* ]] || simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim::
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
         --skip faults:: --skip client:: --skip hundred --skip repair::a_million --skip for_long --skip older_release --skip mixed_ring \
         --skip growth::one_shard --skip races::every --skip saturated_processors
@@ -141,7 +158,7 @@ run_part_with_binary() {
       step "procedures of the manual" python3 -uB tests/manual "$MEMRING_BIN" .tools/bin/memcached
       ;;
     packages) step "installed, and as a package" scripts/packages.sh ;;
-    release) step "make release" scripts/test-release.sh ;;
+    release-files) step "make release" scripts/test-release.sh ;;
     short-faults)
       step "short fault run" env WRITES=30000 SECONDS_A_FAULT=3 scripts/faults.sh kills minority
       step "Porcupine on races" scripts/faults.sh control races
@@ -153,7 +170,7 @@ run_part_with_binary() {
       step_seconds_max=$((60 * minutes + step_seconds_max)) step "soak" scripts/side-by-side.sh soak --minutes "$minutes"
       ;;
     idle) alone "idle nodes" scripts/idle.sh ;;
-    pods) step_seconds_max=3600 step "pods" scripts/kubernetes.sh ;;
+    kubernetes) step_seconds_max=3600 step "kubernetes" scripts/kubernetes.sh ;;
     upgrade) step_seconds_max=3600 step "earlier releases in one ring" scripts/upgrade.sh ;;
   esac
 }

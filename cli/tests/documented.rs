@@ -5,6 +5,7 @@
 //! procedures.
 
 use std::collections::BTreeSet;
+use std::process::Command;
 
 use crate::real::{capture, memring, start_node};
 use crate::repository::{files, read, top};
@@ -245,6 +246,33 @@ fn chart_values_in_the_pages_exist() {
         let named = Some(code.text.as_str()).filter(|text| is_ours && is_value(text));
         set.chain(named).filter(|path| !exists(path)).map(str::to_owned).collect()
     });
+}
+
+/// Runs a program in the repository, and returns its output.
+fn output_of(program: &str, argument: &str) -> String {
+    let (code, output, error) =
+        capture(Command::new(program).arg(argument).env_remove("MAKEFLAGS").env_remove("MAKELEVEL").current_dir(top()));
+    assert_eq!(code, Some(0), "{error}");
+    output
+}
+
+#[test]
+fn each_part_of_test_all_is_a_make_target_and_the_help_fits_a_screen() {
+    let all = output_of("make", "help-all");
+    for part in output_of(&top().join("scripts/test-all.sh").to_string_lossy(), "list").lines() {
+        assert!(all.contains(&format!("\n  {part} ")), "`make help-all` lacks {part}");
+    }
+
+    let help = output_of("make", "help");
+    assert!(help.lines().count() < 24 && help.lines().all(|line| line.len() <= 80), "{help}");
+}
+
+#[test]
+fn the_example_of_a_test_is_a_test() {
+    let (page, source) = (read("CONTRIBUTING.md"), read("cli/tests/crash.rs"));
+    let example = page.split_once("```rust\n").and_then(|(_, rest)| rest.split_once("```")).expect("an example").0;
+
+    assert!(example.contains("#[test]") && source.contains(example), "{example}");
 }
 
 #[test]

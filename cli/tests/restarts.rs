@@ -371,7 +371,7 @@ fn workers_that_are_slow_to_exit_do_not_cost_the_saved_items() {
 }
 
 #[test]
-#[ignore = "slow, and disturbs other tests: make test-all PARTS=busy-restarts"]
+#[ignore = "slow, and disturbs other tests: make busy-restarts"]
 fn whole_restarts_on_saturated_processors_keep_all_items() {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let spin = |_| Process(Command::new("yes").stdout(Stdio::null()).spawn().expect("it starts"));
