@@ -9,7 +9,8 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use crate::operator::{finds, stores, three};
 use crate::real::{Client, Node, eventually};
 
-const FLOOD: FloodSize = FloodSize { connections: 600, pipeline_sets: 100 };
+/// Each key has one writer, so no set may fail even if a busy machine makes a node retry it.
+const FLOOD: FloodSize = FloodSize { connections: 600, pipeline_sets: 100, pipelines: 600 };
 
 /// Runs `meanwhile` once the connections of a flood wait for admission to this node.
 pub(crate) fn while_overloaded<T>(node: &Node, size: FloodSize, meanwhile: impl FnOnce(&Flood) -> T) -> T {

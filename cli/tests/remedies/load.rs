@@ -13,7 +13,7 @@ use crate::overload::while_overloaded;
 use crate::real::{Node, copy_environment, memring, serve_command};
 
 /// A lone node serves millions of sets a second, and counts as overloaded only if its clients wait for 50 ms.
-const FLOOD: FloodSize = FloodSize { connections: 2000, pipeline_sets: 1000 };
+const FLOOD: FloodSize = FloodSize { connections: 2000, pipeline_sets: 1000, pipelines: 20 };
 
 /// A control group with a CPU limit. It is removed when dropped, after its process.
 struct CpuLimit(PathBuf);

@@ -9,9 +9,6 @@ use crate::clock::pause;
 
 const STORED: &[u8] = b"STORED\r\n";
 
-/// The number of different pipelines, which bounds the memory that the items take.
-const PIPELINES: usize = 20;
-
 /// The pause between two passes over all connections. It leaves the processor to the servers.
 const PASS_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -22,6 +19,8 @@ pub struct FloodSize {
     pub connections: usize,
     /// The sets that each of them sends before it waits for their replies.
     pub pipeline_sets: usize,
+    /// The number of different pipelines. If there are more connections, several write the same keys.
+    pub pipelines: usize,
 }
 
 /// The replies that the connections have got so far.
@@ -48,7 +47,7 @@ impl Flood {
     /// Floods the servers while `meanwhile` runs. A connection that breaks is not opened again.
     pub fn during<T>(servers: &[SocketAddr], size: FloodSize, meanwhile: impl FnOnce(&Self) -> T) -> io::Result<T> {
         let open = |number: usize| {
-            FloodConnection::open(servers[number % servers.len()], number % PIPELINES, size.pipeline_sets)
+            FloodConnection::open(servers[number % servers.len()], number % size.pipelines, size.pipeline_sets)
         };
         let mut connections = (0..size.connections).map(open).collect::<io::Result<Vec<_>>>()?;
         let flood = Self::default();

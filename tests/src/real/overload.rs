@@ -11,11 +11,9 @@ use super::copies::create_counters;
 use super::monitor::Monitor;
 use super::scenarios::{FaultOptions, verify, with_clients};
 
-/// With 100 sets each, they queue for about a second. They fit the usual limit of 1,024 open files.
-const CONNECTIONS: usize = 900;
-
-/// Many connections write the same keys, so a crash may leave sets in doubt: at most one in so many.
-const SETS_PER_FAILURE: u64 = 1000;
+/// The sets queue for about a second, and the connections fit the usual limit of 1,024 open files. Each key has one
+/// writer, so a crash may leave no set in doubt.
+const FLOOD: FloodSize = FloodSize { connections: 900, pipeline_sets: 100, pipelines: 900 };
 
 /// Runs the scenario `overload`.
 pub fn overload(options: &FaultOptions) -> Result<(), String> {
@@ -26,8 +24,7 @@ pub fn overload(options: &FaultOptions) -> Result<(), String> {
 
     let (histories, ()) = with_clients(&ctx, || {
         let phases = |flood: &Flood| run_phases(options, &mut cluster, &mut monitor, flood);
-        Flood::during(&ctx.clients, FloodSize { connections: CONNECTIONS, pipeline_sets: 100 }, phases)
-            .map_err(|error| format!("opening the connections: {error}"))?
+        Flood::during(&ctx.clients, FLOOD, phases).map_err(|error| format!("opening the connections: {error}"))?
     })?;
     verify("overload", &mut cluster, &ctx, histories, monitor)
 }
@@ -42,10 +39,6 @@ fn run_phases(
         monitor.watch(cluster, options.fault);
         Ok(cluster.wait_healthy()?)
     })?;
-
-    if flood.failed() > 0 {
-        return Err(format!("{} sets failed without a fault", flood.failed()));
-    }
 
     let victim = options.random("overload").random_range(0..NODES);
     check_phase("one node killed", flood, || {
@@ -62,7 +55,7 @@ fn run_phases(
     })
 }
 
-/// Fails unless nearly all sets of the flood are stored while `phase` runs.
+/// Fails unless all sets of the flood are stored while `phase` runs.
 fn check_phase(name: &str, flood: &Flood, phase: impl FnOnce() -> Result<(), String>) -> Result<(), String> {
     let began_us = now_us();
     let stored_before = flood.stored();
@@ -73,8 +66,8 @@ fn check_phase(name: &str, flood: &Flood, phase: impl FnOnce() -> Result<(), Str
     let stored = flood.stored() - stored_before;
     let failed = flood.failed() - failed_before;
     println!("overload: {name}: {:.0} sets a second, {failed} failed", stored as f64 / seconds_since(began_us));
-    if failed * SETS_PER_FAILURE >= stored {
-        return Err(format!("{name}: {failed} sets failed, and {stored} were stored"));
+    if flood.failed() > 0 || stored == 0 {
+        return Err(format!("{name}: {} sets have failed, and {stored} were stored", flood.failed()));
     }
     Ok(())
 }
