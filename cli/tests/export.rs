@@ -1,7 +1,7 @@
 //! `memring export`, and `memring import` of its file, on real nodes.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, Read, Write};
+use std::io::{Read, Write};
 use std::process::Stdio;
 
 use crate::real::{Node, capture, empty_folder, eventually, lone_node, memring, node_pair, start_node};

@@ -3,7 +3,7 @@
 //! `MEMCACHED_BIN` names memcached's program; without one, its tests are skipped.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Stdio};

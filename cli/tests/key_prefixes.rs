@@ -3,7 +3,7 @@
 //! The same requests go to such a port and to one without a prefix, each to another node of three. The answers must be
 //! the same, byte for byte.
 
-use std::io::{Read, Write};
+use std::io::Write;
 
 use crate::certificates::{Authority, for_days};
 use crate::real::{Client, Node, capture, eventually, memring, serve_command, start_node, unused_port};

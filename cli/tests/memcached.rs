@@ -1,7 +1,6 @@
 //! The binary as a replacement for memcached: its name, its exit codes, a chart's arguments.
 
 use std::fs::{self, Permissions};
-use std::io::BufRead;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::os::unix::net::UnixStream;
 use std::path::Path;

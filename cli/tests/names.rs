@@ -1,6 +1,5 @@
 //! Two real processes with one node name: one survives, and clients notice nothing.
 
-use std::io::BufRead;
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};

@@ -1,6 +1,5 @@
 //! Which workers of a cluster's node serve its clients, as the load changes.
 
-use std::io::BufRead;
 use std::process::Stdio;
 
 use crate::real::{Client, Node, Process, eventually, memring, start_node};

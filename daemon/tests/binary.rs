@@ -33,7 +33,7 @@ fn node(users: &str, config: Config) -> OneNode {
 fn request(client: &mut Client, opcode: u8, key: &str, value: &str) -> (u16, String) {
     let body_len = ((key.len() + value.len()) as u32).to_be_bytes();
     let start = [0x80, opcode, 0, key.len() as u8, 0, 0, 0, 0];
-    client.send(&[&start[..], &body_len, &[0; 12], key.as_bytes(), value.as_bytes()].concat());
+    client.send([&start[..], &body_len, &[0; 12], key.as_bytes(), value.as_bytes()].concat());
     let mut header = [0; 24];
     client.read_exact(&mut header).expect("a header");
     let mut body = vec![0; u32::from_be_bytes([header[8], header[9], header[10], header[11]]) as usize];

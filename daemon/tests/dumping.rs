@@ -1,7 +1,7 @@
 //! `lru_crawler metadump` and `mgdump`: lists of what a node holds, in memcached 1.6.45's form.
 
 use std::collections::BTreeSet;
-use std::io::{BufRead, Read};
+use std::io::Read;
 use std::time::Duration;
 
 use memring_daemon::config::Config;

@@ -89,7 +89,7 @@ fn a_value_that_does_not_come_whole_is_never_seen() {
     for ends in [Shutdown::Write, Shutdown::Both] {
         let mut other = node.connect();
         other.send(format!("set k 0 0 {MIB}\r\n").as_bytes());
-        other.send(&value(1, MIB / 2));
+        other.send(value(1, MIB / 2));
         until(|| statistic(&node, "large_bytes_in") == MIB as u64);
         client.check("get k\r\n", hit("k", b"old"));
         other.socket().shutdown(ends).expect("ended");

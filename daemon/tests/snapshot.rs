@@ -216,7 +216,7 @@ fn values_of_every_size_are_kept() {
     let sizes = [0, 1, 20_000, 300_000, (1 << 20) - 50, 1 << 20, 5_000_000, 6_000_000];
     let value = |size: usize| (0..size).map(|at| b'a' + (at % 23) as u8).collect::<Vec<_>>();
     for size in sizes {
-        client.send(&[format!("set v{size} 0 0 {size}\r\n").as_bytes(), &value(size), b"\r\n"].concat());
+        client.send([format!("set v{size} 0 0 {size}\r\n").as_bytes(), &value(size), b"\r\n"].concat());
         client.check("", "STORED\r\n");
     }
     stop(node);

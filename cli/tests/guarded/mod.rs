@@ -2,7 +2,6 @@
 
 pub(crate) mod forgery;
 
-use std::io::BufRead;
 use std::net::SocketAddr;
 use std::process::Command;
 
