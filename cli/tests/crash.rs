@@ -3,7 +3,7 @@
 use crate::real::{Cluster, MEMRING};
 
 #[test]
-fn a_crashed_node_returns_with_what_was_written_meanwhile() -> memring_launcher::Result<()> {
+fn a_crashed_node_returns_with_what_was_written_meanwhile() -> std::io::Result<()> {
     let mut cluster = Cluster::run(MEMRING, 3, &["--unmet", "error"])?;
     cluster.nodes[0].client().set("key", 0, "old");
 
