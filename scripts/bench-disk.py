@@ -191,8 +191,9 @@ def main():
     print("| | hits, % | processor time a request, µs | p99 of hits from memory, µs | written, MB |\n|---|---|---|---|---|")
     for name, row in zip(servers, rows):
         print("| {} | {:.1f} | {:.0f} | {:.0f} | {:.0f} |".format(name, *row))
-    with open(os.path.join(os.path.dirname(__file__), "../benches/known-misses.txt")) as file:
-        known = file.read().splitlines()
+    with open(os.path.join(os.path.dirname(__file__), "../benches/known-misses.txt"), encoding="utf-8") as file:
+        lines = (line.rpartition(" = ") for line in file if line.startswith("disk: "))
+        known = {name: [float(figure) for figure in figures.split(" ± ")] for name, _, figures in lines}
     missed: list[str] = []
     for what, figure, least, most in (
         ("points of hits above memcached", ours[0] - theirs[0], 1, math.inf),
@@ -202,11 +203,14 @@ def main():
         ("bytes of memory for a value on disk", memory_of_a_value(0), 0, 90),
     ):
         print(f"{what}: {figure:.2f} (bar {least or most}) {'ok' if least <= figure <= most else 'MISSED'}")
-        if not least <= figure <= most and f"disk: {what}" not in known:
-            missed.append(f"disk: {what}")
+        if f"disk: {what}" in known:
+            accepted, noise = known[f"disk: {what}"]
+            least, most = min(least, accepted - noise), max(most, accepted + noise)
+        if not least <= figure <= most:
+            missed.append(f"disk: {what} = {figure:.2f}")
     print(f"the same with a time to live: {memory_of_a_value(86_400):.2f}")
     if missed:
-        sys.exit("\n  ".join(["bench-disk: missed, and not in benches/known-misses.txt:", *missed]))
+        sys.exit("\n  ".join(["bench-disk: missed, and not accepted in benches/known-misses.txt:", *missed]))
 
 
 if __name__ == "__main__":

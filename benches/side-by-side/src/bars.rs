@@ -1,4 +1,7 @@
-//! Judges results by their *bars*, the limits that they must reach. A miss fails the run unless it is a known one.
+//! Judges results by their *bars*, the limits that they must reach.
+//!
+//! A miss fails the run, unless `benches/known-misses.txt` lists it and it is no worse than the figure that is accepted
+//! there, beyond its noise.
 
 use std::collections::BTreeSet;
 use std::io::{Error, Result};
@@ -8,18 +11,35 @@ use parking_lot::Mutex;
 const KNOWN_MISSES: &str = include_str!("../../known-misses.txt");
 
 /// There is one record for the process, so that no table can show a miss that the exit code ignores.
-static NEW_MISSES: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+static FAILURES: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
-/// Records whether the bar of this name is reached, and returns a word that is easy to look for.
-pub(crate) fn judge(name: &str, is_reached: bool) -> &'static str {
-    if is_reached {
+/// The limit that a figure must reach.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Bar {
+    AtMost(f64),
+    AtLeast(f64),
+}
+
+/// A line `NAME = ACCEPTED ± NOISE` of the known misses.
+#[derive(Debug, PartialEq)]
+struct KnownMiss<'a> {
+    name: &'a str,
+    accepted: f64,
+    noise: f64,
+}
+
+/// Records whether the figure of this name reaches its bar, and returns a verdict that is easy to search for.
+pub(crate) fn judge(name: &str, figure: f64, bar: Bar) -> String {
+    judge_by(KNOWN_MISSES, name, figure, bar)
+}
+
+/// Like [`judge`], for a condition without a figure. It cannot be a known miss.
+pub(crate) fn require(name: &str, is_met: bool) -> &'static str {
+    if is_met {
         return "ok";
     }
-    if KNOWN_MISSES.lines().any(|line| line == name) {
-        return "MISSED (known)";
-    }
 
-    NEW_MISSES.lock().insert(name.to_owned());
+    FAILURES.lock().insert(name.to_owned());
     "MISSED"
 }
 
@@ -27,31 +47,106 @@ pub(crate) fn judge(name: &str, is_reached: bool) -> &'static str {
 pub(crate) fn judge_points(name: &str, share: Option<f64>, other: Option<f64>, bar: f64) -> String {
     let (Some(share), Some(other)) = (share, other) else { return "-".to_owned() };
     let points = 100.0 * (share - other);
-    format!("{points:+.2} (bar {bar:+.1}) {}", judge(name, points >= bar))
+    format!("{points:+.2} (bar {bar:+.1}) {}", judge(name, points, Bar::AtLeast(bar)))
 }
 
-/// Fails with the names of the misses that are not known.
+/// Fails with the figures that are neither within their bars nor accepted.
 pub(crate) fn outcome() -> Result<()> {
-    let names: Vec<String> = NEW_MISSES.lock().iter().cloned().collect();
-    if names.is_empty() {
+    let failures: Vec<String> = FAILURES.lock().iter().cloned().collect();
+    if failures.is_empty() {
         return Ok(());
     }
-    Err(Error::other(format!("missed, and not in benches/known-misses.txt:\n  {}", names.join("\n  "))))
+    Err(Error::other(format!("missed, and not accepted in benches/known-misses.txt:\n  {}", failures.join("\n  "))))
+}
+
+impl Bar {
+    pub(crate) fn limit(self) -> f64 {
+        let (Self::AtMost(limit) | Self::AtLeast(limit)) = self;
+        limit
+    }
+
+    /// NaN reaches no bar.
+    fn is_reached_by(self, figure: f64) -> bool {
+        match self {
+            Self::AtMost(limit) => figure <= limit,
+            Self::AtLeast(limit) => figure >= limit,
+        }
+    }
+
+    fn lowered_to(self, known: &KnownMiss<'_>) -> Self {
+        match self {
+            Self::AtMost(_) => Self::AtMost(known.accepted + known.noise),
+            Self::AtLeast(_) => Self::AtLeast(known.accepted - known.noise),
+        }
+    }
+}
+
+fn judge_by(known_misses: &str, name: &str, figure: f64, bar: Bar) -> String {
+    if bar.is_reached_by(figure) {
+        return "ok".to_owned();
+    }
+
+    let Some(known) = parse(known_misses).find(|known| known.name == name) else {
+        return require(&format!("{name} = {figure:.2}"), false).to_owned();
+    };
+
+    let accepted = format!("{} ± {}", known.accepted, known.noise);
+    if bar.lowered_to(&known).is_reached_by(figure) {
+        return format!("MISSED (known: {accepted})");
+    }
+
+    require(&format!("{name} = {figure:.2}, worse than {accepted}"), false);
+    format!("WORSE than {accepted}")
+}
+
+fn parse(known_misses: &str) -> impl Iterator<Item = KnownMiss<'_>> {
+    let lines = known_misses.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+
+    lines.map(|line| parse_line(line).unwrap_or_else(|| panic!("not NAME = ACCEPTED ± NOISE: {line}")))
+}
+
+fn parse_line(line: &str) -> Option<KnownMiss<'_>> {
+    let (name, figures) = line.rsplit_once(" = ")?;
+    let (accepted, noise) = figures.split_once(" ± ")?;
+    Some(KnownMiss { name, accepted: accepted.parse().ok()?, noise: noise.parse().ok()? })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{KNOWN_MISSES, judge, judge_points, outcome};
+    use super::*;
+
+    const KNOWN: &str = "# A comment.\n\nthe time = 4 ± 0.5\nthe hits = -7 ± 1\n";
 
     #[test]
-    fn only_a_miss_that_is_not_listed_fails_the_run() {
-        let known = KNOWN_MISSES.lines().next_back().expect("a line");
-        assert_eq!(judge(known, false), "MISSED (known)");
-        assert_eq!(judge("a reached bar", true), "ok");
-        assert_eq!(judge("a new miss", false), "MISSED");
+    fn only_a_miss_that_is_not_listed_or_has_got_worse_fails_the_run() {
+        assert_eq!(judge_by(KNOWN, "the time", 4.5, Bar::AtMost(3.0)), "MISSED (known: 4 ± 0.5)");
+        assert_eq!(judge_by(KNOWN, "the hits", -8.1, Bar::AtLeast(-3.0)), "WORSE than -7 ± 1");
+        assert_eq!(judge_by(KNOWN, "a reached bar", 3.0, Bar::AtMost(3.0)), "ok");
+        assert_eq!(judge_by(KNOWN, "a new miss", 3.1, Bar::AtMost(3.0)), "MISSED");
 
         let error = outcome().expect_err("a bar is missed").to_string();
-        assert!(error.contains("a new miss") && !error.contains("a reached bar") && !error.contains(known), "{error}");
+        assert!(
+            error.contains("a new miss = 3.10") && error.contains("the hits = -8.10, worse than -7 ± 1"),
+            "{error}"
+        );
+        assert!(!error.contains("a reached bar") && !error.contains("the time"), "{error}");
+    }
+
+    #[test]
+    fn the_noise_counts_in_the_direction_of_the_bar_and_excuses_no_missing_figure() {
+        let known = "cost = 4 ± 0.5\ngain = -7 ± 1";
+
+        assert!(judge_by(known, "cost", 4.6, Bar::AtMost(3.0)).starts_with("WORSE"));
+        assert!(judge_by(known, "cost", f64::NAN, Bar::AtMost(3.0)).starts_with("WORSE"));
+        assert!(judge_by(known, "gain", -8.0, Bar::AtLeast(-3.0)).starts_with("MISSED (known"));
+    }
+
+    #[test]
+    fn each_known_miss_is_listed_once_with_its_figures() {
+        let names: BTreeSet<&str> = parse(KNOWN_MISSES).map(|known| known.name).collect();
+
+        assert_eq!(names.len(), parse(KNOWN_MISSES).count());
+        assert!(parse(KNOWN_MISSES).all(|known| known.accepted.is_finite() && known.noise.is_finite()));
     }
 
     #[test]

@@ -1,9 +1,10 @@
 //! Takes a full cluster through faults and planned operations, under steady load.
 //!
 //! ```text
-//! size     each operation at two sizes     cluster  the operations, and what nodes report meanwhile
-//! soak     repeated faults for an hour     node     one process, its log and its metrics
-//! load     steady clients                  client   items, and one connection
+//! size         each operation at two sizes   cluster  the operations, and what nodes report meanwhile
+//! size_report  the medians of `size`         member   one process, its log and its metrics
+//! soak         repeated faults for an hour   client   items, and a client that checks them
+//! load         steady clients
 //! ```
 
 mod client;
@@ -11,6 +12,7 @@ mod cluster;
 mod load;
 mod member;
 pub(crate) mod size;
+mod size_report;
 pub(crate) mod soak;
 
 const MIB: f64 = (1 << 20) as f64;

@@ -2,13 +2,13 @@
 //! install what it needs.
 //!
 //! ```text
-//! speed           the cost of an operation   servers    start and stop
+//! speed           the cost of an operation   servers    their command lines
 //! memory, hits    what servers keep          protocols  memcached's and Redis's requests
-//! memory_report   the tables of `memory`     wire       a client that pipelines
+//! memory_report   the tables of `memory`     pipeline   the commands of a connection
 //! traces, zipf,   sequences of requests      policies   LRU, S3-FIFO, Belady's, without a server
 //! recorded                                   report     tables
 //! items, random   keys, sizes, seeds         clock      a stopwatch
-//! clusters        `production`, and `hits`   ring       nodes that form a cluster
+//! clusters        `production`, and `hits`
 //! selection       the rows of `hits` to run  bars       misses, and the exit code
 //! overload        thousands of connections   requests   the commands of `applications`
 //! page            docs/performance.md        proxy      twemproxy
@@ -82,6 +82,7 @@ const USAGE: &str =
   --megabytes NUMBER   -m of each node, from 40 [3072 for size, 64 for soak]
   size also takes
   --phases LIST        only these, and what they need: crash,restart,join,drain,flush,expiry
+  --rounds NUMBER      runs at each size [3]
   soak also takes
   --minutes NUMBER     its duration [60]
   memory and speed also take
@@ -173,7 +174,7 @@ fn run(args: &Arguments) -> Result<()> {
         ("overload", is_quick) => overload::run(&contestants[0], &contestants[1], proxy.as_ref(), &args.only, is_quick),
         ("size", is_quick) => {
             let cap_mib = args.megabytes.unwrap_or(if is_quick { size::QUICK_CAP_MIB } else { size::CAP_MIB });
-            size::run(&contestants[0], cap_mib, &args.phases)
+            size::run(&contestants[0], cap_mib, &args.phases, args.rounds.unwrap_or(size::ROUNDS))
         }
         ("soak", is_quick) => {
             let minutes = args.minutes.unwrap_or(if is_quick { soak::QUICK_MINUTES } else { soak::MINUTES });

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::io::{Error, Result};
 
-use crate::bars::judge;
+use crate::bars::{Bar, judge};
 use crate::memory::{Aged, Flipped, Load, MemorySample, Plan, age, flip};
 use crate::report::Table;
 use crate::servers::Contestant;
@@ -103,13 +103,7 @@ impl Tables<'_> {
             for (name, sight, aged) in PHASES {
                 let bar = load.share_bar * aged;
                 let shares = self.of_load(at, |seen| sight(seen).share(&self.plan));
-                table.row(with_bar(
-                    "share",
-                    format!("{}: {name}", load.name),
-                    &shares,
-                    3,
-                    Some((bar, |share, bar| share >= bar)),
-                ));
+                table.row(with_bar("share", format!("{}: {name}", load.name), &shares, 3, Some(Bar::AtLeast(bar))));
             }
         }
         for (name, sight) in FLIP_PHASES {
@@ -143,7 +137,7 @@ impl Tables<'_> {
     fn overheads(&self) -> Table {
         let mut table = self.table("load", true);
         for (at, load) in self.loads.iter().enumerate() {
-            let bar = load.overhead_bar.map(|bar| (bar, (|bytes, bar| bytes <= bar) as fn(f64, f64) -> bool));
+            let bar = load.overhead_bar.map(Bar::AtMost);
             let growths = self.of_load(at, |seen| seen.partly.overhead_of_growth(seen.idle_bytes));
             table.row(with_bar("overhead", format!("{}: 0.6 full", load.name), &growths, 0, bar));
             for (name, sight, _) in PHASES {
@@ -221,21 +215,14 @@ fn refusal(name: &str, which: &str, refused: u64) -> String {
     format!("  {name}: {refused} writes {which}were not answered STORED\n")
 }
 
-/// Whether a value reaches a bar.
-type Bar = (f64, fn(f64, f64) -> bool);
-
 fn with_bar(measure: &str, name: String, values: &[Option<f64>], digits: usize, bar: Option<Bar>) -> Vec<String> {
     let bar_name = format!("memory {measure}: {name}");
     let mut row = vec![name];
     row.extend(values.iter().map(|value| value.map_or("-".to_owned(), |value| format!("{value:.digits$}"))));
-    let (limit, outcome) = match (bar, values.first().copied().flatten()) {
-        (None, _) => ("-".to_owned(), "-"),
-        (Some((limit, _)), None) => (format!("{limit:.digits$}"), "-"),
-        (Some((limit, is_reached)), Some(value)) => {
-            (format!("{limit:.digits$}"), judge(&bar_name, is_reached(value, limit)))
-        }
-    };
-    row.extend([limit, outcome.to_owned()]);
+
+    let limit = bar.map(|bar| format!("{:.digits$}", bar.limit()));
+    let verdict = bar.zip(values.first().copied().flatten()).map(|(bar, value)| judge(&bar_name, value, bar));
+    row.extend(dashed(vec![limit, verdict]));
     row
 }
 
@@ -249,11 +236,11 @@ fn megabytes(bytes: u64) -> f64 {
 
 #[cfg(test)]
 mod tests {
-    use super::with_bar;
+    use super::{Bar, with_bar};
 
     #[test]
     fn a_row_holds_memrings_result_against_the_bar() {
-        let at_least = Some((0.75, (|share, bar| share >= bar) as fn(f64, f64) -> bool));
+        let at_least = Some(Bar::AtLeast(0.75));
         let row = with_bar("share", "100 B".to_owned(), &[Some(0.7512), Some(0.68), None], 3, at_least);
         assert_eq!(row, ["100 B", "0.751", "0.680", "-", "0.750", "ok"]);
         assert_eq!(with_bar("share", "100 B".to_owned(), &[Some(0.7)], 2, at_least)[2..], ["0.75", "MISSED"]);

@@ -13,7 +13,7 @@ use std::time::Duration;
 use self::clients::Clients;
 use self::cluster::{Cluster, Health, MEMORY_MIB, Setup};
 use self::workloads::Workload;
-use crate::bars::judge;
+use crate::bars::require;
 use crate::proxy::Proxy;
 use crate::report::Table;
 use crate::servers::Contestant;
@@ -94,11 +94,11 @@ pub(crate) fn run(
         for (workload, yardstick) in chosen {
             let name = row_name(setup, *workload);
             let curve = measure(&cluster, *workload, steps)?;
-            table.row(curve.row(&name, judge(&format!("overload, {name}"), curve.reaches_bars(*yardstick))));
+            table.row(curve.row(&name, require(&format!("overload, {name}"), curve.reaches_bars(*yardstick))));
         }
         if is_chosen(setup, Workload::Surge) {
             let took = measure_recovery(&cluster)?;
-            let verdict = judge(&format!("overload, {}", row_name(setup, Workload::Surge)), took <= RECOVERY_MAX);
+            let verdict = require(&format!("overload, {}", row_name(setup, Workload::Surge)), took <= RECOVERY_MAX);
             recoveries.row(vec![setup.name(), format!("{:.1}", took.as_secs_f64()), verdict.to_owned()]);
         }
     }

@@ -6,7 +6,7 @@ use super::clients::ClusterClient;
 use super::cluster::Cluster;
 use super::workloads::Workload;
 use super::{ClusterSize, Comparison, Plan, Setup, TOTAL_MIB};
-use crate::bars::{judge, judge_points};
+use crate::bars::{Bar, judge, judge_points};
 use crate::clock::Stopwatch;
 use crate::recorded::Recording;
 use crate::report::{Table, percent};
@@ -132,8 +132,8 @@ fn average(rows: &[Row], nodes: usize) -> Option<String> {
     let gains = rows.iter().filter(|row| row.nodes == nodes).map(|row| Some(row.cold?.calm - row.memcached?.calm));
     let gains: Vec<f64> = gains.collect::<Option<_>>()?;
     let mean = 100.0 * gains.iter().sum::<f64>() / gains.len() as f64;
-    let verdict = judge(&format!("hits: average, {nodes} nodes"), mean > 0.0);
-    Some(format!("{nodes} nodes, calm, on average: {mean:+.2} (bar: above 0) {verdict}"))
+    let verdict = judge(&format!("hits: average, {nodes} nodes"), mean, Bar::AtLeast(0.0));
+    Some(format!("{nodes} nodes, calm, on average: {mean:+.2} (bar +0.0) {verdict}"))
 }
 
 #[cfg(test)]
@@ -156,8 +156,8 @@ mod tests {
     #[test]
     fn the_average_is_of_one_size_and_needs_every_trace() {
         let rows = [row(3, Some(0.72)), row(3, Some(0.69)), row(4, Some(0.699)), row(6, Some(0.8)), row(6, None)];
-        assert_eq!(average(&rows, 3).as_deref(), Some("3 nodes, calm, on average: +0.50 (bar: above 0) ok"));
-        assert_eq!(average(&rows, 4).as_deref(), Some("4 nodes, calm, on average: -0.10 (bar: above 0) MISSED"));
+        assert_eq!(average(&rows, 3).as_deref(), Some("3 nodes, calm, on average: +0.50 (bar +0.0) ok"));
+        assert_eq!(average(&rows, 4).as_deref(), Some("4 nodes, calm, on average: -0.10 (bar +0.0) MISSED"));
         assert_eq!(average(&rows, 6), None);
     }
 }

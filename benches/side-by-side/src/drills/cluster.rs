@@ -40,6 +40,11 @@ pub(super) struct Observations {
 }
 
 impl Observations {
+    /// Returns the longest step of a kind of thread.
+    pub(super) fn longest_step(&self, thread: &str) -> Option<&Step> {
+        self.steps.iter().filter(|step| step.thread == thread).max_by(|a, b| a.ms.total_cmp(&b.ms))
+    }
+
     /// Prints the first failure and the first false report.
     pub(super) fn print_examples(&self) {
         for example in [self.outcomes.failures.first(), self.false_reports.first()].into_iter().flatten() {
@@ -66,8 +71,7 @@ pub(super) struct Cluster {
 impl Cluster {
     /// Starts one node.
     pub(super) fn start(memring: &Contestant, settings: ServerSettings, workload: Workload) -> Result<Self> {
-        let folder = std::env::temp_dir().join(format!("memring-drill-{}-{}", std::process::id(), settings.cap_mib));
-        fs::create_dir(&folder)?;
+        let folder = tempfile::Builder::new().prefix("memring-drill-").tempdir()?.keep();
         eprintln!("side-by-side: the nodes' logs are in {}", folder.display());
 
         let mut cluster = Self {

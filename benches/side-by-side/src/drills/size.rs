@@ -9,21 +9,20 @@ use memring_launcher::clock::pause;
 use super::client::{Items, LONG_TTL_S};
 use super::cluster::{COPIES, Cluster, Observations};
 use super::load::Workload;
+use super::size_report::{self, Cost};
 use super::{MIB, print_header, quantile};
-use crate::bars::judge;
+use crate::bars::require;
 use crate::clock::{Stopwatch, unix_time};
 use crate::servers::{Contestant, ServerSettings};
 
 pub(crate) const CAP_MIB: u64 = 3072;
 pub(crate) const QUICK_CAP_MIB: u64 = 100;
 
+/// The longest step is a maximum that moves from run to run, so the median of several runs is judged.
+pub(crate) const ROUNDS: usize = 3;
+
 /// The phases that can be chosen, in their order.
 pub(crate) const PHASES: [&str; 6] = ["crash", "restart", "join", "drain", "flush", "expiry"];
-
-const STEP_MS_MAX: f64 = 10.0;
-
-/// How much more an item may cost than at a tenth of the size.
-const COST_RATIO_MAX: f64 = 1.5;
 
 /// The share of the items that an operation must keep, so that it cannot be fast by losing them.
 const KEPT_MIN: f64 = 0.9;
@@ -38,7 +37,7 @@ const TRIAL_DIVISOR: u64 = 20;
 const REFILL_MARGIN: f64 = 1.5;
 const REFILLS_MAX: usize = 3;
 
-const COLUMNS: [&str; 14] = [
+const COLUMNS: [&str; 13] = [
     "MiB",
     "phase",
     "items after",
@@ -46,7 +45,6 @@ const COLUMNS: [&str; 14] = [
     "CPU s",
     "µs an item",
     "CPU µs an item",
-    "both ÷ a tenth",
     "false down",
     "failed requests",
     "slowest, ms",
@@ -55,18 +53,18 @@ const COLUMNS: [&str; 14] = [
     "control step, ms",
 ];
 
-/// Runs these phases, or all if there are none.
-pub(crate) fn run(memring: &Contestant, cap_mib: u64, phases: &[String]) -> Result<()> {
+/// Runs these phases, or all if there are none, so many times at each size.
+pub(crate) fn run(memring: &Contestant, cap_mib: u64, phases: &[String], rounds: usize) -> Result<()> {
     print_header(&COLUMNS);
-    let tenth = Run::start(memring, cap_mib / 10, Vec::new())?.run_phases(phases)?;
-    Run::start(memring, cap_mib, tenth)?.run_phases(phases).map(drop)
-}
 
-/// What a phase has taken for each item.
-struct Cost {
-    phase: &'static str,
-    time_us: f64,
-    cpu_us: f64,
+    let (mut tenth, mut full) = (Vec::new(), Vec::new());
+    for _ in 0..rounds {
+        tenth.extend(Run::start(memring, cap_mib / 10)?.run_phases(phases)?);
+        full.extend(Run::start(memring, cap_mib)?.run_phases(phases)?);
+    }
+
+    println!("\nMedians of {rounds} runs\n\n{}", size_report::table(&tenth, &full));
+    Ok(())
 }
 
 /// The run at one size.
@@ -77,16 +75,15 @@ struct Run {
     /// The items that a full node holds.
     held: u64,
     costs: Vec<Cost>,
-    costs_at_a_tenth: Vec<Cost>,
 }
 
 impl Run {
-    fn start(memring: &Contestant, cap_mib: u64, costs_at_a_tenth: Vec<Cost>) -> Result<Self> {
+    fn start(memring: &Contestant, cap_mib: u64) -> Result<Self> {
         let items = Items::filling(cap_mib, &[224]);
         let workload = Workload { items, pause: Duration::from_millis(4), is_mixed: false };
         let settings = ServerSettings { threads: 4, ..ServerSettings::of_cap(cap_mib) };
         let cluster = Cluster::start(memring, settings, workload)?;
-        Ok(Self { cluster, cap_mib, items, held: 0, costs: Vec::new(), costs_at_a_tenth })
+        Ok(Self { cluster, cap_mib, items, held: 0, costs: Vec::new() })
     }
 
     fn run_phases(mut self, phases: &[String]) -> Result<Vec<Cost>> {
@@ -188,14 +185,20 @@ impl Run {
 
         let cpu_s = observed.cpu_s - cpu_before_s;
         let per_item_us = |seconds: f64| 1e6 * seconds / self.held as f64;
-        let cost = Cost { phase, time_us: per_item_us(seconds), cpu_us: per_item_us(cpu_s) };
+        let longest_ms = |thread| observed.longest_step(thread).map_or(f64::NAN, |step| step.ms);
+        let cost = Cost {
+            phase,
+            time_us: per_item_us(seconds),
+            cpu_us: per_item_us(cpu_s),
+            worker_step_ms: longest_ms("worker"),
+            control_step_ms: longest_ms("control"),
+        };
         let has_kept = ["flush", "expiry"].contains(&phase) || items as f64 >= KEPT_MIN * self.held as f64;
 
         let mut row = Row { name: format!("size, {} MiB, {phase}", self.cap_mib), cells: Vec::new() };
         row.cells.extend([self.cap_mib.to_string(), phase.to_owned()]);
         row.check("items kept", has_kept, items.to_string());
         row.cells.extend([seconds, cpu_s, cost.time_us, cost.cpu_us].map(|value| format!("{value:.2}")));
-        row.compare(&cost, self.costs_at_a_tenth.iter().find(|tenth| tenth.phase == phase));
         row.check_observations(&observed, container_mib(self.cap_mib as f64));
 
         println!("| {} |", row.cells.join(" | "));
@@ -212,15 +215,8 @@ struct Row {
 
 impl Row {
     fn check(&mut self, bar: &str, is_reached: bool, cell: String) {
-        let verdict = judge(&format!("{}: {bar}", self.name), is_reached);
+        let verdict = require(&format!("{}: {bar}", self.name), is_reached);
         self.cells.push(if is_reached { cell } else { format!("{cell} {verdict}") });
-    }
-
-    fn compare(&mut self, cost: &Cost, tenth: Option<&Cost>) {
-        let Some(tenth) = tenth else { return self.cells.push("-".to_owned()) };
-        let time = cost.time_us / tenth.time_us;
-        let cpu = cost.cpu_us / tenth.cpu_us;
-        self.check("cost of an item", time.max(cpu) <= COST_RATIO_MAX, format!("{time:.2}, {cpu:.2}"));
     }
 
     fn check_observations(&mut self, observed: &Observations, container_mib: f64) {
@@ -236,10 +232,8 @@ impl Row {
         self.check("resident memory", peak_mib <= container_mib, format!("{peak_mib:.0} of {container_mib:.0}"));
 
         for thread in ["worker", "control"] {
-            let steps = observed.steps.iter().filter(|step| step.thread == thread);
-            let longest = steps.max_by(|a, b| a.ms.total_cmp(&b.ms));
-            let cell = longest.map_or("unknown".to_owned(), |step| format!("{:.1} {}", step.ms, step.work));
-            self.check(&format!("{thread} step"), longest.is_some_and(|step| step.ms < STEP_MS_MAX), cell);
+            let longest = observed.longest_step(thread);
+            self.cells.push(longest.map_or("unknown".to_owned(), |step| format!("{:.1} {}", step.ms, step.work)));
         }
     }
 }

@@ -12,7 +12,7 @@ use super::cluster::{COPIES, Cluster};
 use super::load::{Load, Workload};
 use super::member::Member;
 use super::{MIB, print_header, quantile};
-use crate::bars::judge;
+use crate::bars::require;
 use crate::clock::Stopwatch;
 use crate::servers::{Contestant, ServerSettings};
 use crate::speed::processes::cpu_seconds;
@@ -189,13 +189,13 @@ impl Soak {
         println!("\nsoak: {} faults in {seconds:.0} s; the nodes took {percent:.1} % of a core", self.samples.len());
 
         let Self { failed_in_faults, failed_in_calm, .. } = self;
-        let verdict = judge("soak: failed requests", *failed_in_calm == 0);
+        let verdict = require("soak: failed requests", *failed_in_calm == 0);
         println!("soak: {failed_in_faults} requests failed in faults, {failed_in_calm} between them: {verdict}");
 
         for (index, quantity) in QUANTITIES.iter().enumerate() {
             let values: Vec<f64> = self.samples.iter().map(|sample| sample[index]).collect();
             let name = format!("soak: {}", quantity.name);
-            let verdict = judge(&name, quantity.is_steady(&values));
+            let verdict = require(&name, quantity.is_steady(&values));
             let [early, late] = compared_parts(&values).map(|part| quantile(part, 0.5));
             println!("{name}: {early:.2} in the second quarter, {late:.2} in the last: {verdict}");
         }

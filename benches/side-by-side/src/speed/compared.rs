@@ -2,7 +2,7 @@
 
 use std::io::Result;
 
-use crate::bars::judge;
+use crate::bars::{Bar, judge};
 use crate::report::Table;
 use crate::speed::Request;
 use crate::speed::rounds::{Plan, Sample, Samples, interleaved, median, ratio};
@@ -90,10 +90,9 @@ impl MeasuredRow {
         cells.extend((2..columns).map(|at| shown(at, cpu_ratio)));
         let kops = ratio(ours, yardstick, Sample::kops).median;
         let cpu = ratio(ours, yardstick, Sample::micros_each).median;
-        // As it is shown.
-        let is_reached = (100.0 * cpu).round() <= (100.0 * self.bar).round();
+        let cpu_as_shown = (100.0 * cpu).round() / 100.0;
         cells.extend([cpu_ratio(ours, yardstick), format!("{kops:.2}")]);
-        cells.extend([format!("{:.2}", self.bar), judge(&self.name, is_reached).to_owned()]);
+        cells.extend([format!("{:.2}", self.bar), judge(&self.name, cpu_as_shown, Bar::AtMost(self.bar))]);
         cells
     }
 }

@@ -4,7 +4,7 @@ use std::io::{Error, Read, Result, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::bars::judge;
+use crate::bars::{Bar, judge};
 use crate::memory::settled_bytes;
 use crate::report::Table;
 use crate::servers::{Contestant, ServerSettings};
@@ -41,10 +41,8 @@ pub(crate) fn table(contestants: &[Contestant], only: &str) -> Result<Option<Str
         first.get_or_insert(each);
         cells.push(format!("{each:.0}"));
     }
-    cells.extend([
-        format!("{BYTES_EACH_MAX:.0}"),
-        judge(&name, first.is_some_and(|each| each <= BYTES_EACH_MAX)).to_owned(),
-    ]);
+    cells
+        .extend([format!("{BYTES_EACH_MAX:.0}"), judge(&name, first.unwrap_or(f64::NAN), Bar::AtMost(BYTES_EACH_MAX))]);
     eprintln!("side-by-side: {}", cells.join("  "));
     let mut table = Table::new(header);
     table.row(cells);

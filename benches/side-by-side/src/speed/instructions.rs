@@ -5,7 +5,7 @@
 use std::io::{Error, Result};
 use std::process::{Command, Stdio};
 
-use crate::bars::judge;
+use crate::bars::{Bar, judge};
 use crate::report::Table;
 use crate::servers::{Contestant, ServerKind};
 
@@ -31,7 +31,7 @@ pub(crate) fn table(contestants: &[Contestant], counter: &str, only: &str) -> Re
         let counts: Vec<u64> = counts.collect::<Result<_>>()?;
         let mut cells = vec![name.clone()];
         cells.extend(counts.iter().map(u64::to_string));
-        cells.extend([bar.to_string(), judge(&name, counts[0] <= bar).to_owned()]);
+        cells.extend([bar.to_string(), judge(&name, counts[0] as f64, Bar::AtMost(bar as f64))]);
         eprintln!("side-by-side: {}", cells.join("  "));
         table.row(cells);
     }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Error, Read, Result};
 use std::process::{Command, Stdio};
 
-use crate::bars::judge;
+use crate::bars::{Bar, judge};
 use crate::report::Table;
 use crate::speed::generator::{Generator, Keys};
 use crate::speed::rounds::Plan;
@@ -34,14 +34,14 @@ pub(crate) fn table(plan: &Plan, targets: &[Target], rows: &[(Workload, f64)]) -
     let mut table = Table::new(header);
     for (workload, bar) in rows {
         let mut cells = vec![name(workload)];
-        let mut is_reached = true;
-        for (at, target) in targets.iter().enumerate() {
+        let mut ours = None;
+        for target in targets {
             let (calls, operations) = traced(plan, target, workload)?;
             let each = calls.values().sum::<u64>() as f64 / operations as f64;
-            is_reached &= at > 0 || each <= *bar;
+            ours.get_or_insert(each);
             cells.push(format!("{each:.3} ({})", most_frequent(&calls, operations)));
         }
-        cells.extend([format!("{bar:.2}"), judge(&name(workload), is_reached).to_owned()]);
+        cells.extend([format!("{bar:.2}"), judge(&name(workload), ours.unwrap_or(f64::NAN), Bar::AtMost(*bar))]);
         eprintln!("side-by-side: {}", cells.join("  "));
         table.row(cells);
     }

@@ -2,15 +2,16 @@
 
 use std::io::{Error, Result};
 
+use super::hits::BELOW_MEMCACHED_MAX;
 use super::measure::{Measured, Outcome, measure};
 use super::source::Source;
-use crate::bars::judge;
+use crate::bars::{Bar, judge, judge_points};
 use crate::clock::Stopwatch;
 use crate::clusters::{Comparison, Setup};
 use crate::page::{self, Destination};
 use crate::report::{Table, percent};
 
-/// The most processor time that `--cold-replicas 1` may take, as a multiple of memcached's.
+/// The most processor time that memring may take, as a multiple of memcached's.
 const TIME_BARS: [(&str, f64); 10] = [
     ("web", 3.2),
     ("mimir", 3.2),
@@ -23,6 +24,9 @@ const TIME_BARS: [(&str, f64); 10] = [
     ("twitter-52", 3.5),
     ("twitter-53", 3.5),
 ];
+
+/// The configurations of memring, and their names in the known misses.
+const JUDGED: [(Setup, &str); 2] = [(Setup::AllCopies, "default"), (Setup::Cold, "cold")];
 
 /// What one table shows.
 struct Quantity {
@@ -68,7 +72,7 @@ pub(crate) fn run(comparison: &Comparison, files: &[String], destination: &Desti
         println!("{}\n\n{table}", quantity.title);
         for_page += &format!("\n**{}**\n\n{table:#}", quantity.title);
     }
-    rows.iter().filter_map(verdict).for_each(|line| println!("{line}"));
+    rows.iter().flat_map(verdicts).for_each(|line| println!("{line}"));
 
     if rows.len() < sources.len() {
         return Err(Error::other(format!("failed rows: {}", sources.len() - rows.len())));
@@ -122,13 +126,25 @@ fn table(quantity: &Quantity, rows: &[Measured]) -> Table {
     table
 }
 
-fn verdict(row: &Measured) -> Option<String> {
-    let (_, bar) = TIME_BARS.iter().find(|(name, _)| *name == row.name)?;
-    let ratio = row.outcome(Setup::Cold)?.cpu_seconds / row.outcome(Setup::Memcached)?.cpu_seconds;
+/// Returns a line for the calm hits, and one for the processor time, of each configuration that has run.
+fn verdicts(row: &Measured) -> Vec<String> {
+    let Some((_, time_bar)) = TIME_BARS.iter().find(|(name, _)| *name == row.name) else { return Vec::new() };
+    let memcached = row.outcome(Setup::Memcached).expect("it is always measured");
 
-    let name = format!("production: {}", row.name);
-    let verdict = judge(&name, ratio <= *bar);
-    Some(format!("{name}: processor time with --cold-replicas 1: {ratio:.2} (bar {bar:.1}) {verdict}"))
+    let mut lines = Vec::new();
+    for (setup, setup_name) in JUDGED {
+        let Some(outcome) = row.outcome(setup) else { continue };
+
+        let name = format!("production: {}, {setup_name}: hits", row.name);
+        let verdict = judge_points(&name, Some(outcome.calm), Some(memcached.calm), -BELOW_MEMCACHED_MAX);
+        lines.push(format!("{name}, in points above memcached: {verdict}"));
+
+        let name = format!("production: {}, {setup_name}: time", row.name);
+        let ratio = outcome.cpu_seconds / memcached.cpu_seconds;
+        let verdict = judge(&name, ratio, Bar::AtMost(*time_bar));
+        lines.push(format!("{name}, with memcached = 1: {ratio:.2} (bar {time_bar:.1}) {verdict}"));
+    }
+    lines
 }
 
 #[cfg(test)]
@@ -151,7 +167,20 @@ mod tests {
 
         let shown = format!("{:#}", table(&QUANTITIES[1], &[row(5.0)]));
         assert!(shown.ends_with("| loki | 1.0 | - | - | 2.5 |\n"), "{shown}");
-        assert!(verdict(&row(6.0)).is_some_and(|line| line.ends_with("ok")));
-        assert!(verdict(&row(6.1)).is_some_and(|line| line.contains("MISSED")));
+        assert!(verdicts(&row(6.0))[1].ends_with("ok"));
+        assert!(verdicts(&row(6.1))[1].contains("MISSED"));
+    }
+
+    #[test]
+    fn the_default_is_judged_too_and_a_known_miss_has_a_limit() {
+        let outcome = |calm, cpu_seconds| Outcome { calm, cpu_seconds, ..Outcome::default() };
+        let outcomes = vec![(Setup::Memcached, outcome(0.7, 1.0)), (Setup::AllCopies, outcome(0.3, 40.0))];
+        let lines = verdicts(&Measured { name: "mimir".to_owned(), node_mib: 16, outcomes });
+
+        assert_eq!(
+            lines.iter().filter(|line| line.contains("default") && line.contains("WORSE")).count(),
+            2,
+            "{lines:?}"
+        );
     }
 }

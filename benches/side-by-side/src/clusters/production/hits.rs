@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::measure::{Outcome, measure};
 use super::source::Source;
-use crate::bars::judge;
+use crate::bars::{Bar, judge};
 use crate::clock::Stopwatch;
 use crate::clusters::{Comparison, Setup};
 use crate::report::percent;
@@ -15,7 +15,7 @@ use crate::report::percent;
 const CONCURRENT_ROWS: usize = 3;
 
 /// Points that a row may be below memcached while all nodes run.
-const BELOW_MEMCACHED_MAX: f64 = 3.0;
+pub(super) const BELOW_MEMCACHED_MAX: f64 = 3.0;
 
 /// The share of the rows that must stay within [`BELOW_MEMCACHED_MAX`].
 const ROWS_PERCENT_MIN: usize = 90;
@@ -149,14 +149,16 @@ fn print_header(memring: &str, memcached: &str) {
 /// The bars apply to the whole table, so fewer than the `available` rows are not judged.
 fn verdicts(rows: &[Row], available: usize) -> String {
     let count = rows.len();
-    let verdict = |name, is_reached| if count == available { judge(name, is_reached) } else { "not judged" };
+    let verdict = |name, figure, bar| {
+        if count == available { judge(name, figure, Bar::AtLeast(bar)) } else { "not judged".to_owned() }
+    };
 
     let close = rows.iter().filter(|row| !row.is_low()).count();
     let needed = (count * ROWS_PERCENT_MIN).div_ceil(100);
-    let calm = verdict("hits: production, calm", close >= needed);
+    let calm = verdict("hits: production, calm", close as f64, needed as f64);
 
     let gain = rows.iter().map(Row::points_after_kill).sum::<f64>() / count as f64;
-    let after_kill = verdict("hits: production, after a kill", gain >= ABOVE_AFTER_KILL_MIN);
+    let after_kill = verdict("hits: production, after a kill", gain, ABOVE_AFTER_KILL_MIN);
 
     format!(
         "calm, at most {BELOW_MEMCACHED_MAX} points below memcached: {close} of {count} rows (bar {needed}) {calm}\n\
