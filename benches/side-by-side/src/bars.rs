@@ -29,8 +29,8 @@ struct KnownMiss<'a> {
 }
 
 /// Records whether the figure of this name reaches its bar, and returns a verdict that is easy to search for.
-pub(crate) fn judge(name: &str, figure: f64, bar: Bar) -> String {
-    judge_by(KNOWN_MISSES, name, figure, bar)
+pub(crate) fn judge(name: &str, value: f64, bar: Bar) -> String {
+    judge_by(KNOWN_MISSES, name, value, bar)
 }
 
 /// Like [`judge`], for a condition without a figure. It cannot be a known miss.
@@ -66,10 +66,10 @@ impl Bar {
     }
 
     /// NaN reaches no bar.
-    fn is_reached_by(self, figure: f64) -> bool {
+    fn is_reached_by(self, value: f64) -> bool {
         match self {
-            Self::AtMost(limit) => figure <= limit,
-            Self::AtLeast(limit) => figure >= limit,
+            Self::AtMost(limit) => value <= limit,
+            Self::AtLeast(limit) => value >= limit,
         }
     }
 
@@ -81,21 +81,21 @@ impl Bar {
     }
 }
 
-fn judge_by(known_misses: &str, name: &str, figure: f64, bar: Bar) -> String {
-    if bar.is_reached_by(figure) {
+fn judge_by(known_misses: &str, name: &str, value: f64, bar: Bar) -> String {
+    if bar.is_reached_by(value) {
         return "ok".to_owned();
     }
 
     let Some(known) = parse(known_misses).find(|known| known.name == name) else {
-        return require(&format!("{name} = {figure:.2}"), false).to_owned();
+        return require(&format!("{name} = {value:.2}"), false).to_owned();
     };
 
     let accepted = format!("{} ± {}", known.accepted, known.noise);
-    if bar.lowered_to(&known).is_reached_by(figure) {
+    if bar.lowered_to(&known).is_reached_by(value) {
         return format!("MISSED (known: {accepted})");
     }
 
-    require(&format!("{name} = {figure:.2}, worse than {accepted}"), false);
+    require(&format!("{name} = {value:.2}, worse than {accepted}"), false);
     format!("WORSE than {accepted}")
 }
 
@@ -106,8 +106,8 @@ fn parse(known_misses: &str) -> impl Iterator<Item = KnownMiss<'_>> {
 }
 
 fn parse_line(line: &str) -> Option<KnownMiss<'_>> {
-    let (name, figures) = line.rsplit_once(" = ")?;
-    let (accepted, noise) = figures.split_once(" ± ")?;
+    let (name, values) = line.rsplit_once(" = ")?;
+    let (accepted, noise) = values.split_once(" ± ")?;
     Some(KnownMiss { name, accepted: accepted.parse().ok()?, noise: noise.parse().ok()? })
 }
 
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_noise_counts_in_the_direction_of_the_bar_and_excuses_no_missing_figure() {
+    fn the_noise_counts_in_the_direction_of_the_bar_and_excuses_no_missing_value() {
         let known = "cost = 4 ± 0.5\ngain = -7 ± 1";
 
         assert!(judge_by(known, "cost", 4.6, Bar::AtMost(3.0)).starts_with("WORSE"));
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn each_known_miss_is_listed_once_with_its_figures() {
+    fn each_known_miss_is_listed_once_with_its_values() {
         let names: BTreeSet<&str> = parse(KNOWN_MISSES).map(|known| known.name).collect();
 
         assert_eq!(names.len(), parse(KNOWN_MISSES).count());

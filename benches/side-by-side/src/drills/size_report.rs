@@ -28,10 +28,10 @@ pub(super) fn table(tenth: &[Cost], full: &[Cost]) -> Table {
     let mut table = Table::new(header.map(str::to_owned).into());
 
     for phase in phases(full) {
-        let medians = |figure: fn(&Cost) -> f64| [tenth, full].map(|costs| median(costs, phase, figure));
+        let medians = |value: fn(&Cost) -> f64| [tenth, full].map(|costs| median(costs, phase, value));
         let ratio = |[tenth, full]: [f64; 2]| full / tenth;
         let longer = |both: [f64; 2]| quantile(&both, 1.0);
-        let cell = |what, figure, bar| format!("{figure:.2} {}", judge(&format!("size, {phase}: {what}"), figure, bar));
+        let cell = |what, value, bar| format!("{value:.2} {}", judge(&format!("size, {phase}: {what}"), value, bar));
 
         table.row(vec![
             phase.to_owned(),
@@ -54,9 +54,9 @@ fn phases(costs: &[Cost]) -> Vec<&'static str> {
     phases
 }
 
-fn median(costs: &[Cost], phase: &str, figure: fn(&Cost) -> f64) -> f64 {
-    let figures: Vec<f64> = costs.iter().filter(|cost| cost.phase == phase).map(figure).collect();
-    quantile(&figures, 0.5)
+fn median(costs: &[Cost], phase: &str, value: fn(&Cost) -> f64) -> f64 {
+    let values: Vec<f64> = costs.iter().filter(|cost| cost.phase == phase).map(value).collect();
+    quantile(&values, 0.5)
 }
 
 #[cfg(test)]

@@ -149,8 +149,8 @@ fn print_header(memring: &str, memcached: &str) {
 /// The bars apply to the whole table, so fewer than the `available` rows are not judged.
 fn verdicts(rows: &[Row], available: usize) -> String {
     let count = rows.len();
-    let verdict = |name, figure, bar| {
-        if count == available { judge(name, figure, Bar::AtLeast(bar)) } else { "not judged".to_owned() }
+    let verdict = |name, value, bar| {
+        if count == available { judge(name, value, Bar::AtLeast(bar)) } else { "not judged".to_owned() }
     };
 
     let close = rows.iter().filter(|row| !row.is_low()).count();
