@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Output, Stdio};
+use std::time::Duration;
 use std::time::Instant;
 
 use crate::real::{self, Node, Process, lone_node, memring, nobody, object, start_node, text};
@@ -10,7 +11,7 @@ const KEYS: usize = 300;
 
 /// Sends a command and reads until the answer ends so.
 fn request(node: &Node, command: &str, end: &str) -> String {
-    text(&node.client().send(command).read_through(end)).to_owned()
+    text(&node.client().with_timeout(Duration::from_secs(30)).send(command).read_through(end)).to_owned()
 }
 
 fn fill(node: &Node) {

@@ -5,6 +5,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Command, Output};
+use std::time::Duration;
 
 use memring_launcher::prerequisite::{Provider, has_program, machine_allows, require};
 
@@ -73,7 +74,8 @@ fn a_chart_starts_a_node_that_takes_its_largest_chunks() {
     assert_eq!(node.log()[0], "memring memcached: ignored options: -o modern, track_sizes, ext_wbuf_size");
 
     let value = "x".repeat(1_500_000);
-    let reply = node.client().until_end(&format!("set chunk 0 0 {}\r\n{value}\r\nget chunk\r\n", value.len()));
+    let mut client = node.client().with_timeout(Duration::from_secs(30));
+    let reply = client.until_end(&format!("set chunk 0 0 {}\r\n{value}\r\nget chunk\r\n", value.len()));
     assert!(reply == format!("STORED\r\nVALUE chunk 0 {}\r\n{value}\r\nEND\r\n", value.len()), "{reply:.80}");
 }
 
@@ -85,7 +87,8 @@ fn a_node_alone_advertises_no_address_to_clients_of_other_hosts() {
         (&["-p", "-1", "-l", "127.0.0.1"], "CONFIG cluster 0 "),
     ] {
         let node = Node::run(&mut memcached(listen));
-        Client::open(("127.0.0.1", node.socket_address().port())).check("config get cluster\r\n", answer);
+        let client = Client::open(("127.0.0.1", node.socket_address().port()));
+        client.with_timeout(Duration::from_secs(30)).check("config get cluster\r\n", answer);
     }
 }
 

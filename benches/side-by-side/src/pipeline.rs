@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{Error, Read, Result, Write};
+use std::time::Duration;
 
 use memring_launcher::Client;
 use memring_launcher::clock::Deadline;
@@ -11,6 +12,9 @@ use memring_launcher::clock::Deadline;
 use crate::items::{KEY_BYTES, Sizes, key_number, put_key};
 use crate::protocols::{ServerProtocol, decimal};
 use crate::requests::{Command, Request};
+
+/// A server that says nothing for so long is given up.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 /// Requests sent at once: their short replies fit into any socket's buffer, so that neither side waits for the other.
 const BURST_REQUESTS_MAX: usize = 256;
@@ -68,7 +72,8 @@ pub(crate) struct Pipeline {
 impl Pipeline {
     /// For values of at most so many bytes, of a server that understands these words.
     pub(crate) fn new(client: Client, words: ServerProtocol, value_bytes_max: usize) -> Self {
-        Self { client: client.with_buffer(READ_BYTES), words, out: Vec::new(), value: vec![b'v'; value_bytes_max] }
+        let client = client.with_timeout(SILENCE_MAX).with_buffer(READ_BYTES);
+        Self { client, words, out: Vec::new(), value: vec![b'v'; value_bytes_max] }
     }
 
     /// Sets all, or as many as the time allows.

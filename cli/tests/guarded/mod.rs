@@ -4,6 +4,7 @@ pub(crate) mod forgery;
 
 use std::net::SocketAddr;
 use std::process::Command;
+use std::time::Duration;
 
 use memring_protocol::gossip::NodeId;
 use memring_protocol::ring::NodeName;
@@ -12,6 +13,9 @@ use crate::certificates::{Authority, for_days};
 use crate::real::{Client, Node, eventually, memring};
 
 pub(crate) const CLUSTER: &str = "prod";
+
+/// How long an answer may take.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One process that listens with TLS, and for this test without it, too.
 pub(crate) struct TlsNode {
@@ -64,7 +68,8 @@ pub(crate) fn sign(files: &Authority, name: &str) {
 
 impl TlsNode {
     pub(crate) fn start(name: &str, serve: &mut Command) -> Self {
-        let node = Node::run(serve);
+        let mut node = Node::run(serve);
+        node.admin_timeout = TIMEOUT;
 
         // The listener without TLS is the second one in the log.
         let after_first = format!("clients on tcp:{}, tcp:", node.address);
@@ -82,13 +87,13 @@ impl TlsNode {
 
     /// The lines of an answer that ends with END.
     pub(crate) fn request(&self, command: &str) -> Vec<String> {
-        let mut client = Client::open(self.open);
+        let mut client = Client::open(self.open).with_timeout(TIMEOUT);
         client.send(format!("{command}\r\n"));
         std::iter::repeat_with(|| client.line()).take_while(|line| line != "END").collect()
     }
 
     pub(crate) fn tls_stat(&self, name: &str) -> u64 {
-        Client::open(self.open).stats("stats tls").number(name).expect("a statistic")
+        Client::open(self.open).with_timeout(TIMEOUT).stats("stats tls").number(name).expect("a statistic")
     }
 
     pub(crate) fn metric(&self, name: &str) -> u64 {
