@@ -624,11 +624,11 @@ mutant no_admission overload/a_saturated_network engine/src/worker/request/windo
 mutant old_requests_hold_window overload/requests_that_wait engine/src/worker/request/window.rs \
   '!self.is_congested &&' \
   'false &&'
-mutant distance_is_congestion overload/distance_between engine/src/worker/runtime/peer_load.rs \
-  '2 * round_trip_us + QUEUED_US' \
-  '0 * round_trip_us + QUEUED_US'
+mutant distance_is_congestion overload/distance_between engine/src/cluster/health/mod.rs \
+  '2 * self.round_trip_us + QUEUED_US' \
+  '0 * self.round_trip_us + QUEUED_US'
 mutant unbounded_lag overload/at_level_one_a_slow engine/src/worker/runtime/context.rs \
-  '!self.calls.peers.is_lagging(slot)' \
+  '!self.calls.is_lagging(slot)' \
   'true'
 mutant busy_replica_asked_again overload/a_busy_replica engine/src/worker/read/compare.rs \
   'if is_busy &&' \

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | What is the result of a request? | [`quorum`], [`read`], [`lookup`], [`lineage`], [`mutation`] |
 //! | Who is alive, and who is a member? | [`membership`], [`ring`], [`departure`], [`availability`] |
-//! | Which peers should this node use? | [`health`], [`slow_peers`], [`ping_schedule`] |
+//! | Which peers should this node use? | [`health`], [`ping_schedule`] |
 //! | When is a copy complete? | [`recovery`], [`saved_copies`], [`runs`], [`voucher`], [`forecast`] |
 //! | How does a replica get the writes that it has missed? | [`hints`], [`repair`] |
 //! | What time is it, and when may a flush be forgotten? | [`clocks`], [`prefix_retention`] |
@@ -34,5 +34,4 @@ pub mod restart;
 pub mod ring;
 pub mod runs;
 pub mod saved_copies;
-pub mod slow_peers;
 pub mod voucher;

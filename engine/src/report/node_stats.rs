@@ -7,7 +7,7 @@ use memring_protocol::key::Partition;
 use memring_protocol::version::Slot;
 
 use super::cluster_view;
-use crate::cluster::health::Trust;
+use crate::cluster::health::Verdict;
 use crate::state::{Counters, DrainView, NamespaceReport, ProcessStats, REPAIR_QUEUE_BYTES_MAX, Shared, Topology};
 use crate::store::{DiskStats, HotKey, StoreStats};
 
@@ -207,10 +207,10 @@ fn all_peer_stats(shared: &Shared, topology: &Topology) -> Vec<PeerStats> {
 fn peer_stats(shared: &Shared, topology: &Topology, name: String, slot: Slot) -> PeerStats {
     let address = topology.peer(slot).map(|peer| peer.address);
     let [closed, doubted, silent] = PeerStats::BREAKERS;
-    let breaker = match address.map(|address| shared.peers.trust_of(address)) {
-        Some(Trust::Doubted) => doubted,
-        Some(Trust::Silent) => silent,
-        Some(Trust::Trusted) | None => closed,
+    let breaker = match address.map(|address| shared.peers.verdict(address)) {
+        Some(Verdict::Unstable) => doubted,
+        Some(Verdict::Silent | Verdict::Unreachable) => silent,
+        Some(Verdict::Healthy | Verdict::Slow) | None => closed,
     };
 
     let sums = shared.peers.latency_sums(slot);

@@ -23,13 +23,12 @@ use memring_protocol::version::Slot;
 
 use super::calls::{CallKind, ControlCalls};
 use super::clocks::TimeSync;
-use crate::cluster::health::{PING_EVERY, PeerHealth, Trust};
+use crate::cluster::health::{LATENCY_WINDOW, PING_EVERY, PeerRecord, Verdict, compare_latencies};
 use crate::cluster::membership::MemberView;
 use crate::cluster::ping_schedule::{PingCandidate, PingSchedule};
-use crate::cluster::slow_peers::{SlowPeerDetector, WINDOW};
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
-use crate::state::members::{CALL_TIMEOUT, LatencySums, TopologyPeer};
+use crate::state::members::{CALL_TIMEOUT, TopologyPeer};
 use crate::state::{Shared, Topology};
 
 /// How long a peer counts as in use after a request: until no operation can wait for the reply any more.
@@ -38,31 +37,29 @@ const USED_FOR: Duration = CALL_TIMEOUT;
 /// How often a node without a ring samples other clocks. A sample stays valid for longer.
 const CLOCK_SAMPLE_EVERY: Duration = Duration::from_secs(1);
 
-/// If the workers got fewer replies from a peer in a measuring window, its latency is taken from pings instead.
-const REPLIES_MIN: u64 = 8;
-
 #[derive(Debug, Default)]
-struct PeerRecord {
-    health: PeerHealth,
-    /// The workers' sums when the last latency window ended.
-    replies_before: LatencySums,
-    /// The number of pings answered in the current latency window, and their total round-trip time.
-    pong_count: u64,
-    pong_micros: u64,
-    /// When the last answered ping was sent.
-    answered_at: Option<Mono>,
+struct MonitoredPeer {
+    health: PeerRecord,
+    /// The verdict and the number of outages that were last published.
+    published: (Verdict, u64),
     /// The version of this node's status that the peer has received.
     acked_version: u64,
     /// Whether the peer has sent its status since this node knows it.
     has_status: bool,
 }
 
-impl PeerRecord {
-    /// Returns the mean round-trip time of the pings in this latency window, if any, and begins the next window.
-    fn take_ping_latency(&mut self) -> Option<Duration> {
-        let count = std::mem::take(&mut self.pong_count);
-        let micros = std::mem::take(&mut self.pong_micros);
-        micros.checked_div(count).map(Duration::from_micros)
+impl MonitoredPeer {
+    /// Publishes only changes. A worker avoids a peer by itself when it loses a link, and that must not be undone.
+    fn publish(&mut self, shared: &Shared, peer: SocketAddr) {
+        let (verdict, outages) = (self.health.verdict(), self.health.outages());
+        if (verdict, outages) == self.published {
+            return;
+        }
+
+        tracing::debug!(%peer, ?verdict, "peer judged by its answers");
+        let (_, outages_before) = std::mem::replace(&mut self.published, (verdict, outages));
+        shared.peers.set_verdict(peer, verdict);
+        shared.peers.add_trips(outages - outages_before);
     }
 }
 
@@ -82,9 +79,8 @@ struct DuePings {
 
 pub(super) struct PeerMonitor {
     shared: Arc<Shared>,
-    peers: LiteMap<SocketAddr, PeerRecord>,
+    peers: LiteMap<SocketAddr, MonitoredPeer>,
     schedule: PingSchedule,
-    slow_peers: SlowPeerDetector<SocketAddr>,
     window_ends: Mono,
     /// Since when every tick was on time.
     awake_since: Mono,
@@ -107,7 +103,6 @@ impl PeerMonitor {
             shared,
             peers: LiteMap::new(),
             schedule: PingSchedule::default(),
-            slow_peers: SlowPeerDetector::default(),
             window_ends: Mono(0),
             awake_since: Mono(0),
             woke_at: None,
@@ -182,8 +177,7 @@ impl PeerMonitor {
                 peer,
                 last_ping: self.last_ping(peer),
                 is_used: self.shared.peers.used_at(slot).is_some_and(|at| now.mono.since(at) < USED_FOR),
-                // Doubted: a ping is unanswered, or the peer has failed to answer before and is not trusted again yet.
-                is_doubted: self.is_awaited(peer) || self.shared.peers.trust_of(peer) != Trust::Trusted,
+                is_doubted: self.is_awaited(peer) || self.shared.peers.is_at_least(peer, Verdict::Unstable),
                 is_urgent: !self.is_up_to_date(peer) || !is_fresh(),
             }
         });
@@ -227,12 +221,7 @@ impl PeerMonitor {
     pub(super) fn on_pong(&mut self, now: Now, from: SocketAddr, sent: Mono) {
         // Apply lost links first: if a worker has lost its link since, this answer is older than the loss.
         self.apply_lost_links();
-        self.update(from, |record| {
-            record.health.on_pong(now.mono, sent);
-            record.answered_at = record.answered_at.max(Some(sent));
-            record.pong_count += 1;
-            record.pong_micros += now.mono.since(sent).as_micros() as u64;
-        });
+        self.update(from, |health| health.on_pong(now.mono, sent));
     }
 
     /// Records the status in a peer's ping or pong, and applies its flushes.
@@ -254,12 +243,12 @@ impl PeerMonitor {
     }
 
     pub(super) fn on_link_lost(&mut self, now: Now, peer: SocketAddr) {
-        self.update(peer, |record| record.health.on_lost(now.mono));
+        self.update(peer, |health| health.on_lost(now.mono));
     }
 
     fn apply_lost_links(&mut self) {
         for (peer, at) in self.shared.peers.take_lost() {
-            self.update(peer, |record| record.health.on_lost(at));
+            self.update(peer, |health| health.on_lost(at));
         }
     }
 
@@ -268,50 +257,42 @@ impl PeerMonitor {
         self.awake_since = now.mono;
     }
 
-    /// Updates every peer's circuit breaker and latency, once a tick.
+    /// Adds the workers' measurements to every peer's record, and publishes the verdicts. Runs once a tick.
     pub(super) fn evaluate_health(&mut self, now: Now) {
         self.apply_lost_links();
 
         let slots = self.slots();
-        let awake_since = self.awake_since;
-        for peer in self.peers.keys().copied().collect::<Vec<_>>() {
-            let slot = slots.get(&peer).copied();
-            let unanswered_since = slot.and_then(|slot| self.shared.peers.waiting_since(now.mono, slot));
-            let answered_at = slot.and_then(|slot| self.shared.peers.answered_at(slot));
-
-            self.update(peer, |record| {
-                if let Some(at) = answered_at {
-                    record.health.on_progress(at);
-                }
-                record.health.evaluate(now.mono, unanswered_since, awake_since)
-            });
+        if now.mono >= self.window_ends {
+            self.window_ends = now.mono.after(LATENCY_WINDOW);
+            self.end_latency_window(&slots);
         }
 
-        if now.mono >= self.window_ends {
-            self.window_ends = now.mono.after(WINDOW);
-            self.evaluate_latency(&slots);
+        let topology = self.shared.topology();
+        for (address, peer) in self.peers.iter_mut() {
+            let slot = slots.get(address).copied();
+            if let Some(at) = slot.and_then(|slot| self.shared.peers.answered_at(slot)) {
+                peer.health.on_progress(at);
+            }
+
+            let unanswered_since = slot.and_then(|slot| self.shared.peers.waiting_since(now.mono, slot));
+            peer.health.evaluate(now.mono, unanswered_since, self.awake_since);
+            if slot.is_some_and(|slot| !topology.is_up(slot)) {
+                peer.health.on_absent(now.mono);
+            }
+            peer.publish(&self.shared, *address);
         }
     }
 
-    /// Ends a latency window: records each peer's mean reply time, and publishes which peers are slow.
-    fn evaluate_latency(&mut self, slots: &LiteMap<SocketAddr, Slot>) {
-        let Self { peers, slow_peers, .. } = self;
-        for (peer, record) in peers.iter_mut() {
-            let Some(slot) = slots.get(peer) else { continue };
-            let sums = self.shared.peers.latency_sums(*slot);
-            let request_latency = sums.mean_since(record.replies_before, REPLIES_MIN);
-            record.replies_before = sums;
-            let ping_latency = record.take_ping_latency();
-            if let Some(took) = request_latency.or(ping_latency) {
-                slow_peers.record(*peer, took);
+    fn end_latency_window(&mut self, slots: &LiteMap<SocketAddr, Slot>) {
+        let mut latencies = Vec::new();
+        for (address, peer) in self.peers.iter_mut() {
+            if let Some(slot) = slots.get(address) {
+                peer.health.latency.end_window(self.shared.peers.latency_sums(*slot));
             }
+            latencies.push(&mut peer.health.latency);
         }
 
-        slow_peers.evaluate();
-        let slow: Vec<SocketAddr> = slow_peers.slow().collect();
-        for peer in peers.keys() {
-            self.shared.peers.set_slow(*peer, slow.contains(peer));
-        }
+        compare_latencies(latencies);
     }
 
     fn slots(&self) -> LiteMap<SocketAddr, Slot> {
@@ -321,22 +302,11 @@ impl PeerMonitor {
         members.iter().filter_map(|member| address(member.slot)).collect()
     }
 
-    /// Changes a peer's record, and publishes its trust level and how often its circuit breaker has opened (`trips`).
-    fn update<T>(&mut self, peer: SocketAddr, change: impl FnOnce(&mut PeerRecord) -> T) {
-        let record = self.peers.entry(peer).or_default();
-        let trips_before = record.health.trips();
-        let trust_before = record.health.trust();
-
-        change(record);
-        let trips = record.health.trips();
-        let trust = record.health.trust();
-
-        // Publish only changes. A worker lowers the trust itself when it loses a link, and that must not be undone.
-        if trips != trips_before || trust != trust_before {
-            tracing::debug!(%peer, ?trust, "peer judged by its answers");
-            self.shared.peers.set_trust(peer, trust);
-            self.shared.peers.add_trips(trips - trips_before);
-        }
+    /// Changes a peer's record, and publishes its verdict.
+    fn update(&mut self, address: SocketAddr, change: impl FnOnce(&mut PeerRecord)) {
+        let peer = self.peers.entry(address).or_default();
+        change(&mut peer.health);
+        peer.publish(&self.shared, address);
     }
 
     fn last_ping(&self, peer: SocketAddr) -> Option<Mono> {
@@ -352,7 +322,7 @@ impl PeerMonitor {
     }
 
     fn answered_at(&self, peer: SocketAddr) -> Option<Mono> {
-        self.peers.get(&peer)?.answered_at
+        self.peers.get(&peer)?.health.answered_at()
     }
 
     /// Whether a peer and this node know each other's current status.
@@ -378,7 +348,6 @@ impl PeerMonitor {
 
         let addresses: BTreeSet<_> = members.iter().map(|member| member.id.peer).collect();
         self.peers.retain(|address, _| addresses.contains(address));
-        self.slow_peers.retain(|address| addresses.contains(address));
         self.shared.peers.retain(|address| addresses.contains(address));
         let names: BTreeSet<_> = members.iter().map(|member| member.id.name.as_str()).collect();
         self.shared.cluster.retain_ping_reports(|name| names.contains(name));

@@ -9,8 +9,8 @@
 //! | `addresses` | which process owns each node name, and which links are served |
 //! | `features` | what each peer supports |
 //! | `cluster_state`, `list_version` | what pings have reported, clock offsets and other rings; the node list that clients last got |
-//! | `peers`, `reply_stats` | circuit breakers and slow peers; each worker's measurements behind them |
-//! | `reachability` | which members a request may use, by gossip and circuit breakers together |
+//! | `peers`, `measurements` | the verdicts on peers; each worker's measurements behind them |
+//! | `reachability` | which members a request may use, by gossip and the verdicts together |
 //! | `availability` | whether this node and the cluster can serve, and the error texts if not |
 //! | `progress` | whether the members are getting their copies |
 //! | `heartbeat` | whether this process was paused for long |
@@ -26,10 +26,10 @@ mod features;
 mod heartbeat;
 mod lifecycle;
 mod list_version;
+mod measurements;
 mod peers;
 mod progress;
 mod reachability;
-mod reply_stats;
 mod topology;
 
 use dashmap::DashMap;
@@ -42,9 +42,9 @@ pub(super) use self::features::PeerFeatures;
 pub(super) use self::heartbeat::Heartbeat;
 pub(super) use self::lifecycle::Lifecycle;
 pub(crate) use self::list_version::AdvertisedList;
-pub(crate) use self::peers::{CALL_TIMEOUT, LatencySums, PeerHealth};
+pub(crate) use self::measurements::Measurements;
+pub(crate) use self::peers::{CALL_TIMEOUT, PeerHealth};
 pub use self::progress::CopyProgress;
-pub(crate) use self::reply_stats::ReplyStats;
 pub use self::topology::{Layout, Topology};
 pub(crate) use self::topology::{TopologyCache, TopologyPeer};
 

@@ -1,8 +1,7 @@
-//! The health of peers as seen in this process's own traffic: which to avoid, which are slow, and how fast each
-//! answers.
+//! The published [`Verdict`] on each peer, and the workers' measurements behind it.
 //!
 //! Workers record what they see, and the control thread evaluates it once per tick. So a request that stays on its node
-//! pays nothing for it. A peer's circuit breaker is its [`Trust`].
+//! pays nothing for it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,95 +13,66 @@ use memring_protocol::version::Slot;
 use parking_lot::Mutex;
 
 use super::SharedMap;
-use super::reply_stats::ReplyStats;
-use crate::cluster::health::Trust;
+use super::measurements::Measurements;
+use crate::cluster::health::{LatencySums, Verdict};
 use crate::now::Mono;
 
 /// A request without an answer counts as lost after this time. No operation waits longer.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The peers that are not trusted. Every request checks this map, and it is nearly always empty.
-#[derive(Debug, Default)]
-struct TrustMap {
-    peers: SharedMap<SocketAddr, Trust>,
-    /// The length of `peers`. While it is 0, no request takes the map's lock, which all threads share.
-    count: AtomicUsize,
-}
-
-impl TrustMap {
-    fn is_empty(&self) -> bool {
-        self.count.load(Ordering::Relaxed) == 0
-    }
-
-    fn trust_of(&self, peer: SocketAddr) -> Trust {
-        if self.is_empty() {
-            return Trust::Trusted;
-        }
-        self.peers.get(&peer).map_or(Trust::Trusted, |trust| *trust)
-    }
-
-    fn set(&self, peer: SocketAddr, trust: Trust) {
-        if trust == Trust::Trusted {
-            let is_removed = self.peers.remove(&peer).is_some();
-            if is_removed {
-                self.count.fetch_sub(1, Ordering::Relaxed);
-            }
-        } else {
-            let is_added = self.peers.insert(peer, trust).is_none();
-            if is_added {
-                self.count.fetch_add(1, Ordering::Relaxed);
-            }
-        }
-    }
-
-    fn retain(&self, keep: impl Fn(&SocketAddr) -> bool) {
-        self.peers.retain(|peer, _| {
-            let kept = keep(peer);
-            if !kept {
-                self.count.fetch_sub(1, Ordering::Relaxed);
-            }
-            kept
-        });
-    }
-}
-
-/// How many of a member's replies were measured, and how long they took together.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct LatencySums {
-    pub(crate) count: u64,
-    pub(crate) took_us: u64,
-}
-
-impl LatencySums {
-    /// The mean latency of the replies since `before`, if there were at least `count_min`.
-    pub(crate) fn mean_since(self, before: Self, count_min: u64) -> Option<Duration> {
-        let count = self.count.saturating_sub(before.count);
-        let took_us = self.took_us.saturating_sub(before.took_us);
-        (count >= count_min.max(1)).then(|| Duration::from_micros(took_us / count))
-    }
-}
-
-/// The circuit breakers and latency measurements of all peers, shared by the threads of a process.
+/// The verdicts and measurements of all peers, shared by the threads of a process.
 #[derive(Debug, Default)]
 pub(crate) struct PeerHealth {
-    doubted: TrustMap,
-    /// Used as a set: a slow peer is entered as `Doubted`.
-    slow: TrustMap,
+    /// A peer without an entry is healthy.
+    verdicts: SharedMap<SocketAddr, Verdict>,
+    /// How many peers are avoided, and how many are slow. While these are 0, no request takes the map's lock.
+    avoided: AtomicUsize,
+    slow: AtomicUsize,
     /// Peers whose links workers have lost since the control thread last looked: at most one entry for each peer.
     lost: SharedMap<SocketAddr, Mono>,
     /// One for each worker.
-    replies: Mutex<LiteMap<u16, Arc<ReplyStats>>>,
+    replies: Mutex<LiteMap<u16, Arc<Measurements>>>,
     /// How often this node began to avoid a peer.
     trips: AtomicU64,
 }
 
 impl PeerHealth {
-    pub(crate) fn trust_of(&self, peer: SocketAddr) -> Trust {
-        self.doubted.trust_of(peer)
+    pub(crate) fn verdict(&self, peer: SocketAddr) -> Verdict {
+        self.verdicts.get(&peer).map_or(Verdict::Healthy, |verdict| *verdict)
     }
 
-    pub(crate) fn set_trust(&self, peer: SocketAddr, trust: Trust) {
-        self.doubted.set(peer, trust);
+    /// Whether a peer has this verdict, by which it is avoided, or a worse one.
+    #[inline]
+    pub(crate) fn is_at_least(&self, peer: SocketAddr, verdict: Verdict) -> bool {
+        debug_assert!(verdict.is_avoided(), "the count covers only avoided peers");
+        self.avoided.load(Ordering::Relaxed) > 0 && self.verdict(peer) >= verdict
+    }
+
+    pub(crate) fn set_verdict(&self, peer: SocketAddr, verdict: Verdict) {
+        self.change_verdict(peer, |_| verdict);
+    }
+
+    fn change_verdict(&self, peer: SocketAddr, change: impl FnOnce(Verdict) -> Verdict) {
+        let mut verdict = self.verdicts.entry(peer).or_default();
+        let before = *verdict;
+        *verdict = change(before);
+        self.recount(before, *verdict);
+    }
+
+    fn recount(&self, before: Verdict, after: Verdict) {
+        let count_of = |verdict| match verdict {
+            Verdict::Healthy => None,
+            Verdict::Slow => Some(&self.slow),
+            Verdict::Unstable | Verdict::Silent | Verdict::Unreachable => Some(&self.avoided),
+        };
+
+        // In this order, the count is never 0 while the peer is avoided.
+        if let Some(count) = count_of(after) {
+            count.fetch_add(1, Ordering::Relaxed);
+        }
+        if let Some(count) = count_of(before) {
+            count.fetch_sub(1, Ordering::Relaxed);
+        }
     }
 
     pub(in crate::state) fn trips(&self) -> u64 {
@@ -113,23 +83,13 @@ impl PeerHealth {
         self.trips.fetch_add(count, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_slow(&self, peer: SocketAddr) -> bool {
-        self.slow.trust_of(peer) != Trust::Trusted
-    }
-
     pub(crate) fn none_is_slow(&self) -> bool {
-        self.slow.is_empty()
-    }
-
-    pub(crate) fn set_slow(&self, peer: SocketAddr, is_slow: bool) {
-        self.slow.set(peer, if is_slow { Trust::Doubted } else { Trust::Trusted });
+        self.slow.load(Ordering::Relaxed) == 0
     }
 
     /// A worker has lost its link to a peer. The peer is avoided at once, and the control thread learns of it.
     pub(crate) fn on_link_lost(&self, peer: SocketAddr, now: Mono) {
-        if self.trust_of(peer) == Trust::Trusted {
-            self.set_trust(peer, Trust::Doubted);
-        }
+        self.change_verdict(peer, |verdict| verdict.max(Verdict::Unstable));
         self.lost.insert(peer, now);
     }
 
@@ -145,18 +105,23 @@ impl PeerHealth {
     }
 
     pub(crate) fn retain(&self, keep: impl Fn(&SocketAddr) -> bool) {
-        self.doubted.retain(&keep);
-        self.slow.retain(&keep);
+        self.verdicts.retain(|peer, verdict| {
+            let is_kept = keep(peer);
+            if !is_kept {
+                self.recount(*verdict, Verdict::Healthy);
+            }
+            is_kept
+        });
     }
 
     /// How many peers are avoided, and how many are slow.
     pub(in crate::state) fn counts(&self) -> (usize, usize) {
-        (self.doubted.count.load(Ordering::Relaxed), self.slow.count.load(Ordering::Relaxed))
+        (self.avoided.load(Ordering::Relaxed), self.slow.load(Ordering::Relaxed))
     }
 
-    /// Returns the reply statistics of one worker. Only its own thread may write to it.
-    pub(crate) fn replies_of(&self, worker: u16) -> Arc<ReplyStats> {
-        Arc::clone(self.replies.lock().entry(worker).or_insert_with(|| Arc::new(ReplyStats::new())))
+    /// Returns the measurements of one worker. Only its own thread may write to them.
+    pub(crate) fn replies_of(&self, worker: u16) -> Arc<Measurements> {
+        Arc::clone(self.replies.lock().entry(worker).or_insert_with(|| Arc::new(Measurements::new())))
     }
 
     /// Returns the start of the longest time for which any worker has waited for a reply from a member. A stalled
@@ -201,27 +166,27 @@ mod tests {
     #[test]
     fn a_peer_is_avoided_until_it_is_not_or_is_forgotten() {
         let (peers, a, b) = (PeerHealth::default(), address(1), address(2));
-        let trusts = || [a, b].map(|peer| peers.trust_of(peer));
-        for (peer, trust, expected, count) in [
-            (a, Trust::Silent, [Trust::Silent, Trust::Trusted], 1),
-            (a, Trust::Doubted, [Trust::Doubted, Trust::Trusted], 1),
-            (b, Trust::Silent, [Trust::Doubted, Trust::Silent], 2),
-            (a, Trust::Trusted, [Trust::Trusted, Trust::Silent], 1),
-            (a, Trust::Trusted, [Trust::Trusted, Trust::Silent], 1),
+        let verdicts = || [a, b].map(|peer| peers.verdict(peer));
+        for (peer, verdict, expected, count) in [
+            (a, Verdict::Silent, [Verdict::Silent, Verdict::Healthy], 1),
+            (a, Verdict::Unstable, [Verdict::Unstable, Verdict::Healthy], 1),
+            (b, Verdict::Silent, [Verdict::Unstable, Verdict::Silent], 2),
+            (a, Verdict::Healthy, [Verdict::Healthy, Verdict::Silent], 1),
+            (a, Verdict::Healthy, [Verdict::Healthy, Verdict::Silent], 1),
         ] {
-            peers.set_trust(peer, trust);
-            assert_eq!((trusts(), peers.counts().0), (expected, count));
+            peers.set_verdict(peer, verdict);
+            assert_eq!((verdicts(), peers.counts().0), (expected, count));
         }
         peers.on_link_lost(a, Mono(7));
         peers.on_link_lost(b, Mono(8));
-        assert_eq!(trusts(), [Trust::Doubted, Trust::Silent], "a lost link breaks no silence");
+        assert_eq!(verdicts(), [Verdict::Unstable, Verdict::Silent], "a lost link breaks no silence");
         let mut lost = peers.take_lost();
         lost.sort_unstable();
         assert_eq!((lost, peers.take_lost()), (vec![(a, Mono(7)), (b, Mono(8))], Vec::new()));
-        peers.set_slow(a, true);
-        assert!(peers.is_slow(a) && !peers.is_slow(b) && !peers.none_is_slow());
+        peers.set_verdict(a, Verdict::Slow);
+        assert_eq!(peers.counts(), (1, 1));
         peers.retain(|address| *address == b);
-        assert_eq!((trusts(), peers.counts()), ([Trust::Trusted, Trust::Silent], (1, 0)));
+        assert_eq!((verdicts(), peers.counts()), ([Verdict::Healthy, Verdict::Silent], (1, 0)));
     }
 
     #[test]

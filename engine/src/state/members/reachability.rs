@@ -1,4 +1,4 @@
-//! Which members a request may use. This combines gossip's view in the [`Topology`] with this node's own [`Trust`].
+//! Which members a request may use. This combines gossip's view in the [`Topology`] with this node's own [`Verdict`].
 //!
 //! Each of these tests implies the next: `is_usable`, `can_answer`, `may_query`.
 
@@ -6,27 +6,26 @@ use memring_protocol::key::Partition;
 use memring_protocol::ring::MemberState;
 use memring_protocol::version::Slot;
 
-use super::topology::{Topology, TopologyPeer};
-use crate::cluster::health::Trust;
+use super::topology::Topology;
+use crate::cluster::health::Verdict;
 use crate::now::Mono;
 use crate::state::Shared;
 use crate::state::copies::LastWriter;
 
 impl Shared {
-    /// Whether a member is a first choice for requests: gossip has it as up, and its circuit breaker is closed.
+    /// Whether a member is a first choice for requests: gossip has it as up, and this node does not avoid it.
     pub(crate) fn is_usable(&self, topology: &Topology, slot: Slot) -> bool {
         if Some(slot) == topology.me() {
             return true;
         }
 
-        let is_trusted = |peer: &TopologyPeer| self.peers.trust_of(peer.address) == Trust::Trusted;
-        topology.is_up(slot) && topology.peer(slot).is_some_and(is_trusted)
+        topology.is_up(slot) && !self.is_judged(topology, slot, Verdict::Unstable)
     }
 
     /// Whether a member may be queried as a last choice. Silent and failed members may not, because no operation should
     /// wait for them.
     pub(crate) fn may_query(&self, topology: &Topology, slot: Slot) -> bool {
-        Some(slot) == topology.me() || (topology.peer(slot).is_some() && !self.is_unreachable(topology, slot))
+        Some(slot) == topology.me() || (topology.peer(slot).is_some() && !self.is_silent(topology, slot))
     }
 
     /// Whether a member may be queried and gossip has it as up, so that a reply is likely.
@@ -34,10 +33,10 @@ impl Shared {
         topology.is_up(slot) && self.may_query(topology, slot)
     }
 
-    /// Whether gossip has a member as failed, or its circuit breaker as silent.
-    pub(crate) fn is_unreachable(&self, topology: &Topology, slot: Slot) -> bool {
+    /// Whether gossip has a member as failed, or this node as silent.
+    pub(crate) fn is_silent(&self, topology: &Topology, slot: Slot) -> bool {
         let Some(peer) = topology.peer(slot) else { return false };
-        peer.state == MemberState::Failed || self.peers.trust_of(peer.address) == Trust::Silent
+        peer.state == MemberState::Failed || self.peers.is_at_least(peer.address, Verdict::Silent)
     }
 
     /// Whether a member is down, as far as an operator is concerned. Gossip declares a suspect failed only when others
@@ -47,14 +46,20 @@ impl Shared {
         !topology.is_up(slot) || (is_suspect && !self.is_usable(topology, slot))
     }
 
-    pub(crate) fn is_partition_unreachable(&self, topology: &Topology, partition: Partition) -> bool {
+    pub(crate) fn is_partition_silent(&self, topology: &Topology, partition: Partition) -> bool {
         let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         topology.has_lost(partition)
-            || replicas.iter().all(|slot| Some(*slot) != topology.me() && self.is_unreachable(topology, *slot))
+            || replicas.iter().all(|slot| Some(*slot) != topology.me() && self.is_silent(topology, *slot))
     }
 
     pub(crate) fn is_slow(&self, topology: &Topology, slot: Slot) -> bool {
-        !self.peers.none_is_slow() && topology.peer(slot).is_some_and(|peer| self.peers.is_slow(peer.address))
+        !self.peers.none_is_slow()
+            && topology.peer(slot).is_some_and(|peer| self.peers.verdict(peer.address) == Verdict::Slow)
+    }
+
+    #[inline]
+    fn is_judged(&self, topology: &Topology, slot: Slot, at_least: Verdict) -> bool {
+        topology.peer(slot).is_some_and(|peer| self.peers.is_at_least(peer.address, at_least))
     }
 
     /// Whether to read a partition from the replica that takes its writes. While other replicas may lack its last

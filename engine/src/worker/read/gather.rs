@@ -337,7 +337,7 @@ impl<'a> KeyReader<'a> {
         }
 
         if !all_usable {
-            candidates.retain(|slot| !self.shared.is_unreachable(topology, *slot));
+            candidates.retain(|slot| !self.shared.is_silent(topology, *slot));
         }
         candidates
     }

@@ -10,17 +10,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use memring_messages::{Message, Reply, Request};
+use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 use memring_protocol::message::{RequestId, WriteReply};
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
 use super::context::Context;
-use super::peer_load::PeerLoads;
 use super::purpose::{Purpose, hops_of};
 use super::slab::{Slab, SlabKey};
 use crate::effect::Effect;
 use crate::now::Mono;
-use crate::state::members::{CALL_TIMEOUT, ReplyStats};
+use crate::state::members::{CALL_TIMEOUT, Measurements};
 
 /// A call that has waited this long is checked: its peer may be silent by now.
 const CHECK_AFTER: Duration = Duration::from_millis(100);
@@ -42,6 +42,9 @@ const CALLS_MAX: usize = 1 << GENERATION_SHIFT;
 
 /// Deadlines of answered calls are removed when there are more than this.
 const DEADLINES_SWEPT_ABOVE: usize = 1024;
+
+/// The memory that a leader holds for a write, besides its value.
+const WRITE_OVERHEAD_BYTES: usize = 512;
 
 /// Whom a call went to, and which operation waits for the reply.
 #[derive(Clone, Debug)]
@@ -79,21 +82,25 @@ pub(crate) struct Calls {
     deadlines: VecDeque<CallDeadline>,
     /// When the waiting calls were last checked.
     checked_at: Mono,
-    /// Reply statistics for the control thread, which derives each peer's health from them.
-    replies: Arc<ReplyStats>,
-    pub(crate) peers: PeerLoads,
+    pub(crate) peers: Arc<Measurements>,
+    in_flight_bytes_max: usize,
 }
 
 impl Calls {
-    pub(crate) fn new(thread: u16, replies: Arc<ReplyStats>, in_flight_bytes_max: usize) -> Self {
+    pub(crate) fn new(thread: u16, peers: Arc<Measurements>, in_flight_bytes_max: usize) -> Self {
         Self {
             thread: u64::from(thread) << THREAD_SHIFT,
             open: Slab::new(GENERATIONS),
             deadlines: VecDeque::new(),
             checked_at: Mono(0),
-            replies,
-            peers: PeerLoads::new(in_flight_bytes_max),
+            peers,
+            in_flight_bytes_max,
         }
+    }
+
+    #[inline]
+    pub(super) fn is_lagging(&self, slot: Slot) -> bool {
+        self.peers.is_lagging(slot, self.in_flight_bytes_max)
     }
 
     /// Opens a call and returns its id. Gives the call back if too many are open.
@@ -103,11 +110,11 @@ impl Calls {
         }
 
         if call.purpose.is_prompt() {
-            self.replies.on_sent(call.slot, now);
+            self.peers.on_sent(call.slot, now);
         } else if call.purpose.is_rerouted() {
-            self.replies.on_relied_on(call.slot, now);
+            self.peers.on_relied_on(call.slot, now);
         }
-        self.peers.on_opened(call.slot, write_bytes);
+        self.peers.add_lag(call.slot, write_bytes);
 
         let open = OpenCall { call, sent_at: now, write_bytes, has_progressed: false, is_large: false };
         let key = self.open.insert(open);
@@ -143,15 +150,14 @@ impl Calls {
         let open = self.open.remove(slab_key(id))?;
         let slot = open.call.slot;
 
-        self.peers.on_closed(slot, open.write_bytes);
+        self.peers.remove_lag(slot, open.write_bytes);
         if open.call.purpose.is_prompt() {
-            self.replies.on_answered(slot, open.sent_at, now, !open.is_large);
-            self.peers.on_answered(now, slot, open.sent_at);
+            self.peers.on_answered(slot, open.sent_at, now, !open.is_large);
         } else {
-            self.replies.on_relayed_answer(slot, now);
+            self.peers.on_relayed_answer(slot, now);
             // A write that has failed may have waited for a dead replica, which says nothing about its leader's load.
             if matches!(reply, Some(Reply::Write(WriteReply::Done(_) | WriteReply::Ordered(_)) | Reply::Ordered(..))) {
-                self.peers.on_answered(now, slot, open.sent_at);
+                self.peers.sample_queue(slot, open.sent_at, now);
             }
         }
 
@@ -196,7 +202,7 @@ impl Calls {
 
         let slot = open.call.slot;
         let purpose = open.call.purpose.clone();
-        self.replies.on_progress(slot, now);
+        self.peers.on_progress(slot, now);
         Some((slot, purpose))
     }
 
@@ -220,9 +226,9 @@ impl Calls {
         self.drop_answered();
 
         for open in &calls {
-            self.peers.on_closed(open.call.slot, open.write_bytes);
+            self.peers.remove_lag(open.call.slot, open.write_bytes);
             if open.call.purpose.is_prompt() {
-                self.replies.on_abandoned(open.call.slot);
+                self.peers.on_abandoned(open.call.slot);
             }
         }
 
@@ -231,7 +237,7 @@ impl Calls {
 
     /// The peers of the calls that have waited for [`CHECK_AFTER`], each once.
     pub(crate) fn overdue(&mut self, now: Mono) -> SmallVec<[(Slot, SocketAddr); 4]> {
-        self.replies.on_checked(self.next_deadline().unwrap_or(now), now);
+        self.peers.on_checked(self.next_deadline().unwrap_or(now), now);
         self.checked_at = now;
 
         let mut peers = SmallVec::new();
@@ -302,6 +308,11 @@ impl Context<'_> {
         hops.increment();
         Ok((peer, id))
     }
+}
+
+/// Returns what a replicated write adds to a replica's lag. Fragmented values have a limit of their own on each link.
+pub(crate) fn write_bytes(value_len: usize) -> u32 {
+    (WRITE_OVERHEAD_BYTES + value_len.min(UNFRAGMENTED_BYTES_MAX)) as u32
 }
 
 fn slab_key(id: RequestId) -> SlabKey {

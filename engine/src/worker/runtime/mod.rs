@@ -7,7 +7,6 @@ pub(crate) mod calls;
 pub(crate) mod context;
 pub(crate) mod loads;
 pub(crate) mod ops;
-pub(crate) mod peer_load;
 pub(crate) mod purpose;
 pub(crate) mod reply_buffers;
 pub(crate) mod retry_budget;

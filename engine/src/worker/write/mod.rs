@@ -185,7 +185,7 @@ impl<P> Writes<P> {
     /// Sends the write to the replica that is most likely the leader. If none is usable, retries after a short delay.
     fn attempt(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
-        if ctx.mono() >= write.deadline || ctx.shared.is_partition_unreachable(ctx.topology, write.key.partition()) {
+        if ctx.mono() >= write.deadline || ctx.shared.is_partition_silent(ctx.topology, write.key.partition()) {
             return self.give_up(ctx, id);
         }
 

@@ -28,9 +28,9 @@ use crate::cluster::quorum::{Quorum, QuorumState, Slots};
 use crate::effect::{Effect, PartialSend, Receivers};
 use crate::now::Mono;
 use crate::state::Topology;
+use crate::worker::runtime::calls::write_bytes;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
-use crate::worker::runtime::peer_load::write_bytes;
 use crate::worker::runtime::purpose::Purpose;
 
 /// A replica that has not acknowledged a write after this time gets a hint, whatever the client's answer was. A large

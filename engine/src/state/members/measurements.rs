@@ -1,12 +1,14 @@
-//! What one worker measures of each member: since when it waits for a reply, and how long replies take.
+//! What one worker measures of each member: since when it waits for a reply, how long replies take, and how many
+//! writes are unacknowledged.
 //!
 //! Only the worker writes these numbers. [`PeerHealth`](super::PeerHealth) combines those of all workers.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use memring_protocol::version::{SLOTS_MAX, Slot};
 
+use crate::cluster::health::{Queue, is_lagging};
 use crate::now::Mono;
 
 /// A worker that checks its waiting calls this much too late is stalled: it is overloaded, or gets no processor.
@@ -16,20 +18,58 @@ const STALLED_AFTER: Duration = Duration::from_millis(150);
 /// reply was lost, and is no sign of silence.
 const NOT_WAITING: u64 = u64::MAX;
 
-/// One worker's reply statistics for each member, covering the requests that a peer can answer without other nodes.
-#[derive(Debug)]
-pub(crate) struct ReplyStats {
+/// The round-trip time is the lowest latency in one to two of these intervals, so it follows a change of the route.
+const ROUND_TRIP_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The longest round-trip time that is believed. A queue that never empties would otherwise raise it without end.
+const ROUND_TRIP_US_MAX: u64 = 100_000;
+
+/// One worker's measurements of each member.
+#[derive(Debug, Default)]
+pub(crate) struct Measurements {
     /// By slot.
-    each: Box<[PeerReplyStats]>,
+    each: Box<[PeerMeasurements]>,
     /// When the worker last checked its waiting calls, and when its last stall ended.
     checked_at: AtomicU64,
     resumed_at: AtomicU64,
+    /// No member with this slot number or a higher one has answered.
+    slots_sampled: AtomicUsize,
+    round_trip_interval_ends: AtomicU64,
 }
 
-impl ReplyStats {
+impl Measurements {
     pub(super) fn new() -> Self {
-        let each = (0..SLOTS_MAX).map(|_| PeerReplyStats::default()).collect();
-        Self { each, checked_at: AtomicU64::new(0), resumed_at: AtomicU64::new(0) }
+        let unused = |_| PeerMeasurements {
+            lowest_us: ROUND_TRIP_US_MAX.into(),
+            previous_lowest_us: ROUND_TRIP_US_MAX.into(),
+            ..PeerMeasurements::default()
+        };
+        Self { each: (0..SLOTS_MAX).map(unused).collect(), ..Self::default() }
+    }
+
+    pub(crate) fn is_busy(&self, now: Mono, slot: Slot) -> bool {
+        self.of(slot).queue(now).is_busy()
+    }
+
+    #[inline]
+    pub(crate) fn is_lagging(&self, slot: Slot, in_flight_bytes_max: usize) -> bool {
+        let stats = self.of(slot);
+        let unacknowledged_bytes = stats.unacknowledged_bytes.load(Ordering::Relaxed) as usize;
+        is_lagging(unacknowledged_bytes, stats.latency_us.load(Ordering::Relaxed), in_flight_bytes_max)
+    }
+
+    pub(crate) fn any_is_congested(&self, now: Mono) -> bool {
+        let peers = &self.each[..self.slots_sampled.load(Ordering::Relaxed)];
+
+        if now.0 >= self.round_trip_interval_ends.load(Ordering::Relaxed) {
+            self.round_trip_interval_ends.store(now.after(ROUND_TRIP_INTERVAL).0, Ordering::Relaxed);
+            for peer in peers {
+                let lowest_us = peer.lowest_us.swap(ROUND_TRIP_US_MAX, Ordering::Relaxed);
+                peer.previous_lowest_us.store(lowest_us, Ordering::Relaxed);
+            }
+        }
+
+        peers.iter().any(|peer| peer.queue(now).is_congested())
     }
 
     pub(super) fn is_stalled(&self, now: Mono) -> bool {
@@ -49,7 +89,7 @@ impl ReplyStats {
         self.checked_at.store(now.0, Ordering::Release);
     }
 
-    pub(super) fn of(&self, slot: Slot) -> &PeerReplyStats {
+    pub(super) fn of(&self, slot: Slot) -> &PeerMeasurements {
         &self.each[slot.index()]
     }
 
@@ -63,6 +103,19 @@ impl ReplyStats {
 
         stats.last_sent.store(now.0, Ordering::Relaxed);
         add(&stats.unanswered, 1);
+    }
+
+    /// Adds a replicated write to the member's lag.
+    #[inline]
+    pub(crate) fn add_lag(&self, slot: Slot, write_bytes: u32) {
+        add(&self.of(slot).unacknowledged_bytes, write_bytes.into());
+    }
+
+    /// Removes a write from the member's lag, because it is acknowledged or lost.
+    #[inline]
+    pub(crate) fn remove_lag(&self, slot: Slot, write_bytes: u32) {
+        let lag = &self.of(slot).unacknowledged_bytes;
+        lag.store(lag.load(Ordering::Relaxed) - u64::from(write_bytes), Ordering::Relaxed);
     }
 
     /// Records a request that needs other nodes too, so that its latency does not reflect on the member.
@@ -82,10 +135,28 @@ impl ReplyStats {
         let silent_since = if is_last { NOT_WAITING } else { now.0 };
         stats.silent_since.store(silent_since, Ordering::Relaxed);
 
+        let latency_us = self.sample_queue(slot, sent_at, now);
         if measures_latency {
             add(&stats.count, 1);
-            add(&stats.took_us, now.since(sent_at).as_micros() as u64);
+            add(&stats.took_us, latency_us);
         }
+    }
+
+    /// Records and returns the latency of a reply, as a sample of the queue on the link.
+    #[inline]
+    pub(crate) fn sample_queue(&self, slot: Slot, sent_at: Mono, now: Mono) -> u64 {
+        let stats = self.of(slot);
+        let latency_us = now.0.saturating_sub(sent_at.0);
+        stats.sampled_at.store(now.0, Ordering::Relaxed);
+        stats.latency_us.store(latency_us, Ordering::Relaxed);
+
+        if latency_us < stats.lowest_us.load(Ordering::Relaxed) {
+            stats.lowest_us.store(latency_us, Ordering::Relaxed);
+        }
+        if slot.index() >= self.slots_sampled.load(Ordering::Relaxed) {
+            self.slots_sampled.store(slot.index() + 1, Ordering::Relaxed);
+        }
+        latency_us
     }
 
     /// Records the reply to a request that needed other nodes too.
@@ -115,7 +186,7 @@ impl ReplyStats {
 
 /// Written by one thread, without locked instructions.
 #[derive(Debug, Default)]
-pub(super) struct PeerReplyStats {
+pub(super) struct PeerMeasurements {
     unanswered: AtomicU64,
     /// When the oldest open request since the last reply was sent, or [`NOT_WAITING`].
     silent_since: AtomicU64,
@@ -126,9 +197,24 @@ pub(super) struct PeerReplyStats {
     /// The replies whose latency was measured, and their total time.
     count: AtomicU64,
     took_us: AtomicU64,
+    /// The last sample of the queue, and when it was taken.
+    latency_us: AtomicU64,
+    sampled_at: AtomicU64,
+    /// The lowest latency in this interval and in the last one.
+    lowest_us: AtomicU64,
+    previous_lowest_us: AtomicU64,
+    unacknowledged_bytes: AtomicU64,
 }
 
-impl PeerReplyStats {
+impl PeerMeasurements {
+    fn queue(&self, now: Mono) -> Queue {
+        Queue {
+            latency_us: self.latency_us.load(Ordering::Relaxed),
+            age_us: now.0.saturating_sub(self.sampled_at.load(Ordering::Relaxed)),
+            round_trip_us: self.lowest_us.load(Ordering::Relaxed).min(self.previous_lowest_us.load(Ordering::Relaxed)),
+        }
+    }
+
     fn waiting_since(&self) -> Option<Mono> {
         let since = self.silent_since.load(Ordering::Relaxed);
         (self.unanswered.load(Ordering::Relaxed) > 0 && since != NOT_WAITING).then_some(Mono(since))

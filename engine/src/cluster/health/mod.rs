@@ -1,0 +1,115 @@
+//! Judges a peer by this node's own traffic. This file has all verdicts and their limits, and "Judging a peer" in
+//! docs/design.md says what follows from each.
+//!
+//! Workers measure their calls. The control thread adds its pings in a [`PeerRecord`], and publishes one [`Verdict`] for
+//! all threads. Each worker has its own link to the peer, so it judges the [`Queue`] on that link itself.
+//!
+//! Unlike gossip's decision about who is alive, a verdict is local to the node and moves no data.
+
+mod latency;
+mod record;
+
+use std::time::Duration;
+
+pub use self::latency::{Latency, LatencySums, compare_latencies};
+pub use self::record::PeerRecord;
+
+/// How often to ping a peer in use. It is also the shortest interval for any other peer.
+pub const PING_EVERY: Duration = Duration::from_millis(100);
+
+/// How long a peer may leave a request unanswered that needs no waiting. With [`PING_EVERY`] and the caller's tick, a
+/// peer is avoided within half a second of its last reply.
+pub const SILENCE_MAX: Duration = Duration::from_millis(350);
+
+/// How long a request may stay unanswered while the peer answers others. One of its threads or links may be stuck.
+const PARTIAL_SILENCE_MAX: Duration = Duration::from_secs(1);
+
+/// How long a peer stays [`Verdict::Silent`] before it is unreachable. A shorter stall delays writes, but fails none.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(1);
+
+/// The shortest trial: the time over which an avoided peer must answer its pings.
+const TRIAL_MIN: Duration = Duration::from_millis(200);
+
+/// The longest trial. The time doubles with each relapse up to this.
+pub const TRIAL_MAX: Duration = Duration::from_secs(3);
+
+/// A fault within this time after a trial counts as a relapse.
+pub const RELAPSE_WINDOW: Duration = Duration::from_secs(10);
+
+/// How long latencies are collected before peers are compared.
+pub const LATENCY_WINDOW: Duration = Duration::from_millis(500);
+
+/// A slow peer takes at least this many times as long as the median of the others.
+const SLOW_FACTOR: u64 = 5;
+
+/// A slow peer takes at least this long, because clients do not notice less.
+const SLOW_US_MIN: u64 = 5_000;
+
+/// A reply that takes this long has waited in a queue.
+const QUEUED_US: u64 = 20_000;
+
+/// A peer that has not answered for this long may be dead, and so does not count as busy.
+const QUIET_US: u64 = 100_000;
+
+/// How far a replica may be behind, beyond the writes that clients wait for.
+const LAG_BYTES_MAX: usize = 4 << 20;
+
+/// A replica that takes this long to answer may be behind by only [`LATE_LAG_BYTES_MAX`]. The replies to its own
+/// requests wait in the same queue.
+const LATE_US: u64 = 250_000;
+const LATE_LAG_BYTES_MAX: usize = 1 << 20;
+
+/// How well a peer answers this node, from best to worst.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub enum Verdict {
+    /// It gets requests, and may be given partitions to lead.
+    #[default]
+    Healthy,
+    /// It answers much later than the others, and is queried last.
+    Slow,
+    /// Its connection was lost, or it has just begun to answer again. It is used only if no other replica is left.
+    Unstable,
+    /// It does not answer, so it gets only pings. A write that cannot do without it waits for its return.
+    Silent,
+    /// It has been silent for long. What cannot do without it fails at once.
+    Unreachable,
+}
+
+impl Verdict {
+    /// Whether requests go to other replicas if they can.
+    #[inline]
+    pub fn is_avoided(self) -> bool {
+        self >= Self::Unstable
+    }
+}
+
+/// What a worker's latest calls show about the queue on its link to a peer.
+#[derive(Clone, Copy, Debug)]
+pub struct Queue {
+    /// The latency of the last reply.
+    pub latency_us: u64,
+    /// How long ago that reply arrived.
+    pub age_us: u64,
+    /// The lowest recent latency.
+    pub round_trip_us: u64,
+}
+
+impl Queue {
+    /// Whether the peer answers, but late. Operations then wait for it, and do not start again.
+    pub fn is_busy(self) -> bool {
+        self.latency_us >= QUEUED_US && self.age_us < QUIET_US
+    }
+
+    /// Whether the peer is busy beyond what its distance explains. The worker then admits fewer requests.
+    pub fn is_congested(self) -> bool {
+        // A forwarded write takes two round trips.
+        self.is_busy() && self.latency_us >= 2 * self.round_trip_us + QUEUED_US
+    }
+}
+
+/// Whether so many writes wait for a replica's acknowledgement that it gets hints for those that can do without it.
+#[inline]
+pub fn is_lagging(unacknowledged_bytes: usize, latency_us: u64, in_flight_bytes_max: usize) -> bool {
+    unacknowledged_bytes > LATE_LAG_BYTES_MAX
+        && (latency_us >= LATE_US || unacknowledged_bytes > in_flight_bytes_max + LAG_BYTES_MAX)
+}
