@@ -47,6 +47,8 @@ impl Features {
     pub const WRITE_IDS: Self = Self(1 << 16);
     /// Reports on earlier runs, by which an outdated snapshot is refused.
     pub const RUN_REPORTS: Self = Self(1 << 17);
+    /// Reports on links, pre-votes, and reads of copies that are being verified.
+    pub const PARTIAL_FAILURES: Self = Self(1 << 18);
 
     // These were released without a bit, so each shares that of another feature of its release.
 
@@ -78,7 +80,7 @@ impl Features {
     /// Release 0.3.0.
     pub const V0_3: Self = Self::V0_2_DECEMBER_29.with(Self::KEYLESS_WITNESSES).with(Self::PARTIAL_ENTRIES);
     /// What this build supports.
-    pub const CURRENT: Self = Self::V0_3.with(Self::WRITE_IDS).with(Self::RUN_REPORTS);
+    pub const CURRENT: Self = Self::V0_3.with(Self::WRITE_IDS).with(Self::RUN_REPORTS).with(Self::PARTIAL_FAILURES);
 
     /// Whether the set has all of `features`.
     #[inline]

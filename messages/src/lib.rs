@@ -5,7 +5,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `message`, `write`, `lineage`, `runs`, `anti_entropy`, `status` | the messages |
+//! | `message`, `write`, `lineage`, `links`, `runs`, `anti_entropy`, `status` | the messages |
 //! | `features` | what a peer supports, and what each release does |
 //! | `compat` | converts to and from the published types, and leaves out what an older peer cannot decode |
 //! | [`wire`] | messages to frames and back, for the server and the simulator |
@@ -16,6 +16,7 @@ mod anti_entropy;
 mod compat;
 mod features;
 mod lineage;
+mod links;
 mod message;
 mod runs;
 mod status;
@@ -25,6 +26,7 @@ mod write;
 pub use self::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest, DigestKind, DigestQuery};
 pub use self::features::{Features, RELEASES};
 pub use self::lineage::{LINEAGE_RECORDS_MAX, Lineage, LineageQuery, LineageRecord, Parent, Retry, WriteId};
+pub use self::links::LinkReport;
 pub use self::message::{LeadOffer, Message, ReadRequest, Reply, Request};
 pub use self::runs::{RunQuery, RunReport, SeenMembers};
 pub use self::status::{ClientPorts, FeedAnnouncement, ListVersion, StatsReply};

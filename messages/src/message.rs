@@ -16,6 +16,7 @@ use memring_protocol::version::{Slot, Version};
 use crate::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest};
 use crate::features::Features;
 use crate::lineage::{Lineage, LineageQuery, LineageRecord};
+use crate::links::LinkReport;
 use crate::runs::{RunQuery, RunReport};
 use crate::status::{FeedAnnouncement, StatsReply};
 use crate::write::{Replicate, WriteRequest};
@@ -60,6 +61,8 @@ pub enum Request {
     LogFlush(FlushNotice),
     /// Finds the differences between the sender's and the receiver's copies.
     AntiEntropy(AntiEntropyRequest),
+    /// The sender and the faults of its links. Answered with those of the receiver.
+    Links(Slot, Box<LinkReport>),
     /// Offers to lead the partitions of the receiver, which is slow.
     OfferToLead(LeadOffer),
     /// Names items that clients read on the sender, so that the receiver keeps them.
@@ -97,6 +100,8 @@ pub enum Reply {
     Fetch(FetchReply),
     /// What the node knows about earlier runs.
     LastRun(Box<RunReport>),
+    /// The faults of the node's links.
+    Links(Box<LinkReport>),
     /// The node's prefix flushes.
     Prefixes(Box<PrefixReply>),
     /// The differences between the copies.
@@ -144,6 +149,7 @@ impl Request {
             Self::Read(_) | Self::Compare(_) | Self::Write(_) | Self::Replicate(_) => Features::NONE,
             Self::Fetch(_) | Self::FlushState(_) => Features::NONE,
             Self::Lineage(_) => Features::WRITE_IDS,
+            Self::Links(..) => Features::PARTIAL_FAILURES,
             Self::Touch(..) | Self::Refetch(_) => Features::DISKS,
             Self::Recovery(_) | Self::LastRun(_) => Features::DELTAS,
             Self::Prefixes(_) => Features::PREFIX_FLUSHES,

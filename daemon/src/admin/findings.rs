@@ -11,7 +11,8 @@ use memring_server::telemetry::recent::SAMPLE_PERIOD;
 use super::fan_out::QueryError;
 use super::{Admin, fan_out};
 use crate::doctor::{
-    self, DoctorFinding, DoctorNote, NodeReport, NodeResult, ReportedMember, RingStatus, SETTINGS, STATS,
+    self, DoctorFinding, DoctorNote, NodeReport, NodeResult, ReportedHealth, ReportedMember, RingStatus, SETTINGS,
+    STATS,
 };
 
 pub(super) async fn report(State(admin): State<Arc<Admin>>) -> Json<NodeReport> {
@@ -79,6 +80,7 @@ fn own_report(admin: &Admin, cluster: &ClusterView) -> NodeReport {
         waiting: admin.join_problems.waiting(shared),
         other_rings: cluster.other_rings.clone(),
         members: cluster.members.iter().map(member).collect(),
+        health: ReportedHealth { faulty_links: cluster.health.faulty_links.clone() },
         recent: Some(context.recent.growth(&stats)),
         estimate: cluster.estimate.clone(),
         saved_item_losses: Vec::new(),

@@ -14,7 +14,7 @@ pub use memring_engine::report::EstimateView;
 use serde::Serialize;
 
 pub use self::remedy::{Remedy, join_names};
-pub use self::report::{NodeReport, NodeResult, ReportedMember, RingStatus};
+pub use self::report::{NodeReport, NodeResult, ReportedHealth, ReportedMember, RingStatus};
 pub(crate) use self::report::{SETTINGS, STATS};
 pub use self::rules::findings;
 

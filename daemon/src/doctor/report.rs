@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use memring_engine::cluster::availability::FaultyLink;
 use memring_engine::cluster::membership::OtherRing;
 use memring_engine::report::EstimateView;
 use serde::{Deserialize, Serialize};
@@ -78,6 +79,8 @@ pub struct RingStatus {
     pub other_rings: Vec<OtherRing>,
     /// The members of its ring.
     pub members: Vec<ReportedMember>,
+    /// The cluster's health.
+    pub health: ReportedHealth,
     /// How much some counters of `stats` have grown in the last minutes. Earlier releases report only totals.
     pub recent: Option<BTreeMap<String, u64>>,
     /// The hit rate at other sizes of the cache, if the cluster has an estimate.
@@ -85,6 +88,14 @@ pub struct RingStatus {
     /// Why its start has not kept saved items. These messages name files, so the admin port leaves them out.
     #[serde(skip_serializing)]
     pub saved_item_losses: Vec<String>,
+}
+
+/// The part of the cluster's health that the rules read.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReportedHealth {
+    /// The faulty links between members that are up.
+    pub faulty_links: Vec<FaultyLink>,
 }
 
 /// A member of a ring, as one node sees it.

@@ -1,8 +1,9 @@
 //! Derives findings from the nodes' reports. A healthy cluster has none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use memring_engine::cluster::availability::FaultyLink;
 use memring_engine::cluster::membership::OtherRing;
 use memring_protocol::level::majority;
 use memring_server::telemetry::recent::WINDOW_MINUTES;
@@ -42,6 +43,7 @@ pub fn findings(results: &[NodeResult]) -> Vec<DoctorFinding> {
         found.extend(refusals(report));
         found.extend(disks(report));
     }
+    found.extend(links(&nodes));
     found.extend(same_names(&nodes));
     found.extend(rings(&nodes));
     found.extend(releases(&nodes));
@@ -134,6 +136,15 @@ fn membership(report: &NodeReport, nodes: &[Responder<'_>]) -> Vec<DoctorFinding
         found.push(finding(RING, text, Remedy::AddNodes));
     }
     found
+}
+
+/// Reports each link that is cut or loses packets. Its ends may not answer the caller, so all nodes' reports count.
+fn links(nodes: &[Responder<'_>]) -> Vec<DoctorFinding> {
+    let reported: BTreeSet<&FaultyLink> =
+        nodes.iter().flat_map(|(_, report)| &report.status.health.faulty_links).collect();
+    let links: Vec<FaultyLink> = reported.into_iter().cloned().collect();
+
+    links.iter().map(|link| finding(RING, link.describe(&links), Remedy::OpenPeerPort)).collect()
 }
 
 fn split(node: &str, ring: &OtherRing) -> DoctorFinding {
@@ -328,6 +339,7 @@ mod tests {
                     other_rings: Vec::new(),
                     members: [1, 2, 3].map(|number| member(number, "alive")).to_vec(),
                     recent: Some(recent.map(|(name, count)| (name.to_owned(), count)).into()),
+                    health: Default::default(),
                     estimate: None,
                     saved_item_losses: Vec::new(),
                 },
@@ -375,6 +387,20 @@ mod tests {
         for (node, text, mistake) in rows {
             assert_eq!(found_after(mistake), [((*node).to_owned(), (*text).to_owned())]);
         }
+    }
+
+    #[test]
+    fn a_faulty_link_is_named_once() {
+        fn report_both_ends(report: &mut NodeReport, is_cut: bool) {
+            let name = |name| memring_protocol::ring::NodeName::new(name).expect("a legal name");
+            let link = |(from, to)| FaultyLink { from: name(from), to: name(to), is_cut };
+            report.status.health.faulty_links = [("n1", "n3"), ("n3", "n1")].map(link).into();
+        }
+
+        assert_found(&[
+            (RING, "n1 and n3 cannot reach each other", |report| report_both_ends(report, true)),
+            (RING, "the link between n1 and n3 loses packets", |report| report_both_ends(report, false)),
+        ]);
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! Computes what the ring can serve with the members that are up, and which of them may stop safely.
 
-use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use litemap::LiteMap;
@@ -8,11 +7,13 @@ use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::level::{Level, majority};
 use memring_protocol::ring::{MemberStatus, NodeName, RingConfig, RingMember};
 use memring_protocol::version::Slot;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::departure::needed_to_stop;
+use super::links::LinkMap;
+use super::quorum::Slots;
 
-/// The most members that a summary lists by name. It only counts the rest.
+/// The most members or links that a summary names.
 const NAMES_MAX: usize = 5;
 
 /// What a member contributes to the ring.
@@ -41,9 +42,9 @@ impl Presence {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
-    /// All members are up.
+    /// All members are up, and their links work.
     Ok,
-    /// Some members are down or stopped, but all keys can be written.
+    /// Some members are down or stopped, or a link is faulty, but all keys can be written.
     Degraded,
     /// Writes of some keys or of all fail.
     Down,
@@ -64,6 +65,35 @@ pub struct Availability {
     pub safe_to_stop: Vec<NodeName>,
     /// Why the other members may not stop; `None` if all may.
     pub stop_blocker: Option<String>,
+    /// The faulty links between members that are up.
+    pub faulty_links: Vec<FaultyLink>,
+}
+
+/// A link that does not work, as one of its ends reports it.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct FaultyLink {
+    /// The member that reports it.
+    pub from: NodeName,
+    /// The member at the other end.
+    pub to: NodeName,
+    /// Whether `to` does not answer at all. Otherwise the link loses packets.
+    pub is_cut: bool,
+}
+
+impl FaultyLink {
+    /// Describes the fault. The text is the same for both ends, if `all` has their reports.
+    pub fn describe(&self, all: &[Self]) -> String {
+        let Self { from, to, is_cut } = self;
+        let (first, second) = (from.min(to), from.max(to));
+
+        if !is_cut {
+            format!("the link between {first} and {second} loses packets")
+        } else if all.iter().any(|other| other.is_cut && other.from == *to && other.to == *from) {
+            format!("{first} and {second} cannot reach each other")
+        } else {
+            format!("{from} cannot reach {to}")
+        }
+    }
 }
 
 impl Default for Availability {
@@ -76,6 +106,7 @@ impl Default for Availability {
             partitions_without_quorum: usize::from(PARTITIONS),
             safe_to_stop: Vec::new(),
             stop_blocker: Some("no ring yet".to_owned()),
+            faulty_links: Vec::new(),
         }
     }
 }
@@ -88,6 +119,8 @@ pub struct RingSnapshot<'a> {
     pub replicas: &'a dyn Fn(Partition) -> &'a [Slot],
     /// The state of every member.
     pub presence: &'a LiteMap<Slot, Presence>,
+    /// Who reaches whom.
+    pub links: &'a LinkMap,
     /// The write level.
     pub level: Level,
     /// Whether a replica that is copying may need values that only one other has (`--cold-replicas`).
@@ -118,7 +151,8 @@ impl QuorumTotals {
 impl RingSnapshot<'_> {
     /// Computes the cluster's health.
     pub fn availability(&self) -> Availability {
-        let totals = self.totals();
+        let faulty_links = self.faulty_links();
+        let totals = self.totals(faulty_links.iter().any(|link| link.is_cut));
         let members = &self.config.members;
         let up = members.iter().filter(|member| self.is_up(member.slot)).count();
         let voters_up = self.config.voters().filter(|voter| self.is_up(voter.slot)).count();
@@ -126,7 +160,7 @@ impl RingSnapshot<'_> {
 
         let level = if totals.without_quorum > 0 {
             Severity::Down
-        } else if up < members.len() {
+        } else if up < members.len() || !faulty_links.is_empty() {
             Severity::Degraded
         } else {
             Severity::Ok
@@ -135,6 +169,7 @@ impl RingSnapshot<'_> {
         let absent = [
             self.clause(Presence::Down, "is down", "are down"),
             self.clause(Presence::Stopped, "is stopped", "are stopped"),
+            links_clause(&faulty_links),
         ];
         let consequences = [
             Some(nodes_up(up, members.len())),
@@ -152,7 +187,24 @@ impl RingSnapshot<'_> {
             partitions_without_quorum: totals.without_quorum,
             safe_to_stop,
             stop_blocker,
+            faulty_links,
         }
+    }
+
+    /// Returns the reported faults of links whose ends are both up, cuts first.
+    pub fn faulty_links(&self) -> Vec<FaultyLink> {
+        let name = |slot| self.config.member(slot).filter(|_| self.is_up(slot)).map(|member| member.name.clone());
+
+        let mut links = Vec::new();
+        for is_cut in [true, false] {
+            for (from, report) in self.links.reports() {
+                let ends = if is_cut { &report.unreachable } else { &report.lossy };
+                links.extend(
+                    ends.iter().filter_map(|to| Some(FaultyLink { from: name(from)?, to: name(*to)?, is_cut })),
+                );
+            }
+        }
+        links
     }
 
     fn safe_to_stop(&self, totals: &QuorumTotals) -> Vec<NodeName> {
@@ -164,7 +216,7 @@ impl RingSnapshot<'_> {
         self.config.members.iter().filter(may_stop).map(|member| member.name.clone()).collect()
     }
 
-    /// Says why some members may not stop. `absent` are the clauses about the members that are not up.
+    /// Says why some members may not stop. `absent` are the clauses about what is down or cut.
     fn stop_blocker(&self, absent: &[Option<String>]) -> String {
         if self.config.voters().count() == 1 {
             return "no other node can take over".to_owned();
@@ -185,16 +237,21 @@ impl RingSnapshot<'_> {
         self.presence.get(&slot).copied().unwrap_or(Presence::Down)
     }
 
-    fn totals(&self) -> QuorumTotals {
+    fn totals(&self, has_cuts: bool) -> QuorumTotals {
         let mut totals = QuorumTotals::default();
 
-        // If all members are ready, one partition stands for all.
-        let all_are_ready = self.presence.values().all(|presence| *presence == Presence::Ready);
-        let weight = if all_are_ready { usize::from(PARTITIONS) } else { 1 };
-        let examined = usize::from(PARTITIONS) / weight;
+        // If all members are ready and reach each other, one partition stands for all.
+        let is_uniform = !has_cuts && self.presence.values().all(|presence| *presence == Presence::Ready);
+        let stands_for = if is_uniform { usize::from(PARTITIONS) } else { 1 };
+        let examined = Partition::all().take(usize::from(PARTITIONS) / stands_for);
+        let examined: Vec<&[Slot]> = examined.map(self.replicas).collect();
 
-        for replicas in Partition::all().take(examined).map(self.replicas) {
-            let up = replicas.iter().filter(|slot| self.is_up(**slot)).count();
+        // Neighbouring partitions mostly have the same replicas.
+        for run in examined.chunk_by(PartialEq::eq) {
+            let replicas = run[0];
+            let weight = stands_for * run.len();
+            let up =
+                self.links.best_connected(replicas.iter().copied().filter(|slot| self.is_up(*slot)).collect()).len();
             // Above level one a write always needs a majority, so that the next leader sees it.
             let needed = match self.level.needed(replicas.len()) {
                 1 => 1,
@@ -216,15 +273,15 @@ impl RingSnapshot<'_> {
         totals
     }
 
-    /// Adds the members of `group` that cannot stop without leaving too few usable ones: all, if too few are left now.
+    /// Adds the members of `group` without which too few usable ones would reach each other.
     fn note_indispensable(&self, group: &[Slot], is_usable: fn(Presence) -> bool, totals: &mut QuorumTotals) {
-        let is_usable = |slot: &&Slot| is_usable(self.presence_of(**slot));
-        let usable = group.iter().filter(is_usable).count();
+        let usable: Slots = group.iter().copied().filter(|slot| is_usable(self.presence_of(*slot))).collect();
 
-        match usable.cmp(&needed_to_stop(group.len())) {
-            Ordering::Less => totals.indispensable.extend(group),
-            Ordering::Equal => totals.indispensable.extend(group.iter().filter(is_usable)),
-            Ordering::Greater => {}
+        for member in group {
+            let remaining = usable.iter().copied().filter(|slot| slot != member).collect();
+            if self.links.best_connected(remaining).len() < needed_to_stop(group.len()) {
+                totals.indispensable.insert(*member);
+            }
         }
     }
 
@@ -240,6 +297,23 @@ impl RingSnapshot<'_> {
         let last = names.pop()?;
         Some(if names.is_empty() { format!("{last} {one}") } else { format!("{} and {last} {many}", names.join(", ")) })
     }
+}
+
+/// Formats a clause about the first faulty links, if there are any.
+fn links_clause(links: &[FaultyLink]) -> Option<String> {
+    let mut clauses = Vec::new();
+    for clause in links.iter().map(|link| link.describe(links)) {
+        if clauses.contains(&clause) {
+            continue;
+        }
+        if clauses.len() == NAMES_MAX {
+            clauses.push("more links are faulty".to_owned());
+            break;
+        }
+        clauses.push(clause);
+    }
+
+    (!clauses.is_empty()).then(|| clauses.join("; "))
 }
 
 fn sentence(clauses: impl Iterator<Item = Option<String>>) -> String {
@@ -285,6 +359,7 @@ mod tests {
             config: &config,
             replicas: &|partition| placement.replicas_of(partition),
             presence: &presence,
+            links: &LinkMap::default(),
             level,
         }
         .availability()

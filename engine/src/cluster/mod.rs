@@ -8,7 +8,7 @@
 //! |---|---|
 //! | What is the result of a request? | [`quorum`], [`read`], [`lookup`], [`lineage`], [`mutation`] |
 //! | Who is alive, and who is a member? | [`membership`], [`ring`], [`departure`], [`availability`] |
-//! | Which peers should this node use? | [`health`], [`ping_schedule`] |
+//! | Which peers should this node use? | [`health`], [`links`], [`ping_schedule`] |
 //! | When is a copy complete? | [`recovery`], [`saved_copies`], [`runs`], [`voucher`], [`forecast`] |
 //! | How does a replica get the writes that it has missed? | [`hints`], [`repair`] |
 //! | What time is it, and when may a flush be forgotten? | [`clocks`], [`prefix_retention`] |
@@ -20,6 +20,7 @@ pub mod forecast;
 pub mod health;
 pub mod hints;
 pub mod lineage;
+pub mod links;
 mod loading;
 pub mod lookup;
 pub mod membership;

@@ -60,7 +60,7 @@ impl AvailabilityTracker {
         self.update(now, shared, membership);
     }
 
-    /// Recomputes the cluster's health. Call it when the members or the ring config have changed.
+    /// Recomputes the cluster's health. Call it when the members, their links or the ring config have changed.
     pub(super) fn update(&mut self, now: Mono, shared: &Shared, membership: &Membership) {
         let topology = Arc::clone(&shared.topology());
         let Some(layout) = topology.layout() else {
@@ -88,9 +88,12 @@ impl AvailabilityTracker {
 
         let level = shared.write_level(&topology, b"");
         let inputs = Some(Inputs { ring: config.ring_id, epoch: config.epoch, write_level: level });
-        if inputs != self.inputs || presence != self.presence {
-            let replicas = &|partition| layout.replicas(partition);
-            let ring = RingSnapshot { config, replicas, presence: &presence, level, has_spares: shared.has_spares() };
+        let replicas = &|partition| layout.replicas(partition);
+        let links = &shared.peers.links.load_full();
+        let ring =
+            RingSnapshot { config, replicas, presence: &presence, links, level, has_spares: shared.has_spares() };
+        let have_links_changed = ring.faulty_links() != shared.availability().faulty_links;
+        if inputs != self.inputs || presence != self.presence || have_links_changed {
             shared.set_availability(ring.availability());
             self.inputs = inputs;
             self.presence = presence;

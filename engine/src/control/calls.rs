@@ -40,6 +40,8 @@ pub(super) enum CallKind {
     Ping { sent: Mono, status_version: u64 },
     /// An exchange of the tables of prefix flushes.
     Prefixes { sent: Mono },
+    /// An exchange of reports on links.
+    Links(Slot),
     /// A fetch for recovery.
     Fetch(FetchStream, PendingFetch),
     /// A query for how a founder of the ring last stopped.

@@ -496,6 +496,7 @@ fn requirements(
     hands_over: bool,
     outlasting: &BTreeSet<Slot>,
 ) -> Vec<CopyRequirement> {
+    let links = shared.peers.links.load();
     let requirement = |partition: Partition| {
         let replicas = layout.replicas(partition);
         if !replicas.contains(&me) {
@@ -505,7 +506,7 @@ fn requirements(
         if !hands_over {
             let others: Slots = replicas.iter().copied().filter(|slot| outlasting.contains(slot)).collect();
             let is_held = shared.roles.is_synced(partition);
-            let requirement = CopyRequirement::for_stop(partition, replicas.len(), others);
+            let requirement = CopyRequirement::for_stop(partition, replicas.len(), links.best_connected(others));
             return is_held.then(|| if shared.has_spares() { requirement.of_all() } else { requirement });
         }
 

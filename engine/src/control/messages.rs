@@ -55,6 +55,7 @@ impl Control {
                 Reply::Control(ControlReply::Done)
             }
             Request::Control(ControlRequest::Stats) => Reply::Stats(stats::for_peer(&self.shared, now.cluster)),
+            Request::Links(sender, report) => Reply::Links(Box::new(self.links.on_request(sender, &report))),
             Request::OfferToLead(offer) => {
                 self.leader_transfer.on_offer(now, offer.sender);
                 Reply::Control(ControlReply::Done)
@@ -157,6 +158,7 @@ impl Control {
             (CallKind::Prefixes { sent }, Some(Reply::Prefixes(reply))) => {
                 self.prefix_sync.on_reply(&self.shared, from, sent, &reply);
             }
+            (CallKind::Links(slot), Some(Reply::Links(report))) => self.links.on_reply(slot, &report),
 
             (CallKind::Fetch(stream, fetch), Some(Reply::Fetch(page))) => {
                 self.copies.on_page(now, stream, page, fetch, effects);
@@ -196,7 +198,7 @@ impl Control {
                 self.estimator.on_refused(slot)
             }
             (CallKind::Connections, Some(Reply::Stats(stats))) => self.spreader.on_stats(&stats.counts),
-            (CallKind::Estimate(_) | CallKind::Connections, _) => {}
+            (CallKind::Estimate(_) | CallKind::Connections | CallKind::Links(_), _) => {}
             (CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::Wanted | CallKind::Notification, _) => {}
         }
     }
@@ -223,6 +225,7 @@ impl Control {
                 CallKind::Copies(slot) => self.on_departure_reply(now, slot, None, effects),
                 CallKind::Ping { .. }
                 | CallKind::Prefixes { .. }
+                | CallKind::Links(_)
                 | CallKind::LastStop(_)
                 | CallKind::Wanted
                 | CallKind::Handover(_)

@@ -10,7 +10,7 @@
 //! gossip, --join ── Membership ─────┐                ┌── LocalCopies   recovery, saved copies
 //! ring messages ─── RingConsensus ──┼── topology ────┼── AntiEntropy   repair
 //! pings ─┬───────── PeerMonitor ────┘                └── Departure     stop and drain
-//!        └── TimeSync, PrefixSync, Keepers, LeaderTransfer
+//!        └── TimeSync, PrefixSync, Keepers, LinkExchange, LeaderTransfer
 //! ```
 
 mod availability;
@@ -27,6 +27,7 @@ mod hint_disk;
 mod inquiry;
 mod keepers;
 mod leader_transfer;
+mod links;
 mod merge;
 mod messages;
 mod operator;
@@ -56,6 +57,7 @@ use self::departure::Departure;
 use self::estimate::Estimator;
 use self::keepers::Keepers;
 use self::leader_transfer::LeaderTransfer;
+use self::links::LinkExchange;
 use self::merge::RingChanges;
 pub use self::operator::{RemovalError, RemovalPlan};
 use self::peers::PeerMonitor;
@@ -95,6 +97,7 @@ pub struct Control {
     calls: ControlCalls,
     time: TimeSync,
     peers: PeerMonitor,
+    links: LinkExchange,
     copies: LocalCopies,
     repair: AntiEntropy,
     keepers: Keepers,
@@ -157,6 +160,7 @@ impl Control {
             calls: ControlCalls::default(),
             time,
             peers: PeerMonitor::new(Arc::clone(&shared)),
+            links: LinkExchange::new(Arc::clone(&shared)),
             copies,
             repair: AntiEntropy::new(Arc::clone(&shared)),
             keepers: Keepers::default(),
@@ -302,6 +306,9 @@ impl Control {
         }
         self.peers.evaluate_health(now);
         self.peers.publish_flush_sync(&self.shared.topology());
+        if self.links.on_tick(now, &self.membership, &mut self.calls, effects) {
+            self.availability.update(now.mono, &self.shared, &self.membership);
+        }
 
         self.leader_transfer.on_tick(now, &mut self.calls, effects);
         // Recovery must know of which keys it needs the values.

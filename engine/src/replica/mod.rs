@@ -150,6 +150,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
         | Request::Recovery(_)
         | Request::LastRun(_)
         | Request::Estimate(_)
+        | Request::Links(..)
         | Request::OfferToLead(_)
         | Request::Control(ControlRequest::Stats | ControlRequest::Ping(_) | ControlRequest::Ring { .. }) => None,
     }

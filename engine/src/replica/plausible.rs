@@ -102,7 +102,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
             };
             horizon.stamp(request.latest) && is_plausible
         }
-        Request::FlushState(_) | Request::LogFlush(_) | Request::OfferToLead(_) => true,
+        Request::FlushState(_) | Request::LogFlush(_) | Request::OfferToLead(_) | Request::Links(..) => true,
         Request::Control(ControlRequest::FlushProbe | ControlRequest::Ring { .. } | ControlRequest::Stats)
         // These versions are only compared, and not stored.
         | Request::Compare(_)
@@ -171,6 +171,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         | Reply::Stats(_)
         | Reply::Lineage(_)
         | Reply::LastRun(_)
+        | Reply::Links(_)
         | Reply::FeedAnnouncement(_)
         | Reply::Write(_) => true,
     }

@@ -11,6 +11,8 @@ const LINEAGE_REQUEST: u8 = 0x30;
 const LINEAGE_REPLY: u8 = 0xb0;
 const LAST_RUN_REQUEST: u8 = 0x31;
 const LAST_RUN_REPLY: u8 = 0xb1;
+const LINKS_REQUEST: u8 = 0x32;
+const LINKS_REPLY: u8 = 0xb2;
 
 /// Appends the message's frame. Returns `None` for a message that the peer gets in a published form.
 #[inline(always)]
@@ -22,6 +24,10 @@ pub(super) fn encode(message: &Message, peer: Features, out: &mut BytesMut) -> O
             Some(encode_custom(LAST_RUN_REQUEST, *id, query, out))
         }
         Message::Reply(id, Reply::LastRun(report)) => Some(encode_custom(LAST_RUN_REPLY, *id, report, out)),
+        Message::Request(id, Request::Links(sender, report)) => {
+            Some(encode_custom(LINKS_REQUEST, *id, &(sender, report), out))
+        }
+        Message::Reply(id, Reply::Links(report)) => Some(encode_custom(LINKS_REPLY, *id, report, out)),
         _ => None,
     }
 }
@@ -36,6 +42,11 @@ pub(super) fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameErro
         LINEAGE_REPLY => Ok(Message::Reply(id, Reply::Lineage(decode_all(body)?))),
         LAST_RUN_REQUEST => Ok(Message::Request(id, Request::LastRun(decode_all(body)?))),
         LAST_RUN_REPLY => Ok(Message::Reply(id, Reply::LastRun(decode_all(body)?))),
+        LINKS_REQUEST => {
+            let (sender, report) = decode_all(body)?;
+            Ok(Message::Request(id, Request::Links(sender, report)))
+        }
+        LINKS_REPLY => Ok(Message::Reply(id, Reply::Links(decode_all(body)?))),
         _ if is_for_requester(buffer) => Err(FrameError::Kind(kind)),
         _ => Err(FrameError::UnknownRequest { id, kind }),
     };

@@ -104,6 +104,7 @@ impl Membership {
     fn on_gossip(&mut self, now: Mono, body: &[u8], out: &mut Vec<MembershipEffect>) -> bool {
         let Ok(summary) = GossipSummary::parse(body) else { return false };
         let Ok(body) = truncate(body) else { return false };
+        self.packet_loss.on_received(&summary.sender, &body);
 
         if !self.claim.is_held() {
             self.on_contact_before_claim(summary.sender.peer, out);

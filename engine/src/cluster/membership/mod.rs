@@ -19,6 +19,7 @@
 //! inbound, oversize   which packets reach foca
 //! handshake, claim    how nodes meet, and which process has a name
 //! roster, verdict     the other members, and when a suspect counts as failed
+//! packet_loss         which links lose probes
 //! discovery           where `--join` leads, and which answers are trusted
 //! identity            the ring that this node's packets name
 //! rings, split        how a node finds its ring, and when two rings merge
@@ -32,6 +33,7 @@ mod handshake;
 mod identity;
 mod inbound;
 mod oversize;
+mod packet_loss;
 mod rings;
 mod roster;
 mod split;
@@ -58,6 +60,7 @@ use self::discovery::Discovery;
 pub use self::discovery::{JoinKind, JoinList};
 use self::foca_hooks::{FocaOutput, RumourHandler};
 use self::identity::{PeerRelease, RingIdentity, TagSupport};
+use self::packet_loss::PacketLoss;
 use self::rings::MergeState;
 pub use self::roster::MemberView;
 use self::roster::{Liveness, Roster};
@@ -146,6 +149,7 @@ pub struct Membership {
     /// count as alive again.
     goodbye: Option<Vec<MembershipEffect>>,
     packets_refused: u64,
+    packet_loss: PacketLoss,
 }
 
 impl Membership {
@@ -182,6 +186,7 @@ impl Membership {
             renewed_at: None,
             goodbye: None,
             packets_refused: 0,
+            packet_loss: PacketLoss::default(),
         }
     }
 
@@ -332,6 +337,7 @@ impl Membership {
         for (to, body) in output.sends.drain(..) {
             // foca's list may have an earlier generation of this node, at the same address.
             if to.peer != self.me.peer {
+                self.packet_loss.on_sent(&to, &body);
                 self.send(to.peer, &Packet::Gossip(&body), out);
             }
         }
@@ -349,6 +355,11 @@ impl Membership {
         if let Some(namesake) = namesake {
             self.supersede(now, &namesake, out);
         }
+    }
+
+    /// Whether this node's probes of a member keep getting lost, although others are answered.
+    pub fn is_lossy(&self, member: &NodeName) -> bool {
+        self.packet_loss.is_lossy(member)
     }
 
     fn arm_foca(&mut self, at: Mono, timer: foca::Timer<NodeId>) {

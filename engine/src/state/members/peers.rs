@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use litemap::LiteMap;
 use memring_protocol::version::Slot;
 use parking_lot::Mutex;
@@ -15,6 +16,7 @@ use parking_lot::Mutex;
 use super::SharedMap;
 use super::measurements::Measurements;
 use crate::cluster::health::{LatencySums, Verdict};
+use crate::cluster::links::LinkMap;
 use crate::now::Mono;
 
 /// A request without an answer counts as lost after this time. No operation waits longer.
@@ -34,6 +36,8 @@ pub(crate) struct PeerHealth {
     replies: Mutex<LiteMap<u16, Arc<Measurements>>>,
     /// How often this node began to avoid a peer.
     trips: AtomicU64,
+    /// What the members report about their links.
+    pub(crate) links: ArcSwap<LinkMap>,
 }
 
 impl PeerHealth {

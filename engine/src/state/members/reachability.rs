@@ -33,6 +33,11 @@ impl Shared {
         topology.is_up(slot) && self.may_query(topology, slot)
     }
 
+    /// Whether a member is up, and has not been silent for long. If not, what needs it fails at once.
+    pub(crate) fn is_reachable(&self, topology: &Topology, slot: Slot) -> bool {
+        Some(slot) == topology.me() || (topology.is_up(slot) && !self.is_judged(topology, slot, Verdict::Unreachable))
+    }
+
     /// Whether gossip has a member as failed, or this node as silent.
     pub(crate) fn is_silent(&self, topology: &Topology, slot: Slot) -> bool {
         let Some(peer) = topology.peer(slot) else { return false };

@@ -146,6 +146,7 @@ fn restricted<'a>(pass: &LinkPermit, event: LinkEvent<'a>) -> Result<LinkEvent<'
             Request::Control(_)
             | Request::Fetch(_)
             | Request::FlushState(_)
+            | Request::Links(..)
             | Request::OfferToLead(_)
             | Request::AntiEntropy(_),
         )) => {
