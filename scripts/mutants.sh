@@ -639,12 +639,12 @@ mutant retries_without_budget overload/retries_slow_down engine/src/worker/write
 mutant transfer_does_not_drain overload/a_transfer_waits engine/src/control/leader_transfer.rs \
   'if is_drained &&' \
   'if (is_drained || true) &&'
-mutant transfer_on_one_offer overload/leadership_does_not engine/src/control/leader_transfer.rs \
+mutant transfer_on_one_objection overload/leadership_does_not engine/src/cluster/leadership.rs \
   '>= majority(replicas.len())' \
   '>= 1'
-mutant transfer_flaps overload/leadership_does_not engine/src/control/leader_transfer.rs \
-  'now.after(HOLD_DOWN)' \
-  'now'
+mutant transfer_flaps overload/leadership_does_not engine/src/cluster/leadership.rs \
+  'self.relapses.saturating_add(1)' \
+  '0'
 
 # Eviction that does not see what is in use.
 mutant failed_add_is_no_use uses/every_kind engine/src/worker/write/apply.rs \

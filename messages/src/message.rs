@@ -63,7 +63,7 @@ pub enum Request {
     AntiEntropy(AntiEntropyRequest),
     /// The sender and the faults of its links. Answered with those of the receiver.
     Links(Slot, Box<LinkReport>),
-    /// Offers to lead the partitions of the receiver, which is slow.
+    /// Offers to lead the partitions of the receiver, which is slow. Only 0.3.0 sends it, and it is refused.
     OfferToLead(LeadOffer),
     /// Names items that clients read on the sender, so that the receiver keeps them.
     Popular(PopularItems),

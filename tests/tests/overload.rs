@@ -288,5 +288,16 @@ fn leadership_does_not_follow_one_slow_link_and_does_not_flap() {
     assert_eq!(transfers(&mut cluster), [true, false, false]);
 
     cluster.network.slow_down(1, 20_000);
-    assert_eq!(transfers(&mut cluster), [true, false, false], "the partitions do not go back at once");
+    assert_eq!(transfers(&mut cluster), [true, true, false], "the next slow node passes its partitions on too");
+
+    // A node that is fast for only a few seconds at a time soon gets no partition back.
+    let passed_on = [0; 5].map(|_| {
+        let before = cluster.count(0, "leader_transfers");
+        assert_eq!(clients.run(&mut cluster, &ALL, 1, seconds(8), increment).failed, 0);
+        cluster.network.slow_down(0, 20_000);
+        assert_eq!(clients.run(&mut cluster, &ALL, 1, seconds(7), increment).failed, 0);
+        cluster.network.heal();
+        cluster.count(0, "leader_transfers") > before
+    });
+    assert!(passed_on[0] && !passed_on[3] && !passed_on[4], "{passed_on:?}");
 }

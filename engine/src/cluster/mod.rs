@@ -9,6 +9,7 @@
 //! | What is the result of a request? | [`quorum`], [`read`], [`lookup`], [`lineage`], [`mutation`] |
 //! | Who is alive, and who is a member? | [`membership`], [`ring`], [`departure`], [`availability`] |
 //! | Which peers should this node use? | [`health`], [`links`], [`ping_schedule`] |
+//! | Who should lead a partition? | [`leadership`] |
 //! | When is a copy complete? | [`recovery`], [`saved_copies`], [`runs`], [`voucher`], [`forecast`] |
 //! | How does a replica get the writes that it has missed? | [`hints`], [`repair`] |
 //! | What time is it, and when may a flush be forgotten? | [`clocks`], [`prefix_retention`] |
@@ -19,6 +20,7 @@ pub mod departure;
 pub mod forecast;
 pub mod health;
 pub mod hints;
+pub mod leadership;
 pub mod lineage;
 pub mod links;
 mod loading;

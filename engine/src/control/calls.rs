@@ -54,7 +54,7 @@ pub(super) enum CallKind {
     Wanted,
     /// Values that a stopping node hands over.
     Handover(Slot),
-    /// The ballots with which a slow leader passes partitions to their successor.
+    /// The ballots with which a leader passes partitions to their successor.
     LeaderTransfer(Vec<(Partition, Ballot)>),
     /// Samples or an estimate of the hit rate.
     Estimate(Slot),

@@ -1,7 +1,7 @@
-//! Transfers the partitions of a slow leader to healthy replicas, without putting a write in doubt.
+//! Transfers partitions to the replicas that [should lead them](Leadership), without putting a write in doubt.
 //!
-//! A node cannot tell that it is slow, and a replica that simply took over would refuse the leader's writes in flight.
-//! So the replicas only *offer* to lead, and the leader acts once a majority of a partition's replicas has offered:
+//! A replica that simply took over would refuse the leader's writes in flight. So the leader acts, on one range of
+//! partitions at each tick:
 //!
 //! 1. It ends its term. New writes wait, as they do for a takeover by another thread.
 //! 2. When its writes in flight are answered, it has the successor promise a ballot in the successor's name.
@@ -14,52 +14,63 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use litemap::LiteMap;
-use memring_messages::{LeadOffer, Reply, Request};
+use memring_messages::{Reply, Request};
 use memring_protocol::key::{PARTITIONS, Partition};
 use memring_protocol::level::majority;
 use memring_protocol::limits::PREPARE_PARTITIONS_MAX;
 use memring_protocol::message::{ControlReply, ControlRequest, PromiseReply};
+use memring_protocol::ring::{Epoch, RingMember};
 use memring_protocol::version::{Ballot, Slot};
 
 use super::calls::{CallKind, ControlCalls};
-use crate::cluster::quorum::Slots;
+use crate::cluster::leadership::{Condition, Leadership};
+use crate::cluster::membership::Membership;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
-use crate::state::{Shared, Topology};
+use crate::state::{Layout, Shared, Topology};
 
-/// How long a leader must have been slow before it gets offers. A short stall is not worth a transfer.
-const SLOW_FOR: Duration = Duration::from_secs(2);
+/// How often the members' conditions are renewed.
+const ASSESS_EVERY: Duration = Duration::from_millis(500);
 
-const OFFER_INTERVAL: Duration = Duration::from_millis(500);
-
-/// How long an offer counts.
-const OFFER_TTL: Duration = Duration::from_secs(2);
-
-/// A node that has transferred partitions makes no offer for this long. If leading is what makes a node slow, they
-/// would otherwise go round the ring.
-const HOLD_DOWN: Duration = Duration::from_secs(300);
+/// How often a batch checks for writes in flight. The first wait lets answered writes reach the remaining replicas.
+const DRAIN_POLL: Duration = Duration::from_millis(5);
 
 /// The longest time that writes wait for a transfer: a third of their deadline.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The number of batches in a pass over all partitions.
+const RANGES: usize = PARTITIONS as usize / PREPARE_PARTITIONS_MAX;
 
 type Proposals = Vec<(Partition, Ballot)>;
 
 pub(super) struct LeaderTransfer {
     shared: Arc<Shared>,
-    slow_since: LiteMap<Slot, Mono>,
-    next_offer: Mono,
-    /// When each member's offer to this node expires.
-    offers: LiteMap<Slot, Mono>,
-    /// The index of the partition with which the next batch begins.
-    cursor: usize,
+    leadership: Leadership,
+    assess_at: Mono,
+    /// A pass begins when this or a member's condition changes, so an idle node makes none.
+    last_inputs: PassInputs,
+    next_range: usize,
+    ranges_left: usize,
+    /// Whether this node has passed partitions on because it is slow, and still is.
+    is_slow: bool,
     /// The partitions whose terms this node has ended. It holds their takeover claims, so that no worker begins another.
     batch: LiteMap<Partition, Transfer>,
     batch_deadline: Mono,
+    poll_at: Mono,
+}
+
+#[derive(Default, PartialEq)]
+struct PassInputs {
+    epoch: Epoch,
+    terms_begun: u64,
+    reachable_members: usize,
 }
 
 #[derive(Clone, Copy)]
 struct Transfer {
     successor: Slot,
+    /// The ballot in the successor's name.
+    ballot: Ballot,
     is_proposed: bool,
 }
 
@@ -67,37 +78,60 @@ impl LeaderTransfer {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self {
             shared,
-            slow_since: LiteMap::new(),
-            next_offer: Mono(0),
-            offers: LiteMap::new(),
-            cursor: 0,
+            leadership: Leadership::default(),
+            assess_at: Mono(0),
+            last_inputs: PassInputs::default(),
+            next_range: 0,
+            ranges_left: 0,
+            is_slow: false,
             batch: LiteMap::new(),
             batch_deadline: Mono(0),
+            poll_at: Mono(0),
         }
     }
 
-    pub(super) fn on_offer(&mut self, now: Now, sender: Slot) {
-        self.offers.insert(sender, now.mono.after(OFFER_TTL));
+    pub(super) fn declines_to_lead(&self) -> bool {
+        self.is_slow
     }
 
-    pub(super) fn on_tick(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
+    /// When [`LeaderTransfer::on_timer`] wants the next call.
+    pub(super) fn next_deadline(&self) -> Option<Mono> {
+        (!self.batch.is_empty()).then_some(self.poll_at)
+    }
+
+    /// Follows the members' conditions, and begins the next batch of a pass.
+    pub(super) fn on_tick(&mut self, now: Mono, membership: &Membership) {
         let topology = Arc::clone(&self.shared.topology());
-        if now.mono >= self.next_offer {
-            self.next_offer = now.mono.after(OFFER_INTERVAL);
-            for (leader, offer) in self.next_offers(now.mono, &topology) {
-                let Some(peer) = topology.peer(leader) else { continue };
-                calls.send(now, peer.address, CallKind::Notification, Request::OfferToLead(offer), effects);
-            }
+        let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return };
+        if layout.replica_count() == 1 {
+            return;
         }
 
-        self.offers.retain(|_, expires| now.mono < *expires);
-        if self.batch.is_empty() {
-            // The proposals wait for the next tick, because a worker may be about to apply a write in the old term.
-            return self.begin_batch(now.mono, &topology);
+        if now >= self.assess_at {
+            self.assess_at = now.after(ASSESS_EVERY);
+            self.assess(now, &topology, layout, membership);
         }
-        if now.mono >= self.batch_deadline {
-            return self.abandon_batch();
+        if self.ranges_left > 0 && self.batch.is_empty() && !topology.was_paused() {
+            self.begin_batch(now, &topology, layout, me);
         }
+    }
+
+    /// Proposes the transfers whose writes are answered, and gives up those that cannot succeed.
+    pub(super) fn on_timer(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
+        if self.next_deadline().is_none_or(|at| now.mono < at) {
+            return;
+        }
+        self.poll_at = now.mono.after(DRAIN_POLL);
+
+        let topology = Arc::clone(&self.shared.topology());
+        self.batch.retain(|partition, transfer| {
+            let goes_on = now.mono < self.batch_deadline && self.shared.is_usable(&topology, transfer.successor);
+            if !goes_on {
+                self.shared.roles.end_takeover(*partition);
+                self.leadership.on_failed_transfer(now.mono, transfer.successor);
+            }
+            goes_on
+        });
 
         for (successor, proposals) in self.next_proposals() {
             let kind = CallKind::LeaderTransfer(proposals.clone());
@@ -120,11 +154,15 @@ impl LeaderTransfer {
 
         let mut announcements = LiteMap::<Slot, Proposals>::new();
         for (&(partition, ballot), promise) in proposals.iter().zip(promises) {
-            let Some(Transfer { successor, .. }) = self.batch.remove(&partition) else { continue };
+            // A late reply may belong to an earlier batch.
+            let transfer = self.batch.get(&partition).filter(|transfer| transfer.ballot == ballot);
+            let Some(&Transfer { successor, .. }) = transfer else { continue };
+            self.batch.remove(&partition);
+
             match promise {
                 PromiseReply::Promised { .. } => {
                     self.shared.store.raise_promised(partition, ballot);
-                    self.record_transfer(now.mono);
+                    self.shared.telemetry.counters.control.leader_transfers.increment();
 
                     let is_other = |slot: &&Slot| **slot != successor && Some(**slot) != topology.me();
                     for replica in layout.replicas(partition).iter().filter(is_other) {
@@ -132,7 +170,7 @@ impl LeaderTransfer {
                     }
                 }
                 PromiseReply::Rejected(higher) => self.shared.store.raise_promised(partition, higher),
-                PromiseReply::Refused(_) => {}
+                PromiseReply::Refused(_) => self.leadership.on_failed_transfer(now.mono, successor),
             }
             self.shared.roles.end_takeover(partition);
         }
@@ -142,99 +180,104 @@ impl LeaderTransfer {
         }
     }
 
-    /// Returns an offer for each member that has been slow for long enough, and still leads a partition of this node.
-    fn next_offers(&mut self, now: Mono, topology: &Topology) -> Vec<(Slot, LeadOffer)> {
-        let Self { shared, slow_since, .. } = self;
-        let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return Vec::new() };
+    /// Renews the members' conditions, and begins a pass if any partition may need another leader.
+    fn assess(&mut self, now: Mono, topology: &Topology, layout: &Layout, membership: &Membership) {
+        let shared = &self.shared;
+        let members = &layout.config.members;
+        let links = shared.peers.links.load();
+        let stopping: BTreeSet<_> =
+            membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
 
-        let is_slow = |slot: &Slot| shared.is_slow(topology, *slot) && shared.is_usable(topology, *slot);
-        slow_since.retain(|slot, _| is_slow(slot));
-        for slot in layout.config.members.iter().map(|member| member.slot).filter(is_slow) {
-            slow_since.entry(slot).or_insert(now);
-        }
+        let condition_of = |member: &RingMember| {
+            let report = links.report(member.slot).cloned().unwrap_or_default();
+            let is_healthy = shared.is_usable(topology, member.slot) && !shared.is_slow(topology, member.slot);
+            let is_willing = !report.declines_to_lead && !stopping.contains(&member.name);
 
-        let long_slow = slow_since.iter().filter(|(_, since)| now.since(**since) >= SLOW_FOR);
-        let mut without_offer: BTreeSet<Slot> = long_slow.map(|(slot, _)| *slot).collect();
-        if without_offer.is_empty() || !shared.is_synced() {
-            return Vec::new();
-        }
+            let is_fit = Some(member.slot) == topology.me()
+                || (is_healthy && is_willing && shared.has_synced_lately(member, layout));
+            (member.slot, Condition { is_fit, unreachable: report.unreachable, finds_me_slow: report.is_receiver_slow })
+        };
+        let has_changed = self.leadership.update(now, members.iter().map(condition_of).collect());
+        self.is_slow &= self.leadership.objections() >= majority(layout.replica_count());
 
-        // Reading a promise takes a lock, and many peers of a large ring can be slow. So one pass serves them all.
-        let mut offers = Vec::new();
-        for partition in Partition::all().filter(|partition| layout.replicas(*partition).contains(&me)) {
-            let Some(leader) = shared.store.promised(partition).holder() else { continue };
-            if without_offer.remove(&leader) {
-                offers.push((leader, LeadOffer { epoch: topology.epoch(), sender: me, partition }));
-            }
-            if without_offer.is_empty() {
-                break;
-            }
+        let inputs = PassInputs {
+            epoch: topology.epoch(),
+            terms_begun: shared.roles.terms_begun(),
+            reachable_members: members.iter().filter(|member| shared.is_reachable(topology, member.slot)).count(),
+        };
+        if has_changed || inputs != self.last_inputs {
+            self.last_inputs = inputs;
+            self.ranges_left = RANGES;
         }
-        offers
     }
 
-    /// Ends this node's terms in the next range of partitions, as far as they have a successor.
-    fn begin_batch(&mut self, now: Mono, topology: &Topology) {
-        if self.offers.is_empty() {
+    /// Ends this node's terms in the next range of partitions, as far as they have a successor or lack a majority.
+    fn begin_batch(&mut self, now: Mono, topology: &Topology, layout: &Layout, me: Slot) {
+        let first = self.next_range * PREPARE_PARTITIONS_MAX;
+        self.next_range = (self.next_range + 1) % RANGES;
+        self.ranges_left -= 1;
+        self.batch_deadline = now.after(TRANSFER_TIMEOUT);
+        self.poll_at = now.after(DRAIN_POLL);
+
+        let range = (first..first + PREPARE_PARTITIONS_MAX).filter_map(|number| Partition::new(number as u16));
+        let stable: Vec<Partition> = range.filter(|partition| layout.next_replicas(*partition).is_none()).collect();
+        for run in stable.chunk_by(|one, next| layout.replicas(*one) == layout.replicas(*next)) {
+            let replicas = layout.replicas(run[0]);
+            if !replicas.contains(&me) {
+                continue;
+            }
+
+            let reachable = replicas.iter().filter(|slot| self.shared.is_reachable(topology, **slot)).count();
+            if reachable < majority(replicas.len()) {
+                run.iter().for_each(|partition| self.step_down(*partition));
+            } else if let Some(successor) = self.leadership.successor(me, replicas) {
+                run.iter().for_each(|partition| self.begin_transfer(now, *partition, replicas, me, successor));
+            }
+        }
+    }
+
+    /// Ends a term that the others have probably replaced. After the outage, its next write would be in doubt.
+    fn step_down(&self, partition: Partition) {
+        if let Some(term) = self.shared.roles.term(partition) {
+            self.shared.roles.end_term(partition, term.ballot);
+        }
+    }
+
+    fn begin_transfer(&mut self, now: Mono, partition: Partition, replicas: &[Slot], me: Slot, successor: Slot) {
+        let Shared { roles, store, .. } = &*self.shared;
+        let promised = store.promised(partition);
+        if promised.holder() != Some(me) || !roles.is_synced(partition) || !roles.claim_takeover(partition, promised) {
             return;
         }
 
-        let roles = &self.shared.roles;
-        for partition in Partition::all().skip(self.cursor).take(PREPARE_PARTITIONS_MAX) {
-            let Some(successor) = self.successor(topology, partition) else { continue };
-            let promised = self.shared.store.promised(partition);
-            if promised.holder() == topology.me() && roles.claim_takeover(partition, promised) {
-                roles.end_term(partition, promised);
-                self.batch.insert(partition, Transfer { successor, is_proposed: false });
-            }
+        // A worker may have read the term already. After this promise, the store refuses its write.
+        let fence = promised.above(0, me);
+        roles.end_term(partition, promised);
+        store.raise_promised(partition, fence);
+
+        // With the very next round, a late proposal cannot end a term that has begun since.
+        let ballot = fence.above(0, successor);
+        self.batch.insert(partition, Transfer { successor, ballot, is_proposed: false });
+        self.leadership.on_transfer(now, successor);
+
+        if !self.is_slow && self.leadership.is_slow_for(replicas) {
+            self.is_slow = true;
+            tracing::warn!("this node answers much later than its peers: they now lead its partitions");
         }
-
-        self.cursor = (self.cursor + PREPARE_PARTITIONS_MAX) % usize::from(PARTITIONS);
-        self.batch_deadline = now.after(TRANSFER_TIMEOUT);
-    }
-
-    /// Returns the first replica that has offered to lead, if a majority has. One slow link thus moves nothing.
-    fn successor(&self, topology: &Topology, partition: Partition) -> Option<Slot> {
-        let layout = topology.layout().filter(|layout| layout.next_replicas(partition).is_none())?;
-        let replicas = layout.replicas(partition);
-
-        let has_offered = |slot: &Slot| self.offers.contains_key(slot) && self.shared.is_usable(topology, *slot);
-        let candidates: Slots = replicas.iter().copied().filter(has_offered).collect();
-        candidates.first().copied().filter(|_| candidates.len() >= majority(replicas.len()))
     }
 
     /// Returns the ballots for the partitions of the batch that have no more writes in flight, by successor.
     fn next_proposals(&mut self) -> LiteMap<Slot, Proposals> {
-        let Shared { roles, store, .. } = &*self.shared;
         let mut proposals = LiteMap::<Slot, Proposals>::new();
 
         for (&partition, transfer) in self.batch.iter_mut() {
-            let is_drained = roles.is_drained(partition);
+            let is_drained = self.shared.roles.is_drained(partition);
             if is_drained && !transfer.is_proposed {
                 transfer.is_proposed = true;
-                // With the very next round, a late proposal cannot end a term that has begun since.
-                let ballot = store.promised(partition).above(0, transfer.successor);
-                proposals.entry(transfer.successor).or_default().push((partition, ballot));
+                proposals.entry(transfer.successor).or_default().push((partition, transfer.ballot));
             }
         }
         proposals
-    }
-
-    fn abandon_batch(&mut self) {
-        for (partition, _) in std::mem::take(&mut self.batch) {
-            self.shared.roles.end_takeover(partition);
-        }
-    }
-
-    fn record_transfer(&mut self, now: Mono) {
-        let is_first = self.next_offer.since(now) <= OFFER_INTERVAL;
-        if is_first {
-            tracing::warn!("this node answers much later than its peers: they now lead its partitions");
-        }
-
-        self.next_offer = now.after(HOLD_DOWN);
-        self.slow_since.clear();
-        self.shared.telemetry.counters.control.leader_transfers.increment();
     }
 }
 

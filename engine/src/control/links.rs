@@ -49,6 +49,10 @@ impl LinkExchange {
         Self { shared, own: LinkReport::default(), peers: LiteMap::new(), due_at: Mono(0) }
     }
 
+    pub(super) fn set_declines_to_lead(&mut self, declines: bool) {
+        self.own.declines_to_lead = declines;
+    }
+
     /// Sends the reports that are due. Returns whether the map has changed.
     pub(super) fn on_tick(
         &mut self,

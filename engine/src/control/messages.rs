@@ -56,10 +56,6 @@ impl Control {
             }
             Request::Control(ControlRequest::Stats) => Reply::Stats(stats::for_peer(&self.shared, now.cluster)),
             Request::Links(sender, report) => Reply::Links(Box::new(self.links.on_request(sender, &report))),
-            Request::OfferToLead(offer) => {
-                self.leader_transfer.on_offer(now, offer.sender);
-                Reply::Control(ControlReply::Done)
-            }
             Request::Estimate(message) => self.estimator.on_message(now, *message),
             Request::Fetch(fetch) => {
                 self.copies.send_page(now, reply_to, &fetch, KnownEntries::default(), effects);

@@ -259,6 +259,7 @@ impl Control {
         self.with_membership(effects, |membership, out| membership.on_timer(now.mono, out));
         self.with_consensus(now, effects, |consensus, out| consensus.on_timer(now.mono, out));
         self.tick(now, effects);
+        self.leader_transfer.on_timer(now, &mut self.calls, effects);
         self.run_background(now, effects);
         self.finish_input(now, effects);
     }
@@ -275,6 +276,7 @@ impl Control {
             self.membership.next_deadline(),
             self.consensus.next_deadline(),
             Some(tick),
+            self.leader_transfer.next_deadline(),
             self.background.next_deadline(),
         ];
         deadlines.into_iter().flatten().min()
@@ -310,7 +312,9 @@ impl Control {
             self.availability.update(now.mono, &self.shared, &self.membership);
         }
 
-        self.leader_transfer.on_tick(now, &mut self.calls, effects);
+        self.leader_transfer.on_tick(now.mono, &self.membership);
+        self.links.set_declines_to_lead(self.leader_transfer.declines_to_lead());
+
         // Recovery must know of which keys it needs the values.
         let is_evicting = self.keepers.on_tick(now, &self.shared, &self.membership, &mut self.calls, effects);
         self.copies.on_ranks_published();

@@ -55,6 +55,7 @@ pub(crate) struct PartitionRoles {
     absences: Box<[AtomicU32]>,
     key_changes: Box<[ChangeCounter]>,
     lost_copies: AtomicU64,
+    terms_begun: AtomicU64,
 }
 
 /// What a write needs to know of its partition, in one cache line.
@@ -123,6 +124,7 @@ impl PartitionRoles {
             absences: (0..KEY_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             key_changes: (0..KEY_COUNTERS).map(|_| ChangeCounter::default()).collect(),
             lost_copies: AtomicU64::new(0),
+            terms_begun: AtomicU64::new(0),
         }
     }
 
@@ -179,6 +181,11 @@ impl PartitionRoles {
         self.term_starts[partition.index()].store(start.0, Ordering::Release);
         self.writes[partition.index()].digests_match.store(term.digests_match, Ordering::Release);
         self.writes[partition.index()].ballot.store(term.ballot.0, Ordering::Release);
+        self.terms_begun.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn terms_begun(&self) -> u64 {
+        self.terms_begun.load(Ordering::Relaxed)
     }
 
     /// This node's clock when its term began. No version of an earlier term with a later stamp has reached a majority.

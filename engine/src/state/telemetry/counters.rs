@@ -216,7 +216,7 @@ counters! {
         ("calls_rerouted", "memring_calls_rerouted_total") counted in calls_rerouted;
         /// Partitions that this node took over as leader.
         ("takeovers", "memring_takeovers_total") counted in takeovers;
-        /// Partitions that this node passed to another leader, because it was slow.
+        /// Partitions that this node passed to the replica that should lead them.
         ("leader_transfers", "memring_leader_transfers_total") counted in leader_transfers;
         /// Retries of writes that waited longer, because the retry budget was used up.
         ("retries_delayed", "memring_retries_delayed_total") counted in retries_delayed;

@@ -1,8 +1,7 @@
 //! Chooses the replica that a coordinator sends a write to.
 //!
-//! That is the partition's leader. It stays leader until it fails or is slow, even if a preferred replica returns,
-//! because a change leaves the outcome of writes in flight unknown. A replica knows the leader as the holder of the
-//! highest [`Ballot`](memring_protocol::version::Ballot) that it has promised; other nodes learn it from redirects.
+//! That is the partition's leader. A replica knows it as the holder of the highest
+//! [`Ballot`](memring_protocol::version::Ballot) that it has promised; other nodes learn it from redirects.
 //!
 //! At level one, all nodes also send a key's writes to one replica, because two replicas would order sets of the same
 //! millisecond arbitrarily. Reads query that replica if this node has no copy, so a client reads what it wrote. A
