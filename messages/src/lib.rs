@@ -26,7 +26,7 @@ mod write;
 pub use self::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest, DigestKind, DigestQuery};
 pub use self::features::{Features, RELEASES};
 pub use self::lineage::{LINEAGE_RECORDS_MAX, Lineage, LineageQuery, LineageRecord, Parent, Retry, WriteId};
-pub use self::links::LinkReport;
+pub use self::links::{LinkReport, PreVote};
 pub use self::message::{LeadOffer, Message, ReadRequest, Reply, Request};
 pub use self::runs::{RunQuery, RunReport, SeenMembers};
 pub use self::status::{ClientPorts, FeedAnnouncement, ListVersion, StatsReply};

@@ -1,6 +1,7 @@
 //! What members tell each other about the links between them.
 
-use memring_protocol::version::Slot;
+use memring_protocol::key::Partition;
+use memring_protocol::version::{Ballot, Slot};
 use serde::{Deserialize, Serialize};
 
 /// The faults of a member's links. It leaves out the members that gossip has as down.
@@ -21,4 +22,15 @@ impl LinkReport {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
+}
+
+/// The body of [`Request::PreVote`](crate::Request::PreVote).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PreVote {
+    /// The partition that the sender is about to take over.
+    pub partition: Partition,
+    /// The sender.
+    pub candidate: Slot,
+    /// The highest ballot that the sender has promised. The leader of a lower one does not count.
+    pub promised: Ballot,
 }

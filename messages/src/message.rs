@@ -16,7 +16,7 @@ use memring_protocol::version::{Slot, Version};
 use crate::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest};
 use crate::features::Features;
 use crate::lineage::{Lineage, LineageQuery, LineageRecord};
-use crate::links::LinkReport;
+use crate::links::{LinkReport, PreVote};
 use crate::runs::{RunQuery, RunReport};
 use crate::status::{FeedAnnouncement, StatsReply};
 use crate::write::{Replicate, WriteRequest};
@@ -63,6 +63,8 @@ pub enum Request {
     AntiEntropy(AntiEntropyRequest),
     /// The sender and the faults of its links. Answered with those of the receiver.
     Links(Slot, Box<LinkReport>),
+    /// Asks before a takeover whether the receiver still hears a leader. It changes nothing.
+    PreVote(PreVote),
     /// Offers to lead the partitions of the receiver, which is slow. Only 0.3.0 sends it, and it is refused.
     OfferToLead(LeadOffer),
     /// Names items that clients read on the sender, so that the receiver keeps them.
@@ -102,6 +104,8 @@ pub enum Reply {
     LastRun(Box<RunReport>),
     /// The faults of the node's links.
     Links(Box<LinkReport>),
+    /// Whether the node hears a leader, and so can relay writes to it.
+    PreVote(bool),
     /// The node's prefix flushes.
     Prefixes(Box<PrefixReply>),
     /// The differences between the copies.
@@ -149,7 +153,7 @@ impl Request {
             Self::Read(_) | Self::Compare(_) | Self::Write(_) | Self::Replicate(_) => Features::NONE,
             Self::Fetch(_) | Self::FlushState(_) => Features::NONE,
             Self::Lineage(_) => Features::WRITE_IDS,
-            Self::Links(..) => Features::PARTIAL_FAILURES,
+            Self::Links(..) | Self::PreVote(_) => Features::PARTIAL_FAILURES,
             Self::Touch(..) | Self::Refetch(_) => Features::DISKS,
             Self::Recovery(_) | Self::LastRun(_) => Features::DELTAS,
             Self::Prefixes(_) => Features::PREFIX_FLUSHES,

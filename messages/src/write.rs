@@ -25,7 +25,7 @@ pub struct WriteRequest {
     pub mutation: Mutation,
     /// How many replicas must hold the result, or [`COPIES_ALL`](memring_protocol::message::COPIES_ALL).
     pub copies: u8,
-    /// Whether to take the partition over, because the sender cannot reach its leader.
+    /// Whether to relay the write or take the partition over, because the sender cannot reach its leader.
     pub takeover: bool,
     /// Only a term above this ballot may order the attempt. That ends the terms of earlier attempts.
     pub above: Ballot,

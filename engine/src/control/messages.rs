@@ -46,7 +46,7 @@ impl Control {
                 Reply::Control(ControlReply::Refused(Refusal::Busy))
             }
             Request::Control(ControlRequest::Ping(status)) => {
-                self.peers.on_ping(&status, &self.time);
+                self.peers.on_ping(now, &status, &self.time);
                 self.runs.on_status(&self.shared, &status);
                 Reply::Control(ControlReply::Pong(self.peers.status(now, &self.time)))
             }

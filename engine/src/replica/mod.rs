@@ -151,6 +151,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
         | Request::LastRun(_)
         | Request::Estimate(_)
         | Request::Links(..)
+        | Request::PreVote(_)
         | Request::OfferToLead(_)
         | Request::Control(ControlRequest::Stats | ControlRequest::Ping(_) | ControlRequest::Ring { .. }) => None,
     }

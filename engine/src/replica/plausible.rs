@@ -107,6 +107,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
         // These versions are only compared, and not stored.
         | Request::Compare(_)
         | Request::Lineage(_)
+        | Request::PreVote(_)
         | Request::LastRun(_)
         | Request::Popular(_)
         | Request::Values(_)
@@ -172,6 +173,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         | Reply::Lineage(_)
         | Reply::LastRun(_)
         | Reply::Links(_)
+        | Reply::PreVote(_)
         | Reply::FeedAnnouncement(_)
         | Reply::Write(_) => true,
     }

@@ -40,6 +40,8 @@ impl Worker {
             Purpose::Write(attempt) => Causes::from_iter(self.cause_of_write(*attempt)),
             Purpose::Replicate(op)
             | Purpose::Partial(op)
+            | Purpose::Relay(op)
+            | Purpose::PreVote(op)
             | Purpose::Touch(op)
             | Purpose::Lookup(op, _)
             | Purpose::Lineage(op) => Causes::from_iter(self.cause_of_leader_write(*op)),

@@ -196,6 +196,8 @@ impl Dispatcher {
                 writes.on_ordered(ctx, attempt, from, version, Some(lineage))
             }
             (Purpose::Write(attempt), _) => writes.on_lost(ctx, attempt, from, Delivery::MayHaveArrived),
+            (Purpose::Relay(op), reply) => writes.on_relayed(ctx, op, from, reply),
+            (Purpose::PreVote(op), reply) => writes.leader.on_pre_vote(ctx, op, from, reply),
             (Purpose::Lineage(op), reply) => writes.leader.on_lineage_reply(ctx, op, reply),
             (Purpose::Fetch(op), reply) => writes.on_fetched(ctx, op, reply),
             (Purpose::Replicate(op), reply) => match reply {
@@ -227,9 +229,15 @@ impl Dispatcher {
                 }
             }
             Purpose::Write(attempt) => self.on_write_progress(ctx, attempt, slot),
-            Purpose::Replicate(op) | Purpose::Partial(op) | Purpose::Lookup(op, _) => self.on_leader_progress(ctx, op),
+            Purpose::Replicate(op) | Purpose::Partial(op) | Purpose::Lookup(op, _) | Purpose::Relay(op) => {
+                self.on_leader_progress(ctx, op)
+            }
             // These messages and their answers are short.
-            Purpose::Compare(..) | Purpose::GetBatch(_) | Purpose::Fetch(_) | Purpose::Touch(_) => {}
+            Purpose::Compare(..)
+            | Purpose::GetBatch(_)
+            | Purpose::Fetch(_)
+            | Purpose::Touch(_)
+            | Purpose::PreVote(_) => {}
             Purpose::Prepare(..) | Purpose::FlushSync(_) | Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => {}
             Purpose::Sum(_) | Purpose::List(_) | Purpose::Explain(_) | Purpose::Replay(..) | Purpose::Lineage(_) => {}
         }

@@ -12,6 +12,7 @@ use smallvec::SmallVec;
 
 use super::runtime::purpose::Purpose;
 use super::write::leader::WriteOrigin;
+use super::write::pre_vote::answer_pre_vote;
 use super::{Worker, replica_requests};
 use crate::effect::{Effect, LinkId};
 use crate::now::Now;
@@ -42,6 +43,7 @@ impl Worker {
 
         self.run_step(now, effects, |dispatcher, ctx| match request {
             Request::Write(write) => dispatcher.commands.writes.leader.start(ctx, WriteOrigin::Remote(link, id), write),
+            Request::PreVote(vote) => answer_pre_vote(ctx, link, id, vote),
             Request::Control(ControlRequest::Stats) => {
                 let reply = Reply::Stats(stats::for_peer(ctx.shared, ctx.cluster_time()));
                 ctx.effects.push(Effect::Answer(link, Message::Reply(id, reply)));

@@ -66,7 +66,7 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
                 Request::Estimate(message) => with_id(OldRequest::Estimate(message)),
                 Request::Explain(key) => with_id(OldRequest::Explain(key)),
                 Request::Control(request) => with_id(OldRequest::Control(request)),
-                Request::Lineage(_) | Request::Links(..) => unreachable!("it has a custom frame"),
+                Request::Lineage(_) | Request::Links(..) | Request::PreVote(_) => unreachable!("it has a custom frame"),
             }
         }
         Message::Reply(id, reply) => {
@@ -87,7 +87,9 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
                 Reply::Stats(stats) => with_id(status::publish_stats(stats)),
                 Reply::FeedAnnouncement(announcement) => with_id(status::publish_announcement(&announcement)),
                 Reply::Control(reply) => with_id(OldReply::Control(reply)),
-                Reply::Lineage(_) | Reply::LastRun(_) | Reply::Links(_) => unreachable!("it has a custom frame"),
+                Reply::Lineage(_) | Reply::LastRun(_) | Reply::Links(_) | Reply::PreVote(_) => {
+                    unreachable!("it has a custom frame")
+                }
             }
         }
     }

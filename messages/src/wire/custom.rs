@@ -13,6 +13,8 @@ const LAST_RUN_REQUEST: u8 = 0x31;
 const LAST_RUN_REPLY: u8 = 0xb1;
 const LINKS_REQUEST: u8 = 0x32;
 const LINKS_REPLY: u8 = 0xb2;
+const PRE_VOTE_REQUEST: u8 = 0x33;
+const PRE_VOTE_REPLY: u8 = 0xb3;
 
 /// Appends the message's frame. Returns `None` for a message that the peer gets in a published form.
 #[inline(always)]
@@ -28,6 +30,8 @@ pub(super) fn encode(message: &Message, peer: Features, out: &mut BytesMut) -> O
             Some(encode_custom(LINKS_REQUEST, *id, &(sender, report), out))
         }
         Message::Reply(id, Reply::Links(report)) => Some(encode_custom(LINKS_REPLY, *id, report, out)),
+        Message::Request(id, Request::PreVote(vote)) => Some(encode_custom(PRE_VOTE_REQUEST, *id, vote, out)),
+        Message::Reply(id, Reply::PreVote(hears)) => Some(encode_custom(PRE_VOTE_REPLY, *id, hears, out)),
         _ => None,
     }
 }
@@ -47,6 +51,8 @@ pub(super) fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameErro
             Ok(Message::Request(id, Request::Links(sender, report)))
         }
         LINKS_REPLY => Ok(Message::Reply(id, Reply::Links(decode_all(body)?))),
+        PRE_VOTE_REQUEST => Ok(Message::Request(id, Request::PreVote(decode_all(body)?))),
+        PRE_VOTE_REPLY => Ok(Message::Reply(id, Reply::PreVote(decode_all(body)?))),
         _ if is_for_requester(buffer) => Err(FrameError::Kind(kind)),
         _ => Err(FrameError::UnknownRequest { id, kind }),
     };

@@ -21,6 +21,10 @@ pub const PING_EVERY: Duration = Duration::from_millis(100);
 /// peer is avoided within half a second of its last reply.
 pub const SILENCE_MAX: Duration = Duration::from_millis(350);
 
+/// A leader counts as heard for this long after its last ping or pong. That is over before any replica finds it silent,
+/// so a pre-vote does not delay the takeover from a leader that hangs.
+pub const HEARD_FOR: Duration = Duration::from_millis(250);
+
 /// How long a request may stay unanswered while the peer answers others. One of its threads or links may be stuck.
 const PARTIAL_SILENCE_MAX: Duration = Duration::from_secs(1);
 

@@ -170,13 +170,16 @@ impl PeerMonitor {
 
         // A proof of a majority needs answers younger than a round. Renew each one when it is half as old.
         let fresh_since = Mono(now.mono.0.saturating_sub(self.round_time().as_micros() as u64 / 2));
+        let links = self.shared.peers.links.load();
         let candidates = up.map(|(slot, peer)| {
             let peer = peer.address;
             let is_fresh = || !self.is_proving_majority || self.answered_at(peer).is_some_and(|at| at >= fresh_since);
             PingCandidate {
                 peer,
                 last_ping: self.last_ping(peer),
-                is_used: self.shared.peers.used_at(slot).is_some_and(|at| now.mono.since(at) < USED_FOR),
+                // This node may be asked in a pre-vote whether it hears a member that another cannot reach.
+                is_used: (links.is_cut_off_from_any(slot) && self.shared.is_usable(topology, slot))
+                    || self.shared.peers.used_at(slot).is_some_and(|at| now.mono.since(at) < USED_FOR),
                 is_doubted: self.is_awaited(peer) || self.shared.peers.is_at_least(peer, Verdict::Unstable),
                 is_urgent: !self.is_up_to_date(peer) || !is_fresh(),
             }
@@ -209,11 +212,12 @@ impl PeerMonitor {
     }
 
     /// Records a peer's ping. If gossip has not named the peer yet, its status is not stored, and it is pinged later.
-    pub(super) fn on_ping(&mut self, status: &NodeStatus, time: &TimeSync) {
+    pub(super) fn on_ping(&mut self, now: Now, status: &NodeStatus, time: &TimeSync) {
         self.record_status(status, time);
         let topology = self.shared.topology();
         let member = topology.layout().and_then(|layout| layout.config.member_named(&status.name));
         if let Some(peer) = member.and_then(|member| topology.peer(member.slot)) {
+            self.shared.peers.note_heard(peer.address, now.mono);
             self.note_exchange(peer.address, self.status_version);
         }
     }
@@ -221,6 +225,7 @@ impl PeerMonitor {
     pub(super) fn on_pong(&mut self, now: Now, from: SocketAddr, sent: Mono) {
         // Apply lost links first: if a worker has lost its link since, this answer is older than the loss.
         self.apply_lost_links();
+        self.shared.peers.note_heard(from, now.mono);
         self.update(from, |health| health.on_pong(now.mono, sent));
     }
 

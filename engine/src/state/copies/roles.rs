@@ -228,7 +228,7 @@ impl PartitionRoles {
         self.writes[partition.index()].taking_over.store(false, Ordering::Release);
     }
 
-    fn is_claimed(&self, partition: Partition) -> bool {
+    pub(crate) fn is_claimed(&self, partition: Partition) -> bool {
         self.writes[partition.index()].taking_over.load(Ordering::Acquire)
     }
 

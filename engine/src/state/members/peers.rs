@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::SharedMap;
 use super::measurements::Measurements;
-use crate::cluster::health::{LatencySums, Verdict};
+use crate::cluster::health::{HEARD_FOR, LatencySums, Verdict};
 use crate::cluster::links::LinkMap;
 use crate::now::Mono;
 
@@ -32,6 +32,8 @@ pub(crate) struct PeerHealth {
     slow: AtomicUsize,
     /// Peers whose links workers have lost since the control thread last looked: at most one entry for each peer.
     lost: SharedMap<SocketAddr, Mono>,
+    /// When each peer's last ping or pong has arrived.
+    heard_at: SharedMap<SocketAddr, Mono>,
     /// One for each worker.
     replies: Mutex<LiteMap<u16, Arc<Measurements>>>,
     /// How often this node began to avoid a peer.
@@ -91,6 +93,14 @@ impl PeerHealth {
         self.slow.load(Ordering::Relaxed) == 0
     }
 
+    pub(crate) fn note_heard(&self, peer: SocketAddr, now: Mono) {
+        self.heard_at.insert(peer, now);
+    }
+
+    pub(crate) fn is_heard(&self, peer: SocketAddr, now: Mono) -> bool {
+        self.heard_at.get(&peer).is_some_and(|at| now.since(*at) < HEARD_FOR)
+    }
+
     /// A worker has lost its link to a peer. The peer is avoided at once, and the control thread learns of it.
     pub(crate) fn on_link_lost(&self, peer: SocketAddr, now: Mono) {
         self.change_verdict(peer, |verdict| verdict.max(Verdict::Unstable));
@@ -109,6 +119,7 @@ impl PeerHealth {
     }
 
     pub(crate) fn retain(&self, keep: impl Fn(&SocketAddr) -> bool) {
+        self.heard_at.retain(|peer, _| keep(peer));
         self.verdicts.retain(|peer, verdict| {
             let is_kept = keep(peer);
             if !is_kept {

@@ -23,6 +23,10 @@ pub(crate) enum Purpose {
     Lineage(OpId),
     /// A write that its coordinator has sent to the leader.
     Write(WriteAttempt),
+    /// A write that a replica has sent on towards the leader.
+    Relay(OpId),
+    /// The question whether a replica hears a leader, for this write.
+    PreVote(OpId),
     /// The coordinator's read of a key that it has just written, for its own copy.
     Fetch(OpId),
     /// A write that the leader has sent to another replica.
@@ -90,10 +94,10 @@ impl Purpose {
     /// Whether the peer can answer without waiting for other nodes. Only then does a late reply show that it is slow.
     pub(super) fn is_prompt(&self) -> bool {
         match self {
-            Self::Read(_) | Self::Compare(..) | Self::GetBatch(_) => true,
+            Self::Read(_) | Self::Compare(..) | Self::GetBatch(_) | Self::PreVote(_) => true,
             Self::Lookup(..) | Self::Lineage(_) | Self::Fetch(_) | Self::FlushSync(_) => true,
             Self::Replicate(_) | Self::Partial(_) | Self::Touch(_) | Self::Prepare(..) | Self::Replay(..) => true,
-            Self::Write(_) | Self::FlushProbe(_) | Self::FlushCommit(_) => false,
+            Self::Write(_) | Self::Relay(_) | Self::FlushProbe(_) | Self::FlushCommit(_) => false,
             Self::Sum(_) | Self::List(_) | Self::Explain(_) => false,
         }
     }
@@ -111,9 +115,9 @@ pub(crate) fn hops_of<'a>(counters: &'a Counters, purpose: &Purpose) -> &'a Coun
         Purpose::Read(_) | Purpose::Fetch(_) => &counters.hops_read,
         Purpose::Compare(..) | Purpose::GetBatch(_) => &counters.hops_compare,
         Purpose::Lookup(..) | Purpose::Lineage(_) => &counters.hops_look,
-        Purpose::Write(_) => &counters.hops_forward,
+        Purpose::Write(_) | Purpose::Relay(_) => &counters.hops_forward,
         Purpose::Replicate(_) | Purpose::Partial(_) | Purpose::Touch(_) => &counters.hops_replicate,
-        Purpose::Prepare(..) => &counters.hops_promise,
+        Purpose::Prepare(..) | Purpose::PreVote(_) => &counters.hops_promise,
         Purpose::FlushSync(_) => &counters.hops_touch,
         Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => &counters.hops_flush,
         Purpose::Sum(_) | Purpose::List(_) | Purpose::Explain(_) => &counters.hops_stats,

@@ -6,6 +6,7 @@
 //! | the write needs | phase | file |
 //! |---|---|---|
 //! | the recent flushes | `AwaitFlushState` | `flush_sync.rs` |
+//! | to know that no other replica leads | `PreVote`, or `Relayed` if one does | `pre_vote.rs` |
 //! | a [`Term`](crate::state::copies::Term) of this node | `AwaitTerm` | `takeover.rs` |
 //! | the key's newest version | `Lookup` | `lookup.rs` |
 //! | the effect of its earlier attempts | `AwaitLineage` | `lineage_query.rs` |
@@ -33,6 +34,7 @@ use super::feed::{Applied, is_logged_by_lookup};
 use super::flush_sync::FlushSyncQueue;
 use super::lineage_query::FetchedLineage;
 use super::lookup::repair_again_later;
+use super::pre_vote::PendingPreVote;
 use super::replication::Replication;
 use super::takeover::Takeover;
 use crate::cluster::mutation::is_unordered_at_one;
@@ -48,9 +50,6 @@ pub(super) const WRITE_TIMEOUT: Duration = Duration::from_millis(3000);
 
 /// A thread that is ordering this many writes refuses further writes from peers.
 const WRITES_MAX: usize = 65_536;
-
-/// How long to wait for another thread of this process that is taking the partition over.
-const TAKEOVER_POLL: Duration = Duration::from_millis(2);
 
 /// The longest timeout that a coordinator can request, which bounds what a hostile peer can pile up. A large value that
 /// makes progress extends it.
@@ -73,6 +72,10 @@ pub(crate) enum WriteOrigin {
 pub(crate) enum WritePhase {
     /// Waiting for the flush state of a majority of the partition's replicas.
     AwaitFlushState,
+    /// Asking the other replicas whether they hear a leader.
+    PreVote(PendingPreVote),
+    /// Sent on towards the leader, which may have applied it.
+    Relayed,
     /// Waiting until this node leads the partition.
     AwaitTerm,
     /// Waiting for the old value to be read from disk.
@@ -94,6 +97,8 @@ pub(crate) struct LeaderWrite {
     /// The result of the last quorum lookup.
     pub(crate) lookup: Option<Box<LeaderLookup>>,
     pub(super) fetched: Option<Box<FetchedLineage>>,
+    /// The promised ballot at the last pre-vote or relay. If the write is still here, that ballot has no working leader.
+    pub(super) challenged: Option<Ballot>,
     pub(crate) deadline: Mono,
     /// When part of this write's large value was last transferred.
     pub(crate) progress_at: Option<Mono>,
@@ -154,6 +159,7 @@ impl Leader {
             phase: WritePhase::AwaitTerm,
             lookup: None,
             fetched: None,
+            challenged: None,
             deadline,
             progress_at: None,
             notified_at: ctx.mono(),
@@ -288,7 +294,7 @@ impl Leader {
     }
 
     /// Ends a write that has nothing to replicate, and answers its coordinator.
-    fn conclude(&mut self, ctx: &mut Context<'_>, id: OpId, reply: WriteReply) {
+    pub(super) fn conclude(&mut self, ctx: &mut Context<'_>, id: OpId, reply: WriteReply) {
         if let Some(write) = self.writes.close(id, ctx) {
             self.answer(ctx, write.origin, reply);
         }
@@ -306,33 +312,6 @@ impl Leader {
             return self.replicate_unchanged(ctx, id, ballot, outcome, None);
         }
         self.conclude(ctx, id, WriteReply::Done(outcome));
-    }
-
-    /// Handles a write for a partition that this node does not lead. Redirects it to the leader, or takes over if there
-    /// is no usable one or the coordinator requests a `takeover`.
-    fn redirect_or_take_over(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(write) = self.writes.get_mut(id) else { return };
-        let partition = write.request.key.partition();
-        write.phase = WritePhase::AwaitTerm;
-
-        if let Some(leader) = other_leader(ctx, partition)
-            && !write.request.takeover
-        {
-            let origin = write.origin;
-            self.writes.discard(id, ctx);
-            return self.answer(ctx, origin, WriteReply::Redirect(leader));
-        }
-
-        // Obey the request only once: if another node takes over later, redirect there instead of competing.
-        write.request.takeover = false;
-        let deadline = write.deadline;
-        let WriteRequest { above, upto, .. } = write.request;
-
-        // Set first: a takeover that fails at once sets an earlier timer.
-        self.writes.set_timer(deadline, id, ctx);
-        if !self.take_over(ctx, partition, id, above, upto) {
-            self.writes.set_timer(ctx.mono().after(TAKEOVER_POLL).min(deadline), id, ctx);
-        }
     }
 
     /// Applies a set or delete at level one, which needs no term.
@@ -391,9 +370,14 @@ impl Leader {
 
         match write.phase {
             WritePhase::Replicate(_) => self.on_replication_timer(ctx, id),
+            WritePhase::Relayed if is_overdue => {
+                self.on_relay_reply(ctx, id, None);
+            }
+            WritePhase::Relayed => self.writes.set_timer(write.deadline, id, ctx),
             // In all other phases nothing was applied, so the coordinator may try elsewhere.
             _ if is_overdue => self.refuse(ctx, id, Refusal::Busy),
             WritePhase::AwaitFlushState => self.on_flush_sync_timer(ctx, partition, id),
+            WritePhase::PreVote(_) => self.resume_unopposed(ctx, id),
             WritePhase::AwaitTerm => self.advance(ctx, id),
             WritePhase::AwaitDisk | WritePhase::AwaitLineage => {}
             WritePhase::Lookup(_) => self.on_lookup_timer(ctx, id),
@@ -431,7 +415,7 @@ impl Leader {
 }
 
 /// Returns the holder of the highest ballot that this node has promised, if that is another replica and usable.
-fn other_leader(ctx: &Context<'_>, partition: Partition) -> Option<Slot> {
+pub(super) fn other_leader(ctx: &Context<'_>, partition: Partition) -> Option<Slot> {
     let holder = ctx.shared.store.promised(partition).holder()?;
     let is_other_replica = Some(holder) != ctx.topology.me() && ctx.current_replicas(partition).contains(&holder);
 

@@ -21,6 +21,7 @@ mod omission;
 mod on_disk;
 mod operation;
 mod own_copy;
+pub(crate) mod pre_vote;
 pub(crate) mod replay;
 mod replication;
 mod retry;
@@ -31,7 +32,7 @@ mod target;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use memring_messages::{Features, Lineage, Request, Retry, WriteId, WriteRequest};
+use memring_messages::{Features, Lineage, Reply, Request, Retry, WriteId, WriteRequest};
 use memring_protocol::level::Level;
 use memring_protocol::message::{COPIES_ALL, Mutation, MutationOutcome, Refusal, WriteReply};
 use memring_protocol::version::{Ballot, SLOTS_MAX, Slot, Stamp, Version};
@@ -254,6 +255,23 @@ impl<P> Writes<P> {
         }
     }
 
+    /// Handles the reply to a write that the leader's side has relayed to `from`. `reply` is `None` if it was lost.
+    #[cold]
+    pub(crate) fn on_relayed(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
+        let reply = if let Some(Reply::Write(reply)) = reply { Some(reply) } else { None };
+        let Some((attempt, reply)) = self.leader.on_relay_reply(ctx, id, reply) else { return };
+        let Some(write) = self.writes.get_mut(attempt.write).filter(|write| write.attempt == attempt.number) else {
+            return;
+        };
+
+        // This node's own copy lacks the write, as if the attempt had gone to `from` in the first place.
+        write.sent_to = Some(from);
+        match reply {
+            Some(reply) => self.on_reply(ctx, attempt, from, reply),
+            None => self.on_lost(ctx, attempt, from, Delivery::MayHaveArrived),
+        }
+    }
+
     #[inline]
     fn on_write_done(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, outcome: MutationOutcome) {
         let Some(write) = self.writes.close(id, ctx) else { return };
@@ -291,7 +309,8 @@ impl<P> Writes<P> {
         self.end(write, WriteResult::Done(outcome));
     }
 
-    /// Follows a redirect from `from` to the leader `holder`. If `holder` is unreachable, `from` must take over.
+    /// Follows a redirect from `from` to the leader `holder`. If `holder` is unreachable, `from` must relay the
+    /// write or take over.
     fn on_redirect(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, holder: Slot) {
         let Some(write) = self.writes.get_mut(id) else { return };
         ctx.shared.roles.set_writer(write.key.partition(), holder);

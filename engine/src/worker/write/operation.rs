@@ -66,7 +66,7 @@ pub(crate) struct WriteOp<P> {
     pub(super) wants_value: bool,
     /// Counts the redirects, and wraps around.
     pub(super) redirects: u8,
-    /// Whether the next replica must make itself the leader, because the present one seems unreachable.
+    /// Whether the next replica must relay the write or take over, because the leader seems unreachable.
     pub(super) takeover: bool,
     /// The number of the last attempt.
     pub(crate) attempt: u32,

@@ -10,22 +10,27 @@
 
 use std::time::Duration;
 
-use memring_messages::{Reply, Request};
+use memring_messages::{Message, Reply, Request, WriteRequest};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
-use memring_protocol::message::{ControlReply, ControlRequest, PromiseReply, WriteReply};
+use memring_protocol::message::{ControlReply, ControlRequest, PromiseReply, Refusal, WriteReply};
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot};
 
-use super::leader::Leader;
+use super::leader::{Leader, WriteOrigin, WritePhase, other_leader};
+use super::pre_vote::{PendingPreVote, RELAY_LOST, heard_leader, may_have_leader, may_relay, send_relayed};
 use crate::cluster::quorum::{Quorum, QuorumState};
+use crate::effect::Effect;
 use crate::state::copies::Term;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
-use crate::worker::runtime::purpose::Purpose;
+use crate::worker::runtime::purpose::{Purpose, WriteAttempt};
 use crate::worker::runtime::timers::Timer;
 
 /// A takeover that lacks promises after this time is abandoned. The writes that wait for it retry.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(700);
+
+/// How long to wait for another thread of this process that is taking the partition over.
+const TAKEOVER_POLL: Duration = Duration::from_millis(2);
 
 /// Returns the round of a term that begins now: the milliseconds since 2025.
 pub(crate) fn round_at(now: UnixMillis) -> u64 {
@@ -46,9 +51,112 @@ pub(crate) struct Takeover {
 }
 
 impl Leader {
+    /// Handles a write for a partition that this node does not lead. Redirects it to the leader, relays it if its
+    /// coordinator cannot reach that one, or else takes over.
+    pub(super) fn redirect_or_take_over(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let partition = write.request.key.partition();
+        let deadline = write.deadline;
+        let WriteRequest { above, upto, .. } = write.request;
+        write.phase = WritePhase::AwaitTerm;
+
+        // Obey the request only once: if another node takes over later, redirect there instead of competing.
+        let is_requested = std::mem::take(&mut write.request.takeover);
+        let promised = ctx.shared.store.promised(partition);
+        if write.challenged != Some(promised) {
+            if let Some(leader) = other_leader(ctx, partition)
+                && !is_requested
+            {
+                return self.conclude(ctx, id, WriteReply::Redirect(leader));
+            }
+
+            if may_relay(&write.request) && !ctx.shared.roles.is_claimed(partition) && may_have_leader(ctx, partition) {
+                write.challenged = Some(promised);
+                return self.seek_leader(ctx, id, partition);
+            }
+        }
+
+        // Set first: a takeover that fails at once sets an earlier timer.
+        self.writes.set_timer(deadline, id, ctx);
+        if !self.take_over(ctx, partition, id, above, upto) {
+            self.writes.set_timer(ctx.mono().after(TAKEOVER_POLL).min(deadline), id, ctx);
+        }
+    }
+
+    /// Relays a write if this node hears another leader, and otherwise starts a pre-vote.
+    fn seek_leader(&mut self, ctx: &mut Context<'_>, id: OpId, partition: Partition) {
+        if let Some(leader) = heard_leader(ctx, partition).filter(|leader| Some(*leader) != ctx.topology.me()) {
+            return self.relay(ctx, id, leader);
+        }
+
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let Some(pending) = PendingPreVote::start(ctx, id, partition) else { return self.resume_unopposed(ctx, id) };
+        write.phase = WritePhase::PreVote(pending);
+
+        let give_up_at = ctx.mono().after(TAKEOVER_TIMEOUT).min(write.deadline);
+        self.writes.set_timer(give_up_at, id, ctx);
+    }
+
+    /// Records a replica's answer to a pre-vote. `reply` is `None` if it was lost.
+    pub(crate) fn on_pre_vote(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
+        let Some(WritePhase::PreVote(pending)) = self.writes.get_mut(id).map(|write| &mut write.phase) else { return };
+        if matches!(reply, Some(Reply::PreVote(true))) {
+            return self.relay(ctx, id, from);
+        }
+
+        pending.on_no_objection(from, reply.is_some());
+        if pending.is_over() {
+            self.resume_unopposed(ctx, id);
+        }
+    }
+
+    fn relay(&mut self, ctx: &mut Context<'_>, id: OpId, to: Slot) {
+        let Some(write) = self.writes.get_mut(id) else { return };
+        let deadline = write.deadline;
+        if !send_relayed(ctx, id, to, &write.request, deadline) {
+            return self.resume_unopposed(ctx, id);
+        }
+
+        write.phase = WritePhase::Relayed;
+        self.writes.set_timer(deadline, id, ctx);
+    }
+
+    /// Passes the reply to a relayed write on, which is `None` if it was lost. If this thread is the coordinator,
+    /// returns the attempt with the reply instead.
+    pub(super) fn on_relay_reply(
+        &mut self,
+        ctx: &mut Context<'_>,
+        id: OpId,
+        reply: Option<WriteReply>,
+    ) -> Option<(WriteAttempt, Option<WriteReply>)> {
+        // The leader answers, but cannot order the write.
+        if matches!(reply, Some(WriteReply::Refused(Refusal::Recovering | Refusal::NotReplica))) {
+            self.resume_unopposed(ctx, id);
+            return None;
+        }
+
+        match self.writes.close(id, ctx)?.origin {
+            WriteOrigin::Local(attempt) => Some((attempt, reply)),
+            WriteOrigin::Remote(link, request) => {
+                ctx.effects.push(Effect::Answer(link, Message::Reply(request, reply.map_or(RELAY_LOST, Reply::Write))));
+                None
+            }
+        }
+    }
+
+    /// Continues a write that has found no working leader.
+    pub(super) fn resume_unopposed(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(write) = self.writes.get_mut(id) else { return };
+        write.phase = WritePhase::AwaitTerm;
+
+        let deadline = write.deadline;
+        self.writes.set_timer(deadline, id, ctx);
+        self.advance(ctx, id);
+    }
+
     /// Starts a takeover, or adds a write to the one in flight. Returns false if another thread of this process is
     /// taking the partition over, or has just done so. The ballot is above `above` and, if possible, not above `upto`.
-    pub(crate) fn take_over(
+    fn take_over(
         &mut self,
         ctx: &mut Context<'_>,
         partition: Partition,
@@ -179,12 +287,21 @@ impl Leader {
         ctx.shared.roles.end_takeover(partition);
 
         for waiting in takeover.waiting {
+            // The write may have gone on meanwhile, and one that is relayed must not be applied here too.
+            if !self.awaits_term(waiting) {
+                continue;
+            }
+
             if wait.is_zero() {
                 self.advance(ctx, waiting);
             } else {
                 self.writes.set_timer(ctx.mono().after(wait), waiting, ctx);
             }
         }
+    }
+
+    fn awaits_term(&self, id: OpId) -> bool {
+        self.writes.get(id).is_some_and(|write| matches!(write.phase, WritePhase::AwaitTerm))
     }
 
     pub(crate) fn on_takeover_timer(&mut self, ctx: &mut Context<'_>, partition: Partition, ballot: Ballot) {

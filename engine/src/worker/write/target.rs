@@ -16,7 +16,7 @@ use crate::worker::runtime::context::Context;
 #[derive(Clone, Copy)]
 pub(super) struct Destination {
     pub(super) slot: Slot,
-    /// Whether it must make itself the leader, because this node cannot reach the present one.
+    /// Whether it must relay the write or take over, because this node cannot reach the leader.
     pub(super) must_take_over: bool,
 }
 

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use memring_engine::cluster::health::TRIAL_MAX;
 use memring_messages::Features;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -352,8 +351,6 @@ fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &
     MemoryPressure::end(cluster);
     leases.finish(cluster);
     await_end_of_losses(cluster);
-    // Two nodes that still avoid each other after lost links would go on taking partitions over from each other.
-    cluster.run_for(TRIAL_MAX);
     let before = leases.history.len();
     leases.read_everything(cluster);
     let (mut violations, undecided) = check_leases(&leases.history, leases.keys(), cluster.memory());
