@@ -419,8 +419,8 @@ mutant orders_out_of_touch flush/a_counter_that_was_flushed engine/src/worker/wr
   'if !ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {' \
   'if false {'
 mutant unreachable_not_waited_for flush/a_counter_that_was_flushed engine/src/worker/command/flush.rs \
-  '&& (flush.round == FlushRound::Probe || flush.acked.len() == flush.members)' \
-  ''
+  'flush.acked.len() == flush.members ||' \
+  'true ||'
 mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced engine/src/store/flush/register.rs \
   'if identity(other) > identity(mine) {' \
   'if identity(other).is_some() && (mine.pending.is_none() || identity(other) < identity(mine)) {'

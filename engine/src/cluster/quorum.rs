@@ -151,6 +151,12 @@ impl Quorum {
         self.sets().any(|set| set.no & set.bit(slot) != 0)
     }
 
+    /// The current replicas whose yes does not count, because their copies are incomplete.
+    pub fn incomplete(&self) -> Slots {
+        let ReplicaSet { replicas, held, yes, .. } = &self.current;
+        replicas.iter().copied().filter(|slot| held & !yes & self.current.bit(*slot) != 0).collect()
+    }
+
     /// Whether every replica voted yes, whether or not the votes count.
     pub fn is_held_by_all(&self) -> bool {
         self.sets().all(|set| set.held.trailing_ones() as usize == set.replicas.len())

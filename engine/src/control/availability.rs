@@ -1,5 +1,6 @@
 //! Keeps the cluster's health current for reports, and logs when members go and return.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,10 +20,15 @@ const UPDATE_EVERY: Duration = Duration::from_millis(500);
 /// How long gossip may take to discover a member that the ring lists. Until then the member does not count as down.
 const DISCOVERY_TIME: Duration = Duration::from_secs(3);
 
+/// How often a node that lacks a quorum greets failed members. Gossip alone takes seconds to notice that a split is over.
+const GREET_EVERY: Duration = Duration::from_millis(200);
+
 /// Recomputes the cluster's [`Availability`] when its inputs change, and logs members that go down or return.
 #[derive(Debug, Default)]
 pub(super) struct AvailabilityTracker {
     due_at: Mono,
+    greet_at: Mono,
+    greetings: usize,
     /// With `presence`, what the availability was last computed from.
     inputs: Option<Inputs>,
     presence: LiteMap<Slot, Presence>,
@@ -58,6 +64,20 @@ impl AvailabilityTracker {
         let is_stable = shared.is_synced() && self.presence.values().all(|presence| *presence == Presence::Ready);
         self.due_at = now.after(if is_stable { UPDATE_EVERY * 4 } else { UPDATE_EVERY });
         self.update(now, shared, membership);
+    }
+
+    /// Returns a failed member to greet now, each in turn, while some keys lack a quorum.
+    pub(super) fn next_greeting(&mut self, now: Mono, shared: &Shared) -> Option<SocketAddr> {
+        if now < self.greet_at || shared.availability().level != Severity::Down {
+            return None;
+        }
+        self.greet_at = now.after(GREET_EVERY);
+        self.greetings += 1;
+
+        let topology = shared.topology();
+        let peers = self.presence.keys().filter_map(|slot| topology.peer(*slot));
+        let failed: Vec<_> = peers.filter(|peer| peer.state == MemberState::Failed).collect();
+        Some(failed[self.greetings.checked_rem(failed.len())?].address)
     }
 
     /// Recomputes the cluster's health. Call it when the members, their links or the ring config have changed.

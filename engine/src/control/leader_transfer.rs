@@ -227,8 +227,7 @@ impl LeaderTransfer {
                 continue;
             }
 
-            let reachable = replicas.iter().filter(|slot| self.shared.is_reachable(topology, **slot)).count();
-            if reachable < majority(replicas.len()) {
+            if self.shared.lacks_majority(topology, run[0], &[]) {
                 run.iter().for_each(|partition| self.step_down(*partition));
             } else if let Some(successor) = self.leadership.successor(me, replicas) {
                 run.iter().for_each(|partition| self.begin_transfer(now, *partition, replicas, me, successor));

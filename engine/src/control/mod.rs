@@ -329,6 +329,9 @@ impl Control {
         }
 
         self.availability.on_tick(now.mono, &self.shared, &self.membership);
+        if let Some(address) = self.availability.next_greeting(now.mono, &self.shared) {
+            self.with_membership(effects, |membership, out| membership.greet_address(address, out));
+        }
         self.calls.expire(now.mono);
 
         self.prefix_sync.on_tick(now, &self.shared);

@@ -8,6 +8,7 @@ use memring_protocol::version::Slot;
 
 use super::topology::Topology;
 use crate::cluster::health::Verdict;
+use crate::cluster::quorum::{Quorum, QuorumState};
 use crate::now::Mono;
 use crate::state::Shared;
 use crate::state::copies::LastWriter;
@@ -55,6 +56,34 @@ impl Shared {
         let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
         topology.has_lost(partition)
             || replicas.iter().all(|slot| Some(*slot) != topology.me() && self.is_silent(topology, *slot))
+    }
+
+    /// Whether a replica of the partition is out of reach, for this node or for another replica. Without such an outage,
+    /// a missing quorum is a matter of moments, and worth waiting for.
+    pub(crate) fn has_outage(&self, topology: &Topology, partition: Partition) -> bool {
+        let Some(layout) = topology.layout() else { return false };
+        let replicas = layout.all_replicas(partition);
+        let links = self.peers.links.load();
+
+        let is_cut = |from: Slot| replicas.iter().any(|to| !links.reaches(from, *to));
+        replicas.iter().any(|slot| !self.is_reachable(topology, *slot) || is_cut(*slot))
+    }
+
+    /// Whether an outage keeps this node from a majority of complete copies. `incomplete` are the replicas that have
+    /// said that theirs do not count.
+    pub(crate) fn lacks_majority(&self, topology: &Topology, partition: Partition, incomplete: &[Slot]) -> bool {
+        let Some(layout) = topology.layout() else { return false };
+
+        let mut quorum = Quorum::for_promises(layout.replicas(partition), layout.next_replicas(partition));
+        for slot in quorum.replicas() {
+            if self.is_reachable(topology, slot) {
+                quorum.yes_if_synced(slot, !incomplete.contains(&slot));
+            } else {
+                quorum.no(slot);
+            }
+        }
+
+        quorum.state() == QuorumState::Impossible && self.has_outage(topology, partition)
     }
 
     pub(crate) fn is_slow(&self, topology: &Topology, slot: Slot) -> bool {

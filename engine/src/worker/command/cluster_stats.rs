@@ -12,7 +12,7 @@ use memring_protocol::text::{ErrorReply, Response};
 use memring_protocol::version::Slot;
 
 use super::Commands;
-use super::members::{note_client_ports, others_up};
+use super::members::{note_client_ports, reachable_others};
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::report::discovery::config_text;
@@ -53,7 +53,7 @@ impl Commands {
         let own_counts = stats::summable(ctx.shared, ctx.cluster_time());
         let me = ctx.topology.me();
         let members = ctx.topology.layout().map_or(0, |layout| layout.config.members.len());
-        let waiting = others_up(ctx.topology);
+        let waiting = reachable_others(ctx);
 
         let sum = SumOp {
             ticket,

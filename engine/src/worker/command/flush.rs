@@ -22,7 +22,7 @@ use memring_protocol::version::{SLOTS_MAX, Slot, Stamp};
 
 use super::Commands;
 use super::flush_support::SupportCheck;
-use super::members::others_up;
+use super::members::reachable_others;
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::state::flush::FLUSH_SYNC_TTL;
@@ -105,7 +105,7 @@ impl Commands {
 
         let members = layout.config.members.len();
         let needed = majority(members);
-        let waiting = others_up(ctx.topology);
+        let waiting = reachable_others(ctx);
         let highest = ctx.shared.clock.latest();
         let acked = Slots::from_slice(&[me]);
 
@@ -179,12 +179,13 @@ impl Commands {
     }
 
     /// The probe round ends once every member that seems alive has answered or is lost. The commit round ends early
-    /// only if all members have the flush: an unreachable one may still order writes until `COMMIT_TIMEOUT`.
+    /// only if it has failed, or if all members have the flush: an unreachable one may still order writes until
+    /// `COMMIT_TIMEOUT`.
     fn check_flush(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        if let Some(flush) = self.flushes.get(id)
-            && flush.waiting.is_empty()
-            && (flush.round == FlushRound::Probe || flush.acked.len() == flush.members)
-        {
+        let Some(flush) = self.flushes.get(id).filter(|flush| flush.waiting.is_empty()) else { return };
+
+        let has_failed = || ctx.topology.layout().is_some_and(|layout| !is_on_each_majority(layout, &flush.acked));
+        if flush.round == FlushRound::Probe || flush.acked.len() == flush.members || has_failed() {
             self.end_flush_round(ctx, id);
         }
     }
@@ -217,7 +218,7 @@ impl Commands {
         flush.round = FlushRound::Commit;
         flush.members = layout.config.members.len();
         flush.acked = Slots::from_slice(&[me]);
-        flush.waiting = others_up(ctx.topology);
+        flush.waiting = reachable_others(ctx);
 
         ctx.shared.clock.observe(flush.highest);
         let stamp = ctx.shared.clock.stamp(ctx.cluster_time(), me, flush.highest);

@@ -4,14 +4,14 @@ use memring_messages::StatsReply;
 use memring_protocol::version::Slot;
 
 use crate::cluster::quorum::Slots;
-use crate::state::Topology;
 use crate::worker::runtime::context::Context;
 
-/// Returns the ring's members that are up, without this node.
-pub(super) fn others_up(topology: &Topology) -> Slots {
+/// Returns the ring's members that are up and in reach, without this node.
+pub(super) fn reachable_others(ctx: &Context<'_>) -> Slots {
+    let topology = ctx.topology;
     let Some(layout) = topology.layout() else { return Slots::new() };
     let members = layout.config.members.iter().map(|member| member.slot);
-    members.filter(|slot| Some(*slot) != topology.me() && topology.is_up(*slot)).collect()
+    members.filter(|slot| Some(*slot) != topology.me() && ctx.shared.is_reachable(topology, *slot)).collect()
 }
 
 /// Records the client ports in a member's statistics.

@@ -15,7 +15,7 @@ use memring_protocol::message::ControlRequest;
 use memring_protocol::text::{ErrorReply, Response};
 use memring_protocol::version::{STAMP_EPOCH_UNIX_MS, Slot};
 
-use super::members::{note_client_ports, others_up};
+use super::members::{note_client_ports, reachable_others};
 use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
@@ -78,7 +78,7 @@ impl NodeListOps {
             return ctx.effects.push(Effect::Respond(ticket, response));
         }
 
-        let waiting = others_up(ctx.topology);
+        let waiting = reachable_others(ctx);
         let op = NodeListOp { ticket, format, transport, others: Vec::new(), waiting: waiting.clone() };
         let id = self.ops.insert(op);
         self.ops.set_timer(ctx.mono().after(QUERY_TIMEOUT), id, ctx);

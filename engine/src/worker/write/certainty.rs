@@ -13,6 +13,7 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 
 use crate::cluster::lookup::{LeaderCopy, QuorumLookup};
+use crate::cluster::quorum::Slots;
 use crate::state::copies::{EndedChanges, Term};
 use crate::store::{CurrentEntry, HeldVersion};
 use crate::worker::runtime::context::Context;
@@ -66,6 +67,8 @@ pub(crate) struct LeaderLookup {
     pub(super) ballot: Ballot,
     pub(super) epoch: Epoch,
     pub(super) replies: QuorumLookup,
+    /// The replicas that have refused because their copies do not count.
+    pub(super) incomplete: Slots,
     /// Shows whether a write of the key was in flight during the lookup (`was_idle`).
     pub(super) changes_ended: EndedChanges,
     /// How many lookups the write has made before this one.

@@ -14,7 +14,7 @@ use super::feed::is_logged_by_lookup;
 use super::leader::{Leader, LeaderWrite, WritePhase};
 use crate::buffer_pool::detach_from_reply;
 use crate::cluster::lookup::QuorumLookup;
-use crate::cluster::quorum::QuorumState;
+use crate::cluster::quorum::{QuorumState, Slots};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
@@ -48,8 +48,9 @@ impl Leader {
         let replies = QuorumLookup::new(replicas, me);
         let epoch = ctx.topology.epoch();
         let repeats = write.lookup.as_ref().map_or(0, |last| last.repeats.saturating_add(1));
-        write.phase =
-            WritePhase::Lookup(Box::new(LeaderLookup { ballot, epoch, replies, changes_ended, absences, repeats }));
+        let lookup =
+            LeaderLookup { ballot, epoch, replies, incomplete: Slots::new(), changes_ended, absences, repeats };
+        write.phase = WritePhase::Lookup(Box::new(lookup));
 
         for slot in replicas.iter().copied().filter(|slot| *slot != me) {
             let request = Request::Read(ReadRequest {
@@ -96,6 +97,10 @@ impl Leader {
                 write.phase = WritePhase::AwaitTerm;
                 return self.advance(ctx, id);
             }
+            Some(ReadResult::Refused(Refusal::Recovering)) => {
+                lookup.incomplete.push(from);
+                lookup.replies.on_failure(from);
+            }
             Some(result) => record_result(ctx, &mut lookup.replies, &write.request.key, from, result),
             None => lookup.replies.on_failure(from),
         }
@@ -134,6 +139,10 @@ impl Leader {
                 self.advance(ctx, id);
             }
             QuorumState::Impossible => {
+                if ctx.shared.lacks_majority(ctx.topology, write.request.key.partition(), &lookup.incomplete) {
+                    return self.refuse(ctx, id, Refusal::Recovering);
+                }
+
                 // Nothing has changed yet. A replica may be back in a moment.
                 write.phase = WritePhase::AwaitTerm;
                 let retry_at = ctx.mono().after(LOOKUP_RETRY_AFTER).min(write.deadline);

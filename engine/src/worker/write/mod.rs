@@ -43,7 +43,9 @@ use self::operation::{after_doubt, extra_timeout, is_unordered};
 use self::own_copy::OwnCopyFetch;
 use self::short::ShortWrite;
 use self::takeover::round_at;
-use self::target::{Destination, choose_destination, prefers_leader, redirect_delete};
+use self::target::{
+    Destination, choose_destination, has_no_destination, lacks_replicas, prefers_leader, redirect_delete,
+};
 use super::runtime::context::Context;
 use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::{Purpose, WriteAttempt};
@@ -158,6 +160,7 @@ impl<P> Writes<P> {
             replica_count: replicas as u8,
             sent_to: None,
             tried: Slots::new(),
+            has_transient_failure: false,
             redirect: None,
             not_found_at: 0,
             source,
@@ -183,7 +186,8 @@ impl<P> Writes<P> {
         self.attempt(ctx, id);
     }
 
-    /// Sends the write to the replica that is most likely the leader. If none is usable, retries after a short delay.
+    /// Sends the write to the replica that is most likely the leader. If none is left, retries after a short delay,
+    /// unless that cannot help.
     fn attempt(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
         if ctx.mono() >= write.deadline || ctx.shared.is_partition_silent(ctx.topology, write.key.partition()) {
@@ -191,7 +195,12 @@ impl<P> Writes<P> {
         }
 
         let Some(destination) = choose_destination(ctx, write) else {
+            if has_no_destination(ctx, write) {
+                return self.give_up(ctx, id);
+            }
+
             write.tried.clear();
+            write.has_transient_failure = false;
             write.sent_to = None;
             return self.retry_later(ctx, id);
         };
@@ -237,12 +246,15 @@ impl<P> Writes<P> {
                 self.retry_later(ctx, id);
             }
             WriteReply::Refused(Refusal::Fenced(ballot)) => self.on_later_term(ctx, id, from, ballot),
-            WriteReply::Refused(_) => {
+            WriteReply::Refused(refusal) => {
+                write.has_transient_failure |= refusal != Refusal::Recovering;
                 write.tried.push(from);
                 self.attempt(ctx, id);
             }
             // A retry is likely to succeed: two replicas that compete for the leadership do so only briefly.
-            WriteReply::InDoubt { .. } if is_retried(&write.mutation) && write.doubts < DOUBTS_MAX => {
+            WriteReply::InDoubt { .. }
+                if is_retried(&write.mutation) && write.doubts < DOUBTS_MAX && !lacks_replicas(ctx, write) =>
+            {
                 write.doubts += 1;
                 write.retry = Some(Retry::InDoubt);
                 write.sent_to = None;
@@ -384,6 +396,7 @@ impl<P> Writes<P> {
 
         write.takeover = true;
         write.sent_to = None;
+        write.has_transient_failure |= ctx.shared.is_reachable(ctx.topology, from);
         write.tried.push(from);
         self.attempt(ctx, id);
     }

@@ -58,6 +58,8 @@ pub(crate) struct WriteOp<P> {
     pub(crate) sent_to: Option<Slot>,
     /// Replicas that could not take the write. They are retried only when no other replica is left.
     pub(super) tried: Slots,
+    /// Whether one of `tried` has failed for a reason that may pass in a moment, such as a lost connection.
+    pub(super) has_transient_failure: bool,
     /// The replica to try next, such as the leader that a redirect has named.
     pub(super) redirect: Option<Slot>,
     /// The replicas at which a delete has found nothing: a bit for each, by its position among the key's replicas.

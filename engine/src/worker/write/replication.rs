@@ -214,10 +214,22 @@ impl Replication {
             }
             QuorumState::Impossible => {
                 self.mark_answered(ctx, &request.key);
+                self.step_down_without_majority(ctx, partition);
+
                 let holder = ctx.shared.store.promised(partition).holder();
                 let new_leader = holder.filter(|slot| Some(*slot) != ctx.topology.me());
                 Some(self.failure_reply(&request.mutation, new_leader))
             }
+        }
+    }
+
+    /// Ends a term that an outage leaves without a majority. Later writes are then refused before they are applied.
+    #[cold]
+    fn step_down_without_majority(&self, ctx: &Context<'_>, partition: Partition) {
+        if let Some(ballot) = self.fence
+            && ctx.shared.lacks_majority(ctx.topology, partition, &self.quorum.incomplete())
+        {
+            ctx.shared.roles.end_term(partition, ballot);
         }
     }
 

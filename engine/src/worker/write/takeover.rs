@@ -263,20 +263,23 @@ impl Leader {
                 ctx.counters.takeovers.increment();
                 self.end_takeover(ctx, partition, Duration::ZERO);
             }
-            QuorumState::Impossible if lacks_majority(ctx, partition) => self.abandon_takeover(ctx, partition),
+            QuorumState::Impossible
+                if ctx.shared.lacks_majority(ctx.topology, partition, &takeover.quorum.incomplete()) =>
+            {
+                self.abandon_takeover(ctx, partition)
+            }
             QuorumState::Impossible => self.end_takeover(ctx, partition, backoff(ctx)),
         }
     }
 
-    /// Fails the waiting writes at once, because too many replicas are down for any takeover.
+    /// Refuses the waiting writes at once. Another replica may reach the majority that this one lacks.
     fn abandon_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let Some(takeover) = self.takeovers.remove(&partition) else { return };
         ctx.shared.roles.end_takeover(partition);
 
         for waiting in takeover.waiting {
-            if let Some(write) = self.writes.close(waiting, ctx) {
-                let needed = takeover.quorum.needed().min(usize::from(u8::MAX)) as u8;
-                self.answer(ctx, write.origin, WriteReply::InDoubt { acknowledged: 0, needed });
+            if self.awaits_term(waiting) {
+                self.refuse(ctx, waiting, Refusal::Recovering);
             }
         }
     }
@@ -316,20 +319,4 @@ fn backoff(ctx: &Context<'_>) -> Duration {
     let name = ctx.shared.settings().name.as_str();
     let jitter = Token::of(name.as_bytes()).0 % 20;
     Duration::from_millis(5 + jitter + u64::from(ctx.worker) % 3)
-}
-
-/// Whether gossip counts too many replicas as failed for a majority.
-fn lacks_majority(ctx: &Context<'_>, partition: Partition) -> bool {
-    let Some(layout) = ctx.topology.layout() else { return false };
-
-    let mut quorum = Quorum::for_promises(layout.replicas(partition), layout.next_replicas(partition));
-    for slot in quorum.replicas() {
-        if ctx.topology.is_up(slot) {
-            quorum.yes(slot);
-        } else {
-            quorum.no(slot);
-        }
-    }
-
-    quorum.state() == QuorumState::Impossible
 }

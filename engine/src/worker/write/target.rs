@@ -69,6 +69,26 @@ fn likely_leader<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> Option<Destination
     Some(Destination { slot, must_take_over: holder.is_some_and(|holder| holder != slot) })
 }
 
+/// Whether an outage leaves no replica that could order the write: all that are in reach lack their copy or a majority.
+#[cold]
+pub(super) fn has_no_destination<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
+    let partition = write.key.partition();
+    let is_ruled_out = |slot: &Slot| write.tried.contains(slot) || !ctx.shared.is_reachable(ctx.topology, *slot);
+
+    !write.has_transient_failure
+        && ctx.current_replicas(partition).iter().all(is_ruled_out)
+        && ctx.shared.has_outage(ctx.topology, partition)
+}
+
+/// Whether so many replicas are out of reach that no retry can meet the write's level.
+#[cold]
+pub(super) fn lacks_replicas<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
+    let replicas = ctx.current_replicas(write.key.partition());
+    let up = replicas.iter().copied().filter(|slot| ctx.topology.is_up(*slot)).collect();
+
+    ctx.shared.peers.links.load().best_connected(up).len() < write.copies.min(replicas.len())
+}
+
 /// Whether a write at level one must reach the leader, if there is one. The client's next `touch` or `incr` goes there,
 /// and would otherwise give the old value a newer version. Any replica can do the write, so it is redirected only once.
 #[inline]
@@ -89,7 +109,9 @@ pub(super) fn redirect_delete<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, from
 
     let untried = replicas.iter().enumerate().filter(|(position, _)| write.not_found_at & (1 << position) == 0);
     let usable = untried.map(|(_, slot)| *slot).filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
-    write.redirect = usable.min_by_key(|slot| Some(*slot) != ctx.topology.me());
+    // A replica that has refused, as it does while it recovers, would refuse again.
+    write.redirect =
+        usable.filter(|slot| !write.tried.contains(slot)).min_by_key(|slot| Some(*slot) != ctx.topology.me());
     write.sent_to = None;
 
     write.redirect.is_some()
