@@ -200,10 +200,10 @@ mutant recovering_promises rules/a_recovering_replica_promises engine/src/replic
   'let synced = shared.counts_in_quorum(topology, partition);' \
   'let synced = true;'
 mutant recovering_reads rules/a_recovering_replica_does_not engine/src/replica/mod.rs \
-  'if !shared.counts_in_quorum(topology, key.partition()) {' \
+  'if !shared.counts_in_quorum(topology, key.partition()) && !is_last_resort() {' \
   'if false {'
 mutant recovering_orders rules/a_recovering_replica_orders engine/src/worker/write/leader.rs \
-  'if !ctx.shared.counts_in_quorum(ctx.topology, request.key.partition()) {' \
+  'if !ctx.shared.counts_in_quorum(ctx.topology, partition) && !is_last_resort(ctx, request) {' \
   'if false {' \
   'if !ctx.shared.counts_in_quorum(ctx.topology, partition) {' \
   'if false {'

@@ -131,6 +131,8 @@ pub struct ReadRequest {
     pub is_access: bool,
     /// Whether this is the lookup for a client's delete, which the receiver is to log in its feed.
     pub logs_delete: bool,
+    /// Whether a copy that is being verified may answer, because a read at level one has found no complete one.
+    pub is_last_resort: bool,
     /// At least one key.
     pub keys: Vec<Key>,
 }

@@ -6,7 +6,8 @@
 //! "Sharing Memory Robustly in Message-Passing Systems", 1995.)
 //!
 //! If the level needs one copy, its item is the answer. A miss is not final, because another copy may have a write that
-//! this one has not received or has evicted. So one more replica is queried, and the newer reply counts.
+//! this one has not received or has evicted. So one more replica is queried, and the newer reply counts. If no
+//! copy is complete, the read starts again as a *last resort*, which accepts a copy that is being verified.
 //!
 //! A replica with a witness record counts like any other, and the read goes on until a replica has sent the value. If
 //! none has it, the read is a miss.
@@ -104,8 +105,13 @@ pub struct ReadOp {
     is_disputed: bool,
     /// Whether the key may have moved. A replica that has just started and has no ring config is no sign of that.
     may_have_moved: bool,
+    /// Whether a replica has refused because its copy is incomplete.
+    has_met_recovery: bool,
+    is_last_resort: bool,
     /// The nodes that take the key over from its only replica. They may be queried if that one cannot answer.
     successors: Slots,
+    /// Whether one of them has become a candidate. Its copy is new, so it is no last resort.
+    has_tried_successor: bool,
 }
 
 impl ReadOp {
@@ -136,7 +142,10 @@ impl ReadOp {
             staying_needed: 0,
             is_disputed: false,
             may_have_moved: false,
+            has_met_recovery: false,
+            is_last_resort: false,
             successors: Slots::new(),
+            has_tried_successor: false,
         }
     }
 
@@ -185,6 +194,11 @@ impl ReadOp {
         }
     }
 
+    /// Whether the queries accept a copy that is being verified.
+    pub fn is_last_resort(&self) -> bool {
+        self.is_last_resort
+    }
+
     /// The next step. Call it until it is `None`, at first and after every answer.
     pub fn next_step(&mut self) -> Option<ReadStep> {
         if self.finished {
@@ -204,7 +218,7 @@ impl ReadOp {
         }
 
         // Too few answers can still arrive, so query one more replica. If none is left, the read ends here.
-        let Some(index) = self.next_candidate().or_else(|| self.next_successor()) else {
+        let Some(index) = self.next_candidate().or_else(|| self.next_successor()).or_else(|| self.last_resort()) else {
             if self.has_missed() && !self.may_have_moved {
                 return self.conclude();
             }
@@ -234,6 +248,7 @@ impl ReadOp {
 
         let version = match result {
             ReadResult::Refused(refusal) => {
+                self.has_met_recovery |= refusal == Refusal::Recovering;
                 self.is_disputed |= matches!(refusal, Refusal::Epoch(_) | Refusal::NotReplica);
                 self.may_have_moved |= matches!(refusal, Refusal::Epoch(Epoch(1..)) | Refusal::NotReplica);
                 return;
@@ -374,6 +389,19 @@ impl ReadOp {
         Some(index)
     }
 
+    /// Starts again with the first candidate, if one copy is enough and all have refused or are lost.
+    #[cold]
+    fn last_resort(&mut self) -> Option<usize> {
+        let may_help = self.miss_retry == MissRetry::IfMissing && self.has_met_recovery && !self.may_have_moved;
+        if !may_help || self.is_last_resort || self.has_tried_successor {
+            return None;
+        }
+
+        self.is_last_resort = true;
+        self.queried = 0;
+        self.next_candidate()
+    }
+
     /// Makes a successor the next candidate. Its copy is enough, so no staying replica has to answer.
     fn next_successor(&mut self) -> Option<usize> {
         let successor = self.successors.pop()?;
@@ -382,6 +410,7 @@ impl ReadOp {
         }
 
         self.candidates.push(successor);
+        self.has_tried_successor = true;
         self.staying = 0;
         self.staying_needed = 0;
         self.next_candidate()

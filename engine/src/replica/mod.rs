@@ -58,6 +58,14 @@ pub(crate) struct ReadOptions {
     pub(crate) mode: ReadMode,
     /// Whether the read counts as an access to the item, for eviction.
     pub(crate) is_access: bool,
+    /// See [`ReadRequest::is_last_resort`].
+    pub(crate) is_last_resort: bool,
+}
+
+impl ReadOptions {
+    pub(crate) fn of(read: &ReadRequest) -> Self {
+        Self { epoch: read.epoch, mode: read.mode, is_access: read.is_access, is_last_resort: read.is_last_resort }
+    }
 }
 
 /// Checks that this node is a replica of the partition, also in the sender's ring config.
@@ -164,7 +172,7 @@ pub(crate) fn answer_read(
     now: UnixMillis,
     read: &ReadRequest,
 ) -> Vec<ReadResult> {
-    let options = ReadOptions { epoch: read.epoch, mode: read.mode, is_access: read.is_access };
+    let options = ReadOptions::of(read);
     let mut results = Vec::with_capacity(read.keys.len());
     let mut budget = READ_REPLY_BYTES;
 
@@ -216,7 +224,8 @@ pub(crate) fn read_key(
     if let Err(refusal) = admit(topology, options.epoch, key.partition()) {
         return ReadResult::Refused(refusal);
     }
-    if !shared.counts_in_quorum(topology, key.partition()) {
+    let is_last_resort = || options.is_last_resort && shared.serves_unverified(topology, key.partition());
+    if !shared.counts_in_quorum(topology, key.partition()) && !is_last_resort() {
         return ReadResult::Refused(Refusal::Recovering);
     }
 

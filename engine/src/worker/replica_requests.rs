@@ -50,7 +50,7 @@ fn answer_with_disks(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
 
     // The keys beyond these stay `Later`.
     let loads_left = keys_in_one_reply(ctx, &request.keys);
-    let options = ReadOptions { epoch: request.epoch, mode: request.mode, is_access: request.is_access };
+    let options = ReadOptions::of(request);
     let read_id = ctx.loads.peer_reads.last_key_value().map_or(0, |(last, _)| last + 1);
     ctx.loads.peer_reads.insert(read_id, PeerRead { link, id, options, results, loads_left });
 

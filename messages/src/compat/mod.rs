@@ -151,7 +151,7 @@ impl FromFrame for Message {
 
 #[inline]
 fn publish_read(read: ReadRequest) -> published::ReadRequest {
-    let ReadRequest { epoch, mode, is_access, logs_delete, keys } = read;
+    let ReadRequest { epoch, mode, is_access, logs_delete, keys, .. } = read;
     published::ReadRequest { epoch, mode, is_access: is_access || logs_delete, keys }
 }
 
@@ -159,7 +159,8 @@ fn publish_read(read: ReadRequest) -> published::ReadRequest {
 fn interpret_read(read: published::ReadRequest) -> ReadRequest {
     let published::ReadRequest { epoch, mode, is_access, keys } = read;
     let is_lookup = matches!(mode, ReadMode::Lookup(_));
-    ReadRequest { epoch, mode, is_access: is_access && !is_lookup, logs_delete: is_access && is_lookup, keys }
+    let logs_delete = is_access && is_lookup;
+    ReadRequest { epoch, mode, is_access: is_access && !is_lookup, logs_delete, is_last_resort: false, keys }
 }
 
 fn publish_offer(LeadOffer { epoch, sender, partition }: LeadOffer) -> ControlRequest {

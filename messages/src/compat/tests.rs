@@ -104,7 +104,14 @@ fn messages_for_the_feed_keep_their_forms() {
     }
 
     let mode = ReadMode::Lookup(Ballot(9));
-    let lookup = ReadRequest { epoch: EPOCH, mode, is_access: false, logs_delete: true, keys: vec![key()] };
+    let lookup = ReadRequest {
+        epoch: EPOCH,
+        mode,
+        is_access: false,
+        logs_delete: true,
+        is_last_resort: false,
+        keys: vec![key()],
+    };
     assert!(matches!(published_request(Request::Read(lookup)), OldRequest::Read(read) if read.is_access));
 
     let notice = FlushNotice { stamp: Stamp(7), over_s: 2, is_from_client: true, prefix: "p".into() };

@@ -3,9 +3,12 @@
 use bytes::{Buf, BytesMut};
 use memring_protocol::codec::decode_all;
 use memring_protocol::frame::{CustomFrame, FrameError, HEADER_BYTES, decode_custom, encode_custom, is_for_requester};
+use memring_protocol::key::Key;
+use memring_protocol::limits::READ_KEYS_MAX;
+use memring_protocol::message::{ReadMode, RequestId};
 
 use crate::features::Features;
-use crate::message::{Message, Reply, Request};
+use crate::message::{Message, ReadRequest, Reply, Request};
 
 const LINEAGE_REQUEST: u8 = 0x30;
 const LINEAGE_REPLY: u8 = 0xb0;
@@ -15,6 +18,8 @@ const LINKS_REQUEST: u8 = 0x32;
 const LINKS_REPLY: u8 = 0xb2;
 const PRE_VOTE_REQUEST: u8 = 0x33;
 const PRE_VOTE_REPLY: u8 = 0xb3;
+/// It gets the usual reply of a read.
+const LAST_RESORT_READ: u8 = 0x34;
 
 /// Appends the message's frame. Returns `None` for a message that the peer gets in a published form.
 #[inline(always)]
@@ -32,6 +37,11 @@ pub(super) fn encode(message: &Message, peer: Features, out: &mut BytesMut) -> O
         Message::Reply(id, Reply::Links(report)) => Some(encode_custom(LINKS_REPLY, *id, report, out)),
         Message::Request(id, Request::PreVote(vote)) => Some(encode_custom(PRE_VOTE_REQUEST, *id, vote, out)),
         Message::Reply(id, Reply::PreVote(hears)) => Some(encode_custom(PRE_VOTE_REPLY, *id, hears, out)),
+        Message::Request(id, Request::Read(read))
+            if read.is_last_resort && peer.supports(Features::PARTIAL_FAILURES) =>
+        {
+            Some(encode_last_resort(*id, read, out))
+        }
         _ => None,
     }
 }
@@ -53,10 +63,27 @@ pub(super) fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameErro
         LINKS_REPLY => Ok(Message::Reply(id, Reply::Links(decode_all(body)?))),
         PRE_VOTE_REQUEST => Ok(Message::Request(id, Request::PreVote(decode_all(body)?))),
         PRE_VOTE_REPLY => Ok(Message::Reply(id, Reply::PreVote(decode_all(body)?))),
+        LAST_RESORT_READ => Ok(Message::Request(id, Request::Read(decode_last_resort(body)?))),
         _ if is_for_requester(buffer) => Err(FrameError::Kind(kind)),
         _ => Err(FrameError::UnknownRequest { id, kind }),
     };
 
     buffer.advance(HEADER_BYTES + body.len());
     message.map(Some)
+}
+
+#[cold]
+fn encode_last_resort(id: RequestId, read: &ReadRequest, out: &mut BytesMut) -> Result<(), FrameError> {
+    let keys: Vec<&[u8]> = read.keys.iter().map(Key::as_bytes).collect();
+    encode_custom(LAST_RESORT_READ, id, &(read.epoch, read.is_access, keys), out)
+}
+
+fn decode_last_resort(body: &[u8]) -> Result<ReadRequest, FrameError> {
+    let (epoch, is_access, keys): (_, _, Vec<Vec<u8>>) = decode_all(body)?;
+    if !(1..=READ_KEYS_MAX).contains(&keys.len()) {
+        return Err(FrameError::Count { what: "keys", count: keys.len(), max: READ_KEYS_MAX });
+    }
+
+    let keys = keys.iter().map(|key| Key::copy_from(key)).collect::<Result<_, _>>()?;
+    Ok(ReadRequest { epoch, mode: ReadMode::Value, is_access, logs_delete: false, is_last_resort: true, keys })
 }

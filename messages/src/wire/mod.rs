@@ -116,6 +116,7 @@ pub fn needs_features(message: &Message) -> bool {
         }
         Message::Request(_, Request::Touch(_, lineage)) => lineage.is_some(),
         Message::Request(_, Request::Write(write)) => write.source == WriteSource::Mirror || write.id != WriteId::NONE,
+        Message::Request(_, Request::Read(read)) => read.is_last_resort,
         Message::Request(_, Request::LastRun(_)) => true,
         Message::Request(..) | Message::Reply(..) => false,
     }

@@ -2,14 +2,17 @@
 
 use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::frame::{DecodedFrame, FrameDecoder, HEADER_BYTES};
-use memring_protocol::key::Key;
-use memring_protocol::message::{Mutation, RecoveryRequest, TouchRequest};
+use memring_protocol::key::{Key, Partition};
+use memring_protocol::limits::READ_KEYS_MAX;
+use memring_protocol::message::{Mutation, ReadMode, RecoveryRequest, TouchRequest};
 use memring_protocol::ring::{Epoch, NodeName, RingId};
-use memring_protocol::version::{Ballot, Stamp, Version};
+use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use super::*;
 use crate::runs::{RunQuery, RunReport, SeenMembers};
-use crate::{Lineage, LineageQuery, LineageRecord, Parent, Reply, Retry, WriteRequest};
+use crate::{
+    Lineage, LineageQuery, LineageRecord, LinkReport, Parent, PreVote, ReadRequest, Reply, Retry, WriteRequest,
+};
 
 const ID: RequestId = RequestId(1);
 const VERSION: Version = Version { ballot: Ballot(8), stamp: Stamp(9) };
@@ -162,4 +165,44 @@ fn reports_on_runs_keep_their_bytes_and_an_older_peer_is_asked_for_its_last_stop
         assert_eq!((frame[KIND_OFFSET], &frame[HEADER_BYTES..]), (kind, body));
         assert_eq!(decode(&mut frame), Ok(Some(message)));
     }
+}
+
+#[test]
+fn the_messages_of_partial_failures_keep_their_bytes() {
+    let slot = |number| Slot::new(number).unwrap();
+    let report = Box::new(LinkReport { unreachable: vec![slot(2)], is_receiver_slow: true, ..LinkReport::default() });
+    let vote = PreVote { partition: Partition::new(5).unwrap(), candidate: slot(1), promised: Ballot(9) };
+
+    for (message, kind, body) in [
+        (Message::Request(ID, Request::Links(slot(1), report.clone())), 0x32, &[1, 1, 2, 0, 1, 0][..]),
+        (Message::Reply(ID, Reply::Links(report)), 0xb2, &[1, 2, 0, 1, 0]),
+        (Message::Request(ID, Request::PreVote(vote)), 0x33, &[5, 1, 9]),
+        (Message::Reply(ID, Reply::PreVote(true)), 0xb3, &[1]),
+        (read_of(b"k", 1, true), 0x34, &[3, 1, 1, 1, b'k']),
+    ] {
+        let mut frame = frame_for(Features::CURRENT, &message);
+        assert_eq!((frame[KIND_OFFSET], &frame[HEADER_BYTES..]), (kind, body));
+        assert_eq!(decode(&mut frame), Ok(Some(message)));
+    }
+}
+
+#[test]
+fn the_longest_read_of_last_resort_fits_a_frame_and_an_older_peer_gets_a_plain_read() {
+    let longest = |is_last_resort| read_of(&[b'k'; 250], READ_KEYS_MAX, is_last_resort);
+    assert_eq!(decode(&mut frame_for(Features::CURRENT, &longest(true))), Ok(Some(longest(true))));
+
+    assert_eq!(frame_for(Features::V0_3, &read_of(b"k", 1, true)), frame_for(Features::V0_3, &read_of(b"k", 1, false)));
+}
+
+fn read_of(key: &[u8], count: usize, is_last_resort: bool) -> Message {
+    let keys = vec![Key::copy_from(key).unwrap(); count];
+    let read = ReadRequest {
+        epoch: Epoch(3),
+        mode: ReadMode::Value,
+        is_access: true,
+        logs_delete: false,
+        is_last_resort,
+        keys,
+    };
+    Message::Request(ID, Request::Read(read))
 }

@@ -6,6 +6,7 @@
 //! |---|---|---|---|
 //! | absent | no | no | no |
 //! | incomplete: it is new or saved, or may have missed writes | yes | no | yes |
+//! | unverified: this node was long cut off | yes | only as the last resort of level one | yes |
 //! | synced | yes | yes | no |
 //! | synced, and compared before a move ends | yes | yes | yes |
 //!
@@ -305,6 +306,7 @@ impl LocalCopies {
         let counted_until = self.counted_until(now, majority_seen_at);
         for partition in Partition::all().filter(|partition| self.shared.roles.is_synced(*partition)) {
             self.saved.on_isolated(partition, ring, counted_until);
+            self.shared.roles.set_unverified(partition, true);
         }
         self.recover_all();
     }
@@ -312,6 +314,7 @@ impl LocalCopies {
     /// Recovers all copies again, because they lack the writes that another process has acknowledged in this name.
     pub(super) fn recover_after_name_conflict(&mut self) {
         self.saved.forget_isolated();
+        Partition::all().for_each(|partition| self.shared.roles.set_unverified(partition, false));
         self.recover_all();
     }
 

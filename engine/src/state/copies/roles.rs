@@ -48,6 +48,8 @@ pub(crate) struct Term {
 pub(crate) struct PartitionRoles {
     /// Whether the copy is *synced*: it is complete, and needs no recovery.
     synced: Box<[AtomicBool]>,
+    /// Whether the copy was synced until a long isolation, and has lost no entry since.
+    unverified: Box<[AtomicBool]>,
     copy_ids: Box<[AtomicU64]>,
     term_starts: Box<[AtomicU64]>,
     writes: Box<[WriteState]>,
@@ -118,6 +120,7 @@ impl PartitionRoles {
 
         Self {
             synced: (0..PARTITIONS).map(|_| AtomicBool::new(false)).collect(),
+            unverified: (0..PARTITIONS).map(|_| AtomicBool::new(false)).collect(),
             copy_ids: (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect(),
             term_starts: (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect(),
             writes: (0..PARTITIONS).map(write_state).collect(),
@@ -146,6 +149,14 @@ impl PartitionRoles {
         }
     }
 
+    pub(crate) fn is_unverified(&self, partition: Partition) -> bool {
+        self.unverified[partition.index()].load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_unverified(&self, partition: Partition, is_unverified: bool) {
+        self.unverified[partition.index()].store(is_unverified, Ordering::Release);
+    }
+
     /// How often a copy has ceased to be synced. A thread that sees the new count also sees the copy's new state.
     pub(crate) fn lost_copies(&self) -> u64 {
         self.lost_copies.load(Ordering::Acquire)
@@ -155,6 +166,7 @@ impl PartitionRoles {
     pub(crate) fn set_copied(&self, partition: Partition, copy: u64) {
         self.copy_ids[partition.index()].store(copy, Ordering::Release);
         self.set_synced(partition, true);
+        self.set_unverified(partition, false);
     }
 
     /// The id that the copy got when it last became synced.

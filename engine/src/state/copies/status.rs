@@ -12,6 +12,14 @@ impl Shared {
         !topology.was_paused() && self.roles.is_synced(partition)
     }
 
+    /// Whether this node's copy may serve level one although it does not count. It did so throughout the isolation
+    /// after which it is now being verified. The copy of a single replica would also serve the other levels.
+    #[cold]
+    pub(crate) fn serves_unverified(&self, topology: &Topology, partition: Partition) -> bool {
+        let has_other_replicas = topology.layout().is_some_and(|layout| layout.replicas(partition).len() > 1);
+        has_other_replicas && !topology.was_paused() && self.roles.is_unverified(partition)
+    }
+
     /// The digest of this node's copy of a partition, by keys and versions; `None` if this node is not a replica.
     /// Complete copies with the same entries have the same digest.
     pub fn digest(&self, partition: Partition) -> Option<u64> {

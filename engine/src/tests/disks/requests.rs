@@ -87,8 +87,18 @@ fn a_peer_gets_versions_and_what_is_in_memory_without_waiting_for_the_disk() {
     let epoch = run.alone.shared.topology().epoch();
     let mut read = |mode, keys: &[&str]| {
         let keys = keys.iter().map(|key| key_of(key)).collect();
-        match as_peer(&mut run, Request::Read(ReadRequest { epoch, mode, is_access: true, logs_delete: false, keys }))
-            .remove(0)
+        match as_peer(
+            &mut run,
+            Request::Read(ReadRequest {
+                epoch,
+                mode,
+                is_access: true,
+                logs_delete: false,
+                is_last_resort: false,
+                keys,
+            }),
+        )
+        .remove(0)
         {
             Effect::Answer(_, Message::Reply(_, Reply::Read(results))) => Ok(results),
             other => Err(matches!(other, Effect::ReadDisk(_))),

@@ -101,8 +101,9 @@ impl<M> Reads<M> {
         for QueryBatch { slot, options, keys, read_ids, .. } in batches.drain(..) {
             debug_assert_eq!(keys.len(), read_ids.len(), "results are matched to reads by position");
 
-            let ReadOptions { epoch, mode, is_access } = options;
-            let request = Request::Read(ReadRequest { epoch, mode, is_access, logs_delete: false, keys });
+            let ReadOptions { epoch, mode, is_access, is_last_resort } = options;
+            let request =
+                Request::Read(ReadRequest { epoch, mode, is_access, logs_delete: false, is_last_resort, keys });
             if let Err(Purpose::Read(read_ids)) = ctx.try_call(slot, Purpose::Read(read_ids), request) {
                 for read_id in read_ids {
                     self.on_lost(ctx, read_id, slot);
@@ -132,7 +133,7 @@ mod tests {
     fn a_message_has_one_peer_and_one_set_of_options() {
         let mut queries = QueryBatches::new();
         let slot = |number| Slot::new(number).unwrap();
-        let options = |mode, is_access| ReadOptions { epoch: Epoch(1), mode, is_access };
+        let options = |mode, is_access| ReadOptions { epoch: Epoch(1), mode, is_access, is_last_resort: false };
         let key = Key::copy_from(b"key").unwrap();
         for index in 0..7 {
             let read_id = KeyReadId { gather: 1, index };
@@ -157,7 +158,7 @@ mod tests {
     #[test]
     fn what_is_held_back_is_sent_when_it_is_a_lot() {
         let mut queries = QueryBatches::new();
-        let options = ReadOptions { epoch: Epoch(1), mode: ReadMode::Digest, is_access: true };
+        let options = ReadOptions { epoch: Epoch(1), mode: ReadMode::Digest, is_access: true, is_last_resort: false };
         let key = Key::copy_from(b"key").unwrap();
         queries.held = true;
         assert!(!queries.are_due());

@@ -231,7 +231,8 @@ impl<'a> KeyReader<'a> {
 
     /// Queues a query to a peer, or answers it at once if the replica is this node.
     fn query(&mut self, read_id: KeyReadId, key: &Key, op: &mut ReadOp, slot: Slot, mode: ReadMode) {
-        let options = ReadOptions { epoch: self.topology.epoch(), mode, is_access: self.is_access };
+        let is_last_resort = op.is_last_resort();
+        let options = ReadOptions { epoch: self.topology.epoch(), mode, is_access: self.is_access, is_last_resort };
         if !self.topology.is_up(slot) {
             // Gossip counts the replica as failed: it will not answer.
             op.on_lost(slot);

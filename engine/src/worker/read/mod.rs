@@ -285,7 +285,8 @@ impl<M> Reads<M> {
             // The replica is not slow: it deferred this key because the reply was full, or the value is on disk.
             gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
             read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
-            let options = ReadOptions { epoch: ctx.topology.epoch(), mode: ReadMode::Value, is_access };
+            let is_last_resort = op.is_last_resort();
+            let options = ReadOptions { epoch: ctx.topology.epoch(), mode: ReadMode::Value, is_access, is_last_resort };
             return self.queries.push_retry(from, options, read_id, &read.key);
         }
 

@@ -151,8 +151,7 @@ impl Leader {
             self.resume_flush_synced(ctx);
         }
 
-        // A single replica needs a term only for a retry, to refuse the attempt before it.
-        let is_unordered = request.copies == 1 && request.retry.is_none() && is_unordered_at_one(&request.mutation);
+        let is_unordered = needs_no_term(&request);
         let id = self.writes.insert(LeaderWrite {
             origin,
             request,
@@ -191,7 +190,7 @@ impl Leader {
         if !layout.replicas(partition).contains(&me) {
             return Err(Refusal::NotReplica);
         }
-        if !ctx.shared.counts_in_quorum(ctx.topology, request.key.partition()) {
+        if !ctx.shared.counts_in_quorum(ctx.topology, partition) && !is_last_resort(ctx, request) {
             return Err(Refusal::Recovering);
         }
         if matches!(origin, WriteOrigin::Remote(..)) && self.writes.len() >= WRITES_MAX {
@@ -412,6 +411,21 @@ impl Leader {
 
         Some(WriteProgress { origin, must_notify })
     }
+}
+
+/// A single replica needs a term only for a retry, to refuse the attempt before it.
+#[inline]
+fn needs_no_term(request: &WriteRequest) -> bool {
+    request.copies == 1 && request.retry.is_none() && is_unordered_at_one(&request.mutation)
+}
+
+/// Whether a copy that is being verified takes a write at level one, because an outage holds its verification up.
+#[cold]
+fn is_last_resort(ctx: &Context<'_>, request: &WriteRequest) -> bool {
+    let partition = request.key.partition();
+    needs_no_term(request)
+        && ctx.shared.serves_unverified(ctx.topology, partition)
+        && ctx.shared.has_outage(ctx.topology, partition)
 }
 
 /// Returns the holder of the highest ballot that this node has promised, if that is another replica and usable.

@@ -58,6 +58,7 @@ impl Leader {
                 mode: ReadMode::Lookup(ballot),
                 is_access: false,
                 logs_delete: is_logged,
+                is_last_resort: false,
                 keys: vec![key.clone()],
             });
             let is_sent =

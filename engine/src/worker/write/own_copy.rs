@@ -61,6 +61,7 @@ impl<P> Writes<P> {
             mode: ReadMode::Value,
             is_access: false,
             logs_delete: false,
+            is_last_resort: false,
             keys: vec![write.key.clone()],
         });
         let id = self.fetches.insert(Box::new(OwnCopyFetch { write, outcome, from }));
