@@ -26,6 +26,7 @@ mod node_lists;
 mod overload;
 mod own_writes;
 mod partial_entries;
+mod partial_failures;
 mod planned_stops;
 mod prefix_flush;
 mod races;

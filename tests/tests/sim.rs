@@ -3,6 +3,7 @@
 
 use memring_messages::RELEASES;
 use memring_protocol::key::TokenMask;
+use memring_tests::sim::availability::Outage;
 use memring_tests::sim::connection::ENTRY_POINTS;
 use memring_tests::sim::disk_runs::{self, run_on_bad_disks, run_on_disks};
 use memring_tests::sim::duplicate_names::{self, one_name_twice};
@@ -29,6 +30,22 @@ fn no_acknowledged_write_is_lost_and_no_quorum_read_is_stale_under_faults() {
     let met = run_seeds("sim", count, run_faults);
     let faults: &[&str] = if count >= MEETS_ALL { &COVERAGE } else { &[] };
     assert_coverage("sim", &met, &[&ENTRY_POINTS, faults].concat(), count >= SEEDS);
+}
+
+#[test]
+#[ignore = "slow: make sim"]
+fn availability_holds_in_every_outage_of_three_nodes() {
+    // Each outage gets an even and an odd seed, for full and for free memory.
+    let count = env_number("SIM_SEEDS").unwrap_or(0).max(2 * Outage::all_of_three().len() as u64);
+    run_seeds("sim availability of three", count, |seed| {
+        let outages = Outage::all_of_three();
+        outages[seed as usize / 2 % outages.len()].check(seed)
+    });
+}
+
+#[test]
+fn availability_holds_in_sampled_outages_of_five_and_twelve_nodes() {
+    run_seeds("sim availability", env_number("SIM_SEEDS").unwrap_or(SEEDS), |seed| Outage::sampled(seed).check(seed));
 }
 
 #[test]

@@ -12,11 +12,12 @@
 //! steps      steps (commands, waits and questions that scenarios share)
 //! faults     faults (overlapping faults, chosen by seed), runs (the main scenarios and their final checks)
 //! scenarios  events, duplicate_names, neighbours, splits, removals, reconfiguration, planned_stops, prefix_flushes,
-//!            disk_runs, single_copy, planned_operations, collisions, mixed_releases, connection_order
+//!            disk_runs, single_copy, planned_operations, collisions, mixed_releases, connection_order, availability
 //! runners    seeds (checks many seeds), measurements (collects a result from each), trace (logs one seed),
 //!            races (tries the schedules of two commands systematically)
 //! ```
 
+pub mod availability;
 pub mod cluster;
 pub mod collisions;
 pub mod connection;

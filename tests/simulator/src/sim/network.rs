@@ -75,6 +75,8 @@ pub struct SimNetwork {
     slow: BTreeMap<usize, u64>,
     /// The extra delay of messages from one node to another.
     slow_links: BTreeMap<(usize, usize), u64>,
+    /// The share of the gossip packets from one node to another that are lost.
+    lossy_links: BTreeMap<(usize, usize), f64>,
     /// When the last frame from one node to another arrives.
     arrivals_us: BTreeMap<(usize, usize), u64>,
     /// Counts of the lost, duplicated and reordered messages and the resets, apart from those of cuts.
@@ -90,6 +92,7 @@ impl SimNetwork {
             cut: BTreeSet::new(),
             slow: BTreeMap::new(),
             slow_links: BTreeMap::new(),
+            lossy_links: BTreeMap::new(),
             arrivals_us: BTreeMap::new(),
             coverage: Coverage::new(),
             random: StdRng::seed_from_u64(seed),
@@ -121,10 +124,16 @@ impl SimNetwork {
         self.slow_links.insert((from, to), extra_us);
     }
 
-    /// Removes all cuts and extra delays.
+    /// Loses this share of the gossip packets from `from` to `to`. TCP would send lost frames again.
+    pub fn lose_packets(&mut self, from: usize, to: usize, share: f64) {
+        self.lossy_links.insert((from, to), share);
+    }
+
+    /// Removes all cuts, extra losses and extra delays.
     pub fn heal(&mut self) {
         self.cut.clear();
         self.slow_links.clear();
+        self.lossy_links.clear();
         self.slow.clear();
     }
 
@@ -135,7 +144,8 @@ impl SimNetwork {
 
     /// Decides the delivery of a gossip packet.
     pub fn packet(&mut self, from: usize, to: usize) -> Delivery {
-        if !self.hears(from, to) || self.random.random_bool(self.conditions.packet_loss) {
+        let loss = self.lossy_links.get(&(from, to)).copied().unwrap_or(self.conditions.packet_loss);
+        if !self.hears(from, to) || self.random.random_bool(loss) {
             return Delivery::Dropped;
         }
         let delay = self.delay_between(from, to);

@@ -276,7 +276,13 @@ pub fn run_contention(seed: u64) -> SimReport {
     }
 }
 
-fn contend(contention: &mut KeyWorkload, cluster: &mut Cluster, random: &mut StdRng, nodes: &[usize], time: Duration) {
+pub(super) fn contend(
+    contention: &mut KeyWorkload,
+    cluster: &mut Cluster,
+    random: &mut StdRng,
+    nodes: &[usize],
+    time: Duration,
+) {
     let until = cluster.now_us() + time.as_micros() as u64;
     while cluster.now_us() < until {
         contention.issue_through(cluster, nodes);
