@@ -5,7 +5,7 @@
 //!
 //! 1. It ends its term. New writes wait, as they do for a takeover by another thread.
 //! 2. When its writes in flight are answered, it has the successor promise a ballot in the successor's name.
-//! 3. It promises that ballot too, and so do the other replicas. All now send writes to the successor, which takes over.
+//! 3. It promises that ballot too, and the successor tells the other replicas. All now send writes there, and it takes over.
 //!
 //! These steps only raise promises, which is always safe. If one fails, the old leader begins a new term.
 
@@ -139,20 +139,38 @@ impl LeaderTransfer {
         }
     }
 
-    /// Completes the transfers that the successor has promised, and lets the waiting writes continue.
-    pub(super) fn on_reply(
-        &mut self,
+    /// Tells the other replicas which partitions this node has been given. The old leader may not reach them all.
+    pub(super) fn announce(
+        &self,
         now: Now,
         proposals: &[(Partition, Ballot)],
-        reply: Option<Reply>,
         calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
     ) {
         let topology = Arc::clone(&self.shared.topology());
-        let Some(layout) = topology.layout() else { return };
-        let Some(Reply::Control(ControlReply::Promises(promises))) = reply else { return };
+        let (Some(layout), Some(me)) = (topology.layout(), topology.me()) else { return };
 
         let mut announcements = LiteMap::<Slot, Proposals>::new();
+        for &(partition, ballot) in proposals {
+            if ballot.holder() != Some(me) || self.shared.store.promised(partition) != ballot {
+                continue;
+            }
+            for replica in layout.replicas(partition).iter().filter(|slot| **slot != me) {
+                announcements.entry(*replica).or_default().push((partition, ballot));
+            }
+        }
+
+        for (replica, proposals) in
+            announcements.into_iter().filter(|(slot, _)| self.shared.can_answer(&topology, *slot))
+        {
+            send_prepare(now, &topology, replica, proposals, CallKind::Notification, calls, effects);
+        }
+    }
+
+    /// Completes the transfers that the successor has promised, and lets the waiting writes continue.
+    pub(super) fn on_reply(&mut self, now: Now, proposals: &[(Partition, Ballot)], reply: Option<Reply>) {
+        let Some(Reply::Control(ControlReply::Promises(promises))) = reply else { return };
+
         for (&(partition, ballot), promise) in proposals.iter().zip(promises) {
             // A late reply may belong to an earlier batch.
             let transfer = self.batch.get(&partition).filter(|transfer| transfer.ballot == ballot);
@@ -163,20 +181,11 @@ impl LeaderTransfer {
                 PromiseReply::Promised { .. } => {
                     self.shared.store.raise_promised(partition, ballot);
                     self.shared.telemetry.counters.control.leader_transfers.increment();
-
-                    let is_other = |slot: &&Slot| **slot != successor && Some(**slot) != topology.me();
-                    for replica in layout.replicas(partition).iter().filter(is_other) {
-                        announcements.entry(*replica).or_default().push((partition, ballot));
-                    }
                 }
                 PromiseReply::Rejected(higher) => self.shared.store.raise_promised(partition, higher),
                 PromiseReply::Refused(_) => self.leadership.on_failed_transfer(now.mono, successor),
             }
             self.shared.roles.end_takeover(partition);
-        }
-
-        for (replica, proposals) in announcements {
-            send_prepare(now, &topology, replica, proposals, CallKind::Notification, calls, effects);
         }
     }
 
@@ -251,6 +260,7 @@ impl LeaderTransfer {
 
         // A worker may have read the term already. After this promise, the store refuses its write.
         let fence = promised.above(0, me);
+        roles.begin_transfer(partition);
         roles.end_term(partition, promised);
         store.raise_promised(partition, fence);
 

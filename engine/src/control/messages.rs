@@ -56,6 +56,11 @@ impl Control {
             }
             Request::Control(ControlRequest::Stats) => Reply::Stats(stats::for_peer(&self.shared, now.cluster)),
             Request::Links(sender, report) => Reply::Links(Box::new(self.links.on_request(sender, &report))),
+            Request::Control(ControlRequest::Prepare { epoch, proposals }) => {
+                let promises = replica::promise_all(&self.shared, &self.shared.topology(), epoch, &proposals);
+                self.leader_transfer.announce(now, &proposals, &mut self.calls, effects);
+                promises
+            }
             Request::Estimate(message) => self.estimator.on_message(now, *message),
             Request::Fetch(fetch) => {
                 self.copies.send_page(now, reply_to, &fetch, KnownEntries::default(), effects);
@@ -188,7 +193,7 @@ impl Control {
                 self.advance_departure(now, effects);
             }
             (CallKind::LeaderTransfer(proposals), reply) => {
-                self.leader_transfer.on_reply(now, &proposals, reply, &mut self.calls, effects);
+                self.leader_transfer.on_reply(now, &proposals, reply);
             }
             (CallKind::Estimate(slot), Some(Reply::Control(ControlReply::Refused(_)))) => {
                 self.estimator.on_refused(slot)

@@ -142,9 +142,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
         Request::Prefixes(request) => Some(Reply::Prefixes(shared.answer_prefix_request(&request))),
         Request::AntiEntropy(request) => Some(Reply::AntiEntropy(anti_entropy::answer(shared, topology, now, request))),
         Request::Control(ControlRequest::Prepare { epoch, proposals }) => {
-            let promise =
-                |(partition, ballot): &(Partition, Ballot)| promise(shared, topology, epoch, *partition, *ballot);
-            Some(Reply::Control(ControlReply::Promises(proposals.iter().map(promise).collect())))
+            Some(promise_all(shared, topology, epoch, &proposals))
         }
         Request::Control(ControlRequest::FlushProbe) => {
             Some(Reply::Control(ControlReply::FlushStamp(shared.clock.latest())))
@@ -426,6 +424,16 @@ fn acknowledge(shared: &Shared, topology: &Topology, applied: ApplyOutcome, held
         // A node with less memory stores what it can. For it, the entry counts as evicted at once.
         ApplyOutcome::TooLarge | ApplyOutcome::OutOfMemory => Acknowledgement::Refused(Refusal::Busy),
     }
+}
+
+pub(crate) fn promise_all(
+    shared: &Shared,
+    topology: &Topology,
+    epoch: Epoch,
+    proposals: &[(Partition, Ballot)],
+) -> Reply {
+    let promises = proposals.iter().map(|(partition, ballot)| promise(shared, topology, epoch, *partition, *ballot));
+    Reply::Control(ControlReply::Promises(promises.collect()))
 }
 
 /// Answers a replica that wants to lead the partition with this ballot.

@@ -69,6 +69,8 @@ struct WriteState {
     digests_match: AtomicBool,
     /// Whether a thread holds the claim to take the partition over.
     taking_over: AtomicBool,
+    /// Whether that claim is held to pass the partition to another leader.
+    transferring: AtomicBool,
     /// The replica that answered the last write of this node's clients, and when: see [`LastWriter`].
     writer: AtomicU64,
     changes: ChangeCounter,
@@ -237,7 +239,19 @@ impl PartitionRoles {
     /// Releases the claim, whether or not a term has begun.
     pub(crate) fn end_takeover(&self, partition: Partition) {
         debug_assert!(self.is_claimed(partition), "a takeover claim is released once, by its holder");
+        self.writes[partition.index()].transferring.store(false, Ordering::Release);
         self.writes[partition.index()].taking_over.store(false, Ordering::Release);
+    }
+
+    /// Marks the claim as that of a transfer, until it is released.
+    pub(crate) fn begin_transfer(&self, partition: Partition) {
+        debug_assert!(self.is_claimed(partition), "no term may begin during a transfer");
+        self.writes[partition.index()].transferring.store(true, Ordering::Release);
+    }
+
+    #[inline]
+    pub(crate) fn is_transferring(&self, partition: Partition) -> bool {
+        self.writes[partition.index()].transferring.load(Ordering::Acquire)
     }
 
     pub(crate) fn is_claimed(&self, partition: Partition) -> bool {

@@ -36,7 +36,7 @@ use super::lineage_query::FetchedLineage;
 use super::lookup::repair_again_later;
 use super::pre_vote::PendingPreVote;
 use super::replication::Replication;
-use super::takeover::Takeover;
+use super::takeover::{TAKEOVER_POLL, Takeover};
 use crate::cluster::mutation::is_unordered_at_one;
 use crate::effect::{Effect, LinkId};
 use crate::now::Mono;
@@ -78,6 +78,8 @@ pub(crate) enum WritePhase {
     Relayed,
     /// Waiting until this node leads the partition.
     AwaitTerm,
+    /// A write at level one that waits until this node has passed the partition on.
+    AwaitTransfer,
     /// Waiting for the old value to be read from disk.
     AwaitDisk,
     /// A retry that waits for the other replicas' records of the key.
@@ -320,6 +322,10 @@ impl Leader {
         let partition = write.request.key.partition();
         let Some(layout) = ctx.topology.layout() else { return self.refuse(ctx, id, Refusal::NotReplica) };
 
+        // The successor may lead already, and give the old value a newer version than this write would get here.
+        if ctx.shared.roles.is_transferring(partition) {
+            return self.await_transfer(ctx, id);
+        }
         if write.request.prefers_leader
             && !write.request.takeover
             && let Some(leader) = other_leader(ctx, partition)
@@ -362,6 +368,13 @@ impl Leader {
         }
     }
 
+    #[cold]
+    fn await_transfer(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(write) = self.writes.get_mut(id) else { return };
+        write.phase = WritePhase::AwaitTransfer;
+        self.writes.set_timer(ctx.mono().after(TAKEOVER_POLL), id, ctx);
+    }
+
     pub(crate) fn on_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get(id) else { return };
         let is_overdue = ctx.mono() >= write.deadline;
@@ -378,6 +391,10 @@ impl Leader {
             WritePhase::AwaitFlushState => self.on_flush_sync_timer(ctx, partition, id),
             WritePhase::PreVote(_) => self.resume_unopposed(ctx, id),
             WritePhase::AwaitTerm => self.advance(ctx, id),
+            WritePhase::AwaitTransfer => match self.admit_write(ctx, write.origin, &write.request) {
+                Ok(()) => self.write_unordered(ctx, id),
+                Err(refusal) => self.refuse(ctx, id, refusal),
+            },
             WritePhase::AwaitDisk | WritePhase::AwaitLineage => {}
             WritePhase::Lookup(_) => self.on_lookup_timer(ctx, id),
         }

@@ -29,8 +29,8 @@ use crate::worker::runtime::timers::Timer;
 /// A takeover that lacks promises after this time is abandoned. The writes that wait for it retry.
 const TAKEOVER_TIMEOUT: Duration = Duration::from_millis(700);
 
-/// How long to wait for another thread of this process that is taking the partition over.
-const TAKEOVER_POLL: Duration = Duration::from_millis(2);
+/// How long to wait for another thread of this process that is taking the partition over, or transferring it.
+pub(super) const TAKEOVER_POLL: Duration = Duration::from_millis(2);
 
 /// Returns the round of a term that begins now: the milliseconds since 2025.
 pub(crate) fn round_at(now: UnixMillis) -> u64 {

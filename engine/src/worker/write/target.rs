@@ -90,10 +90,11 @@ pub(super) fn lacks_replicas<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
 }
 
 /// Whether a write at level one must reach the leader, if there is one. The client's next `touch` or `incr` goes there,
-/// and would otherwise give the old value a newer version. Any replica can do the write, so it is redirected only once.
+/// and would otherwise give the old value a newer version. Any replica can do the write, so it is redirected at most
+/// twice: to the leader, and to the successor that this one has just got.
 #[inline]
 pub(super) fn prefers_leader<P>(write: &WriteOp<P>) -> bool {
-    is_unordered(write) && write.replica_count > 1 && write.redirects == 0 && write.not_found_at == 0
+    is_unordered(write) && write.replica_count > 1 && write.redirects < 2 && write.not_found_at == 0
 }
 
 /// Redirects a delete at level one that found nothing to another replica, this node first. Any replica may still
