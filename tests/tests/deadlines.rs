@@ -98,7 +98,8 @@ fn every_command_is_answered_if_its_node_is_removed_during_a_pause() {
 #[test]
 fn queued_writes_are_answered_in_time_without_a_quorum() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 1);
-    cluster.isolate(0);
+    // Peers that answer too late are silent but not unreachable, so writes wait for them.
+    cluster.network.slow_down(0, 300_000);
     cluster.run_for(seconds(2));
 
     let lines = ["set key 0 0 1\r\n1", "delete key", "set key 0 0 1\r\n2"];

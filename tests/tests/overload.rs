@@ -222,10 +222,10 @@ fn a_busy_replica_is_waited_for_and_not_asked_again() {
 fn retries_slow_down_when_their_budget_is_used_up() {
     let mut cluster = cluster_of(ClusterOptions::default(), AMPLE, 1);
     cluster.crash(2);
-    cluster.run_for(seconds(1));
     let mut clients = Clients::default();
 
-    let tally = clients.run(&mut cluster, &[0], 500, seconds(2), |number| set_of("all:", number, 1));
+    // Once the node counts as down, nothing is retried.
+    let tally = clients.run(&mut cluster, &[0], 500, millis(900), |number| set_of("all:", number, 1));
 
     assert!(tally.done == 0 && (1000..5000).contains(&tally.failed), "{tally:?}");
     assert!(cluster.count(0, "retries_delayed") > 0);

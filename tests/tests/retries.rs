@@ -94,9 +94,11 @@ fn a_retried_delete_that_finds_nothing_cannot_take_effect_later() {
         cluster.run_for(millis(5));
     }
 
+    // The followers no longer hear the leader, which has yet to find them silent.
+    cluster.run_for(millis(250));
     cluster.network.cut(coordinator, leader);
     cluster.reset_links(leader, coordinator);
-    cluster.run_for(millis(200));
+    cluster.run_for(millis(20));
     let delete = cluster.take_answers_to(WRITE + 1..WRITE + 2).pop().expect("an answer to the delete");
     assert_eq!(delete.response, Response::NotFound);
 
