@@ -638,7 +638,12 @@ mutant retries_without_budget overload/retries_slow_down engine/src/worker/write
   'true'
 mutant transfer_does_not_drain overload/a_transfer_waits engine/src/control/leader_transfer.rs \
   'if is_drained &&' \
-  'if (is_drained || true) &&'
+  'if (is_drained || true) &&' \
+  'if !self.receivers.is_empty() {' \
+  'if false {'
+mutant transfer_ignores_short_writes overload/a_transfer_waits engine/src/state/members/measurements.rs \
+  'sent_at > time.0 ||' \
+  'true || sent_at > time.0 ||'
 mutant transfer_on_one_objection overload/leadership_does_not engine/src/cluster/leadership.rs \
   '>= majority(replicas.len())' \
   '>= 1'

@@ -255,7 +255,11 @@ fn a_slow_leader_transfers_its_partitions_and_no_write_is_in_doubt() {
 
 #[test]
 fn a_transfer_waits_for_the_writes_in_the_leaders_queue() {
-    let mut cluster = cluster_of(ClusterOptions::default(), AMPLE, 1);
+    for_seeds(30, transfer_behind_a_queue);
+}
+
+fn transfer_behind_a_queue(seed: u64) {
+    let mut cluster = cluster_of(ClusterOptions::default(), AMPLE, seed);
     cluster.capacities[0] = Some(Capacity { megabytes_per_s: 1, ..AMPLE });
     let mut clients = Clients::default();
     let line = |number| if number % 3 == 0 { increment(number) } else { set_of("other-", number, 8000) };

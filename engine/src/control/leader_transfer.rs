@@ -4,7 +4,7 @@
 //! partitions at each tick:
 //!
 //! 1. It ends its term. New writes wait, as they do for a takeover by another thread.
-//! 2. When its writes in flight are answered, it has the successor promise a ballot in the successor's name.
+//! 2. When its writes have arrived and are answered, it has the successor promise a ballot in the successor's name.
 //! 3. It promises that ballot too, and the successor tells the other replicas. All now send writes there, and it takes over.
 //!
 //! These steps only raise promises, which is always safe. If one fails, the old leader begins a new term.
@@ -32,7 +32,7 @@ use crate::state::{Layout, Shared, Topology};
 /// How often the members' conditions are renewed.
 const ASSESS_EVERY: Duration = Duration::from_millis(500);
 
-/// How often a batch checks for writes in flight. The first wait lets answered writes reach the remaining replicas.
+/// How often a batch checks for writes in flight.
 const DRAIN_POLL: Duration = Duration::from_millis(5);
 
 /// The longest time that writes wait for a transfer: a third of their deadline.
@@ -55,7 +55,9 @@ pub(super) struct LeaderTransfer {
     is_slow: bool,
     /// The partitions whose terms this node has ended. It holds their takeover claims, so that no worker begins another.
     batch: LiteMap<Partition, Transfer>,
-    batch_deadline: Mono,
+    batch_began: Mono,
+    /// The replicas of the batch to which writes of the old terms may be on their way.
+    receivers: BTreeSet<Slot>,
     poll_at: Mono,
 }
 
@@ -85,7 +87,8 @@ impl LeaderTransfer {
             ranges_left: 0,
             is_slow: false,
             batch: LiteMap::new(),
-            batch_deadline: Mono(0),
+            batch_began: Mono(0),
+            receivers: BTreeSet::new(),
             poll_at: Mono(0),
         }
     }
@@ -124,14 +127,23 @@ impl LeaderTransfer {
         self.poll_at = now.mono.after(DRAIN_POLL);
 
         let topology = Arc::clone(&self.shared.topology());
+        let waited = now.mono.since(self.batch_began);
         self.batch.retain(|partition, transfer| {
-            let goes_on = now.mono < self.batch_deadline && self.shared.is_usable(&topology, transfer.successor);
+            let goes_on = waited < TRANSFER_TIMEOUT && self.shared.is_usable(&topology, transfer.successor);
             if !goes_on {
                 self.shared.roles.end_takeover(*partition);
                 self.leadership.on_failed_transfer(now.mono, transfer.successor);
             }
             goes_on
         });
+
+        // Short writes and those at level one are answered before any other replica has them.
+        self.receivers.retain(|slot| {
+            self.shared.is_usable(&topology, *slot) && !self.shared.peers.has_received_writes(*slot, self.batch_began)
+        });
+        if !self.receivers.is_empty() {
+            return;
+        }
 
         for (successor, proposals) in self.next_proposals() {
             let kind = CallKind::LeaderTransfer(proposals.clone());
@@ -225,7 +237,8 @@ impl LeaderTransfer {
         let first = self.next_range * PREPARE_PARTITIONS_MAX;
         self.next_range = (self.next_range + 1) % RANGES;
         self.ranges_left -= 1;
-        self.batch_deadline = now.after(TRANSFER_TIMEOUT);
+        self.batch_began = now;
+        self.receivers.clear();
         self.poll_at = now.after(DRAIN_POLL);
 
         let range = (first..first + PREPARE_PARTITIONS_MAX).filter_map(|number| Partition::new(number as u16));
@@ -267,6 +280,7 @@ impl LeaderTransfer {
         // With the very next round, a late proposal cannot end a term that has begun since.
         let ballot = fence.above(0, successor);
         self.batch.insert(partition, Transfer { successor, ballot, is_proposed: false });
+        self.receivers.extend(replicas);
         self.leadership.on_transfer(now, successor);
 
         if !self.is_slow && self.leadership.is_slow_for(replicas) {

@@ -220,6 +220,13 @@ impl PeerMeasurements {
         (self.unanswered.load(Ordering::Relaxed) > 0 && since != NOT_WAITING).then_some(Mono(since))
     }
 
+    /// Whether the writes that were sent until `time` have arrived. Links keep their order, so a later reply shows that.
+    pub(super) fn has_received_writes(&self, time: Mono) -> bool {
+        let sampled_at = self.sampled_at.load(Ordering::Relaxed);
+        let sent_at = sampled_at.saturating_sub(self.latency_us.load(Ordering::Relaxed));
+        sent_at > time.0 || self.unacknowledged_bytes.load(Ordering::Relaxed) == 0
+    }
+
     pub(super) fn answered_at(&self) -> Mono {
         Mono(self.answered_at.load(Ordering::Relaxed))
     }

@@ -147,6 +147,11 @@ impl PeerHealth {
         running.filter_map(|replies| replies.waiting_since(slot)).min()
     }
 
+    /// Whether a member has received the writes that any worker has sent it until `time`.
+    pub(crate) fn has_received_writes(&self, slot: Slot, time: Mono) -> bool {
+        self.replies.lock().values().all(|replies| replies.of(slot).has_received_writes(time))
+    }
+
     /// Returns when a member last answered any worker.
     pub(crate) fn answered_at(&self, slot: Slot) -> Option<Mono> {
         self.replies.lock().values().map(|replies| replies.of(slot).answered_at()).max()
