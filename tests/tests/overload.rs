@@ -280,9 +280,13 @@ fn leadership_does_not_follow_one_slow_link_and_does_not_flap() {
     let mut cluster = cluster_of(ClusterOptions::default(), AMPLE, 1);
     let mut clients = Clients::default();
     let mut transfers = |cluster: &mut Cluster| {
+        let before = ALL.map(|node| cluster.count(node, "leader_transfers"));
         assert_eq!(clients.run(cluster, &ALL, 1, seconds(10), increment).failed, 0);
+        let have_transferred = ALL.map(|node| cluster.count(node, "leader_transfers") > before[node]);
+
         cluster.network.heal();
-        ALL.map(|node| cluster.count(node, "leader_transfers") > 0)
+        assert_eq!(clients.run(cluster, &ALL, 1, seconds(12), increment).failed, 0);
+        have_transferred
     };
 
     cluster.network.slow_link(0, 1, 30_000);
@@ -292,7 +296,7 @@ fn leadership_does_not_follow_one_slow_link_and_does_not_flap() {
     assert_eq!(transfers(&mut cluster), [true, false, false]);
 
     cluster.network.slow_down(1, 20_000);
-    assert_eq!(transfers(&mut cluster), [true, true, false], "the next slow node passes its partitions on too");
+    assert_eq!(transfers(&mut cluster), [false, true, false], "the next slow node passes its partitions on too");
 
     // A node that is fast for only a few seconds at a time soon gets no partition back.
     let passed_on = [0; 5].map(|_| {

@@ -90,6 +90,12 @@ impl Leadership {
         Some(replicas[best]).filter(|best| *best != me)
     }
 
+    /// Whether clients suffer while `me` leads these replicas.
+    pub fn is_urgent(&self, me: Slot, replicas: &[Slot]) -> bool {
+        let has_cut_link = self.members.get(&me).is_some_and(|member| !member.condition.unreachable.is_empty());
+        has_cut_link || self.is_slow_for(replicas)
+    }
+
     /// Whether a majority of these replicas finds this node slow. One slow link thus moves nothing.
     pub fn is_slow_for(&self, replicas: &[Slot]) -> bool {
         let objects = |slot: &&Slot| self.members.get(*slot).is_some_and(|member| member.objects);

@@ -51,6 +51,8 @@ pub(super) struct LeaderTransfer {
     last_inputs: PassInputs,
     next_range: usize,
     ranges_left: usize,
+    /// Whether a partition was left for another pass.
+    has_postponed: bool,
     /// Whether this node has passed partitions on because it is slow, and still is.
     is_slow: bool,
     /// The partitions whose terms this node has ended. It holds their takeover claims, so that no worker begins another.
@@ -85,6 +87,7 @@ impl LeaderTransfer {
             last_inputs: PassInputs::default(),
             next_range: 0,
             ranges_left: 0,
+            has_postponed: false,
             is_slow: false,
             batch: LiteMap::new(),
             batch_began: Mono(0),
@@ -226,7 +229,7 @@ impl LeaderTransfer {
             terms_begun: shared.roles.terms_begun(),
             reachable_members: members.iter().filter(|member| shared.is_reachable(topology, member.slot)).count(),
         };
-        if has_changed || inputs != self.last_inputs {
+        if std::mem::take(&mut self.has_postponed) || has_changed || inputs != self.last_inputs {
             self.last_inputs = inputs;
             self.ranges_left = RANGES;
         }
@@ -265,9 +268,16 @@ impl LeaderTransfer {
     }
 
     fn begin_transfer(&mut self, now: Mono, partition: Partition, replicas: &[Slot], me: Slot, successor: Slot) {
-        let Shared { roles, store, .. } = &*self.shared;
+        let Shared { roles, store, repair, .. } = &*self.shared;
         let promised = store.promised(partition);
-        if promised.holder() != Some(me) || !roles.is_synced(partition) || !roles.claim_takeover(partition, promised) {
+        if promised.holder() != Some(me) || !roles.is_synced(partition) {
+            return;
+        }
+
+        // In a later term, each write that the successor has missed would cost a read repair.
+        let can_wait = !self.leadership.is_urgent(me, replicas) && repair.is_behind(successor, partition);
+        if can_wait || !roles.claim_takeover(partition, promised) {
+            self.has_postponed = true;
             return;
         }
 

@@ -35,6 +35,12 @@ impl Agreements {
         all
     }
 
+    /// The stamp up to which one replica agrees.
+    pub fn agreed(&self, partition: Partition, other: Slot) -> Stamp {
+        let mut others = self.partitions.get(partition.index()).into_iter().flatten();
+        others.find(|agreement| agreement.replica == other).map_or(Stamp::ZERO, |agreement| agreement.upto)
+    }
+
     /// Sets the stamp up to which one replica agrees, which may be lower than before. Returns the stamp up to which all
     /// agree, or `None` if `other` is not a replica of the partition.
     pub fn set_agreed(&mut self, partition: Partition, other: Slot, upto: Stamp) -> Option<Stamp> {

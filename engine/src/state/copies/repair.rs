@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use litemap::LiteMap;
 use memring_protocol::key::{Key, Partition};
-use memring_protocol::version::{Slot, Version};
+use memring_protocol::version::{Slot, Stamp, Version};
 use parking_lot::{Mutex, MutexGuard};
 
 use crate::cluster::hints::Hints;
@@ -22,6 +23,8 @@ pub(crate) struct RepairState {
     queue: Mutex<Hints>,
     /// The replicas and partitions for which a hint was dropped, and which anti-entropy must therefore compare.
     hint_gaps: Mutex<BTreeSet<(Slot, Partition)>>,
+    /// The latest write that each replica has missed without a hint.
+    last_dropped: Mutex<LiteMap<Slot, Stamp>>,
     /// Up to which stamp other replicas agree with this one.
     agreements: Mutex<Agreements>,
     /// Partitions that are due for a comparison because of a known risk, or that differ.
@@ -39,6 +42,7 @@ impl RepairState {
             hints: Mutex::new(hints),
             queue: Mutex::new(Hints::new(REPAIR_QUEUE_BYTES_MAX)),
             hint_gaps: Mutex::default(),
+            last_dropped: Mutex::default(),
             agreements: Mutex::default(),
             pending: AtomicUsize::new(0),
         }
@@ -50,7 +54,16 @@ impl RepairState {
         let kept = self.hints.lock().keep(target, key, version);
         if !kept {
             self.hint_gaps.lock().insert((target, key.partition()));
+            self.last_dropped.lock().insert(target, version.stamp);
         }
+    }
+
+    /// Whether a replica may still lack a write of this partition that this node has made.
+    pub(crate) fn is_behind(&self, target: Slot, partition: Partition) -> bool {
+        let last_dropped = self.last_dropped.lock().get(&target).copied();
+        let awaits_comparison =
+            last_dropped.is_some_and(|stamp| self.agreements.lock().agreed(partition, target) < stamp);
+        awaits_comparison || self.has_queued_for(target, partition)
     }
 
     /// Whether a repair or a hint of this partition waits for the replica.
@@ -102,6 +115,7 @@ impl RepairState {
         }
 
         self.hint_gaps.lock().clear();
+        self.last_dropped.lock().clear();
         *self.agreements.lock() = Agreements::default();
     }
 }
