@@ -651,6 +651,17 @@ mutant transfer_flaps overload/leadership_does_not engine/src/cluster/leadership
   'self.relapses.saturating_add(1)' \
   '0'
 
+# Partial failures.
+mutant heard_leader_deposed partial_failures/a_leader_that engine/src/worker/write/pre_vote.rs \
+  'let hears_leader = is_current &&' \
+  'let hears_leader = false && is_current &&'
+mutant hopeless_write_retried partial_failures/without_a_quorum engine/src/worker/write/mod.rs \
+  'if has_no_destination(ctx, write) {' \
+  'if false {'
+mutant survivor_stops_serving partial_failures/at_level_one_a_survivor engine/src/control/copies/mod.rs \
+  'set_unverified(partition, true)' \
+  'set_unverified(partition, false)'
+
 # Eviction that does not see what is in use.
 mutant failed_add_is_no_use uses/every_kind engine/src/worker/write/apply.rs \
   'held.note_use();' \
