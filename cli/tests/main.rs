@@ -13,6 +13,7 @@ mod terminal;
 
 mod bench;
 mod binary_only;
+mod blocked_log;
 mod busiest;
 mod certs;
 mod commit;

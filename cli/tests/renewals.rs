@@ -17,8 +17,9 @@ fn refresh(node: &TlsNode) -> String {
     node.request("refresh_certs\r\nget nothing").concat()
 }
 
-fn has_warned(node: &TlsNode, why: &str) -> bool {
-    node.log().iter().any(|line| line.contains(" WARN ") && line.contains("n1.crt: ") && line.contains(why))
+fn wait_for_warning(node: &TlsNode, why: &str) {
+    let is_warning = |line: &String| line.contains(" WARN ") && line.contains("n1.crt: ") && line.contains(why);
+    eventually(why, || node.log().into_iter().find(is_warning));
 }
 
 fn uses_its_file(node: &TlsNode, files: &Authority) -> bool {
@@ -40,7 +41,7 @@ fn a_certificate_that_others_would_refuse_is_not_taken() {
     let expires = node.tls_stat("cert_expires");
     let assert_refused = |why: &str| {
         assert!(refresh(&node).starts_with("SERVER_ERROR"), "{why}");
-        assert!(has_warned(&node, &format!("{why}; keeping the previous ones")), "{why}: {:#?}", node.log());
+        wait_for_warning(&node, &format!("{why}; keeping the previous ones"));
         assert_eq!(node.tls_stat("cert_expires"), expires);
     };
     renew(&files, ended());
@@ -60,7 +61,7 @@ fn a_fault_of_the_certificate_in_use_is_logged_and_holds_no_other_file_back() {
     write_key(&files, '1');
     renew(&files, ended());
     let node = TlsNode::start("n1", &mut serve(&files, "n1"));
-    assert!(has_warned(&node, "its certificate has expired"), "{:#?}", node.log());
+    wait_for_warning(&node, "its certificate has expired");
     let before = stats(&node, "stats tls").remove("gossip_keys");
     write_key(&files, '2');
     assert_eq!(refresh(&node), "OK");

@@ -1,7 +1,8 @@
 //! Runs one node from start to stop.
 //!
 //! The calling thread becomes the control thread: it accepts connections, and runs the engine's control, the admin port
-//! and the signal handlers. The other threads are the workers and, with `--data-dir`, one for the hint files.
+//! and the signal handlers. Neither it nor the workers wait for stderr, a name server or a disk while the node serves:
+//! other threads do that.
 //!
 //! The start has four phases. The node binds its sockets and opens only the admin port; restores the items that its
 //! last run saved; starts the workers and the control loop; and then accepts clients and peers and joins the ring. At a
@@ -103,7 +104,18 @@ pub fn serve(config: &Config) -> ExitCode {
 
 /// Like [`serve`], but calls `on_listening` as soon as clients can connect.
 pub fn serve_and_notify(config: &Config, on_listening: impl FnOnce()) -> ExitCode {
-    log::start(config);
+    if let Err(error) = log::start(config) {
+        eprintln!("memring: cannot start a thread: {error}");
+        return ExitCode::FAILURE;
+    }
+
+    let code = run_to_exit(config, on_listening);
+    log::flush_before_exit();
+    code
+}
+
+/// Runs the node, and logs why it has ended.
+fn run_to_exit(config: &Config, on_listening: impl FnOnce()) -> ExitCode {
     let within_cgroup = cgroup::fit(config);
     let config = within_cgroup.as_ref().unwrap_or(config);
     let identity = match Identity::assume(config) {
@@ -116,7 +128,8 @@ pub fn serve_and_notify(config: &Config, on_listening: impl FnOnce()) -> ExitCod
     let data_dir = match config.data_dir.as_deref().map(DataDir::open).transpose() {
         Ok(data_dir) => data_dir,
         Err(error) => {
-            eprintln!("memring: --data-dir {}: {error}", config.data_dir.as_deref().unwrap_or(Path::new("")).display());
+            let path = config.data_dir.as_deref().unwrap_or(Path::new(""));
+            log::print(&format!("memring: --data-dir {}: {error}", path.display()));
             return ExitCode::from(BAD_OPTION);
         }
     };
@@ -128,6 +141,8 @@ pub fn serve_and_notify(config: &Config, on_listening: impl FnOnce()) -> ExitCod
         runtime.shutdown_background();
         outcome
     });
+
+    log::report_dropped();
     match outcome {
         Ok(()) => {
             tracing::info!("stopped");
@@ -211,6 +226,7 @@ async fn run(
     }
     tokio::task::spawn_local(control::receive_values(Rc::clone(&control), Arc::clone(&process.context)));
     tokio::task::spawn_local(control::receive_jobs(Rc::clone(&control), finished_jobs));
+    log::flush_before_serving();
     // Phase 4: accept clients and peers, and look for the ring.
     let dispatcher = Rc::new(Dispatcher::new(workers));
     listeners.extend(clients.into_iter().map(Rc::new));

@@ -153,13 +153,13 @@ impl TlsCluster {
     pub(crate) fn ids(&self) -> [NodeId; 3] {
         [0, 1, 2].map(|index| {
             let (node, message) = (&self.nodes[index], format!(" n{} is up", index + 1));
-            let lines = self.nodes[(index + 1) % 3].log();
-            let generation = lines.iter().rev().find_map(|line| {
+            let parse = |line: &String| {
                 line.split_once(&message)?.1.split_once("generation=")?.1.split(' ').next()?.parse().ok()
-            });
+            };
+            let generation = eventually(&message, || self.nodes[(index + 1) % 3].log().iter().rev().find_map(parse));
             NodeId {
                 name: NodeName::new(&node.name).expect("legal"),
-                generation: generation.expect("it is known"),
+                generation,
                 peer: node.peers,
                 client_port: node.clients.port(),
                 admin_port: node.admin.port(),

@@ -3,20 +3,30 @@
 //! Floods are limited: in each [`WINDOW`] every callsite logs at most [`LINES_PER_WINDOW`] lines, and then one line
 //! gives the number of the others, with the first of them. Lines that only `-v` shows have no limit. Keys and values
 //! appear only from the debug level on.
+//!
+//! A thread of its own writes the lines, so that no other waits for stderr.
 
+mod queue;
+
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write as _};
 use std::io;
+use std::panic::{self, PanicHookInfo};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use memring_config::{Config, LogFormat};
+use memring_server::runtime::threads;
 use parking_lot::Mutex;
 use tracing::field::Field;
 use tracing::level_filters::LevelFilter;
 use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::fmt::writer::MakeWriterExt;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
+
+use self::queue::LineQueue;
 
 const LINES_PER_WINDOW: u64 = 20;
 
@@ -30,6 +40,17 @@ static CALLSITES: Callsites = Callsites(Mutex::new(BTreeMap::new()));
 
 static SUPPRESSED: AtomicU64 = AtomicU64::new(0);
 
+static QUEUE: LazyLock<LineQueue> = LazyLock::new(LineQueue::default);
+
+/// How many of the dropped lines the log has reported.
+static DROPPED_REPORTED: AtomicU64 = AtomicU64::new(0);
+
+/// How long a blocked stderr delays the start.
+const START_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a blocked stderr delays the exit. The process must end, so that its supervisor can replace it.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
+
 /// The most recent lines of level info and above.
 static RECENT: Mutex<VecDeque<String>> = Mutex::new(VecDeque::new());
 
@@ -39,14 +60,14 @@ const RECENT_MAX: usize = 100;
 const RECENT_LINE_BYTES_MAX: usize = 500;
 
 /// Starts logging for the whole process. A second call changes nothing: tests run several nodes in one process.
-pub(crate) fn start(config: &Config) {
+pub(crate) fn start(config: &Config) -> io::Result<()> {
     let level = match config.verbosity {
         0 if config.warnings_only => LevelFilter::WARN,
         0 => LevelFilter::INFO,
         1 => LevelFilter::DEBUG,
         _ => LevelFilter::TRACE,
     };
-    let lines = tracing_subscriber::fmt::layer().with_writer(io::stderr).with_target(config.verbosity > 0);
+    let lines = tracing_subscriber::fmt::layer().with_writer(|| &*QUEUE).with_target(config.verbosity > 0);
     // Filter in the writer: a per-layer filter would make each request check whether it is traced.
     let recent = tracing_subscriber::fmt::layer().with_writer((|| RecentWriter).with_max_level(Level::INFO));
     let bounded = tracing_subscriber::registry()
@@ -60,13 +81,66 @@ pub(crate) fn start(config: &Config) {
         }
         LogFormat::Json => tracing::subscriber::set_global_default(bounded.with(lines.json().flatten_event(true))),
     };
-    drop(started);
+    if started.is_err() {
+        return Ok(());
+    }
+
+    // Never joined, because stderr may block.
+    threads::spawn("log".to_owned(), || {
+        loop {
+            QUEUE.write_next(&mut io::stderr());
+        }
+    })?;
+
+    // Only the profile of the tests unwinds, and their harness needs the standard hook.
+    if cfg!(panic = "abort") {
+        panic::set_hook(Box::new(print_panic));
+    }
+    Ok(())
 }
 
-/// Starts a new window periodically, and logs what was suppressed in the last one. Runs for ever.
+/// Prints a line without a time or a level, in order with the log.
+pub(crate) fn print(line: &str) {
+    QUEUE.push(format!("{line}\n").as_bytes());
+}
+
+/// Waits for the lines of the start. Scripts read them once the node answers, and `-d` closes stderr then.
+pub(crate) fn flush_before_serving() {
+    QUEUE.wait_until_drained(START_TIMEOUT);
+}
+
+/// Waits for the remaining lines. A reader that is too slow for all of them still gets the last ones.
+pub(crate) fn flush_before_exit() {
+    QUEUE.wait_until_drained(EXIT_TIMEOUT / 2);
+    QUEUE.skip_to_last_lines();
+    QUEUE.wait_until_drained(EXIT_TIMEOUT / 2);
+}
+
+/// Replaces the standard hook, in which a blocked stderr would keep a broken process from ending.
+fn print_panic(panic: &PanicHookInfo<'_>) {
+    print(&format!("thread '{}' {panic}", std::thread::current().name().unwrap_or("<unnamed>")));
+
+    let backtrace = Backtrace::capture();
+    if backtrace.status() == BacktraceStatus::Captured {
+        print(&backtrace.to_string());
+    }
+    flush_before_exit();
+}
+
+/// Logs the total of dropped lines if it has grown. A difference could get lost with the line that reports it.
+pub(crate) fn report_dropped() {
+    let total = dropped_lines();
+    if DROPPED_REPORTED.swap(total, Ordering::Relaxed) < total {
+        tracing::warn!(total, "dropped log lines, because stderr did not take them");
+    }
+}
+
+/// Starts a new window periodically, and logs what was suppressed or dropped in the last one. Runs for ever.
 pub(crate) async fn report_suppressed() {
     loop {
         tokio::time::sleep(WINDOW).await;
+        report_dropped();
+
         for (callsite, CallsiteCount { lines, first_suppressed }) in CALLSITES.begin_window() {
             let (lines, seconds) = (lines - LINES_PER_WINDOW, WINDOW.as_secs());
             tracing::warn!(
@@ -100,6 +174,10 @@ impl io::Write for RecentWriter {
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+pub(crate) fn dropped_lines() -> u64 {
+    QUEUE.dropped()
 }
 
 pub(crate) fn suppressed_lines() -> u64 {

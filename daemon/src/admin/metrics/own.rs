@@ -75,6 +75,8 @@ const ALWAYS: &[Metric] = &[
         }).into())),
     Metric("memring_log_lines_suppressed_total", "Log lines suppressed because one call site logged too many.",
         One(|_| log::suppressed_lines())),
+    Metric("memring_log_lines_dropped_total", "Log lines dropped because stderr was blocked, too slow or closed.",
+        One(|_| log::dropped_lines())),
     Metric("process_resident_memory_bytes", "Resident memory of the process.", One(|_| process::resident_bytes())),
     Metric("memring_control_group_memory_limit_bytes", "Memory limit of the process's control group. 0 means no limit.",
         One(|_| cgroup::limit_bytes().unwrap_or(0))),
