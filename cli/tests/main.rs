@@ -29,6 +29,7 @@ mod explain;
 mod export;
 mod feed;
 mod flush;
+mod hung_files;
 mod import;
 mod io_uring;
 mod items;

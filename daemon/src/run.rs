@@ -57,7 +57,6 @@ use memring_server::runtime::clock::Clock;
 use memring_server::runtime::process;
 use memring_server::runtime::signals::{Hangups, Signals, StopReason};
 use memring_server::runtime::threads;
-use memring_server::security::auth::Auth;
 use memring_server::security::gossip::SecureGossipSocket;
 use memring_server::security::handshakes::TlsAcceptor;
 use memring_server::storage::hint_disk::HintDisk;
@@ -174,6 +173,8 @@ struct Process {
     restore_progress: Arc<RestoreProgress>,
     /// When loading or saving the items last made progress.
     files_advanced_at: Arc<AtomicU64>,
+    /// Checked at the start, because the disk may hang when the node stops.
+    is_first_disk_a_file: bool,
     join_problems: Arc<JoinProblems>,
 }
 
@@ -197,9 +198,8 @@ async fn run(
     let tls = Rc::new(TlsAcceptor::new(&security).map_err(|error| format!("cannot start a thread: {error}"))?);
     let process = Process::new(config, identity, sockets.advertised, stops)?;
     let (handle, calls) = control::ControlHandle::new();
-    let admin = Arc::new(process.admin(config, handle));
-    spawn_reporters(sockets.admin, admin, Rc::clone(&tls));
-    process.spawn_reloader(config, hangups);
+    spawn_reporters(sockets.admin, Arc::new(process.admin(config, handle)), Rc::clone(&tls));
+    process.spawn_reloader(config, hangups).map_err(|error| format!("cannot start a thread: {error}"))?;
     let gossip = SecureGossipSocket::new(sockets.gossip, Arc::clone(&security), clock, &config.engine.cluster);
     let gossip = gossip.map_err(|error| format!("cannot seal gossip: {error}"))?;
     // Phase 2: restore. A stop signal during it ends the process.
@@ -317,6 +317,7 @@ impl Process {
             stopping: Arc::new(AtomicBool::new(false)),
             restore_progress: Arc::new(RestoreProgress::default()),
             files_advanced_at: Arc::default(),
+            is_first_disk_a_file: config.disks.first().is_some_and(|disk| disk.path.is_file()),
             join_problems,
         })
     }
@@ -395,26 +396,21 @@ impl Process {
     }
 
     /// Reloads the configuration, accounts, certificates and keys at SIGHUP, and the last three also when they change.
-    fn spawn_reloader(&self, config: &Config, hangups: Hangups) {
+    fn spawn_reloader(&self, config: &Config, hangups: Hangups) -> io::Result<()> {
         let (context, wakers) = (Arc::clone(&self.context), Rc::clone(&self.wakers));
         let mut reloader = Reloader::new(config, Arc::clone(&context));
-        tokio::task::spawn_local(hangups.for_each(move || {
-            context.auth.iter().for_each(Auth::reload);
-            reloader.reload();
+        tokio::task::spawn_local(hangups.for_each(async move || {
+            if let Some(auth) = &context.auth {
+                auth.reload().await;
+            }
+            reloader.reload().await;
             wakers.borrow().iter().for_each(|waker| waker.notify());
             // `reload` logs an invalid file itself.
-            let _ = context.security.reload();
+            let _ = context.security.reload().await;
         }));
 
-        let security = Arc::clone(&self.context.security);
-        tokio::task::spawn_local(async move { security.watch_files().await });
-
-        let context = Arc::clone(&self.context);
-        tokio::task::spawn_local(async move {
-            if let Some(auth) = &context.auth {
-                auth.watch_file().await;
-            }
-        });
+        self.context.security.watch_files()?;
+        self.context.auth.iter().try_for_each(|auth| auth.watch_file())
     }
 
     /// Starts accepting on each listener once the node can answer. Earlier clients wait in the listener's backlog.

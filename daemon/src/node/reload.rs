@@ -11,6 +11,7 @@ use memring_config::{self as config, Config, RateLimit, Reread, SettingChange};
 use memring_engine::state::{Levels, MemoryPortion, Namespace, UnmetPolicy};
 use memring_protocol::level::Level;
 use memring_server::node::context::ServerContext;
+use memring_server::runtime::blocking::BlockingCalls;
 
 use crate::node::cgroup;
 use crate::telemetry::log::UNLIMITED;
@@ -21,6 +22,7 @@ const SHRINK_PAUSE: Duration = Duration::from_millis(1);
 /// Reloads the configuration of one node. It must be used inside the runtime of the control thread.
 pub(crate) struct Reloader {
     started: Config,
+    reads: BlockingCalls,
     context: Arc<ServerContext>,
     /// The last memory limit of the configuration that was applied. While it stays the same, a reload leaves the limit
     /// of a `cache_memlimit` command alone.
@@ -34,6 +36,7 @@ impl Reloader {
     pub(crate) fn new(config: &Config, context: Arc<ServerContext>) -> Self {
         Self {
             started: config.clone(),
+            reads: BlockingCalls::for_files(),
             context,
             memory_limit_bytes: config.engine.store.memory_limit_bytes,
             shares: config.engine.namespaces.clone(),
@@ -42,14 +45,14 @@ impl Reloader {
     }
 
     /// Afterwards the caller must wake the workers, so that open connections get new rate limits.
-    pub(crate) fn reload(&mut self) {
+    pub(crate) async fn reload(&mut self) {
         let Some(path) = self.started.file.clone() else {
             return tracing::info!("SIGHUP: there is no --config file to reload");
         };
-        let Reread { config, is_memory_limit_default, ignored } = match config::reread(&self.started, &path) {
+        let Reread { config, is_memory_limit_default, ignored } = match self.read(path.clone()).await {
             Ok(reread) => reread,
             Err(error) => {
-                return tracing::error!("cannot reload the configuration, so nothing changed: {}", printable(&error.0));
+                return tracing::error!("cannot reload the configuration, so nothing changed: {}", printable(&error));
             }
         };
         let mut report = ReloadReport::default();
@@ -62,6 +65,12 @@ impl Reloader {
         }
         let ReloadReport { applied, refused } = report;
         tracing::info!(target: UNLIMITED, "reloaded --config {path}: {applied} applied, {refused} not applied");
+    }
+
+    async fn read(&self, path: String) -> Result<Reread, String> {
+        let started = self.started.clone();
+        let read = self.reads.run(move || config::reread(&started, &path).map_err(|error| error.0));
+        read.await.map_err(|error| error.to_string())?
     }
 
     fn apply_memory_limit(&mut self, requested: usize, is_default: bool, report: &mut ReloadReport) {

@@ -150,7 +150,8 @@ impl Process {
     }
 
     fn beside_disk(&self, config: &Config) -> Option<SnapshotFile> {
-        SnapshotFile::beside_disk(&config.disks.first()?.path, self.context.disks.as_ref()?.last_snapshot())
+        let disk = config.disks.first().filter(|_| self.is_first_disk_a_file)?;
+        Some(SnapshotFile::beside_disk(&disk.path, self.context.disks.as_ref()?.last_snapshot()))
     }
 
     fn job_runner<'a>(&'a self, signals: &'a mut Signals) -> JobRunner<'a> {

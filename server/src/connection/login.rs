@@ -133,7 +133,7 @@ impl Connection {
         let context = &self.thread.handler.context;
         let connections = &context.resources.connections;
         connections.logins.increment();
-        let accounts = context.auth.as_ref().map(Auth::accounts);
+        let accounts = context.auth.as_deref().map(Auth::accounts);
         let found = accounts.as_ref().and_then(|accounts| accounts.authenticate(user, realm, proof));
         let Some((name, rights)) = found else {
             connections.failed_logins.increment();

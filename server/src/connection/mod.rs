@@ -52,6 +52,7 @@ use memring_engine::worker::{LongGet, Worker};
 use memring_protocol::binary::{BINARY_REQUEST, TEXT_GREETING};
 use memring_protocol::text::{LineScanner, WatchKinds};
 use memring_tls::{Session, TLS_HANDSHAKE, TlsError};
+use tokio::task::JoinHandle;
 
 pub(crate) use self::clients::Clients;
 pub use self::handoff::{Handoff, WorkerHandle};
@@ -147,6 +148,8 @@ enum Mode {
     Watching(WatchKinds),
     /// Lists the node's items.
     Dumping(Dump),
+    /// Waits for the result of `refresh_certs`: whether the files were read.
+    Refreshing(JoinHandle<bool>),
 }
 
 /// Why no further command can be run now.
@@ -465,6 +468,7 @@ impl Connection {
                     Mode::Opening => self.detect_protocol(input),
                     Mode::Watching(_) => Some(Stall::InFlight),
                     Mode::Dumping(_) => Some(self.advance_dump(now)),
+                    Mode::Refreshing(_) => self.advance_refresh(),
                 },
             };
             if let Some(stall) = stalled {

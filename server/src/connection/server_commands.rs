@@ -3,6 +3,9 @@
 
 use std::borrow::Cow;
 use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use memring_engine::now::Now;
 use memring_engine::worker::WorkerRequest;
@@ -48,7 +51,7 @@ impl Connection {
             Command::GetAndTouch { .. } if self.mailbox.replies.borrow().is_next_a_binary_touch() => {
                 self.start(now, ReplyPart::Whole, &WorkerRequest::BinaryTouch(command))
             }
-            Command::RefreshCerts => self.answer_when_idle(Self::refresh_certificates),
+            Command::RefreshCerts => self.start_refresh(),
             Command::Shutdown { mode, quiet } => self.shut_down(*mode, *quiet),
             Command::Watch(kinds) => self.start_watch(*kinds),
             Command::Crawler(Crawler::Metadump(classes)) => self.start_dump(DumpFormat::Metadump, *classes),
@@ -98,14 +101,38 @@ impl Connection {
         Response::Stats(lines.into_iter().map(|(name, value)| (Cow::Borrowed(name), value)).collect())
     }
 
-    fn refresh_certificates(&self) -> Response {
-        let security = &self.thread.handler.context.security;
-        match security.options().clients() {
+    /// Handles `refresh_certs`. Another thread reads the files, and only this connection waits for it.
+    #[cold]
+    fn start_refresh(&mut self) -> Result<(), Stall> {
+        let security = Arc::clone(&self.context().security);
+        if security.options().clients().is_none() {
             // The reply of a memcached that was built without TLS.
-            None => Response::Failed(ErrorReply::Unknown),
-            Some(_) if security.reload().is_err() => Response::Failed(ErrorReply::CertificatesUnread),
-            Some(_) => Response::Ok,
+            return self.answer_when_idle(|_| Response::Failed(ErrorReply::Unknown));
         }
+        if !self.mailbox.replies.borrow().is_idle() {
+            return Err(Stall::InFlight);
+        }
+
+        let reload = self.context().control_runtime.spawn(async move { security.reload().await.is_ok() });
+        self.mode = Mode::Refreshing(reload);
+        Ok(())
+    }
+
+    /// Answers `refresh_certs` once its result is there, and returns to serving commands.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn advance_refresh(&mut self) -> Option<Stall> {
+        let Mode::Refreshing(reload) = &mut self.mode else { return None };
+        let waker = self.mailbox.waker.remote();
+        let response = match Pin::new(reload).poll(&mut Context::from_waker(&waker)) {
+            Poll::Pending => return Some(Stall::InFlight),
+            Poll::Ready(Ok(true)) => Response::Ok,
+            Poll::Ready(_) => Response::Failed(ErrorReply::CertificatesUnread),
+        };
+
+        self.mode = Mode::Commands;
+        self.mailbox.replies.borrow_mut().push_immediate(ReplyPart::Whole, &response);
+        None
     }
 
     /// Handles `shutdown`. The process is notified once all pending replies are sent.

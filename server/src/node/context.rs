@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use memring_config::Config;
 use memring_engine::state::Shared;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use crate::limits::logins::LoginThrottle;
@@ -23,7 +24,7 @@ pub struct ServerContext {
     /// The limits and counters of connections and links.
     pub resources: Resources,
     /// The accounts that may log in. With `None` every client has full rights.
-    pub auth: Option<Auth>,
+    pub auth: Option<Arc<Auth>>,
     pub(crate) login_throttle: LoginThrottle,
     /// How long a client may take to send a command.
     pub(crate) request_timeout: Option<Duration>,
@@ -31,6 +32,8 @@ pub struct ServerContext {
     pub(crate) idle_timeout: Option<Duration>,
     /// Requests the process to stop. The first request is enough.
     pub(crate) stops: mpsc::Sender<StopReason>,
+    /// Runs tasks on the control thread, because workers have no runtime.
+    pub(crate) control_runtime: Handle,
     /// The engine's state: the store, the ring and the settings.
     pub shared: Arc<Shared>,
     /// The clients that have sent `watch`.
@@ -53,6 +56,7 @@ pub struct ServerContext {
 }
 
 impl ServerContext {
+    /// Must be called inside the runtime of the control thread.
     pub fn new(
         config: &Config,
         shared: Arc<Shared>,
@@ -65,7 +69,7 @@ impl ServerContext {
         let (request_timeout, idle_timeout) =
             (timeout(config.request_timeout_s), timeout(config.engine.idle_timeout_s));
         let watchers = Arc::new(Watchers::new(Arc::clone(&shared), resources.clock));
-        let auth = config.auth_file.as_ref().map(Auth::new);
+        let auth = config.auth_file.as_ref().map(Auth::new).map(Arc::new);
         let login_throttle = LoginThrottle::new();
         Self {
             resources,
@@ -74,6 +78,7 @@ impl ServerContext {
             request_timeout,
             idle_timeout,
             stops,
+            control_runtime: Handle::current(),
             shared,
             watchers,
             security,

@@ -1,5 +1,6 @@
 //! What every other module runs on: threads, clocks, signals, limits of the process, counters and random numbers.
 
+pub mod blocking;
 pub mod clock;
 pub(crate) mod counter;
 pub(crate) mod machine;

@@ -97,9 +97,9 @@ impl Hangups {
     }
 
     /// Calls `reload` at every SIGHUP, for ever.
-    pub async fn for_each(mut self, mut reload: impl FnMut()) {
+    pub async fn for_each(mut self, mut reload: impl AsyncFnMut()) {
         while self.0.recv().await.is_some() {
-            reload();
+            reload().await;
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The only module that starts threads. They have names, and whoever starts one joins it.
+//! The only module that starts threads. They have names, and whoever starts one joins it, unless it may hang.
 
 use std::io;
 use std::thread::JoinHandle;
@@ -7,7 +7,7 @@ use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
 
 use super::steps::{self, Work};
 
-/// The most threads of a runtime for tokio's blocking calls. Only name lookups use them, one at a time.
+/// The most threads of a runtime for tokio's blocking calls. Repeated calls that may hang use `BlockingCalls`.
 const BLOCKING_THREADS_MAX: usize = 2;
 
 pub fn spawn<T: Send + 'static>(name: String, work: impl FnOnce() -> T + Send + 'static) -> io::Result<JoinHandle<T>> {

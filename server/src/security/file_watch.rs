@@ -1,13 +1,34 @@
 //! Notices that files have changed, by polling their metadata.
 
 use std::fs;
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
+
+use crate::runtime::threads;
 
 /// How often the files are checked. A change counts only once it has stood for one interval, because a file may be
 /// half written, and a certificate and its key are separate files.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Calls `poll` periodically while `owner` exists. A file system can hang, so this starts a thread, and never joins it.
+#[expect(clippy::disallowed_methods, reason = "this thread does nothing else")]
+pub(super) fn spawn_poller<T: Send + Sync + 'static>(
+    owner: &Arc<T>,
+    mut poll: impl FnMut(&T) + Send + 'static,
+) -> io::Result<()> {
+    let owner = Arc::downgrade(owner);
+    threads::spawn("watch-files".to_owned(), move || {
+        loop {
+            std::thread::sleep(POLL_INTERVAL);
+            let Some(owner) = owner.upgrade() else { return };
+            poll(&owner);
+        }
+    })?;
+    Ok(())
+}
 
 /// Decides when a set of files must be read again.
 pub(super) struct FileWatch {

@@ -24,8 +24,9 @@ use memring_tls::{CaReport, Keyring, PeerConfigs, ServerConfig, ServerCredential
 use parking_lot::Mutex;
 use subtle::ConstantTimeEq;
 
-use self::file_watch::{FileWatch, POLL_INTERVAL};
+use self::file_watch::{FileWatch, spawn_poller};
 use self::plain_peers::PlainPeers;
+use crate::runtime::blocking::BlockingCalls;
 use crate::runtime::clock::Clock;
 use crate::runtime::counter::SharedCounter;
 
@@ -49,6 +50,9 @@ pub struct Security {
     node: String,
     clock: Clock,
     current: Mutex<Arc<LoadedCredentials>>,
+    reloads: BlockingCalls,
+    /// Held during a reload, so that a slow one cannot undo a later one. No thread that serves takes it.
+    reloading: Mutex<()>,
     plain_peers: Option<PlainPeers>,
     warned: Mutex<BTreeMap<String, Mono>>,
     /// Completed handshakes with clients and peers.
@@ -88,6 +92,8 @@ impl Security {
             node,
             clock,
             current,
+            reloads: BlockingCalls::for_files(),
+            reloading: Mutex::default(),
             plain_peers,
             warned: Mutex::default(),
             handshakes: SharedCounter::default(),
@@ -140,48 +146,51 @@ impl Security {
     }
 
     /// Reloads the files for all future connections. If one is invalid, the previous credentials stay in use.
-    pub fn reload(&self) -> Result<(), String> {
+    pub async fn reload(self: &Arc<Self>) -> Result<(), String> {
         if self.options.files().next().is_none() {
             return Ok(());
         }
-        self.replace_current().inspect_err(|why| warn_of_reload(why))
+
+        let security = Arc::clone(self);
+        let reloaded = self.reloads.run(move || security.replace_current()).await;
+        reloaded.map_err(|error| error.to_string()).flatten().inspect_err(|why| warn_of_reload(why))
     }
 
     fn replace_current(&self) -> Result<(), String> {
+        let _reloading = self.reloading.lock();
         let read = LoadedCredentials::read(&self.options, &self.cluster, &self.node, self.clock.mono())?;
         // A fault that the previous certificate has too must not hold back a new gossip key or token.
         let known: Vec<TlsError> = self.current().refusals().collect();
         if let Some(error) = read.refusals().find(|error| !known.contains(error)) {
             return Err(self.options.describe(&error));
         }
-        tracing::info!("read certificates and keys again");
         *self.current.lock() = Arc::new(read);
+        tracing::info!("read certificates and keys again");
         self.log_warnings();
         Ok(())
     }
 
-    /// Reloads the files whenever they change, and repeats their warnings. Returns only if there are none.
-    pub async fn watch_files(&self) {
+    /// Starts a thread that reloads the files whenever they change and repeats their warnings, if there are files.
+    pub fn watch_files(self: &Arc<Self>) -> io::Result<()> {
         let paths: Vec<PathBuf> = self.options.files().map(|(_, path)| path.to_owned()).collect();
         if paths.is_empty() {
-            return;
+            return Ok(());
         }
 
         let mut watch = FileWatch::new(paths);
         watch.assume_loaded();
 
         let mut reminded_at = self.clock.mono();
-        loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
-            if self.clock.mono().since(reminded_at) >= REMINDER_INTERVAL {
-                reminded_at = self.clock.mono();
-                self.log_warnings();
+        spawn_poller(self, move |security| {
+            if security.clock.mono().since(reminded_at) >= REMINDER_INTERVAL {
+                reminded_at = security.clock.mono();
+                security.log_warnings();
             }
 
-            if let Some(why) = watch.poll(|| self.replace_current()) {
+            if let Some(why) = watch.poll(|| security.replace_current()) {
                 warn_of_reload(why);
             }
-        }
+        })
     }
 
     /// Creates a session for a client of `listener`, or returns `None` if that is plaintext.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::{HeaderValue, Request, Response, header};
 use memring_config::TraceExport;
+use memring_server::runtime::blocking::BlockingCalls;
 use memring_tls::{SecureStream, Session, client_config, server_name};
 use tokio::net::TcpStream;
 
@@ -22,12 +23,13 @@ const USER_AGENT: &str = concat!("memring/", env!("CARGO_PKG_VERSION"), " (Rust)
 /// The HTTP client for the trace receiver. It keeps one idle connection.
 pub(super) struct OtlpTransport {
     export: TraceExport,
+    file_reads: BlockingCalls,
     idle: Option<HttpConnection>,
 }
 
 impl OtlpTransport {
     pub(super) fn new(export: TraceExport) -> Self {
-        Self { export, idle: None }
+        Self { export, file_reads: BlockingCalls::for_files(), idle: None }
     }
 
     pub(super) fn export(&self) -> &TraceExport {
@@ -66,7 +68,10 @@ impl OtlpTransport {
             return HttpConnection::start(stream).await.map_err(with_cause);
         }
         // The files are read for each connection, so that renewed ones count.
-        let session = Session::client(client_config(tls)?, server_name(to.host())?)?;
+        let tls = tls.clone();
+        let config = self.file_reads.run(move || client_config(&tls)).await??;
+
+        let session = Session::client(config, server_name(to.host())?)?;
         HttpConnection::start(SecureStream::establish(stream, session).await?).await.map_err(with_cause)
     }
 

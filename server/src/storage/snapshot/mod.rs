@@ -97,10 +97,9 @@ impl SnapshotFile {
         Self { path: dir.path().join(NAME), location: SnapshotLocation::InDataDir { was_used: !dir.is_new() } }
     }
 
-    /// Returns the snapshot of a node without a data directory, or `None` if the disk is not a regular file.
-    pub fn beside_disk(disk: &Path, id: u64) -> Option<Self> {
-        disk.is_file()
-            .then(|| Self { path: with_suffix(disk, DISK_SUFFIX), location: SnapshotLocation::BesideDisk { id } })
+    /// Returns the snapshot of a node without a data directory. The disk must be a regular file.
+    pub fn beside_disk(disk: &Path, id: u64) -> Self {
+        Self { path: with_suffix(disk, DISK_SUFFIX), location: SnapshotLocation::BesideDisk { id } }
     }
 
     /// Whether a planned stop would write items to this file now. A node that is alone writes them to its disk instead.
