@@ -68,6 +68,7 @@ mod ring;
 mod rings;
 mod secure;
 mod serve;
+mod silent_dns;
 mod sizing;
 mod spread;
 mod stalls;

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::operator;
 use crate::real::{Node, capture, eventually, lone_node, memring, nobody, start_node, start_node_at, unused_port};
 
 /// More than any answer takes that waits for nobody.
@@ -114,4 +115,16 @@ fn a_start_without_progress_is_reported_as_stuck() {
 
     let answer = node.get("/startupz?strict");
     assert!(answer.contains("\r\n\r\nstuck for ") && answer.contains(" s: no ring yet: 1 of 2 "), "{answer}");
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn clients_of_a_node_that_returns_at_another_address_wait_for_its_ring() {
+    let [first, second, mut third] = operator::three(&[]);
+    operator::stores(&first, "key", "value");
+
+    third.kill();
+    let moved = operator::node("n3", &[&first, &second], &[]);
+
+    assert_eq!(moved.client().request("mg key v\r\n"), "VA 5\r\nvalue\r\n", "{:#?}", moved.log());
 }

@@ -11,6 +11,7 @@
 
 pub(crate) mod acceptor;
 pub(crate) mod banner;
+mod first_clients;
 mod identity;
 mod loading;
 mod memory_file;
@@ -79,13 +80,6 @@ use crate::run::acceptor::{ClientAcceptor, Dispatcher, PeerAcceptor};
 use crate::telemetry::log;
 use crate::telemetry::otlp::Traces;
 use crate::telemetry::profile::Profiler;
-
-/// Clients that connect right after the start wait this long for the ring, instead of getting the error that there is
-/// none.
-const ACCEPT_WAIT: Duration = Duration::from_secs(2);
-
-/// The poll interval while the listeners wait for the ring.
-const READY_POLL: Duration = Duration::from_millis(2);
 
 /// The exit code when an option cannot be used, the same as for a wrong command line.
 const BAD_OPTION: u8 = 2;
@@ -230,7 +224,7 @@ async fn run(
     // Phase 4: accept clients and peers, and look for the ring.
     let dispatcher = Rc::new(Dispatcher::new(workers));
     listeners.extend(clients.into_iter().map(Rc::new));
-    process.accept_clients(config, listeners, &dispatcher, &tls);
+    process.accept_clients(config, listeners, &dispatcher, &tls, &control);
     let joiner = Joiner::new(config, &control, &process.shared, &process.join_problems, &peers, &security)?;
     on_listening();
     let peer_acceptor = PeerAcceptor::new(&process.shared, dispatcher, &control, tls);
@@ -420,6 +414,7 @@ impl Process {
         listeners: &[Rc<ClientListener>],
         dispatcher: &Rc<Dispatcher>,
         tls: &Rc<TlsAcceptor>,
+        control: &Rc<control::ControlLoop>,
     ) {
         for listener in listeners {
             let acceptor = ClientAcceptor {
@@ -432,19 +427,13 @@ impl Process {
                 refuses_all: config.refuses_all_clients(listener.tls()),
             };
             let (shared, listener) = (Arc::clone(&self.shared), Rc::clone(listener));
+            let join = (!config.join.is_empty()).then(|| Arc::clone(&self.join_problems));
+            let control = Rc::clone(control);
             tokio::task::spawn_local(async move {
-                // A node that founds a ring is ready in a moment; one that joins may have to answer misses for a while.
-                let _ = tokio::time::timeout(ACCEPT_WAIT, until_answering(&shared)).await;
+                first_clients::hold(&shared, join.as_deref(), &control).await;
                 acceptor.accept_clients(listener).await;
             });
         }
-    }
-}
-
-/// Waits until there is a ring and, if this node has founded it alone, its copies are synced (complete).
-async fn until_answering(shared: &Shared) {
-    while !(shared.is_ready() && (shared.settings().joining || shared.is_synced())) {
-        tokio::time::sleep(READY_POLL).await;
     }
 }
 

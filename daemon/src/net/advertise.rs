@@ -8,9 +8,9 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use memring_config::{Config, JoinTarget};
-use tokio::net::lookup_host;
 use tokio::time::{Instant, timeout_at};
 
+use crate::net::resolver::Resolver;
 use crate::net::sockets::first_address;
 
 /// How long resolving the names to join may delay the start. Without them the default route is used.
@@ -58,19 +58,21 @@ struct Route {
     from: IpAddr,
 }
 
-/// Returns the routes to all nodes to join whose names resolve in time.
+/// Returns the routes to the nodes to join whose names resolve in time, up to the first that leads to another host.
 async fn routes(config: &Config, listen: IpAddr) -> Vec<Route> {
     let end = Instant::now() + LOOKUP_TIME_MAX;
-    let look_up = |host: String| {
-        tokio::spawn(async move { lookup_host((host, 0)).await.map(|found| found.collect::<Vec<SocketAddr>>()) })
-    };
+    let look_up = |resolver: Resolver| tokio::spawn(async move { resolver.resolve().await });
     // Resolve concurrently, so that one lookup that hangs does not hide the others.
-    let lookups: Vec<_> = config.join.iter().map(|target| look_up(target.host.clone())).collect();
+    let lookups: Vec<_> = Resolver::for_join(config).map(look_up).collect();
     let mut routes = Vec::new();
     for lookup in lookups {
         let found = timeout_at(end, lookup).await.ok().and_then(Result::ok).and_then(Result::ok);
-        let addresses = found.into_iter().flatten().map(|address| address.ip().to_canonical());
+        let addresses = found.into_iter().flatten().map(|address| address.ip());
         routes.extend(addresses.filter_map(|to| Some(Route { to, from: source_address(listen, to).ok()? })));
+
+        if routes.iter().any(|route| !route.from.is_loopback() && route.from != route.to) {
+            break;
+        }
     }
     routes
 }

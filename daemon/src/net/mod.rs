@@ -3,4 +3,5 @@
 pub(crate) mod advertise;
 pub(crate) mod http;
 pub(crate) mod probe;
+pub(crate) mod resolver;
 pub(crate) mod sockets;

@@ -11,6 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use memring_config::{Config, JoinTarget};
 use memring_engine::cluster::membership::JoinList;
 use memring_engine::now::Mono;
@@ -22,8 +24,10 @@ use memring_server::peer::link::handshake::preamble;
 use memring_server::security::Security;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
+use tokio::sync::SetOnce;
 
 use crate::net::probe::{ProbeResult, probe};
+use crate::net::resolver::Resolver;
 
 /// How often the names are resolved while this node is alone.
 const LOOKUP_INTERVAL_ALONE: Duration = Duration::from_secs(5);
@@ -37,7 +41,8 @@ const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// How often the reason for waiting is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long names that have resolved wait for the others at the start. The engine detects a stale name by comparing them.
+const NAMES_WAIT: Duration = Duration::from_millis(250);
 
 /// The search domains in this file decide what a short host name means.
 const RESOLV_CONF: &str = "/etc/resolv.conf";
@@ -51,6 +56,8 @@ const PROBES_MAX: usize = 2;
 pub(crate) struct JoinProblems {
     texts: Mutex<Vec<String>>,
     verdict: Mutex<JoinVerdict>,
+    /// Set once each name has resolved or failed to.
+    looked_up: SetOnce<()>,
 }
 
 /// What the last probes of all targets amount to.
@@ -65,6 +72,11 @@ pub(crate) enum JoinVerdict {
 }
 
 impl JoinProblems {
+    /// Waits until the first lookups have ended. Without `--join` there are none, and this never returns.
+    pub(crate) async fn until_looked_up(&self) {
+        self.looked_up.wait().await;
+    }
+
     pub(crate) fn verdict(&self) -> JoinVerdict {
         self.verdict.lock().clone()
     }
@@ -89,7 +101,8 @@ pub(crate) struct Joiner {
     preamble: Bytes,
     security: Arc<Security>,
     targets: Vec<JoinTarget>,
-    port: u16,
+    /// One for each of the `targets`.
+    resolvers: Vec<Resolver>,
     /// A hash of the `--join` list, which the engine gets with the addresses.
     digest: u64,
     logged_at: Cell<Option<Mono>>,
@@ -118,7 +131,7 @@ impl Joiner {
             preamble: preamble(shared.settings(), 0),
             security: Arc::clone(security),
             targets: config.join.clone(),
-            port: config.join_port(),
+            resolvers: Resolver::for_join(config).collect(),
             digest: JoinTarget::digest(
                 &config.join,
                 config.join_port(),
@@ -129,8 +142,10 @@ impl Joiner {
     }
 
     pub(crate) async fn run(self) {
+        let mut targets = self.resolve_at_start().await;
+        let _ = self.problems.looked_up.set(());
+
         loop {
-            let targets = self.resolve_all().await;
             self.update_engine(&targets);
             tokio::time::sleep(ANSWER_TIME).await;
             if self.shared.waiting().is_some() {
@@ -143,19 +158,46 @@ impl Joiner {
                 tokio::time::sleep(LOOKUP_INTERVAL_ALONE).await;
                 waited += LOOKUP_INTERVAL_ALONE;
             }
+
+            targets = join_all((0..self.targets.len()).map(|index| self.resolve(index))).await;
         }
     }
 
-    async fn resolve_all(&self) -> Vec<ResolvedTarget> {
-        let mut targets = Vec::new();
-        for target in &self.targets {
-            let addresses = resolve(target, self.port).await.map_err(|error| error.to_string());
-            if let (Err(error), None) = (&addresses, self.shared.waiting()) {
-                tracing::warn!(%target, %error, "cannot resolve the name of a node to join");
+    /// Resolves all targets. Meanwhile the engine gets the addresses that are known, so that it waits for no slow name.
+    async fn resolve_at_start(&self) -> Vec<ResolvedTarget> {
+        let without_lookup = |(target, resolver): (&JoinTarget, &Resolver)| ResolvedTarget {
+            target: target.clone(),
+            addresses: Ok(resolver.literal().into_iter().collect()),
+        };
+        let mut targets: Vec<_> = self.targets.iter().zip(&self.resolvers).map(without_lookup).collect();
+
+        let names = (0..targets.len()).filter(|&index| self.resolvers[index].literal().is_none());
+        let mut lookups: FuturesUnordered<_> = names.map(async |index| (index, self.resolve(index).await)).collect();
+
+        let mut has_new_addresses = lookups.len() < targets.len();
+        while !lookups.is_empty() {
+            if std::mem::take(&mut has_new_addresses) {
+                self.update_engine(&targets);
             }
-            targets.push(ResolvedTarget { target: target.clone(), addresses });
+
+            let collect = async {
+                while let Some((index, resolved)) = lookups.next().await {
+                    has_new_addresses |= resolved.addresses.is_ok();
+                    targets[index] = resolved;
+                }
+            };
+            let _ = tokio::time::timeout(NAMES_WAIT, collect).await;
         }
         targets
+    }
+
+    async fn resolve(&self, index: usize) -> ResolvedTarget {
+        let target = self.targets[index].clone();
+        let addresses = self.resolvers[index].resolve().await.map_err(|error| error.to_string());
+        if let (Err(error), None) = (&addresses, self.shared.waiting()) {
+            tracing::warn!(%target, %error, "cannot resolve the name of a node to join");
+        }
+        ResolvedTarget { target, addresses }
     }
 
     fn update_engine(&self, targets: &[ResolvedTarget]) {
@@ -324,15 +366,6 @@ fn unreachable(here: IpAddr, advertised: IpAddr, there: IpAddr) -> Option<String
     let is_dual_stack = here == Ipv6Addr::UNSPECIFIED;
     (here.is_ipv4() != there.is_ipv4() && !is_dual_stack)
         .then(|| format!("cannot be reached from {here}, the peer address of this node (set --peer-listen ::)"))
-}
-
-pub(crate) async fn resolve(target: &JoinTarget, port: u16) -> std::io::Result<Vec<SocketAddr>> {
-    let lookup = tokio::net::lookup_host((target.host.as_str(), target.port.unwrap_or(port)));
-    let found = tokio::time::timeout(LOOKUP_TIMEOUT, lookup)
-        .await
-        .map_err(|_elapsed| std::io::Error::from(std::io::ErrorKind::TimedOut))??;
-    // Convert IPv4-mapped addresses, so that equal addresses compare equal.
-    Ok(found.map(|address| SocketAddr::new(address.ip().to_canonical(), address.port())).collect())
 }
 
 #[cfg(test)]

@@ -2,51 +2,61 @@
 //! nor remove it from theirs.
 
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use memring_config::Config;
 use memring_protocol::gossip::{Envelope, LoadingNotice, PACKET_BYTES_MAX};
 use memring_server::security::gossip::SecureGossipSocket;
 
 use super::Process;
-use crate::node::join::resolve;
+use crate::net::resolver::Resolver;
 
 /// How often the progress is sent. A start that takes less sends nothing.
 const NOTICE_EVERY: Duration = Duration::from_secs(1);
 
-/// The names of `--join` are resolved again after this many notices, to find the nodes that start meanwhile.
-const NOTICES_PER_LOOKUP: usize = 5;
+/// The names of `--join` are resolved again after this time, to find the nodes that start meanwhile.
+const LOOKUP_EVERY: Duration = Duration::from_secs(5);
 
 impl Process {
     /// Reports the progress of the restore until the future is dropped.
     pub(super) async fn report_loading(&self, config: &Config, gossip: &SecureGossipSocket) -> Infallible {
         tokio::time::sleep(NOTICE_EVERY).await;
-        tokio::select! {
-            never = self.send_notices(config, gossip) => never,
-            never = discard_packets(gossip) => never,
+
+        // Each target has its own loop, so that a name without an answer does not hold back the notices to others.
+        let notices = join_all(Resolver::for_join(config).map(|target| self.notify(target, gossip)));
+        tokio::join!(discard_packets(gossip), notices).0
+    }
+
+    /// Sends notices to the latest addresses of one target, for ever.
+    async fn notify(&self, target: Resolver, gossip: &SecureGossipSocket) {
+        let mut addresses = target.resolve().await.unwrap_or_default();
+        loop {
+            let lookup = async {
+                tokio::time::sleep(LOOKUP_EVERY).await;
+                target.resolve().await
+            };
+            let found = tokio::select! {
+                found = lookup => found,
+                never = self.send_notices(&addresses, gossip) => match never {},
+            };
+            addresses = found.unwrap_or(addresses);
         }
     }
 
-    async fn send_notices(&self, config: &Config, gossip: &SecureGossipSocket) -> Infallible {
+    async fn send_notices(&self, addresses: &[SocketAddr], gossip: &SecureGossipSocket) -> Infallible {
         let settings = self.shared.settings();
         let envelope = Envelope::new(&settings.cluster);
 
         loop {
-            let mut addresses = Vec::new();
-            for target in &config.join {
-                addresses.extend(resolve(target, config.join_port()).await.unwrap_or_default());
+            let percent = self.restore_progress.percent().unwrap_or_default();
+            let packet = envelope.seal_loading(&LoadingNotice { name: settings.name.clone(), percent });
+            for address in addresses.iter().filter(|address| **address != settings.peer) {
+                // The next notice replaces one that cannot be sent.
+                let _ = gossip.try_send_to(&packet, *address);
             }
-            addresses.retain(|address| *address != settings.peer);
-
-            for _ in 0..NOTICES_PER_LOOKUP {
-                let percent = self.restore_progress.percent().unwrap_or_default();
-                let packet = envelope.seal_loading(&LoadingNotice { name: settings.name.clone(), percent });
-                for address in &addresses {
-                    // The next notice replaces one that cannot be sent.
-                    let _ = gossip.try_send_to(&packet, *address);
-                }
-                tokio::time::sleep(NOTICE_EVERY).await;
-            }
+            tokio::time::sleep(NOTICE_EVERY).await;
         }
     }
 }

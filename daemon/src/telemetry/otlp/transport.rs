@@ -11,6 +11,7 @@ use memring_tls::{SecureStream, Session, client_config, server_name};
 use tokio::net::TcpStream;
 
 use crate::net::http::HttpConnection;
+use crate::net::resolver::Resolver;
 
 /// The longest body of a response that is read. Receivers answer with one sentence.
 const RESPONSE_BYTES_MAX: usize = 64 * 1024;
@@ -23,13 +24,15 @@ const USER_AGENT: &str = concat!("memring/", env!("CARGO_PKG_VERSION"), " (Rust)
 /// The HTTP client for the trace receiver. It keeps one idle connection.
 pub(super) struct OtlpTransport {
     export: TraceExport,
+    resolver: Resolver,
     file_reads: BlockingCalls,
     idle: Option<HttpConnection>,
 }
 
 impl OtlpTransport {
     pub(super) fn new(export: TraceExport) -> Self {
-        Self { export, file_reads: BlockingCalls::for_files(), idle: None }
+        let resolver = Resolver::new(export.to.host(), export.to.port);
+        Self { export, resolver, file_reads: BlockingCalls::for_files(), idle: None }
     }
 
     pub(super) fn export(&self) -> &TraceExport {
@@ -62,7 +65,8 @@ impl OtlpTransport {
 
     async fn connect(&self) -> io::Result<HttpConnection> {
         let TraceExport { to, tls, .. } = &self.export;
-        let stream = TcpStream::connect((to.host(), to.port)).await?;
+        let addresses = self.resolver.resolve().await?;
+        let stream = TcpStream::connect(&addresses[..]).await?;
         stream.set_nodelay(true)?;
         if !to.is_secure {
             return HttpConnection::start(stream).await.map_err(with_cause);
