@@ -5,7 +5,8 @@ use std::net::TcpStream;
 
 use serde_json::Value;
 
-use crate::operator::{run, sees, three};
+use crate::certificates::{Authority, for_days};
+use crate::operator::{doctor, node, run, sees, three};
 use crate::real::{Node, capture, eventually, memring, nobody, start_node};
 
 /// What it finds there: node and finding.
@@ -113,4 +114,26 @@ fn the_admin_port_has_the_same_findings() {
     assert_eq!(served("/api/report")["settings"].as_object().map(serde_json::Map::len), Some(10));
     drop(second);
     agree_on(&["the ring has lost its quorum: n2 is down"]);
+}
+
+#[test]
+fn a_node_without_a_connection_for_doctor_is_at_its_limit() {
+    let files = Authority::new();
+    files.sign("n1", &["127.0.0.1"], for_days(1));
+    let [cert, key, ca] = ["n1.crt", "n1.key", "ca.crt"].map(|name| files.text(name));
+
+    for (node_options, doctor_options) in [
+        (&["--conn-limit", "10"][..], &[][..]),
+        (&["--conn-limit-per-address", "10"], &[]),
+        (&["--conn-limit", "10", "--tls-cert", &cert, "--tls-key", &key], &["--ca", &ca]),
+    ] {
+        let full = node("n1", &[], node_options);
+        let expected = format!("{} is running, but at its connection limit", full.address);
+
+        eventually(&expected, || {
+            let _crowd: Vec<_> = (0..10).map(|_| full.client()).collect();
+            let (code, text, _) = capture(doctor(&[&full]).args(doctor_options));
+            (code == Some(1) && text.starts_with(&expected) && text.contains("Raise --conn-limit")).then_some(())
+        });
+    }
 }

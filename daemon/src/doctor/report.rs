@@ -44,6 +44,16 @@ pub struct NodeResult {
     pub report: Result<NodeReport, String>,
 }
 
+impl NodeResult {
+    /// What a node at a limit of connections sends before it closes a new one.
+    pub const TOO_MANY_CONNECTIONS: &str = "Too many open connections";
+
+    /// Whether the node runs, but had no connection left for the query.
+    pub fn is_at_connection_limit(&self) -> bool {
+        self.report.as_ref().is_err_and(|error| error.contains(Self::TOO_MANY_CONNECTIONS))
+    }
+}
+
 /// A node's report on itself, and the JSON of `/api/report`.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

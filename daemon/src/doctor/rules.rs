@@ -75,8 +75,15 @@ fn period(report: &NodeReport) -> String {
     }
 }
 
-fn no_answer(NodeResult { server, report }: &NodeResult) -> Option<DoctorFinding> {
-    let error = report.as_ref().err()?;
+fn no_answer(result: &NodeResult) -> Option<DoctorFinding> {
+    let server = &result.server;
+    let error = result.report.as_ref().err()?;
+
+    if result.is_at_connection_limit() {
+        let text =
+            format!("{server} is running, but at its connection limit (--conn-limit or --conn-limit-per-address)");
+        return Some(finding(server, text, Remedy::RaiseConnLimit));
+    }
 
     // The client library's released error type has the cause of a failed handshake only as text.
     if error.to_ascii_lowercase().contains("certificate") || error.contains("unsupported key") {

@@ -34,7 +34,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     outcome::block_on(async {
         let servers = Servers::from_args(matches)?.with_cluster()?;
         let visits = collect::all(&servers).await;
-        if visits.iter().all(|visit| visit.report.is_err()) {
+        if visits.iter().all(|visit| visit.report.is_err() && !visit.is_at_connection_limit()) {
             let why =
                 visits.iter().filter_map(|visit| Some(format!("{}: {}", visit.server, visit.report.as_ref().err()?)));
             return Err(Failure::Failed(why.collect::<Vec<_>>().join("; ")));
