@@ -15,6 +15,7 @@ from .admin import Admin
 from .client import Client, Reply, meta_set
 from .cluster import Cluster, measured_cluster
 from .host import LOOPBACK, Host
+from .namespace import Namespace
 from .node import Node
 from .ports import Ports
 from .process import Process, die_with_parent, stop_together
@@ -27,6 +28,7 @@ __all__ = [
     "Cluster",
     "Failure",
     "Host",
+    "Namespace",
     "Node",
     "Ports",
     "Process",

@@ -11,39 +11,23 @@ import multiprocessing
 import os
 import select
 import struct
-import subprocess
 import time
 from collections.abc import Iterator
 
-from harness import Host
+from harness import Namespace
 
 ONE_WAY_SECONDS = 0.04
-# From linux/if_tun.h and linux/sched.h.
-TUNSETIFF, IFF_TUN, IFF_NO_PI, CLONE_NEWNET = 0x400454CA, 0x0001, 0x1000, 0x40000000
-LIBC = ctypes.CDLL(None, use_errno=True)
+# From linux/if_tun.h.
+TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 
 
-def checked(result: int) -> None:
-    if result != 0:
-        raise OSError(ctypes.get_errno(), "network namespaces need root")
-
-
-class Region(Host):
-    """A namespace without a name, which ends with its processes."""
-
+class Region(Namespace):
     def __init__(self, address: str) -> None:
         super().__init__(address)
-        checked(LIBC.unshare(CLONE_NEWNET))
-        self.namespace = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
 
         self.device = os.open("/dev/net/tun", os.O_RDWR)
         fcntl.ioctl(self.device, TUNSETIFF, struct.pack("16sH22x", b"wan", IFF_TUN | IFF_NO_PI))
-        for command in ("link set lo up", f"address add {address}/24 dev wan", "link set wan txqueuelen 10000 up"):
-            subprocess.run(["ip", *command.split()], check=True)
-
-    def enter(self) -> None:
-        """The sockets and processes that this thread creates from now on are in the region."""
-        checked(LIBC.setns(self.namespace, CLONE_NEWNET))
+        self.run(f"ip address add {address}/24 dev wan", "ip link set wan txqueuelen 10000 up")
 
 
 class Network:
