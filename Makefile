@@ -260,5 +260,10 @@ dskit: ## the cache client of Grafana's products while a node is killed, with me
 survive: ## what clients see while nodes come and go, beside memcached, written into docs/survive.md (RUNS=3: medians)
 	scripts/survive.sh --write
 
+outages: ## failed and slow requests during each kind of fault, beside memcached, written into docs/survive.md (FAULTS="name name": not written; root, nftables)
+	$(if $(MEMRING_BIN),,$(CARGO) build --profile dist --locked --package memring)
+	scripts/install-tools.sh memcached
+	python3 -B tests/outages $(or $(MEMRING_BIN),$${CARGO_TARGET_DIR:-target}/dist/memring) .tools/bin/memcached $(or $(FAULTS),--write docs/survive.md)
+
 # An earlier name.
 bench-rooms: bench-micro
