@@ -189,7 +189,7 @@ def summary(groups):
 
 
 def write(cells):
-    """Writes all of docs/survive.md, and docs/survive/*.png."""
+    """Writes docs/survive.md up to the section of `make outages`, and docs/survive/*.png."""
     folder = pathlib.Path("docs/survive")
     folder.mkdir(exist_ok=True)
     servers = ("memring", "for Loki", "memcached")
@@ -202,7 +202,9 @@ def write(cells):
             plots.draw(folder / f"{event}.png", {names: runs[0] for names, runs in groups.items()})
             table.append(f"| {' | '.join([title, *summary(groups)])} |")
             charts += ["", f"## {title}", "", f"![Hit rate and p99 over time](survive/{event}.png)"]
-    pathlib.Path("docs/survive.md").write_text("\n".join(preface(cells[0]["settings"]) + table + charts) + "\n")
+    page = pathlib.Path("docs/survive.md")
+    _, heading, outages = page.read_text().partition("\n## Partial failures\n")
+    page.write_text("\n".join(preface(cells[0]["settings"]) + table + charts) + "\n" + heading + outages)
     print("survive: docs/survive.md is written", flush=True)
 
 
