@@ -91,16 +91,18 @@ fn fitting(memory: u64, hints: u64, limit: u64) -> Option<(u64, u64)> {
 
 /// Returns the lowest limit of the process's group and its ancestors. `own` is the content of /proc/self/cgroup.
 fn least_limit(root: &Path, own: &str) -> Option<u64> {
-    let limit_of = |group: &PathBuf| LIMIT_FILES.map(|file| read_limit(&group.join(file)));
-    groups(root, own, "memory").iter().flat_map(limit_of).flatten().min()
+    let groups = groups(root, own, "memory");
+    let visible = groups.iter().flat_map(|group| LIMIT_FILES.map(|file| read_limit(&group.join(file))));
+
+    // A container does not see the folders of its ancestors. Version 1 reports their lowest limit as a statistic.
+    let inherited = groups.iter().map(|group| read_statistic(&group.join("memory.stat"), "hierarchical_memory_limit"));
+
+    visible.chain(inherited).flatten().filter(|limit| *limit < UNLIMITED_ABOVE).min()
 }
 
 /// Both versions count in `nr_throttled` of `cpu.stat` (the kernel's `scheduler/sched-bwc.rst`).
 fn sum_throttled(root: &Path, own: &str) -> u64 {
-    let count_of = |group: &PathBuf| {
-        let stat = fs::read_to_string(group.join("cpu.stat")).ok()?;
-        stat.lines().find_map(|line| line.strip_prefix("nr_throttled ")?.parse::<u64>().ok())
-    };
+    let count_of = |group: &PathBuf| read_statistic(&group.join("cpu.stat"), "nr_throttled");
     groups(root, own, "cpu").iter().filter_map(count_of).sum()
 }
 
@@ -124,8 +126,13 @@ fn groups(root: &Path, own: &str, controller: &str) -> Vec<PathBuf> {
 }
 
 fn read_limit(file: &Path) -> Option<u64> {
-    let limit: u64 = fs::read_to_string(file).ok()?.trim().parse().ok()?;
-    (limit < UNLIMITED_ABOVE).then_some(limit)
+    fs::read_to_string(file).ok()?.trim().parse().ok()
+}
+
+/// Reads a number from a file with lines of the form `name value`.
+fn read_statistic(file: &Path, name: &str) -> Option<u64> {
+    let text = fs::read_to_string(file).ok()?;
+    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
 #[cfg(test)]
@@ -156,6 +163,20 @@ mod tests {
         assert_eq!(least_limit(root, own), Some(800), "a container sees its own group at the top");
         write(root, "memory.max", "rubbish\n");
         assert_eq!(least_limit(root, "0::/elsewhere\nrubbish\n"), None);
+    }
+
+    #[test]
+    fn the_limit_of_a_hidden_parent_counts_in_version_1() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let root = folder.path();
+        let unlimited = "9223372036854771712";
+        write(root, "memory/memory.limit_in_bytes", unlimited);
+
+        for (inherited, expected) in [("700", Some(700)), (unlimited, None), ("rubbish", None)] {
+            let statistics = format!("cache 1\nhierarchical_memory_limit {inherited}\nhierarchical_memsw_limit 900\n");
+            write(root, "memory/memory.stat", &statistics);
+            assert_eq!(least_limit(root, "4:memory:/task/container\n"), expected, "{inherited}");
+        }
     }
 
     #[test]
