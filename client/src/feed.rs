@@ -10,11 +10,11 @@ use bytes::Bytes;
 use memring_protocol::feed::MIRROR_FLAG;
 use memring_protocol::text::is_sendable_line;
 
-use crate::answer::{Answer, MetaCommand};
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::item::{Item, needs_binary_protocol, put_key};
-use crate::pipeline::{AnswerForm, Pipeline};
+use crate::wire::answer::{Answer, AnswerForm, Item, MetaCommand};
+use crate::wire::item::{needs_binary_protocol, put_key};
+use crate::wire::pipeline::Pipeline;
 
 /// The feed needs the role `admin`. memcached and earlier releases refuse it with `ERROR`.
 impl Connection {

@@ -11,18 +11,15 @@
 //!
 //! The default feature `json` adds typed values.
 //!
+//! Each folder of the source imports only those below it:
+//!
 //! ```text
-//! Client ── client/    commands, retries, the retry budget, the view of the cluster
-//!           routing    the order of servers to try        topology/  the servers, and the placement of keys
-//!           link/      one server: queues, drivers, coalescing, the breaker
-//! Connection ── one method per command; run: sends a pipeline and reads its Answers in order
-//! Pipeline ── encoded requests, and the form of each answer
-//! binary, negotiate ── the binary protocol; finding out which protocol a server allows
-//! dump, item ── lists of items, and complete items, for programs that copy them
-//! exptime ── TTLs as the protocol encodes them
-//! address, stream ── server addresses and sockets
-//! access, login, tls ── authentication and encryption
-//! Error ── what went wrong, and whether the operation may have been applied
+//! client/      Client: its calls, retries, and its view of the cluster
+//! topology/    the servers, the placement of keys, and the order of servers to try
+//! link/        a client's connections to one server: queues, coalescing, the breaker
+//! connection/  Connection: one call or pipeline at a time
+//! transport/   addresses, sockets, TLS and logins
+//! wire/        requests and answers, in both protocols
 //! ```
 //!
 //! ```no_run
@@ -35,41 +32,24 @@
 //! # }
 //! ```
 
+pub mod feed;
 pub mod raw;
 
-mod access;
-mod address;
 mod aliases;
-mod answer;
-mod binary;
-mod calls;
 mod client;
 mod connection;
-mod dump;
 mod error;
-mod exptime;
-pub mod feed;
-mod item;
 mod jitter;
 mod link;
-mod login;
-mod negotiate;
-mod pipeline;
-mod routing;
-mod stream;
-mod tls;
 mod topology;
+mod transport;
+mod wire;
 
 /// The examples of the README compile too.
 #[cfg(all(doctest, feature = "json"))]
 #[doc = include_str!("../README.md")]
 struct Readme;
 
-pub use access::Access;
-pub use address::{with_port, with_port_or};
-pub use answer::{Answer, Leased, Value};
-pub use binary::BinaryPipeline;
-pub use calls::CasOutcome;
 pub use client::Client;
 pub use client::budget::RetryBudget;
 pub use client::load::Loading;
@@ -77,15 +57,20 @@ pub use client::many::ManyError;
 pub use client::options::Options;
 #[cfg(feature = "json")]
 pub use client::typed::Typed;
+pub use connection::dump::{Dump, Listed};
 pub use connection::{Connection, Limits};
-pub use dump::{Dump, Listed};
 pub use error::Error;
-pub use exptime::exptime;
-pub use item::{Item, needs_binary_protocol};
-pub use login::Login;
-pub use pipeline::Pipeline;
-pub use tls::Tls;
 pub use topology::{Hash, Ring, Server, Topology};
+pub use transport::access::Access;
+pub use transport::address::{with_port, with_port_or};
+pub use transport::login::Login;
+pub use transport::tls::Tls;
+pub use wire::answer::Item;
+pub use wire::answer::{Answer, CasOutcome, Leased, Value};
+pub use wire::binary::BinaryPipeline;
+pub use wire::exptime::exptime;
+pub use wire::item::needs_binary_protocol;
+pub use wire::pipeline::Pipeline;
 
 // The names that earlier releases used for these types.
 pub use memring_protocol::ring::MemberStatus as Standing;

@@ -367,8 +367,20 @@ fn the_parts_of_the_store_import_only_those_below_them() {
     assert_none(&violations);
 }
 
-/// The top-level modules of the server, the daemon and the CLI, lowest layer first. Those in one layer do not import each other.
-const CRATE_LAYERS: [(&str, &[&[&str]]); 3] = [
+/// The top-level modules of some crates, lowest layer first. Those in one layer do not import each other.
+const CRATE_LAYERS: [(&str, &[&[&str]]); 4] = [
+    (
+        "client/src",
+        &[
+            &["error", "jitter", "raw"],
+            &["wire"],
+            &["transport"],
+            &["connection", "link"],
+            &["topology", "feed"],
+            &["client"],
+            &["aliases"],
+        ],
+    ),
     (
         "server/src",
         &[
@@ -387,7 +399,7 @@ const CRATE_LAYERS: [(&str, &[&[&str]]); 3] = [
 ];
 
 #[test]
-fn the_server_the_daemon_and_the_cli_import_only_lower_layers() {
+fn the_client_the_server_the_daemon_and_the_cli_import_only_lower_layers() {
     let (sources, mut violations) = (rust_sources(), Vec::new());
     for (root, layers) in CRATE_LAYERS {
         for (height, layer) in layers.iter().enumerate() {

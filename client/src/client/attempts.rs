@@ -11,10 +11,10 @@ use tokio::time::Instant;
 
 use super::view::ClusterView;
 use super::{Client, ClientState};
-use crate::answer::Answer;
 use crate::error::Error;
 use crate::link::LinkRequest;
-use crate::routing::{Purpose, Route};
+use crate::topology::routing::{Purpose, Route};
+use crate::wire::answer::Answer;
 
 pub(super) const NO_SERVER: &str = "no server is available";
 

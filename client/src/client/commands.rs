@@ -11,13 +11,12 @@ use tokio::time::Instant;
 
 use super::Client;
 use super::attempts::into_result;
-use crate::answer::{Answer, Value};
-use crate::calls::CasOutcome;
 use crate::error::Error;
-use crate::exptime::exptime;
 use crate::link::{AnswerValidator, LinkRequest};
-use crate::pipeline::Pipeline;
-use crate::routing::Purpose;
+use crate::topology::routing::Purpose;
+use crate::wire::answer::{Answer, CasOutcome, Value};
+use crate::wire::exptime::exptime;
+use crate::wire::pipeline::Pipeline;
 
 /// The memcached commands. An exptime is in seconds: 0 never expires, a negative one expires at once, up to 30 days is
 /// relative to now, and more is a unix time. [`exptime`] converts a [`Duration`]. `flags` are 32 opaque bits that are

@@ -14,13 +14,12 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::Client;
-use crate::answer::{Answer, Leased};
-use crate::calls::CasOutcome;
 use crate::error::Error;
-use crate::exptime::exptime;
 use crate::link::{AnswerValidator, LinkRequest};
-use crate::pipeline::{Pipeline, Release};
-use crate::routing::Purpose;
+use crate::topology::routing::Purpose;
+use crate::wire::answer::{Answer, CasOutcome, Leased};
+use crate::wire::exptime::exptime;
+use crate::wire::pipeline::{Pipeline, Release};
 
 /// The shortest TTL of a placeholder. memcached's clock ticks in seconds, so a TTL of one second can expire at once.
 const PLACEHOLDER_TTL_MIN_S: i32 = 2;

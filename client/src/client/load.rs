@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Client;
 use super::lease::Lease;
-use crate::answer::Leased;
+use crate::wire::answer::Leased;
 
 /// How often to check whether another client has loaded the value.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -11,10 +11,10 @@ use memring_protocol::text::is_sendable_key;
 use super::Client;
 use super::attempts::{CallLimits, NO_SERVER, allows_second_round, into_result};
 use super::view::ClusterView;
-use crate::answer::{Answer, Value};
 use crate::error::Error;
 use crate::link::{BATCH_KEYS_MAX, LinkRequest};
-use crate::routing::{Purpose, Route};
+use crate::topology::routing::{Purpose, Route};
+use crate::wire::answer::{Answer, Value};
 
 /// Some keys could not be read. The values of the others are here.
 #[derive(Debug, thiserror::Error)]

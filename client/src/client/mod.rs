@@ -33,11 +33,11 @@ use self::budget::RetryBucket;
 use self::load::Loads;
 use self::options::Options;
 use self::view::ClusterView;
-use crate::access::Access;
 use crate::error::Error;
 use crate::link::LinkConfig;
-use crate::login::Login;
 use crate::topology::Topology;
+use crate::transport::access::Access;
+use crate::transport::login::Login;
 
 /// A cache: a memring cluster, or memcached servers. It is cheap to clone, and all clones share their connections. Tasks
 /// of a tokio runtime serve these, until the last clone is dropped.

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::budget::RetryBudget;
-use crate::access::Access;
 use crate::link::LinkConfig;
 use crate::topology::Hash;
+use crate::transport::access::Access;
 
 /// How a client finds and uses its servers. [`Options::default`] suits a service near its cluster.
 #[derive(Clone, Debug)]

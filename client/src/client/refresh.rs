@@ -17,8 +17,8 @@ use super::view::ClusterView;
 use crate::error::Error;
 use crate::jitter::random_fraction;
 use crate::link::{AnswerValidator, Link, LinkConfig, LinkRequest};
-use crate::pipeline::Pipeline;
 use crate::topology::{DiscoveryParams, Topology, discover};
+use crate::wire::pipeline::Pipeline;
 
 /// The shortest time between two refreshes after failures, so that one client does not add much load to a cluster in
 /// trouble.

@@ -11,8 +11,8 @@ use serde::de::DeserializeOwned;
 
 use super::Client;
 use super::load::Loading;
-use crate::answer::Value;
 use crate::error::Error;
+use crate::wire::answer::Value;
 
 /// The maximum length of an error's reason, which may quote the stored value.
 const REASON_CHARS_MAX: usize = 200;

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use smallvec::SmallVec;
 
-use crate::answer::Value;
+use crate::wire::answer::Value;
 
 /// The most keys in one batch: as many as in the multi-gets of common memcached clients.
 pub(crate) const BATCH_KEYS_MAX: usize = 100;

@@ -13,9 +13,9 @@ use super::LinkHealth;
 use super::flight::InFlight;
 use super::queue::{Job, Queue};
 use super::socket::Socket;
-use crate::access::Access;
 use crate::error::{Error, timed_out};
-use crate::stream::Stream;
+use crate::transport::access::Access;
+use crate::transport::stream::Stream;
 
 /// The size of a batch before it is written. Larger batches cost memory and save few system calls.
 const BATCH_BYTES: usize = 256 * 1024;

@@ -9,8 +9,8 @@ use memring_protocol::text::{ReplyLine, encode_get};
 
 use super::coalesce::GetBatch;
 use super::queue::{AnswerSender, AnswerValidator, Job, LinkRequest};
-use crate::answer::{Answer, PartialAnswer, refusal};
 use crate::error::Error;
+use crate::wire::answer::{Answer, PartialAnswer, refusal};
 
 #[derive(Debug)]
 struct SentRequest {
@@ -165,7 +165,7 @@ mod tests {
     use tokio::sync::oneshot;
 
     use super::*;
-    use crate::pipeline::AnswerForm;
+    use crate::wire::answer::AnswerForm;
 
     type Waiting = oneshot::Receiver<Result<Answer, Error>>;
 

@@ -26,10 +26,10 @@ use self::breaker::{Breaker, ServerFailure};
 use self::driver::DriverConfig;
 pub(crate) use self::queue::{AnswerValidator, LinkRequest};
 use self::queue::{Job, Queue, QueueLimits};
-use crate::access::Access;
-use crate::answer::Answer;
 use crate::error::Error;
 use crate::jitter::random_fraction;
+use crate::transport::access::Access;
+use crate::wire::answer::Answer;
 
 pub(crate) use self::coalesce::BATCH_KEYS_MAX;
 

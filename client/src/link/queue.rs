@@ -10,9 +10,8 @@ use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::sync::{Notify, oneshot};
 
-use crate::answer::Answer;
 use crate::error::Error;
-use crate::pipeline::AnswerForm;
+use crate::wire::answer::{Answer, AnswerForm};
 
 /// The limits of a queue, as in [`Limits`](crate::Limits).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 #[cfg(unix)]
 use tokio::net::UnixStream;
 
-use crate::stream::Stream;
+use crate::transport::stream::Stream;
 
 /// A TCP, TLS or Unix socket with readiness-based I/O.
 #[derive(Debug)]

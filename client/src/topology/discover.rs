@@ -6,11 +6,10 @@ use memring_protocol::text::read_ring_text;
 use tokio::time::Instant;
 
 use super::{Hash, Ring, Topology};
-use crate::answer::Answer;
 use crate::error::Error;
 use crate::link::{AnswerValidator, Link, LinkRequest};
-use crate::login::UNAUTHENTICATED;
-use crate::pipeline::Pipeline;
+use crate::wire::answer::{Answer, UNAUTHENTICATED};
+use crate::wire::pipeline::Pipeline;
 
 /// A statistic that memcached does not have.
 const MEMRING_ONLY_STAT: &str = "ring_epoch";

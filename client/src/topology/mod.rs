@@ -10,6 +10,7 @@ mod discover;
 mod jump;
 mod ketama;
 mod ring;
+pub(crate) mod routing;
 
 use memring_protocol::key::Token;
 use memring_protocol::ring::Epoch;

@@ -7,15 +7,12 @@ use memring_protocol::binary::{BinaryRequest, Status};
 use memring_protocol::text::{ReplyStep, StoreVerb, encode_store, encode_version, parse_reply};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::answer::{Answer, refusal};
-use crate::binary::round_trip;
 use crate::error::Error;
+use crate::wire::answer::{Answer, UNAUTHENTICATED, refusal};
+use crate::wire::binary::round_trip;
 
 /// The longest user and password together, with the space between them. It is the servers' limit.
 const TOKEN_BYTES_MAX: usize = 16_384;
-
-/// The answer of a server that requires a login first.
-pub(crate) const UNAUTHENTICATED: &str = "unauthenticated";
 
 /// The longest answer: a line.
 const ANSWER_BYTES_MAX: usize = 1024;

@@ -9,12 +9,10 @@ use memring_protocol::key::KEY_BYTES_MAX;
 use memring_protocol::text::{Command, Keys, ParseStep, StoreVerb, TextLimits, parse};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::answer::{Answer, Value, text};
-use crate::connection::READ_BYTES;
 use crate::error::Error;
-use crate::item::Item;
-use crate::login::UNAUTHENTICATED;
-use crate::pipeline::Pipeline;
+use crate::wire::READ_BYTES;
+use crate::wire::answer::{Answer, Item, UNAUTHENTICATED, Value, text};
+use crate::wire::pipeline::Pipeline;
 
 /// The longest response while a connection opens: a version, or a list of SASL mechanisms.
 const HANDSHAKE_BYTES_MAX: usize = 4096;

@@ -6,12 +6,12 @@ use bytes::BytesMut;
 use memring_protocol::binary::{BinaryRequest, TEXT_GREETING};
 use tokio::time::timeout;
 
-use crate::access::Access;
-use crate::answer::Answer;
-use crate::binary::round_trip;
 use crate::error::Error;
-use crate::login::text_round_trip;
-use crate::stream::Stream;
+use crate::transport::access::Access;
+use crate::transport::login::text_round_trip;
+use crate::transport::stream::Stream;
+use crate::wire::answer::Answer;
+use crate::wire::binary::round_trip;
 
 /// The message that a server at its connection limit sends before it closes the connection, in either protocol.
 const TOO_MANY_CONNECTIONS: &str = "Too many open connections";

@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use crate::connection::{Connection, Limits};
 use crate::error::Error;
-use crate::pipeline::Pipeline;
-use crate::stream::Stream;
+use crate::transport::stream::Stream;
+use crate::wire::pipeline::Pipeline;
 
 /// The capacity to reserve before each read: enough for a few hundred lines.
 const READ_BYTES: usize = 64 * 1024;

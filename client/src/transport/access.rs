@@ -1,7 +1,7 @@
 //! The credentials and TLS settings for connecting to servers.
 
-use crate::login::Login;
-use crate::tls::Tls;
+use crate::transport::login::Login;
+use crate::transport::tls::Tls;
 
 /// An optional login and optional TLS. [`Access::default`] has neither.
 ///

@@ -6,13 +6,12 @@
 
 use std::io::Write;
 
-use bytes::Bytes;
 use memring_protocol::key::KEY_BYTES_MAX;
-use memring_protocol::text::{meta_flag, put_key_as_sent};
+use memring_protocol::text::put_key_as_sent;
 
-use crate::answer::{MetaCommand, parsed};
 use crate::error::Error;
-use crate::pipeline::{AnswerForm, Pipeline};
+use crate::wire::answer::{AnswerForm, Item, MetaCommand};
+use crate::wire::pipeline::Pipeline;
 
 /// The longest key whose base64 fits the limit of a key in a text command.
 const BASE64_KEY_BYTES_MAX: usize = KEY_BYTES_MAX / 4 * 3;
@@ -21,19 +20,6 @@ const BASE64_KEY_BYTES_MAX: usize = KEY_BYTES_MAX / 4 * 3;
 /// older versions of memcached end the line. [`BinaryPipeline`](crate::BinaryPipeline) takes such keys.
 pub fn needs_binary_protocol(key: &[u8]) -> bool {
     key.len() > BASE64_KEY_BYTES_MAX && key.iter().any(|byte| b" \n\0".contains(byte))
-}
-
-/// An item without its key.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Item {
-    /// The value.
-    pub bytes: Bytes,
-    /// The client flags.
-    pub flags: u32,
-    /// Seconds until it expires; `None` for never.
-    pub ttl: Option<u32>,
-    /// Whether its client sent the key as base64.
-    pub has_binary_key: bool,
 }
 
 /// Requests for copying.
@@ -95,22 +81,6 @@ pub(crate) fn put_key(key: &[u8], is_binary: bool, line: &mut Vec<u8>) -> Result
     Ok(in_base64)
 }
 
-/// Parses the answer to [`Pipeline::peek`]. The outer `None` means malformed, and the inner one a miss. A stale value
-/// (`X`) counts as a miss, and so does the empty placeholder of a value that another client is loading (`Z`).
-pub(crate) fn read(flags: &[u8], value: &[u8]) -> Option<Option<Item>> {
-    let has = |letter| meta_flag(flags, letter).is_some();
-    if has(b'X') || (has(b'Z') && value.is_empty()) {
-        return Some(None);
-    }
-    let ttl: i64 = parsed(meta_flag(flags, b't')?)?;
-    Some(Some(Item {
-        bytes: Bytes::copy_from_slice(value),
-        flags: parsed(meta_flag(flags, b'f')?)?,
-        ttl: u32::try_from(ttl).ok(),
-        has_binary_key: has(b'b'),
-    }))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -131,14 +101,5 @@ mod tests {
             assert!(matches!(requests.peek(key), Err(Error::InvalidKey)), "{} bytes", key.len());
         }
         assert_eq!(requests.len(), 7, "what is refused adds nothing");
-    }
-
-    #[test]
-    fn an_answer_is_an_item_unless_it_is_not_valid() {
-        let item = |ttl| Item { bytes: "xy".into(), flags: 7, ttl, has_binary_key: false };
-        assert_eq!(read(b" f7 t-1 ka", b"xy"), Some(Some(item(None))));
-        assert_eq!(read(b" f7 t5 kYQ== b", b"xy"), Some(Some(Item { has_binary_key: true, ..item(Some(5)) })));
-        assert_eq!((read(b" f0 t5 ka W X", b"old"), read(b" f0 t5 ka Z", b"")), (Some(None), Some(None)));
-        assert_eq!((read(b" f0 t5 ka Z", b"xy").is_some(), read(b" f0 ka", b"xy")), (true, None));
     }
 }

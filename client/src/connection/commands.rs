@@ -2,10 +2,10 @@
 
 use memring_protocol::text::{Direction, RingDescription, StoreVerb, read_ring_text};
 
-use crate::answer::{Answer, Value};
 use crate::connection::Connection;
 use crate::error::Error;
-use crate::pipeline::Pipeline;
+use crate::wire::answer::{Answer, CasOutcome, Value};
+use crate::wire::pipeline::Pipeline;
 
 /// The memcached commands. An exptime is in seconds: 0 never expires, a negative one expires at once, up to 30 days is
 /// relative to now, and more is a unix time.
@@ -196,17 +196,6 @@ impl Connection {
         };
         self.call(|requests| requests.stats(arguments), read).await
     }
-}
-
-/// The result of a cas.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CasOutcome {
-    /// The item had that token and has the new value.
-    Stored,
-    /// The item has another token, and its old value.
-    Exists,
-    /// There is no item.
-    NotFound,
 }
 
 fn values(answer: Answer) -> Result<Vec<Value>, Answer> {

@@ -13,8 +13,8 @@ use memring_tls::{ClientConfig, ClientFiles, SecureStream, Session, TlsError, cl
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::address::{socket_path, with_port};
 use crate::error::Error;
+use crate::transport::address::{socket_path, with_port};
 
 /// TLS settings: the trusted CAs, the client certificate, and the expected server name.
 ///

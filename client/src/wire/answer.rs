@@ -4,8 +4,9 @@ use bytes::Bytes;
 use memring_protocol::text::{MetaCode, ReplyLine, meta_flag};
 
 use crate::error::Error;
-use crate::item::{self, Item};
-use crate::pipeline::AnswerForm;
+
+/// The answer of a server that requires a login first.
+pub(crate) const UNAUTHENTICATED: &str = "unauthenticated";
 
 /// A value as a server sent it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -69,6 +70,44 @@ pub struct Leased {
     pub won: bool,
     /// The item's cas token.
     pub cas: u64,
+}
+
+/// An item without its key.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Item {
+    /// The value.
+    pub bytes: Bytes,
+    /// The client flags.
+    pub flags: u32,
+    /// Seconds until it expires; `None` for never.
+    pub ttl: Option<u32>,
+    /// Whether its client sent the key as base64.
+    pub has_binary_key: bool,
+}
+
+/// The result of a cas.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CasOutcome {
+    /// The item had that token and has the new value.
+    Stored,
+    /// The item has another token, and its old value.
+    Exists,
+    /// There is no item.
+    NotFound,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum AnswerForm {
+    /// One line.
+    Line,
+    /// `VALUE` blocks up to `END`.
+    Values,
+    /// `STAT` lines up to `END`.
+    Stats,
+    /// `CONFIG` with a block, and `END`.
+    Config,
+    /// One line of a meta command, with its block.
+    Meta(MetaCommand),
 }
 
 /// An answer whose last line has not arrived yet.
@@ -167,7 +206,7 @@ impl MetaCommand {
             (Self::Get, MetaCode::Value(_)) => Answer::Values(vec![meta_value(flags, value)?]),
             (Self::Get, MetaCode::Miss) => Answer::Values(Vec::new()),
             (Self::Lease, MetaCode::Value(_)) => Answer::Leased(leased(flags, value)?),
-            (Self::Item, MetaCode::Value(_)) => Answer::Item(item::read(flags, value)?),
+            (Self::Item, MetaCode::Value(_)) => Answer::Item(peeked(flags, value)?),
             (Self::Item, MetaCode::Miss) => Answer::Item(None),
             (Self::Touch, MetaCode::Done) => Answer::Touched,
             (Self::Exists, MetaCode::Done) => Answer::Exists,
@@ -206,7 +245,24 @@ fn leased(flags: &[u8], value: &[u8]) -> Option<Leased> {
     Some(Leased { value, won, cas: parsed(meta_flag(flags, b'c')?)? })
 }
 
-pub(crate) fn parsed<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
+/// Parses the answer to [`Pipeline::peek`](crate::Pipeline::peek). The outer `None` means malformed, and the inner
+/// one a miss. A stale value (`X`) counts as a miss, and so does the empty placeholder of a value that another
+/// client is loading (`Z`).
+fn peeked(flags: &[u8], value: &[u8]) -> Option<Option<Item>> {
+    let has = |letter| meta_flag(flags, letter).is_some();
+    if has(b'X') || (has(b'Z') && value.is_empty()) {
+        return Some(None);
+    }
+    let ttl: i64 = parsed(meta_flag(flags, b't')?)?;
+    Some(Some(Item {
+        bytes: Bytes::copy_from_slice(value),
+        flags: parsed(meta_flag(flags, b'f')?)?,
+        ttl: u32::try_from(ttl).ok(),
+        has_binary_key: has(b'b'),
+    }))
+}
+
+fn parsed<T: std::str::FromStr>(word: &[u8]) -> Option<T> {
     std::str::from_utf8(word).ok()?.parse().ok()
 }
 
@@ -217,4 +273,18 @@ pub(crate) fn text(bytes: &[u8]) -> String {
 
 fn text_or(bytes: &[u8], otherwise: &str) -> String {
     if bytes.is_empty() { otherwise.to_owned() } else { text(bytes) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_is_an_item_unless_it_is_not_valid() {
+        let item = |ttl| Item { bytes: "xy".into(), flags: 7, ttl, has_binary_key: false };
+        assert_eq!(peeked(b" f7 t-1 ka", b"xy"), Some(Some(item(None))));
+        assert_eq!(peeked(b" f7 t5 kYQ== b", b"xy"), Some(Some(Item { has_binary_key: true, ..item(Some(5)) })));
+        assert_eq!((peeked(b" f0 t5 ka W X", b"old"), peeked(b" f0 t5 ka Z", b"")), (Some(None), Some(None)));
+        assert_eq!((peeked(b" f0 t5 ka Z", b"xy").is_some(), peeked(b" f0 ka", b"xy")), (true, None));
+    }
 }

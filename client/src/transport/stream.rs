@@ -13,9 +13,9 @@ use tokio::net::TcpStream;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-use crate::access::Access;
-use crate::address::{socket_path, with_port};
 use crate::error::{Error, timed_out};
+use crate::transport::access::Access;
+use crate::transport::address::{socket_path, with_port};
 
 #[derive(Debug)]
 pub(crate) enum Stream {

@@ -1,6 +1,9 @@
 //! One connection to one server: it sends requests and reads their answers in order, with a deadline and limited
 //! buffers.
 
+mod commands;
+pub(crate) mod dump;
+
 use std::io;
 use std::time::Duration;
 
@@ -10,17 +13,15 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
 use tokio::time::timeout;
 
-use crate::access::Access;
-use crate::answer::{Answer, PartialAnswer};
-use crate::binary::{self, BinaryPipeline};
 use crate::error::{Error, timed_out};
-use crate::login::Login;
-use crate::negotiate::{self, Protocol};
-use crate::pipeline::{AnswerForm, Pipeline};
-use crate::stream::Stream;
-
-/// The capacity to reserve before each read: enough for a few replies with ordinary values.
-pub(crate) const READ_BYTES: usize = 16 * 1024;
+use crate::transport::access::Access;
+use crate::transport::login::Login;
+use crate::transport::negotiate::{self, Protocol};
+use crate::transport::stream::Stream;
+use crate::wire::READ_BYTES;
+use crate::wire::answer::{Answer, AnswerForm, PartialAnswer};
+use crate::wire::binary::{self, BinaryPipeline};
+use crate::wire::pipeline::Pipeline;
 
 /// A buffer that a call has made larger than this is freed after the call.
 const IDLE_BUFFER_BYTES_MAX: usize = 256 * 1024;

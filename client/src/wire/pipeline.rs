@@ -12,22 +12,8 @@ use memring_protocol::text::{
     is_sendable_line,
 };
 
-use crate::answer::MetaCommand;
 use crate::error::Error;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum AnswerForm {
-    /// One line.
-    Line,
-    /// `VALUE` blocks up to `END`.
-    Values,
-    /// `STAT` lines up to `END`.
-    Stats,
-    /// `CONFIG` with a block, and `END`.
-    Config,
-    /// One line of a meta command, with its block.
-    Meta(MetaCommand),
-}
+use crate::wire::answer::{AnswerForm, MetaCommand};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Release {
