@@ -7,10 +7,15 @@ use der::Decode;
 use der::asn1::{AnyRef, BitStringRef};
 
 use crate::leaf::CertificateUsage;
-use crate::x509::{BASIC_CONSTRAINTS, BasicConstraints, Certificate, EXTENDED_KEY_USAGE, KEY_USAGE, unix_seconds};
+use crate::x509::{
+    BASIC_CONSTRAINTS, BasicConstraints, Certificate, EXTENDED_KEY_USAGE, KEY_USAGE, NETSCAPE_CERT_TYPE, unix_seconds,
+};
 
 /// The position of keyCertSign in the key usage (RFC 5280, 4.2.1.3).
 const KEY_CERT_SIGN_BIT: usize = 5;
+
+/// The position of sslCA in nsCertType, which preceded the basic constraints.
+const SSL_CA_BIT: usize = 5;
 
 const DAY_S: u64 = 24 * 60 * 60;
 
@@ -99,9 +104,10 @@ impl<'a> Issuer<'a> {
 
     fn check_constraints(&self, cas_below: u64) -> Result<(), IssuerFault> {
         let Some(constraints) = self.0.extension(BASIC_CONSTRAINTS) else {
-            // Version 1 has no extensions, and some old roots have only a key usage.
+            // Version 1 has no extensions, and some old roots have only a key usage or nsCertType.
             let is_v1_root = self.0.tbs.version.is_none() && self.is_self_issued();
-            let is_ca = is_v1_root || self.0.extension(KEY_USAGE).is_some_and(signs_certificates);
+            let is_netscape_ca = self.0.extension(NETSCAPE_CERT_TYPE).is_some_and(|types| has_bit(types, SSL_CA_BIT));
+            let is_ca = is_v1_root || is_netscape_ca || self.0.extension(KEY_USAGE).is_some_and(signs_certificates);
             return if is_ca { Ok(()) } else { Err(IssuerFault::NotCa) };
         };
 
@@ -116,7 +122,11 @@ impl<'a> Issuer<'a> {
 }
 
 fn signs_certificates(key_usage: &[u8]) -> bool {
-    BitStringRef::from_der(key_usage).is_ok_and(|usages| usages.bits().nth(KEY_CERT_SIGN_BIT) == Some(true))
+    has_bit(key_usage, KEY_CERT_SIGN_BIT)
+}
+
+fn has_bit(bit_string: &[u8], position: usize) -> bool {
+    BitStringRef::from_der(bit_string).is_ok_and(|string| string.bits().nth(position) == Some(true))
 }
 
 fn has_purpose(extended_key_usage: &[u8], usage: CertificateUsage) -> bool {

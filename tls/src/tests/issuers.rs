@@ -26,6 +26,8 @@ enum Variant {
     Unmarked,
     LongExtensionId,
     OnlyKeyUsage,
+    OnlyNetscapeSslCa,
+    OnlyNetscapeEmailCa,
     NoCertSign,
     NoIntermediates,
     OneIntermediate,
@@ -44,8 +46,14 @@ const OF_ALL: [Variant; 10] = [
     Variant::LongExtensionId,
 ];
 
-const OF_CAS: [Variant; 4] =
-    [Variant::OnlyKeyUsage, Variant::NoCertSign, Variant::NoIntermediates, Variant::OneIntermediate];
+const OF_CAS: [Variant; 6] = [
+    Variant::OnlyKeyUsage,
+    Variant::OnlyNetscapeSslCa,
+    Variant::OnlyNetscapeEmailCa,
+    Variant::NoCertSign,
+    Variant::NoIntermediates,
+    Variant::OneIntermediate,
+];
 
 impl Variant {
     /// Issues a leaf for [`HOST`], or a CA of any other name.
@@ -70,6 +78,11 @@ impl Variant {
                 own.is_ca = IsCa::NoCa;
                 own.key_usages = vec![KeyCertSign];
             }
+            Self::OnlyNetscapeSslCa | Self::OnlyNetscapeEmailCa => {
+                let bits = if self == Self::OnlyNetscapeSslCa { vec![3, 2, 2, 0b100] } else { vec![3, 2, 1, 0b10] };
+                own.is_ca = IsCa::NoCa;
+                own.custom_extensions = vec![CustomExtension::from_oid_content(&[2, 16, 840, 1, 113_730, 1, 1], bits)];
+            }
             Self::NoCertSign => own.key_usages = vec![DigitalSignature],
             Self::NoIntermediates => own.is_ca = IsCa::Ca(BasicConstraints::Constrained(0)),
             Self::OneIntermediate => own.is_ca = IsCa::Ca(BasicConstraints::Constrained(1)),
@@ -91,6 +104,8 @@ fn only_a_valid_ca_issues_certificates() {
         (Variant::Version1, None),
         (Variant::OnlyKeyUsage, None),
         (Variant::OneIntermediate, None),
+        (Variant::OnlyNetscapeSslCa, None),
+        (Variant::OnlyNetscapeEmailCa, Some("is not marked")),
         (Variant::NotCa, Some("is not marked")),
         (Variant::Unmarked, Some("is not marked")),
         (Variant::Expired, Some("has expired")),
