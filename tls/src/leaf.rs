@@ -1,8 +1,7 @@
 //! The certificate of a server or client, in a form that webpki verifies.
 //!
 //! webpki refuses two forms that `openssl` makes by default and accepts: version 1, and a self-signed certificate that
-//! is marked as a CA. Such a certificate is re-encoded as version 3 without the mark. webpki then makes all its checks
-//! on that copy, except that the issuer's signature is checked against the original bytes.
+//! is marked as a CA. Such a certificate is [adapted](crate::adapted): its copy is of version 3, without the mark.
 
 use std::borrow::Cow;
 use std::net::IpAddr;
@@ -12,19 +11,15 @@ use der::asn1::{AnyRef, ObjectIdentifier, OctetStringRef};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::client::verify_server_name;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{
-    AlgorithmIdentifier, CertificateDer, DnsName, InvalidSignature, ServerName, SignatureVerificationAlgorithm,
-    TrustAnchor, UnixTime,
-};
+use rustls::pki_types::{CertificateDer, DnsName, ServerName, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath};
 
+use crate::adapted::{Adapted, OriginalSignature};
 use crate::error::invalid_certificate;
 use crate::provider;
-use crate::x509::{
-    ADDRESS, BASIC_CONSTRAINTS, Certificate, DNS_NAME, Extension, SUBJECT_ALT_NAME, VERSION_3, signed_bytes,
-};
+use crate::x509::{ADDRESS, BASIC_CONSTRAINTS, Certificate, DNS_NAME, Extension, SUBJECT_ALT_NAME, VERSION_3};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum CertificateUsage {
@@ -52,10 +47,7 @@ impl CertificateUsage {
 /// An end-entity certificate, re-encoded if webpki would refuse its original form.
 #[derive(Debug)]
 pub(crate) struct Leaf<'a> {
-    /// What webpki reads: the certificate itself, or its copy.
-    encoded: Cow<'a, [u8]>,
-    /// The part of the original that the issuer has signed.
-    signed: &'a [u8],
+    adapted: Adapted<'a>,
     usage: CertificateUsage,
 }
 
@@ -75,7 +67,7 @@ impl<'a> Leaf<'a> {
         } else {
             Cow::Borrowed(certificate)
         };
-        Ok(Self { encoded, signed: signed_bytes(certificate).map_err(malformed)?, usage })
+        Ok(Self { adapted: Adapted::from_copy(certificate, encoded), usage })
     }
 
     /// Prepares a certificate without adding its common name as an alternative name, which only server usage does.
@@ -92,23 +84,27 @@ impl<'a> Leaf<'a> {
         now: UnixTime,
         check_path: &dyn Fn(&VerifiedPath<'_>) -> Result<(), webpki::Error>,
     ) -> Result<(), webpki::Error> {
-        let copy = signed_bytes(&self.encoded).map_err(|_| webpki::Error::BadDer)?;
+        let adapted: Vec<_> = intermediates.iter().map(|certificate| Adapted::new(certificate)).collect();
+        let intermediates: Vec<_> = adapted.iter().map(Adapted::certificate).collect();
+        let chain: Vec<_> = [&self.adapted].into_iter().chain(&adapted).collect();
+
         let supported = provider().signature_verification_algorithms.all;
         let adapters: Vec<_> =
-            supported.iter().map(|&algorithm| OriginalSignature { algorithm, copy, original: self.signed }).collect();
+            supported.iter().map(|&algorithm| OriginalSignature { algorithm, chain: &chain }).collect();
         let algorithms: Vec<_> =
             adapters.iter().map(|adapter| adapter as &dyn SignatureVerificationAlgorithm).collect();
+
         let usage = match self.usage {
             CertificateUsage::Server => KeyUsage::server_auth(),
             CertificateUsage::Client => KeyUsage::client_auth(),
         };
         let certificate = self.certificate();
         let parsed = EndEntityCert::try_from(&certificate)?;
-        parsed.verify_for_usage(&algorithms, anchors, intermediates, now, usage, None, Some(check_path)).map(drop)
+        parsed.verify_for_usage(&algorithms, anchors, &intermediates, now, usage, None, Some(check_path)).map(drop)
     }
 
     pub(crate) fn verify_name(&self, name: &ServerName<'_>) -> Result<(), Error> {
-        if Certificate::parse(&self.encoded).is_some_and(|fields| fields.alt_names().is_none()) {
+        if Certificate::parse(&self.certificate()).is_some_and(|fields| fields.alt_names().is_none()) {
             return Err(invalid_certificate(format!(
                 "its certificate names no host: issue it again with {} in subjectAltName",
                 name.to_str()
@@ -118,7 +114,7 @@ impl<'a> Leaf<'a> {
     }
 
     fn certificate(&self) -> CertificateDer<'_> {
-        CertificateDer::from(&*self.encoded)
+        self.adapted.certificate()
     }
 }
 
@@ -176,31 +172,5 @@ fn encode_alt_name(host: &str) -> Option<Vec<u8>> {
             DnsName::try_from(host.strip_prefix("*.").unwrap_or(host)).ok()?;
             encode(DNS_NAME, host.as_bytes())
         }
-    }
-}
-
-/// Wraps a signature algorithm. When webpki asks to verify the copy, it verifies the original, which is what was
-/// signed.
-///
-/// A copy cannot be abused as an intermediate CA, because it lacks the basic constraints that mark a CA.
-#[derive(Debug)]
-struct OriginalSignature<'a> {
-    algorithm: &'static dyn SignatureVerificationAlgorithm,
-    copy: &'a [u8],
-    original: &'a [u8],
-}
-
-impl SignatureVerificationAlgorithm for OriginalSignature<'_> {
-    fn verify_signature(&self, public_key: &[u8], message: &[u8], signature: &[u8]) -> Result<(), InvalidSignature> {
-        let message = if message == self.copy { self.original } else { message };
-        self.algorithm.verify_signature(public_key, message, signature)
-    }
-
-    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
-        self.algorithm.public_key_alg_id()
-    }
-
-    fn signature_alg_id(&self) -> AlgorithmIdentifier {
-        self.algorithm.signature_alg_id()
     }
 }

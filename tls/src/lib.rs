@@ -4,6 +4,7 @@
 //! certificates and keys from files, and builds the configurations of servers, clients and peers. Must not know sockets
 //! or application protocols.
 
+mod adapted;
 mod algorithms;
 #[cfg(feature = "authority")]
 mod authority;
@@ -18,6 +19,7 @@ mod issuer;
 mod keyring;
 mod leaf;
 mod peers;
+mod policies;
 mod server;
 mod session;
 mod socket;

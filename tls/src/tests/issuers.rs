@@ -25,6 +25,7 @@ enum Variant {
     NotCa,
     Unmarked,
     LongExtensionId,
+    CriticalPolicies,
     OnlyKeyUsage,
     OnlyNetscapeSslCa,
     OnlyNetscapeEmailCa,
@@ -33,7 +34,7 @@ enum Variant {
     OneIntermediate,
 }
 
-const OF_ALL: [Variant; 10] = [
+const OF_ALL: [Variant; 11] = [
     Variant::Usual,
     Variant::Version1,
     Variant::Expired,
@@ -44,6 +45,7 @@ const OF_ALL: [Variant; 10] = [
     Variant::NotCa,
     Variant::Unmarked,
     Variant::LongExtensionId,
+    Variant::CriticalPolicies,
 ];
 
 const OF_CAS: [Variant; 6] = [
@@ -74,6 +76,7 @@ impl Variant {
             Self::LongExtensionId => {
                 own.custom_extensions = vec![CustomExtension::from_oid_content(&[2; 70], vec![5, 0])]
             }
+            Self::CriticalPolicies => own.custom_extensions = critical_policies(),
             Self::OnlyKeyUsage => {
                 own.is_ca = IsCa::NoCa;
                 own.key_usages = vec![KeyCertSign];
@@ -89,6 +92,20 @@ impl Variant {
         }
         issue(own, issuer)
     }
+}
+
+/// certificatePolicies, policyMappings, policyConstraints with inhibitPolicyMapping, and inhibitAnyPolicy.
+fn critical_policies() -> Vec<CustomExtension> {
+    let values: [(u64, &[u8]); 4] = [
+        (32, b"\x30\x06\x30\x04\x06\x02\x2a\x03"),
+        (33, b"\x30\x0a\x30\x08\x06\x02\x2a\x03\x06\x02\x2a\x04"),
+        (36, b"\x30\x03\x81\x01\x00"),
+        (54, b"\x02\x01\x00"),
+    ];
+
+    let mut extensions = values.map(|(id, value)| CustomExtension::from_oid_content(&[2, 5, 29, id], value.to_vec()));
+    extensions.iter_mut().for_each(|extension| extension.set_criticality(true));
+    extensions.into()
 }
 
 fn is_accepted(trusted: &[&Issued], leaf: &Issued, intermediates: &[Issued], host: Option<&str>) -> bool {
@@ -120,6 +137,42 @@ fn only_a_valid_ca_issues_certificates() {
         let refusal = fault.map(|fault| format!("its certificate has an issuer (\"root\") that {fault}"));
         setup.assert_ends(HOST, [refusal.as_deref().unwrap_or(ESTABLISHED); 2], variant);
     }
+}
+
+#[test]
+fn critical_policies_are_accepted_anywhere_in_a_chain() {
+    let root = Variant::CriticalPolicies.issue("root", None);
+    let intermediate = Variant::CriticalPolicies.issue("intermediate", Some(&root));
+    let leaf = Variant::CriticalPolicies.issue(HOST, Some(&intermediate));
+
+    Setup::chain(leaf, &[&intermediate], &root).assert_ends(HOST, [ESTABLISHED; 2], "policies");
+}
+
+#[test]
+fn critical_policies_excuse_no_other_fault() {
+    let root = Variant::Usual.issue("root", None);
+    let is_issuer = |intermediate: Issued| {
+        let leaf = Variant::CriticalPolicies.issue(HOST, Some(&intermediate));
+        is_accepted(&[&root], &leaf, &[intermediate], None)
+    };
+    assert!(is_issuer(Variant::CriticalPolicies.issue("intermediate", Some(&root))));
+
+    let other_root = Variant::Usual.issue("root", None);
+    assert!(!is_issuer(Variant::CriticalPolicies.issue("intermediate", Some(&other_root))));
+
+    let mut changed = Variant::CriticalPolicies.issue("intermediate", Some(&root));
+    let policy = changed.der.windows(4).position(|bytes| bytes == b"\x06\x02\x2a\x03").expect("a policy");
+    changed.der[policy + 3] += 1;
+    assert!(!is_issuer(changed));
+
+    for fault in [Variant::Expired, Variant::NotCa, Variant::NoCertSign, Variant::ForServers] {
+        let mut own = fault.issue("intermediate", Some(&root)).params;
+        own.custom_extensions = critical_policies();
+        assert!(!is_issuer(issue(own, Some(&root))), "{fault:?}");
+    }
+
+    let ca_as_leaf = Variant::CriticalPolicies.issue("intermediate", Some(&root));
+    assert!(!is_accepted(&[&root], &ca_as_leaf, &[], None));
 }
 
 #[test]
