@@ -41,6 +41,21 @@ impl Folder {
         assert!(self.run(&format!("x509 -in {name}.crt -text")).1.contains("Version: 1 "));
     }
 
+    /// Issues a certificate for the key `NAME.key`, with extensions in the syntax of OpenSSL's configuration.
+    fn extended(&self, name: &str, ca: &str, extensions: &str) {
+        std::fs::write(self.0.path().join("extensions"), extensions).expect("written");
+        self.openssl(&format!("req -new -key {name}.key -out request -subj /CN={name}"));
+        self.openssl(&format!(
+            "x509 -req -in request -CA {ca}.crt -CAkey {ca}.key -extfile extensions -out {name}.crt"
+        ));
+    }
+
+    fn concatenate(&self, names: &[&str], into: &str) {
+        let path = |name: &str| self.0.path().join(format!("{name}.crt"));
+        let text: String = names.iter().map(|name| std::fs::read_to_string(path(name)).expect("read")).collect();
+        std::fs::write(path(into), text).expect("written");
+    }
+
     fn serve(&self, name: &str, ca: &str) -> Command {
         let mut serve = serve_plain("n1");
         serve.current_dir(self.0.path()).args(["--tls-verify", "require", "--tls-ca", &format!("{ca}.crt")]);
@@ -146,5 +161,55 @@ fn a_client_with_an_unsupported_certificate_is_one_warning() {
         assert!(warnings.len() == 1 && warnings[0].contains(" WARN ") && warnings[0].contains(why), "{warnings:?}");
         let of_file = "WARN --tls-ca large.crt: a CA has an unsupported key (P-521)";
         assert_eq!(node.log().iter().any(|line| line.contains(of_file)), ca == "large");
+    }
+}
+
+#[test]
+#[ignore = "slow: needs openssl, and starts it for each certificate"]
+fn a_chain_of_a_company_is_accepted_or_its_unsupported_extension_is_named() {
+    let folder = Folder::new();
+    for name in ["localhost", "ca", "issuer", "web"] {
+        folder.self_signed(name, P256);
+    }
+    let node = folder.node("localhost", "ca");
+    // The manual's remedy: this node trusts a certificate of the issuer that lacks the extension.
+    folder.concatenate(&["ca", "issuer"], "both");
+    let remedied = folder.node("localhost", "both");
+
+    let check = |own, ca| {
+        let (code, output, error) = capture(folder.serve(own, ca).arg("--check"));
+        assert_eq!(code, Some(0), "{error}");
+        output + &error
+    };
+
+    for (extension, fault) in [
+        ("certificatePolicies=critical,1.2.3.4", None),
+        ("policyConstraints=critical,inhibitPolicyMapping:0", None),
+        ("inhibitAnyPolicy=critical,0", None),
+        ("nameConstraints=critical,permitted;DNS:corp.example", None),
+        ("nameConstraints=critical,permitted;URI:corp.example", Some("unsupported nameConstraints (URI)")),
+        ("nameConstraints=excluded;email:other.example", Some("unsupported nameConstraints (email)")),
+        ("nameConstraints=critical,permitted;dirName:d\n[d]\nCN=web", Some("unsupported nameConstraints (dirName)")),
+        ("policyConstraints=critical,requireExplicitPolicy:0", Some("an unsupported critical extension (policyCon")),
+        ("nsCertType=critical,sslCA", Some("an unsupported critical extension (nsCertType)")),
+    ] {
+        folder.extended("issuer", "ca", &format!("basicConstraints=critical,CA:TRUE\n{extension}"));
+        folder.extended("web", "issuer", "subjectAltName=URI:spiffe://corp.example/web,email:web@corp.example");
+        folder.openssl("verify -purpose sslclient -CAfile ca.crt -untrusted issuer.crt web.crt");
+        folder.concatenate(&["web", "issuer"], "web");
+
+        assert_eq!(folder.ping(&node, "localhost", "web", "localhost").is_empty(), fault.is_none(), "{extension}");
+        assert_eq!(folder.ping(&remedied, "localhost", "web", "localhost"), "", "{extension}");
+
+        let Some(fault) = fault else {
+            assert!(!check("web", "issuer").contains("unsupported"), "{extension}");
+            continue;
+        };
+        let named = format!("(\"issuer\") has {fault}");
+        eventually(&named, || node.log().iter().any(|line| line.contains(&named)).then_some(()));
+        assert!(check("web", "ca").contains(&format!("--tls-cert web.crt: certificate 2 {named}")), "{extension}");
+
+        let is_reported = check("localhost", "issuer").contains(&format!("--tls-ca issuer.crt: certificate 1 {named}"));
+        assert_eq!(is_reported, extension.starts_with("nameConstraints"), "{extension}");
     }
 }

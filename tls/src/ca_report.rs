@@ -7,6 +7,8 @@ use rustls::pki_types::CertificateDer;
 use crate::TlsError;
 use crate::issuer::Issuer;
 use crate::leaf::CertificateUsage;
+use crate::unsupported::Unsupported;
+use crate::x509::Certificate;
 
 /// The state of the trusted CAs, and of those that follow a node's own certificate in its file.
 #[derive(Clone, PartialEq, Debug, Default)]
@@ -16,7 +18,7 @@ pub struct CaReport {
 }
 
 impl CaReport {
-    /// One warning for each certificate that cannot issue others, or expires soon.
+    /// One warning for each certificate that cannot issue others, has an unsupported extension, or expires soon.
     pub fn warnings(&self) -> &[TlsError] {
         &self.warnings
     }
@@ -25,6 +27,24 @@ impl CaReport {
     /// would hide the others.
     pub fn next_expiry(&self) -> Option<u64> {
         self.next_expiry
+    }
+
+    /// Warns of the extensions that `find` returns for each certificate of a file.
+    pub(crate) fn add_unsupported<Found: IntoIterator<Item = Unsupported>>(
+        &mut self,
+        path: &Path,
+        certificates: &[CertificateDer<'_>],
+        find: impl Fn(&Certificate<'_>) -> Found,
+    ) {
+        for (position, certificate) in (1..).zip(certificates) {
+            let Some(certificate) = Certificate::parse(certificate) else { continue };
+            let name = certificate.display_name();
+
+            for extension in find(&certificate) {
+                let why = format!("certificate {position} ({name}) {extension}, so {}", extension.consequence());
+                self.warnings.push(TlsError::file(path, why));
+            }
+        }
     }
 
     /// Adds the certificates of a file, each with its position there, counted from 1.

@@ -10,6 +10,7 @@ use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use crate::algorithms::{USABLE_KEYS, unsupported_private_key};
 use crate::leaf::{CertificateUsage, Leaf};
 use crate::trust::{TrustStore, translate};
+use crate::unsupported::Unsupported;
 use crate::x509::Certificate;
 use crate::{CaReport, TlsError, files, provider};
 
@@ -44,9 +45,16 @@ impl Identity {
         Arc::new(Arc::clone(&self.certified).into())
     }
 
-    /// Adds the CAs that follow the certificate in its file.
+    /// Adds the CAs that follow the certificate in its file, and the unsupported extensions of the whole file.
     pub(crate) fn report_cas(&self, report: &mut CaReport, usages: &[CertificateUsage], now_s: u64) {
         report.add(&self.path, (1..).zip(&self.certified.cert).skip(1), usages, now_s);
+        report.add_unsupported(&self.path, &self.certified.cert, Unsupported::name_constraints);
+
+        report.add_unsupported(&self.path, &self.certified.cert, |certificate| {
+            // The other side uses its own copy of the root, whose critical extensions do not count.
+            let is_root = self.certified.cert.len() > 1 && certificate.is_self_issued();
+            Unsupported::critical_extension(certificate).filter(|_| !is_root)
+        });
     }
 
     /// Returns why every client would refuse this server now, whichever CAs it trusts.

@@ -25,9 +25,6 @@ const NOTICE_S: u64 = 90 * DAY_S;
 /// A short-lived CA is renewed by a program, and is reported only in this last part of its validity.
 const NOTICE_PERCENT_MAX: u64 = 20;
 
-/// X.509's limit for a common name. A name from the other side goes into the log.
-const NAME_CHARS_MAX: usize = 64;
-
 /// Why a certificate may not issue others. The text follows its name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum IssuerFault {
@@ -82,12 +79,8 @@ impl<'a> Issuer<'a> {
         (left_s <= notice_s).then(|| left_s.div_ceil(DAY_S))
     }
 
-    /// Its common name, quoted and escaped for a message.
     pub(crate) fn name(&self) -> String {
-        match self.0.common_name() {
-            Some(name) => format!("{:?}", name.chars().take(NAME_CHARS_MAX).collect::<String>()),
-            None => "no common name".to_owned(),
-        }
+        self.0.display_name()
     }
 
     pub(crate) fn is_self_issued(&self) -> bool {

@@ -26,6 +26,7 @@ mod socket;
 #[cfg(feature = "tokio")]
 mod stream;
 mod trust;
+mod unsupported;
 mod verifier;
 mod x509;
 

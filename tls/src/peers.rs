@@ -13,7 +13,9 @@ use rustls::{ClientConfig, ServerConfig};
 
 use crate::leaf::{CertificateUsage, Leaf};
 use crate::server::{MinVersion, ServerCredentials, ServerFiles, Verify};
+use crate::unsupported::Unsupported;
 use crate::verifier::{ExpectedServer, ServerVerifier};
+use crate::x509::Certificate;
 use crate::{CaReport, Session, TlsError, client};
 
 /// The top-level domain of node names, for which nobody else issues certificates.
@@ -70,6 +72,14 @@ impl PeerConfigs {
     pub fn read(cert: &Path, key: &Path, ca: &Path, names: PeerNames, node: &str) -> Result<Self, TlsError> {
         let files = ServerFiles { cert: cert.to_owned(), key: key.to_owned(), ca: Some(ca.to_owned()) };
         let credentials = ServerCredentials::read(&files)?;
+
+        // webpki would not read the names of such a certificate.
+        if let Some(own) = Certificate::parse(credentials.identity.certificate())
+            && let Some(extension) = Unsupported::critical_extension(&own)
+        {
+            return Err(TlsError::file(cert, format!("certificate 1 ({}) {extension}", own.display_name())));
+        }
+
         names.check(credentials.identity.certificate(), node).map_err(|error| match error {
             TlsError::Name(_) => error,
             _ => {
@@ -80,6 +90,7 @@ impl PeerConfigs {
                 )
             }
         })?;
+
         let mut server = Arc::unwrap_or_clone(credentials.config(Verify::Require, MinVersion::V1_3, None)?);
         server.send_tls13_tickets = 0;
         let verifier = ServerVerifier::new(ExpectedServer::Peer, Arc::clone(&credentials.trusted));

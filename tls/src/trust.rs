@@ -11,6 +11,7 @@ use crate::algorithms::{USABLE_KEYS, USABLE_SIGNATURES, unsupported_public_key, 
 use crate::error::invalid_certificate;
 use crate::issuer::Issuer;
 use crate::leaf::{CertificateUsage, Leaf};
+use crate::unsupported::Unsupported;
 use crate::x509::Certificate;
 use crate::{CaReport, TlsError, files};
 
@@ -66,6 +67,7 @@ impl TrustStore {
 
     pub(crate) fn report_cas(&self, report: &mut CaReport, usages: &[CertificateUsage], now_s: u64) {
         report.add(&self.path, (1..).zip(&self.certificates), usages, now_s);
+        report.add_unsupported(&self.path, &self.certificates, Unsupported::name_constraints);
     }
 
     /// The names that help a client to choose its certificate.
@@ -120,7 +122,10 @@ impl TrustStore {
                 let why = self.unsupported_in_chain(fields, intermediates);
                 Err(why.map_or_else(|| CertificateError::BadSignature.into(), invalid_certificate))
             }
-            Err(error) => Err(translate(error, usage)),
+            Err(error) => {
+                let why = self.unsupported_extension(&error, fields, intermediates);
+                Err(why.map_or_else(|| translate(error, usage), invalid_certificate))
+            }
         }
     }
 
@@ -155,6 +160,39 @@ impl TrustStore {
             cas_below += u64::from(!issuer.is_self_issued());
         }
         Ok(())
+    }
+
+    /// Names the certificate and the extension, if webpki has failed because it cannot check one.
+    fn unsupported_extension(
+        &self,
+        error: &webpki::Error,
+        leaf: Certificate<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> Option<String> {
+        let intermediates = intermediates.iter().filter_map(|found| Certificate::parse(found));
+        let chain: Vec<_> = [leaf].into_iter().chain(intermediates).collect();
+
+        let (name, extension) = match error {
+            webpki::Error::UnsupportedCriticalExtension => {
+                chain.iter().find_map(|found| Some((found.display_name(), Unsupported::critical_extension(found)?)))?
+            }
+            webpki::Error::NameConstraintViolation => self.unsupported_constraint(&chain)?,
+            _ => return None,
+        };
+        Some(format!("a certificate in its chain ({name}) {extension}"))
+    }
+
+    /// Finds a name constraint that affects the chain and cannot be checked, and the name of its CA.
+    fn unsupported_constraint(&self, chain: &[Certificate<'_>]) -> Option<(String, Unsupported)> {
+        let trusted = self.certificates.iter().filter_map(|found| Certificate::parse(found));
+        let is_issuer = |ca: &Certificate<'_>| chain.iter().any(|found| found.tbs.issuer == ca.tbs.subject);
+
+        chain.iter().cloned().chain(trusted).filter(is_issuer).find_map(|ca| {
+            let others = chain.iter().filter(|found| found.tbs.subject != ca.tbs.subject);
+            let mut constraints = Unsupported::name_constraints(&ca).into_iter();
+            let constraint = constraints.find(|constraint| others.clone().any(|found| constraint.affects(found)))?;
+            Some((ca.display_name(), constraint))
+        })
     }
 
     /// The first algorithm on the way from a certificate to its CA that cannot be verified.

@@ -9,8 +9,15 @@ use der::{Decode, Reader, Sequence, SliceReader, Tag, TagNumber};
 /// The value of [`TbsCertificate::version`] in version 3.
 pub(crate) const VERSION_3: u8 = 2;
 
+/// X.509's limit for a common name. A name from the other side goes into the log.
+const NAME_CHARS_MAX: usize = 64;
+
 /// Tags of alternative names.
+pub(crate) const OTHER_NAME: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(0) };
+pub(crate) const EMAIL: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(1) };
 pub(crate) const DNS_NAME: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(2) };
+pub(crate) const DIRECTORY_NAME: Tag = Tag::ContextSpecific { constructed: true, number: TagNumber(4) };
+pub(crate) const URI: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(6) };
 pub(crate) const ADDRESS: Tag = Tag::ContextSpecific { constructed: false, number: TagNumber(7) };
 
 pub(crate) const KEY_USAGE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.15");
@@ -100,6 +107,14 @@ impl<'a> Certificate<'a> {
     /// The entries of the extension subjectAltName, if it has that.
     pub(crate) fn alt_names(&self) -> Option<Vec<AnyRef<'a>>> {
         Vec::from_der(self.extension(SUBJECT_ALT_NAME)?).ok()
+    }
+
+    /// Its common name, quoted and escaped for a message.
+    pub(crate) fn display_name(&self) -> String {
+        match self.common_name() {
+            Some(name) => format!("{:?}", name.chars().take(NAME_CHARS_MAX).collect::<String>()),
+            None => "no common name".to_owned(),
+        }
     }
 
     /// The last common name of the subject, which is the most specific one.

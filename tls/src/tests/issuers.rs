@@ -4,7 +4,7 @@ use std::process::Command;
 
 use rcgen::ExtendedKeyUsagePurpose::{Any, ClientAuth, ServerAuth};
 use rcgen::KeyUsagePurpose::{DigitalSignature, KeyCertSign};
-use rcgen::{BasicConstraints, CustomExtension, IsCa, date_time_ymd};
+use rcgen::{BasicConstraints, CustomExtension, GeneralSubtree, IsCa, NameConstraints, SanType, date_time_ymd};
 use rustls::pki_types::{CertificateDer, UnixTime};
 
 use super::forms::{ESTABLISHED, HOST, Issued, Setup, alt_names, issue, issue_v1, params, pem};
@@ -173,6 +173,40 @@ fn critical_policies_excuse_no_other_fault() {
 
     let ca_as_leaf = Variant::CriticalPolicies.issue("intermediate", Some(&root));
     assert!(!is_accepted(&[&root], &ca_as_leaf, &[], None));
+}
+
+#[test]
+fn an_unknown_critical_extension_is_refused_by_its_identifier() {
+    let mut unknown = CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5, 0]);
+    unknown.set_criticality(true);
+    let mut own = params(HOST, false);
+    own.custom_extensions = [critical_policies(), vec![unknown]].concat();
+
+    let root = Variant::Usual.issue("root", None);
+    let refusal = "a certificate in its chain (\"cache.example\") has an unsupported critical extension (1.2.3.4)";
+    Setup::chain(issue(own, Some(&root)), &[], &root).assert_ends(HOST, [refusal; 2], "unknown");
+}
+
+#[test]
+fn a_name_constraint_is_blamed_only_if_the_chain_has_such_a_name() {
+    let permitted_subtrees = [GeneralSubtree::Rfc822Name, GeneralSubtree::DnsName].map(|of| of(HOST.to_owned())).into();
+    let mut own = params("root", true);
+    own.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+    let root = issue(own, None);
+
+    let name = |text: &str| text.try_into().expect("ASCII");
+    for (alt_name, expected) in [
+        (SanType::DnsName(name(HOST)), ESTABLISHED),
+        (SanType::DnsName(name("other.example")), "its certificate has a name that its CA may not sign"),
+        (
+            SanType::Rfc822Name(name("web@cache.example")),
+            "a certificate in its chain (\"root\") has unsupported nameConstraints (email)",
+        ),
+    ] {
+        let mut own = params(HOST, false);
+        own.subject_alt_names = vec![alt_name];
+        Setup::chain(issue(own, Some(&root)), &[], &root).assert_ends(HOST, [expected; 2], expected);
+    }
 }
 
 #[test]
