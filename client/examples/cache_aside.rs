@@ -17,7 +17,7 @@ struct Report {
 
 /// Three tasks request the same value. Prints how often it was computed.
 pub(crate) async fn run(server: &str) -> Result<(), Error> {
-    let cache = Client::connect([server]).await?;
+    let cache = Client::builder().servers([server]).connect().await?;
     cache.delete("report").await?;
     let computed = Cell::new(0);
     let compute = async || {

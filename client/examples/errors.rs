@@ -24,7 +24,7 @@ async fn count_visit(cache: &Client) -> Result<Option<u64>, Error> {
 
 /// Sets and deletes are safe to retry: with `retrying_writes` the client does it.
 pub(crate) async fn run(server: &str) -> Result<(), Error> {
-    let cache = Client::connect([server]).await?.naming_servers();
+    let cache = Client::builder().servers([server]).connect().await?.naming_servers();
     cache.retrying_writes().set_for("visits", "0", Duration::from_secs(60)).await?;
     println!("visits: {:?}", count_visit(&cache).await?);
     // Keys contain no spaces. The client refuses this one and sends nothing.

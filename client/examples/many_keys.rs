@@ -8,7 +8,7 @@ use memring_client::{Client, Error, Level};
 
 /// Stores a hundred values, and reads them together with a missing key.
 pub(crate) async fn run(server: &str) -> Result<(), Error> {
-    let cache = Client::connect([server]).await?;
+    let cache = Client::builder().servers([server]).connect().await?;
     let mut keys: Vec<String> = (0..100).map(|number| format!("chunk-{number}")).collect();
     for key in &keys {
         cache.set_for(key, format!("the value of {key}"), Duration::from_secs(60)).await?;

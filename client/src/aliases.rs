@@ -1,12 +1,51 @@
-//! The names that earlier releases used for some methods. They keep working.
+//! The constructors and the names of methods that earlier releases used. They keep working.
 
 use memring_protocol::key::Partition;
 use memring_protocol::level::Level;
 use memring_protocol::ring::RingMember;
 
-use crate::{Client, Pipeline, Ring, Server, Topology};
+use crate::{Access, Client, ClientBuilder, Error, Login, Options, Pipeline, Ring, Server, Topology};
 
 impl Client {
+    /// Short for `Client::builder().servers(seeds).connect()`: see [`ClientBuilder::connect`].
+    pub async fn connect(seeds: impl IntoIterator<Item = impl Into<String>>) -> Result<Self, Error> {
+        Self::connect_with(seeds, Options::default()).await
+    }
+
+    /// Like [`Client::connect`] with other options.
+    pub async fn connect_with(
+        seeds: impl IntoIterator<Item = impl Into<String>>,
+        options: Options,
+    ) -> Result<Self, Error> {
+        Self::connect_by(Access::default(), seeds, options).await
+    }
+
+    /// Like [`Client::connect_with`], with a login. It is sent only to servers that require one.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Refused`] also if the servers do not accept the login.
+    pub async fn connect_as(
+        login: Login,
+        seeds: impl IntoIterator<Item = impl Into<String>>,
+        options: Options,
+    ) -> Result<Self, Error> {
+        Self::connect_by(Access::default().login(login), seeds, options).await
+    }
+
+    /// Like [`Client::connect_with`], with a login and TLS, each if `access` has it.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Tls`] if a server is not trusted or speaks no TLS.
+    pub async fn connect_by(
+        access: Access,
+        seeds: impl IntoIterator<Item = impl Into<String>>,
+        options: Options,
+    ) -> Result<Self, Error> {
+        ClientBuilder::with(access, options).servers(seeds).connect().await
+    }
+
     /// An earlier name of [`Client::retrying_writes`].
     #[must_use]
     pub fn repeating_writes(&self) -> Self {

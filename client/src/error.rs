@@ -98,6 +98,9 @@ pub enum Error {
         /// The server's error.
         why: Box<Error>,
     },
+    /// A [URL](crate::ClientBuilder::url) is invalid for this reason. It is not quoted, because it may hold a password.
+    #[error("invalid cache URL: {0}")]
+    InvalidUrl(&'static str),
 }
 
 /// An I/O error with the name of its server. It displays only the error, because many programs name the server
@@ -147,6 +150,7 @@ impl Error {
         match self {
             Self::InvalidKey
             | Self::InvalidRequest(_)
+            | Self::InvalidUrl(_)
             | Self::RequestTooLarge { .. }
             | Self::NotSent(_)
             | Self::Connect(_)
@@ -219,6 +223,7 @@ impl Error {
     /// A copy for another caller whose request was on the same connection.
     pub(crate) fn duplicate(&self) -> Self {
         match self {
+            Self::InvalidUrl(why) => Self::InvalidUrl(why),
             Self::InvalidKey => Self::InvalidKey,
             Self::InvalidRequest(why) => Self::InvalidRequest(why),
             Self::RequestTooLarge { bytes, bytes_max } => {

@@ -14,7 +14,7 @@
 //! Each folder of the source imports only those below it:
 //!
 //! ```text
-//! client/      Client: its calls, retries, and its view of the cluster
+//! client/      Client: its builder, calls, retries, and its view of the cluster
 //! topology/    the servers, the placement of keys, and the order of servers to try
 //! link/        a client's connections to one server: queues, coalescing, the breaker
 //! connection/  Connection: one call or pipeline at a time
@@ -24,7 +24,7 @@
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), memring_client::Error> {
-//! let cache = memring_client::Client::connect(["127.0.0.1:11211"]).await?;
+//! let cache = memring_client::Client::builder().url("memring://127.0.0.1")?.connect_lazy()?;
 //! cache.set_for("greeting", "hello", std::time::Duration::from_secs(60)).await?;
 //! let value = cache.get("greeting").await?;
 //! assert_eq!(value.map(|value| value.bytes), Some("hello".into()));
@@ -52,6 +52,7 @@ struct Readme;
 
 pub use client::Client;
 pub use client::budget::RetryBudget;
+pub use client::builder::ClientBuilder;
 pub use client::load::Loading;
 pub use client::many::ManyError;
 pub use client::options::Options;
@@ -65,8 +66,7 @@ pub use transport::access::Access;
 pub use transport::address::{with_port, with_port_or};
 pub use transport::login::Login;
 pub use transport::tls::Tls;
-pub use wire::answer::Item;
-pub use wire::answer::{Answer, CasOutcome, Leased, Value};
+pub use wire::answer::{Answer, CasOutcome, Item, Leased, Value};
 pub use wire::binary::BinaryPipeline;
 pub use wire::exptime::exptime;
 pub use wire::item::needs_binary_protocol;

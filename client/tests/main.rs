@@ -8,4 +8,5 @@ mod stand_in;
 mod cache;
 mod canned_server;
 mod features;
+mod lazy;
 mod tls;

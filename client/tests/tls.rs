@@ -188,3 +188,22 @@ async fn files_that_have_changed_count_for_the_next_connection() {
     }
     assert_eq!(query_version().await.unwrap(), "1.6.45");
 }
+
+#[tokio::test]
+async fn a_url_configures_tls_and_never_falls_back_to_plaintext() {
+    let folder = Folder::new();
+    let server = start(folder.server(&["cache.example"], Verify::Require)).await;
+    let [cert, key] = folder.sign("app", &["app"]);
+    let timeout = options().deadline;
+    let builder = || Client::builder().deadline(timeout).attempt(timeout).connect_within(timeout);
+
+    let bare = format!("memring+tls://{}", server.address);
+    let untrusted = builder().url(&bare).unwrap().connect().await;
+    assert!(matches!(untrusted, Err(Error::Tls { .. })), "{untrusted:?}");
+
+    let without_ca = format!("{bare}?server_name=cache.example&cert={}&key={}", cert.display(), key.display());
+    builder().tls(folder.trust()).url(&without_ca).unwrap().connect().await.unwrap();
+
+    let complete = format!("{without_ca}&ca={}", folder.path("ca.crt").display());
+    builder().url(&complete).unwrap().connect_lazy().unwrap().set("key", "value", 0, 0).await.unwrap();
+}

@@ -4,6 +4,7 @@
 //! retried, and writes for which the caller allows it. Those retries use the *retry budget*, which limits them to a
 //! share of all calls. A *route* is the order in which a key's servers are tried, and a *round* is one pass through it.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -30,8 +31,8 @@ impl Client {
     ) -> Result<T, Error> {
         let shared = &*self.shared;
         shared.calls.fetch_add(1, Ordering::Relaxed);
-        let view = shared.view.load_full();
-        let call = self.begin_call(&view, purpose);
+        let (view, call) = self.begin_call(purpose).await?;
+
         let mut route = Route::of(&view.topology, &shared.options.zone, key, purpose);
         let mut is_second_round = false;
         let (mut failure, mut last_server) = (Error::NotSent(NO_SERVER), None);
@@ -86,17 +87,16 @@ impl Client {
         }
     }
 
-    /// The limits of a call that begins now.
-    pub(super) fn begin_call(&self, view: &ClusterView, purpose: Purpose) -> CallLimits {
+    /// Returns the view and the limits of a call that begins now.
+    pub(super) async fn begin_call(&self, purpose: Purpose) -> Result<(Arc<ClusterView>, CallLimits), Error> {
+        let timeout = self.call_options.deadline;
+        let deadline = Instant::now() + timeout;
+        let view = self.shared.discovered_view(deadline).await?;
+
         let may_retry = purpose == Purpose::Read || self.call_options.retries_writes;
         let has_others = view.topology.is_one_cache() && view.topology.servers().len() > 1;
-        let timeout = self.call_options.deadline;
-        CallLimits {
-            timeout,
-            deadline: Instant::now() + timeout,
-            attempt_timeout: if may_retry && has_others { self.shared.options.attempt } else { timeout },
-            may_retry,
-        }
+        let attempt_timeout = if may_retry && has_others { self.shared.options.attempt } else { timeout };
+        Ok((view, CallLimits { timeout, deadline, attempt_timeout, may_retry }))
     }
 }
 
@@ -104,7 +104,7 @@ impl Client {
 pub(super) struct CallLimits {
     /// The total time for the call, which ends at `deadline`.
     pub(super) timeout: Duration,
-    deadline: Instant,
+    pub(super) deadline: Instant,
     /// The timeout for one server.
     attempt_timeout: Duration,
     /// Whether the call may be retried although it may have been applied.

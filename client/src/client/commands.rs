@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use memring_protocol::text::{Direction, StoreVerb, is_sendable_key};
-use tokio::time::Instant;
 
 use super::Client;
-use super::attempts::into_result;
+use super::attempts::{CallLimits, into_result};
 use crate::error::Error;
 use crate::link::{AnswerValidator, LinkRequest};
 use crate::topology::routing::Purpose;
@@ -246,10 +245,13 @@ impl Client {
         let is_valid = |answer: &Answer| *answer == Answer::Ok;
         let request =
             || LinkRequest::Encoded { bytes: bytes.clone(), expected, validator: AnswerValidator::If(is_valid) };
-        if self.shared.view.load().topology.is_one_cache() {
+
+        let (view, _) = self.begin_call(Purpose::Write).await?;
+        if view.topology.is_one_cache() {
             return self.send(b"", Purpose::Write, request, |_| Some(())).await;
         }
-        for (server, flushed) in self.broadcast(request, |_| Some(())).await {
+
+        for (server, flushed) in self.broadcast(request, |_| Some(())).await? {
             flushed.map_err(|error| self.with_server(&server, error))?;
         }
         Ok(())
@@ -260,7 +262,8 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// If the arguments contain control characters. A server's failure is returned in its element of the result.
+    /// If the arguments contain control characters, or a lazy client has not reached a server yet. A server's failure
+    /// is returned in its element of the result.
     pub async fn stats(&self, arguments: &str) -> Result<Vec<(String, Result<Vec<(String, String)>, Error>)>, Error> {
         let mut request = Pipeline::new();
         request.stats(arguments)?;
@@ -272,7 +275,7 @@ impl Client {
             Answer::Stats(stats) => Some(stats),
             _ => Some(Vec::new()),
         };
-        Ok(self.broadcast(request, stats).await)
+        self.broadcast(request, stats).await
     }
 
     /// Sends a request to every server with a known address, concurrently.
@@ -280,13 +283,14 @@ impl Client {
         &self,
         request: impl Fn() -> LinkRequest,
         read: impl Fn(Answer) -> Option<T>,
-    ) -> Vec<(String, Result<T, Error>)> {
-        let (view, timeout) = (self.shared.view.load_full(), self.call_options.deadline);
-        let deadline = Instant::now() + timeout;
+    ) -> Result<Vec<(String, Result<T, Error>)>, Error> {
+        let (view, CallLimits { deadline, timeout, .. }) = self.begin_call(Purpose::Write).await?;
+
         let mut pending = Vec::new();
         for link in view.links() {
             pending.push((link.address().to_owned(), link.begin(request(), deadline).await));
         }
+
         let mut answers = Vec::with_capacity(pending.len());
         for (address, pending) in pending {
             let answer = match pending {
@@ -295,7 +299,7 @@ impl Client {
             };
             answers.push((address, answer.and_then(|answer| into_result(answer, &read))));
         }
-        answers
+        Ok(answers)
     }
 }
 

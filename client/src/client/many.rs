@@ -51,10 +51,15 @@ impl Client {
         if keys.iter().any(|key| !is_sendable_key(key.as_ref())) {
             return Err(ManyError { values, unread: (0..keys.len()).collect(), source: Error::InvalidKey });
         }
+
         let shared = &*self.shared;
         shared.calls.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        let view = shared.view.load_full();
-        let call = self.begin_call(&view, Purpose::Read);
+        let (view, call) = match self.begin_call(Purpose::Read).await {
+            Ok(begun) => begun,
+            Err(_) if keys.is_empty() => return Ok(values),
+            Err(source) => return Err(ManyError { values, unread: (0..keys.len()).collect(), source }),
+        };
+
         let route_of = |index: usize| {
             (index, Route::of(&view.topology, &shared.options.zone, keys[index].as_ref(), Purpose::Read))
         };
@@ -62,6 +67,7 @@ impl Client {
         let mut unread = Vec::new();
         let (mut failure, mut last_server) = (Error::NotSent(NO_SERVER), None);
         let mut is_second_round = false;
+
         while !remaining.is_empty() {
             let (groups, unroutable) = by_server(&view, remaining);
             remaining = Group::new();
@@ -87,6 +93,7 @@ impl Client {
                 }
             }
         }
+
         if unread.is_empty() {
             return Ok(values);
         }

@@ -3,17 +3,20 @@
 //! It combines routing (`topology`, `routing`) and connections (`link`) into calls with deadlines.
 //!
 //! ```text
-//! typed ── load ── lease ── commands, many ── attempts ── routing ── link      refresh: the topology, and trials of failed servers
+//! typed ── load ── lease ── commands, many ── attempts ── routing ── link
+//! builder ── startup ── refresh: the topology, and trials of failed servers
 //! ```
 
 mod attempts;
 pub(crate) mod budget;
+pub(crate) mod builder;
 mod commands;
 mod lease;
 pub(crate) mod load;
 pub(crate) mod many;
 pub(crate) mod options;
 mod refresh;
+mod startup;
 #[cfg(feature = "json")]
 pub(crate) mod typed;
 mod view;
@@ -26,30 +29,30 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use memring_protocol::level::Level;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use self::budget::RetryBucket;
 use self::load::Loads;
 use self::options::Options;
+use self::startup::Startup;
 use self::view::ClusterView;
-use crate::error::Error;
 use crate::link::LinkConfig;
 use crate::topology::Topology;
 use crate::transport::access::Access;
-use crate::transport::login::Login;
 
 /// A cache: a memring cluster, or memcached servers. It is cheap to clone, and all clones share their connections. Tasks
 /// of a tokio runtime serve these, until the last clone is dropped.
 ///
-/// Every call has a deadline, and its error says whether it may have been applied ([`Error::may_have_been_applied`]). A
-/// future may be dropped at any time. Its request may have been sent.
+/// Every call has a deadline, and its error says whether it may have been applied
+/// ([`may_have_been_applied`](crate::Error::may_have_been_applied)). A future may be dropped at any time. Its request
+/// may have been sent.
 ///
 /// ```no_run
 /// use memring_client::{Client, Level};
 ///
 /// # async fn example() -> Result<(), memring_client::Error> {
-/// let cache = Client::connect(["10.0.0.1:11211", "10.0.0.2:11211"]).await?;
+/// let cache = Client::builder().url("memring://10.0.0.1,10.0.0.2")?.connect_lazy()?;
 /// cache.set("greeting", "hello", 0, 60).await?;
 /// let value = cache.get("greeting").await?;
 /// assert_eq!(value.map(|value| value.bytes), Some("hello".into()));
@@ -79,7 +82,9 @@ struct ClientState {
     seeds: Vec<String>,
     options: Options,
     link_config: LinkConfig,
+    /// Has no servers until `startup` is done.
     view: ArcSwap<ClusterView>,
+    startup: watch::Sender<Startup>,
     budget: Mutex<RetryBucket>,
     /// When the budget began to fill.
     began: Instant,
@@ -92,74 +97,29 @@ struct ClientState {
     loads: Loads,
 }
 
-impl Client {
-    /// Discovers the cluster from these servers (`host:port`, or `host` for port 11211), with the default [`Options`].
-    /// One node of a memring cluster is enough, and more help if it is down. For memcached, list all servers.
-    ///
-    /// # Errors
-    ///
-    /// The last server's error, if none answered within the deadline.
-    pub async fn connect(seeds: impl IntoIterator<Item = impl Into<String>>) -> Result<Self, Error> {
-        Self::connect_with(seeds, Options::default()).await
-    }
-
-    /// Like [`Client::connect`] with other options.
-    pub async fn connect_with(
-        seeds: impl IntoIterator<Item = impl Into<String>>,
-        options: Options,
-    ) -> Result<Self, Error> {
-        Self::connect_by(Access::default(), seeds, options).await
-    }
-
-    /// Like [`Client::connect_with`], with a login. It is sent only to servers that require one.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Refused`] also if the servers do not accept the login.
-    pub async fn connect_as(
-        login: Login,
-        seeds: impl IntoIterator<Item = impl Into<String>>,
-        options: Options,
-    ) -> Result<Self, Error> {
-        Self::connect_by(Access::default().login(login), seeds, options).await
-    }
-
-    /// Like [`Client::connect_with`], with a login and TLS, each if `access` has it.
-    ///
-    /// # Errors
-    ///
-    /// [`Error::Tls`] if a server is not trusted or speaks no TLS.
-    pub async fn connect_by(
-        access: Access,
-        seeds: impl IntoIterator<Item = impl Into<String>>,
-        options: Options,
-    ) -> Result<Self, Error> {
-        Self::start(seeds.into_iter().map(Into::into).collect(), options, access).await
-    }
-
-    async fn start(seeds: Vec<String>, options: Options, access: Access) -> Result<Self, Error> {
-        let access = Access { tls: access.tls.map(|tls| tls.for_cluster(&seeds)).transpose()?, ..access };
+impl ClientState {
+    fn new(seeds: Vec<String>, options: Options, access: Access) -> Self {
         let link_config = options.link(access);
         let refresh_signal = Arc::new(Notify::new());
-        let call_options =
-            CallOptions { level: None, deadline: options.deadline, retries_writes: false, names_servers: false };
-        let view = refresh::discover_initial(&seeds, &options, &link_config, &refresh_signal).await?;
-        let shared = Arc::new(ClientState {
+        let empty = ClusterView::of(Topology::of_any_node(&[]), &[], &link_config, &refresh_signal);
+
+        Self {
             budget: Mutex::new(RetryBucket::new(options.retries)),
             seeds,
             options,
             link_config,
-            view: ArcSwap::from_pointee(view),
+            view: ArcSwap::from_pointee(empty),
+            startup: watch::Sender::new(Startup::FirstAttempt),
             began: Instant::now(),
             calls: AtomicU64::new(0),
             retries: AtomicU64::new(0),
             refresh_signal,
             loads: Loads::default(),
-        });
-        tokio::spawn(refresh::run(Arc::downgrade(&shared), Arc::clone(&shared.refresh_signal)));
-        Ok(Self { shared, call_options })
+        }
     }
+}
 
+impl Client {
     /// Returns a handle whose reads and writes wait for this many replicas. memcached ignores the level. Gets with an
     /// explicit level are not merged into multi-gets.
     #[must_use]
@@ -184,6 +144,11 @@ impl Client {
     /// Returns a handle whose errors always name the server. [`Error::Connect`], [`Error::Broken`] and [`Error::Tls`]
     /// do so anyway, and a server's other errors are wrapped in [`Error::At`]. If no server is available, the error
     /// explains why connecting failed.
+    ///
+    /// [`Error::Connect`]: crate::Error::Connect
+    /// [`Error::Broken`]: crate::Error::Broken
+    /// [`Error::Tls`]: crate::Error::Tls
+    /// [`Error::At`]: crate::Error::At
     #[must_use]
     pub fn naming_servers(&self) -> Self {
         Self { call_options: CallOptions { names_servers: true, ..self.call_options }, ..self.clone() }

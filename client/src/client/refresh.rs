@@ -14,9 +14,8 @@ use tokio::time::{Instant, sleep_until};
 use super::ClientState;
 use super::options::Options;
 use super::view::ClusterView;
-use crate::error::Error;
 use crate::jitter::random_fraction;
-use crate::link::{AnswerValidator, Link, LinkConfig, LinkRequest};
+use crate::link::{AnswerValidator, Link, LinkRequest};
 use crate::topology::{DiscoveryParams, Topology, discover};
 use crate::wire::pipeline::Pipeline;
 
@@ -30,38 +29,18 @@ const INTERVAL_AFTER_FAILURE: Duration = Duration::from_secs(1);
 /// How many refreshes at that pace follow a failure.
 const REFRESHES_AFTER_FAILURE: u32 = 5;
 
-/// The first view, from the first seed that answers.
-pub(super) async fn discover_initial(
-    seeds: &[String],
+pub(super) fn discovery_params<'a>(
+    seeds: &'a [String],
     options: &Options,
-    config: &LinkConfig,
-    refresh_signal: &Arc<Notify>,
-) -> Result<ClusterView, Error> {
-    if seeds.is_empty() {
-        return Err(Error::NotSent("no server was named"));
-    }
-    let mut failure = Error::NotSent("no server was named");
-    let mut links = Vec::new();
-    for seed in seeds {
-        let link = Arc::new(Link::new(seed, config, refresh_signal));
-        match discover(&link, &discovery_params(seeds, options, None)).await {
-            Ok(topology) => {
-                links.push(link);
-                return Ok(ClusterView::of(topology, &links, config, refresh_signal));
-            }
-            Err(error) => failure = error,
-        }
-        links.push(link);
-    }
-    Err(failure)
-}
-
-fn discovery_params<'a>(seeds: &'a [String], options: &Options, before: Option<&'a Topology>) -> DiscoveryParams<'a> {
+    before: Option<&'a Topology>,
+) -> DiscoveryParams<'a> {
     DiscoveryParams { seeds, hash: options.hash, before, timeout: options.attempt.min(options.deadline) }
 }
 
 /// Runs until the last clone of the client is dropped. A link sends `refresh_signal` after a failure or a trial.
-pub(super) async fn run(client: Weak<ClientState>, refresh_signal: Arc<Notify>) {
+pub(super) async fn run(client: Weak<ClientState>) {
+    let Some(refresh_signal) = client.upgrade().map(|shared| Arc::clone(&shared.refresh_signal)) else { return };
+
     let mut round = 0;
     let mut quick_refreshes_left = 0;
     let mut refresh_at = None;
@@ -95,7 +74,7 @@ pub(super) async fn run(client: Weak<ClientState>, refresh_signal: Arc<Notify>) 
 }
 
 /// Returns 75% to 125% of `time`, so that clients that started together do not stay synchronised.
-fn jittered(time: Duration) -> Duration {
+pub(super) fn jittered(time: Duration) -> Duration {
     time.mul_f64(0.75 + random_fraction() / 2.0)
 }
 

@@ -7,10 +7,10 @@ use crate::transport::tls::Tls;
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), memring_client::Error> {
-/// use memring_client::{Access, Client, Login, Options};
+/// use memring_client::{Access, Connection, Limits, Login};
 ///
 /// let access = Access::default().login(Login::new("user", "password")?);
-/// let cache = Client::connect_by(access, ["cache.example:11211"], Options::default()).await?;
+/// let connection = Connection::open_by("cache.example:11211", Limits::default(), &access).await?;
 /// # Ok(())
 /// # }
 /// ```

@@ -24,9 +24,9 @@ use crate::transport::address::{socket_path, with_port};
 ///
 /// ```no_run
 /// # fn example() -> Result<(), memring_client::Error> {
-/// use memring_client::{Access, Tls};
+/// use memring_client::{Client, Tls};
 ///
-/// let access = Access::default().tls(Tls::with_ca("ca.crt")?.with_certificate("app.crt", "app.key")?);
+/// let builder = Client::builder().tls(Tls::with_ca("ca.crt")?.with_certificate("app.crt", "app.key")?);
 /// # Ok(())
 /// # }
 /// ```
