@@ -9,4 +9,5 @@ mod cache;
 mod canned_server;
 mod features;
 mod lazy;
+mod spans;
 mod tls;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::span::CallSpan;
 use super::view::ClusterView;
 use super::{Client, ClientState};
 use crate::error::Error;
@@ -24,6 +25,19 @@ impl Client {
     /// request.
     pub(super) async fn send<T>(
         &self,
+        span: CallSpan,
+        key: &[u8],
+        purpose: Purpose,
+        request: impl Fn() -> LinkRequest,
+        read: impl FnOnce(Answer) -> Option<T>,
+    ) -> Result<T, Error> {
+        let result = self.try_route(&span, key, purpose, request, read).await;
+        result.inspect_err(|error| span.on_error(error))
+    }
+
+    async fn try_route<T>(
+        &self,
+        span: &CallSpan,
         key: &[u8],
         purpose: Purpose,
         request: impl Fn() -> LinkRequest,
@@ -45,9 +59,12 @@ impl Client {
                 route = Route::of(&view.topology, &shared.options.zone, key, purpose);
                 continue;
             };
+
             let link = view.link(server).expect("an available server has a link");
-            match link.call(request(), call.attempt_deadline(), call.timeout).await {
+            let outcome = link.call(request(), call.attempt_deadline(), call.timeout).await;
+            match outcome.inspect_err(|error| span.on_failed_attempt(link.address(), error)) {
                 Ok(answer) => {
+                    span.on_answer(link.address());
                     return into_result(answer, read).map_err(|error| self.with_server(link.address(), error));
                 }
                 Err(error) if call.should_retry(shared, &error) => (failure, last_server) = (error, Some(server)),

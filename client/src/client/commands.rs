@@ -10,6 +10,7 @@ use memring_protocol::text::{Direction, StoreVerb, is_sendable_key};
 
 use super::Client;
 use super::attempts::{CallLimits, into_result};
+use super::span::CallSpan;
 use crate::error::Error;
 use crate::link::{AnswerValidator, LinkRequest};
 use crate::topology::routing::Purpose;
@@ -34,7 +35,8 @@ impl Client {
 
     async fn read(&self, key: &[u8], with_cas: bool) -> Result<Option<Value>, Error> {
         let request = self.read_request(key, with_cas)?;
-        self.send(key, Purpose::Read, request, only_value).await
+        let span = CallSpan::new(if with_cas { "gets" } else { "get" }, 1);
+        self.send(span, key, Purpose::Read, request, only_value).await
     }
 
     pub(super) fn read_request<'a>(
@@ -71,7 +73,8 @@ impl Client {
         flags: u32,
         exptime: i32,
     ) -> Result<(), Error> {
-        let stored = self.store(StoreVerb::Set, key.as_ref(), value.as_ref(), flags, exptime).await?;
+        let span = CallSpan::new("set", 1);
+        let stored = self.store(span, StoreVerb::Set, key.as_ref(), value.as_ref(), flags, exptime).await?;
         if stored == CasOutcome::Stored { Ok(()) } else { Err(Error::OutOfProtocol("a set was not stored".to_owned())) }
     }
 
@@ -99,7 +102,8 @@ impl Client {
         flags: u32,
         exptime: i32,
     ) -> Result<bool, Error> {
-        self.store(StoreVerb::Add, key.as_ref(), value.as_ref(), flags, exptime).await.map(is_stored)
+        let span = CallSpan::new("add", 1);
+        self.store(span, StoreVerb::Add, key.as_ref(), value.as_ref(), flags, exptime).await.map(is_stored)
     }
 
     /// Stores a value if the key has one. Returns whether it did.
@@ -110,17 +114,20 @@ impl Client {
         flags: u32,
         exptime: i32,
     ) -> Result<bool, Error> {
-        self.store(StoreVerb::Replace, key.as_ref(), value.as_ref(), flags, exptime).await.map(is_stored)
+        let span = CallSpan::new("replace", 1);
+        self.store(span, StoreVerb::Replace, key.as_ref(), value.as_ref(), flags, exptime).await.map(is_stored)
     }
 
     /// Adds bytes after the value. Returns false if there is no value, or no memory for them.
     pub async fn append(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool, Error> {
-        self.store(StoreVerb::Append, key.as_ref(), value.as_ref(), 0, 0).await.map(is_stored)
+        let span = CallSpan::new("append", 1);
+        self.store(span, StoreVerb::Append, key.as_ref(), value.as_ref(), 0, 0).await.map(is_stored)
     }
 
     /// Adds bytes before the value. Returns false if there is no value, or no memory for them.
     pub async fn prepend(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool, Error> {
-        self.store(StoreVerb::Prepend, key.as_ref(), value.as_ref(), 0, 0).await.map(is_stored)
+        let span = CallSpan::new("prepend", 1);
+        self.store(span, StoreVerb::Prepend, key.as_ref(), value.as_ref(), 0, 0).await.map(is_stored)
     }
 
     /// Stores a value if the item still has this cas token from [`Client::gets`].
@@ -132,11 +139,13 @@ impl Client {
         exptime: i32,
         cas: u64,
     ) -> Result<CasOutcome, Error> {
-        self.store(StoreVerb::Cas(cas), key.as_ref(), value.as_ref(), flags, exptime).await
+        let span = CallSpan::new("cas", 1);
+        self.store(span, StoreVerb::Cas(cas), key.as_ref(), value.as_ref(), flags, exptime).await
     }
 
     async fn store(
         &self,
+        span: CallSpan,
         verb: StoreVerb,
         key: &[u8],
         value: &[u8],
@@ -151,36 +160,44 @@ impl Client {
             Answer::Exists => Some(CasOutcome::Exists),
             _ => None,
         };
-        self.write(key, |request| request.store(verb, key, value, flags, exptime), is_valid, outcome).await
+        self.write(span, key, |request| request.store(verb, key, value, flags, exptime), is_valid, outcome).await
     }
 
     /// Adds to a number, modulo 2^64 (`incr`). Returns the sum, or `None` without an item.
     #[doc(alias = "incr")]
     pub async fn increase(&self, key: impl AsRef<[u8]>, delta: u64) -> Result<Option<u64>, Error> {
-        self.arithmetic(Direction::Increase, key.as_ref(), delta).await
+        self.arithmetic(CallSpan::new("increase", 1), Direction::Increase, key.as_ref(), delta).await
     }
 
     /// Subtracts from a number, down to 0 (`decr`). Returns the difference, or `None` without an item.
     #[doc(alias = "decr")]
     pub async fn decrease(&self, key: impl AsRef<[u8]>, delta: u64) -> Result<Option<u64>, Error> {
-        self.arithmetic(Direction::Decrease, key.as_ref(), delta).await
+        self.arithmetic(CallSpan::new("decrease", 1), Direction::Decrease, key.as_ref(), delta).await
     }
 
-    async fn arithmetic(&self, direction: Direction, key: &[u8], delta: u64) -> Result<Option<u64>, Error> {
+    async fn arithmetic(
+        &self,
+        span: CallSpan,
+        direction: Direction,
+        key: &[u8],
+        delta: u64,
+    ) -> Result<Option<u64>, Error> {
         let is_valid = |answer: &Answer| matches!(answer, Answer::Number(_) | Answer::NotFound);
         let number = |answer| match answer {
             Answer::Number(number) => Some(Some(number)),
             Answer::NotFound => Some(None),
             _ => None,
         };
-        self.write(key, |request| request.arithmetic(direction, key, delta), is_valid, number).await
+        self.write(span, key, |request| request.arithmetic(direction, key, delta), is_valid, number).await
     }
 
     /// Gives an item a new exptime. Returns whether there is one.
     pub async fn touch(&self, key: impl AsRef<[u8]>, exptime: i32) -> Result<bool, Error> {
         let is_valid = |answer: &Answer| matches!(answer, Answer::Touched | Answer::NotFound);
         let key = key.as_ref();
-        self.write(key, |request| request.touch(key, exptime), is_valid, |answer| Some(answer == Answer::Touched)).await
+        let span = CallSpan::new("touch", 1);
+        self.write(span, key, |request| request.touch(key, exptime), is_valid, |answer| Some(answer == Answer::Touched))
+            .await
     }
 
     /// Sets an item's TTL, counted from now. Returns whether the item exists.
@@ -192,11 +209,13 @@ impl Client {
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
         let is_valid = |answer: &Answer| matches!(answer, Answer::Deleted | Answer::NotFound);
         let key = key.as_ref();
-        self.write(key, |request| request.delete(key), is_valid, |answer| Some(answer == Answer::Deleted)).await
+        let span = CallSpan::new("delete", 1);
+        self.write(span, key, |request| request.delete(key), is_valid, |answer| Some(answer == Answer::Deleted)).await
     }
 
     async fn write<T>(
         &self,
+        span: CallSpan,
         key: &[u8],
         add: impl FnOnce(&mut Pipeline) -> Result<(), Error>,
         is_valid: fn(&Answer) -> bool,
@@ -204,15 +223,19 @@ impl Client {
     ) -> Result<T, Error> {
         let mut request = Pipeline::new();
         request.set_level(self.call_options.level);
-        add(&mut request)?;
+        add(&mut request).inspect_err(|error| span.on_error(error))?;
+
         let (bytes, expected) = request.into_only();
         if bytes.len() > self.shared.options.request_bytes_max {
             let bytes_max = self.shared.options.request_bytes_max;
-            return Err(Error::RequestTooLarge { bytes: bytes.len(), bytes_max });
+            let error = Error::RequestTooLarge { bytes: bytes.len(), bytes_max };
+            span.on_error(&error);
+            return Err(error);
         }
+
         let request =
             || LinkRequest::Encoded { bytes: bytes.clone(), expected, validator: AnswerValidator::If(is_valid) };
-        self.send(key, Purpose::Write, request, read).await
+        self.send(span, key, Purpose::Write, request, read).await
     }
 
     /// Removes everything, now or at an exptime. One node flushes an entire memring cluster; each memcached server gets
@@ -225,7 +248,7 @@ impl Client {
     pub async fn flush_all(&self, exptime: Option<i32>) -> Result<(), Error> {
         let mut request = Pipeline::new();
         request.flush_all(exptime);
-        self.flush(request).await
+        self.flush(CallSpan::new("flush_all", 0), request).await
     }
 
     /// Removes all items whose keys start with the prefix, at once and on all nodes.
@@ -237,21 +260,21 @@ impl Client {
     pub async fn flush_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<(), Error> {
         let mut request = Pipeline::new();
         request.flush_prefix(prefix.as_ref())?;
-        self.flush(request).await
+        self.flush(CallSpan::new("flush_prefix", 0), request).await
     }
 
-    async fn flush(&self, request: Pipeline) -> Result<(), Error> {
+    async fn flush(&self, span: CallSpan, request: Pipeline) -> Result<(), Error> {
         let (bytes, expected) = request.into_only();
         let is_valid = |answer: &Answer| *answer == Answer::Ok;
         let request =
             || LinkRequest::Encoded { bytes: bytes.clone(), expected, validator: AnswerValidator::If(is_valid) };
 
-        let (view, _) = self.begin_call(Purpose::Write).await?;
+        let (view, _) = self.begin_call(Purpose::Write).await.inspect_err(|error| span.on_error(error))?;
         if view.topology.is_one_cache() {
-            return self.send(b"", Purpose::Write, request, |_| Some(())).await;
+            return self.send(span, b"", Purpose::Write, request, |_| Some(())).await;
         }
 
-        for (server, flushed) in self.broadcast(request, |_| Some(())).await? {
+        for (server, flushed) in self.broadcast(span, request, |_| Some(())).await? {
             flushed.map_err(|error| self.with_server(&server, error))?;
         }
         Ok(())
@@ -275,16 +298,18 @@ impl Client {
             Answer::Stats(stats) => Some(stats),
             _ => Some(Vec::new()),
         };
-        self.broadcast(request, stats).await
+        self.broadcast(CallSpan::new("stats", 0), request, stats).await
     }
 
     /// Sends a request to every server with a known address, concurrently.
     async fn broadcast<T>(
         &self,
+        span: CallSpan,
         request: impl Fn() -> LinkRequest,
         read: impl Fn(Answer) -> Option<T>,
     ) -> Result<Vec<(String, Result<T, Error>)>, Error> {
-        let (view, CallLimits { deadline, timeout, .. }) = self.begin_call(Purpose::Write).await?;
+        let (view, CallLimits { deadline, timeout, .. }) =
+            self.begin_call(Purpose::Write).await.inspect_err(|error| span.on_error(error))?;
 
         let mut pending = Vec::new();
         for link in view.links() {
@@ -298,6 +323,10 @@ impl Client {
                 Err(error) => Err(error),
             };
             answers.push((address, answer.and_then(|answer| into_result(answer, &read))));
+        }
+
+        if let Some(error) = answers.iter().find_map(|(_, answer)| answer.as_ref().err()) {
+            span.on_error(error);
         }
         Ok(answers)
     }

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::Client;
+use super::span::CallSpan;
 use crate::error::Error;
 use crate::link::{AnswerValidator, LinkRequest};
 use crate::topology::routing::Purpose;
@@ -160,7 +161,7 @@ impl Client {
             Answer::Leased(lease) => Some(lease),
             _ => None,
         };
-        self.send(key, Purpose::Write, request, leased).await
+        self.send(CallSpan::new("lease", 1), key, Purpose::Write, request, leased).await
     }
 
     async fn release(&self, key: &[u8], cas: u64, how: Release) -> Result<(), Error> {
@@ -171,6 +172,6 @@ impl Client {
         let is_valid = |answer: &Answer| matches!(answer, Answer::Deleted | Answer::NotFound | Answer::Exists);
         let request =
             || LinkRequest::Encoded { bytes: bytes.clone(), expected, validator: AnswerValidator::If(is_valid) };
-        self.send(key, Purpose::Write, request, |_| Some(())).await
+        self.send(CallSpan::new("release", 1), key, Purpose::Write, request, |_| Some(())).await
     }
 }

@@ -10,6 +10,7 @@ use memring_protocol::text::is_sendable_key;
 
 use super::Client;
 use super::attempts::{CallLimits, NO_SERVER, allows_second_round, into_result};
+use super::span::CallSpan;
 use super::view::ClusterView;
 use crate::error::Error;
 use crate::link::{BATCH_KEYS_MAX, LinkRequest};
@@ -38,15 +39,22 @@ impl Client {
     ///
     /// If some keys could not be read. The error has the values of the others.
     pub async fn get_many<K: AsRef<[u8]>>(&self, keys: &[K]) -> Result<Vec<Option<Value>>, ManyError> {
-        self.read_many(keys, false).await
+        let span = CallSpan::new("get_many", keys.len());
+        self.read_many(&span, keys, false).await.inspect_err(|error| span.on_error(&error.source))
     }
 
     /// Like [`Client::get_many`], with cas tokens.
     pub async fn gets_many<K: AsRef<[u8]>>(&self, keys: &[K]) -> Result<Vec<Option<Value>>, ManyError> {
-        self.read_many(keys, true).await
+        let span = CallSpan::new("gets_many", keys.len());
+        self.read_many(&span, keys, true).await.inspect_err(|error| span.on_error(&error.source))
     }
 
-    async fn read_many<K: AsRef<[u8]>>(&self, keys: &[K], with_cas: bool) -> Result<Vec<Option<Value>>, ManyError> {
+    async fn read_many<K: AsRef<[u8]>>(
+        &self,
+        span: &CallSpan,
+        keys: &[K],
+        with_cas: bool,
+    ) -> Result<Vec<Option<Value>>, ManyError> {
         let mut values = vec![None; keys.len()];
         if keys.iter().any(|key| !is_sendable_key(key.as_ref())) {
             return Err(ManyError { values, unread: (0..keys.len()).collect(), source: Error::InvalidKey });
@@ -82,6 +90,7 @@ impl Client {
                 match outcome {
                     Ok(found) => assign_values(keys, &group, found, &mut values),
                     Err(error) => {
+                        span.on_failed_attempt(&view.topology.servers()[server].address, &error);
                         let retries = call.should_retry(shared, &error);
                         (failure, last_server) = (error, Some(server));
                         if retries {

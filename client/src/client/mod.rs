@@ -16,6 +16,7 @@ pub(crate) mod load;
 pub(crate) mod many;
 pub(crate) mod options;
 mod refresh;
+mod span;
 mod startup;
 #[cfg(feature = "json")]
 pub(crate) mod typed;
