@@ -16,6 +16,7 @@ mod binary_only;
 mod blocked_log;
 mod busiest;
 mod certs;
+mod client_calls;
 mod commit;
 mod completions;
 mod connection_order;

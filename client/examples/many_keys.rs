@@ -2,17 +2,18 @@
 //!
 //! `cargo run --package memring-client --example many_keys 127.0.0.1:11211`
 
+use std::error::Error;
 use std::time::Duration;
 
-use memring_client::{Client, Error, Level};
+use memring_client::{Client, Level};
 
 /// Stores a hundred values, and reads them together with a missing key.
-pub(crate) async fn run(server: &str) -> Result<(), Error> {
+pub(crate) async fn run(server: &str) -> Result<(), Box<dyn Error>> {
     let cache = Client::builder().servers([server]).connect().await?;
     let mut keys: Vec<String> = (0..100).map(|number| format!("chunk-{number}")).collect();
-    for key in &keys {
-        cache.set_for(key, format!("the value of {key}"), Duration::from_secs(60)).await?;
-    }
+    let items: Vec<_> = keys.iter().map(|key| (key, format!("the value of {key}"))).collect();
+    cache.set_many(&items, Duration::from_secs(60)).await?;
+
     keys.push("never-stored".to_owned());
     // Level one reads one copy of each key. This suits values that never change.
     let values = match cache.at(Level::One).get_many(&keys).await {
@@ -31,6 +32,6 @@ pub(crate) async fn run(server: &str) -> Result<(), Error> {
 
 #[tokio::main(flavor = "current_thread")]
 #[allow(dead_code, reason = "a test runs `run` on a node of its own")]
-async fn main() -> Result<(), Error> {
+async fn main() -> Result<(), Box<dyn Error>> {
     run(&std::env::args().nth(1).unwrap_or_else(|| "127.0.0.1:11211".to_owned())).await
 }

@@ -51,6 +51,7 @@ mod wire;
 struct Readme;
 
 pub use client::Client;
+pub use client::batch::BatchError;
 pub use client::budget::RetryBudget;
 pub use client::builder::ClientBuilder;
 pub use client::load::Loading;

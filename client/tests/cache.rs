@@ -413,3 +413,88 @@ async fn invalid_requests_and_unreachable_servers_fail_at_once() {
     assert_eq!(stats.len(), 1);
     assert_eq!(stats[0].1.as_ref().unwrap()[0], ("pid".to_owned(), "1".to_owned()));
 }
+
+/// Fifty items for each server, in the order of the servers.
+fn items_of(client: &Client, servers: &[StandIn]) -> Vec<(String, &'static str)> {
+    let keys = servers.iter().flat_map(|server| keys_of(&client.topology(), server.address, 50));
+    keys.map(|key| (key, "1")).collect()
+}
+
+#[tokio::test]
+async fn a_batch_reaches_all_servers_before_any_has_answered() {
+    let (servers, client) = ring(3, Options { refresh: Duration::from_secs(3600), ..options() }).await;
+    let items = items_of(&client, &servers);
+    let keys: Vec<_> = items.iter().map(|(key, _)| key).collect();
+    servers.iter().for_each(|server| server.change(|nature| nature.is_silent = true));
+
+    let has_all = |server: &StandIn| server.lines("set").len() == 50 && server.lines("delete").len() == 50;
+    tokio::select! {
+        result = client.set_many(&items, Duration::MAX) => panic!("{result:?}"),
+        result = client.delete_many(&keys) => panic!("{result:?}"),
+        () = eventually("all are sent", async || servers.iter().all(has_all)) => {}
+    }
+}
+
+#[tokio::test]
+async fn a_batch_repeats_writes_in_doubt_only_if_the_caller_allows_it() {
+    let (servers, client) = ring(3, options()).await;
+    let items = items_of(&client, &servers);
+
+    servers[0].change(|nature| nature.closes_on_write = true);
+    let batch = client.set_many(&items, Duration::MAX).await.unwrap_err();
+    for (index, error) in batch.failures() {
+        assert!(index < 50 && error.may_have_been_applied(), "{index}: {error}");
+    }
+    for ((key, _), result) in items.iter().zip(&batch.results) {
+        assert_eq!(servers.iter().any(|server| server.has(key)), result.is_ok(), "{key}");
+    }
+
+    servers[0].change(|nature| nature.closes_on_write = true);
+    client.retrying_writes().set_many(&items, Duration::MAX).await.unwrap();
+    assert!(items.iter().all(|(key, _)| servers.iter().any(|server| server.has(key))));
+}
+
+#[tokio::test]
+async fn a_batch_may_be_larger_than_the_queues() {
+    let (servers, client) = ring(3, Options { requests_max: 4, ..options() }).await;
+    let items = items_of(&client, &servers);
+    client.set_many(&items[..100], Duration::MAX).await.unwrap();
+
+    let keys: Vec<_> = items.iter().map(|(key, _)| key).collect();
+    assert_eq!(client.delete_many(&keys).await.unwrap(), [[true; 50], [true; 50], [false; 50]].concat());
+}
+
+#[tokio::test]
+async fn a_large_batch_does_not_fill_the_queue_ahead_of_other_callers() {
+    for (value_bytes, in_flight) in [(1, 1000), (1_000_000, 8)] {
+        let (servers, client) = ring(1, Options { refresh: Duration::from_secs(3600), ..options() }).await;
+        let server = &servers[0];
+        server.change(|nature| nature.is_silent = true);
+
+        let value = vec![0; value_bytes];
+        let items: Vec<_> = (0..2 * in_flight).map(|number| (number.to_string(), &value)).collect();
+        let other_call = async {
+            eventually("the batch is sent", async || server.lines("set").len() >= in_flight).await;
+            client.delete("other").await
+        };
+
+        tokio::select! {
+            result = client.set_many(&items, Duration::MAX) => panic!("{result:?}"),
+            result = other_call => panic!("{result:?}"),
+            () = eventually("the other call arrives", async || !server.lines("delete").is_empty()) => {}
+        }
+        assert_eq!(server.lines("set").len(), in_flight);
+    }
+}
+
+#[cfg(feature = "json")]
+#[tokio::test]
+async fn typed_values_of_a_failed_server_are_errors_and_not_misses() {
+    let (servers, client) = ring(3, options()).await;
+    let items = items_of(&client, &servers);
+    client.set_many(&items, Duration::MAX).await.unwrap();
+
+    servers[0].change(|nature| nature.says = Some("SERVER_ERROR busy\r\n"));
+    let results = client.typed::<u8>().get_many(&["", &items[50].0, &items[0].0]).await.unwrap_err().results;
+    assert!(matches!(results[..], [Err(Error::InvalidKey), Ok(Some(1)), Err(Error::Failed(_))]), "{results:?}");
+}

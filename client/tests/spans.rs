@@ -26,6 +26,7 @@ async fn spans_name_commands_servers_and_errors_but_no_keys_or_values() {
 
     client.set_for("secret", "secret", long).instrument(tracing::info_span!("request")).await.unwrap();
     client.get_many(&["secret", "secret-2"]).await.unwrap();
+    client.set_many(&[("secret", "secret"), ("secret 2", "secret")], long).await.unwrap_err();
     server.change(|nature| nature.says = Some("secret\r\n"));
     assert!(client.get("secret").await.unwrap_err().to_string().contains("secret"));
 
@@ -35,6 +36,7 @@ async fn spans_name_commands_servers_and_errors_but_no_keys_or_values() {
         &format!("request:memring{{command=set keys=1 server={}}}: memring_client: close", server.address),
         &format!("attempt failed server={} error=OutOfProtocol", server.address),
         "{command=get_many keys=2}",
+        "{command=set_many keys=2 error=InvalidKey}",
         "{command=get keys=1 error=OutOfProtocol}",
     ] {
         assert!(log.contains(expected), "{expected}: {log}");

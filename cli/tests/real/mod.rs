@@ -65,7 +65,7 @@ pub(crate) fn runtime() -> tokio::runtime::Runtime {
 }
 
 /// How long a test waits for what takes moments.
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Polls until there is a result, and panics on timeout.
 pub(crate) fn eventually<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {

@@ -33,6 +33,22 @@ impl Client {
         self.read(key.as_ref(), true).await
     }
 
+    /// The value of a key with its cas token, if there is one, which gets this TTL. It is retried like a write.
+    #[doc(alias = "gat")]
+    pub async fn get_and_touch(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Result<Option<Value>, Error> {
+        let key = key.as_ref();
+        let mut request = Pipeline::new();
+        request.set_level(self.call_options.level);
+        request.get_and_touch(exptime(ttl), &[key], true)?;
+
+        let (bytes, expected) = request.into_only();
+        let request = || {
+            let validator = AnswerValidator::ValueOf(Bytes::copy_from_slice(key));
+            LinkRequest::Encoded { bytes: bytes.clone(), expected, validator }
+        };
+        self.send(CallSpan::new("get_and_touch", 1), key, Purpose::Write, request, only_value).await
+    }
+
     async fn read(&self, key: &[u8], with_cas: bool) -> Result<Option<Value>, Error> {
         let request = self.read_request(key, with_cas)?;
         let span = CallSpan::new(if with_cas { "gets" } else { "get" }, 1);
@@ -73,8 +89,18 @@ impl Client {
         flags: u32,
         exptime: i32,
     ) -> Result<(), Error> {
-        let span = CallSpan::new("set", 1);
-        let stored = self.store(span, StoreVerb::Set, key.as_ref(), value.as_ref(), flags, exptime).await?;
+        self.set_in(CallSpan::new("set", 1), key.as_ref(), value.as_ref(), flags, exptime).await
+    }
+
+    pub(super) async fn set_in(
+        &self,
+        span: CallSpan,
+        key: &[u8],
+        value: &[u8],
+        flags: u32,
+        exptime: i32,
+    ) -> Result<(), Error> {
+        let stored = self.store(span, StoreVerb::Set, key, value, flags, exptime).await?;
         if stored == CasOutcome::Stored { Ok(()) } else { Err(Error::OutOfProtocol("a set was not stored".to_owned())) }
     }
 
@@ -92,6 +118,27 @@ impl Client {
     /// Stores a value with this TTL if the key has none. Returns whether it did.
     pub async fn add_for(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>, ttl: Duration) -> Result<bool, Error> {
         self.add(key, value, 0, exptime(ttl)).await
+    }
+
+    /// Stores a value with this TTL if the key has one. Returns whether it did.
+    pub async fn replace_for(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> Result<bool, Error> {
+        self.replace(key, value, 0, exptime(ttl)).await
+    }
+
+    /// Stores a value with this TTL if the item still has this cas token from [`Client::gets`].
+    pub async fn cas_for(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        ttl: Duration,
+        cas: u64,
+    ) -> Result<CasOutcome, Error> {
+        self.cas(key, value, 0, exptime(ttl), cas).await
     }
 
     /// Stores a value if the key has none. Returns whether it did.
@@ -164,13 +211,13 @@ impl Client {
     }
 
     /// Adds to a number, modulo 2^64 (`incr`). Returns the sum, or `None` without an item.
-    #[doc(alias = "incr")]
+    #[doc(alias("incr", "increment"))]
     pub async fn increase(&self, key: impl AsRef<[u8]>, delta: u64) -> Result<Option<u64>, Error> {
         self.arithmetic(CallSpan::new("increase", 1), Direction::Increase, key.as_ref(), delta).await
     }
 
     /// Subtracts from a number, down to 0 (`decr`). Returns the difference, or `None` without an item.
-    #[doc(alias = "decr")]
+    #[doc(alias("decr", "decrement"))]
     pub async fn decrease(&self, key: impl AsRef<[u8]>, delta: u64) -> Result<Option<u64>, Error> {
         self.arithmetic(CallSpan::new("decrease", 1), Direction::Decrease, key.as_ref(), delta).await
     }
@@ -207,9 +254,11 @@ impl Client {
 
     /// Removes an item. Returns whether there was one.
     pub async fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool, Error> {
+        self.delete_in(CallSpan::new("delete", 1), key.as_ref()).await
+    }
+
+    pub(super) async fn delete_in(&self, span: CallSpan, key: &[u8]) -> Result<bool, Error> {
         let is_valid = |answer: &Answer| matches!(answer, Answer::Deleted | Answer::NotFound);
-        let key = key.as_ref();
-        let span = CallSpan::new("delete", 1);
         self.write(span, key, |request| request.delete(key), is_valid, |answer| Some(answer == Answer::Deleted)).await
     }
 

@@ -3,11 +3,12 @@
 //! It combines routing (`topology`, `routing`) and connections (`link`) into calls with deadlines.
 //!
 //! ```text
-//! typed ── load ── lease ── commands, many ── attempts ── routing ── link
+//! typed ── batch, load ── lease ── commands, many ── attempts ── routing ── link
 //! builder ── startup ── refresh: the topology, and trials of failed servers
 //! ```
 
 mod attempts;
+pub(crate) mod batch;
 pub(crate) mod budget;
 pub(crate) mod builder;
 mod commands;

@@ -16,6 +16,11 @@ impl CallSpan {
         Self(debug_span!(target: TARGET, "memring", command, keys, server = Empty, error = Empty))
     }
 
+    /// For a key of a batch, which has one span as a whole.
+    pub(super) fn none() -> Self {
+        Self(Span::none())
+    }
+
     /// Records the server that has answered.
     pub(super) fn on_answer(&self, server: &str) {
         self.0.record("server", server);

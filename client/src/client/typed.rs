@@ -6,13 +6,18 @@ use std::marker::PhantomData;
 use std::time::Duration;
 
 use bytes::Bytes;
+use memring_protocol::text::is_sendable_key;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Client;
+use super::batch::{BatchError, Write};
 use super::load::Loading;
+use super::many::ManyError;
+use super::span::CallSpan;
 use crate::error::Error;
 use crate::wire::answer::Value;
+use crate::wire::exptime::exptime;
 
 /// The maximum length of an error's reason, which may quote the stored value.
 const REASON_CHARS_MAX: usize = 200;
@@ -56,15 +61,63 @@ impl<T: Serialize + DeserializeOwned> Typed<T> {
         self.cache.get(key).await?.map(|value| value.json()).transpose()
     }
 
-    /// Stores a value for so long, as [`exptime`](crate::exptime) counts it.
+    /// Like [`Typed::get`], and gives the item this TTL.
+    pub async fn get_and_touch(&self, key: impl AsRef<[u8]>, ttl: Duration) -> Result<Option<T>, Error> {
+        self.cache.get_and_touch(key, ttl).await?.map(|value| value.json()).transpose()
+    }
+
+    /// Returns the values in the order of the keys, with `None` for a miss.
+    ///
+    /// # Errors
+    ///
+    /// If a key is invalid or could not be read, or its value is not a `T`. The error has the values of the others.
+    pub async fn get_many<K: AsRef<[u8]>>(&self, keys: &[K]) -> Result<Vec<Option<T>>, BatchError<Option<T>>> {
+        // One invalid key would fail all keys of `Client::get_many`.
+        let valid: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).filter(|key| is_sendable_key(key)).collect();
+        let read = match self.cache.get_many(&valid).await {
+            Ok(values) => values.into_iter().map(Ok).collect(),
+            Err(error) => results_of(error),
+        };
+
+        let mut read = read.into_iter();
+        let results = keys.iter().map(|key| {
+            if !is_sendable_key(key.as_ref()) {
+                return Err(Error::InvalidKey);
+            }
+            read.next().expect("each valid key has a result")?.map(|value| value.json()).transpose()
+        });
+        BatchError::check(results.collect())
+    }
+
+    /// Stores a value for so long, as [`exptime`] counts it.
     ///
     /// # Errors
     ///
     /// [`Error::Json`] also if JSON cannot express the value, such as a map whose keys are structs.
     pub async fn set(&self, key: impl AsRef<[u8]>, value: &T, ttl: Duration) -> Result<(), Error> {
         let key = key.as_ref();
-        let json = serde_json::to_vec(value).map_err(|error| json_error(key, "cannot be JSON", &error))?;
+        let json = to_json(key, value)?;
         self.cache.set_for(key, json, ttl).await
+    }
+
+    /// Stores values for so long: [`Client::set_many`] for a `T`.
+    ///
+    /// # Errors
+    ///
+    /// If any key has failed as in [`Typed::set`]. The others are stored.
+    pub async fn set_many<K: AsRef<[u8]>>(&self, items: &[(K, T)], ttl: Duration) -> Result<(), BatchError<()>> {
+        let keys: Vec<&[u8]> = items.iter().map(|(key, _)| key.as_ref()).collect();
+        let exptime = exptime(ttl);
+
+        let set = |index: usize| {
+            let key = keys[index];
+            let json = to_json(key, &items[index].1);
+            Write {
+                value_bytes: json.as_ref().map_or(0, Vec::len),
+                future: async move { self.cache.set_in(CallSpan::none(), key, &json?, 0, exptime).await },
+            }
+        };
+        self.cache.write_batch("set_many", &keys, set).await.map(drop)
     }
 
     /// The value of a key, or what `load` returns, which is then stored: [`Client::get_or_load`] for a `T`. A stored value of
@@ -99,6 +152,18 @@ impl Value {
         let not = || format!("not a {}", type_name::<T>());
         serde_json::from_slice(&self.bytes).map_err(|error| json_error(&self.key, &not(), &error))
     }
+}
+
+fn results_of(error: ManyError) -> Vec<Result<Option<Value>, Error>> {
+    let mut results: Vec<_> = error.values.into_iter().map(Ok).collect();
+    for index in error.unread {
+        results[index] = Err(error.source.duplicate());
+    }
+    results
+}
+
+fn to_json(key: &[u8], value: &impl Serialize) -> Result<Vec<u8>, Error> {
+    serde_json::to_vec(value).map_err(|error| json_error(key, "cannot be JSON", &error))
 }
 
 fn json_error(key: &[u8], what: &str, error: &serde_json::Error) -> Error {
