@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs, once, what the tests need beyond Rust: scripts/install-tools.sh
-# [clients|fuzzing|counting|memcached|memcached-tls|charts|debian-memcached|nutcracker|redis|valkey|prometheus|tracing|faults|survive|container|packages|
+# [clients|fuzzing|counting|memcached|memcached-tls|charts|debian-memcached|nutcracker|redis|valkey|prometheus|tracing|faults|survive|container|packages|lintian|
 # dskit|licences|browser|qemu|terminal|linters|kubernetes|semver|interface|helm|java|arm|musl|macos]…, by default the first five.
 #   clients  libmemcached, its tools and a C compiler, php-memcached, iproute2, Node where there is none (Debian),
 #            Dalli, and the caches of Rails and Symfony (Debian), pymemcache, pylibmc, python-binary-memcached and PyYAML (PyPI, in a
@@ -24,6 +24,7 @@
 #            Go as above, and the linearizability checker of tests/porcupine
 #   container  pgrep, strip, iproute2 and util-linux (Debian)
 #   packages cargo-deb (crates.io), which makes the Debian package
+#   lintian  lintian (Debian), which checks that package
 #   dskit    the program around grafana/dskit's cache client (Go, as above; wants survive too)
 #   survive  pymemcache, matplotlib and PyYAML (PyPI, in another venv), Go as above, and the load of scripts/survive.sh
 #   licences cargo-deny: from conda-forge where micromamba is there, else built (crates.io), which takes minutes
@@ -139,6 +140,9 @@ install_debian() {
     for package in libgpgme11 libdevmapper1.02.1 libseccomp2; do
       dpkg -s "$package" >/dev/null 2>&1 || missing+=("$package")
     done
+  fi
+  if wants lintian; then
+    command -v lintian >/dev/null || missing+=(lintian)
   fi
   if wants tracing; then
     command -v strace >/dev/null || missing+=(strace)
@@ -535,7 +539,7 @@ install_rust_components() {
 
 for part in $parts; do
   case $part in
-    clients | fuzzing | counting | memcached | memcached-tls | charts | debian-memcached | nutcracker | redis | valkey | prometheus | tracing | faults | survive | container | packages | dskit | licences | browser | qemu | terminal | linters | kubernetes | semver | interface | helm | java | arm | musl | macos) ;;
+    clients | fuzzing | counting | memcached | memcached-tls | charts | debian-memcached | nutcracker | redis | valkey | prometheus | tracing | faults | survive | container | packages | lintian | dskit | licences | browser | qemu | terminal | linters | kubernetes | semver | interface | helm | java | arm | musl | macos) ;;
     *)
       echo "install-tools: unknown part $part: see the head of scripts/install-tools.sh" >&2
       exit 2

@@ -3,7 +3,7 @@
 # folder of its own and run there. MEMRING_BIN names another binary.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-scripts/install-tools.sh packages tracing
+scripts/install-tools.sh packages tracing lintian
 if [ -z "${MEMRING_BIN:-}" ]; then
   cargo build --profile dist --locked --quiet --package memring
   MEMRING_BIN=${CARGO_TARGET_DIR:-target}/dist/memring
@@ -52,6 +52,21 @@ sorts_by_version() {
   if [[ $version == *-* ]]; then relation=lt; fi
 
   dpkg --compare-versions "$(dpkg-deb --field "$1" Version)" "$relation" "${version%%-*}-1"
+}
+
+# The package's own postrm would also change this machine's systemd, so the test runs the part that is ours.
+only_a_purge_removes_items() {
+  local root=$work/purged action
+  mkdir -p "$root/var/lib/private/"{memring,other}
+  ln -s private/memring "$root/var/lib/memring"
+  touch "$root/var/lib/memring/items"
+
+  for action in upgrade remove purge; do
+    [ -e "$root/var/lib/memring/items" ] && DPKG_ROOT=$root deploy/debian/postrm "$action" || return 1
+  done
+
+  [ -z "$(find "$root/var" -name memring)" ] && [ -d "$root/var/lib/private/other" ] &&
+    dpkg-deb --info "$work/memring.deb" postrm | grep /var/lib/private/memring
 }
 
 # system_calls NAME…: these, with the members of groups (@…) in their place.
@@ -109,6 +124,8 @@ check "the package has binary, unit, configuration, licences, manual and complet
   usr/lib/systemd/system/memring.service etc/memring/memring.toml usr/share/doc/memring/copyright usr/share/doc/memring/README.md \
   usr/share/man/man1/memring.1* usr/share/bash-completion/completions/memring usr/share/zsh/vendor-completions/_memring \
   usr/share/fish/vendor_completions.d/memring.fish"
+check "lintian has no error or warning" lintian --fail-on error,warning "$work/memring.deb"
+check "only a purge removes the saved items" only_a_purge_removes_items
 check "a release is newer than what is built before it" sorts_by_version "$work/memring.deb"
 check "the package's node serves by its configuration" serves "$work/unpacked/usr/bin/memring" "$work/unpacked/etc/memring/memring.toml"
 check "it takes memcached's name for no other package" bash -c "! ls '$work/unpacked/usr/bin/memcached' 2>/dev/null"
