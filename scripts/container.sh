@@ -84,7 +84,7 @@ client.sendall(b"get k\r\n")
 print(receiver.accept()[0].recv(2).hex())'
 }
 
-scripts/image.py "$MEMRING_BIN" "$work/image.tar"
+scripts/image.py "$MEMRING_BIN" "$work/image.tar" 2>"$work/warnings" || { cat "$work/warnings" >&2; exit 1; }
 tar --extract --file "$work/image.tar" --directory "$work"
 layer=$(python3 -c 'import json, sys; print(json.load(sys.stdin)[0]["Layers"][0])' <"$work/manifest.json")
 mkdir -m 0755 "$root"
@@ -93,6 +93,9 @@ echo "container: $(du --summarize --apparent-size --block-size=1M "$root" | cut 
 check "the image has no shell" "" find "$root" -name sh
 check "only pgrep, memring and its link can be run" "memcached memring pgrep" \
   bash -c "find '$root'/usr/local/bin '$root'/usr/bin ! -type d -printf '%f\n' | sort | tr '\n' ' ' | sed 's/ \$//'"
+check "it has the licences of memring, its crates, pgrep, the C library and the CAs" "" \
+  find "$root"/usr/share/{doc/memring/{LICENSE-MIT,third-party-licences.txt},doc/{procps,libc6,ca-certificates}/copyright,common-licenses/LGPL-2.1} -empty
+check "no licence is missing" "" grep "^licences:" "$work/warnings"
 
 # A chart's arguments as they are.
 start /usr/local/bin/memcached "-m 64" --extended=modern,track_sizes,ext_path=/data/file:9G,ext_wbuf_size=16 "-I 5m" \

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Assembles the root file system of the container image: rootfs.sh BINARY DIRECTORY
 # It contains the binary under the names memring and memcached, pgrep (for the liveness probes of some charts), the libraries
-# of both, CA certificates, and a user. It has no shell.
+# of both, CA certificates, the licences of all these, and a user. It has no shell.
 # The Containerfile and the tests must add nothing, so that they use the same files.
 set -euo pipefail
 # The order of the certificates must not depend on the locale.
@@ -42,6 +42,9 @@ done | sort --unique | while read -r library; do
   install -D -m 0755 "$library" "$root$library"
 done
 ca_certificates >"$root/etc/ssl/certs/ca-certificates.crt"
+mapfile -t libraries < <(find "$root" -type f -name '*.so*' -printf '/%P\n')
+cas=(/usr/share/ca-certificates/mozilla/*.crt)
+"$(dirname "$0")/licences.sh" "$root" "$(command -v pgrep)" "${libraries[@]}" "${cas[0]}"
 # Files that glibc reads to look up host names and users.
 printf 'hosts: files dns\n' >"$root/etc/nsswitch.conf"
 printf 'root:x:0:0::/:/nologin\nmemcache:x:11211:11211::/:/nologin\n' >"$root/etc/passwd"
