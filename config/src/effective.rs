@@ -125,6 +125,9 @@ impl fmt::Display for EffectiveConfig {
             if let Some(cold) = namespace.cold_replicas {
                 writeln!(f, "cold_replicas = {cold}")?;
             }
+            if let Some(eviction) = namespace.eviction {
+                writeln!(f, "eviction = \"{eviction}\"")?;
+            }
         }
         self.limits.iter().try_for_each(|limit| write_limit(f, limit))
     }

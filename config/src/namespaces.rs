@@ -1,4 +1,4 @@
-//! Consistency levels, memory shares and cold replicas by key prefix: the `[[namespace]]` tables of the configuration file.
+//! Levels, memory shares, cold replicas and eviction by key prefix: the `[[namespace]]` tables of the configuration file.
 
 use memring_engine::state::{MemoryPortion, Namespace};
 use memring_protocol::key::KEY_BYTES_MAX;
@@ -29,6 +29,7 @@ fn namespace(value: toml::Value) -> Result<Namespace, String> {
     let prefix = take("prefix")?.ok_or("namespace: the prefix is missing")?;
     let (read, write, min, max) = (take("read")?, take("write")?, take("memory_min")?, take("memory_max")?);
     let cold = take("cold_replicas")?;
+    let eviction = take("eviction")?;
     if prefix.is_empty() || prefix.len() > KEY_BYTES_MAX || prefix.contains(' ') {
         return Err(format!("namespace: prefix = {prefix:?}: expected a key prefix of 1 to 250 bytes without spaces"));
     }
@@ -44,6 +45,7 @@ fn namespace(value: toml::Value) -> Result<Namespace, String> {
         let count = text.parse().ok().filter(|count| *count > 0);
         count.ok_or_else(|| wrong("cold_replicas", &text, &"expected a number from 1 to that of the replicas"))
     };
+    let policy = |text: String| text.parse().map_err(|error| wrong("eviction", &text, &error));
     let namespace = Namespace {
         prefix: prefix.clone().into_bytes(),
         read: level("read", read)?,
@@ -51,6 +53,7 @@ fn namespace(value: toml::Value) -> Result<Namespace, String> {
         memory_min: memory("memory_min", min)?,
         memory_max: memory("memory_max", max)?,
         cold_replicas: cold.map(count).transpose()?,
+        eviction: eviction.map(policy).transpose()?,
     };
     match table.keys().next() {
         Some(unknown) => Err(format!("namespace {prefix:?}: unknown key {unknown}")),
@@ -120,6 +123,7 @@ mod tests {
         let expected = "expected a size such as 512m or 2g, or 0% to 100% of the memory limit";
         for (keys, error) in [
             ("memory_min = '101%'", format!("namespace \"a\": memory_min = 101%: {expected}")),
+            ("eviction = 'lfu'", "namespace \"a\": eviction = lfu: expected lru or adaptive".into()),
             ("memory_min = 0.5", format!("namespace \"a\": memory_min = 0.5: {expected}")),
             ("memory_max = 'half'", format!("namespace \"a\": memory_max = half: {expected}")),
             (

@@ -59,7 +59,8 @@ const HEADINGS: &[(&str, &[&str])] = &[
         "idle-timeout", "spread-connections",
     ]),
     ("Memory and disks", &[
-        "memory-limit", "max-item-size", "disable-evictions", "data-dir", "disk", "disk-min-value", "disk-threads",
+        "memory-limit", "max-item-size", "eviction", "disable-evictions", "data-dir", "disk", "disk-min-value",
+        "disk-threads",
     ]),
     ("Cluster", &[
         "name", "join", "expect", "cluster-name", "zone", "machine", "weight", "peer-port", "peer-listen",
@@ -102,6 +103,9 @@ pub(crate) const OPTIONS: &[OptionSpec] = &[
     option("max-item-size", Some('I'), Value("SIZE"), "10k",
         "Largest item (key and value); up to 1024m and half of the memory limit",
         |c, t| put(&mut c.engine.store.item_bytes_max, size(t, 1, 1024, ITEM_MAX))),
+    option("eviction", None, Value("POLICY"), "lru; adaptive with fewer --cold-replicas",
+        "What a full cache evicts: lru, or adaptive, which has more hits but is only for items that can be fetched again",
+        |c, t| put(&mut c.engine.eviction, t.parse().map(Some).map_err(str::to_owned))),
     option("disable-evictions", Some('M'), Switch, "", "Return an error when memory is full, instead of evicting items",
         |c, t| put(&mut c.engine.store.evict, boolean(t).map(Not::not))),
     option("conn-limit", Some('c'), Value("NUMBER"), "16384", "Maximum number of client connections",

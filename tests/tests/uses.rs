@@ -1,6 +1,7 @@
 //! What applications use stays in a full cluster, on all its replicas.
 
 use memring_engine::report::reads_and_store_stats;
+use memring_engine::store::Eviction;
 use memring_protocol::text::Response;
 use memring_tests::sim::steps::{ALL, millis};
 use memring_tests::sim::{Cluster, ClusterOptions};
@@ -35,9 +36,13 @@ fn is_hit(cluster: &mut Cluster, node: usize, key: &str, level: &str) -> bool {
     cluster.meta(node, &format!("mg {key} v L{level}")).expect("an answer and no error").value.is_some()
 }
 
+fn adaptive() -> ClusterOptions {
+    ClusterOptions { adjust: |settings| settings.eviction = Some(Eviction::Adaptive), ..ClusterOptions::default() }
+}
+
 /// Returns a full cluster whose memory is taken by items that were read twice.
-fn full_of_hot_items() -> Cluster {
-    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+fn full_of_hot_items(options: ClusterOptions) -> Cluster {
+    let mut cluster = Cluster::started(options, 1);
     for number in 0..2 * CAPACITY {
         set(&mut cluster, &format!("old-{number}"));
         for node in [0, 1] {
@@ -54,12 +59,17 @@ fn evicts_like_lru(cluster: &Cluster, node: usize) -> bool {
 
 #[test]
 fn every_kind_of_use_keeps_a_key_on_all_replicas() {
-    let mut cluster = full_of_hot_items();
+    assert_that_uses_keep_keys(ClusterOptions::default());
+    assert_that_uses_keep_keys(adaptive());
+}
+
+fn assert_that_uses_keep_keys(options: ClusterOptions) {
+    let mut cluster = full_of_hot_items(options);
     let keys: Vec<String> = (0..USES.len()).map(|number| format!("used-{number}")).collect();
     keys.iter().for_each(|key| set(&mut cluster, key));
     set(&mut cluster, "unused");
 
-    for round in 0..CAPACITY / 4 {
+    for round in 0..CAPACITY / 3 {
         (0..4).for_each(|number| set(&mut cluster, &format!("scan-{round}-{number}")));
         for (key, command) in keys.iter().zip(USES) {
             // The check comes first, because the command would bring an evicted key back.
@@ -73,20 +83,25 @@ fn every_kind_of_use_keeps_a_key_on_all_replicas() {
 
 #[test]
 fn jobs_that_are_read_once_displace_items_that_were_hot() {
-    let mut cluster = full_of_hot_items();
+    assert_that_jobs_are_found(ClusterOptions::default(), 0);
+    assert_that_jobs_are_found(adaptive(), 2 * CAPACITY);
+}
+
+fn assert_that_jobs_are_found(options: ClusterOptions, writes_to_learn: usize) {
+    let mut cluster = full_of_hot_items(options);
     let delay = CAPACITY / 4;
 
     for number in 0..3 * CAPACITY {
         set(&mut cluster, &format!("job-{number}"));
         let Some(due) = number.checked_sub(delay) else { continue };
         let is_found = is_hit(&mut cluster, number % 3, &format!("job-{due}"), "quorum");
-        assert!(is_found || number < 2 * CAPACITY, "job {due} is lost");
+        assert!(is_found || number < writes_to_learn, "job {due} is lost");
     }
 }
 
 #[test]
 fn a_miss_is_no_loss_if_another_replica_serves_the_read() {
-    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+    let mut cluster = Cluster::started(adaptive(), 1);
 
     for number in 0..CAPACITY / 2 {
         let key = format!("key-{number}");
@@ -106,7 +121,7 @@ fn a_miss_is_no_loss_if_another_replica_serves_the_read() {
 #[test]
 fn a_counter_or_a_lock_that_was_evicted_is_a_loss_although_it_is_created_again() {
     for commands in [&["incr KEY 1", "set KEY 0 0 8000\r\nVALUE"][..], &["add KEY 0 0 8000\r\nVALUE"]] {
-        let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+        let mut cluster = Cluster::started(adaptive(), 1);
 
         for number in 0..200 {
             let key = format!("key-{number}");

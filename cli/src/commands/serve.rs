@@ -121,6 +121,7 @@ fn as_json(effective: &config::EffectiveConfig, in_use: &[SocketAddr]) -> String
                 "memory_min": share(namespace.memory_min),
                 "memory_max": share(namespace.memory_max),
                 "cold_replicas": namespace.cold_replicas,
+                "eviction": namespace.eviction.map(|eviction| eviction.to_string()),
             })
         })
         .collect();

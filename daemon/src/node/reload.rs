@@ -141,9 +141,12 @@ impl Reloader {
             |namespace: &Namespace| self.started.engine.namespaces.iter().any(|own| own.prefix == namespace.prefix);
         let (known, new): (Vec<_>, Vec<_>) = requested.iter().cloned().partition(is_known);
         report.refused(&share_changes(&[], &new), "the share of a new prefix needs a restart");
-        let cold: [Field<u8>; 1] = [("cold_replicas", |namespace| namespace.cold_replicas)];
+        let fixed: [Field<String>; 2] = [
+            ("cold_replicas", |namespace| namespace.cold_replicas.map(|count| count.to_string())),
+            ("eviction", |namespace| namespace.eviction.map(|eviction| eviction.to_string())),
+        ];
         report.refused(
-            &namespace_changes(&self.started.engine.namespaces, requested, cold, "(default)"),
+            &namespace_changes(&self.started.engine.namespaces, requested, fixed, "(default)"),
             "it needs a restart",
         );
         let (shared, changes) = (&self.context.shared, share_changes(&self.shares, &known));

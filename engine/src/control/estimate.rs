@@ -354,6 +354,7 @@ fn cache_model(shared: &Shared, config: &RingConfig) -> CacheModel {
 
     let namespace = |(number, share): (usize, MemoryShare)| NamespaceModel {
         cold_replicas: shared.keepers.by_namespace().get(number).map_or(replicas, |count| replicas.min(*count)),
+        eviction: settings.eviction_of(number),
         share_min: share.min as f64 / limit as f64,
         share_max: (share.max != MemoryShare::NONE.max).then(|| share.max as f64 / limit as f64),
     };

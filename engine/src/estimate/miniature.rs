@@ -1,13 +1,13 @@
 //! One miniature cache: the queues of the store's eviction [`Policy`], on keys and costs alone.
 //!
-//! A *pool* is the set of queues of one namespace that has a share of the memory.
+//! A *pool* is a set of queues, which [`PoolLayout`](crate::policy::PoolLayout) assigns to namespaces.
 
 use memring_protocol::estimate::SIZE_FACTORS;
 
 use super::keys::{KeyId, KeyTable, NONE, TrackedKey};
 use super::model::CacheModel;
 use crate::policy::{
-    Destination, FREQUENCY_MAX, Ghost, ItemUse, NewItem, Policy, QueueKind, QueuePosition, QueueSizes,
+    Destination, Eviction, FREQUENCY_MAX, Ghost, ItemUse, NewItem, Policy, QueueKind, QueuePosition, QueueSizes,
     SMALL_QUEUE_DIVISOR,
 };
 
@@ -120,6 +120,10 @@ struct Pool {
 }
 
 impl Pool {
+    fn new(eviction: Eviction) -> Self {
+        Self { lists: [List::EMPTY; 3], policy: Policy::new(eviction), keys: 0, min_bytes: 0, max_bytes: u64::MAX }
+    }
+
     fn bytes(&self) -> u64 {
         self.lists.iter().map(|list| list.weight).sum()
     }
@@ -139,6 +143,7 @@ pub(super) struct Miniature {
     /// The copies of the items that are not light.
     copies: u64,
     pools: Vec<Pool>,
+    pool_by_namespace: Vec<usize>,
     /// Whether a pool may have come to exceed its maximum.
     has_excess: bool,
     /// The copies that it has evicted. The count wraps.
@@ -146,10 +151,12 @@ pub(super) struct Miniature {
 }
 
 impl Miniature {
-    pub(super) fn new(size: usize, pools: usize) -> Self {
-        let pool = Pool { lists: [List::EMPTY; 3], policy: Policy::new(), keys: 0, min_bytes: 0, max_bytes: u64::MAX };
-        let pools = vec![pool; pools];
-        Self { size, capacity_bytes: 0, bytes: 0, copies: 0, pools, has_excess: false, evictions: 0 }
+    pub(super) fn new(size: usize, model: &CacheModel) -> Self {
+        let pool_by_namespace = model.pools();
+        let last_pool = pool_by_namespace.iter().copied().max().unwrap_or(0);
+        let pools = model.namespaces[..=last_pool].iter().map(|namespace| Pool::new(namespace.eviction)).collect();
+
+        Self { size, capacity_bytes: 0, bytes: 0, copies: 0, pools, pool_by_namespace, has_excess: false, evictions: 0 }
     }
 
     pub(super) fn capacity_bytes(&self) -> u64 {
@@ -330,6 +337,6 @@ impl Miniature {
     }
 
     fn pool_of(&self, key: &TrackedKey) -> usize {
-        Some(usize::from(key.namespace)).filter(|pool| *pool < self.pools.len()).unwrap_or(0)
+        self.pool_by_namespace.get(usize::from(key.namespace)).copied().unwrap_or(0)
     }
 }

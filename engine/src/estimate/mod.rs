@@ -78,7 +78,7 @@ impl Simulation {
     pub fn new(now_s: u32, model: CacheModel, bytes_max: usize) -> Self {
         let mut simulation = Self {
             keys: KeyTable::new(bytes_max),
-            miniatures: std::array::from_fn(|size| Miniature::new(size, model.pools())),
+            miniatures: std::array::from_fn(|size| Miniature::new(size, &model)),
             window: Window::new(model.namespaces.len()),
             rate: RateControl::default(),
             written_costs: WrittenCosts::default(),
@@ -105,7 +105,7 @@ impl Simulation {
     pub fn set_model(&mut self, model: CacheModel) {
         if model.pools() != self.model.pools() {
             self.flush();
-            self.miniatures = std::array::from_fn(|size| Miniature::new(size, model.pools()));
+            self.miniatures = std::array::from_fn(|size| Miniature::new(size, &model));
         }
 
         self.model = model;

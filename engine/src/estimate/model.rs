@@ -1,6 +1,7 @@
 //! The cluster as one cache: its size, and what an item with all its copies costs.
 
 use super::keys::TrackedKey;
+use crate::policy::{Eviction, PoolLayout};
 
 /// The share of the memory that holds items. The rest is fixed tables, free segments and garbage.
 const USABLE_SHARE: f64 = 0.98;
@@ -27,6 +28,8 @@ pub struct CacheModel {
 pub struct NamespaceModel {
     /// The copies that a full cache keeps of a rarely read item.
     pub cold_replicas: u8,
+    /// Its eviction policy.
+    pub eviction: Eviction,
     /// The share of the capacity below which other items are evicted first.
     pub share_min: f64,
     /// The share of the capacity that it may use.
@@ -57,10 +60,14 @@ impl CacheModel {
         (factor > 1.0).then_some(factor)
     }
 
-    /// As in the store, the namespaces up to the last one with a share have their own queues.
-    pub(super) fn pools(&self) -> usize {
+    /// Returns the pool of each namespace, as in the store.
+    pub(super) fn pools(&self) -> Vec<usize> {
         let has_share = |namespace: &NamespaceModel| namespace.share_min > 0.0 || namespace.share_max.is_some();
-        self.namespaces.iter().rposition(has_share).map_or(1, |last| last + 1)
+        let last_with_share = self.namespaces.iter().rposition(has_share).unwrap_or(0);
+
+        let evictions: Vec<_> = self.namespaces.iter().map(|namespace| namespace.eviction).collect();
+        let layout = PoolLayout::new(&evictions).with_share(last_with_share);
+        evictions.into_iter().enumerate().map(|(namespace, eviction)| layout.pool_of(namespace, eviction)).collect()
     }
 
     /// The share of the memory that the spare copies of hot items leave.

@@ -3,13 +3,15 @@
 use memring_protocol::key::Token;
 
 use super::*;
+use crate::policy::Eviction;
 
 const VALUE_BYTES: u32 = 16_000;
 
 /// The cache of [`model`] holds about this many items.
 const ITEMS: u64 = 4000;
 
-const WHOLE: NamespaceModel = NamespaceModel { cold_replicas: 1, share_min: 0.0, share_max: None };
+const WHOLE: NamespaceModel =
+    NamespaceModel { cold_replicas: 1, eviction: Eviction::Adaptive, share_min: 0.0, share_max: None };
 
 fn model() -> CacheModel {
     CacheModel { capacity_bytes: 64 << 20, replicas: 1, namespaces: vec![WHOLE] }

@@ -16,14 +16,16 @@
 //!
 //! S3-FIFO (Yang et al., "FIFO queues are all you need for cache eviction", SOSP'23) gains its hits by evicting new
 //! items early, so that scans and one-time keys pass through a small part of the memory. That is right only if an early
-//! eviction costs one refill. `losses` notices when it costs more, and the policy then keeps every item for about as
-//! long after its last use as LRU would. The exception is in `first_reads`.
+//! eviction costs one refill, and a cache cannot tell: an application that has lost a session stores an empty one. So
+//! [`Eviction::Lru`] always keeps every item for about as long after its last use as LRU would. The exception is in
+//! `first_reads`. [`Eviction::Adaptive`] counts uses, except while `losses` finds misses that nobody refills.
 //!
 //! Three things are not in the paper. An item that was used once is reinserted in the small queue, which may therefore
 //! be smaller. The ghost queue also remembers keys evicted from the main queue, which stay longer if they return. And
 //! uses right after a write do not count. In both modes, `size_mix` gives tiny items a small queue of their own.
 
 mod balance;
+mod choice;
 mod first_reads;
 mod losses;
 mod pace;
@@ -33,6 +35,8 @@ mod tests;
 
 use self::balance::QueueBalance;
 pub(crate) use self::balance::SMALL_QUEUE_DIVISOR;
+pub use self::choice::Eviction;
+pub(crate) use self::choice::PoolLayout;
 use self::first_reads::FirstReads;
 use self::losses::Losses;
 use self::pace::Pace;
@@ -117,6 +121,7 @@ pub(crate) struct QueueSizes {
 /// The policy of one set of queues.
 #[derive(Clone, Debug)]
 pub(crate) struct Policy {
+    eviction: Eviction,
     mode: Mode,
     balance: QueueBalance,
     sizes: SizeMix,
@@ -126,20 +131,32 @@ pub(crate) struct Policy {
 }
 
 impl Policy {
-    pub(crate) const fn new() -> Self {
+    pub(crate) const fn new(eviction: Eviction) -> Self {
+        let mode = match eviction {
+            Eviction::Lru => Mode::Recency,
+            Eviction::Adaptive => Mode::Frequency,
+        };
+
         Self {
-            mode: Mode::Frequency,
+            eviction,
+            mode,
             balance: QueueBalance::new(),
             sizes: SizeMix::new(),
             losses: Losses::new(),
-            pace: Pace::new(Mode::Frequency),
+            pace: Pace::new(mode),
             first_reads: FirstReads::new(),
         }
     }
 
+    /// Whether misses can change its mode. Otherwise it need not be told of them.
+    #[inline(always)]
+    pub(crate) fn is_adaptive(&self) -> bool {
+        self.eviction == Eviction::Adaptive
+    }
+
     /// Whether it evicts like LRU at the moment, because clients have lost items.
     pub(crate) fn protects_unused(&self) -> bool {
-        self.mode == Mode::Recency
+        self.is_adaptive() && self.mode == Mode::Recency
     }
 
     /// Counts a new item, and places it. The small and the main queue hold `items`, in a cache of `memory` bytes.
@@ -153,7 +170,7 @@ impl Policy {
             return Destination { queue: QueueKind::Light, frequency: 0 };
         }
 
-        if self.losses.on_store(items) {
+        if self.is_adaptive() && self.losses.on_store(items) {
             self.choose_mode(items);
         }
         if let Some(ghost) = item.ghost

@@ -34,7 +34,7 @@ struct Cache {
 impl Cache {
     fn new() -> Self {
         Self {
-            policy: Policy::new(),
+            policy: Policy::new(Eviction::Adaptive),
             queues: Default::default(),
             entered: [0; 2],
             residents: HashMap::new(),
@@ -194,7 +194,7 @@ fn uses_are_counted_again_when_losses_have_stopped() {
 
 #[test]
 fn a_use_earns_as_many_thirds_as_the_item_has_waited() {
-    let policy = Policy { mode: Mode::Recency, ..Policy::new() };
+    let policy = Policy::new(Eviction::Lru);
     let earned = |age| {
         let position = QueuePosition { age, len: 60, fresh_len: None };
         policy.frequency_after_use(ItemUse { queue: QueueKind::Small, frequency: 0, position, is_first_read: false })

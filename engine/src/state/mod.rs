@@ -57,7 +57,7 @@ pub use self::telemetry::{
 use self::telemetry::{Sampler, Telemetry};
 use crate::clock::HybridClock;
 use crate::now::Mono;
-use crate::store::{Store, StoreConfig};
+use crate::store::{NamespaceConfig, Store, StoreConfig};
 
 /// The state that the workers and the control thread of one process share.
 pub struct Shared {
@@ -93,12 +93,19 @@ pub struct Shared {
 impl Shared {
     /// Makes everything that a process needs before its threads start.
     pub fn new(settings: Settings) -> Arc<Self> {
-        let config = StoreConfig { threads: settings.workers, hash_seed: settings.seed, ..settings.store };
-        let prefixes: Vec<_> = settings.namespaces.iter().map(|namespace| namespace.prefix.clone()).collect();
+        let eviction = settings.eviction_of(0);
+        let config = StoreConfig { threads: settings.workers, hash_seed: settings.seed, eviction, ..settings.store };
+        let namespaces: Vec<_> = (1..)
+            .zip(&settings.namespaces)
+            .map(|(number, namespace)| NamespaceConfig {
+                prefix: &namespace.prefix,
+                eviction: settings.eviction_of(number),
+            })
+            .collect();
 
         let shared = Self {
             process_nonce: Token::of(&settings.seed.to_le_bytes()).0,
-            store: Store::with_namespaces(config, &prefixes),
+            store: Store::with_namespaces(config, &namespaces),
             shares: Mutex::default(),
             keepers: KeeperCounts::new(&settings),
             levels: LiveLevels::new(settings.levels()),

@@ -1,5 +1,7 @@
 //! The configuration of a store.
 
+use crate::policy::Eviction;
+
 /// The smallest memory limit, in bytes: a smaller one counts as this. A quarter of it is the index of the partitions.
 pub const MEMORY_LIMIT_MIN_BYTES: usize = 1 << 20;
 
@@ -15,6 +17,8 @@ pub struct StoreConfig {
     pub threads: u16,
     /// Whether live items are evicted when memory is full. If not (`-M`), a write that does not fit is an error.
     pub evict: bool,
+    /// The eviction policy of the keys without a namespace.
+    pub eviction: Eviction,
     /// The secret seed of the hash tables, which keeps clients from choosing keys that collide.
     pub hash_seed: u64,
 }
@@ -22,6 +26,22 @@ pub struct StoreConfig {
 impl StoreConfig {
     /// Returns a configuration with these limits, and the defaults for all else: eviction, one thread, a fixed seed.
     pub fn new(memory_limit_bytes: usize, item_bytes_max: usize) -> Self {
-        Self { memory_limit_bytes, item_bytes_max, threads: 1, evict: true, hash_seed: 0x5eed }
+        Self {
+            memory_limit_bytes,
+            item_bytes_max,
+            threads: 1,
+            evict: true,
+            eviction: Eviction::default(),
+            hash_seed: 0x5eed,
+        }
     }
+}
+
+/// A namespace of a new store.
+#[derive(Clone, Copy, Debug)]
+pub struct NamespaceConfig<'a> {
+    /// The beginning of its keys.
+    pub prefix: &'a [u8],
+    /// Their eviction policy.
+    pub eviction: Eviction,
 }

@@ -64,7 +64,7 @@ use memring_protocol::partial::PartialValue;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 pub use self::change::{ApplyOutcome, EntryChange, HeldVersion, ItemLookup, MissKind, StoredEntry, UpdateOutcome};
-pub use self::config::{MEMORY_LIMIT_MIN_BYTES, StoreConfig};
+pub use self::config::{MEMORY_LIMIT_MIN_BYTES, NamespaceConfig, StoreConfig};
 use self::disk::Disks;
 pub use self::disk::{DiskConfig, DiskRead, DiskStats, DiskTier, LoadOutcome};
 use self::flush::FlushRegister;
@@ -93,6 +93,7 @@ pub(crate) use self::shard::{RemainingValue, RestoreOutcome, StubValue, ValueOri
 use self::stats::ShardNamespaces;
 pub use self::stats::{ClassStats, HotKey, NamespaceStats, StoreStats};
 use self::sync::{Mutex, MutexGuard};
+pub use crate::policy::Eviction;
 
 /// The least memory per shard: enough for a small queue of useful size.
 const SHARD_BYTES: usize = 16 << 20;
@@ -151,12 +152,12 @@ impl Store {
         Self::with_namespaces(config, &[])
     }
 
-    /// Creates an empty store with one namespace for each of these key prefixes.
-    pub fn with_namespaces(config: StoreConfig, prefixes: &[Vec<u8>]) -> Self {
+    /// Creates an empty store with these namespaces.
+    pub fn with_namespaces(config: StoreConfig, namespaces: &[NamespaceConfig<'_>]) -> Self {
         let limit_bytes = config.memory_limit_bytes.max(MEMORY_LIMIT_MIN_BYTES);
         let count = shard_count(&config, limit_bytes);
         let shared_pool = Arc::new(SharedPool::new(limit_bytes));
-        let shares = (!prefixes.is_empty()).then(|| Arc::new(NamespaceShares::new(prefixes)));
+        let shares = (!namespaces.is_empty()).then(|| Arc::new(NamespaceShares::new(config.eviction, namespaces)));
         let invalidations = Arc::new(InvalidationLog::new());
         let meter = ScanMeter::default();
 

@@ -15,7 +15,7 @@ use crate::control::Control;
 use crate::now::Now;
 use crate::report::estimate_view;
 use crate::state::{Settings, Shared};
-use crate::store::StoreConfig;
+use crate::store::{Eviction, StoreConfig};
 use crate::worker::Worker;
 
 const MEMORY_BYTES: usize = 16 << 20;
@@ -30,8 +30,9 @@ struct ReadThrough {
 }
 
 impl ReadThrough {
-    fn with_memory(bytes: usize) -> Self {
-        let (shared, control, now) = found(Settings { store: StoreConfig::new(bytes, 1 << 20), ..settings() }, START);
+    fn new(bytes: usize, eviction: Eviction) -> Self {
+        let store = StoreConfig::new(bytes, 1 << 20);
+        let (shared, control, now) = found(Settings { store, eviction: Some(eviction), ..settings() }, START);
         Self { worker: Worker::new(Arc::clone(&shared), 0), shared, control, now }
     }
 
@@ -68,31 +69,35 @@ impl ReadThrough {
     }
 }
 
-fn assert_estimate_is_close(keys: u32, value_len: fn(u32) -> usize) {
-    let mut node = ReadThrough::with_memory(MEMORY_BYTES);
+fn assert_estimate_is_close(eviction: Eviction, keys: u32, value_len: fn(u32) -> usize) {
+    let mut node = ReadThrough::new(MEMORY_BYTES, eviction);
     let own = node.run(keys, value_len);
     let estimated = estimate_view(&node.shared).expect("an estimate").hit_rates;
     let [half, twice] =
-        [MEMORY_BYTES / 2, MEMORY_BYTES * 2].map(|bytes| ReadThrough::with_memory(bytes).run(keys, value_len));
+        [MEMORY_BYTES / 2, MEMORY_BYTES * 2].map(|bytes| ReadThrough::new(bytes, eviction).run(keys, value_len));
     assert!(twice - half > 0.06, "the memory matters: {half} to {twice}");
     for (estimated, real) in estimated[OWN_SIZE - 1..].iter().zip([half, own, twice]) {
-        assert!((estimated - real).abs() < 0.03, "{estimated} for {real}");
+        assert!((estimated - real).abs() < 0.03, "{eviction}: {estimated} for {real}");
     }
 }
 
 #[test]
 fn the_estimate_is_close_to_real_runs_with_equal_sizes() {
-    assert_estimate_is_close(15_000, |_| 4000);
+    for eviction in [Eviction::Lru, Eviction::Adaptive] {
+        assert_estimate_is_close(eviction, 15_000, |_| 4000);
+    }
 }
 
 #[test]
 fn the_estimate_is_close_to_real_runs_with_mixed_sizes() {
-    assert_estimate_is_close(12_000, |key| if key % 5 == 0 { 30_000 } else { 200 });
+    for eviction in [Eviction::Lru, Eviction::Adaptive] {
+        assert_estimate_is_close(eviction, 12_000, |key| if key % 5 == 0 { 30_000 } else { 200 });
+    }
 }
 
 #[test]
 fn the_estimate_takes_less_than_a_hundredth_of_the_memory_limit() {
-    let mut node = ReadThrough::with_memory(MEMORY_BYTES);
+    let mut node = ReadThrough::new(MEMORY_BYTES, Eviction::Lru);
     (0..100).for_each(|key| drop(node.request(format!("get key:{key}\r\n").as_bytes())));
     let used = |node: &ReadThrough| node.shared.store.stats().used_bytes as usize;
     let before = used(&node);

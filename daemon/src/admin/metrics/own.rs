@@ -238,7 +238,7 @@ const ALWAYS: &[Metric] = &[
     Metric("memring_store_index_bytes", "Memory of the store's index.", One(|s| s.node.store.index_bytes)),
     Metric("memring_store_dead_bytes", "Memory of replaced or removed items that is not free yet.",
         One(|s| s.node.store.dead_bytes)),
-    Metric("memring_store_lru_pools", "Parts of the store that evict like LRU, because clients have lost evicted items.",
+    Metric("memring_store_lru_pools", "Parts of the store in which adaptive eviction uses LRU, because clients have lost items.",
         One(|s| s.node.store.lru_pools)),
     Metric("memring_memory_bytes", "Accounted memory, by use.", By("part", &[
         ("store", |s| s.node.store.used_bytes),

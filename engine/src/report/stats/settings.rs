@@ -147,6 +147,7 @@ fn memring_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "admin_port", settings.admin_port);
     put(lines, "replicas", topology.layout().map_or(settings.replicas, |layout| layout.config.replicas));
     put(lines, "cold_replicas", settings.cold_replicas.map_or_else(|| "all".to_owned(), |count| count.to_string()));
+    put(lines, "eviction", settings.eviction_of(0));
     put(lines, "wait_for_zone", yes_no(settings.waits_for_zone));
 
     let levels = shared.levels_view(&topology);

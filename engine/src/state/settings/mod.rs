@@ -11,7 +11,9 @@
 //! | `namespaces`, `portion` | the numbers and memory shares of namespaces; a share in bytes or percent |
 //! | `transport` | whether a client uses TLS |
 //! | `keeper_counts` | how many replicas keep a cold item |
+//! | `eviction` | the eviction policy of each namespace |
 
+mod eviction;
 mod keeper_counts;
 mod levels;
 mod live_levels;

@@ -11,7 +11,7 @@ use memring_protocol::ring::NodeName;
 use super::live_levels::Levels;
 use super::portion::MemoryPortion;
 use crate::cluster::prefix_retention::PREFIX_RETENTION;
-use crate::store::StoreConfig;
+use crate::store::{Eviction, StoreConfig};
 
 /// What to answer when too few replicas can answer a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,6 +37,8 @@ pub struct Namespace {
     pub memory_max: Option<MemoryPortion>,
     /// Instead of the node's number of replicas that keep a cold item.
     pub cold_replicas: Option<u8>,
+    /// Instead of the node's eviction policy.
+    pub eviction: Option<Eviction>,
 }
 
 /// memcached's options that `stats settings` reports. No decision of the engine depends on them.
@@ -94,6 +96,8 @@ pub struct Settings {
     pub is_replicas_given: bool,
     /// How many replicas keep a rarely read item when memory is full; `None`: all.
     pub cold_replicas: Option<u8>,
+    /// `--eviction`; `None`: it follows from the cold replicas. The result replaces the policy in `store`.
+    pub eviction: Option<Eviction>,
     /// Whether it saves its items at a planned stop, and so is expected back.
     pub keeps_items: bool,
     /// The file of memcached's `-e`, if the node keeps its items beside it.
@@ -228,6 +232,7 @@ impl Default for Settings {
             replicas: 3,
             is_replicas_given: false,
             cold_replicas: None,
+            eviction: None,
             keeps_items: false,
             memory_file: None,
             commit: None,

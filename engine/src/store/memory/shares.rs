@@ -3,6 +3,8 @@
 //! Eviction takes first from a namespace above its maximum, then from the one furthest above its minimum, and last from
 //! those below their minimum. So memory that a namespace does not use is available to all others.
 
+use crate::policy::Eviction;
+use crate::store::config::NamespaceConfig;
 use crate::store::sync::{AtomicUsize, Ordering};
 
 /// The minimum and maximum memory of a namespace, in bytes.
@@ -35,6 +37,7 @@ pub(crate) struct NamespaceShares {
     prefixes: Box<[NamespacePrefix]>,
     /// By namespace index.
     accounts: Box<[ShareAccount]>,
+    evictions: Box<[Eviction]>,
 }
 
 struct NamespacePrefix {
@@ -49,16 +52,25 @@ struct ShareAccount {
 }
 
 impl NamespaceShares {
-    /// Creates one namespace for each prefix, from index 1 on. Index 0 is for all other keys.
-    pub(crate) fn new(prefixes: &[Vec<u8>]) -> Self {
-        let numbered = prefixes.iter().zip(1..);
+    /// Numbers the namespaces from 1 on. Index 0 is for all other keys, which have the policy `eviction`.
+    pub(crate) fn new(eviction: Eviction, configs: &[NamespaceConfig<'_>]) -> Self {
+        let numbered = configs.iter().zip(1..);
         let mut sorted: Vec<_> =
-            numbered.map(|(bytes, namespace)| NamespacePrefix { bytes: bytes.as_slice().into(), namespace }).collect();
+            numbered.map(|(config, namespace)| NamespacePrefix { bytes: config.prefix.into(), namespace }).collect();
         // Of two equal prefixes, the last one wins.
         sorted.sort_by_key(|prefix| std::cmp::Reverse((prefix.bytes.len(), prefix.namespace)));
 
         let account = || ShareAccount { used: 0.into(), min: 0.into(), max: usize::MAX.into() };
-        Self { prefixes: sorted.into(), accounts: (0..=prefixes.len()).map(|_| account()).collect() }
+        Self {
+            prefixes: sorted.into(),
+            accounts: (0..=configs.len()).map(|_| account()).collect(),
+            evictions: std::iter::once(eviction).chain(configs.iter().map(|config| config.eviction)).collect(),
+        }
+    }
+
+    /// The policy of each namespace, by index.
+    pub(crate) fn evictions(&self) -> &[Eviction] {
+        &self.evictions
     }
 
     pub(crate) fn count(&self) -> usize {
@@ -111,9 +123,14 @@ impl NamespaceShares {
 mod tests {
     use super::*;
 
+    fn shares_of(prefixes: [&str; 3]) -> NamespaceShares {
+        let eviction = Eviction::default();
+        NamespaceShares::new(eviction, &prefixes.map(|prefix| NamespaceConfig { prefix: prefix.as_bytes(), eviction }))
+    }
+
     #[test]
     fn the_longest_prefix_selects_the_namespace() {
-        let shares = NamespaceShares::new(&[b"a".to_vec(), b"a:b".to_vec(), b"a".to_vec()]);
+        let shares = shares_of(["a", "a:b", "a"]);
         for (key, namespace) in [(&b"b"[..], 0), (b"a", 3), (b"a:", 3), (b"a:bc", 2), (b"", 0)] {
             assert_eq!(shares.namespace_of(key), namespace, "{key:?}");
         }
@@ -121,7 +138,7 @@ mod tests {
 
     #[test]
     fn who_is_above_its_maximum_gives_way_first_then_who_is_furthest_above_its_minimum() {
-        let shares = NamespaceShares::new(&[b"a".to_vec(), b"b".to_vec(), b"c".to_vec()]);
+        let shares = shares_of(["a", "b", "c"]);
         shares.set(1, MemoryShare { min: 50, max: usize::MAX });
         shares.set(2, MemoryShare { min: 0, max: 20 });
         let order = |used: [usize; 4]| {

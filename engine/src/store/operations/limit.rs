@@ -89,10 +89,10 @@ impl Store {
             all.set(namespace, *share);
         }
 
-        // Pool 0 is for keys without a namespace, so the last share that is set, at index `last`, has pool `last + 1`.
-        let pools = shares.iter().rposition(|share| *share != MemoryShare::NONE).map_or(1, |last| last + 2);
+        // Namespaces are numbered from 1.
+        let last_with_share = shares.iter().rposition(|share| *share != MemoryShare::NONE).map_or(0, |last| last + 1);
         for shard in &self.shards {
-            shard.lock().grow_pools(pools);
+            shard.lock().grow_pools(last_with_share);
         }
     }
 

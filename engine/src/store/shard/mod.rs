@@ -165,7 +165,7 @@ impl Shard {
             watermarks: WatermarkTable::new(shards),
             reports: PopularityReports::default(),
             spares: None,
-            policies: vec![Policy::new()],
+            policies: vec![Policy::new(config.eviction)],
             ghost: GhostQueue::new(),
             removals,
             hot,

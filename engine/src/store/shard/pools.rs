@@ -1,6 +1,6 @@
 //! Which *pool* an item belongs to, and how much memory each pool takes.
 //!
-//! A pool is the eviction queues of one namespace. Namespaces that need no pool of their own use the first one. The
+//! A pool is a set of eviction queues, which [`PoolLayout`](crate::policy::PoolLayout) assigns to namespaces. The
 //! store's shared pool of memory is a different thing.
 
 use memring_protocol::key::KeyRef;
@@ -16,23 +16,25 @@ impl Shard {
         debug_assert!(self.counters.namespaces().is_none(), "the memory of the namespaces is counted once");
         self.fixed_bytes += namespaces.bytes();
         self.counters.set_namespaces(namespaces);
+        self.grow_pools(DEFAULT_NAMESPACE);
     }
 
-    pub(crate) fn grow_pools(&mut self, pools: usize) {
+    /// Adds the pools that the namespaces' policies and shares need.
+    pub(crate) fn grow_pools(&mut self, last_with_share: usize) {
         let Some(namespaces) = self.counters.namespaces_mut() else { return };
-        if pools <= self.table.logs().pools() {
-            return;
-        }
+        let layout = namespaces.layout().with_share(last_with_share);
 
         self.fixed_bytes -= namespaces.bytes() + self.table.logs().bytes();
-        namespaces.grow_pools(pools);
-        self.table.grow_pools(pools);
+        namespaces.set_layout(layout);
+        if layout.pools() > self.table.logs().pools() {
+            self.table.grow_pools(layout.pools());
+        }
         self.fixed_bytes += namespaces.bytes() + self.table.logs().bytes();
 
-        let added = pools - self.policies.len();
-        self.policies.reserve_exact(added);
-        self.policies.resize(pools, Policy::new());
-        self.fixed_bytes += added * size_of::<Policy>();
+        let added = &namespaces.shares().evictions()[self.policies.len()..layout.pools()];
+        self.policies.reserve_exact(added.len());
+        self.policies.extend(added.iter().copied().map(Policy::new));
+        self.fixed_bytes += added.len() * size_of::<Policy>();
     }
 
     pub(super) fn namespace_of(&self, key: &[u8]) -> usize {
@@ -54,8 +56,7 @@ impl Shard {
 
     #[cold]
     fn pool_among_many(&self, key: &[u8]) -> usize {
-        let namespace = self.namespace_of(key);
-        if namespace < self.table.logs().pools() { namespace } else { DEFAULT_NAMESPACE }
+        self.counters.namespaces().map_or(DEFAULT_NAMESPACE, |namespaces| namespaces.pool_of(key))
     }
 
     #[inline(always)]

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use crate::policy::PoolLayout;
 use crate::store::memory::{NamespaceShares, allocation, stats_struct};
 
 /// A pool's usage is reported in steps of this many bytes, so that shards rarely write to the same cache line.
@@ -29,6 +30,7 @@ stats_struct! {
 pub(crate) struct ShardNamespaces {
     shares: Arc<NamespaceShares>,
     stats: Box<[NamespaceStats]>,
+    layout: PoolLayout,
     /// The bytes of each pool that this shard last reported to `shares`.
     reported: Vec<usize>,
 }
@@ -36,7 +38,7 @@ pub(crate) struct ShardNamespaces {
 impl ShardNamespaces {
     pub(crate) fn new(shares: &Arc<NamespaceShares>) -> Self {
         let stats = vec![NamespaceStats::default(); shares.count()].into();
-        Self { shares: Arc::clone(shares), stats, reported: vec![0] }
+        Self { shares: Arc::clone(shares), stats, layout: PoolLayout::new(shares.evictions()), reported: vec![0] }
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -62,8 +64,18 @@ impl ShardNamespaces {
         &mut self.stats[self.shares.namespace_of(key)]
     }
 
-    pub(crate) fn grow_pools(&mut self, pools: usize) {
-        self.reported.resize(pools, 0);
+    pub(crate) fn layout(&self) -> PoolLayout {
+        self.layout
+    }
+
+    pub(crate) fn set_layout(&mut self, layout: PoolLayout) {
+        self.layout = layout;
+        self.reported.resize(layout.pools(), 0);
+    }
+
+    pub(crate) fn pool_of(&self, key: &[u8]) -> usize {
+        let namespace = self.shares.namespace_of(key);
+        self.layout.pool_of(namespace, self.shares.evictions()[namespace])
     }
 
     /// Reports a pool's size to the shares, if it has changed enough.

@@ -13,6 +13,7 @@ mod listing;
 mod mixes;
 mod model;
 mod no_eviction;
+mod policies;
 mod prefixes;
 #[cfg(shuttle)]
 mod schedules;
@@ -27,7 +28,7 @@ use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
 
-use super::{Store, StoreConfig};
+use super::{Eviction, NamespaceConfig, Store, StoreConfig};
 
 /// A moment some seconds after stamps begin.
 fn at(seconds: u64) -> UnixMillis {
@@ -68,6 +69,16 @@ fn store_of(memory_limit_bytes: usize) -> Store {
 
 fn config_of(memory_limit_bytes: usize) -> StoreConfig {
     StoreConfig::new(memory_limit_bytes, 10 << 10)
+}
+
+fn adaptive_config_of(memory_limit_bytes: usize) -> StoreConfig {
+    StoreConfig { eviction: Eviction::Adaptive, ..config_of(memory_limit_bytes) }
+}
+
+/// A store whose namespaces have the policy of `config`.
+fn store_with_prefixes<const N: usize>(config: StoreConfig, prefixes: [&str; N]) -> Store {
+    let namespaces = prefixes.map(|prefix| NamespaceConfig { prefix: prefix.as_bytes(), eviction: config.eviction });
+    Store::with_namespaces(config, &namespaces)
 }
 
 fn value_of(store: &Store, now: UnixMillis, key: &Key) -> Option<Bytes> {

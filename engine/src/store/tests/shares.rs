@@ -2,16 +2,15 @@
 
 use memring_protocol::entry::UnixMillis;
 
-use super::{at, check_sound, config_of, item, key};
+use super::{at, check_sound, config_of, item, key, store_with_prefixes};
 use crate::store::{MemoryShare, Store, StoreConfig};
 
 const MIB: usize = 1 << 20;
 const NAMES: [&str; 3] = ["a:", "b:", "c:"];
 
 fn store_with(memory_bytes: usize, shares: &[MemoryShare]) -> Store {
-    let prefixes: Vec<Vec<u8>> = NAMES.iter().map(|name| name.as_bytes().to_vec()).collect();
     let config = StoreConfig { item_bytes_max: 4 * MIB, threads: 4, ..config_of(memory_bytes) };
-    let store = Store::with_namespaces(config, &prefixes);
+    let store = store_with_prefixes(config, NAMES);
     store.set_shares(shares);
     store
 }

@@ -8,7 +8,7 @@ use memring_protocol::version::Version;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use super::{at, check_sound, config_of, item, key, version_at};
+use super::{adaptive_config_of, at, check_sound, item, key, store_with_prefixes, version_at};
 use crate::store::hash::entry_digest;
 use crate::store::records::Queue;
 use crate::store::replication::{KeeperRanks, Rank};
@@ -25,7 +25,7 @@ const TINY_PER_GROUP: usize = 20;
 const GROUPS: usize = MEMORY / (LARGE + TINY_PER_GROUP * TINY);
 
 fn config() -> StoreConfig {
-    StoreConfig { item_bytes_max: 1 << 20, ..config_of(MEMORY) }
+    StoreConfig { item_bytes_max: 1 << 20, ..adaptive_config_of(MEMORY) }
 }
 
 /// Reads an item, and writes it after a miss. Returns whether it was a hit.
@@ -180,12 +180,12 @@ fn hot_tiny_items_are_not_moved_again_and_again() {
 
 #[test]
 fn a_namespace_with_a_share_compares_only_its_own_sizes() {
-    let store = Store::with_namespaces(config(), &[b"tiny".to_vec()]);
+    let store = store_with_prefixes(config(), ["tiny"]);
     store.set_shares(&[MemoryShare { max: MEMORY / 16, ..MemoryShare::NONE }]);
     write_groups(&store, 0..2 * GROUPS);
     assert!(store.shards.iter().all(|shard| shard.lock().log(Queue::light(1)).segments() == 0));
 
-    let store = Store::with_namespaces(config(), &[b"other".to_vec()]);
+    let store = store_with_prefixes(config(), ["other"]);
     store.set_shares(&[MemoryShare { min: MEMORY / 2, ..MemoryShare::NONE }]);
     write_groups(&store, 0..2 * GROUPS);
     assert_eq!(held(&store, "tiny", 0..2 * GROUPS * TINY_PER_GROUP), 100);

@@ -2,13 +2,13 @@
 
 use memring_protocol::key::{KeyRef, Token};
 
-use crate::policy::{ItemUse, Policy, QueueKind, QueueSizes};
+use crate::policy::{Eviction, ItemUse, Policy, QueueKind, QueueSizes};
 use crate::store::change::MissKind;
 use crate::store::records::{Addr, Log, Position, Queue};
 use crate::store::shard::Shard;
 
 /// Counts the uses in queues that belong to no pool.
-static DEFAULT_POLICY: Policy = Policy::new();
+static COUNTING_POLICY: Policy = Policy::new(Eviction::Adaptive);
 
 impl Shard {
     /// Tells the policy of a use of a record, and returns the frequency that it has earned.
@@ -30,16 +30,20 @@ impl Shard {
 
         match queue.pool() {
             Some(pool) => self.policies[pool].on_use(item_use),
-            None => DEFAULT_POLICY.frequency_after_use(item_use),
+            None => COUNTING_POLICY.frequency_after_use(item_use),
         }
     }
 
     /// Tells the policy that a client has not found a key, which has no record.
     #[inline(never)]
     pub(in crate::store::shard) fn learn_from_miss(&mut self, key: &KeyRef<'_>, kind: MissKind) {
-        let hash = self.table.index().hash(key.digest().token());
         let pool = self.pool_of(key.as_bytes());
         let policy = &mut self.policies[pool];
+        if !policy.is_adaptive() {
+            return;
+        }
+
+        let hash = self.table.index().hash(key.digest().token());
         let Some(ghost) = self.ghost.peek(hash) else { return policy.on_miss_of_unknown() };
 
         match kind {
@@ -61,7 +65,7 @@ impl Shard {
         }
 
         // A token does not tell its pool, so take the one that waits for the most refills.
-        if let Some(policy) = self.policies.iter_mut().max_by_key(|policy| policy.open_misses()) {
+        if let Some(policy) = self.adaptive_policies().max_by_key(|policy| policy.open_misses()) {
             policy.on_miss_made_good();
         }
         true
@@ -106,9 +110,13 @@ impl Shard {
     #[cold]
     fn forget_miss(&mut self) {
         // A fingerprint does not tell its pool, so take the one that has the most.
-        if let Some(policy) = self.policies.iter_mut().max_by_key(|policy| policy.remembered_misses()) {
+        if let Some(policy) = self.adaptive_policies().max_by_key(|policy| policy.remembered_misses()) {
             policy.on_miss_forgotten();
         }
+    }
+
+    fn adaptive_policies(&mut self) -> impl Iterator<Item = &mut Policy> {
+        self.policies.iter_mut().filter(|policy| policy.is_adaptive())
     }
 
     /// Does one step of resizing the ghost queue for so many items.
@@ -129,7 +137,7 @@ impl Shard {
 
     #[inline(always)]
     pub(super) fn policy_of(&self, queue: Queue) -> &Policy {
-        queue.pool().map_or(&DEFAULT_POLICY, |pool| &self.policies[pool])
+        queue.pool().map_or(&COUNTING_POLICY, |pool| &self.policies[pool])
     }
 
     #[inline(always)]

@@ -5,7 +5,8 @@ mod workload;
 
 use self::lru::Lru;
 use self::workload::{JobEnding, Kind, Pattern, Reads, generate, run};
-use super::store_of;
+use super::{adaptive_config_of, config_of};
+use crate::store::{Store, StoreConfig};
 
 /// The smallest memory of a shard. In less, the fixed tables would weigh more than in any real node.
 const MEMORY: usize = 16 << 20;
@@ -13,10 +14,14 @@ const MEMORY: usize = 16 << 20;
 /// The points of hits that the store may be below LRU, in total and for each kind that is not refilled.
 const POINTS_BELOW_MAX: f64 = 1.0;
 
+fn both_policies() -> [StoreConfig; 2] {
+    [config_of(MEMORY), adaptive_config_of(MEMORY)]
+}
+
 /// Runs a mix on both caches. Returns a description if the store is worse.
-fn shortfall(kinds: &[Kind]) -> Option<String> {
+fn shortfall(config: StoreConfig, kinds: &[Kind]) -> Option<String> {
     let expected = run(kinds, &mut Lru::new(MEMORY));
-    let found = run(kinds, &mut store_of(MEMORY));
+    let found = run(kinds, &mut Store::new(config));
 
     let total = |reads: &[Reads]| Reads {
         hits: reads.iter().map(|reads| reads.hits).sum(),
@@ -45,27 +50,30 @@ fn pages() -> Kind {
 #[test]
 fn sessions_survive_their_pauses_beside_pages() {
     let sessions = kind(Pattern::Sessions { mean_pause: 0.2, is_rewritten: false }, 0.1);
-    assert_eq!(shortfall(&[pages(), sessions]), None);
+    assert_eq!(both_policies().map(|config| shortfall(config, &[pages(), sessions])), [None, None]);
 }
 
 #[test]
 fn jobs_wait_for_their_only_read_beside_pages() {
     let jobs = kind(Pattern::Jobs { delay_max: 0.5, spread: 0.5, ending: JobEnding::Deleted }, 0.3);
-    assert_eq!(shortfall(&[pages(), jobs]), None);
+    assert_eq!(both_policies().map(|config| shortfall(config, &[pages(), jobs])), [None, None]);
 }
 
 #[test]
 fn counters_survive_although_clients_create_them_again() {
     let counters = kind(Pattern::Counters { keys: 500.0 }, 0.5);
-    assert_eq!(shortfall(&[kind(Pattern::Scan, 0.8), counters]), None);
+    assert_eq!(both_policies().map(|config| shortfall(config, &[kind(Pattern::Scan, 0.8), counters])), [None, None]);
 }
 
 #[test]
 #[ignore = "slow: make test-all PARTS=simulator"]
 fn nearly_all_mixes_that_run_for_long_hit_as_often_as_in_lru() {
-    let describe = |seed| shortfall(&generate(seed, MEMORY)).map(|description| format!("seed {seed}: {description}"));
-    let worse: Vec<String> = (0..100).filter_map(describe).collect();
+    for config in both_policies() {
+        let describe =
+            |seed| shortfall(config, &generate(seed, MEMORY)).map(|description| format!("seed {seed}: {description}"));
+        let worse: Vec<String> = (0..100).filter_map(describe).collect();
 
-    println!("{}\n{} of 100 mixes are worse than in LRU", worse.join("\n"), worse.len());
-    assert!(worse.len() <= 5);
+        println!("{}\n{} of 100 mixes are worse than in LRU", worse.join("\n"), worse.len());
+        assert!(worse.len() <= 5, "{}", config.eviction);
+    }
 }
