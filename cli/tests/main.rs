@@ -69,6 +69,7 @@ mod ring;
 mod rings;
 mod secure;
 mod serve;
+mod serving;
 mod silent_dns;
 mod sizing;
 mod spread;

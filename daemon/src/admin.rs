@@ -32,7 +32,7 @@ use axum::response::{IntoResponse, Json, Response};
 use axum::routing::{get, post};
 use memring_engine::cluster::forecast::TimeLeft;
 use memring_engine::now::Mono;
-use memring_engine::report::{ClusterView, StatusFormatter, StatusView, cluster_view, stat_lines};
+use memring_engine::report::{ClusterView, StatusFormatter, StatusView, check_serving, cluster_view, stat_lines};
 use memring_engine::state::Shared;
 use memring_server::node::context::ServerContext;
 use memring_server::node::control::ControlHandle;
@@ -192,16 +192,16 @@ async fn index(
     let is_browser = accepted.is_some_and(|types| types.contains("text/html"));
     match (visitor.lacks_tls, is_browser) {
         (true, true) => tls_required(),
-        (true, false) => readyz(State(admin)).await,
+        (true, false) => probe_response(readiness(&admin)),
         (false, true) => page::index().await,
-        (false, false) => (readyz(State(admin)).await.status(), page::index().await).into_response(),
+        (false, false) => (probe_response(readiness(&admin)).status(), page::index().await).into_response(),
     }
 }
 
 /// The fallback handler. It also answers `OPTIONS *`, a common HAProxy health check that no route can match.
 async fn not_found(admin: State<Arc<Admin>>, request: Request) -> Response {
     match request.method() == Method::OPTIONS && request.uri() == "*" {
-        true => readyz(admin).await,
+        true => probe_response(readiness(&admin)),
         false => StatusCode::NOT_FOUND.into_response(),
     }
 }
@@ -211,14 +211,23 @@ async fn livez(State(admin): State<Arc<Admin>>) -> Response {
     probe_response(health::live(admin.clock.mono(), heartbeats))
 }
 
-async fn readyz(State(admin): State<Arc<Admin>>) -> Response {
+async fn readyz(State(admin): State<Arc<Admin>>, RawQuery(query): RawQuery) -> Response {
+    match health::has_switch(query.as_deref().unwrap_or_default(), "serving") {
+        Ok(true) => probe_response(readiness(&admin).and_then(|()| check_serving(&admin.shared))),
+        Ok(false) => probe_response(readiness(&admin)),
+        Err(why) => (StatusCode::BAD_REQUEST, why).into_response(),
+    }
+}
+
+fn readiness(admin: &Admin) -> Result<(), String> {
+    health::has_items(admin.restore_progress.percent())?;
+
     let is_stopping = admin.stopping.load(Ordering::Relaxed);
-    let ready = || health::ready(is_stopping, admin.shared.drain_view().state, admin.shared.is_ready());
-    probe_response(health::has_items(admin.restore_progress.percent()).and_then(|()| ready()))
+    health::ready(is_stopping, admin.shared.drain_view().state, admin.shared.is_ready())
 }
 
 async fn startupz(State(admin): State<Arc<Admin>>, RawQuery(query): RawQuery) -> Response {
-    match startup::is_strict(query.as_deref().unwrap_or_default()) {
+    match health::has_switch(query.as_deref().unwrap_or_default(), "strict") {
         Ok(true) => return probe_response(admin.check_filled().map_err(|unfilled| unfilled.to_string())),
         Ok(false) => {}
         Err(why) => return (StatusCode::BAD_REQUEST, why).into_response(),

@@ -39,6 +39,7 @@ mod retries;
 mod ring;
 mod rules;
 mod scenarios;
+mod serving;
 mod short_writes;
 mod sim;
 mod single_copy;

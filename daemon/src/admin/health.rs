@@ -1,6 +1,7 @@
 //! The logic of the probes `/livez`, `/readyz` and `/startupz`.
 //!
 //! Each checks only this process: a probe that depended on other nodes would take all of them out of service at once.
+//! Only `/readyz?serving` adds a check of the peers, which is in the engine.
 
 use std::time::Duration;
 
@@ -46,6 +47,16 @@ pub(crate) fn started(now: Mono, is_settled: bool, has_ring: bool, waiting: Opti
     Err(waiting.unwrap_or_else(|| "not synced yet".to_owned()))
 }
 
+/// Whether a query string switches this form of a probe on. Other parameters are ignored.
+pub(super) fn has_switch(query: &str, switch: &str) -> Result<bool, String> {
+    let mut parameters = query.split('&').map(|parameter| parameter.split_once('=').unwrap_or((parameter, "")));
+    match parameters.find_map(|(name, value)| (name == switch).then_some(value)) {
+        Some("" | "true" | "1") => Ok(true),
+        Some("false" | "0") | None => Ok(false),
+        Some(_) => Err(format!("{switch}: expected true, false or no value\n")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -54,6 +65,17 @@ mod tests {
 
     fn said(verdict: Result<(), String>) -> String {
         verdict.map_or_else(|why| why, |()| "ok".to_owned())
+    }
+
+    #[test]
+    fn only_the_parameter_strict_makes_the_probe_strict() {
+        for query in ["strict", "strict=", "strict=true", "a=b&strict=1"] {
+            assert_eq!(has_switch(query, "strict"), Ok(true), "{query}");
+        }
+        for query in ["", "strict=false", "strictly", "a=strict"] {
+            assert_eq!(has_switch(query, "strict"), Ok(false), "{query}");
+        }
+        assert!(has_switch("strict=maybe", "strict").is_err());
     }
 
     #[test]

@@ -115,29 +115,3 @@ pub(super) async fn watch(admin: Arc<Admin>) {
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }
-
-/// Whether a query string requests the strict form. Other parameters are ignored.
-pub(super) fn is_strict(query: &str) -> Result<bool, &'static str> {
-    let mut parameters = query.split('&').map(|parameter| parameter.split_once('=').unwrap_or((parameter, "")));
-    match parameters.find_map(|(name, value)| (name == "strict").then_some(value)) {
-        Some("" | "true" | "1") => Ok(true),
-        Some("false" | "0") | None => Ok(false),
-        Some(_) => Err("strict: expected true, false or no value\n"),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_parameter_strict_makes_the_probe_strict() {
-        for query in ["strict", "strict=", "strict=true", "a=b&strict=1"] {
-            assert_eq!(is_strict(query), Ok(true), "{query}");
-        }
-        for query in ["", "strict=false", "strictly", "a=strict"] {
-            assert_eq!(is_strict(query), Ok(false), "{query}");
-        }
-        assert!(is_strict("strict=maybe").is_err());
-    }
-}

@@ -8,6 +8,7 @@
 //! | `stats/` | the forms of `stats` that one node can answer alone |
 //! | `node_stats` | `/metrics` |
 //! | `view` | `/api/cluster` and `config get status` |
+//! | `serving` | `/readyz?serving` |
 //! | `discovery` | `config get cluster` and `config get ring` |
 //! | `explain/` | `stats explain` and `/api/explain` |
 //! | `estimate` | `stats estimate` |
@@ -20,6 +21,7 @@ mod estimate;
 mod explain;
 mod feed;
 mod node_stats;
+mod serving;
 pub(crate) mod stats;
 mod view;
 
@@ -31,6 +33,7 @@ pub use self::feed::{feed_page, feed_response};
 pub use self::node_stats::{
     HintStats, NodeStats, PartitionCounts, PeerStats, QueueStats, hot_keys, node_stats, reads_and_store_stats,
 };
+pub use self::serving::check_serving;
 pub use self::stats::{NamespaceRow, VERSION, stat_lines};
 pub(crate) use self::view::cluster_view_for;
 pub use self::view::{ClusterView, MemberLoad, MemberRow, OPERATIONS, StatusFormatter, StatusView, cluster_view};
