@@ -106,6 +106,8 @@ struct Spec {
     pod_management_policy: String,
     #[serde(default)]
     ordinals: Ordinals,
+    #[serde(default)]
+    template: serde_json::Value,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
@@ -142,7 +144,15 @@ impl StatefulSet {
     pub(crate) fn first_pods(&self, ordinal: u32) -> Option<u32> {
         let first = if self.spec.pod_management_policy == "OrderedReady" { 1 } else { self.replicas() };
         let is_among_them = self.has_ordinal(ordinal) && ordinal - self.spec.ordinals.start < first;
-        (is_among_them && !self.has_ready_pod() && self.status.replicas <= first).then_some(first)
+        let may_have_ring = self.has_ready_pod() || (first > 1 && self.uses_serving_probe());
+        (is_among_them && !may_have_ring && self.status.replicas <= first).then_some(first)
+    }
+
+    /// Whether readiness is `/readyz?serving`, which also fails on a member that has lost its peers.
+    fn uses_serving_probe(&self) -> bool {
+        let containers = self.spec.template["spec"]["containers"].as_array().into_iter().flatten();
+        let mut paths = containers.filter_map(|container| container["readinessProbe"]["httpGet"]["path"].as_str());
+        paths.any(|path| path.starts_with("/readyz?serving"))
     }
 
     pub(crate) fn has_ready_pod(&self) -> bool {

@@ -161,6 +161,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn unready_pods_may_be_in_a_ring_if_they_have_the_serving_probe() {
+        for (path, pods, nodes_total) in
+            [("/readyz", 3, Some(3)), ("/readyz?serving", 3, None), ("/readyz?serving", 1, Some(1))]
+        {
+            let container = serde_json::json!({ "readinessProbe": { "httpGet": { "path": path } } });
+            let json = serde_json::json!({
+                "metadata": {},
+                "spec": { "replicas": pods, "template": { "spec": { "containers": [{}, container] } } },
+                "status": { "replicas": pods },
+            });
+
+            let set = serde_json::from_value(json).expect("valid");
+            assert_eq!(StartupPlan::new(0, &set).nodes_total, nodes_total, "{pods} with {path}");
+        }
+    }
+
+    #[test]
     fn pods_know_their_number_only_if_none_can_be_in_a_ring() {
         for (ordinal, wanted, policy, existing, ready, nodes_total, waits_for_dns) in [
             (0, 1, "Parallel", 0, 0, Some(1), false),

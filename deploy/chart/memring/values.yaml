@@ -239,6 +239,8 @@ readinessProbe:
   periodSeconds: 5
   timeoutSeconds: 3
   failureThreshold: 2
+# -- Also take a pod out of the Service while it [reaches too few others](README.md#pods-that-are-cut-off). Needs `podManagementPolicy: Parallel`
+servingProbe: false
 # -- Fails when the node hangs. Kubernetes kills the node within 30 seconds
 # @default -- `/livez`
 livenessProbe:
@@ -298,7 +300,7 @@ podDisruptionBudget:
   # -- Minimum number of available nodes, instead of `maxUnavailable`
   # @default -- not set
   minAvailable: null
-  # -- `AlwaysAllow` lets Kubernetes evict pods that are not ready
+  # -- `AlwaysAllow` lets Kubernetes evict pods that are not ready. With `servingProbe` it is always `IfHealthyBudget`
   unhealthyPodEvictionPolicy: AlwaysAllow
   # -- Labels of the budget
   labels: {}

@@ -11,6 +11,7 @@
 {{- fail "memring: set failureDomain or zone.name, not both" -}}
 {{- end -}}
 {{- include "memring.checkNode" . -}}
+{{- include "memring.checkProbe" . -}}
 {{- include "memring.checkTls" . -}}
 {{- include "memring.checkMove" . -}}
 {{- include "memring.checkTimes" . -}}
@@ -65,6 +66,17 @@
 {{- $size := div (include "memring.kibibytes" (dict "text" .Values.persistence.size "unit" 1024)) 1024 | int64 -}}
 {{- if gt (include "memring.hintDiskMiB" . | int64) $size -}}
 {{- fail (printf "memring: persistence.hintDisk %v is more than persistence.size %v" .Values.persistence.hintDisk .Values.persistence.size) -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "memring.checkProbe" -}}
+{{- if .Values.servingProbe -}}
+{{- if eq .Values.podManagementPolicy "OrderedReady" -}}
+{{- fail "memring: servingProbe needs podManagementPolicy Parallel: OrderedReady replaces no lost pod while the survivor is not ready" -}}
+{{- end -}}
+{{- if not (.Values.readinessProbe).httpGet -}}
+{{- fail "memring: servingProbe needs readinessProbe.httpGet" -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

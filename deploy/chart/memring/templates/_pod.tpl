@@ -88,11 +88,13 @@ containers:
     startupProbe:
       {{- include "memring.probe" (dict "root" $ "probe" (fromYaml .)) | nindent 6 }}
     {{- end }}
-    {{- range $name := list "readinessProbe" "livenessProbe" }}
-    {{- with get $.Values $name }}
-    {{ $name }}:
-      {{- include "memring.probe" (dict "root" $ "probe" .) | nindent 6 }}
+    {{- with include "memring.readinessProbe" . }}
+    readinessProbe:
+      {{- include "memring.probe" (dict "root" $ "probe" (fromYaml .)) | nindent 6 }}
     {{- end }}
+    {{- with .Values.livenessProbe }}
+    livenessProbe:
+      {{- include "memring.probe" (dict "root" $ "probe" .) | nindent 6 }}
     {{- end }}
     lifecycle:
       preStop:
@@ -142,6 +144,14 @@ Such a probe gets the path that passes after five minutes.
 {{- if and .httpGet (not (.httpGet).path) -}}
 {{- $_ := set $probe.httpGet "path" (ternary "/startupz?strict" "/startupz" (ge $threshold $needed)) -}}
 {{- end -}}
+{{- toYaml $probe -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "memring.readinessProbe" -}}
+{{- with .Values.readinessProbe -}}
+{{- $probe := deepCopy . -}}
+{{- if and $.Values.servingProbe .httpGet -}}{{- $_ := set $probe.httpGet "path" "/readyz?serving" -}}{{- end -}}
 {{- toYaml $probe -}}
 {{- end -}}
 {{- end -}}

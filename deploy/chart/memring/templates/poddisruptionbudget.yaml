@@ -11,7 +11,8 @@ spec:
   {{- else }}
   minAvailable: {{ $budget.minAvailable }}
   {{- end }}
-  {{- with $budget.unhealthyPodEvictionPolicy }}
+  {{- /* A pod that has lost its peers fails the serving probe, and may hold the last copies. */}}
+  {{- with ternary "IfHealthyBudget" $budget.unhealthyPodEvictionPolicy (.Values.servingProbe | default false) }}
   unhealthyPodEvictionPolicy: {{ . }}
   {{- end }}
   selector:
