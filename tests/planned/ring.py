@@ -17,6 +17,7 @@ NODES = 3
 KEYS = {
     "copies": "replicas",
     "coldCopies": "cold-replicas",
+    "eviction": "eviction",
     "maxItemSize": "max-item-size",
     "namespaces": None,
     "clientPorts": None,

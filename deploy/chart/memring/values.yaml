@@ -48,6 +48,9 @@ copies: 3
 # -- [Copies that a rarely read item keeps](README.md#copies-of-cold-items) when memory is full, from 1 to `copies`. A change restarts the pods
 # @default -- as `copies`
 coldCopies: null
+# -- [Eviction policy](../../../docs/eviction.md): `lru`, or `adaptive` for items that can be fetched again
+# @default -- `lru`; `adaptive` with fewer `coldCopies`
+eviction: ""
 # -- [Memory for items](../../../docs/sizing.md) per node, in MiB or with a unit: `512Mi`, `1.5Gi`
 memory: 1Gi
 # -- Largest key and value together, at most half of `memory`
@@ -64,7 +67,7 @@ readLevel: ""
 # -- Copies that a write waits for
 # @default -- as `readLevel`
 writeLevel: ""
-# -- Levels, copies and shares of `memory` by key prefix. Each entry has `prefix`, and some of `read`, `write`, `coldCopies`, `memoryMin` and `memoryMax`
+# -- Levels, copies and shares of `memory` by key prefix. Each entry has `prefix`, and some of `read`, `write`, `coldCopies`, `eviction`, `memoryMin` and `memoryMax`
 namespaces: []
 # -- Memory per node for hints: writes that an absent node missed
 hintMemory: 64Mi

@@ -22,6 +22,7 @@ number would restart them. So there is no `--expect`: a node reads the number fr
 {{- end -}}
 {{- with include "memring.stopWaitSeconds" . -}}{{- $_ := set $flags "stop-wait" (printf "%ss" .) -}}{{- end -}}
 {{- with .Values.coldCopies -}}{{- $_ := set $flags "cold-replicas" . -}}{{- end -}}
+{{- with .Values.eviction -}}{{- $_ := set $flags "eviction" . -}}{{- end -}}
 {{- if .Values.failureDomain -}}{{- $_ := set $flags "wait-for-zone" true -}}{{- end -}}
 {{- /* Clients of a headless service choose their pod, and would return to it. */ -}}
 {{- if and .Values.spreadConnections (not .Values.service.headless) -}}{{- $_ := set $flags "spread-connections" true -}}{{- end -}}
@@ -154,6 +155,9 @@ write = {{ toString . | toJson }}
 {{- end }}
 {{- with .coldCopies }}
 cold_replicas = {{ int64 . }}
+{{- end }}
+{{- with .eviction }}
+eviction = {{ toJson . }}
 {{- end }}
 {{- with .memoryMin }}
 memory_min = {{ include "memring.wholeSize" . | toJson }}
