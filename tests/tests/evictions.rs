@@ -8,6 +8,8 @@ use memring_tests::sim::pressure::neighbour;
 use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
+use crate::uses::adaptive;
+
 /// Commands that depend on the item, with KEY for its key.
 const DEPENDENT: [&str; 12] = [
     "delete KEY",
@@ -80,8 +82,7 @@ fn stream_cold_values(cluster: &mut Cluster, node: usize) {
 const HOT_KEYS: usize = 200;
 
 /// Stores a hot set, and reads it through the first node at level one.
-fn ring_with_a_hot_set() -> Cluster {
-    let mut cluster = ring(1);
+fn with_a_hot_set(mut cluster: Cluster) -> Cluster {
     for key in 0..HOT_KEYS {
         set(&mut cluster, 0, &format!("hot-{key}"), &"x".repeat(2000));
     }
@@ -461,7 +462,7 @@ fn a_delete_at_level_one_finds_the_last_copy() {
 
 #[test]
 fn what_is_read_on_one_replica_is_not_evicted_as_unread_on_the_others() {
-    let mut cluster = ring_with_a_hot_set();
+    let mut cluster = with_a_hot_set(Cluster::started(adaptive(), 1));
     stream_cold_values(&mut cluster, 0);
     let kept = ALL.map(|node| hot_items(&cluster, node));
     assert!(kept.iter().all(|kept| *kept * 100 >= HOT_KEYS * 95), "{kept:?}");
@@ -472,7 +473,7 @@ fn a_hot_set_that_is_read_through_one_node_survives_that_node() {
     let hits = |cluster: &mut Cluster, node| {
         (0..HOT_KEYS).filter(|key| get(cluster, node, &format!("hot-{key}"), "one").is_some()).count()
     };
-    let (mut cluster, value) = (ring_with_a_hot_set(), "x".repeat(8000));
+    let (mut cluster, value) = (with_a_hot_set(ring(1)), "x".repeat(8000));
     for number in 0..1500 {
         assert_eq!(cluster.call(0, &format!("set cold-{number} 0 0 8000\r\n{value}")), Some(Response::Stored));
         if number % 100 == 0 {
@@ -489,7 +490,7 @@ fn a_hot_set_that_is_read_through_one_node_survives_that_node() {
 
 #[test]
 fn a_recovered_item_arrives_with_its_popularity() {
-    let mut cluster = ring_with_a_hot_set();
+    let mut cluster = with_a_hot_set(Cluster::started(adaptive(), 1));
     restart(&mut cluster, 1);
     stream_cold_values(&mut cluster, 1);
     assert_eq!(hot_items(&cluster, 1), HOT_KEYS);
@@ -497,7 +498,7 @@ fn a_recovered_item_arrives_with_its_popularity() {
 
 #[test]
 fn a_replayed_item_arrives_with_its_popularity() {
-    let mut cluster = ring(1);
+    let mut cluster = Cluster::started(adaptive(), 1);
     cluster.freeze(2);
     cluster.run_for(seconds(3));
     set(&mut cluster, 0, "missed", "value");

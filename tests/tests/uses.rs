@@ -36,7 +36,7 @@ fn is_hit(cluster: &mut Cluster, node: usize, key: &str, level: &str) -> bool {
     cluster.meta(node, &format!("mg {key} v L{level}")).expect("an answer and no error").value.is_some()
 }
 
-fn adaptive() -> ClusterOptions {
+pub(crate) fn adaptive() -> ClusterOptions {
     ClusterOptions { adjust: |settings| settings.eviction = Some(Eviction::Adaptive), ..ClusterOptions::default() }
 }
 

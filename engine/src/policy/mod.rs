@@ -20,6 +20,10 @@
 //! [`Eviction::Lru`] always keeps every item for about as long after its last use as LRU would. The exception is in
 //! `first_reads`. [`Eviction::Adaptive`] counts uses, except while `losses` finds misses that nobody refills.
 //!
+//! memcached keeps items that are used repeatedly for longer, which gains it a point of hits over plain LRU. So under
+//! [`Eviction::Lru`], a use in the main queue earns two lifetimes. The adaptive policy enters that mode with a full main
+//! queue, which must make room quickly, so there it earns one.
+//!
 //! Three things are not in the paper. An item that was used once is reinserted in the small queue, which may therefore
 //! be smaller. The ghost queue also remembers keys evicted from the main queue, which stay longer if they return. And
 //! uses right after a write do not count. In both modes, `size_mix` gives tiny items a small queue of their own.
@@ -222,6 +226,7 @@ impl Policy {
         let earned = match (self.mode, queue) {
             // The item gets the rest of this round anyway, and is owed as much as it has already waited.
             (Mode::Recency, QueueKind::Small) => ((6 * age + len) / (2 * len).max(1)) as u8,
+            (Mode::Recency, QueueKind::Main) if !self.is_adaptive() => FREQUENCY_MAX,
             (Mode::Recency, QueueKind::Main) => FREQUENCY_MAX - u8::from(2 * age < len),
             (Mode::Recency, QueueKind::Light) => frequency + 1,
             (Mode::Frequency, _) => {
@@ -301,7 +306,12 @@ impl Policy {
 
         match (self.mode, queue, frequency) {
             (_, _, 0) => None,
-            (Mode::Recency, QueueKind::Light, _) | (Mode::Recency, QueueKind::Small, FREQUENCY_MAX) => Some(again),
+            (Mode::Recency, QueueKind::Light, _) => Some(again),
+            (Mode::Recency, QueueKind::Small, FREQUENCY_MAX) if self.is_adaptive() => Some(again),
+            // Two lifetimes: one in the small queue, and one in rounds of the main queue.
+            (Mode::Recency, QueueKind::Main, FREQUENCY_MAX) if !self.is_adaptive() => {
+                Some(Destination { queue: QueueKind::Small, frequency })
+            }
             (Mode::Recency, _, _) | (_, QueueKind::Main, _) => {
                 Some(Destination { queue: QueueKind::Main, frequency: frequency - 1 })
             }

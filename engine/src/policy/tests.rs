@@ -202,3 +202,20 @@ fn a_use_earns_as_many_thirds_as_the_item_has_waited() {
 
     assert_eq!([0, 9, 10, 29, 30, 49, 50, 60].map(earned), [0, 0, 1, 1, 2, 2, 3, 3]);
 }
+
+#[test]
+fn under_lru_a_popular_item_goes_one_to_three_lifetimes_after_its_last_use() {
+    let mut cache = Cache { policy: Policy::new(Eviction::Lru), ..Cache::new() };
+    for key in 1..5 * ITEMS {
+        cache.set(key);
+        cache.read_through(key % 100);
+    }
+
+    let mut kept_after = |keys: std::ops::Range<usize>| {
+        keys.for_each(|key| cache.set(key));
+        (0..100).filter(|key| cache.residents.contains_key(key)).count()
+    };
+
+    assert_eq!(kept_after(5 * ITEMS..6 * ITEMS - ITEMS / 4), 100);
+    assert_eq!(kept_after(6 * ITEMS..8 * ITEMS), 0);
+}

@@ -250,6 +250,7 @@ impl ShardCounters {
             class.small -= 1;
         } else {
             class.moves_within_main += 1;
+            class.small += u64::from(from.is_main() && to.is_small());
         }
     }
 

@@ -6,7 +6,7 @@ use memring_protocol::version::Ballot;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::{at, check_sound, config_of, item, item_of, key, store_of, tombstone, version_at};
+use super::{adaptive_config_of, at, check_sound, config_of, item, item_of, key, store_of, tombstone, version_at};
 use crate::store::{AccessState, ApplyOutcome, EntryChange, Store, StoreConfig, UpdateOutcome};
 
 /// Writes `count` items of 100 bytes that nobody reads.
@@ -25,7 +25,7 @@ fn live_of(store: &Store, name: &str, count: usize) -> usize {
 
 #[test]
 fn in_a_full_store_reads_right_after_the_write_prove_nothing_and_later_ones_do() {
-    let store = store_of(4 << 20);
+    let store = Store::new(adaptive_config_of(4 << 20));
     let read_twice = |name: &str| (0..20).for_each(|n| drop(store.get(at(0), &key(&format!("{name}-{}", n / 2)))));
     scan(&store, "before", 40_000);
     scan(&store, "later", 10);
@@ -39,7 +39,7 @@ fn in_a_full_store_reads_right_after_the_write_prove_nothing_and_later_ones_do()
 
 #[test]
 fn a_hot_set_survives_a_scan_of_ten_times_the_memory() {
-    let store = store_of(2 << 20);
+    let store = Store::new(adaptive_config_of(2 << 20));
     scan(&store, "hot", 1000);
     for _ in 0..2 {
         for n in 0..1000 {
@@ -57,7 +57,7 @@ fn a_hot_set_survives_a_scan_of_ten_times_the_memory() {
 
 #[test]
 fn a_key_that_comes_back_soon_after_its_eviction_is_kept_longer() {
-    let store = store_of(2 << 20);
+    let store = Store::new(adaptive_config_of(2 << 20));
     scan(&store, "fill", 20_000);
     scan(&store, "back", 100);
     scan(&store, "more", 20_000);
@@ -69,7 +69,7 @@ fn a_key_that_comes_back_soon_after_its_eviction_is_kept_longer() {
 
 #[test]
 fn a_key_that_comes_back_after_it_left_the_main_queue_is_kept_longer_still() {
-    let store = store_of(2 << 20);
+    let store = Store::new(adaptive_config_of(2 << 20));
     let mut names = (0..200).map(|number| format!("press{number}"));
     // Items that arrive as promoted push others out of the main queue, and a scan empties the small one.
     let press = |name: &str, count: usize| {
@@ -97,7 +97,7 @@ fn a_key_that_comes_back_after_it_left_the_main_queue_is_kept_longer_still() {
 
 #[test]
 fn what_was_read_once_goes_round_the_small_queue_again() {
-    let store = store_of(2 << 20);
+    let store = Store::new(adaptive_config_of(2 << 20));
     scan(&store, "once", 100);
     for n in 0..100 {
         assert!(store.get(at(0), &key(&format!("once-{n}"))).is_some());
@@ -113,7 +113,7 @@ fn what_was_read_once_goes_round_the_small_queue_again() {
 
 #[test]
 fn an_overwrite_keeps_what_reads_have_earned() {
-    let store = store_of(2 << 20);
+    let store = Store::new(adaptive_config_of(2 << 20));
     scan(&store, "hot", 100);
     for _ in 0..2 {
         for n in 0..100 {
@@ -279,7 +279,7 @@ fn hits_of_young_items(store: &Store, writes: u64, mean_age: f64) -> u64 {
 
 #[test]
 fn the_small_queue_grows_for_items_that_are_read_while_young() {
-    let store = store_of(4 << 20);
+    let store = Store::new(adaptive_config_of(4 << 20));
     // The store holds some 3,500 items. A FIFO queue of that size would hit 94 %, and plain S3-FIFO hits 64 %.
     let hits = hits_of_young_items(&store, 21_000, 1200.0);
     assert!(hits >= 85, "{hits} %");

@@ -5,7 +5,7 @@ use memring_protocol::entry::{Expiry, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::version::Stamp;
 
-use super::{at, check_sound, config_of, item, item_of, key, store_of, tombstone, version_at};
+use super::{adaptive_config_of, at, check_sound, config_of, item, item_of, key, store_of, tombstone, version_at};
 use crate::store::{AccessState, ApplyOutcome, Handover, Store, StoreConfig};
 
 /// An item as it was shown.
@@ -65,7 +65,7 @@ fn every_live_item_is_handed_over_once_whatever_its_size_and_nothing_else() {
 
 #[test]
 fn the_next_store_evicts_what_this_one_would_have() {
-    let (store, next) = (store_of(4 << 20), store_of(4 << 20));
+    let [store, next] = [4 << 20; 2].map(adaptive_config_of).map(Store::new);
     fill(&store, "hot", 2000, 100);
     for n in (0..2000).chain(0..2000) {
         store.get(at(0), &key(&format!("hot-{n}")));
@@ -90,7 +90,7 @@ fn the_next_store_evicts_what_this_one_would_have() {
 
 #[test]
 fn a_smaller_store_keeps_what_was_read_most() {
-    let (store, next) = (store_of(8 << 20), store_of(2 << 20));
+    let [store, next] = [8 << 20, 2 << 20].map(adaptive_config_of).map(Store::new);
     fill(&store, "hot", 5000, 100);
     for n in (0..5000).chain(0..5000) {
         store.get(at(0), &key(&format!("hot-{n}")));
@@ -100,4 +100,18 @@ fn a_smaller_store_keeps_what_was_read_most() {
     let hot = live(&next, "hot", 5000).len();
     assert!(hot > 4900, "{hot} of 5000, and {} cold ones", live(&next, "cold", 30_000).len());
     check_sound(&next, at(0));
+}
+
+#[test]
+fn under_lru_a_smaller_store_keeps_what_was_used_last() {
+    let (store, next) = (store_of(8 << 20), store_of(2 << 20));
+    fill(&store, "read", 2000, 100);
+    fill(&store, "old", 30_000, 100);
+    fill(&store, "new", 2000, 100);
+    for n in 0..2000 {
+        store.get(at(0), &key(&format!("read-{n}")));
+    }
+
+    inherit(&next, at(0), &hand_over(&store, at(0)));
+    assert_eq!(["read", "old", "new"].map(|name| live(&next, name, 2000).len()), [2000, 0, 2000]);
 }

@@ -52,3 +52,14 @@ fn a_namespace_has_its_own_policy() {
     assert_eq!(sessions_kept(&Store::with_namespaces(adaptive_config_of(MEMORY), &[sessions])), SESSIONS);
     assert_eq!(sessions_kept(&Store::with_namespaces(config_of(MEMORY), &[pages, replaceable_sessions])), 0);
 }
+
+#[test]
+fn items_in_use_stay_while_they_move_between_the_queues() {
+    let store = store_of(MEMORY);
+    for page in 0..6 * ITEMS {
+        read_through(&store, &format!("page:{page}"));
+        let is_hit = read_through(&store, &format!("session:{}", page % SESSIONS));
+        assert!(is_hit || page < SESSIONS, "after {page} pages");
+    }
+    check_sound(&store, at(0));
+}

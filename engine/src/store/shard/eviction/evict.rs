@@ -216,7 +216,10 @@ impl Shard {
         }
 
         let mut reinsertion = self.policy_of(queue).reinsertion(queue.kind(), record.frequency()).map(|to| Placement {
-            queue: if to.queue == QueueKind::Main { self.main_queue_for(addr) } else { queue },
+            queue: match to.queue {
+                QueueKind::Main => self.main_queue_for(addr),
+                kind => queue.pool().map_or(queue, |pool| Queue::of(pool, kind)),
+            },
             frequency: to.frequency,
         });
         if self.spares.is_some() {
