@@ -1,6 +1,6 @@
 //! What a load balancer learns from `/readyz?serving`.
 
-use std::io::Result;
+use memring_launcher::Result;
 
 use crate::real::{Cluster, MEMRING, Node};
 
@@ -25,4 +25,20 @@ fn the_last_of_three_nodes_is_ready_but_not_serving() -> Result<()> {
 
     cluster.nodes[1].start()?;
     cluster.nodes[0].wait_until(|node| node.get_ok(PROBE).map(drop))
+}
+
+#[test]
+fn a_node_serves_during_its_stop_delay_and_a_second_signal_ends_it() -> Result<()> {
+    let mut cluster = Cluster::run(MEMRING, 3, &["--stop-delay", "1h"])?;
+    let node = &mut cluster.nodes[0];
+
+    // The shipped file for HAProxy looks for this word.
+    node.signal("TERM")?;
+    wait_for_refusal(node, "stopping")?;
+
+    // Another node takes a write meanwhile, which this one still finds.
+    cluster.nodes[1].client().set("key", 0, "new");
+    assert_eq!(cluster.nodes[0].client().request("mg key v\r\n"), "VA 3\r\nnew\r\n");
+
+    cluster.nodes[0].stop().map(drop)
 }

@@ -95,6 +95,8 @@ pub struct Config {
     pub advertise: AdvertisedAddresses,
     /// The hosts at which to look for other nodes.
     pub join: Vec<JoinTarget>,
+    /// How long a stopping node only fails its readiness probe.
+    pub stop_delay: Duration,
     /// The time of [`Config::stop_limit`].
     pub stop_wait: Duration,
     /// The directory for data that outlives the process.
@@ -196,6 +198,7 @@ impl Default for Config {
             admin_port: 11_213,
             advertise: AdvertisedAddresses::default(),
             join: Vec::new(),
+            stop_delay: Duration::ZERO,
             stop_wait: Duration::from_secs(60),
             data_dir: None,
             disks: Vec::new(),

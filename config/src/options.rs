@@ -3,6 +3,7 @@
 use std::num::NonZeroU64;
 use std::ops::Not;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use memring_engine::state::UnmetPolicy;
 use memring_protocol::ring::NodeName;
@@ -68,8 +69,8 @@ const HEADINGS: &[(&str, &[&str])] = &[
     ]),
     ("Replication and consistency", &["replicas", "cold-replicas", "read", "write", "unmet", "sloppy"]),
     ("Failures and restarts", &[
-        "refound-after", "remove-after", "wait-for-zone", "start-wait", "stop-wait", "hint-memory", "hint-disk",
-        "hint-rate", "recovery-rate",
+        "refound-after", "remove-after", "wait-for-zone", "start-wait", "stop-delay", "stop-wait", "hint-memory",
+        "hint-disk", "hint-rate", "recovery-rate",
     ]),
     ("Access control", &[
         "auth-file", "admin-token-file", "enable-shutdown", "disable-flush-all", "disable-drain", "disable-dumping",
@@ -236,6 +237,9 @@ pub(crate) const OPTIONS: &[OptionSpec] = &[
     option("start-wait", None, Value("TIME"), "60s",
         "After a stop of the whole cluster, how long to wait for members with saved items; longer for those that are loading them",
         |c, t| put(&mut c.engine.start_wait, duration(t))),
+    option("stop-delay", None, Value("TIME"), "0s",
+        "Time for which a node serves on after SIGTERM while /readyz fails, so that load balancers move away first",
+        |c, t| put(&mut c.stop_delay, stop_delay(t))),
     option("stop-wait", None, Value("TIME"), "60s",
         "Maximum time that SIGTERM waits until other nodes hold enough copies; if not set, only time without progress counts",
         |c, t| put(&mut c.stop_wait, duration(t))),
@@ -444,6 +448,14 @@ fn keyword<T: Copy>(text: &str, choices: &[(&str, T)]) -> Result<T, String> {
         let (others, last) = names.split_at(names.len() - 1);
         format!("expected {} or {}", others.join(", "), last[0])
     })
+}
+
+fn stop_delay(text: &str) -> Result<Duration, String> {
+    /// Longer than any load balancer needs to notice a failed probe.
+    const STOP_DELAY_MAX: Duration = Duration::from_secs(60 * 60);
+
+    let delay = duration(text)?;
+    if delay <= STOP_DELAY_MAX { Ok(delay) } else { Err("expected at most 1h".to_owned()) }
 }
 
 pub(crate) fn ratio(text: &str) -> Result<f64, String> {

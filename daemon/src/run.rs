@@ -340,11 +340,12 @@ impl Process {
         tokio::select! {
             stop = signals.next() => {
                 tracing::info!("{stop}");
-                let signalled = self.clock.mono();
+                // The delay does not count towards `--stop-wait`.
+                let signalled = self.clock.mono().after(config.stop_delay);
                 self.mark_stop(config, dir).await;
 
                 let wait = config.stop_limit();
-                let is_planned = stop.is_graceful() && self.stop_gracefully(control, wait, signals).await;
+                let is_planned = stop.is_graceful() && self.stop_gracefully(control, config.stop_delay, wait, signals).await;
                 if !is_planned && self.shared.settings().keeps_items {
                     tracing::error!("the items are not saved, because the node stops at once; one SIGTERM saves them");
                 }

@@ -34,10 +34,15 @@ impl Process {
     pub(super) async fn stop_gracefully(
         &self,
         control: &Rc<ControlLoop>,
+        delay: Duration,
         stop_wait: StopWait,
         signals: &mut Signals,
     ) -> bool {
         let stopped = async {
+            // A load balancer learns of the stop from its next probe, and its open requests must end before ours do.
+            self.stopping.store(true, Ordering::Relaxed);
+            tokio::time::sleep(delay).await;
+
             self.until_copies_are_safe(control, stop_wait).await;
             // Announce the stop, and keep serving clients while the other nodes take over.
             control.call(Control::stop);
@@ -56,7 +61,6 @@ impl Process {
     /// Waits, at most `stop_wait`, until enough other nodes hold this node's data. In a rolling restart, stopping while
     /// the previous node is still recovering would leave partitions with one copy or none.
     async fn until_copies_are_safe(&self, control: &Rc<ControlLoop>, stop_wait: StopWait) {
-        self.stopping.store(true, Ordering::Relaxed);
         control.call(|control, now, fx| control.depart(now, stop_wait, fx));
         while !self.shared.may_stop() {
             tokio::time::sleep(STOP_WAIT_POLL).await;
