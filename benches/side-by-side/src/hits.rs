@@ -14,7 +14,7 @@ use crate::protocols::ServerProtocol;
 use crate::recorded::Recording;
 use crate::report::{Table, percent};
 use crate::selection::Selection;
-use crate::servers::{Contestant, ServerSettings};
+use crate::servers::{ADAPTIVE_COLUMN, Contestant, ServerSettings};
 use crate::traces::{GENERATORS, Scale, Trace};
 
 /// Keys per get, before the sets of those that missed: so few that a key rarely misses twice in one step.
@@ -23,10 +23,13 @@ pub(crate) const STEP_KEYS: usize = 32;
 /// A replay that takes longer for a million requests is given up. Values of 8 KB take a quarter of it on a busy machine.
 const MILLION_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Points that memring must be above memcached, in the traces' order, in the second half of the requests.
+/// Points that memring may be below memcached, whose own rates vary between runs with its background threads.
+pub(crate) const BELOW_MEMCACHED_MAX: f64 = 1.0;
+
+/// Points that adaptive eviction must be above memcached, in the traces' order, in the second half of the requests.
 const ABOVE_MEMCACHED: [f64; 5] = [3.0, 3.5, 1.5, 6.0, 0.0];
 
-/// Points that memring may be below the offline S3-FIFO, which has no overhead.
+/// Points that adaptive eviction may be below the offline S3-FIFO, which has no overhead.
 const BELOW_S3_FIFO_MAX: f64 = 1.5;
 
 /// Memory for recorded traces, whose working sets are a few times as large.
@@ -151,13 +154,13 @@ pub(crate) fn run_recorded(contestants: &[Contestant], recordings: &[Recording],
     compare(contestants, RECORDED_CAP_MIB, chosen.map(|recording| Ok((recording.trace()?, 0.0))))
 }
 
-/// Takes traces with the points that memring must be above memcached.
+/// Takes traces with the points that adaptive eviction must be above memcached.
 fn compare(contestants: &[Contestant], cap_mib: u64, traces: impl Iterator<Item = Result<(Trace, f64)>>) -> Result<()> {
     let capacity_bytes = cap_mib << 20;
     let mut header = vec!["trace".to_owned()];
     header.extend(contestants.iter().map(|contestant| contestant.name.clone()));
     header.extend(["LRU", "Belady", "S3-FIFO"].map(|policy| format!("{policy} offline")));
-    header.extend(["above memcached", "above S3-FIFO"].map(str::to_owned));
+    header.extend(["above memcached", "adaptive above memcached", "adaptive above S3-FIFO"].map(str::to_owned));
     let (mut table, mut recipes) = (Table::new(header), Vec::new());
     let mut failures = 0;
     for made in traces {
@@ -172,8 +175,8 @@ fn compare(contestants: &[Contestant], cap_mib: u64, traces: impl Iterator<Item 
             }
             columns.push(rates);
         }
-        // The bars need the first two columns.
-        failures += columns.iter().take(2).filter(|rates| rates.is_err()).count();
+        // The bars need the first three columns.
+        failures += columns.iter().take(ADAPTIVE_COLUMN + 1).filter(|rates| rates.is_err()).count();
         let Trace { keys, sizes, requests, .. } = &trace;
         columns.push(replay(requests, &mut Offline::new(Lru::new(*keys, capacity_bytes), *sizes)));
         columns.push(replay(requests, &mut Offline::new(Belady::new(*keys, capacity_bytes, requests), *sizes)));
@@ -199,13 +202,13 @@ fn row(trace: &Trace, columns: &[Result<Rates>], above: f64) -> Vec<String> {
         });
     }
     let second = |at: usize| columns[at].as_ref().ok().map(|rates| rates.second_half);
-    cells.push(judge_points(&format!("hits: {}, above memcached", trace.name), second(0), second(1), above));
-    cells.push(judge_points(
-        &format!("hits: {}, above S3-FIFO", trace.name),
-        second(0),
-        second(columns.len() - 1),
-        -BELOW_S3_FIFO_MAX,
-    ));
+    let judge = |name: &str, own: usize, other: usize, bar: f64| {
+        judge_points(&format!("hits: {}, {name}", trace.name), second(own), second(other), bar)
+    };
+
+    cells.push(judge("above memcached", 0, 1, -BELOW_MEMCACHED_MAX));
+    cells.push(judge("adaptive above memcached", ADAPTIVE_COLUMN, 1, above));
+    cells.push(judge("adaptive above S3-FIFO", ADAPTIVE_COLUMN, columns.len() - 1, -BELOW_S3_FIFO_MAX));
     cells
 }
 

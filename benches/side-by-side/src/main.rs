@@ -188,6 +188,10 @@ fn run(args: &Arguments) -> Result<()> {
 
 fn run_hits(contestants: &[Contestant], comparison: &Comparison, args: &Arguments) -> Result<()> {
     let Arguments { selection, recordings, is_quick, .. } = args;
+    let mut columns = contestants.to_vec();
+    columns.insert(servers::ADAPTIVE_COLUMN, contestants[0].with_adaptive_eviction());
+    let contestants = &columns[..];
+
     if selection.has_part(Part::OneNode) {
         if recordings.is_empty() {
             hits::run(contestants, if *is_quick { hits::Plan::QUICK } else { hits::Plan::FULL }, selection)?;

@@ -12,6 +12,9 @@ use crate::protocols::ServerProtocol;
 /// A node that takes longer for a probe counts as not ready.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// In the hit rates of one node, memring with adaptive eviction follows memring and memcached.
+pub(crate) const ADAPTIVE_COLUMN: usize = 2;
+
 /// Which command line a binary has.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum ServerKind {
@@ -46,6 +49,8 @@ pub(crate) struct Contestant {
     /// The name and version that the binary prints.
     pub(crate) name: String,
     binary: String,
+    /// The options that distinguish it from another column with the same binary.
+    options: &'static str,
 }
 
 impl Contestant {
@@ -68,7 +73,12 @@ impl Contestant {
         if !output.status.success() || name.is_empty() {
             return Err(failed(Error::other("does not print its version")));
         }
-        Ok(Self { kind, name, binary: binary.display().to_string() })
+        Ok(Self { kind, name, binary: binary.display().to_string(), options: "" })
+    }
+
+    /// Returns this memring with all keys declared replaceable.
+    pub(crate) fn with_adaptive_eviction(&self) -> Self {
+        Self { name: "adaptive".to_owned(), options: "--eviction adaptive", ..self.clone() }
     }
 
     pub(crate) fn words(&self) -> ServerProtocol {
@@ -120,7 +130,7 @@ impl Contestant {
         };
 
         node.admin_timeout = ADMIN_TIMEOUT;
-        node.add_options(options.split_ascii_whitespace()).add_options(more.split_ascii_whitespace());
+        node.add_options([options.as_str(), self.options, more].into_iter().flat_map(str::split_ascii_whitespace));
         confine(&mut node, *cores);
         node
     }
@@ -174,7 +184,8 @@ mod tests {
 
     #[test]
     fn a_program_that_is_no_server_is_not_taken_for_one_that_started() {
-        let contestant = Contestant { kind: ServerKind::Memcached, name: "true".to_owned(), binary: "true".to_owned() };
+        let contestant =
+            Contestant { kind: ServerKind::Memcached, name: "true".to_owned(), binary: "true".to_owned(), options: "" };
         let error = contestant.start(&ServerSettings::of_cap(1), "").expect_err("it ended at once");
         assert!(error.to_string().contains("has exited: setpriv --pdeathsig=KILL -- true -l"), "{error}");
     }

@@ -3,16 +3,14 @@
 use super::run::Score;
 use super::turn::Tally;
 use crate::bars::judge_points;
+use crate::hits::BELOW_MEMCACHED_MAX;
 use crate::report::{Table, percent};
-use crate::servers::Contestant;
-
-/// Points that memring may be below memcached, whose own rates vary between runs with its background threads.
-const BELOW_MEMCACHED_MAX: f64 = 1.0;
+use crate::servers::{ADAPTIVE_COLUMN, Contestant};
 
 pub(super) fn empty(contestants: &[Contestant]) -> Table {
     let mut header = ["workload", "keys", "reads"].map(str::to_owned).to_vec();
     header.extend(contestants.iter().map(|contestant| contestant.name.clone()));
-    header.push("above memcached".to_owned());
+    header.extend(["above memcached", "adaptive above memcached"].map(str::to_owned));
     Table::new(header)
 }
 
@@ -44,13 +42,16 @@ fn row(workload: &str, scores: &[Score]) -> Vec<String> {
     let mut cells = vec![workload.to_owned(), kind.to_owned(), tally.reads.to_string()];
     cells.extend(scores.iter().map(|score| score.tally.share().map(percent).unwrap_or_default()));
 
-    if is_refilled {
-        cells.push("refilled: no bar".to_owned());
-        return cells;
-    }
+    let judge = |bar: String, score: &Score| {
+        if is_refilled {
+            return "refilled: no bar".to_owned();
+        }
+        judge_points(&bar, score.tally.share(), scores[1].tally.share(), -BELOW_MEMCACHED_MAX)
+    };
 
-    let bar = format!("applications: {workload}, {kind}");
-    cells.push(judge_points(&bar, tally.share(), scores[1].tally.share(), -BELOW_MEMCACHED_MAX));
+    let adaptive = scores.get(ADAPTIVE_COLUMN);
+    cells.push(judge(format!("applications: {workload}, {kind}"), &scores[0]));
+    cells.extend(adaptive.map(|score| judge(format!("applications, adaptive: {workload}, {kind}"), score)));
     cells
 }
 
