@@ -1,6 +1,6 @@
 //! Whether a load balancer should prefer other nodes, because this one reaches too few replicas for nearly all keys.
 //!
-//! Only silence counts, and no latency or queue: a balancer that takes out overloaded nodes overloads the rest.
+//! Only absence counts, and no latency or queue: a balancer that takes out overloaded nodes overloads the rest.
 
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
@@ -23,7 +23,8 @@ pub fn check_serving(shared: &Shared) -> Result<(), String> {
     let Some(layout) = topology.layout() else { return Err("no ring yet".to_owned()) };
 
     let members = &layout.config.members;
-    let can_answer = |slot: Slot| shared.can_answer(&topology, slot);
+    // A member that refuses connections is not silent, and a lone survivor cannot have it declared failed.
+    let can_answer = |slot: Slot| shared.can_answer(&topology, slot) && !shared.is_down(&topology, slot);
     let unreachable = members.iter().filter(|member| !can_answer(member.slot)).count();
     if unreachable < UNREACHABLE_MIN {
         return Ok(());
