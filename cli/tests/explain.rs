@@ -132,7 +132,7 @@ fn a_member_that_is_no_replica_reports_the_value_that_it_has_refused() {
 
 #[test]
 fn explaining_changes_neither_counts_nor_popularity() {
-    let node = &ring(1, &["--replicas", "1", "--memory-limit", "8m", "--max-item-size", "64k"])[0];
+    let node = &ring(1, &["--replicas", "1", "-m", "8m", "-I", "64k", "--eviction", "adaptive"])[0];
     let mut client = node.client();
     client.set("explained", 0, "value");
     client.set("read", 0, "value");
