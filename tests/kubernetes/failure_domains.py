@@ -4,6 +4,9 @@ import os
 import signal
 import time
 from collections import Counter
+from contextlib import ExitStack
+from http import HTTPStatus
+from urllib.error import HTTPError
 
 import api
 import environment
@@ -191,3 +194,25 @@ def lose_machine_for_good(release: Release, node: str) -> None:
 
         wait_until("Kubernetes notices", lambda: len(release.ready_pods()) < 3)
         release.run(readme.block("kubectl delete node").replace("MACHINE", node))
+
+
+@scenario(Phase.ALONE)
+def serving_probe(release: Release) -> None:
+    """With `servingProbe`, two pods of three are lost. The last is not ready and cannot be evicted, and the ring keeps its items."""
+    release.begin("servingProbe=true")
+    ring_id = release.ring_id
+    eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": f"{NAME}-2"}}
+
+    with release.step("loss of two", outage=True, overwrites=False, forced=True), ExitStack() as cordons:
+        for node in environment.NODES:
+            cordons.enter_context(machines.cordoned(node))
+        release.run(f"kubectl delete pod {NAME}-0 {NAME}-1 --grace-period=0 --force")
+        wait_until("no pod is ready", lambda: not release.ready_pods())
+
+        try:
+            api.request(f"/api/v1/namespaces/{release.namespace}/pods/{NAME}-2/eviction", eviction)
+            release.check(False, "the pod with the last copies was evicted")
+        except HTTPError as error:
+            release.check(error.code == HTTPStatus.TOO_MANY_REQUESTS, f"the eviction got {error.code}")
+
+    release.check(release.ring_id == ring_id, "the ring is a new one")
