@@ -257,8 +257,9 @@ mirror-bench: ## the lag and the cost of a mirror (root)
 dskit: ## the cache client of Grafana's products while a node is killed, with memring and with memcached
 	scripts/dskit.sh
 
-survive: ## what clients see while nodes come and go, beside memcached, written into docs/survive.md (RUNS=3: medians)
+survive: ## what clients and real applications see while nodes come and go, beside memcached, written into docs/survive.md (needs root; RUNS=3: medians)
 	scripts/survive.sh --write
+	tests/applications/run.sh --write
 
 outages: ## failed and slow requests during each kind of fault, beside memcached, written into docs/survive.md (FAULTS="name name": not written; root, nftables)
 	$(if $(MEMRING_BIN),,$(CARGO) build --profile dist --locked --package memring)

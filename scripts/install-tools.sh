@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs, once, what the tests need beyond Rust: scripts/install-tools.sh
 # [clients|fuzzing|counting|memcached|memcached-tls|charts|debian-memcached|nutcracker|redis|valkey|prometheus|tracing|faults|survive|container|packages|lintian|
-# dskit|licences|browser|qemu|terminal|linters|kubernetes|semver|interface|helm|java|arm|musl|macos]…, by default the first five.
+# applications|dskit|licences|browser|qemu|terminal|linters|kubernetes|semver|interface|helm|java|arm|musl|macos]…, by default the first five.
 #   clients  libmemcached, its tools and a C compiler, php-memcached, iproute2, Node where there is none (Debian),
 #            Dalli, and the caches of Rails and Symfony (Debian), pymemcache, pylibmc, python-binary-memcached and PyYAML (PyPI, in a
 #            venv of our own), Go (the machine's, else from conda-forge), memcached and memjs (npm), memcached_exporter (Go), mtop (crates.io),
@@ -27,6 +27,7 @@
 #   lintian  lintian (Debian), which checks that package
 #   dskit    the program around grafana/dskit's cache client (Go, as above; wants survive too)
 #   survive  pymemcache, matplotlib and PyYAML (PyPI, in another venv), Go as above, and the load of scripts/survive.sh
+#   applications  HAProxy, Rails, Puma, Dalli, PHP and Symfony (Debian), and Django with a rate limiter (PyPI, in .tools/applications)
 #   licences cargo-deny: from conda-forge where micromamba is there, else built (crates.io), which takes minutes
 #   browser  Chromium and fonts (Debian), and what drives it (npm), for the page on the admin port
 #   qemu     qemu and a static BusyBox (Debian), for scripts/old-kernel.sh
@@ -48,6 +49,7 @@ cd "$(dirname "$0")/.."
 tools=$(realpath .tools)
 wanted="pymemcache==4.0.0 pylibmc==1.6.3 python-binary-memcached==0.33.0 PyYAML==6.0.3"
 survive_wanted="pymemcache==4.0.0 matplotlib==3.11.2 PyYAML==6.0.3"
+applications_wanted="Django==5.2.20 django-ratelimit==4.1.0 gunicorn==27.0.1 pymemcache==4.0.0"
 go_version=1.26.3
 zig_version=0.13.0
 helm_3_version=3.19.0
@@ -97,6 +99,12 @@ install_debian() {
   fi
   if wants survive || wants charts || wants linters || wants interface; then
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3 python3-venv)
+  fi
+  if wants applications; then
+    for package in haproxy iproute2 nftables php-cli php-memcached php-symfony-cache php-symfony-lock puma python3-venv \
+      ruby-actionpack ruby-dalli ruby-railties; do
+      dpkg -s "$package" >/dev/null 2>&1 || missing+=("$package")
+    done
   fi
   if wants browser; then
     command -v chromium >/dev/null || command -v chromium-browser >/dev/null || missing+=(chromium fonts-dejavu-core fonts-inter)
@@ -539,7 +547,7 @@ install_rust_components() {
 
 for part in $parts; do
   case $part in
-    clients | fuzzing | counting | memcached | memcached-tls | charts | debian-memcached | nutcracker | redis | valkey | prometheus | tracing | faults | survive | container | packages | lintian | dskit | licences | browser | qemu | terminal | linters | kubernetes | semver | interface | helm | java | arm | musl | macos) ;;
+    clients | fuzzing | counting | memcached | memcached-tls | charts | debian-memcached | nutcracker | redis | valkey | prometheus | tracing | faults | survive | applications | container | packages | lintian | dskit | licences | browser | qemu | terminal | linters | kubernetes | semver | interface | helm | java | arm | musl | macos) ;;
     *)
       echo "install-tools: unknown part $part: see the head of scripts/install-tools.sh" >&2
       exit 2
@@ -616,6 +624,9 @@ if wants kubernetes; then
 fi
 if wants prometheus; then
   install_prometheus
+fi
+if wants applications; then
+  install_python "$tools/applications" "$applications_wanted" django
 fi
 if wants survive; then
   install_python "$tools/survive-venv" "$survive_wanted" matplotlib

@@ -189,7 +189,7 @@ def summary(groups):
 
 
 def write(cells):
-    """Writes docs/survive.md up to the section of `make outages`, and docs/survive/*.png."""
+    """Writes docs/survive.md up to its section on applications, and docs/survive/*.png."""
     folder = pathlib.Path("docs/survive")
     folder.mkdir(exist_ok=True)
     servers = ("memring", "for Loki", "memcached")
@@ -203,8 +203,8 @@ def write(cells):
             table.append(f"| {' | '.join([title, *summary(groups)])} |")
             charts += ["", f"## {title}", "", f"![Hit rate and p99 over time](survive/{event}.png)"]
     page = pathlib.Path("docs/survive.md")
-    _, heading, outages = page.read_text().partition("\n## Partial failures\n")
-    page.write_text("\n".join(preface(cells[0]["settings"]) + table + charts) + "\n" + heading + outages)
+    _, heading, rest = page.read_text().partition("\n## Applications\n")
+    page.write_text("\n".join(preface(cells[0]["settings"]) + table + charts) + "\n" + heading + rest)
     print("survive: docs/survive.md is written", flush=True)
 
 

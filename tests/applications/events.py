@@ -1,0 +1,59 @@
+"""What happens to the servers. An event that affects only one takes the first."""
+
+import functools
+import signal
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+
+import hosts
+from caches import Server
+
+FAULT_SECONDS = 20
+
+
+@dataclass(frozen=True)
+class Event:
+    title: str
+    play: Callable[[list[Server]], None]
+    setups: tuple[str, ...] = ("memring", "memcached")
+    is_planned: bool = False
+    may_log_out: bool = False
+
+
+def roll(servers: list[Server], away_seconds: float = 0) -> None:
+    for server in servers:
+        server.wait_until_safe_to_stop()
+        server.stop()
+        time.sleep(away_seconds)
+
+        server.start()
+        server.wait_until_started()
+
+
+def kill(servers: list[Server]) -> None:
+    servers[0].kill()
+    time.sleep(FAULT_SECONDS)
+
+    servers[0].start()
+    servers[0].wait_until_started()
+
+
+def hang(servers: list[Server]) -> None:
+    servers[0].popen.send_signal(signal.SIGSTOP)
+    time.sleep(FAULT_SECONDS)
+    servers[0].popen.send_signal(signal.SIGCONT)
+
+
+def cut(servers: list[Server]) -> None:
+    with hosts.cut_off(servers[0].name):
+        time.sleep(FAULT_SECONDS)
+
+
+EVENTS = {
+    "roll": Event("rolling restart", roll, is_planned=True),
+    "slow-roll": Event("the same, 10 s for each node", functools.partial(roll, away_seconds=10), is_planned=True),
+    "kill": Event("a node is killed", kill),
+    "hang": Event("a node hangs", hang, ("memring", "unmet-error", "memcached"), may_log_out=True),
+    "cut": Event("a node loses its peers", cut, ("memring", "unmet-error"), may_log_out=True),
+}
