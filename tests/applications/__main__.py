@@ -3,6 +3,7 @@
 import argparse
 import os
 import re
+import shutil
 import sys
 import tempfile
 import time
@@ -24,6 +25,7 @@ AFTER_SECONDS = 8
 # Requests that begin later than this after a fault must notice nothing.
 AFFECTED_SECONDS_MAX = 3
 WARM_UP_SECONDS_MAX = 30
+FOLDER = hosts.TOP / "target/applications"
 HEADER = ["event", "cache", *sites.URLS, "last affected, s"]
 
 
@@ -49,19 +51,27 @@ class Run:
 
 
 def play(event: Event, setup: Setup, number: int) -> Run:
+    FOLDER.mkdir(parents=True, exist_ok=True)
+    folder = Path(tempfile.mkdtemp(dir=FOLDER))
+
     with (
-        tempfile.TemporaryDirectory(prefix="memring-applications-") as folder,
-        caches.running(setup, Path(folder)) as servers,
-        sites.running(setup, Path(folder) / "sites"),
+        caches.running(setup, folder) as servers,
+        sites.running(setup, folder / "sites"),
         users.browsing(sites.URLS) as outcomes,
     ):
-        wait_until("all users have clicked", lambda: all(len(one.answers) >= 2 * users.USERS for one in outcomes.values()), WARM_UP_SECONDS_MAX)
+        for name, outcome in outcomes.items():
+            wait_until(f"the users of {name} have clicked", outcome.is_warm, WARM_UP_SECONDS_MAX)
         run = Run(outcomes, time.monotonic())
 
         # Lasting connections are not spread evenly, so each run takes another node.
         first = number % len(servers)
         event.play(servers[first:] + servers[:first])
         time.sleep(AFTER_SECONDS)
+
+    if setup.is_memring and run.problems(event):
+        print(f"The logs of a failed run are in {folder}")
+    else:
+        shutil.rmtree(folder)
     return run
 
 

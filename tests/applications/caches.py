@@ -29,8 +29,8 @@ SETUPS = {
 
 
 class Memcached(Process):
-    def __init__(self, name: str) -> None:
-        super().__init__(name, ["ip", "netns", "exec", name, f"{TOP}/.tools/bin/memcached"], ["-u", "root", "-m", "256"])
+    def __init__(self, name: str, folder: Path) -> None:
+        super().__init__(name, ["ip", "netns", "exec", name, f"{TOP}/.tools/bin/memcached"], ["-u", "root", "-m", "256"], logs=folder)
 
     def wait_until_started(self) -> None:
         self.wait_until("it listens", lambda: accepts(self.name, CLIENT_PORT))
@@ -45,7 +45,7 @@ class Memring(Process):
         config.write_text(blocks((TOP / "docs/first-cluster.md").read_text(), "toml")[0])
 
         arguments = ["serve", "--config", str(config), "--name", name, "--data-dir", str(folder / name), *options]
-        super().__init__(name, ["ip", "netns", "exec", name, os.environ["MEMRING_BIN"]], arguments)
+        super().__init__(name, ["ip", "netns", "exec", name, os.environ["MEMRING_BIN"]], arguments, logs=folder)
         self.admin = Admin(Host(name), ADMIN_PORT)
 
     def wait_until_started(self) -> None:
@@ -65,7 +65,7 @@ def accepts(host: str, port: int) -> bool:
 
 @contextmanager
 def running(setup: Setup, folder: Path) -> Iterator[list[Server]]:
-    servers = [Memring(name, folder, setup.options) if setup.is_memring else Memcached(name) for name in ADDRESSES]
+    servers = [Memring(name, folder, setup.options) if setup.is_memring else Memcached(name, folder) for name in ADDRESSES]
 
     with ExitStack() as stack:
         for server in servers:
@@ -74,6 +74,6 @@ def running(setup: Setup, folder: Path) -> Iterator[list[Server]]:
             server.wait_until_started()
 
         if setup.is_memring:
-            balancer = stack.enter_context(Process("haproxy", ["haproxy"], ["-db", "-f", f"{TOP}/deploy/haproxy/haproxy.cfg"]))
+            balancer = stack.enter_context(Process("haproxy", ["haproxy"], ["-db", "-f", f"{TOP}/deploy/haproxy/haproxy.cfg"], logs=folder))
             balancer.wait_until("it listens", lambda: accepts("memring", CLIENT_PORT))
         yield servers

@@ -67,7 +67,7 @@ def running(setup: Setup, folder: Path) -> Iterator[None]:
 
     # With a PID namespace of its own, a server's workers end with it.
     wrapper = ["unshare", "--pid", "--kill-child", "env", "--chdir", str(folder), f"HOME={folder}"]
-    servers = [Process(name, wrapper, command.format(f"127.0.0.1:{PORTS[name]}").split()) for name, command in commands.items()]
+    servers = [Process(name, wrapper, commands[name].format(f"127.0.0.1:{port}").split(), logs=folder) for name, port in PORTS.items()]
 
     with ExitStack() as stack:
         for server in servers:

@@ -35,6 +35,9 @@ class Outcome:
     resets: dict[int, float] = field(default_factory=dict)
     holds: list[Hold] = field(default_factory=list)
 
+    def is_warm(self) -> bool:
+        return len(self.answers) >= 2 * USERS
+
     def double_holds(self) -> int:
         return sum(first.lock == second.lock and second.start < first.end for first, second in itertools.pairwise(sorted(self.holds)))
 
