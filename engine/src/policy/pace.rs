@@ -42,8 +42,12 @@ impl Pace {
 
         self.lag = match (queue, mode) {
             (QueueKind::Light, _) => return,
-            (QueueKind::Main, _) => (self.lag - share_of(sizes.main)).max(-ROUND),
-            (QueueKind::Small, _) if sizes.main == 0 => Self::new(mode).lag,
+            // Its items are owed their time, however few they are.
+            (QueueKind::Main, Mode::Recency) => {
+                (self.lag - bytes as i64 * ROUND / sizes.main.max(1) as i64).max(-ROUND)
+            }
+            (QueueKind::Main, Mode::Frequency) => (self.lag - share_of(sizes.main)).max(-ROUND),
+            (QueueKind::Small, _) if sizes.main == 0 => -ROUND,
             (QueueKind::Small, Mode::Frequency) => {
                 (self.lag + share_of(MEMORIES_PER_ROUND * sizes.capacity)).min(LAG_MAX)
             }

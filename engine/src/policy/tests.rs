@@ -204,18 +204,24 @@ fn a_use_earns_as_many_thirds_as_the_item_has_waited() {
 }
 
 #[test]
-fn under_lru_a_popular_item_goes_one_to_three_lifetimes_after_its_last_use() {
-    let mut cache = Cache { policy: Policy::new(Eviction::Lru), ..Cache::new() };
-    for key in 1..5 * ITEMS {
-        cache.set(key);
-        cache.read_through(key % 100);
+fn under_lru_a_few_used_items_get_their_lifetime_in_a_scan_and_go_in_the_end() {
+    let last_uses = (1..20).map(|fifths| fifths * ITEMS / 5);
+
+    for (used, last_use) in last_uses.flat_map(|last_use| [(1, last_use), (10, last_use), (100, last_use)]) {
+        let mut cache = Cache { policy: Policy::new(Eviction::Lru), ..Cache::new() };
+        let mut scan = ITEMS..;
+        for key in scan.by_ref().take(last_use) {
+            cache.set(key);
+            cache.read_through(key % used);
+        }
+
+        let mut kept_after = |writes: usize| {
+            scan.by_ref().take(writes).for_each(|key| cache.set(key));
+            (0..used).filter(|key| cache.residents.contains_key(key)).count()
+        };
+
+        // Items that enter the main queue together can lose one of its rounds, which is a third of a lifetime.
+        assert_eq!(kept_after(ITEMS * 3 / 5), used, "last used at {last_use}");
+        assert_eq!(kept_after(6 * ITEMS), 0, "last used at {last_use}");
     }
-
-    let mut kept_after = |keys: std::ops::Range<usize>| {
-        keys.for_each(|key| cache.set(key));
-        (0..100).filter(|key| cache.residents.contains_key(key)).count()
-    };
-
-    assert_eq!(kept_after(5 * ITEMS..6 * ITEMS - ITEMS / 4), 100);
-    assert_eq!(kept_after(6 * ITEMS..8 * ITEMS), 0);
 }
