@@ -108,7 +108,7 @@ fn under_lru_a_smaller_store_keeps_what_was_used_last() {
     fill(&store, "read", 2000, 100);
     fill(&store, "old", 30_000, 100);
     fill(&store, "new", 2000, 100);
-    for n in 0..2000 {
+    for n in (0..2000).flat_map(|n| [n, n]) {
         store.get(at(0), &key(&format!("read-{n}")));
     }
 

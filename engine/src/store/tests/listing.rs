@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use memring_protocol::entry::Expiry;
 use memring_protocol::key::{Key, Partition};
 
-use super::{at, item, item_of, key, store_of, tombstone, version_at};
+use super::{adaptive_config_of, at, item, item_of, key, store_of, tombstone, version_at};
 use crate::store::{Heat, ItemMetadata, MissReason, Store};
 
 fn list_all(store: &Store, seconds: u64) -> Vec<ItemMetadata> {
@@ -74,7 +74,7 @@ fn evictions_are_noted_while_they_are_wanted_up_to_a_bound() {
 
 #[test]
 fn the_pages_of_all_heats_and_the_digests_of_all_buckets_are_the_partition() {
-    let store = store_of(16 << 20);
+    let store = Store::new(adaptive_config_of(16 << 20));
     let partition = key("0").partition();
     let members: Vec<Key> =
         (0..2_000_000).map(|n| key(&n.to_string())).filter(|key| key.partition() == partition).take(40).collect();

@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::{CONFIG, File, Run, VALUE_BYTES};
 use crate::state::{Namespace, Settings};
-use crate::store::MemoryShare;
+use crate::store::{Eviction, MemoryShare};
 use crate::tests::settings;
 
 #[test]
@@ -56,7 +56,9 @@ fn values_that_nobody_reads_push_out_none_that_are_read_until_these_are_idle() {
 
 #[test]
 fn a_segment_that_is_mostly_dead_is_freed_without_a_loss() {
-    let mut run = Run::new();
+    // Under LRU the two kinds of value would not share segments, and nothing would have to move.
+    let settings = Settings { eviction: Some(Eviction::Adaptive), ..settings() };
+    let mut run = Run::with(settings, CONFIG, File::of(Vec::new(), CONFIG));
     for round in 0..20 {
         for number in 0..40 {
             run.set(&format!("stays{}", round * 40 + number));
