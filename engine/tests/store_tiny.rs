@@ -3,7 +3,7 @@
 mod store_world;
 
 use bytes::Bytes;
-use memring_engine::store::{ApplyOutcome, CurrentEntry, EntryChange, Store, StoreConfig, UpdateOutcome};
+use memring_engine::store::{ApplyOutcome, CurrentEntry, EntryChange, Eviction, Store, StoreConfig, UpdateOutcome};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::version::{Ballot, STAMP_EPOCH_UNIX_MS, Slot, Stamp, Version};
@@ -112,7 +112,7 @@ proptest! {
     #![proptest_config(config(64))]
     #[test]
     fn what_reads_have_earned_outlives_an_overwrite_shorter_or_longer(overwrites in vec(overwrite(), 1..4)) {
-        let config = StoreConfig { hash_seed: 1, ..StoreConfig::new(1 << 20, 1 << 20) };
+        let config = StoreConfig { hash_seed: 1, eviction: Eviction::Adaptive, ..StoreConfig::new(1 << 20, 1 << 20) };
         let store = Store::new(config);
         let keys: Vec<(Key, Key)> =
             (0..overwrites.len()).map(|n| (name(&format!("hot{n}")), name(&format!("cold{n}")))).collect();
