@@ -1,5 +1,7 @@
 """Commands and admin routes with a killed node, without a quorum, and before there is a ring."""
 
+import os
+import signal
 from pathlib import Path
 
 from harness import Ports
@@ -23,6 +25,7 @@ def observe(facts):
         kill(nodes[1], nodes[:1])
         quorum_lost(Observer(facts, "quorum lost", nodes))
 
+    slow_request(facts)
     no_ring(facts)
 
 
@@ -57,15 +60,26 @@ def quorum_lost(observer):
     for arguments in ("get greeting", "get greeting --level one", "set other value", "flush --prefix other", "drain"):
         observer.output(arguments)
 
-    # The failed write has waited for its quorum, so this is where a slow request is certain.
-    node = observer.nodes[0]
-    observer.facts.add("quorum lost: stats slow", stats.describe(stats.query(node, "slow"), numbered=True))
-    observer.facts.add("quorum lost: GET /api/node", masks.types(node.admin.json("/api/node")["slow"], ".slow"))
-
     observer.route("POST /api/drain")
     observer.route("POST /api/remove?name=n2,n3")
     observer.report("remove n2 n3")
     observer.json("remove n2 n3 --force")
+
+
+def slow_request(facts):
+    """A read waits until the replicas that hang count as silent. The cluster is its own, so no other counter changes."""
+    with program.cluster("--refound-after 10m") as nodes:
+        node = nodes[0]
+        for other in nodes[1:]:
+            os.kill(other.pid, signal.SIGSTOP)
+            os.waitid(os.P_PID, other.pid, os.WSTOPPED)
+
+        node.client.exchange(b"get greeting\r\n", b"END\r\n")
+        for other in nodes[1:]:
+            other.kill()
+
+        facts.add("quorum lost: stats slow", stats.describe(stats.query(node, "slow"), numbered=True))
+        facts.add("quorum lost: GET /api/node", masks.types(node.admin.json("/api/node")["slow"], ".slow"))
 
 
 def health_metrics(observer):
