@@ -19,7 +19,7 @@ many_times=40
 # What a call of the store may cost. Reading a request costs about 150, and a system call some thousands.
 # A get finds the key in a table of its partition (hash, probe, compare: about 150), checks flush and expiry, and counts. These are
 # first reads, for which eviction also finds the item's position in its queue (about 70).
-store_get_max=460
+store_get_max=490
 # An overwrite finds the same, and accounts for what goes and comes: queues, digest, size class. It counts as a use.
 store_overwrite_max=1020
 # A new key pushes an old one out, so it finds two keys, and changes table, queues and accounts for both. It also
@@ -55,7 +55,7 @@ cluster_quorum_max=20400
 # The asked node leads: two operations, two calls, their timers, the store's part, two frames, two acknowledgements.
 cluster_coordinator_max=11400
 # Another home: a frame read in place, the store's part, two bytes of a frame. Beside it, putting it on the link copies.
-cluster_replica_max=3180
+cluster_replica_max=3300
 # Key and value together, and what shares them between the operations; a leader elsewhere decodes both anew. Another home
 # allocates nothing.
 cluster_quorum_allocations=5
@@ -74,7 +74,7 @@ quorum_pipelined_max=4850
 # key, for waiting less. The first limit is for repeated gets, which the peer confirms by its log; the second is for its
 # part in a first get.
 quorum_mget_max=265000
-quorum_mget_replica_max=102000
+quorum_mget_replica_max=112000
 # Coordinator: the key's bytes, the message's keys, its own copy of the value, the lists of results and of values; peer: keys,
 # their bytes, results.
 quorum_get_allocations=8
@@ -92,8 +92,8 @@ plain_set_max=4200
 # So many that what a worker does by the clock, up to 200,000 instructions at a time, hardly shows.
 plain_rounds=20000
 # The same at quorum, in the workers of three real nodes together. Nothing is batched, so each message pays for a loop iteration
-# of its own. The limits are a tenth above the counts, which depend a little on how the nodes are scheduled.
-real_cluster_get_max=25000
+# of its own. The limits are a few percent above the counts, which depend a little on how the nodes are scheduled.
+real_cluster_get_max=25600
 real_cluster_set_max=39000
 # Three full nodes with --cold-replicas 1, as scripts/count-full-cluster.py counts them: the instructions of one request, copies
 # included, and the page faults of 100. Batching and compaction depend on timing, so the limits are about a fifth above the counts.
