@@ -238,6 +238,12 @@ impl Policy {
         earned.min(FREQUENCY_MAX).max(frequency)
     }
 
+    /// Returns the frequency of an item that a client has touched, and so has asked to keep. memcached counts a get and
+    /// a touch as two uses, after which it keeps an item for much longer.
+    pub(crate) fn frequency_after_touch(&self, frequency: u8) -> u8 {
+        if self.is_adaptive() { frequency } else { FREQUENCY_MAX }
+    }
+
     /// Returns the frequency that an item keeps when a write moves it to the head of its queue.
     pub(crate) fn frequency_after_rewrite(&self, queue: QueueKind, frequency: u8) -> u8 {
         // A whole lifetime lies ahead of it again.

@@ -157,16 +157,29 @@ impl Shard {
             return Err(WriteError::TooLarge);
         }
 
+        let is_touch = kind == WriteKind::Amend && current.is_some_and(|current| self.is_touch(current, entry));
         if let Some(current) = current
             && let Some(addr) = self.overwrite(ctx, key, current, entry, kind)
         {
+            if is_touch {
+                self.record_touch(addr);
+            }
             return Ok(addr);
         }
 
         let addr = self.append(ctx, key, current.map(|current| current.addr), entry, kind, None)?;
+        if is_touch {
+            self.record_touch(addr);
+        }
         self.cap_tombstones(ctx);
         self.unmap_excess();
         Ok(addr)
+    }
+
+    /// Whether a client's command has kept the item's value. Adoption into a new term keeps the stamp too.
+    #[inline(never)]
+    fn is_touch(&self, current: StoredRecord, entry: &EntryRef<'_>) -> bool {
+        current.version.stamp != entry.version.stamp && same_value(self.record(current.addr), entry)
     }
 
     /// Overwrites the stored item in place, if both are in the log, have the same ballot, and the new one is not

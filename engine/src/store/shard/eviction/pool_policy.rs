@@ -34,6 +34,16 @@ impl Shard {
         }
     }
 
+    /// Gives a record what a touch earns beyond an ordinary use.
+    #[inline(never)]
+    pub(in crate::store::shard) fn record_touch(&mut self, addr: Addr) {
+        let at = self.table.segments().split(addr);
+        let queue = self.table.segments().get(at.number).queue();
+
+        let frequency = self.policy_of(queue).frequency_after_touch(self.record(addr).frequency());
+        self.table.segment_mut(at.number).set_frequency(at.offset, frequency);
+    }
+
     /// Tells the policy that a client has not found a key, which has no record.
     #[inline(never)]
     pub(in crate::store::shard) fn learn_from_miss(&mut self, key: &KeyRef<'_>, kind: MissKind) {
