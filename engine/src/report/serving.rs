@@ -23,7 +23,7 @@ pub fn check_serving(shared: &Shared) -> Result<(), String> {
     let Some(layout) = topology.layout() else { return Err("no ring yet".to_owned()) };
 
     let members = &layout.config.members;
-    // A member that refuses connections is not silent, and a lone survivor cannot have it declared failed.
+    // A lone survivor cannot have a member declared failed, so a suspect counts too.
     let can_answer = |slot: Slot| shared.can_answer(&topology, slot) && !shared.is_down(&topology, slot);
     let unreachable = members.iter().filter(|member| !can_answer(member.slot)).count();
     if unreachable < UNREACHABLE_MIN {
