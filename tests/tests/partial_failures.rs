@@ -57,6 +57,23 @@ fn a_leader_that_a_majority_hears_is_not_deposed_and_gets_relayed_writes() {
 }
 
 #[test]
+fn a_returning_node_does_not_depose_a_leader_that_it_has_not_heard_of() {
+    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+    let [first, second, third] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
+
+    // A failed increment begins a term, and leaves no hint that would name it.
+    cluster.network.split(&[first], &[second, third]);
+    cluster.run_for(seconds(2));
+    assert_eq!(cluster.call(second, "incr key 1"), Some(Response::NotFound));
+
+    cluster.network.heal();
+    cluster.run_for(millis(800));
+    cluster.set(first, "key", "0");
+
+    assert_eq!(cluster.sum(&[first], "takeovers"), 0);
+}
+
+#[test]
 fn a_relayed_increment_whose_reply_is_lost_counts_once() {
     let mut cluster = filled(ClusterOptions::default());
     let [leader, relay, coordinator] = cluster.replicas_of(0, "key-0")[..] else { panic!("three replicas") };

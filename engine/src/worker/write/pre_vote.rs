@@ -63,13 +63,11 @@ impl PendingPreVote {
     }
 }
 
-/// Whether the partition may have a working leader, also one that this node has not heard of.
+/// Whether another replica may lead the partition. It may have taken over while this node was away, so the ballot that
+/// this node has promised does not tell.
 pub(super) fn may_have_leader(ctx: &Context<'_>, partition: Partition) -> bool {
     let holder = ctx.shared.store.promised(partition).holder();
-    let leads = holder == ctx.topology.me() && ctx.shared.roles.term(partition).is_some();
-
-    let mut up = ctx.current_replicas(partition).iter().filter(|slot| ctx.topology.is_up(**slot));
-    !leads && up.any(|slot| Some(*slot) == holder || !ctx.shared.is_usable(ctx.topology, *slot))
+    holder != ctx.topology.me() || ctx.shared.roles.term(partition).is_none()
 }
 
 /// Returns the partition's leader, which may be this node, if it is heard and reaches a majority.

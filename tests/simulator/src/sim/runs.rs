@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use memring_engine::cluster::health::TRIAL_MAX;
 use memring_messages::Features;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
@@ -358,8 +357,6 @@ fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &
     MemoryPressure::end(cluster);
     leases.finish(cluster);
     await_end_of_losses(cluster);
-    // A node that is back may not know the leaders of its absence, and takes over until hints have named them.
-    cluster.run_for(TRIAL_MAX);
     let before = leases.history.len();
     leases.read_everything(cluster);
     let (mut violations, undecided) = check_leases(&leases.history, leases.keys(), cluster.memory());
