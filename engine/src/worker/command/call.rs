@@ -2,6 +2,7 @@
 
 use memring_protocol::entry::{AccessInfo, Expiry};
 use memring_protocol::level::Level;
+use memring_protocol::message::GetMutation;
 use memring_protocol::text::{EchoFlags, MetaRequest};
 
 use crate::effect::Ticket;
@@ -28,6 +29,8 @@ pub(crate) struct MetaCall {
     pub(super) is_peek: bool,
     /// Whether the client may win a lease: the right to recompute a missing or stale value.
     pub(super) takes_lease: bool,
+    /// What the leader must do for the flags `N` and `R`, unless the read simply hits.
+    pub(super) lease_request: Option<Box<GetMutation>>,
     /// Flag `L`: the consistency level of this request.
     pub(super) level: Option<Level>,
     /// Why the read found nothing. Only determined while a client watches fetches.
@@ -64,6 +67,7 @@ impl MetaCall {
             expiry_if_created: request.vivify().map(&expiry),
             is_peek: request.is_peek(),
             takes_lease: !request.only_reads() && !request.is_from_mirror(),
+            lease_request: None,
             level: request.level(),
             miss_reason: MissReason::Absent,
             first_access: None,

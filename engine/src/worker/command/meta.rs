@@ -2,12 +2,13 @@
 //! mutations, and counts and answers their results. One-letter flags modify a command. A `token` is always a cas value:
 //! `compare` (flag `C`) is the one that the item must have, and `token` (`E`) the one that it gets.
 //!
-//! An `mg` that cannot change the item is an ordinary read. Any other `mg` is a mutation and runs at the key's leader.
+//! An `mg` that leaves the item as it is can be an ordinary read. Any other is a mutation and runs at the key's leader.
 //! So exactly one client in the cluster wins the [lease](MetaCall::takes_lease).
 
 use memring_messages::WriteSource;
 use memring_protocol::entry::Expiry;
 use memring_protocol::key::Key;
+use memring_protocol::level::Level;
 use memring_protocol::message::{
     ArithmeticMutation, GetMutation, Invalidate, ItemResult, Mutation, MutationOutcome, NewValue, RemoveMutation,
     StoreMode, StoreMutation,
@@ -50,6 +51,14 @@ impl Commands {
             is_peek: request.is_peek(),
         };
 
+        if new_expiry.is_none()
+            && call.takes_lease
+            && let Some(level) = level_of_likely_hit(ctx, &target)
+        {
+            let call = MetaCall { lease_request: Some(Box::new(get)), level: Some(level), ..call };
+            return self.start_meta_read(ctx, target.key, call);
+        }
+
         // The flag `s` and watchers need the size of the value.
         let wants_value = new_expiry.is_none() || request.has_any(b"vs") || is_observed(ctx.shared);
         let target = WriteTarget { wants_value, ..target };
@@ -68,6 +77,7 @@ impl Commands {
             expiry_if_created: None,
             is_peek: true,
             takes_lease: false,
+            lease_request: None,
             level: None,
             miss_reason: MissReason::Absent,
             first_access: None,
@@ -103,9 +113,10 @@ impl Commands {
         match found {
             // The `mg` runs again at the leader. Keep the access statistics from before this read changed them, for the
             // response.
-            Ok(Some((item, access))) if call.takes_lease && involves_lease(item.marks) => {
-                call.first_access = Some(access);
-                let get = GetMutation { is_peek: call.is_peek, ..GetMutation::default() };
+            Ok(found) if needs_leader(&call, &found) => {
+                call.first_access = found.map(|(_, access)| access);
+                let plain = GetMutation { is_peek: call.is_peek, ..GetMutation::default() };
+                let get = call.lease_request.take().map_or(plain, |get| *get);
                 let target = WriteTarget::at(key, call.level);
                 let deadline = deadline_after_wait(ctx.mono(), READ_TIMEOUT);
                 self.start_write(ctx, target, Mutation::MetaGet(get), Requester::Meta(call), Some(deadline));
@@ -283,6 +294,36 @@ impl Commands {
 
         ctx.effects.push(Effect::Respond(call.ticket, response));
     }
+}
+
+/// Returns the level of a read that can stand for an `mg` with `N` or `R` if it hits. Returns `None` if the request
+/// names an unusual level, or if this node's own copy shows that the read would only add a round trip.
+fn level_of_likely_hit(ctx: &Context<'_>, target: &WriteTarget) -> Option<Level> {
+    let Context { shared, topology, .. } = *ctx;
+    let key = &target.key;
+
+    let is_replica = topology.me().is_some_and(|me| ctx.current_replicas(key.partition()).contains(&me));
+    if is_replica && !shared.has_spares() && shared.store.value_len(key.into()) == 0 {
+        return None;
+    }
+
+    match target.level {
+        Some(level) => (level == Level::Quorum).then_some(level),
+        None => {
+            Some(shared.write_level(topology, key.as_bytes())).filter(|level| level.is_one() || *level == Level::Quorum)
+        }
+    }
+}
+
+/// Whether an `mg` whose read has this result may win a lease, or must learn who has it.
+#[inline]
+fn needs_leader(call: &MetaCall, found: &ReadHit) -> bool {
+    let request = call.lease_request.as_deref();
+    let Some((item, _)) = found else { return request.is_some_and(|get| get.create.is_some()) };
+
+    let expires_soon =
+        request.and_then(|get| get.recache).is_some_and(|recache| item.expiry.is_seconds_before(recache));
+    expires_soon || (call.takes_lease && involves_lease(item.marks))
 }
 
 /// Counts the outcome of `ms`, `md` or `ma` as memcached does. `Exists` means that the cas value did not match.
