@@ -10,6 +10,7 @@
 //! [`Ballot`] in the range `(above, upto]`, and the retry of a lost attempt gets a range above that. Ordering the retry
 //! therefore takes a new term, which ends all terms in which the lost attempt could be ordered.
 
+mod absent_delete;
 mod apply;
 mod certainty;
 mod feed;
@@ -37,15 +38,14 @@ use memring_protocol::level::Level;
 use memring_protocol::message::{COPIES_ALL, Mutation, MutationOutcome, Refusal, WriteReply};
 use memring_protocol::version::{Ballot, SLOTS_MAX, Slot, Stamp, Version};
 
+use self::absent_delete::{record_early_reply, redirect_delete, send_to_others};
 use self::leader::{Leader, WRITE_TIMEOUT, WriteOrigin};
 pub(crate) use self::operation::{WriteOp, WriteResult, WriteTarget};
 use self::operation::{after_doubt, extra_timeout, is_unordered};
 use self::own_copy::OwnCopyFetch;
 use self::short::ShortWrite;
 use self::takeover::round_at;
-use self::target::{
-    Destination, choose_destination, has_no_destination, lacks_replicas, prefers_leader, redirect_delete,
-};
+use self::target::{Destination, choose_destination, has_no_destination, lacks_replicas, prefers_leader};
 use super::runtime::context::Context;
 use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::{Purpose, WriteAttempt};
@@ -162,7 +162,7 @@ impl<P> Writes<P> {
             tried: Slots::new(),
             has_transient_failure: false,
             redirect: None,
-            not_found_at: 0,
+            absent_delete: None,
             source,
             wants_value,
             redirects: 0,
@@ -207,6 +207,10 @@ impl<P> Writes<P> {
 
         let request = begin_attempt(ctx, write, destination);
         let attempt = WriteAttempt { write: id, number: write.attempt };
+        if write.absent_delete.is_some() {
+            send_to_others(ctx, write, attempt, &request);
+        }
+
         let check_at = ctx.mono().after(ATTEMPT_TIMEOUT).min(write.deadline);
         self.writes.set_timer(check_at, id, ctx);
 
@@ -223,12 +227,18 @@ impl<P> Writes<P> {
     pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, reply: WriteReply) {
         let id = attempt.write;
         let Some(write) = self.writes.get_mut(id) else { return };
-        if !write.awaits_attempt(attempt, from) {
+        let is_early = write.absent_delete.is_some() && record_early_reply(write, attempt, from, Some(&reply));
+        if is_early || !write.awaits_attempt(attempt, from) {
             return;
         }
 
-        if matches!(reply, WriteReply::Done(MutationOutcome::NotFound)) && redirect_delete(ctx, write, from) {
-            return self.attempt(ctx, id);
+        if matches!(reply, WriteReply::Done(MutationOutcome::NotFound)) {
+            if write.absent_delete.as_ref().is_some_and(|delete| delete.has_deleted) {
+                return self.on_write_done(ctx, id, from, MutationOutcome::Deleted);
+            }
+            if redirect_delete(ctx, write, from) {
+                return self.attempt(ctx, id);
+            }
         }
 
         match reply {
@@ -291,7 +301,10 @@ impl<P> Writes<P> {
             return self.end(write, WriteResult::Done(outcome));
         }
 
-        ctx.shared.roles.note_written(write.key.partition(), from, ctx.mono());
+        // The last replica that a delete has found empty is not the one that takes the writes.
+        if write.absent_delete.is_none() || outcome != MutationOutcome::NotFound {
+            ctx.shared.roles.note_written(write.key.partition(), from, ctx.mono());
+        }
         self.end_remote(ctx, write, from, outcome);
     }
 
@@ -381,6 +394,9 @@ impl<P> Writes<P> {
     pub(crate) fn on_lost(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, delivery: Delivery) {
         let id = attempt.write;
         let Some(write) = self.writes.get_mut(id) else { return };
+        if record_early_reply(write, attempt, from, None) {
+            return self.writes.set_timer(ctx.mono(), id, ctx);
+        }
         if !write.awaits_attempt(attempt, from) {
             return;
         }

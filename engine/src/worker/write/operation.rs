@@ -62,8 +62,7 @@ pub(crate) struct WriteOp<P> {
     pub(super) has_transient_failure: bool,
     /// The replica to try next, such as the leader that a redirect has named.
     pub(super) redirect: Option<Slot>,
-    /// The replicas at which a delete has found nothing: a bit for each, by its position among the key's replicas.
-    pub(super) not_found_at: u64,
+    pub(super) absent_delete: Option<Box<AbsentDelete>>,
     pub(super) source: WriteSource,
     pub(super) wants_value: bool,
     /// Counts the redirects, and wraps around.
@@ -85,6 +84,16 @@ pub(crate) struct WriteOp<P> {
     /// Set if the present attempt offers to store the entry on this node.
     pub(super) short: Option<ShortWrite>,
     pub(crate) deadline: Mono,
+}
+
+/// The progress of a delete at level one whose first replica had no item.
+#[derive(Debug, Default)]
+pub(super) struct AbsentDelete {
+    pub(super) answered: Slots,
+    /// The replicas that have the present attempt besides [`WriteOp::sent_to`].
+    pub(super) also_awaited: Slots,
+    /// Whether one of `answered` had the item.
+    pub(super) has_deleted: bool,
 }
 
 impl<P> WriteOp<P> {

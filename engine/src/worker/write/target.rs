@@ -4,8 +4,7 @@
 //! [`Ballot`](memring_protocol::version::Ballot) that it has promised; other nodes learn it from redirects.
 //!
 //! At level one, all nodes also send a key's writes to one replica, because two replicas would order sets of the same
-//! millisecond arbitrarily. Reads query that replica if this node has no copy, so a client reads what it wrote. A
-//! delete that finds nothing there goes to another replica.
+//! millisecond arbitrarily. Reads query that replica if this node has no copy, so a client reads what it wrote.
 
 use memring_protocol::version::Slot;
 
@@ -94,26 +93,5 @@ pub(super) fn lacks_replicas<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
 /// twice: to the leader, and to the successor that this one has just got.
 #[inline]
 pub(super) fn prefers_leader<P>(write: &WriteOp<P>) -> bool {
-    is_unordered(write) && write.replica_count > 1 && write.redirects < 2 && write.not_found_at == 0
-}
-
-/// Redirects a delete at level one that found nothing to another replica, this node first. Any replica may still
-/// have what the others have evicted, and a later read would find it. Returns false if none is left to try.
-pub(super) fn redirect_delete<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, from: Slot) -> bool {
-    if !is_unordered(write) {
-        return false;
-    }
-
-    let replicas = ctx.current_replicas(write.key.partition());
-    let Some(position) = replicas.iter().position(|slot| *slot == from) else { return false };
-    write.not_found_at |= 1 << position;
-
-    let untried = replicas.iter().enumerate().filter(|(position, _)| write.not_found_at & (1 << position) == 0);
-    let usable = untried.map(|(_, slot)| *slot).filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
-    // A replica that has refused, as it does while it recovers, would refuse again.
-    write.redirect =
-        usable.filter(|slot| !write.tried.contains(slot)).min_by_key(|slot| Some(*slot) != ctx.topology.me());
-    write.sent_to = None;
-
-    write.redirect.is_some()
+    is_unordered(write) && write.replica_count > 1 && write.redirects < 2 && write.absent_delete.is_none()
 }

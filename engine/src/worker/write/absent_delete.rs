@@ -1,0 +1,83 @@
+//! Sends a delete at level one that has found nothing to the other replicas.
+//!
+//! Any of them may still have what the first has evicted, and a later read would find it. This node comes first, and
+//! the others get the delete together. The client's answer waits for all, or its next set could be deleted.
+
+use memring_messages::{Request, WriteRequest};
+use memring_protocol::message::{MutationOutcome, Refusal, WriteReply};
+use memring_protocol::version::Slot;
+
+use super::operation::{WriteOp, is_unordered};
+use crate::cluster::quorum::Slots;
+use crate::worker::runtime::context::Context;
+use crate::worker::runtime::purpose::{Purpose, WriteAttempt};
+
+/// Redirects a delete at level one that found nothing to another replica. Returns false if none is left to try.
+pub(super) fn redirect_delete<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, from: Slot) -> bool {
+    if !is_unordered(write) || !ctx.current_replicas(write.key.partition()).contains(&from) {
+        return false;
+    }
+
+    write.absent_delete.get_or_insert_default().answered.push(from);
+    write.redirect = remaining_replicas(ctx, write).into_iter().min_by_key(|slot| Some(*slot) != ctx.topology.me());
+    write.sent_to = None;
+
+    write.redirect.is_some()
+}
+
+/// Sends the present attempt to the remaining peers too.
+#[cold]
+pub(super) fn send_to_others<P>(
+    ctx: &mut Context<'_>,
+    write: &mut WriteOp<P>,
+    attempt: WriteAttempt,
+    request: &WriteRequest,
+) {
+    let me = ctx.topology.me();
+    let mut others = if write.sent_to == me { Slots::new() } else { remaining_replicas(ctx, write) };
+
+    others.retain(|slot| Some(*slot) != write.sent_to && Some(*slot) != me);
+    others.retain(|slot| ctx.call(*slot, Purpose::Write(attempt), Request::Write(request.clone())));
+    write.absent_delete.get_or_insert_default().also_awaited = others;
+}
+
+/// Records a reply, or its loss, while others of the same attempt are awaited. Returns whether it was one of those. The
+/// last is handled like that of any attempt.
+#[cold]
+pub(super) fn record_early_reply<P>(
+    write: &mut WriteOp<P>,
+    attempt: WriteAttempt,
+    from: Slot,
+    reply: Option<&WriteReply>,
+) -> bool {
+    let Some(delete) = &mut write.absent_delete else { return false };
+    if write.attempt != attempt.number || delete.also_awaited.is_empty() {
+        return false;
+    }
+
+    if write.sent_to == Some(from) {
+        write.sent_to = delete.also_awaited.pop();
+    } else {
+        delete.also_awaited.retain(|slot| *slot != from);
+    }
+
+    match reply {
+        Some(WriteReply::Done(outcome)) => {
+            delete.has_deleted |= *outcome == MutationOutcome::Deleted;
+            delete.answered.push(from);
+        }
+        // It is asked again once all have the same ring.
+        Some(WriteReply::Refused(Refusal::Epoch(_))) => {}
+        _ => write.tried.push(from),
+    }
+    true
+}
+
+/// Returns the usable replicas that have neither answered nor refused.
+fn remaining_replicas<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> Slots {
+    let answered = write.absent_delete.as_ref().map_or(&[][..], |delete| &delete.answered);
+    let replicas = ctx.current_replicas(write.key.partition()).iter().copied();
+
+    let unasked = replicas.filter(|slot| !answered.contains(slot) && !write.tried.contains(slot));
+    unasked.filter(|slot| ctx.shared.is_usable(ctx.topology, *slot)).collect()
+}
