@@ -18,7 +18,7 @@ use memring_protocol::entry::{AccessInfo, Body, Entry};
 use memring_protocol::level::majority;
 use memring_protocol::message::{ReadMode, ReadResult, Refusal};
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::{Slot, Version};
+use memring_protocol::version::{Slot, Stamp, Version};
 
 use super::quorum::{REPLICAS_MAX, Slots};
 
@@ -68,6 +68,17 @@ enum MissRetry {
     Taken,
 }
 
+/// The query for a version that asks the second replica in advance, so that a miss at level one takes one round trip.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Probe {
+    Off,
+    Planned,
+    Sent,
+    /// The stamp of the replica's entry, or [`Stamp::ZERO`] if it has none.
+    Answered(Stamp),
+    Failed,
+}
+
 /// The read of one key at one level. In the bit masks, each replica has the bit of its index among the candidates.
 #[derive(Clone, Debug)]
 pub struct ReadOp {
@@ -94,6 +105,9 @@ pub struct ReadOp {
     differs: bool,
     newest: NewestValue,
     miss_retry: MissRetry,
+    probe: Probe,
+    /// Whether the retry after a miss counts as sent, but waits for the probe.
+    is_retry_withheld: bool,
     finished: bool,
     /// The replica that is queried last, even if it is preferred.
     avoided: Option<Slot>,
@@ -136,6 +150,8 @@ impl ReadOp {
             differs: false,
             newest: NewestValue::Unknown,
             miss_retry: if needed > 1 { MissRetry::Never } else { MissRetry::IfMissing },
+            probe: Probe::Off,
+            is_retry_withheld: false,
             finished: false,
             avoided: None,
             staying: 0,
@@ -194,13 +210,61 @@ impl ReadOp {
         }
     }
 
+    /// Asks the second replica for its version at once, if a miss would need it. Call it before the first step.
+    pub fn expect_miss(&mut self) {
+        if self.miss_retry == MissRetry::IfMissing && self.candidates.len() > 1 && self.staying == 0 {
+            self.probe = Probe::Planned;
+        }
+    }
+
+    /// Whether a query of this mode is the one that [`ReadOp::expect_miss`] adds. It is no use of the item.
+    #[inline]
+    pub fn is_probe(&self, mode: ReadMode) -> bool {
+        self.probe == Probe::Sent && mode == ReadMode::Digest
+    }
+
     /// Whether the queries accept a copy that is being verified.
     pub fn is_last_resort(&self) -> bool {
         self.is_last_resort
     }
 
     /// The next step. Call it until it is `None`, at first and after every answer.
+    #[inline]
     pub fn next_step(&mut self) -> Option<ReadStep> {
+        if self.probe == Probe::Off || self.finished { self.decide() } else { self.decide_with_probe() }
+    }
+
+    /// Sends the probe after the first query, and lets its answer replace the retry unless it shows another entry.
+    fn decide_with_probe(&mut self) -> Option<ReadStep> {
+        let second = self.candidates[1];
+        let retry = Some(ReadStep::Query(second, ReadMode::Value));
+        if self.probe == Probe::Planned && self.queried > 0 {
+            self.probe = Probe::Sent;
+            return Some(ReadStep::Query(second, ReadMode::Digest));
+        }
+
+        if !self.is_retry_withheld {
+            let step = self.decide();
+            if step != retry || !self.has_missed() || self.lacks_holder() {
+                return step;
+            }
+            self.is_retry_withheld = true;
+        }
+        if self.probe == Probe::Sent {
+            return self.decide();
+        }
+
+        let known = self.newest.version().map_or(Stamp::ZERO, |version| version.stamp);
+        match std::mem::replace(&mut self.probe, Probe::Off) {
+            Probe::Answered(stamp) if stamp == Stamp::ZERO || stamp == known => {
+                self.on_result(second, ReadResult::Absent);
+                self.decide()
+            }
+            _ => retry,
+        }
+    }
+
+    fn decide(&mut self) -> Option<ReadStep> {
         if self.finished {
             return None;
         }
@@ -236,6 +300,16 @@ impl ReadOp {
     /// Records a replica's reply or refusal.
     pub fn on_result(&mut self, from: Slot, result: ReadResult) {
         let Some(index) = self.candidates.iter().position(|slot| *slot == from) else { return };
+        // A hedge may be in flight beside the probe. Only it can bring a value, and other replies suit both.
+        if self.probe == Probe::Sent && index == 1 && !matches!(result, ReadResult::Found(..)) {
+            self.probe = match result {
+                ReadResult::Absent | ReadResult::MaybeEvicted(_) => Probe::Answered(Stamp::ZERO),
+                ReadResult::Digest(version) => Probe::Answered(version.stamp),
+                _ => Probe::Failed,
+            };
+            return;
+        }
+
         let bit = 1 << index;
         if self.waiting & bit == 0 {
             return;

@@ -6,9 +6,11 @@
 use memring_messages::{ReadRequest, Request};
 use memring_protocol::key::Key;
 use memring_protocol::limits::READ_KEYS_MAX;
+use memring_protocol::message::ReadMode;
 use memring_protocol::version::Slot;
 
 use super::Reads;
+use super::history::ReadHistory;
 use crate::replica::ReadOptions;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::purpose::{KeyReadId, KeyReadIds, Purpose};
@@ -33,11 +35,12 @@ pub(crate) struct QueryBatches {
     /// The number of keys in all batches.
     waiting: usize,
     held: bool,
+    pub(super) history: ReadHistory,
 }
 
 impl QueryBatches {
     pub(crate) fn new() -> Self {
-        Self { batches: Vec::new(), waiting: 0, held: false }
+        Self { batches: Vec::new(), waiting: 0, held: false, history: ReadHistory::default() }
     }
 
     pub(super) fn is_held(&self) -> bool {
@@ -70,7 +73,9 @@ impl QueryBatches {
             .iter_mut()
             .rev()
             .find(|batch| batch.slot == slot && batch.options == options && batch.is_retry == is_retry);
-        match batch.filter(|batch| batch.keys.len() < READ_KEYS_MAX) {
+        let has_space =
+            |keys| keys < READ_KEYS_MAX && (options.mode != ReadMode::Value || self.history.fits_reply(keys));
+        match batch.filter(|batch| has_space(batch.keys.len())) {
             Some(batch) => {
                 batch.keys.push(key.clone());
                 batch.read_ids.push(read_id);
@@ -120,7 +125,6 @@ impl<M> Reads<M> {
 
 #[cfg(test)]
 mod tests {
-    use memring_protocol::message::ReadMode;
     use memring_protocol::ring::Epoch;
 
     use super::*;

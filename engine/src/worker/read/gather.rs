@@ -156,7 +156,8 @@ impl<'a> KeyReader<'a> {
 
         // Recovery copies the partitions in demand first.
         shared.demand.note(partition);
-        if topology.me().is_none_or(|me| !replicas.contains(&me)) {
+        let is_forwarded = topology.me().is_none_or(|me| !replicas.contains(&me));
+        if is_forwarded {
             counters.reads_forwarded.increment();
         }
 
@@ -171,6 +172,9 @@ impl<'a> KeyReader<'a> {
         let mut op = self.read_op(&read.key, replicas, next, needed, writer);
         if let KeyReadState::Avoiding(slot) = read.state {
             op.avoid(slot);
+        }
+        if is_forwarded && self.queries.history.expects_misses() {
+            op.expect_miss();
         }
         read.state = KeyReadState::Querying(op);
         self.advance(read_id, read)
@@ -197,6 +201,7 @@ impl<'a> KeyReader<'a> {
                 }
                 Some(ReadStep::Query(slot, mode)) => self.query(read_id, &read.key, op, slot, mode),
                 Some(ReadStep::Answer(found)) => {
+                    self.queries.history.on_answer(op.has_missed());
                     read.state = KeyReadState::Done(self.live_hit(&read.key, op, found));
                     return NextStep::Done;
                 }
@@ -232,7 +237,8 @@ impl<'a> KeyReader<'a> {
     /// Queues a query to a peer, or answers it at once if the replica is this node.
     fn query(&mut self, read_id: KeyReadId, key: &Key, op: &mut ReadOp, slot: Slot, mode: ReadMode) {
         let is_last_resort = op.is_last_resort();
-        let options = ReadOptions { epoch: self.topology.epoch(), mode, is_access: self.is_access, is_last_resort };
+        let is_access = self.is_access && !op.is_probe(mode);
+        let options = ReadOptions { epoch: self.topology.epoch(), mode, is_access, is_last_resort };
         if !self.topology.is_up(slot) {
             // Gossip counts the replica as failed: it will not answer.
             op.on_lost(slot);
@@ -281,7 +287,7 @@ impl<'a> KeyReader<'a> {
     /// partition moves to the replicas `next`, those that stay come first. If its only replica is leaving the ring, the
     /// read may fall back to the nodes that take over.
     fn read_op(
-        &self,
+        &mut self,
         key: &Key,
         replicas: &[Slot],
         next: Option<&[Slot]>,
@@ -292,7 +298,7 @@ impl<'a> KeyReader<'a> {
         if self.shared.has_spares()
             && let Some(keeper) = self.shared.first_other_keeper(self.topology, key.into())
         {
-            self.move_forward(&mut candidates, keeper);
+            self.prefer_keeper(&mut candidates, key, keeper);
         }
         if let Some(writer) = writer
             && self.shared.prefers_writer(self.topology, writer, self.now.mono)
@@ -305,6 +311,19 @@ impl<'a> KeyReader<'a> {
         let op = ReadOp::new(candidates, needed).during_move(next);
         let is_leave = self.topology.layout().is_some_and(|layout| layout.is_leave());
         if is_leave { op.with_successors(next) } else { op }
+    }
+
+    /// Has the keeper queried first, unless it is in another zone and the key is hot, so that all replicas have its value.
+    fn prefer_keeper(&mut self, candidates: &mut Slots, key: &Key, keeper: Slot) {
+        let is_near_peer = |slot: &Slot| Some(*slot) != self.topology.me() && !self.topology.is_far(*slot);
+        let nearest = candidates.first().copied().filter(|slot| self.topology.is_far(keeper) && is_near_peer(slot));
+        self.move_forward(candidates, keeper);
+
+        if let Some(nearest) = nearest
+            && self.queries.history.is_read_again(key.digest().token())
+        {
+            self.move_forward(candidates, nearest);
+        }
     }
 
     /// Makes a replica the first candidate after this node.

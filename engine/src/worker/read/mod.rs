@@ -14,6 +14,7 @@ mod gather;
 mod get;
 mod get_batch;
 mod hedging;
+mod history;
 mod key_group;
 mod rules;
 mod values;
@@ -288,6 +289,10 @@ impl<M> Reads<M> {
             let is_last_resort = op.is_last_resort();
             let options = ReadOptions { epoch: ctx.topology.epoch(), mode: ReadMode::Value, is_access, is_last_resort };
             return self.queries.push_retry(from, options, read_id, &read.key);
+        }
+
+        if let ReadResult::Found(entry, _) = &result {
+            self.queries.history.on_value(entry.value_len());
         }
 
         op.on_result(from, result);
