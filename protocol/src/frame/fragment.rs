@@ -115,8 +115,13 @@ impl FragmentedMessage {
 
     /// Returns the next fragment.
     pub fn next_fragment(&mut self) -> Fragment {
+        self.next_fragment_up_to(usize::MAX)
+    }
+
+    /// Returns the next fragment, with at most this payload. Limits below 1 KiB count as that.
+    pub fn next_fragment_up_to(&mut self, bytes: usize) -> Fragment {
         let max = if self.sent == 0 { FIRST_FRAGMENT_BYTES } else { FRAGMENT_FRAME_BYTES_MAX - FRAGMENT_FIELDS_BYTES };
-        let length = self.unsent_bytes().min(max);
+        let length = self.unsent_bytes().min(bytes.clamp(FIRST_FRAGMENT_BYTES, max));
         let mut head = BytesMut::with_capacity(FRAGMENT_FIELDS_BYTES);
         let kind = if self.kind.is_reply() { REPLY_FRAGMENT_KIND } else { REQUEST_FRAGMENT_KIND };
         put_header(WIRE_VERSION, 0, kind, self.id, &mut head);

@@ -129,6 +129,11 @@ impl LongQueue {
         self.bytes == 0 && self.frame.is_empty()
     }
 
+    /// Whether a message is being sent in fragments, or any frame is incomplete.
+    pub(super) fn is_sending(&self) -> bool {
+        !self.started.is_empty() || self.is_inside_frame()
+    }
+
     pub(super) fn is_inside_frame(&self) -> bool {
         !self.frame.is_empty()
     }
@@ -145,7 +150,7 @@ impl LongQueue {
     }
 
     /// Starts the next frame. Returns false if nothing may be sent.
-    pub(super) fn begin_frame(&mut self, peer_takes_fragments: bool) -> bool {
+    pub(super) fn begin_frame(&mut self, peer_takes_fragments: bool, fragment_bytes_max: usize) -> bool {
         if let Some(message) = self.unfragmented.pop_front() {
             self.begin_unfragmented(message);
             return true;
@@ -159,7 +164,7 @@ impl LongQueue {
         };
         let Some(mut started) = next else { return false };
         let before = started.message.unsent_bytes();
-        self.frame.extend(started.message.next_fragment());
+        self.frame.extend(started.message.next_fragment_up_to(fragment_bytes_max));
         self.release(before - started.message.unsent_bytes());
         if !self.holds_replies {
             self.progressed.push(started.message.id());

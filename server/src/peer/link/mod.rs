@@ -28,6 +28,7 @@ mod long_queue;
 mod outbox;
 mod outgoing;
 mod role;
+mod saturation;
 mod traffic;
 
 use std::cell::{Cell, RefCell};
@@ -98,11 +99,6 @@ const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(5);
 /// The idle time before TCP keepalive probes start: in large clusters most links are mostly idle. Gossip detects failed
 /// nodes; keepalive frees their links, and keeps live links open in firewalls.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
-
-/// How many unsent bytes the kernel may hold. It keeps a fast network busy between two iterations. Together with the
-/// bytes in transit, it bounds the wait of a small message that overtakes a large one.
-#[cfg(target_os = "linux")]
-const KERNEL_UNSENT_BYTES_MAX: u32 = 512 * 1024;
 
 const QUEUE_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -271,14 +267,14 @@ impl Links {
 
 /// Sets the options of a link's socket. If that fails the link still works, but detects a network partition later.
 fn set_socket_options(socket: &Socket) {
+    saturation::limit_kernel_unsent(socket, saturation::KERNEL_UNSENT_BYTES_MAX);
+
     let socket = socket.options();
     let _ = socket.set_tcp_nodelay(true);
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(Duration::from_secs(1));
     let _ = socket.set_tcp_keepalive(&keepalive);
     #[cfg(target_os = "linux")]
     let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));
-    #[cfg(target_os = "linux")]
-    let _ = socket.set_tcp_notsent_lowat(KERNEL_UNSENT_BYTES_MAX);
 }
 
 #[cfg(test)]

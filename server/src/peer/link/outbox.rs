@@ -25,6 +25,7 @@ use super::budget::LinkBudget;
 use super::frame_queue::FrameQueue;
 use super::long_queue::LongQueue;
 use super::role::{ByRole, Role};
+use super::saturation::Saturation;
 use crate::net::reactor::{LocalWaker, Socket};
 
 /// An empty outbox may always keep this capacity until the next trim.
@@ -49,6 +50,7 @@ pub(crate) struct Outbox {
     long: RefCell<ByRole<LongQueue>>,
     /// The role whose long messages have priority for the next frame. The roles take turns.
     next_long: Cell<Role>,
+    saturation: Saturation,
     is_two_way: Cell<bool>,
     /// Messages that are held, in order, until the peer's features are known: a few milliseconds' worth.
     held: RefCell<Vec<Message>>,
@@ -88,6 +90,7 @@ impl Outbox {
             reply_bytes: Cell::new(0),
             long: RefCell::new(long),
             next_long: Cell::new(Role::Requester),
+            saturation: Saturation::default(),
             is_two_way: Cell::new(false),
             held: RefCell::default(),
             held_bytes: Cell::new(0),
@@ -349,6 +352,7 @@ impl Outbox {
                 let sent = long.with_frame(|slices| socket.write_vectored(slices))?;
                 remaining = remaining.saturating_sub(sent.unwrap_or(0));
                 long.advance(sent.unwrap_or(0));
+                self.saturation.on_sent(socket, FLUSH_BYTES_MAX - remaining);
                 sent
             } else if !unsent.is_empty() {
                 let sent = unsent.write(socket)?;
@@ -360,6 +364,7 @@ impl Outbox {
                 break;
             };
             if sent.is_none() {
+                self.saturation.on_blocked(socket, long.iter().any(LongQueue::is_sending));
                 return Ok(());
             }
         }
@@ -373,9 +378,12 @@ impl Outbox {
     /// Starts the next frame of a long message. Returns false if nothing may be sent.
     fn begin_long_frame(&self, long: &mut ByRole<LongQueue>) -> bool {
         let first = self.next_long.get();
+        let takes_fragments = self.peer_supports(Features::FRAGMENTS);
+        let bytes_max = self.saturation.fragment_bytes_max();
+
         let begun = [first, first.other()]
             .into_iter()
-            .find(|role| !long[*role].is_empty() && long[*role].begin_frame(self.peer_supports(Features::FRAGMENTS)));
+            .find(|role| !long[*role].is_empty() && long[*role].begin_frame(takes_fragments, bytes_max));
         begun.inspect(|role| self.next_long.set(role.other())).is_some()
     }
 }

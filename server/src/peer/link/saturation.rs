@@ -1,0 +1,50 @@
+//! Keeps small messages from waiting long behind large values on a saturated link.
+//!
+//! A small message overtakes what is in the outbox, but not the fragment that has begun, nor what the kernel holds
+//! unsent. Both are large while the network keeps up, which saves system calls, and small once fragments wait for it.
+
+use std::cell::Cell;
+
+use crate::net::reactor::Socket;
+
+/// How many unsent bytes the kernel may hold. It keeps a fast network busy between two iterations.
+pub(super) const KERNEL_UNSENT_BYTES_MAX: usize = 512 * 1024;
+
+/// The same on a saturated link, and the size of its fragments.
+const SATURATED_BYTES_MAX: usize = 32 * 1024;
+
+#[derive(Default)]
+pub(super) struct Saturation {
+    is_saturated: Cell<bool>,
+}
+
+impl Saturation {
+    pub(super) fn fragment_bytes_max(&self) -> usize {
+        if self.is_saturated.get() { SATURATED_BYTES_MAX } else { usize::MAX }
+    }
+
+    /// Records that the socket takes no more. Without fragments in the outbox, there is nothing to overtake.
+    pub(super) fn on_blocked(&self, socket: &Socket, has_fragments: bool) {
+        self.set(socket, has_fragments);
+    }
+
+    /// Records how many bytes of long messages the socket has taken without a wait.
+    pub(super) fn on_sent(&self, socket: &Socket, bytes: usize) {
+        if bytes >= KERNEL_UNSENT_BYTES_MAX {
+            self.set(socket, false);
+        }
+    }
+
+    fn set(&self, socket: &Socket, is_saturated: bool) {
+        if self.is_saturated.replace(is_saturated) != is_saturated {
+            limit_kernel_unsent(socket, if is_saturated { SATURATED_BYTES_MAX } else { KERNEL_UNSENT_BYTES_MAX });
+        }
+    }
+}
+
+/// If this fails, small messages only wait longer.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only Linux has the option"))]
+pub(super) fn limit_kernel_unsent(socket: &Socket, bytes: usize) {
+    #[cfg(target_os = "linux")]
+    let _ = socket.options().set_tcp_notsent_lowat(bytes as u32);
+}
