@@ -887,11 +887,11 @@ mutant wait_not_counted deadlines/queued_writes engine/src/worker/write/mod.rs \
 
 # The order on a connection.
 mutant quiet_write_overtaken connection_order/no_write engine/src/worker/request/pipeline.rs \
-  'running.is_some() && running != footprint.quiet_write()' \
-  'running.is_some() && false'
+  'Some(quiet) != later.quiet_write()' \
+  'Some(quiet) != later.quiet_write() && false'
 mutant merged_write_overtakes connection_order/no_write engine/src/worker/request/pipeline.rs \
-  '!has_space || self.waits_for_other_keys(footprint)' \
-  '!has_space'
+  'let holds_back = is_other_quiet_write(earlier, footprint) ||' \
+  'let holds_back = false ||'
 mutant fence_ignored connection_order/no_write engine/src/worker/request/footprint.rs \
   'Command::MetaNoop => Self::Fence' \
   'Command::MetaNoop => Self::Nothing'

@@ -40,8 +40,9 @@ impl Dispatcher {
         Self { commands: Commands::new(), replays: Replays::default() }
     }
 
-    /// Passes queued results on until no operation can make progress without a new input.
-    pub(super) fn drain_results(&mut self, ctx: &mut Context<'_>) {
+    /// Passes queued results on until no operation can make progress without a new input. The step's
+    /// effects begin at `next_effect`.
+    pub(super) fn drain_results(&mut self, ctx: &mut Context<'_>, mut next_effect: usize) {
         let Self { commands, replays } = self;
 
         loop {
@@ -61,6 +62,9 @@ impl Dispatcher {
             } else if let Some(missed) = replays.read_repairs.pop_front() {
                 let target = WriteTarget { source: WriteSource::Repair, ..WriteTarget::of(missed.key.clone()) };
                 commands.start_write(ctx, target, Mutation::Confirm, Requester::Replay(Box::new(missed)), None);
+            } else if commands.has_deferred() && next_effect < ctx.effects.len() {
+                let first_effect = std::mem::replace(&mut next_effect, ctx.effects.len());
+                commands.start_deferred(ctx, first_effect);
             } else if commands.reads.are_queries_due() {
                 commands.reads.start_held_gets(ctx);
                 commands.reads.send_queries(ctx);

@@ -49,8 +49,8 @@ pub use self::fast_path::{AnswerStatus, FastAnswer};
 use self::fast_path::{FastPath, is_available};
 use self::read::is_observed;
 pub use self::request::{
-    Footprint, GetLimit, LongGet, LongGetBatch, OUTPUT_BYTES_MAX, Pipeline, RequestSource, RequestWindow, WindowShare,
-    WorkerRequest, needs_large_block, value_bytes,
+    Footprint, GetLimit, LongGet, LongGetBatch, OUTPUT_BYTES_MAX, Pipeline, Predecessors, RequestSource, RequestWindow,
+    WindowShare, WorkerRequest, needs_large_block, value_bytes,
 };
 use self::runtime::calls::Calls;
 use self::runtime::context::Context;
@@ -131,7 +131,7 @@ impl Worker {
         let mut ctx = Context { now, topology, shared, worker, counters, tally, timers, calls, loads, effects, frame };
 
         step(dispatcher, &mut ctx);
-        dispatcher.drain_results(&mut ctx);
+        dispatcher.drain_results(&mut ctx, earlier_effects);
         ctx.emit_evictions();
 
         if trace::is_on() {
@@ -144,7 +144,7 @@ impl Worker {
     }
 
     /// Starts a request that the fast path has not answered. Returns false, and starts nothing, if it declines a long
-    /// get or a queued write.
+    /// get or a queued command.
     #[inline]
     pub fn start_request(
         &mut self,
@@ -157,7 +157,7 @@ impl Worker {
             WorkerRequest::Command(command) => self.on_request(now, ticket, command, effects),
             WorkerRequest::LongGet(command) => return self.on_long_get(now, ticket, command, effects),
             WorkerRequest::Queued { command, after } => {
-                return self.on_queued_write(now, ticket, command, after, effects);
+                return self.on_queued(now, ticket, command, after, effects);
             }
             WorkerRequest::BinaryTouch(command) => self.on_binary_touch(now, ticket, command, effects),
             WorkerRequest::TlsDiscovery(command) => self.on_tls_discovery(now, ticket, command, effects),
@@ -179,19 +179,22 @@ impl Worker {
         self.run_step(now, effects, |dispatcher, ctx| dispatcher.commands.start(ctx, ticket, command));
     }
 
-    /// Like [`Worker::on_request`], for a write that must follow the write `after`. Returns false if it was not queued.
+    /// Like [`Worker::on_request`], for a command that must follow others. Returns false if it was not queued.
     #[inline(never)]
-    fn on_queued_write(
+    fn on_queued(
         &mut self,
         now: Now,
         ticket: Ticket,
         command: &Command<'_>,
-        after: Ticket,
+        after: &Predecessors<Ticket>,
         effects: &mut Vec<Effect>,
     ) -> bool {
         let mut is_queued = false;
         self.run_step(now, effects, |dispatcher, ctx| {
-            is_queued = dispatcher.commands.queue_write(ctx, ticket, command, after);
+            is_queued = match after {
+                Predecessors::Overwrite(oldest) => dispatcher.commands.queue_write(ctx, ticket, command, *oldest),
+                Predecessors::All(all) => dispatcher.commands.defer(ctx, ticket, command, all),
+            };
         });
 
         if is_queued && trace::is_on() {

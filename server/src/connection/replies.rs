@@ -14,10 +14,10 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use memring_engine::now::Mono;
-use memring_engine::worker::{Footprint, OUTPUT_BYTES_MAX, Pipeline, WindowShare, WorkerRequest};
+use memring_engine::worker::{Footprint, OUTPUT_BYTES_MAX, Pipeline, Predecessors, WindowShare, WorkerRequest};
 use memring_protocol::binary::BinaryResponder as Request;
 use memring_protocol::limits::INLINE_VALUE_BYTES_MAX;
-use memring_protocol::text::{ErrorReply, Response, miss_line};
+use memring_protocol::text::{Command, ErrorReply, Response, miss_line};
 use smallvec::{SmallVec, smallvec};
 
 use super::buffer_pool::BufferPool;
@@ -160,12 +160,16 @@ impl Replies {
         self.output_limit = bytes;
     }
 
-    pub(super) fn may_start(&self, footprint: &Footprint) -> bool {
-        self.pipeline.may_start(footprint)
+    pub(super) fn may_start(&self, footprint: &Footprint, command: Option<&Command<'_>>) -> bool {
+        self.pipeline.may_start(footprint, command)
     }
 
-    pub(super) fn queue_head(&self, footprint: &Footprint) -> Option<u64> {
-        self.pipeline.queue_head(footprint)
+    pub(super) fn predecessors(&self, footprint: &Footprint, command: &Command<'_>) -> Option<Predecessors<u64>> {
+        self.pipeline.predecessors(footprint, command)
+    }
+
+    pub(super) fn mark_queued(&mut self, predecessors: &Predecessors<u64>) {
+        self.pipeline.mark_queued(predecessors);
     }
 
     /// Takes over the unsent remainder of a reply from the fast path. Nothing else may be unsent.

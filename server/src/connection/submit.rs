@@ -14,7 +14,9 @@ use std::slice;
 use bytes::BytesMut;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Now;
-use memring_engine::worker::{AnswerStatus, FastAnswer, OUTPUT_BYTES_MAX, RequestSource, Worker, WorkerRequest};
+use memring_engine::worker::{
+    AnswerStatus, FastAnswer, Footprint, OUTPUT_BYTES_MAX, RequestSource, Worker, WorkerRequest,
+};
 use memring_protocol::binary::FastRequest;
 use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::text::Command;
@@ -107,11 +109,10 @@ impl Connection {
         let early_footprint = if replies.is_idle() { None } else { Some(replies.footprint_of(request)) };
         if let Some(footprint) = &early_footprint
             && !matches!(request, WorkerRequest::Queued { .. })
-            && !replies.may_start(footprint)
+            && !replies.may_start(footprint, command)
         {
-            let head = replies.queue_head(footprint);
             drop(replies);
-            return self.queue_write(now, part, request, head.ok_or(Stall::InFlight)?);
+            return self.queue(now, part, request, footprint);
         }
         drop(replies);
 
@@ -160,14 +161,25 @@ impl Connection {
         Ok(started.get())
     }
 
-    /// Queues a plain set or delete in the worker, behind the request with the sequence number `head`.
+    /// Queues a command in the worker, behind the earlier ones that it must follow. Stalls if it cannot be queued.
     #[inline(never)]
-    fn queue_write(&self, now: Now, part: ReplyPart, request: &WorkerRequest<'_>, head: u64) -> Result<bool, Stall> {
+    fn queue(
+        &self,
+        now: Now,
+        part: ReplyPart,
+        request: &WorkerRequest<'_>,
+        footprint: &Footprint,
+    ) -> Result<bool, Stall> {
         let WorkerRequest::Command(command) = request else { return Err(Stall::InFlight) };
+        let predecessors = self.mailbox.replies.borrow().predecessors(footprint, command).ok_or(Stall::InFlight)?;
 
-        let after = Ticket { connection: self.id, sequence: head };
-        let is_queued = self.start_operation(now, part, &WorkerRequest::Queued { command, after })?;
-        if is_queued { Ok(true) } else { Err(Stall::InFlight) }
+        let after = &predecessors.map(|sequence| Ticket { connection: self.id, sequence });
+        if !self.start_operation(now, part, &WorkerRequest::Queued { command, after })? {
+            return Err(Stall::InFlight);
+        }
+
+        self.mailbox.replies.borrow_mut().mark_queued(&predecessors);
+        Ok(true)
     }
 
     fn latency_label(&self, command: &Command<'_>, worker: &mut Worker) -> Option<CommandLabel> {

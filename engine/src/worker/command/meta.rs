@@ -18,6 +18,7 @@ use memring_protocol::text::{
 };
 
 use super::call::{MetaCall, MetaKind};
+use super::deferred::KeyOperation;
 use super::meta_answers::{debug_response, hit_response, involves_lease, mutation_response};
 use super::{Commands, Requester, step_of};
 use crate::cluster::mutation::counts_as_cas;
@@ -29,42 +30,122 @@ use crate::worker::runtime::context::Context;
 use crate::worker::runtime::tally::ReadKind;
 use crate::worker::write::{WriteResult, WriteTarget, deadline_after_wait};
 
-impl Commands {
-    pub(crate) fn start_meta_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
-        let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
-        let call = MetaCall::new(ticket, MetaKind::Get, request, to_expiry);
-        let target = WriteTarget::at(request.key().to_key(), request.level());
+#[inline]
+pub(super) fn meta_get(ctx: &Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) -> KeyOperation {
+    let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
+    let call = MetaCall::new(ticket, MetaKind::Get, request, to_expiry);
+    let target = WriteTarget::at(request.key().to_key(), request.level());
 
-        // `N` (vivify) creates a missing item, `R` (recache) requests a lease before the expiry, `T` (touch) sets it.
-        if !request.has_any(b"NRT") {
-            return self.start_meta_read(ctx, target.key, call);
-        }
-
-        let new_expiry = request.exptime().map(to_expiry);
-        let get = GetMutation {
-            expiry: new_expiry,
-            // The lease is won if the item expires before this time. No live item does so if the time is past.
-            recache: request.recache().map(to_expiry).filter(|recache| !recache.is_past(ctx.cluster_time())),
-            recache_after_touch: request.recaches_after_touch(),
-            create: request.vivify().map(|exptime| created_expiry(request, to_expiry(exptime), new_expiry)),
-            token: request.token(),
-            is_peek: request.is_peek(),
-        };
-
-        if new_expiry.is_none()
-            && call.takes_lease
-            && let Some(level) = level_of_likely_hit(ctx, &target)
-        {
-            let call = MetaCall { lease_request: Some(Box::new(get)), level: Some(level), ..call };
-            return self.start_meta_read(ctx, target.key, call);
-        }
-
-        // The flag `s` and watchers need the size of the value.
-        let wants_value = new_expiry.is_none() || request.has_any(b"vs") || is_observed(ctx.shared);
-        let target = WriteTarget { wants_value, ..target };
-        self.start_write(ctx, target, Mutation::MetaGet(get), Requester::Meta(call), None);
+    // `N` (vivify) creates a missing item, `R` (recache) requests a lease before the expiry, `T` (touch) sets it.
+    if !request.has_any(b"NRT") {
+        return KeyOperation::MetaRead { key: target.key, call };
     }
 
+    let new_expiry = request.exptime().map(to_expiry);
+    let get = GetMutation {
+        expiry: new_expiry,
+        // The lease is won if the item expires before this time. No live item does so if the time is past.
+        recache: request.recache().map(to_expiry).filter(|recache| !recache.is_past(ctx.cluster_time())),
+        recache_after_touch: request.recaches_after_touch(),
+        create: request.vivify().map(|exptime| created_expiry(request, to_expiry(exptime), new_expiry)),
+        token: request.token(),
+        is_peek: request.is_peek(),
+    };
+
+    if new_expiry.is_none()
+        && call.takes_lease
+        && let Some(level) = level_of_likely_hit(ctx, &target)
+    {
+        let call = MetaCall { lease_request: Some(Box::new(get)), level: Some(level), ..call };
+        return KeyOperation::MetaRead { key: target.key, call };
+    }
+
+    // The flag `s` and watchers need the size of the value.
+    let wants_value = new_expiry.is_none() || request.has_any(b"vs") || is_observed(ctx.shared);
+    let target = WriteTarget { wants_value, ..target };
+    KeyOperation::Write { target, mutation: Mutation::MetaGet(get), requester: Requester::Meta(call) }
+}
+
+#[inline]
+pub(super) fn meta_set(
+    ctx: &Context<'_>,
+    ticket: Ticket,
+    request: &MetaRequest<'_>,
+    mode: StoreMode,
+    value: &[u8],
+) -> KeyOperation {
+    let target = WriteTarget::at(request.key().to_key(), request.level());
+    ctx.tally.count_store(target.key.len(), value.len());
+    let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
+    let call = MetaCall::new(ticket, MetaKind::Set { value_len: value.len() }, request, to_expiry);
+
+    let concatenates = matches!(mode, StoreMode::Append | StoreMode::Prepend);
+    // An append or prepend keeps the item's expiry. It needs one only for an item that `N` creates.
+    let exptime = if concatenates { request.vivify() } else { request.exptime() };
+    let new = NewValue {
+        value: ctx.owned(value),
+        flags: request.flags(),
+        expiry: exptime.map_or(Expiry::NEVER, to_expiry),
+        binary_key: request.key().needs_base64(),
+    };
+
+    let store = StoreMutation {
+        mode,
+        new,
+        compare: request.compare().filter(|_| mode != StoreMode::Add),
+        accept_older: request.invalidates(), // flag `I`
+        // For memcached a token of 0 means none.
+        token: request.token().filter(|&token| token != 0),
+        create: concatenates && request.vivify().is_some(),
+    };
+    KeyOperation::Write { target, mutation: Mutation::Store(store), requester: Requester::Meta(call) }
+}
+
+#[inline]
+pub(super) fn meta_delete(ctx: &Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) -> KeyOperation {
+    let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
+
+    // With `I` the item is marked stale, and with `x` its value is emptied. Neither removes it.
+    let keeps_item = request.invalidates() || request.empties();
+    let invalidate = keeps_item.then(|| Invalidate {
+        stale: request.invalidates(),
+        empty: request.empties().then(|| request.flags()),
+        expiry: request.exptime().map(to_expiry),
+        token: request.token(),
+    });
+    let remove = RemoveMutation { compare: request.compare(), invalidate };
+
+    let call = MetaCall::new(ticket, MetaKind::Delete { marks_stale: request.invalidates() }, request, to_expiry);
+    let target = WriteTarget::at(request.key().to_key(), request.level());
+    let source = if request.is_from_mirror() { WriteSource::Mirror } else { WriteSource::Client };
+    let target = WriteTarget { source, ..target };
+    KeyOperation::Write { target, mutation: Mutation::Remove(remove), requester: Requester::Meta(call) }
+}
+
+#[inline]
+pub(super) fn meta_arithmetic(
+    ctx: &Context<'_>,
+    ticket: Ticket,
+    request: &MetaRequest<'_>,
+    direction: Direction,
+) -> KeyOperation {
+    let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
+    let new_expiry = request.exptime().map(to_expiry);
+    let created = |exptime| created_expiry(request, to_expiry(exptime), new_expiry);
+    let arithmetic = ArithmeticMutation {
+        step: step_of(direction, request.delta()),
+        compare: request.compare(),
+        token: request.token(),
+        expiry: new_expiry,
+        create: request.vivify().map(|exptime| (request.initial(), created(exptime))),
+    };
+
+    let call = MetaCall::new(ticket, MetaKind::Arithmetic, request, to_expiry);
+    let target = WriteTarget::at(request.key().to_key(), request.level());
+    KeyOperation::Write { target, mutation: Mutation::Arithmetic(arithmetic), requester: Requester::Meta(call) }
+}
+
+impl Commands {
     pub(crate) fn start_meta_debug(&mut self, ctx: &mut Context<'_>, ticket: Ticket, key: MetaKey<'_>) {
         let call = MetaCall {
             ticket,
@@ -88,7 +169,7 @@ impl Commands {
     }
 
     /// Starts an ordinary read: from this node's copy if that is enough, and otherwise from the replicas.
-    fn start_meta_read(&mut self, ctx: &mut Context<'_>, key: Key, mut call: MetaCall) {
+    pub(super) fn start_meta_read(&mut self, ctx: &mut Context<'_>, key: Key, mut call: MetaCall) {
         call.miss_reason = ctx.miss_reason(&key);
         let is_access = call.is_access();
         let target = WriteTarget::at(key, call.level);
@@ -133,84 +214,6 @@ impl Commands {
             }
             Err(ReadUnmet) => self.answer_meta_unmet(ctx, &key, &call, None),
         }
-    }
-
-    pub(crate) fn start_meta_set(
-        &mut self,
-        ctx: &mut Context<'_>,
-        ticket: Ticket,
-        request: &MetaRequest<'_>,
-        mode: StoreMode,
-        value: &[u8],
-    ) {
-        let target = WriteTarget::at(request.key().to_key(), request.level());
-        ctx.tally.count_store(target.key.len(), value.len());
-        let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
-        let call = MetaCall::new(ticket, MetaKind::Set { value_len: value.len() }, request, to_expiry);
-
-        let concatenates = matches!(mode, StoreMode::Append | StoreMode::Prepend);
-        // An append or prepend keeps the item's expiry. It needs one only for an item that `N` creates.
-        let exptime = if concatenates { request.vivify() } else { request.exptime() };
-        let new = NewValue {
-            value: ctx.owned(value),
-            flags: request.flags(),
-            expiry: exptime.map_or(Expiry::NEVER, to_expiry),
-            binary_key: request.key().needs_base64(),
-        };
-
-        let store = StoreMutation {
-            mode,
-            new,
-            compare: request.compare().filter(|_| mode != StoreMode::Add),
-            accept_older: request.invalidates(), // flag `I`
-            // For memcached a token of 0 means none.
-            token: request.token().filter(|&token| token != 0),
-            create: concatenates && request.vivify().is_some(),
-        };
-        self.start_write(ctx, target, Mutation::Store(store), Requester::Meta(call), None);
-    }
-
-    pub(crate) fn start_meta_delete(&mut self, ctx: &mut Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) {
-        let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
-
-        // With `I` the item is marked stale, and with `x` its value is emptied. Neither removes it.
-        let keeps_item = request.invalidates() || request.empties();
-        let invalidate = keeps_item.then(|| Invalidate {
-            stale: request.invalidates(),
-            empty: request.empties().then(|| request.flags()),
-            expiry: request.exptime().map(to_expiry),
-            token: request.token(),
-        });
-        let remove = RemoveMutation { compare: request.compare(), invalidate };
-
-        let call = MetaCall::new(ticket, MetaKind::Delete { marks_stale: request.invalidates() }, request, to_expiry);
-        let target = WriteTarget::at(request.key().to_key(), request.level());
-        let source = if request.is_from_mirror() { WriteSource::Mirror } else { WriteSource::Client };
-        let target = WriteTarget { source, ..target };
-        self.start_write(ctx, target, Mutation::Remove(remove), Requester::Meta(call), None);
-    }
-
-    pub(crate) fn start_meta_arithmetic(
-        &mut self,
-        ctx: &mut Context<'_>,
-        ticket: Ticket,
-        request: &MetaRequest<'_>,
-        direction: Direction,
-    ) {
-        let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
-        let new_expiry = request.exptime().map(to_expiry);
-        let created = |exptime| created_expiry(request, to_expiry(exptime), new_expiry);
-        let arithmetic = ArithmeticMutation {
-            step: step_of(direction, request.delta()),
-            compare: request.compare(),
-            token: request.token(),
-            expiry: new_expiry,
-            create: request.vivify().map(|exptime| (request.initial(), created(exptime))),
-        };
-
-        let call = MetaCall::new(ticket, MetaKind::Arithmetic, request, to_expiry);
-        let target = WriteTarget::at(request.key().to_key(), request.level());
-        self.start_write(ctx, target, Mutation::Arithmetic(arithmetic), Requester::Meta(call), None);
     }
 
     /// Answers a meta command that ran at the leader.

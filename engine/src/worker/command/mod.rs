@@ -5,6 +5,7 @@
 mod admin;
 mod call;
 mod cluster_stats;
+mod deferred;
 mod events;
 mod explain;
 mod extension;
@@ -31,6 +32,7 @@ use memring_protocol::text::{Command, Direction, ErrorReply, Keys, MetaKey, Meta
 use self::admin::{StoreTask, request_drain};
 use self::call::MetaCall;
 use self::cluster_stats::{SumFormat, SumOp};
+use self::deferred::{DeferredCommands, KeyOperation};
 use self::events::{emit_rejected, emit_write};
 use self::explain::ExplainOps;
 pub use self::extension::Extension;
@@ -40,7 +42,7 @@ use self::node_list::{ListFormat, NodeListOps};
 pub use self::parent::RejectReason;
 pub(crate) use self::parent::{Requester, WriteParent};
 use self::write_queue::{QueuedWrite, WriteQueue};
-use super::read::{KeyRead, ReadUnmet, Reads, ReplyShape, is_observed, key_of};
+use super::read::{KeyRead, KeyReads, ReadUnmet, Reads, ReplyShape, is_observed, key_of};
 use super::runtime::context::Context;
 use super::runtime::ops::Ops;
 use super::runtime::purpose::KeyReadId;
@@ -60,6 +62,7 @@ pub(crate) struct Commands {
     pub(crate) writes: Writes<WriteParent>,
     /// By the ticket of the write that each waits for.
     write_queues: BTreeMap<Ticket, WriteQueue>,
+    deferred: DeferredCommands,
     flushes: Ops<FlushOp>,
     sums: Ops<SumOp>,
     pub(crate) lists: NodeListOps,
@@ -75,6 +78,7 @@ impl Commands {
             reads: Reads::new(),
             writes: Writes::new(),
             write_queues: BTreeMap::new(),
+            deferred: DeferredCommands::default(),
             flushes: Ops::new(Timer::Flush),
             sums: Ops::new(Timer::Sum),
             lists: NodeListOps::new(),
@@ -174,16 +178,11 @@ impl Commands {
             return false;
         }
 
-        let (key, mutation) = match command {
-            Command::Store { verb: StoreVerb::Set, key, flags, exptime, value, .. } => {
-                let expiry = ctx.shared.exptimes(ctx.cluster_time())(*exptime);
-                let (key, value) = receive_value(ctx, key, value);
-                (key, Mutation::Store(store_of(StoreVerb::Set, *flags, expiry, value)))
-            }
-            Command::Delete { key, .. } => (key_of(key), Mutation::Remove(RemoveMutation::default())),
-            _ => return false,
+        let Some(KeyOperation::Write { target, mutation, .. }) = key_operation(ctx, ticket, command) else {
+            return false;
         };
 
+        let key = target.key;
         self.write_queues.entry(after).or_default().push(QueuedWrite { ticket, admitted: ctx.mono(), key, mutation });
         true
     }
@@ -215,35 +214,54 @@ impl Commands {
         }
     }
 
+    /// Holds a command back until the requests `after` are answered. Returns false if its connection must wait instead.
+    pub(crate) fn defer(&mut self, ctx: &Context<'_>, ticket: Ticket, command: &Command<'_>, after: &[Ticket]) -> bool {
+        // These are checked when they start: a mirror's write has a deadline.
+        let may_be_refused =
+            |request: &MetaRequest<'_>| request.mirror_deadline().is_some() || is_level_too_high(ctx, request);
+        if command.meta_request().is_some_and(may_be_refused) {
+            return false;
+        }
+
+        let Some(operation) = key_operation(ctx, ticket, command) else { return false };
+        self.deferred.push(ticket, operation, after);
+        true
+    }
+
+    #[inline]
+    pub(crate) fn has_deferred(&self) -> bool {
+        self.deferred.len() > 0
+    }
+
+    /// Starts the commands that have waited for the responses among the effects from `first_effect` on.
+    #[inline(never)]
+    pub(crate) fn start_deferred(&mut self, ctx: &mut Context<'_>, first_effect: usize) {
+        for operation in self.deferred.release(&ctx.effects[first_effect..]) {
+            self.start_operation(ctx, operation);
+        }
+    }
+
+    #[inline(always)]
+    fn start_operation(&mut self, ctx: &mut Context<'_>, operation: KeyOperation) {
+        match operation {
+            KeyOperation::Get { ticket, key, with_cas } => {
+                self.reads.start_key_by_key(ctx, ticket, KeyReads::from_buf([KeyRead::of(key)]), with_cas);
+            }
+            KeyOperation::MetaRead { key, call } => self.start_meta_read(ctx, key, call),
+            KeyOperation::Write { target, mutation, requester } => {
+                self.start_write(ctx, target, mutation, requester, None)
+            }
+        }
+    }
+
     /// Starts a client's command, or answers it at once.
     pub(crate) fn start(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
-        let expiry = ctx.shared.exptimes(ctx.cluster_time());
-        let client = Requester::Client(ticket);
-
         match command {
             Command::Get { keys, with_cas } => self.reads.start_get(ctx, ticket, keys, *with_cas),
             Command::GetAndTouch { exptime, keys, with_cas } => {
                 let wants_value = true;
-                self.start_touching_reads(ctx, ticket, keys, expiry(*exptime), *with_cas, wants_value);
-            }
-            Command::Store { verb, key, flags, exptime, value, .. } => {
-                let (key, value) = receive_value(ctx, key, value);
-                let store = store_of(*verb, *flags, expiry(*exptime), value);
-                self.start_write(ctx, WriteTarget::of(key), Mutation::Store(store), client, None);
-            }
-            Command::Arithmetic { direction, key, delta, .. } => {
-                let mutation = Mutation::Arithmetic(ArithmeticMutation::plain(step_of(*direction, *delta)));
-                self.start_write(ctx, WriteTarget::of(key_of(key)), mutation, client, None);
-            }
-            Command::Touch { key, exptime, .. } => {
-                ctx.counters.cmd_touch.increment();
-                let mutation = Mutation::Touch(expiry(*exptime));
-                self.start_write(ctx, WriteTarget::of(key_of(key)), mutation, client, None);
-            }
-            Command::Delete { key, .. } => {
-                ctx.shared.telemetry.details.note_delete(key);
-                let mutation = Mutation::Remove(RemoveMutation::default());
-                self.start_write(ctx, WriteTarget::of(key_of(key)), mutation, client, None);
+                let expiry = ctx.shared.exptimes(ctx.cluster_time())(*exptime);
+                self.start_touching_reads(ctx, ticket, keys, expiry, *with_cas, wants_value);
             }
             Command::MetaGet(request)
             | Command::MetaSet { request, .. }
@@ -256,11 +274,16 @@ impl Commands {
             Command::MetaSet { request, .. } if feed::is_overdue(ctx, request) => {
                 respond(ctx, ticket, Response::ServerError("the deadline has passed".to_owned()));
             }
-            Command::MetaGet(request) => self.start_meta_get(ctx, ticket, request),
-            Command::MetaSet { request, mode, value } => self.start_meta_set(ctx, ticket, request, *mode, value),
-            Command::MetaDelete(request) => self.start_meta_delete(ctx, ticket, request),
-            Command::MetaArithmetic { request, direction } => {
-                self.start_meta_arithmetic(ctx, ticket, request, *direction)
+            Command::Store { .. }
+            | Command::Arithmetic { .. }
+            | Command::Touch { .. }
+            | Command::Delete { .. }
+            | Command::MetaGet(_)
+            | Command::MetaSet { .. }
+            | Command::MetaDelete(_)
+            | Command::MetaArithmetic { .. } => {
+                let operation = key_operation(ctx, ticket, command).expect("the command has one key");
+                self.start_operation(ctx, operation);
             }
             Command::MetaDebug { key } => self.start_meta_debug(ctx, ticket, *key),
             Command::MetaNoop => respond(ctx, ticket, Response::MetaNoop),
@@ -391,6 +414,43 @@ impl Commands {
             answer_rejected(ctx, ticket, reason);
         }
     }
+}
+
+/// Counts a command with one key, and returns its operation. Returns `None` for any other command.
+#[inline(always)]
+fn key_operation(ctx: &Context<'_>, ticket: Ticket, command: &Command<'_>) -> Option<KeyOperation> {
+    let expiry = ctx.shared.exptimes(ctx.cluster_time());
+    let write = |key, mutation| KeyOperation::Write {
+        target: WriteTarget::of(key),
+        mutation,
+        requester: Requester::Client(ticket),
+    };
+
+    Some(match command {
+        Command::Get { keys, with_cas } if keys.count() == 1 => {
+            KeyOperation::Get { ticket, key: key_of(keys.iter().next()?), with_cas: *with_cas }
+        }
+        Command::Store { verb, key, flags, exptime, value, .. } => {
+            let (key, value) = receive_value(ctx, key, value);
+            write(key, Mutation::Store(store_of(*verb, *flags, expiry(*exptime), value)))
+        }
+        Command::Arithmetic { direction, key, delta, .. } => {
+            write(key_of(key), Mutation::Arithmetic(ArithmeticMutation::plain(step_of(*direction, *delta))))
+        }
+        Command::Touch { key, exptime, .. } => {
+            ctx.counters.cmd_touch.increment();
+            write(key_of(key), Mutation::Touch(expiry(*exptime)))
+        }
+        Command::Delete { key, .. } => {
+            ctx.shared.telemetry.details.note_delete(key);
+            write(key_of(key), Mutation::Remove(RemoveMutation::default()))
+        }
+        Command::MetaGet(request) => meta::meta_get(ctx, ticket, request),
+        Command::MetaSet { request, mode, value } => meta::meta_set(ctx, ticket, request, *mode, value),
+        Command::MetaDelete(request) => meta::meta_delete(ctx, ticket, request),
+        Command::MetaArithmetic { request, direction } => meta::meta_arithmetic(ctx, ticket, request, *direction),
+        _ => return None,
+    })
 }
 
 /// Records a finished write in the counters of cas, the list of failed writes, and the sample.

@@ -155,7 +155,7 @@ impl<M> Reads<M> {
 
     /// Starts a get on the path that the shortcuts fall back to.
     #[inline(always)]
-    fn start_key_by_key(&mut self, ctx: &mut Context<'_>, ticket: Ticket, reads: KeyReads, with_cas: bool) {
+    pub(crate) fn start_key_by_key(&mut self, ctx: &mut Context<'_>, ticket: Ticket, reads: KeyReads, with_cas: bool) {
         let shape = ReplyShape::Values { ticket, with_cas, kind: ReadKind::Get };
         let is_access = true;
         self.start(ctx, shape, reads, None, is_access);

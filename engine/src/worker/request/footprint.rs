@@ -138,6 +138,17 @@ impl QuietWrite {
     }
 }
 
+/// Whether a command removes its item, as the release of a lock does. Some clients store an expired item for that.
+pub(super) fn removes_item(command: &Command<'_>) -> bool {
+    match command {
+        Command::Delete { .. } | Command::MetaDelete(_) => true,
+        Command::Store { exptime, .. } | Command::Touch { exptime, .. } | Command::GetAndTouch { exptime, .. } => {
+            *exptime < 0
+        }
+        _ => command.meta_request().and_then(MetaRequest::exptime).is_some_and(|exptime| exptime < 0),
+    }
+}
+
 #[inline(always)]
 fn hash_keys(command: &Command<'_>) -> SmallVec<[KeyHash; 2]> {
     match command.keys() {

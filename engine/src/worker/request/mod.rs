@@ -10,7 +10,7 @@
 //! other binary request                  Worker::on_request
 //! `config get` over TLS                 Worker::on_tls_discovery
 //! extension, such as `feed`             Worker::on_extension
-//! set or delete behind one of its key   Worker::on_queued_write  waits, and starts like any other
+//! command behind another of its key     Worker::on_queued       waits, and starts like any other
 //! value that needs a large block        Worker::on_large_request
 //! value that the node has discarded     Worker::on_rejected_value
 //! ```
@@ -30,7 +30,7 @@ use memring_protocol::text::{Command, CommandKeys, MetaKey};
 
 pub use self::footprint::Footprint;
 pub use self::long_get::{GetLimit, LongGet, LongGetBatch};
-pub use self::pipeline::Pipeline;
+pub use self::pipeline::{Pipeline, Predecessors};
 pub use self::window::{RequestWindow, WindowShare, value_bytes};
 use super::command::{Extension, RejectReason};
 use crate::effect::Ticket;
@@ -49,12 +49,12 @@ pub enum WorkerRequest<'a> {
     TlsDiscovery(&'a Command<'a>),
     /// The `gats` that stands for a binary touch. Its response may lack the value.
     BinaryTouch(&'a Command<'a>),
-    /// A plain set or delete that must follow others of its connection. The worker may decline it.
+    /// A command that must follow others of its connection. The worker may decline it.
     Queued {
         /// The command.
         command: &'a Command<'a>,
-        /// The oldest of those writes that has no answer yet.
-        after: Ticket,
+        /// Those others, which have no answer yet.
+        after: &'a Predecessors<Ticket>,
     },
     /// A command with a large value, which the worker keeps without copying.
     Large {

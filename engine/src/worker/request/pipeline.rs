@@ -2,15 +2,20 @@
 //!
 //! Replies are sent in the order of the requests. A command starts while earlier ones run, unless:
 //!
-//! - it shares a key with one of them, and either writes. The worker queues plain sets and deletes of one key instead,
-//!   so that they hold up no other command.
+//! - it shares a key with one of them, and either writes.
 //! - one of them is a quiet write, and it is not the same quiet command. The client cannot wait for such a write, so
 //!   the node does. Otherwise the delete of a lock could overtake the set that the lock guards.
 //! - a fence lies between them, or it or one of them is a barrier.
+//! - it is a delete, and one of them has not started. A delete may release a lock, so it starts in its turn.
+//!
+//! A command with one key that waits for that key is *queued* in the worker, behind its [`Predecessors`], and the
+//! connection goes on. Any other command that must wait stops the connection.
 
 use std::collections::VecDeque;
 
-use super::footprint::Footprint;
+use memring_protocol::text::Command;
+
+use super::footprint::{Footprint, removes_item};
 
 /// The most requests of one connection in the pipeline, including answered ones behind an unanswered one. Clients
 /// typically pipeline tens.
@@ -19,6 +24,29 @@ const PIPELINE_REQUESTS_MAX: usize = 256;
 /// The most keys of one connection in flight. With [`PIPELINE_REQUESTS_MAX`] it bounds the size of the replies.
 const PIPELINE_KEYS_MAX: usize = 1024;
 
+/// The most earlier commands of its key that a queued one waits for. They run in turn, so more would only fill the
+/// worker's window.
+const KEY_PREDECESSORS_MAX: usize = 8;
+
+/// The requests in flight that a queued command follows, by sequence number or by ticket.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Predecessors<T> {
+    /// It is a plain set or delete behind only such writes of its key, and can be merged with them. This is the oldest.
+    Overwrite(T),
+    /// It starts when all of these are answered.
+    All(Vec<T>),
+}
+
+impl Predecessors<u64> {
+    /// Names the same requests in another way.
+    pub fn map<T>(&self, name: impl Fn(u64) -> T) -> Predecessors<T> {
+        match self {
+            Self::Overwrite(oldest) => Predecessors::Overwrite(name(*oldest)),
+            Self::All(all) => Predecessors::All(all.iter().copied().map(name).collect()),
+        }
+    }
+}
+
 #[derive(Debug)]
 struct PipelineSlot<T, R> {
     tag: T,
@@ -26,6 +54,10 @@ struct PipelineSlot<T, R> {
     footprint: Option<Footprint>,
     reply: Option<R>,
     reply_bytes: usize,
+    /// Whether it was queued behind [`Predecessors::All`].
+    is_deferred: bool,
+    /// Whether it is among such predecessors.
+    is_awaited: bool,
 }
 
 /// The requests of one connection whose replies have not been taken yet. Each carries a tag of type `T` for the caller.
@@ -40,6 +72,8 @@ pub struct Pipeline<T, R> {
     keys_in_flight: usize,
     /// The requests in flight that may change their keys.
     writers: usize,
+    /// The requests in flight that are awaited. While there are none, no request is deferred any more.
+    awaited: usize,
     waiting_bytes: usize,
 }
 
@@ -52,6 +86,7 @@ impl<T, R> Default for Pipeline<T, R> {
             fence_end: 0,
             keys_in_flight: 0,
             writers: 0,
+            awaited: 0,
             waiting_bytes: 0,
         }
     }
@@ -95,13 +130,17 @@ impl<T: Copy, R> Pipeline<T, R> {
     }
 
     /// Whether a request may start now, beside those in flight.
-    pub fn may_start(&self, footprint: &Footprint) -> bool {
+    pub fn may_start(&self, footprint: &Footprint, command: Option<&Command<'_>>) -> bool {
         if self.slots.is_empty() {
             return true;
         }
         if self.slots.len() >= PIPELINE_REQUESTS_MAX || self.waits_for_other_keys(footprint) {
             return false;
         }
+        if self.awaited > 0 && command.is_some_and(removes_item) {
+            return false;
+        }
+
         match footprint {
             Footprint::Nothing | Footprint::Fence => true,
             Footprint::Barrier => self.in_flight == 0,
@@ -117,18 +156,34 @@ impl<T: Copy, R> Pipeline<T, R> {
         }
     }
 
-    /// Returns the oldest request in flight that overwrites the same key, if another may queue behind it.
-    pub fn queue_head(&self, footprint: &Footprint) -> Option<u64> {
-        let key = footprint.overwritten_key()?;
+    /// Returns what a command that may not start can be queued behind, or `None` if the connection must wait.
+    pub fn predecessors(&self, footprint: &Footprint, command: &Command<'_>) -> Option<Predecessors<u64>> {
         let has_space = self.slots.len() < PIPELINE_REQUESTS_MAX && self.keys_in_flight < PIPELINE_KEYS_MAX;
-        if !has_space || self.waits_for_other_keys(footprint) {
+        if !has_space || footprint.key_count() != 1 || self.next_reply() < self.fence_end {
             return None;
         }
 
-        // While that one runs, no other command of its key can have started.
-        let overwrites_key = |other: &Footprint| other.overwritten_key() == Some(key);
-        let index = self.slots.iter().position(|slot| slot.footprint.as_ref().is_some_and(overwrites_key))?;
-        Some(self.next_reply() + index as u64)
+        let starts_in_turn = removes_item(command);
+        let mut all = Vec::new();
+        let mut of_same_key = 0;
+        let mut can_merge = footprint.overwritten_key().is_some();
+        for (sequence, slot) in (self.next_reply()..).zip(&self.slots) {
+            let Some(earlier) = &slot.footprint else { continue };
+            let conflicts = (footprint.writes() || earlier.writes()) && earlier.has_any_of(footprint.hashes());
+            let holds_back = is_other_quiet_write(earlier, footprint) || (starts_in_turn && slot.is_awaited);
+
+            if conflicts || holds_back {
+                all.push(sequence);
+                of_same_key += usize::from(conflicts);
+                can_merge &= !holds_back && !slot.is_deferred && earlier.overwritten_key().is_some();
+            }
+        }
+
+        match of_same_key {
+            0 => None,
+            _ if can_merge => Some(Predecessors::Overwrite(all[0])),
+            _ => (of_same_key <= KEY_PREDECESSORS_MAX).then_some(Predecessors::All(all)),
+        }
     }
 
     /// Whether this request is in flight.
@@ -152,13 +207,26 @@ impl<T: Copy, R> Pipeline<T, R> {
         self.in_flight += 1;
         self.keys_in_flight += footprint.key_count();
         self.writers += usize::from(footprint.writes());
-        self.push(PipelineSlot { tag, footprint: Some(footprint), reply: None, reply_bytes: 0 })
+        self.push(tag, Some(footprint), None, 0)
+    }
+
+    /// Records that the request that was added last is queued.
+    pub fn mark_queued(&mut self, predecessors: &Predecessors<u64>) {
+        let Predecessors::All(all) = predecessors else { return };
+        self.slots.back_mut().expect("it has been added").is_deferred = true;
+
+        let first = self.next_reply();
+        for sequence in all {
+            let slot = &mut self.slots[(sequence - first) as usize];
+            self.awaited += usize::from(!slot.is_awaited);
+            slot.is_awaited = true;
+        }
     }
 
     /// Adds a request that has its reply already, such as a malformed one.
     pub fn push_answered(&mut self, tag: T, reply: R, reply_bytes: usize) {
         self.waiting_bytes += reply_bytes;
-        self.push(PipelineSlot { tag, footprint: None, reply: Some(reply), reply_bytes });
+        self.push(tag, None, Some(reply), reply_bytes);
     }
 
     /// Stores a reply, and returns its request's tag. Returns `None` if no such request waits.
@@ -170,6 +238,7 @@ impl<T: Copy, R> Pipeline<T, R> {
         slot.reply = Some(reply);
         slot.reply_bytes = reply_bytes;
         self.waiting_bytes += reply_bytes;
+        self.awaited -= usize::from(slot.is_awaited);
         self.in_flight -= 1;
         self.keys_in_flight -= footprint.key_count();
         self.writers -= usize::from(footprint.writes());
@@ -198,18 +267,31 @@ impl<T: Copy, R> Pipeline<T, R> {
             return false;
         }
 
-        // Only the same command has started behind a quiet write, so the newest request in flight stands for all.
-        let newest = self.slots.iter().rev().find_map(|slot| slot.footprint.as_ref());
-        let running = newest.and_then(Footprint::quiet_write);
-        running.is_some() && running != footprint.quiet_write()
+        // Only the same command has started behind a quiet write, so the newest stands for all unless some are deferred.
+        let mut in_flight = self.slots.iter().rev().filter_map(|slot| slot.footprint.as_ref());
+        let holds_back = |earlier| is_other_quiet_write(earlier, footprint);
+        if self.awaited == 0 { in_flight.next().is_some_and(holds_back) } else { in_flight.any(holds_back) }
     }
 
-    fn push(&mut self, slot: PipelineSlot<T, R>) -> u64 {
+    #[inline(always)]
+    fn push(&mut self, tag: T, footprint: Option<Footprint>, reply: Option<R>, reply_bytes: usize) -> u64 {
         let sequence = self.next;
         self.next += 1;
-        self.slots.push_back(slot);
+        self.slots.push_back(PipelineSlot {
+            tag,
+            footprint,
+            reply,
+            reply_bytes,
+            is_deferred: false,
+            is_awaited: false,
+        });
         sequence
     }
+}
+
+#[inline]
+fn is_other_quiet_write(earlier: &Footprint, later: &Footprint) -> bool {
+    earlier.quiet_write().is_some_and(|quiet| Some(quiet) != later.quiet_write())
 }
 
 #[cfg(test)]
@@ -254,15 +336,65 @@ mod tests {
             for text in in_flight.split_whitespace() {
                 pipeline.start((), footprint(text));
             }
-            assert_eq!(pipeline.may_start(&footprint(next)), may_start, "{next} behind {in_flight:?}");
+            assert_eq!(pipeline.may_start(&footprint(next), None), may_start, "{next} behind {in_flight:?}");
         }
     }
 
-    fn footprint_of_line(line: &str) -> Footprint {
+    fn with_command<T>(line: &str, inspect: impl FnOnce(&Command<'_>) -> T) -> T {
         let request = format!("{line}\r\nx\r\n");
         let limits = TextLimits { item_bytes_max: 1024, get_line_bytes_max: 1024 };
         let ParseStep::Command { command, .. } = parse(request.as_bytes(), &limits) else { panic!("{line}") };
-        Footprint::of(&command, || false)
+        inspect(&command)
+    }
+
+    fn footprint_of_line(line: &str) -> Footprint {
+        with_command(line, |command| Footprint::of(command, || false))
+    }
+
+    /// Submits the commands, and returns what has become of the last.
+    fn decide(in_flight: &str, next: &str) -> String {
+        let mut pipeline = Pipeline::<(), ()>::default();
+        let mut decision = String::new();
+
+        for line in in_flight.split(", ").chain([next]) {
+            assert_ne!(decision, "waits", "before {line}");
+            let footprint = footprint_of_line(line);
+            let may_start = with_command(line, |command| pipeline.may_start(&footprint, Some(command)));
+            let predecessors = with_command(line, |command| pipeline.predecessors(&footprint, command));
+
+            pipeline.start((), footprint);
+            predecessors.iter().for_each(|predecessors| pipeline.mark_queued(predecessors));
+            decision = match predecessors {
+                _ if may_start => "starts".to_owned(),
+                Some(Predecessors::Overwrite(_)) => "queues".to_owned(),
+                Some(Predecessors::All(all)) => format!("follows {all:?}"),
+                None => "waits".to_owned(),
+            };
+        }
+        decision
+    }
+
+    #[test]
+    fn a_command_that_waits_for_its_key_holds_up_only_deletes() {
+        for (in_flight, next, expected) in [
+            ("get a", "touch a 1", "follows [0]"),
+            ("get a, touch a 1", "get b", "starts"),
+            ("get a, touch a 1", "get a", "follows [1]"),
+            ("get a, touch a 1", "get a b", "waits"),
+            ("get a, touch a 1", "delete b", "waits"),
+            ("get a, touch a 1", "cas b 0 -1 1 7", "waits"),
+            ("get a, touch a 1, set b 0 0 1", "delete b", "follows [0, 2]"),
+            ("get a, touch a 1 noreply", "get b", "waits"),
+            ("get a, mn", "touch a 1", "waits"),
+            ("set a 0 0 1, get a", "set a 0 0 1", "follows [0, 1]"),
+            ("add a 0 0 1 noreply, incr a 1", "add b 0 0 1 noreply", "starts"),
+            ("add a 0 0 1 noreply, incr a 1", "incr b 1", "waits"),
+            ("add a 0 0 1 noreply, incr a 1, add b 0 0 1 noreply", "incr b 1", "follows [0, 2]"),
+            ("md a q, get a", "md b q", "waits"),
+            (&["ma a"; KEY_PREDECESSORS_MAX + 1].join(", "), "ma a", "waits"),
+        ] {
+            assert_eq!(decide(in_flight, next), expected, "{next} behind {in_flight}");
+        }
     }
 
     #[test]
@@ -277,7 +409,7 @@ mod tests {
             ("set a 0 0 1 noreply", "mn", "starts"),
             ("set a 0 0 1", "delete b noreply", "starts"),
             ("set a 0 0 1", "delete a noreply", "queues"),
-            ("set b 0 0 1, set a 0 0 1 noreply", "delete b", "waits"),
+            ("set b 0 0 1, set a 0 0 1 noreply", "delete b", "follows [0, 1]"),
             ("set b 0 0 1, version", "delete b", "waits"),
             ("touch a 1 noreply", "touch b 2 noreply", "starts"),
             ("touch a 1 noreply", "gat 1 b", "waits"),
@@ -292,15 +424,7 @@ mod tests {
             ("mg a q v T5", "get b", "waits"),
             ("flush_all noreply", "get b", "waits"),
         ] {
-            let mut pipeline = Pipeline::<(), ()>::default();
-            for line in in_flight.split(", ") {
-                pipeline.start((), footprint_of_line(line));
-            }
-
-            let footprint = footprint_of_line(next);
-            let otherwise = if pipeline.queue_head(&footprint).is_some() { "queues" } else { "waits" };
-            let decision = if pipeline.may_start(&footprint) { "starts" } else { otherwise };
-            assert_eq!(decision, expected, "{next} behind {in_flight}");
+            assert_eq!(decide(in_flight, next), expected, "{next} behind {in_flight}");
         }
     }
 
@@ -311,12 +435,12 @@ mod tests {
             let [oldest, newest] = lines.map(|line| pipeline.start((), footprint_of_line(line)));
 
             pipeline.answer(newest, (), 0);
-            assert!(!pipeline.may_start(&footprint_of_line("get c")), "{lines:?}");
+            assert!(!pipeline.may_start(&footprint_of_line("get c"), None), "{lines:?}");
 
             pipeline.answer(oldest, (), 0);
             while pipeline.take_next().is_some() {}
             pipeline.start((), footprint_of_line("get d"));
-            assert!(pipeline.may_start(&footprint_of_line("get c")), "{lines:?}");
+            assert!(pipeline.may_start(&footprint_of_line("get c"), None), "{lines:?}");
         }
     }
 
@@ -326,9 +450,9 @@ mod tests {
         let read = pipeline.start((), footprint("r:1"));
         let write = pipeline.start((), footprint("w:2,2"));
         assert!(pipeline.answer(write, "write", 5).is_some());
-        assert!(pipeline.may_start(&footprint("r:2")) && !pipeline.may_start(&footprint("b")));
+        assert!(pipeline.may_start(&footprint("r:2"), None) && !pipeline.may_start(&footprint("b"), None));
         assert!(pipeline.answer(read, "read", 4).is_some());
-        assert!(pipeline.may_start(&footprint("b")) && pipeline.writers == 0);
+        assert!(pipeline.may_start(&footprint("b"), None) && pipeline.writers == 0);
     }
 
     #[test]
@@ -370,10 +494,10 @@ mod tests {
     fn the_number_in_flight_is_bounded() {
         let mut pipeline = Pipeline::<(), ()>::default();
         for _ in 0..PIPELINE_REQUESTS_MAX {
-            assert!(pipeline.may_start(&Footprint::Nothing));
+            assert!(pipeline.may_start(&Footprint::Nothing, None));
             pipeline.start((), Footprint::Nothing);
         }
-        assert!(!pipeline.may_start(&Footprint::Nothing));
+        assert!(!pipeline.may_start(&Footprint::Nothing, None));
 
         let many = |count: usize| Footprint::Keys {
             hashes: (0..count as u64).map(KeyHash).collect(),
@@ -382,8 +506,8 @@ mod tests {
         };
         let mut pipeline = Pipeline::<(), ()>::default();
         // A single request may be larger: whoever starts it bounds it.
-        assert!(pipeline.may_start(&many(PIPELINE_KEYS_MAX + 1)));
+        assert!(pipeline.may_start(&many(PIPELINE_KEYS_MAX + 1), None));
         pipeline.start((), many(PIPELINE_KEYS_MAX));
-        assert!(!pipeline.may_start(&many(1)) && pipeline.may_start(&Footprint::Nothing));
+        assert!(!pipeline.may_start(&many(1), None) && pipeline.may_start(&Footprint::Nothing, None));
     }
 }

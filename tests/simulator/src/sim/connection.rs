@@ -11,7 +11,8 @@ use bytes::{Bytes, BytesMut};
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Now;
 use memring_engine::worker::{
-    GetLimit, LongGet, OUTPUT_BYTES_MAX, RejectReason, RequestSource, Worker, WorkerRequest, needs_large_block,
+    GetLimit, LongGet, OUTPUT_BYTES_MAX, Predecessors, RejectReason, RequestSource, Worker, WorkerRequest,
+    needs_large_block,
 };
 use memring_protocol::binary::{self, BinaryStep, FastRequest, MetaFlagBuffer, parse_fast};
 use memring_protocol::text::{Command, ParseStep, Response, TextLimits, parse};
@@ -178,7 +179,7 @@ impl Iteration<'_> {
     /// Serves sets and deletes of one key that a client has sent together. The first must need another node.
     pub(super) fn receive_overwrites(&mut self, first: u64, lines: &[&str]) {
         self.receive_text(first, lines[0]);
-        let after = Ticket { connection: self.connections.opened, sequence: 0 };
+        let after = &Predecessors::Overwrite(Ticket { connection: self.connections.opened, sequence: 0 });
 
         for (operation, line) in (first..).zip(lines).skip(1) {
             let frame = wire::text_request(line);
@@ -203,6 +204,11 @@ impl Iteration<'_> {
             self.connections.pending.remove(&connection);
         }
         is_accepted.then_some(Ticket { connection, sequence: 0 })
+    }
+
+    /// Whether a request has been answered. The server's pipeline would know that before it starts the next one.
+    pub(super) fn has_response(&self) -> bool {
+        self.effects.iter().any(|effect| matches!(effect, Effect::Respond(..)))
     }
 
     /// Returns the effects of all requests, with the answers of the fast path among them.
@@ -327,7 +333,8 @@ impl RequestSource for Iteration<'_> {
             WorkerRequest::Command(_) => "on_request",
             WorkerRequest::TlsDiscovery(_) => "on_tls_discovery",
             WorkerRequest::Extension(_) => "on_extension",
-            WorkerRequest::Queued { .. } => "on_queued_write",
+            WorkerRequest::Queued { after: Predecessors::Overwrite(_), .. } => "on_queued, merged",
+            WorkerRequest::Queued { .. } => "on_queued, deferred",
             WorkerRequest::BinaryTouch(_) => "on_binary_touch",
             WorkerRequest::LongGet(_) => "on_long_get",
             WorkerRequest::Large { .. } => "on_large_request",

@@ -15,7 +15,8 @@ use super::steps::is_error;
 use crate::check::connection_order::{FIRST, PairRead, SECOND, Seen, check_pair};
 
 /// What orders the two writes, and the entry point of a write that queues behind another of its key.
-pub const COVERAGE: [&str; 5] = ["noreply", "flag q", "quiet opcode", "fence", "on_queued_write"];
+pub const COVERAGE: [&str; 6] =
+    ["noreply", "flag q", "quiet opcode", "fence", "on_queued, merged", "on_queued, deferred"];
 
 /// Enough pairs that each seed has all kinds of them.
 const PAIRS: usize = 100;
@@ -109,11 +110,14 @@ impl Script {
         };
 
         let mut lines = Vec::new();
-        // These change nothing, but a set or delete of their key can queue behind them, and be merged.
+        // These change nothing, but a write of their key queues behind them, and may be merged.
         for _ in 0..random.random_range(0..4) {
             lines.push(format!("set {} 0 0 1\r\n{OLD_VALUE}", keys[random.random_range(0..keys.len())]));
         }
         lines.push(line_of(FIRST));
+        if random.random_bool(0.3) {
+            lines.push(format!("get {}", keys[FIRST]));
+        }
         if needs_fence {
             lines.push(if is_meta { "mn" } else { "version" }.to_owned());
         }

@@ -75,7 +75,9 @@ impl PipelinedClient {
 
     fn start_requests(&mut self, cluster: &mut Cluster) {
         cluster.serve_on(self.node, 0, |iteration| {
-            while let Some(ticket) = self.start_next(iteration) {
+            while !iteration.has_response()
+                && let Some(ticket) = self.start_next(iteration)
+            {
                 self.tickets.push(ticket);
             }
         });
@@ -93,15 +95,17 @@ impl PipelinedClient {
             },
         };
 
-        let mut request = WorkerRequest::Command(&command);
-        let footprint = request.footprint(|| BinaryResponder::of(frame).is_some_and(|header| header.is_quiet()));
-        if !self.pipeline.may_start(&footprint) {
-            let head = self.pipeline.queue_head(&footprint)?;
-            request = WorkerRequest::Queued { command: &command, after: self.tickets[head as usize] };
-        }
+        let plain = WorkerRequest::Command(&command);
+        let footprint = plain.footprint(|| BinaryResponder::of(frame).is_some_and(|header| header.is_quiet()));
+        let may_start = self.pipeline.may_start(&footprint, Some(&command));
+        let predecessors = if may_start { None } else { Some(self.pipeline.predecessors(&footprint, &command)?) };
 
+        let after = predecessors.as_ref().map(|earlier| earlier.map(|sequence| self.tickets[sequence as usize]));
+        let request = after.as_ref().map_or(plain, |after| WorkerRequest::Queued { command: &command, after });
         let ticket = iteration.receive_pipelined(FIRST_OPERATION + self.pipeline.next_sequence(), &request)?;
+
         self.pipeline.start((), footprint);
+        predecessors.iter().for_each(|earlier| self.pipeline.mark_queued(earlier));
         Some(ticket)
     }
 }
