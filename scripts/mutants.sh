@@ -467,9 +467,9 @@ mutant missed_failure_not_repeated reconfiguration/a_node_that_missed_a_failure 
 mutant silent_peers_waited_for slowness/a_silent_peer engine/src/worker/runtime/calls.rs \
   'open.call.peer == peer && !open.is_large &&' \
   'open.call.peer == peer && open.is_large &&'
-mutant batch_ignores_differences comparing/only_the_gets engine/src/worker/read/get_batch.rs \
-  '!indexes.contains(&index)' \
-  '!indexes.contains(&index) || true'
+mutant batch_ignores_differences comparing/only_the_gets engine/src/worker/read/compare.rs \
+  'self.gather(ctx, id, differing, None);' \
+  'drop::<Vec<u16>>(differing);'
 mutant replica_confirms_any_version sim engine/src/replica/compare.rs \
   'is_access) == *version;' \
   'is_access).is_some() == version.is_some();'
@@ -573,11 +573,11 @@ mutant fast_set_ignores_move sim/the_only_copy engine/src/worker/fast_path/mod.r
   'layout.replicas(partition) == [me] && layout.next_replicas(partition).is_none()' \
   'layout.replicas(partition) == [me]'
 mutant multi_get_ignores_differences sim engine/src/worker/read/compare.rs \
-  'if unconfirmed.is_none_or(|indexes| !indexes.is_empty()) {' \
-  'if unconfirmed.is_none() {'
+  'self.gather(ctx, id, differing, None);' \
+  'drop::<Vec<u16>>(differing);'
 mutant multi_get_trusts_a_refusal sim engine/src/worker/read/compare.rs \
-  'if unconfirmed.is_none_or(|indexes| !indexes.is_empty()) {' \
-  'if unconfirmed.is_some_and(|indexes| !indexes.is_empty()) {'
+  'None => self.gather(ctx, id, rows.clone(), Some(comparison.replica)),' \
+  'None => {}'
 mutant long_get_omits_cas_tokens entry_points/all_forms_of_a_get_agree_at_quorum engine/src/worker/mod.rs \
   'start_long_get(ctx, ticket, keys, *with_cas);' \
   'start_long_get(ctx, ticket, keys, false);'
@@ -631,8 +631,8 @@ mutant unbounded_lag overload/at_level_one_a_slow engine/src/worker/runtime/cont
   '!self.calls.is_lagging(slot)' \
   'true'
 mutant busy_replica_asked_again overload/a_busy_replica engine/src/worker/read/compare.rs \
-  'if is_busy &&' \
-  'if false && is_busy &&'
+  '&& waited < BUSY_WAIT_MAX' \
+  '&& waited < BUSY_WAIT_MAX && false'
 mutant retries_without_budget overload/retries_slow_down engine/src/worker/write/mod.rs \
   'self.retries.spend()' \
   'true'
@@ -820,8 +820,8 @@ mutant refused_set_stands_for_others merged_writes/the_writes_run engine/src/wor
   'queue.stop_merging();' \
   'answer_merged(ctx, queue.take_ended(), &end);'
 mutant gathered_keys_end_the_get comparing/a_get_with_a_remote engine/src/worker/read/compare.rs \
-  'if get.waiting == 0 {' \
-  'if true {'
+  'gets.waiting += 1;' \
+  'gets.waiting += 0;'
 
 # Sets and deletes at level one that bypass the leader.
 mutant level_one_not_redirected own_writes/a_touch_does_not_undo engine/src/worker/write/leader.rs \

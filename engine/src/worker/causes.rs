@@ -35,8 +35,9 @@ impl Worker {
             Purpose::Read(read_ids) => {
                 read_ids.iter().filter_map(|read_id| self.cause_of_gather(read_id.gather)).collect()
             }
-            Purpose::GetBatch(op) => reads.batch_tickets(*op).map(Cause::Client).collect(),
-            Purpose::Compare(op, _) => Causes::from_iter(reads.compared_for(*op).map(Cause::Client)),
+            Purpose::Compare(op, index) => {
+                reads.compared_for(*op, Some(*index)).into_iter().map(Cause::Client).collect()
+            }
             Purpose::Write(attempt) => Causes::from_iter(self.cause_of_write(*attempt)),
             Purpose::Replicate(op)
             | Purpose::Partial(op)
@@ -73,7 +74,7 @@ impl Worker {
         let ticket = match self.dispatcher.commands.reads.shape(gather)? {
             ReplyShape::Values { ticket, .. } => *ticket,
             ReplyShape::Meta(call) => call.ticket(),
-            ReplyShape::Compared(get) => self.dispatcher.commands.reads.compared_for(*get)?,
+            ReplyShape::Compared(get, _) => self.dispatcher.commands.reads.compared_for(*get, None).pop()?,
         };
         Some(Cause::Client(ticket))
     }

@@ -162,7 +162,6 @@ impl Dispatcher {
         match timer {
             Timer::Gather(id) => commands.reads.on_timer(ctx, id),
             Timer::Compare(id) => commands.reads.on_compare_timer(ctx, id),
-            Timer::GetBatch(id) => commands.reads.on_batch_timer(ctx, id),
             Timer::Write(id) => commands.writes.on_timer(ctx, id),
             Timer::Fetch(id) => commands.writes.on_fetch_timer(ctx, id),
             Timer::LeaderWrite(id) => commands.writes.leader.on_timer(ctx, id),
@@ -193,7 +192,6 @@ impl Dispatcher {
                 }
             }
             (Purpose::Compare(op, index), reply) => reads.on_compared(ctx, op, index, reply),
-            (Purpose::GetBatch(op), reply) => reads.on_batch_reply(ctx, op, reply),
             (Purpose::Lookup(op, ballot), reply) => writes.leader.on_lookup_reply(ctx, op, ballot, from, reply),
             (Purpose::Write(attempt), Some(Reply::Write(reply))) => writes.on_reply(ctx, attempt, from, reply),
             (Purpose::Write(attempt), Some(Reply::Ordered(version, lineage))) => {
@@ -237,11 +235,7 @@ impl Dispatcher {
                 self.on_leader_progress(ctx, op)
             }
             // These messages and their answers are short.
-            Purpose::Compare(..)
-            | Purpose::GetBatch(_)
-            | Purpose::Fetch(_)
-            | Purpose::Touch(_)
-            | Purpose::PreVote(_) => {}
+            Purpose::Compare(..) | Purpose::Fetch(_) | Purpose::Touch(_) | Purpose::PreVote(_) => {}
             Purpose::Prepare(..) | Purpose::FlushSync(_) | Purpose::FlushProbe(_) | Purpose::FlushCommit(_) => {}
             Purpose::Sum(_) | Purpose::List(_) | Purpose::Explain(_) | Purpose::Replay(..) | Purpose::Lineage(_) => {}
         }

@@ -97,7 +97,7 @@ impl Commands {
     /// Whether a timer entry is still valid. Takeover and replay timers are never cancelled.
     pub(crate) fn is_timer_live(&self, timer: Timer, at: Mono) -> bool {
         let wake_at = match timer {
-            Timer::Gather(_) | Timer::Compare(_) | Timer::GetBatch(_) => return self.reads.wakes_at(timer, at),
+            Timer::Gather(_) | Timer::Compare(_) => return self.reads.wakes_at(timer, at),
             Timer::Write(_) | Timer::Fetch(_) | Timer::LeaderWrite(_) => return self.writes.wakes_at(timer, at),
             Timer::Flush(id) => self.flushes.wake_at(id),
             Timer::Sum(id) => self.sums.wake_at(id),
@@ -111,7 +111,7 @@ impl Commands {
 
     pub(crate) fn on_timer_fired(&mut self, timer: Timer) {
         match timer {
-            Timer::Gather(_) | Timer::Compare(_) | Timer::GetBatch(_) => self.reads.on_timer_fired(timer),
+            Timer::Gather(_) | Timer::Compare(_) => self.reads.on_timer_fired(timer),
             Timer::Write(_) | Timer::Fetch(_) | Timer::LeaderWrite(_) => self.writes.on_timer_fired(timer),
             Timer::Flush(id) => self.flushes.on_timer_fired(id),
             Timer::Sum(id) => self.sums.on_timer_fired(id),

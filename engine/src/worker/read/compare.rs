@@ -1,377 +1,384 @@
-//! Compared gets: a shortcut for the keys of a multi-get that have a copy on this node. The reply is built from the
-//! local copies at once, and is sent if the other replicas confirm that they hold the same versions. Any other keys are
-//! *gathered* meanwhile: they are read key by key, and take their places in the reply at the end.
+//! Answers gets from this node's copies, once other replicas have confirmed that they hold the same versions.
 //!
-//! A replica confirms a hundred keys with one short message. This node keeps only each key's offset in that message,
-//! and the key's hash travels along, so that a key is hashed once in the cluster. Reading versions key by key took
-//! twice the instructions and thirty times the allocations. If a replica differs, refuses or is slow, the get falls
-//! back to reading each key separately, which resolves differences.
+//! One operation serves a multi-get, or the single gets of a loop iteration. Each key is an ordinary read of its level,
+//! but all share a timer, a buffer, and one short message to each replica. Reading versions key by key took twice the
+//! instructions and thirty times the allocations.
+//!
+//! A key is *gathered*, which is read by itself from its replicas, if this node has no copy to compare or a replica
+//! differs, refuses or is slow. That holds up no other single get, and repeats no other key of a multi-get.
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use memring_messages::Reply;
-use memring_protocol::entry::{Expiry, Item, ItemMarks};
-use memring_protocol::key::{Key, KeyRef, Token};
-use memring_protocol::limits::{COMPARED_KEYS_MAX, COPIED_VALUE_BYTES_MAX};
-use memring_protocol::message::KeyVersions;
+use memring_protocol::entry::Item;
+use memring_protocol::key::Key;
 use memring_protocol::text::{Keys, Response};
-use memring_protocol::version::{Slot, Version};
+use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
-use super::confirmation::{Confirmation, LocalCopy};
-use super::confirmed::{Comparison, EarliestExpiry};
-use super::gather::{KeyRead, KeyReads};
+use super::confirmed::Comparison;
+use super::gather::{KeyRead, KeyReadState, KeyReads};
 use super::hedging::{BUSY_WAIT_MAX, HEDGE_AFTER_MAX};
+use super::held_gets::{GetRequest, HeldGets};
 use super::key_group::KeyGroup;
+use super::local_copies::{CompareBatch, LocalCopies, Row, RowResult, append_block, append_value};
 use super::rules::{REPLY_BYTES_MAX, count_answered_key};
 use super::values::{concatenated, fit_one_reply};
 use super::{Reads, ReplyShape};
-
-use crate::cluster::quorum::Slots;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
-use crate::worker::runtime::block::put_block;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;
 use crate::worker::runtime::tally::ReadKind;
 
-/// A get whose reply is ready and waits for the other replicas' confirmation.
+/// The values of single gets share a buffer up to this size. A reply that waits for its turn keeps all of it in memory.
+const SHARED_BUFFER_BYTES_MAX: usize = 240 * 1024;
+
+/// Local copies that wait for their confirmation.
 #[derive(Debug)]
-pub(crate) struct ComparedGet {
-    pub(super) ticket: Ticket,
-    with_cas: bool,
-    /// The encoded reply: a `VALUE` line and the value for each hit.
-    blocks: BytesMut,
+pub(crate) struct ComparedGets {
+    clients: Clients,
     /// All keys, one after the other.
     keys: Bytes,
-    /// One for each key, in the same order.
-    rows: Vec<ComparedKey>,
-    gathered: Gathered,
-    requests: SmallVec<[Comparison; 1]>,
-    /// The number of compare requests without a reply so far.
+    buffer: Bytes,
+    rows: Vec<Row>,
+    /// `None` once a request has ended.
+    requests: SmallVec<[Option<PendingRequest>; 1]>,
+    /// The requests and gathers that have not ended.
     waiting: usize,
     sent_at: Mono,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct ComparedKey {
-    token: Token,
-    key_len: u8,
-    result: KeyResult,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum KeyResult {
-    Miss,
-    Hit(EncodedItem),
-    Gathered,
-}
-
-/// An item whose value is in the encoded reply.
-#[derive(Clone, Copy, Debug)]
-struct EncodedItem {
-    value_end: u32,
-    value_len: u32,
-    flags: u32,
-    cas: u64,
-}
-
-/// The state of the keys that this node cannot answer from its own copies.
 #[derive(Debug)]
-enum Gathered {
-    None,
-    Waiting,
-    /// One result for each of those keys, in their order.
-    Done(Vec<Option<Item>>),
+enum Clients {
+    /// One for each row. Each needs one confirmation.
+    Single(Vec<GetRequest>),
+    Multi {
+        get: GetRequest,
+        /// The hits among the gathered keys, by row. Empty until a gather has ended.
+        gathered: Vec<Option<Item>>,
+    },
 }
 
-/// The keys of one compare request. A replica gets several requests if its keys do not fit into one.
-struct CompareBatch {
-    replica: Slot,
-    versions: KeyVersions,
+#[derive(Debug)]
+struct PendingRequest {
+    comparison: Comparison,
+    /// The row of each key. Those that are hedged leave from the end, so that the indexes of a reply fit the others.
+    rows: Vec<u16>,
 }
-
-type CompareBatches = SmallVec<[CompareBatch; 2]>;
 
 impl<M> Reads<M> {
-    /// Starts a compared get. Returns false, and starts nothing, if its reply may be too long or too few replicas are
-    /// usable.
-    pub(super) fn start_comparing(
-        &mut self,
-        ctx: &mut Context<'_>,
-        ticket: Ticket,
-        keys: &Keys<'_>,
-        with_cas: bool,
-    ) -> bool {
-        let keys_bytes = concatenated(keys);
-        let mut reader = LocalReader {
-            ctx,
-            with_cas,
-            blocks: self.reply_buffers.take(),
-            rows: Vec::with_capacity(keys.count()),
-            gathered: KeyReads::new(),
-            batches: CompareBatches::new(),
-            queried: Slots::new(),
-            keys_bytes: &keys_bytes,
-            key_offset: 0,
-            expiry: EarliestExpiry::NEVER,
-        };
+    /// Starts a multi-get. Returns false, and starts nothing, if its reply may be too long.
+    pub(super) fn start_comparing(&mut self, ctx: &mut Context<'_>, get: GetRequest, keys: &Keys<'_>) -> bool {
+        let mut copies = LocalCopies::new(concatenated(keys), keys.count(), self.reply_buffers.take());
+        let mut reads = KeyReads::new();
 
-        let succeeded = reader.read_all(keys);
-        let LocalReader { blocks, rows, gathered, batches, expiry, .. } = reader;
-        if !succeeded {
-            self.reply_buffers.put_back(blocks);
-            return false;
-        }
-
-        if batches.is_empty() {
-            self.reply_buffers.put_back(blocks);
-            self.start_key_by_key(ctx, ticket, gathered, with_cas);
-            return true;
-        }
-
-        let get = ComparedGet {
-            ticket,
-            with_cas,
-            blocks,
-            keys: keys_bytes,
-            rows,
-            gathered: if gathered.is_empty() { Gathered::None } else { Gathered::Waiting },
-            requests: SmallVec::new(),
-            waiting: batches.len(),
-            sent_at: ctx.mono(),
-        };
-        let id = self.comparisons.insert(get);
-        self.comparisons.set_timer(ctx.mono().after(HEDGE_AFTER_MAX), id, ctx);
-
-        for (index, CompareBatch { replica, versions }) in (0..).zip(batches) {
-            let (comparison, request) = self.confirmed.request(ctx, replica, versions, expiry);
-            let get = self.comparisons.get_mut(id).expect("the get is open until it falls back");
-            get.requests.push(comparison);
-
-            if !ctx.call(replica, Purpose::Compare(id, index), request) {
-                self.fall_back(ctx, id);
-                return true;
+        let mut rest = keys.iter();
+        let mut group = KeyGroup::default();
+        'keys: while group.refill(ctx, &mut rest) {
+            for (key, confirmation) in group.prefetched(ctx) {
+                let gathered =
+                    copies.push(ctx, key, confirmation, |item, out| append_block(item, key, get.with_cas, out));
+                if let Some(row) = gathered {
+                    reads.reserve(copies.remaining() + 1);
+                    reads.push(row.to_read(&copies.keys));
+                }
+                if copies.buffer.len() > REPLY_BYTES_MAX {
+                    break 'keys;
+                }
             }
         }
 
-        if !gathered.is_empty() {
-            let is_access = true;
-            self.start(ctx, ReplyShape::Compared(id), gathered, None, is_access);
+        if !fit_one_reply(ctx, &reads, copies.buffer.len()) {
+            self.reply_buffers.put_back(copies.buffer);
+            return false;
+        }
+
+        if copies.batches.is_empty() {
+            self.reply_buffers.put_back(copies.buffer);
+            self.start_key_by_key(ctx, get.ticket, reads, get.with_cas);
+        } else {
+            self.compare(ctx, copies, Clients::Multi { get, gathered: Vec::new() }, reads);
         }
         true
     }
 
-    /// Handles the reply to the get's request number `index`. `reply` is `None` if it was lost.
-    pub(crate) fn on_compared(&mut self, ctx: &mut Context<'_>, id: OpId, index: u32, reply: Option<Reply>) {
-        let Some(get) = self.comparisons.get_mut(id) else { return };
-        let unconfirmed = reply.and_then(|reply| self.confirmed.on_reply(ctx, &get.requests[index as usize], reply));
-        if unconfirmed.is_none_or(|indexes| !indexes.is_empty()) {
-            return self.fall_back(ctx, id);
+    /// Starts the held gets. A single one has nothing to share, and is read key by key.
+    pub(crate) fn start_held_gets(&mut self, ctx: &mut Context<'_>) {
+        match self.held_gets.gets[..] {
+            [] => return,
+            [only] => {
+                let key = Key::share_copy_of(&self.held_gets.keys).expect("the grammar lets only legal keys pass");
+                self.start_alone(ctx, only, KeyRead::of(key));
+            }
+            _ => {
+                let held = std::mem::take(&mut self.held_gets);
+                self.start_together(ctx, &held);
+                self.held_gets = held;
+            }
         }
 
-        get.waiting -= 1;
-        if get.waiting == 0 && !matches!(get.gathered, Gathered::Waiting) {
-            self.finish_comparing(ctx, id);
+        self.held_gets.clear();
+    }
+
+    fn start_together(&mut self, ctx: &mut Context<'_>, held: &HeldGets) {
+        let mut gets = &held.gets[..];
+        let mut copies = LocalCopies::new(Bytes::copy_from_slice(&held.keys), gets.len(), self.reply_buffers.take());
+
+        let mut rest = held.each_key();
+        let mut group = KeyGroup::default();
+        while group.refill(ctx, &mut rest) {
+            for (key, confirmation) in group.prefetched(ctx) {
+                if copies.buffer.len() >= SHARED_BUFFER_BYTES_MAX {
+                    let full = copies.split(self.reply_buffers.take());
+                    let served = gets.split_off(..full.rows.len()).expect("each row has a get");
+                    self.compare(ctx, full, Clients::Single(served.to_vec()), KeyReads::new());
+                }
+
+                let confirmation = confirmation.filter(|confirmation| confirmation.others == 1);
+                if let Some(row) = copies.push(ctx, key, confirmation, append_value) {
+                    self.start_alone(ctx, gets[copies.rows.len() - 1], row.to_read(&copies.keys));
+                }
+            }
+        }
+
+        self.compare(ctx, copies, Clients::Single(gets.to_vec()), KeyReads::new());
+    }
+
+    /// Sends the requests. `reads` are those of a multi-get's rows that are gathered from the start.
+    fn compare(&mut self, ctx: &mut Context<'_>, copies: LocalCopies, clients: Clients, reads: KeyReads) {
+        let LocalCopies { keys, buffer, rows, batches, expiry, .. } = copies;
+        if batches.is_empty() {
+            return self.reply_buffers.put_back(buffer);
+        }
+
+        let gathered = (0..).zip(&rows).filter(|(_, row)| matches!(row.result, RowResult::Gathered));
+        let gathered_rows = gathered.map(|(index, _)| index).take(reads.len()).collect();
+
+        let is_hedged = matches!(clients, Clients::Single(_));
+        let buffer = self.reply_buffers.freeze(buffer);
+        let sent_at = ctx.mono();
+        let waiting = batches.len();
+        let id = self.comparisons.insert(ComparedGets {
+            clients,
+            keys,
+            buffer,
+            rows,
+            requests: SmallVec::new(),
+            waiting,
+            sent_at,
+        });
+
+        let wait = if is_hedged { self.hedging.after() } else { HEDGE_AFTER_MAX };
+        self.comparisons.set_timer(sent_at.after(wait), id, ctx);
+        self.gather_for_multi_get(ctx, id, gathered_rows, reads);
+
+        for (index, CompareBatch { replica, versions, rows }) in (0..).zip(batches) {
+            // A gathered key that misses its level can have ended the get.
+            let Some(gets) = self.comparisons.get_mut(id) else { return };
+            if is_hedged {
+                self.hedging.on_begun(rows.len());
+            }
+
+            let (comparison, request) = self.confirmed.request(ctx, replica, versions, expiry);
+            gets.requests.push(Some(PendingRequest { comparison, rows }));
+            if !ctx.call(replica, Purpose::Compare(id, index), request) {
+                self.on_compared(ctx, id, index, None);
+            }
         }
     }
 
-    /// Takes the results of the gathered keys, or the error that answers the whole get.
-    pub(super) fn on_gathered(&mut self, ctx: &mut Context<'_>, id: OpId, reads: KeyReads, error: Option<Response>) {
-        let Some(get) = self.comparisons.get_mut(id) else { return };
+    /// Handles the reply to the request number `index`. `reply` is `None` if it was lost.
+    pub(crate) fn on_compared(&mut self, ctx: &mut Context<'_>, id: OpId, index: u32, reply: Option<Reply>) {
+        let Some(gets) = self.comparisons.get_mut(id) else { return };
+        let Some(PendingRequest { comparison, rows }) = gets.requests[index as usize].take() else { return };
+        if matches!(gets.clients, Clients::Single(_)) {
+            self.hedging.on_ended(ctx.mono().since(gets.sent_at));
+        }
+
+        match reply.and_then(|reply| self.confirmed.on_reply(ctx, &comparison, reply)) {
+            Some(indexes) => {
+                let differing = indexes.iter().filter_map(|index| rows.get(usize::from(*index)).copied()).collect();
+                self.gather(ctx, id, differing, None);
+            }
+            None => self.gather(ctx, id, rows.clone(), Some(comparison.replica)),
+        }
+
+        if let Some(gets) = self.comparisons.get(id) {
+            gets.answer_single_gets(ctx, &rows);
+        }
+        self.end_part(ctx, id);
+    }
+
+    /// Takes the results of a multi-get's gathered rows, or the error that answers the whole get.
+    pub(super) fn on_gathered(
+        &mut self,
+        ctx: &mut Context<'_>,
+        id: OpId,
+        rows: &[u16],
+        reads: KeyReads,
+        error: Option<Response>,
+    ) {
+        let Some(gets) = self.comparisons.get_mut(id) else { return };
+        let Clients::Multi { get, gathered } = &mut gets.clients else { unreachable!("single gets start again alone") };
         if let Some(error) = error {
             ctx.effects.push(Effect::Respond(get.ticket, error));
             return self.comparisons.discard(id, ctx);
         }
 
-        let items = reads.into_iter().map(|read| read.state.into_hit().map(|(item, _)| item));
-        get.gathered = Gathered::Done(items.collect());
-        if get.waiting == 0 {
-            self.finish_comparing(ctx, id);
+        gathered.resize(gets.rows.len(), None);
+        for (row, read) in rows.iter().zip(reads) {
+            gathered[usize::from(*row)] = read.state.into_hit().map(|(item, _)| item);
         }
+        self.end_part(ctx, id);
     }
 
-    /// Counts the keys and sends the reply.
-    fn finish_comparing(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(get) = self.comparisons.close(id, ctx) else { return };
-        debug_assert_eq!(get.waiting, 0, "the reply is sent only when all requests are confirmed");
-
-        get.count_keys(ctx);
-        let ComparedGet { ticket, with_cas, blocks, keys, rows, gathered, .. } = get;
-        let blocks = self.reply_buffers.freeze(blocks);
-
-        let response = match gathered {
-            Gathered::Done(items) => Response::Values { with_cas, values: merge_values(&keys, &rows, &blocks, items) },
-            Gathered::None | Gathered::Waiting => Response::Blocks(blocks),
-        };
-        ctx.effects.push(Effect::Respond(ticket, response));
-    }
-
-    /// Falls back because a reply is late, unless a replica is only busy.
+    /// Gives up the late requests, unless their replica is only busy. Single gets are first hedged as far as the budget
+    /// allows, which would not speed up a multi-get.
     pub(crate) fn on_compare_timer(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        // The gathered keys have a deadline of their own.
-        let Some(get) = self.comparisons.get(id).filter(|get| get.waiting > 0) else { return };
+        let Some(gets) = self.comparisons.get(id) else { return };
         let now = ctx.mono();
+        let waited = now.since(gets.sent_at);
+        let hedged_until = gets.sent_at.after(2 * HEDGE_AFTER_MAX);
+        let is_hedged = matches!(gets.clients, Clients::Single(_)) && now < hedged_until;
 
-        let is_busy = get.requests.iter().any(|request| ctx.calls.peers.is_busy(now, request.replica));
-        if is_busy && now.since(get.sent_at) < BUSY_WAIT_MAX {
-            return self.comparisons.set_timer(now.after(HEDGE_AFTER_MAX), id, ctx);
+        let replicas = gets.requests.iter().map(|request| Some(request.as_ref()?.comparison.replica));
+        for (index, replica) in (0..).zip(replicas.collect::<Vec<_>>()) {
+            let Some(replica) = replica else { continue };
+
+            if is_hedged {
+                self.comparisons.set_timer(hedged_until, id, ctx);
+                self.hedge_request(ctx, id, index);
+            } else if ctx.calls.peers.is_busy(now, replica) && waited < BUSY_WAIT_MAX {
+                self.comparisons.set_timer(now.after(HEDGE_AFTER_MAX), id, ctx);
+            } else {
+                self.on_compared(ctx, id, index, None);
+            }
         }
-        self.fall_back(ctx, id);
     }
 
-    /// Discards the prepared reply, and reads each key from its replicas instead.
-    fn fall_back(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(ComparedGet { ticket, with_cas, blocks, keys, rows, .. }) = self.comparisons.close(id, ctx) else {
-            return;
-        };
-        self.reply_buffers.put_back(blocks);
+    /// Returns the clients that wait for a request, or for a gather if `request` is `None`.
+    pub(crate) fn compared_for(&self, id: OpId, request: Option<u32>) -> Vec<Ticket> {
+        let Some(gets) = self.comparisons.get(id) else { return Vec::new() };
+        let request = request.and_then(|index| gets.requests.get(index as usize)?.as_ref());
+        let rows = request.iter().flat_map(|request| &request.rows);
 
-        let mut at = 0;
-        let read = |row: &ComparedKey| {
-            let bytes = keys.slice(at..at + usize::from(row.key_len));
-            at += bytes.len();
-            KeyRead::of(Key::new(bytes).expect("the key was valid when the get started"))
-        };
-        let reads = rows.iter().map(read).collect();
-        self.start_key_by_key(ctx, ticket, reads, with_cas);
+        match &gets.clients {
+            Clients::Single(all) => rows.map(|row| all[usize::from(*row)].ticket).collect(),
+            Clients::Multi { get, .. } => vec![get.ticket],
+        }
+    }
+
+    fn hedge_request(&mut self, ctx: &mut Context<'_>, id: OpId, index: u32) {
+        let Some(gets) = self.comparisons.get_mut(id) else { return };
+        let Some(PendingRequest { comparison, rows }) = &mut gets.requests[index as usize] else { return };
+
+        let has_third_replica = ctx.topology.layout().is_some_and(|layout| layout.replica_count() > 2);
+        let wanted = if has_third_replica { rows.len() } else { 0 };
+        let allowed = (0..wanted).take_while(|_| self.hedging.spend()).count();
+        ctx.counters.hedged_reads.add(allowed as u64);
+        ctx.counters.hedges_refused.add((wanted - allowed) as u64);
+
+        let hedged = rows.split_off(rows.len() - allowed);
+        let replica = comparison.replica;
+        self.gather(ctx, id, hedged, Some(replica));
+    }
+
+    /// Reads rows from their replicas, unless that has begun already. `avoided` has failed to answer for them.
+    fn gather(&mut self, ctx: &mut Context<'_>, id: OpId, mut rows: Vec<u16>, avoided: Option<Slot>) {
+        let Some(gets) = self.comparisons.get_mut(id).filter(|_| !rows.is_empty()) else { return };
+        rows.retain(|row| !matches!(gets.rows[usize::from(*row)].result, RowResult::Gathered));
+
+        let mut reads = KeyReads::with_capacity(rows.len());
+        for row in &rows {
+            let row = &mut gets.rows[usize::from(*row)];
+            row.result = RowResult::Gathered;
+            reads.push(KeyRead {
+                state: avoided.map_or(KeyReadState::Idle, KeyReadState::Avoiding),
+                ..row.to_read(&gets.keys)
+            });
+        }
+
+        let Clients::Single(all) = &gets.clients else { return self.gather_for_multi_get(ctx, id, rows, reads) };
+        let restarted: Vec<GetRequest> = rows.iter().map(|row| all[usize::from(*row)]).collect();
+        for (get, read) in restarted.into_iter().zip(reads) {
+            self.start_alone(ctx, get, read);
+        }
+    }
+
+    #[inline]
+    fn gather_for_multi_get(&mut self, ctx: &mut Context<'_>, id: OpId, rows: Vec<u16>, reads: KeyReads) {
+        if !reads.is_empty()
+            && let Some(gets) = self.comparisons.get_mut(id)
+        {
+            gets.waiting += 1;
+            let is_access = true;
+            self.start(ctx, ReplyShape::Compared(id, rows), reads, None, is_access);
+        }
+    }
+
+    fn start_alone(&mut self, ctx: &mut Context<'_>, get: GetRequest, read: KeyRead) {
+        self.start_key_by_key(ctx, get.ticket, KeyReads::from_buf([read]), get.with_cas);
+    }
+
+    /// Counts a request or a gather as ended. The last one ends the operation.
+    fn end_part(&mut self, ctx: &mut Context<'_>, id: OpId) {
+        let Some(gets) = self.comparisons.get_mut(id) else { return };
+        gets.waiting -= 1;
+
+        if gets.waiting == 0 {
+            gets.answer_multi_get(ctx);
+            self.comparisons.discard(id, ctx);
+        }
     }
 }
 
-impl ComparedGet {
-    fn count_keys(&self, ctx: &Context<'_>) {
-        let mut gathered = if let Gathered::Done(items) = &self.gathered { items.iter() } else { [].iter() };
-        let mut hits = 0;
-        let mut at = 0;
+impl ComparedGets {
+    /// Answers the single gets of these rows, except those that are gathered.
+    fn answer_single_gets(&self, ctx: &mut Context<'_>, rows: &[u16]) {
+        let Clients::Single(gets) = &self.clients else { return };
 
-        for row in &self.rows {
-            let value_len = match row.result {
-                KeyResult::Hit(item) => Some(item.value_len as usize),
-                KeyResult::Miss => None,
-                KeyResult::Gathered => gathered.next().and_then(Option::as_ref).map(|item| item.value.len()),
+        for index in rows.iter().copied().map(usize::from) {
+            let row = &self.rows[index];
+            let values = match row.result {
+                RowResult::Hit(item) => vec![(self.keys.slice(row.key()), item.to_item(&self.buffer))],
+                RowResult::Miss => Vec::new(),
+                RowResult::Gathered => continue,
             };
 
-            let end = at + usize::from(row.key_len);
-            count_answered_key(ctx, row.token, &self.keys[at..end], value_len);
-            hits += u64::from(value_len.is_some());
-            at = end;
+            let value_len = values.first().map(|(_, item)| item.value.len());
+            ctx.tally.count_reads(ReadKind::Get, value_len.is_some().into(), value_len.is_none().into());
+            count_answered_key(ctx, row.token, &self.keys[row.key()], value_len);
+
+            let GetRequest { ticket, with_cas } = gets[index];
+            ctx.effects.push(Effect::Respond(ticket, Response::Values { with_cas, values }));
+        }
+    }
+
+    fn answer_multi_get(&mut self, ctx: &mut Context<'_>) {
+        let Self { clients: Clients::Multi { get, gathered }, keys, buffer, rows, .. } = self else { return };
+
+        let mut hits = 0;
+        for (index, row) in rows.iter().enumerate() {
+            let value_len = match row.result {
+                RowResult::Hit(item) => Some(item.value_len as usize),
+                RowResult::Miss => None,
+                RowResult::Gathered => gathered[index].as_ref().map(|item| item.value.len()),
+            };
+            count_answered_key(ctx, row.token, &keys[row.key()], value_len);
+            hits += usize::from(value_len.is_some());
+        }
+        ctx.tally.count_reads(ReadKind::Get, hits as u64, (rows.len() - hits) as u64);
+
+        if gathered.is_empty() {
+            return ctx.effects.push(Effect::Respond(get.ticket, Response::Blocks(std::mem::take(buffer))));
         }
 
-        ctx.tally.count_reads(ReadKind::Get, hits, self.rows.len() as u64 - hits);
-    }
-}
-
-/// Returns the local and the gathered items, in the order of their keys.
-fn merge_values(keys: &Bytes, rows: &[ComparedKey], blocks: &Bytes, gathered: Vec<Option<Item>>) -> Vec<(Bytes, Item)> {
-    let mut gathered = gathered.into_iter();
-    let mut values = Vec::with_capacity(rows.len());
-    let mut at = 0;
-
-    for row in rows {
-        let item = match row.result {
-            KeyResult::Hit(EncodedItem { value_end, value_len, flags, cas }) => {
-                // The reply to a get shows neither the expiry nor the marks.
-                let value = blocks.slice((value_end - value_len) as usize..value_end as usize);
-                Some(Item { value, flags, cas, expiry: Expiry::NEVER, marks: ItemMarks::NONE })
-            }
-            KeyResult::Miss => None,
-            KeyResult::Gathered => gathered.next().flatten(),
-        };
-
-        let end = at + usize::from(row.key_len);
-        values.extend(item.map(|item| (keys.slice(at..end), item)));
-        at = end;
-    }
-
-    values
-}
-
-/// Reads the keys of a get from the local store, and chooses the replicas that must confirm each.
-struct LocalReader<'a, 't> {
-    ctx: &'a Context<'t>,
-    with_cas: bool,
-    blocks: BytesMut,
-    rows: Vec<ComparedKey>,
-    gathered: KeyReads,
-    batches: CompareBatches,
-    /// The replicas of `batches`, each once.
-    queried: Slots,
-    keys_bytes: &'a Bytes,
-    /// The offset of the next key in `keys_bytes`.
-    key_offset: usize,
-    expiry: EarliestExpiry,
-}
-
-impl LocalReader<'_, '_> {
-    /// Returns false if the get cannot be answered this way.
-    fn read_all(&mut self, keys: &Keys<'_>) -> bool {
-        let mut rest = keys.iter();
-        let mut group = KeyGroup::default();
-
-        while group.refill(self.ctx, &mut rest) {
-            for (key, confirmation) in group.prefetched(self.ctx) {
-                let Some(result) = self.read(key, confirmation) else { return false };
-                if self.blocks.len() > REPLY_BYTES_MAX {
-                    return false;
-                }
-
-                self.key_offset += key.len();
-                self.rows.push(ComparedKey { token: key.digest().token(), key_len: key.len() as u8, result });
-            }
+        let mut values = Vec::with_capacity(hits);
+        for (row, gathered) in rows.iter().zip(gathered) {
+            let item = if let RowResult::Hit(item) = row.result { Some(item.to_item(buffer)) } else { gathered.take() };
+            values.extend(item.map(|item| (keys.slice(row.key()), item)));
         }
-
-        fit_one_reply(self.ctx, &self.gathered, self.blocks.len())
-    }
-
-    /// Adds a key to the reply and to the compare requests, or else to the gathered keys. Returns `None` if too few
-    /// replicas are usable.
-    fn read(&mut self, key: KeyRef<'_>, confirmation: Option<&Confirmation<'_>>) -> Option<KeyResult> {
-        let Some(confirmation) = confirmation else { return Some(self.gather(key)) };
-        let Some(LocalCopy { version, hit }) = self.append_value(key) else { return Some(self.gather(key)) };
-
-        for replica in &confirmation.choose(self.ctx, key, version, &self.queried)? {
-            self.add_to_request(*replica, key, version);
-        }
-        Some(hit.map_or(KeyResult::Miss, KeyResult::Hit))
-    }
-
-    #[inline(never)]
-    fn gather(&mut self, key: KeyRef<'_>) -> KeyResult {
-        let copy = KeyRef::of_token(&self.keys_bytes[self.key_offset..][..key.len()], key.digest().token());
-
-        self.gathered.reserve(self.rows.capacity() - self.rows.len());
-        self.gathered.push(KeyRead::of(copy.expect("it is the same key").to_key_in(self.keys_bytes)));
-        KeyResult::Gathered
-    }
-
-    /// Returns the local copy, or `None` if its value is too large to copy or is not in memory.
-    fn append_value(&mut self, key: KeyRef<'_>) -> Option<LocalCopy<EncodedItem>> {
-        LocalCopy::read(self.ctx, key, &mut self.expiry, |item| {
-            let value_len = item.value_len();
-            if value_len > COPIED_VALUE_BYTES_MAX {
-                return None;
-            }
-
-            put_block(item, value_len, key, self.with_cas, &mut self.blocks);
-            let value_end = (self.blocks.len() - b"\r\n".len()) as u32;
-            let cas = if self.with_cas { item.cas() } else { 0 };
-            Some(EncodedItem { value_end, value_len: value_len as u32, flags: item.flags(), cas })
-        })
-    }
-
-    /// Adds a key to the replica's last request. If there is none, or it is full, begins a new one.
-    fn add_to_request(&mut self, replica: Slot, key: KeyRef<'_>, version: Option<Version>) {
-        if let Some(last) = self.batches.iter_mut().rev().find(|batch| batch.replica == replica)
-            && last.versions.push(self.key_offset, (key, version))
-        {
-            return;
-        }
-
-        let mut versions = KeyVersions::with_key_buffer(self.keys_bytes.clone(), COMPARED_KEYS_MAX);
-        versions.push(self.key_offset, (key, version));
-        self.batches.push(CompareBatch { replica, versions });
-        if !self.queried.contains(&replica) {
-            self.queried.push(replica);
-        }
+        ctx.effects.push(Effect::Respond(get.ticket, Response::Values { with_cas: get.with_cas, values }));
     }
 }

@@ -1,5 +1,5 @@
-//! The steps that batched and compared gets share: to decide whether this node's copy can answer a read once other
-//! replicas confirm its version, to read that copy, and to choose those replicas.
+//! Decides whether this node's copy can answer a read once other replicas confirm its version, reads that copy, and
+//! chooses those replicas.
 
 use memring_protocol::key::KeyRef;
 use memring_protocol::version::{Slot, Version};

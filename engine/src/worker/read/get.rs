@@ -1,36 +1,31 @@
 //! Chooses the path of a `get` or `gets`. Start here to follow one.
 //!
-//! Reading key by key can answer every get. The other three paths are shortcuts for keys that this node holds. They
+//! Reading key by key can answer every get. The other two paths are shortcuts for keys that this node holds. They
 //! give the same answers for less work, and pass on what they cannot decide. An `mg` takes path 1, then
-//! [`Reads::read_at_once`], then path 4. A `gat` is a write.
+//! [`Reads::read_at_once`], then path 3. A `gat` is a write.
 //!
 //! ```text
 //! WorkerRequest::submit
 //!   └─► 1 fast path
-//!         └─ declined ─► start_get ─┬─► 2 batched single gets ─ not confirmed ─┐
-//!                                   ├─► 3 compared multi-get ── not confirmed ─┤
-//!                                   └─► 4 key by key ◄─────────────────────────┘
+//!         └─ declined ─► start_get ─┬─► 2 compared ─ not confirmed ─┐
+//!                                   └─► 3 key by key ◄──────────────┘
 //!                                         └─ replicas differ ─► read repair by the leader
 //! ```
 //!
-//! # The four paths
+//! # The three paths
 //!
 //! 1. **Fast path** (`worker/fast_path/`). The connection tries it before an operation exists, so it is no [`GetPath`].
 //!    - *Condition:* this node's copy is enough for each key, no earlier reply is pending, and tracing is off.
 //!    - *Reason:* the value goes from the store into the reply buffer, without an operation or an owned key or value.
 //!    - *Falls back* to [`Reads::start_get`] with all keys, if a miss is not final, a value is large or not in memory,
 //!      or the reply grows too long.
-//! 2. **Batched single gets** (`get_batch.rs`).
-//!    - *Condition:* one key, whose level needs two copies, while the caller holds queries back.
-//!    - *Reason:* the gets of one loop iteration share an operation, a timer, a message and a buffer.
-//!    - *Falls back* to path 4, each get by itself: if no other get joins it, its local copy cannot be compared, its
-//!      value is large or not in memory, or no replica confirms it in time.
-//! 3. **Compared multi-get** (`compare.rs`).
-//!    - *Condition:* several keys, of which the first needs several copies.
-//!    - *Reason:* the reply is encoded at once, and a replica confirms a hundred keys with one short message.
-//!    - *Falls back* to path 4 at once for the keys whose values are large or not in this node's memory, and with all
-//!      keys if any is not confirmed in time.
-//! 4. **Key by key** ([`Reads::start`], `gather.rs`, `cluster/read.rs`).
+//! 2. **Compared** (`compare.rs`).
+//!    - *Condition:* several keys, of which the first needs several copies. Or one key whose level needs two, while the
+//!      caller holds queries back and another such get joins it.
+//!    - *Reason:* the keys share an operation and a buffer, and a replica confirms a hundred with one short message.
+//!    - *Falls back* to path 3 for each key whose local copy cannot be compared, whose value is large or not in memory,
+//!      or that is not confirmed in time.
+//! 3. **Key by key** ([`Reads::start`], `gather.rs`, `cluster/read.rs`).
 //!    - *Condition:* none. A long get whose values may be too large is split first (`worker/request/long_get.rs`).
 //!    - *Reason:* only this path fetches values from peers or disks, resolves differences, and reports to observers.
 //!    - *Falls back* to a read repair for a key whose replicas differ. If too few replicas answer, the key is unmet.
@@ -39,20 +34,21 @@
 //!
 //! | rule | function | paths |
 //! |---|---|---|
-//! | An observed get takes no shortcut. | [`is_observed`] | 1, 2, 3 |
+//! | An observed get takes no shortcut. | [`is_observed`] | 1, 2 |
 //! | A copy counts if it is complete and the process was not paused. | `Shared::counts_in_quorum` | all |
-//! | Such a copy is enough if the level needs one and the key stays here. | `Shared::can_read_locally` | 1, 4 |
-//! | It can be compared if the level needs more and the key is not moving. | `Confirmation::of` | 2, 3 |
-//! | A local miss is final only if there is no other replica. | `rules::is_only_copy` | 1, 4 |
+//! | Such a copy is enough if the level needs one and the key stays here. | `Shared::can_read_locally` | 1, 3 |
+//! | It can be compared if the level needs more and the key is not moving. | `Confirmation::of` | 2 |
+//! | A local miss is final only if there is no other replica. | `rules::is_only_copy` | 1, 3 |
 //! | The store returns no expired or flushed item. | `AccessContext::is_dead` | all |
-//! | A comparison knows the earliest expiry of its items. | `LocalCopy::read` | 2, 3 |
-//! | A replica's log confirms nothing after that expiry, or a new flush. | `Comparison::is_covered_by` | 2, 3 |
-//! | A peer's item may be expired or flushed on this node. | `KeyReader::live_hit` | 4 |
+//! | A comparison knows the earliest expiry of its items. | `LocalCopy::read` | 2 |
+//! | A replica's log confirms nothing after that expiry, or a new flush. | `Comparison::is_covered_by` | 2 |
+//! | A peer's item may be expired or flushed on this node. | `KeyReader::live_hit` | 3 |
 
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::Keys;
 
 use super::Reads;
+use super::held_gets::GetRequest;
 use super::rules::{is_observed, is_only_copy};
 use super::values::{fit_one_reply, reads_of};
 use crate::effect::Ticket;
@@ -72,9 +68,9 @@ impl<M> Reads<M> {
     /// Starts a get that the fast path has not answered.
     pub(crate) fn start_get(&mut self, ctx: &mut Context<'_>, ticket: Ticket, keys: &Keys<'_>, with_cas: bool) {
         match self.path_of_get(ctx, keys) {
-            GetPath::Batched { key } => return self.hold_get(ticket, key, with_cas),
+            GetPath::Batched { key } => return self.held_gets.push(GetRequest { ticket, with_cas }, key),
             GetPath::Compared => {
-                if self.start_comparing(ctx, ticket, keys, with_cas) {
+                if self.start_comparing(ctx, GetRequest { ticket, with_cas }, keys) {
                     return;
                 }
             }
@@ -94,7 +90,7 @@ impl<M> Reads<M> {
         with_cas: bool,
     ) -> bool {
         if matches!(self.path_of_get(ctx, keys), GetPath::Compared) {
-            return self.start_comparing(ctx, ticket, keys, with_cas);
+            return self.start_comparing(ctx, GetRequest { ticket, with_cas }, keys);
         }
 
         // The fast path answers the parts of such a get for less.

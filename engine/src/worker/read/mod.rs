@@ -12,10 +12,11 @@ mod confirmed;
 mod digest_set;
 mod gather;
 mod get;
-mod get_batch;
 mod hedging;
+mod held_gets;
 mod history;
 mod key_group;
+mod local_copies;
 mod rules;
 mod values;
 mod waits;
@@ -32,12 +33,12 @@ use memring_protocol::text::{Response, WatchKinds};
 use memring_protocol::version::Slot;
 
 use self::batches::QueryBatches;
-use self::compare::ComparedGet;
+use self::compare::ComparedGets;
 use self::confirmed::ConfirmedVersions;
 use self::gather::{Gather, KeyReadState, KeyReader, NextStep};
 pub(crate) use self::gather::{KeyRead, KeyReads, ReadHit};
-use self::get_batch::{GetBatch, HeldGets};
 use self::hedging::{HEDGE_AFTER_MAX, Hedging};
+use self::held_gets::HeldGets;
 pub(crate) use self::rules::{is_observed, is_only_copy};
 pub(crate) use self::values::key_of;
 use self::values::values_response;
@@ -69,8 +70,8 @@ pub(crate) enum ReplyShape<M> {
     Values { ticket: Ticket, with_cas: bool, kind: ReadKind },
     /// One key of a meta command, which gets the result.
     Meta(M),
-    /// Some keys of a compared get, which gets the results.
-    Compared(OpId),
+    /// These rows of a compared multi-get, which gets the results.
+    Compared(OpId, Vec<u16>),
 }
 
 /// The replicas of a key differ, or may differ: its leader must make them agree.
@@ -92,9 +93,8 @@ pub(crate) type MetaReadResult<M> = (Key, M, Result<ReadHit, ReadUnmet>);
 #[derive(Debug)]
 pub(crate) struct Reads<M> {
     gathers: Ops<Gather<M>>,
-    comparisons: Ops<ComparedGet>,
+    comparisons: Ops<ComparedGets>,
     held_gets: HeldGets,
-    get_batches: Ops<GetBatch>,
     confirmed: ConfirmedVersions,
     hedging: Hedging,
     queries: QueryBatches,
@@ -111,7 +111,6 @@ impl<M> Reads<M> {
             gathers: Ops::new(Timer::Gather),
             comparisons: Ops::new(Timer::Compare),
             held_gets: HeldGets::default(),
-            get_batches: Ops::new(Timer::GetBatch),
             confirmed: ConfirmedVersions::default(),
             hedging: Hedging::new(),
             queries: QueryBatches::new(),
@@ -122,16 +121,11 @@ impl<M> Reads<M> {
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.gathers.len() + self.comparisons.len() + self.held_gets.len() + self.get_batches.len()
+        self.gathers.len() + self.comparisons.len() + self.held_gets.gets.len()
     }
 
     pub(crate) fn shape(&self, gather: OpId) -> Option<&ReplyShape<M>> {
         self.gathers.get(gather).map(|gather| &gather.shape)
-    }
-
-    /// Returns the ticket of the client that waits for a compared get.
-    pub(crate) fn compared_for(&self, id: OpId) -> Option<Ticket> {
-        self.comparisons.get(id).map(|get| get.ticket)
     }
 
     /// Whether an operation has a timer for exactly this moment.
@@ -139,7 +133,6 @@ impl<M> Reads<M> {
         match timer {
             Timer::Gather(id) => self.gathers.wake_at(id) == Some(at),
             Timer::Compare(id) => self.comparisons.wake_at(id) == Some(at),
-            Timer::GetBatch(id) => self.get_batches.wake_at(id) == Some(at),
             _ => false,
         }
     }
@@ -148,7 +141,6 @@ impl<M> Reads<M> {
         match timer {
             Timer::Gather(id) => self.gathers.on_timer_fired(id),
             Timer::Compare(id) => self.comparisons.on_timer_fired(id),
-            Timer::GetBatch(id) => self.get_batches.on_timer_fired(id),
             _ => {}
         }
     }
@@ -403,7 +395,7 @@ impl<M> Reads<M> {
                 };
                 ctx.effects.push(Effect::Respond(ticket, response));
             }
-            ReplyShape::Compared(get) => self.on_gathered(ctx, get, reads, unmet_error(ctx, unmet)),
+            ReplyShape::Compared(get, rows) => self.on_gathered(ctx, get, &rows, reads, unmet_error(ctx, unmet)),
             ReplyShape::Meta(call) => {
                 if let Some(KeyRead { key, state, .. }) = reads.pop() {
                     let result = if unmet { Err(ReadUnmet) } else { Ok(state.into_hit()) };

@@ -13,10 +13,8 @@ use crate::state::{Counter, Counters};
 pub(crate) enum Purpose {
     /// A batch of reads, in the order of the keys in the message.
     Read(KeyReadIds),
-    /// A check that a replica holds the same versions as this node: the multi-get, and its request's number.
+    /// A check that a replica holds the same versions as this node: the operation, and its request's number.
     Compare(OpId, u32),
-    /// The same check for a batch of gets of one key each.
-    GetBatch(OpId),
     /// A leader's search for a key's newest version, in the term with this ballot.
     Lookup(OpId, Ballot),
     /// A leader's query for the lineage of a key's versions.
@@ -94,7 +92,7 @@ impl Purpose {
     /// Whether the peer can answer without waiting for other nodes. Only then does a late reply show that it is slow.
     pub(super) fn is_prompt(&self) -> bool {
         match self {
-            Self::Read(_) | Self::Compare(..) | Self::GetBatch(_) | Self::PreVote(_) => true,
+            Self::Read(_) | Self::Compare(..) | Self::PreVote(_) => true,
             Self::Lookup(..) | Self::Lineage(_) | Self::Fetch(_) | Self::FlushSync(_) => true,
             Self::Replicate(_) | Self::Partial(_) | Self::Touch(_) | Self::Prepare(..) | Self::Replay(..) => true,
             Self::Write(_) | Self::Relay(_) | Self::FlushProbe(_) | Self::FlushCommit(_) => false,
@@ -113,7 +111,7 @@ impl Purpose {
 pub(crate) fn hops_of<'a>(counters: &'a Counters, purpose: &Purpose) -> &'a Counter {
     match purpose {
         Purpose::Read(_) | Purpose::Fetch(_) => &counters.hops_read,
-        Purpose::Compare(..) | Purpose::GetBatch(_) => &counters.hops_compare,
+        Purpose::Compare(..) => &counters.hops_compare,
         Purpose::Lookup(..) | Purpose::Lineage(_) => &counters.hops_look,
         Purpose::Write(_) | Purpose::Relay(_) => &counters.hops_forward,
         Purpose::Replicate(_) | Purpose::Partial(_) | Purpose::Touch(_) => &counters.hops_replicate,

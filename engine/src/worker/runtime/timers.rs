@@ -17,7 +17,6 @@ use crate::now::Mono;
 pub(crate) enum Timer {
     Gather(OpId),
     Compare(OpId),
-    GetBatch(OpId),
     Write(OpId),
     Fetch(OpId),
     LeaderWrite(OpId),

@@ -1,0 +1,48 @@
+//! The gets of one key that wait for the end of a loop iteration, so that they can share a comparison.
+
+use memring_protocol::limits::COMPARED_KEYS_MAX;
+
+use crate::effect::Ticket;
+
+/// A client's get or gets.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct GetRequest {
+    pub(super) ticket: Ticket,
+    pub(super) with_cas: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct HeldGets {
+    /// All keys, one after the other.
+    pub(super) keys: Vec<u8>,
+    key_lens: Vec<u8>,
+    pub(super) gets: Vec<GetRequest>,
+}
+
+impl HeldGets {
+    #[inline]
+    pub(super) fn push(&mut self, get: GetRequest, key: &[u8]) {
+        debug_assert!(self.gets.len() < COMPARED_KEYS_MAX, "the step that fills a batch also starts it");
+
+        self.gets.push(get);
+        self.key_lens.push(key.len() as u8);
+        self.keys.extend_from_slice(key);
+    }
+
+    pub(super) fn each_key(&self) -> impl Iterator<Item = &[u8]> {
+        let mut rest = &self.keys[..];
+        self.key_lens.iter().map_while(move |len| rest.split_off(..usize::from(*len)))
+    }
+
+    /// Whether the gets must start at the end of this step.
+    pub(super) fn are_due(&self, is_held: bool) -> bool {
+        self.gets.len() >= if is_held { COMPARED_KEYS_MAX } else { 1 }
+    }
+
+    /// Keeps the allocations.
+    pub(super) fn clear(&mut self) {
+        self.keys.clear();
+        self.key_lens.clear();
+        self.gets.clear();
+    }
+}
