@@ -10,7 +10,6 @@ mod row;
 mod tests;
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Token;
@@ -28,16 +27,17 @@ const ROWS_MAX: usize = 320;
 /// A shorter block is merged with the next.
 const ROWS_MIN: usize = ROWS_MAX / 8;
 
-/// A block's key and pointer in the map, whose nodes are at least half full.
-const MAP_ENTRY_BYTES: usize = 32;
+/// A block's key and pointer in the array, which grows by doubling.
+const ARRAY_ENTRY_BYTES: usize = 32;
 
 /// What one insertion adds at most, unless it doubles the length of a block's rows.
 pub(crate) const WITNESS_GROWTH_BYTES: usize = 4 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct WitnessTable {
-    /// By the highest token that each may hold. None is empty.
-    blocks: BTreeMap<Token, Box<Block>>,
+    /// Sorted by the highest token that each may hold. None is empty. An array is searched faster than a tree, and changes
+    /// only once in a hundred records.
+    blocks: Vec<(Token, Box<Block>)>,
     len: usize,
     bytes: usize,
     /// The result of the last lookup. One request looks its token up several times.
@@ -80,8 +80,20 @@ impl WitnessTable {
         found
     }
 
+    /// Returns the position of the block that a token belongs to. It is past the end if there is none.
+    #[inline]
+    fn block_index(&self, token: Token) -> usize {
+        self.blocks.partition_point(|(end, _)| *end < token)
+    }
+
+    /// Returns that block and the later ones, each with its highest token.
+    #[inline]
+    fn blocks_from(&self, token: Token) -> impl Iterator<Item = (Token, &Block)> {
+        self.blocks[self.block_index(token)..].iter().map(|(end, block)| (*end, &**block))
+    }
+
     fn find(&self, token: Token) -> Option<Witness> {
-        let (_, block) = self.blocks.range(token..).next()?;
+        let (_, block) = self.blocks_from(token).next()?;
         let index = block.rows.search(token.0).ok()?;
         Some(Witness::from_row(block.rows.get(index)))
     }
@@ -90,7 +102,7 @@ impl WitnessTable {
     /// alive.
     #[inline(never)]
     pub(super) fn prefetch<const N: usize>(&self, tokens: impl Iterator<Item = Token>) -> usize {
-        let with_block = |token| Some((token, &**self.blocks.range(token..).next()?.1));
+        let with_block = |token| Some((token, self.blocks_from(token).next()?.1));
         let blocks: SmallVec<[(Token, &Block); N]> = tokens.filter_map(with_block).collect();
 
         let headers: usize = blocks.iter().map(|(_, block)| block.rows.len() + block.rows.allocated_bytes()).sum();
@@ -99,14 +111,14 @@ impl WitnessTable {
 
     /// Returns the records from `first` to the end of its partition.
     pub(crate) fn rest_of_partition(&self, first: Token) -> impl Iterator<Item = Witness> {
-        let rest = self.blocks.range(first..).flat_map(move |(_, block)| block.starting_at(first));
+        let rest = self.blocks_from(first).flat_map(move |(_, block)| block.starting_at(first));
         rest.take_while(move |witness| witness.token.partition() == first.partition())
     }
 
     /// Returns the block at a cursor, and the cursor of the next one. After the last block, that is 0 again.
     pub(crate) fn block_at(&self, cursor: Token) -> Option<(&Block, Token)> {
-        let mut rest = self.blocks.range(cursor..);
-        let (end, block) = rest.next().or_else(|| self.blocks.last_key_value())?;
+        let mut rest = self.blocks_from(cursor);
+        let (end, block) = rest.next().or_else(|| self.blocks.last().map(|(end, block)| (*end, &**block)))?;
         let next = if rest.next().is_some() { Token(end.0 + 1) } else { Token(0) };
         Some((block, next))
     }
@@ -116,7 +128,8 @@ impl WitnessTable {
         self.last_lookup.set(None);
 
         let row = witness.to_row();
-        let Some((&end, block)) = self.blocks.range_mut(witness.token..).next() else {
+        let at = self.block_index(witness.token);
+        let Some(&mut (end, ref mut block)) = self.blocks.get_mut(at) else {
             return self.add_block(Token(u64::MAX), &[row]);
         };
 
@@ -145,7 +158,8 @@ impl WitnessTable {
             return None;
         }
 
-        let (&end, block) = self.blocks.range_mut(token..).next()?;
+        let at = self.block_index(token);
+        let &mut (end, ref mut block) = self.blocks.get_mut(at)?;
         let index = block.rows.search(token.0).ok()?;
         let removed = Witness::from_row(block.rows.get(index));
 
@@ -164,13 +178,14 @@ impl WitnessTable {
 
     /// Makes the bounds of the block with this token exact again, after its oldest records were removed.
     pub(super) fn tighten_bounds(&mut self, token: Token) {
-        if let Some((_, block)) = self.blocks.range_mut(token..).next() {
+        let at = self.block_index(token);
+        if let Some((_, block)) = self.blocks.get_mut(at) {
             block.tighten_bounds();
         }
     }
 
     fn merge_with_next(&mut self, end: Token) {
-        let Some((&next_end, _)) = self.blocks.range(end..).nth(1) else { return };
+        let Some((next_end, _)) = self.blocks_from(end).nth(1) else { return };
 
         let mut rows = self.take_block(end);
         rows.extend(self.take_block(next_end));
@@ -178,7 +193,9 @@ impl WitnessTable {
     }
 
     fn take_block(&mut self, end: Token) -> Vec<Row> {
-        let block = self.blocks.remove(&end).expect("the caller has found it");
+        let (_, block) = self.blocks.remove(self.block_index(end));
+        self.blocks.shrink_to(2 * self.blocks.len() + 1);
+
         self.bytes -= block.bytes();
         self.len -= block.rows.len();
         (0..block.rows.len()).map(|index| block.rows.get(index)).collect()
@@ -200,7 +217,7 @@ impl WitnessTable {
 
         self.bytes += block.bytes();
         self.len += rows.len();
-        self.blocks.insert(end, Box::new(block));
+        self.blocks.insert(self.block_index(end), (end, Box::new(block)));
     }
 }
 
@@ -220,7 +237,7 @@ impl Block {
     }
 
     fn bytes(&self) -> usize {
-        MAP_ENTRY_BYTES + allocation(size_of::<Self>()) + allocation(self.rows.allocated_bytes())
+        ARRAY_ENTRY_BYTES + allocation(size_of::<Self>()) + allocation(self.rows.allocated_bytes())
     }
 
     fn lower_bounds_to(&mut self, witness: &Witness) {
