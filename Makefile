@@ -118,7 +118,7 @@ page: ## the page on the admin port in a real browser; makes the pictures of doc
 client: ## the client library against real nodes and memcached
 	scripts/test-all.sh $@
 
-epoll: ## the protocol and slow clients with --io epoll
+uring: ## the protocol and slow clients with io_uring, where it is allowed
 	scripts/test-all.sh $@
 
 manual: ## the procedures of the manual, word for word (root)

@@ -111,7 +111,7 @@ wait "$launcher" || status=$?
 check "SIGTERM ends it, without an error" 0 echo "$status"
 
 # As the chart of this repository runs it.
-start /usr/local/bin/memring serve --listen 0.0.0.0 -m 64m --name memring-0 --advertise 127.0.0.1
+start /usr/local/bin/memring serve --listen 0.0.0.0 -m 64m --name memring-0 --advertise 127.0.0.1 --io auto
 check "memring serve: it stores and answers" "$(printf 'STORED\nVALUE k 0 2\nhi\nEND')" say "set k 0 0 2" hi "get k"
 check "without io_uring it waits by epoll, and says so once" 1 grep -c "waiting for clients by epoll" "$log"
 check "memring status answers in the image" 1 bash -c "$(declare -f inside); server=$server; inside memring status | grep -c ' alive '"

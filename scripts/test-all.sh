@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
 all=(test lint slow-tests sim sim-events repair races hostile-input shuttle licences semver instructions quick-build tls-cost io-cost abuse
-  import shares planned busy-restarts chart interface e2e client epoll mutants old-kernel page top container packages systemd manual
+  import shares planned busy-restarts chart interface e2e client uring mutants old-kernel page top container packages systemd manual
   large-values kubernetes idle short-faults faults soak upgrade fuzz mirror mirror-bench crates release-files cargo-install arm musl macos)
 
 if [ "${1:-}" = list ]; then
@@ -141,10 +141,10 @@ run_part_with_binary() {
       step "memcached" scripts/install-tools.sh memcached
       step "client library on real nodes" scripts/client.sh
       ;;
-    # Where io_uring is allowed, all other parts use it. Most containers forbid it.
-    epoll)
-      step "the protocol, by epoll" env MEMRING_IO=epoll COMMANDS=100000 scripts/e2e.sh text random
-      step "slow and broken clients, by epoll" env MEMRING_IO=epoll cargo test --locked --test daemon -- --include-ignored
+    # All other parts use epoll, the default.
+    uring)
+      step "the protocol, by io_uring" env MEMRING_IO=auto COMMANDS=100000 scripts/e2e.sh text random
+      step "slow and broken clients, by io_uring" env MEMRING_IO=auto cargo test --locked --test daemon -- --include-ignored
       ;;
     old-kernel) step_seconds_max=3600 step "io_uring on Linux 6.1" scripts/old-kernel.sh ;;
     arm) step_seconds_max=3600 step "the server for Arm" scripts/targets.sh arm ;;

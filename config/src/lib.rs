@@ -214,7 +214,7 @@ impl Default for Config {
             profiling: false,
             verbosity: 0,
             warnings_only: false,
-            io: IoBackend::Auto,
+            io: IoBackend::Epoll,
             log_format: LogFormat::Text,
             until_stdin_closes: false,
             pid_file: None,

@@ -283,7 +283,7 @@ pub(crate) const OPTIONS: &[OptionSpec] = &[
     option("profiling", None, Switch, "",
         "Let whoever may see keys on the admin port take CPU profiles there (/debug/flamegraph)",
         |c, t| put(&mut c.profiling, boolean(t))),
-    option("io", None, Value("WAY"), "auto",
+    option("io", None, Value("WAY"), "epoll",
         "How to wait for clients: epoll, uring (io_uring, Linux 6.1 or later), or auto for io_uring if the system \
          allows it", |c, t| put(&mut c.io,
         keyword(t, &[("auto", IoBackend::Auto), ("epoll", IoBackend::Epoll), ("uring", IoBackend::Uring)]))),

@@ -53,7 +53,7 @@ const SETTINGS: ServerSettings =
 
 /// Our columns' names where they are not a contestant's.
 const CLUSTER: &str = "memring cluster";
-const BY_EPOLL: &str = "by epoll";
+const BY_URING: &str = "with --io auto";
 const THROUGH_ONE_NODE: &str = "clients on one node";
 
 /// The options of a run of `speed`.
@@ -140,7 +140,7 @@ fn one_server(contestants: &[Contestant], request: &Request) -> Result<Option<Se
         return Ok(None);
     }
     let mut targets = vec![Target::alone(&contestants[0], &SETTINGS)?, Target::alone(&contestants[1], &SETTINGS)?];
-    targets.push(Target::alone_with(&contestants[0], &SETTINGS, "--io epoll")?.named(BY_EPOLL));
+    targets.push(Target::alone_with(&contestants[0], &SETTINGS, "--io auto")?.named(BY_URING));
     for other in &contestants[2..] {
         targets.push(Target::alone(other, &SETTINGS)?);
     }
@@ -150,7 +150,7 @@ fn one_server(contestants: &[Contestant], request: &Request) -> Result<Option<Se
     Ok(part("One server", &names, &seen))
 }
 
-/// Measures clusters beside a single server: by io_uring, by epoll, and with all clients on one node. Each setup runs
+/// Measures clusters beside a single server: by epoll, by io_uring, and with all clients on one node. Each setup runs
 /// alone, because nodes exchange messages even when idle.
 fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Section>> {
     let row = |name: &str, workload, bar| Row { name: name.to_owned(), workload, bar };
@@ -171,7 +171,7 @@ fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Secti
         (6, "--read one", false, vec![row("6 nodes: GET 1 KB at one", GET_1K, 1.5)]),
         (6, "--replicas 2 --read one", false, vec![row("6 nodes, 2 copies: GET 256 KB at one", GET_CHUNK, 2.0)]),
     ];
-    let mut names = [CLUSTER, &contestants[1].name, BY_EPOLL, THROUGH_ONE_NODE].map(str::to_owned).to_vec();
+    let mut names = [CLUSTER, &contestants[1].name, BY_URING, THROUGH_ONE_NODE].map(str::to_owned).to_vec();
     let mut seen = Vec::new();
     for (nodes, more, is_proxied, rows) in settings {
         let rows = request.wanted(rows);
@@ -179,8 +179,8 @@ fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Secti
             continue;
         }
         let ours = Target::cluster(&contestants[0], &SETTINGS, nodes, more)?.named(CLUSTER);
-        let by_epoll = Target::cluster(&contestants[0], &SETTINGS, nodes, &format!("{more} --io epoll"))?;
-        let mut targets = vec![ours, Target::alone(&contestants[1], &SETTINGS)?, by_epoll.named(BY_EPOLL)];
+        let by_uring = Target::cluster(&contestants[0], &SETTINGS, nodes, &format!("{more} --io auto"))?;
+        let mut targets = vec![ours, Target::alone(&contestants[1], &SETTINGS)?, by_uring.named(BY_URING)];
         if is_proxied && let Some(proxy) = &request.proxy {
             let proxied = Target::proxied(proxy, &contestants[1], &SETTINGS)?;
             names.push(proxied.name.clone());
@@ -205,7 +205,7 @@ fn full_cache(contestants: &[Contestant], request: &Request) -> Result<Option<Se
     let targets = [
         Target::cluster(&contestants[0], &settings, 3, "")?.named(CLUSTER),
         Target::alone(&contestants[1], &settings)?,
-        Target::cluster(&contestants[0], &settings, 3, "--io epoll")?.named(BY_EPOLL),
+        Target::cluster(&contestants[0], &settings, 3, "--io auto")?.named(BY_URING),
         Target::alone(&contestants[0], &settings)?.named("one memring"),
     ];
     for target in &targets {

@@ -34,6 +34,7 @@ pub(crate) fn config_with(change: impl FnOnce(&mut Settings)) -> Config {
 /// How all nodes wait in this run of the tests, if `MEMRING_IO` says so.
 fn forced_io() -> Option<IoBackend> {
     match std::env::var_os("MEMRING_IO")?.to_str()? {
+        "auto" => Some(IoBackend::Auto),
         "epoll" => Some(IoBackend::Epoll),
         "uring" => Some(IoBackend::Uring),
         _ => None,
