@@ -172,7 +172,8 @@ fn a_retry_that_cannot_find_out_is_in_doubt_and_changes_nothing() {
 fn a_client_whose_lease_was_lost_does_not_wait_for_itself() {
     let mut ring = Ring::with_replicas(3);
     ring.meanwhile("delete key");
-    ring.lose_answer("mg key N30");
+    // With this level, no read precedes the write.
+    ring.lose_answer("mg key N30 L2");
 
     let (answer, _) = ring.finish();
     assert!(is_error(&answer), "{answer:?}");

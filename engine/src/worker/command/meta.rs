@@ -52,11 +52,8 @@ pub(super) fn meta_get(ctx: &Context<'_>, ticket: Ticket, request: &MetaRequest<
         is_peek: request.is_peek(),
     };
 
-    if new_expiry.is_none()
-        && call.takes_lease
-        && let Some(level) = level_of_likely_hit(ctx, &target)
-    {
-        let call = MetaCall { lease_request: Some(Box::new(get)), level: Some(level), ..call };
+    if new_expiry.is_none() && call.takes_lease && begins_with_read(ctx, &target) {
+        let call = MetaCall { lease_request: Some(Box::new(get)), ..call };
         return KeyOperation::MetaRead { key: target.key, call };
     }
 
@@ -172,7 +169,8 @@ impl Commands {
     pub(super) fn start_meta_read(&mut self, ctx: &mut Context<'_>, key: Key, mut call: MetaCall) {
         call.miss_reason = ctx.miss_reason(&key);
         let is_access = call.is_access();
-        let target = WriteTarget::at(key, call.level);
+        let level = if call.lease_request.is_some() { Some(Level::Quorum) } else { call.level };
+        let target = WriteTarget::at(key, level);
 
         match self.reads.read_at_once(ctx, &target, is_access) {
             Some(found) => self.end_meta_read(ctx, target.key, call, Ok(Some(found))),
@@ -299,23 +297,19 @@ impl Commands {
     }
 }
 
-/// Returns the level of a read that can stand for an `mg` with `N` or `R` if it hits. Returns `None` if the request
-/// names an unusual level, or if this node's own copy shows that the read would only add a round trip.
-fn level_of_likely_hit(ctx: &Context<'_>, target: &WriteTarget) -> Option<Level> {
+/// Whether an `mg` with `N` or `R` begins with a read at quorum, which answers it if it simply hits. It does not if it
+/// names or needs another level, or if this node's own copy shows that the read would only add a round trip.
+fn begins_with_read(ctx: &Context<'_>, target: &WriteTarget) -> bool {
     let Context { shared, topology, .. } = *ctx;
     let key = &target.key;
 
     let is_replica = topology.me().is_some_and(|me| ctx.current_replicas(key.partition()).contains(&me));
     if is_replica && !shared.has_spares() && shared.store.value_len(key.into()) == 0 {
-        return None;
+        return false;
     }
 
-    match target.level {
-        Some(level) => (level == Level::Quorum).then_some(level),
-        None => {
-            Some(shared.write_level(topology, key.as_bytes())).filter(|level| level.is_one() || *level == Level::Quorum)
-        }
-    }
+    let level = target.level.unwrap_or_else(|| shared.write_level(topology, key.as_bytes()));
+    level == Level::Quorum || (level.is_one() && target.level.is_none())
 }
 
 /// Whether an `mg` whose read has this result may win a lease, or must learn who has it.

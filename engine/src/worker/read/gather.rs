@@ -137,6 +137,7 @@ impl<'a> KeyReader<'a> {
         let layout = topology.layout();
         let partition = read.key.partition();
         let replicas = layout.map_or(&[][..], |layout| layout.replicas(partition));
+        let names_level = level.is_some();
         let level = level.unwrap_or_else(|| shared.read_level(topology, read.key.as_bytes()));
         let needed = level.needed(replicas.len());
 
@@ -162,7 +163,9 @@ impl<'a> KeyReader<'a> {
         }
 
         // If one copy is enough, prefer the replica that took the last write, so that clients read what they wrote.
-        let writer = if needed == 1 { shared.roles.writer(partition) } else { None };
+        // The same goes for a lease request, which reads a majority although its key is written at level one.
+        let follows_writer = needed == 1 || (names_level && shared.write_level(topology, read.key.as_bytes()).is_one());
+        let writer = if follows_writer { shared.roles.writer(partition) } else { None };
         if writer.is_some_and(|writer| writer.is_ahead(now.mono)) {
             // Another replica may answer sooner, but may lack the last write.
             read.hedge_at = now.mono.after(HEDGE_AFTER_MAX);
