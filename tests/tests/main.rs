@@ -37,6 +37,7 @@ mod repair;
 mod restarts;
 mod retries;
 mod ring;
+mod round_trips;
 mod rules;
 mod scenarios;
 mod serving;
