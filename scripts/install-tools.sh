@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs, once, what the tests need beyond Rust: scripts/install-tools.sh
-# [clients|fuzzing|counting|memcached|memcached-tls|charts|debian-memcached|nutcracker|redis|valkey|prometheus|tracing|faults|survive|container|packages|lintian|
+# [clients|fuzzing|counting|memcached|memcached-tls|memcached-proxy|charts|debian-memcached|nutcracker|redis|valkey|prometheus|tracing|faults|survive|container|packages|lintian|
 # applications|dskit|licences|browser|qemu|terminal|linters|kubernetes|semver|interface|helm|java|arm|musl|macos]…, by default the first five.
 #   clients  libmemcached, its tools and a C compiler, php-memcached, iproute2, Node where there is none (Debian),
 #            Dalli, and the caches of Rails and Symfony (Debian), pymemcache, pylibmc, python-binary-memcached and PyYAML (PyPI, in a
@@ -11,6 +11,7 @@
 #   memcached  the yardstick of the text protocol, in .tools/bin/memcached: built from the source package of Debian sid,
 #            taken from the mirror that apt is configured with; else, with a word of warning, the distribution's own
 #   memcached-tls  the same with TLS, in .tools/memcached-tls/memcached: its answers to some commands differ from those above
+#   memcached-proxy  the same with its built-in proxy, in .tools/memcached-proxy/memcached; without that source, a line says so
 #   charts   for the Helm chart, in .tools/charts: Helm 3 and Helm 4 (conda-forge), the schemas of Kubernetes
 #            (PyPI), helm-docs, helm-unittest and kube-score (Go)
 #   debian-memcached  the distribution's own memcached, unpacked and not installed, so that no service starts, in
@@ -347,6 +348,25 @@ install_memcached_tls() {
   (cd "$tools/memcached-tls" && rm -f ./*.o && quietly ./configure --enable-tls && quietly make -j2 memcached)
 }
 
+install_memcached_proxy() {
+  local source=$tools/memcached-$memcached_version folder=$tools/memcached-proxy
+  if [[ $("$folder/memcached" --help 2>/dev/null) == "memcached $memcached_version"*proxy_config* ]]; then return; fi
+  rm -rf "$folder"
+  if [ ! -x "$source/memcached" ]; then
+    echo "install-tools: memcached's proxy needs the source of the part memcached: comparing without it" >&2
+    return
+  fi
+  cp -Rp "$source" "$folder"
+  (
+    cd "$folder"
+    rm -f ./*.o memcached
+    quietly ./configure --enable-proxy
+    # The target memcached does not build the Lua library that it links.
+    quietly make -C vendor
+    quietly make -j2 memcached
+  )
+}
+
 install_cargo_deb() {
   if [ "$("$tools/bin/cargo-deb" --version 2>/dev/null)" = "cargo-deb $cargo_deb_version" ]; then return; fi
   install_crate cargo-deb "$cargo_deb_version"
@@ -547,7 +567,7 @@ install_rust_components() {
 
 for part in $parts; do
   case $part in
-    clients | fuzzing | counting | memcached | memcached-tls | charts | debian-memcached | nutcracker | redis | valkey | prometheus | tracing | faults | survive | applications | container | packages | lintian | dskit | licences | browser | qemu | terminal | linters | kubernetes | semver | interface | helm | java | arm | musl | macos) ;;
+    clients | fuzzing | counting | memcached | memcached-tls | memcached-proxy | charts | debian-memcached | nutcracker | redis | valkey | prometheus | tracing | faults | survive | applications | container | packages | lintian | dskit | licences | browser | qemu | terminal | linters | kubernetes | semver | interface | helm | java | arm | musl | macos) ;;
     *)
       echo "install-tools: unknown part $part: see the head of scripts/install-tools.sh" >&2
       exit 2
@@ -579,6 +599,9 @@ if wants memcached; then
 fi
 if wants memcached-tls; then
   install_memcached_tls
+fi
+if wants memcached-proxy; then
+  install_memcached_proxy
 fi
 if wants charts || wants interface || wants helm; then
   install_helm "$helm_3_version"
