@@ -219,7 +219,7 @@ bench: bench-production ## bench-production, then the processor time of single c
 	scripts/side-by-side.sh speed --write docs/performance.md
 	scripts/latency.py "$${MEMRING_BIN:-$${CARGO_TARGET_DIR:-target}/dist/memring}" .tools/bin/memcached
 
-bench-production: ## hits, processor time, traffic and p99 of full clusters, beside memcached and twemproxy (TRACES: recorded ones; OPTIONS choose rows)
+bench-production: ## hits, processor time, traffic and p99 of clusters, beside memcached, its proxy and twemproxy (TRACES: recorded ones; OPTIONS: rows, runs, a baseline)
 	scripts/side-by-side.sh production --write docs/performance.md $(OPTIONS)
 
 bench-memory: ## memring's memory beside memcached's, through the protocol (QUICK=1: smaller figures)

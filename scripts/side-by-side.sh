@@ -2,8 +2,10 @@
 # `make bench`, `make bench-memory` and `make bench-hits`: scripts/side-by-side.sh speed|memory|hits|overload [--quick] compares memring
 # with memcached 1.6.45, and with Debian's where that can be had, through the protocol; `memory` with Valkey, too, and `speed` with
 # Redis. Tables go to standard output.
-# `production`, the first step of `make bench`, compares full clusters with memcached and twemproxy. Two rows, and a rolling restart:
+# `production`, the first step of `make bench`, compares full clusters with memcached, its proxy and twemproxy.
+# Two rows, the medians of three runs beside another memring, and a rolling restart:
 #   scripts/side-by-side.sh production --traces web,loki
+#   scripts/side-by-side.sh production --runs 3 --baseline ./old-memring
 #   scripts/side-by-side.sh hits --parts restart
 # `speed` and `hits` take more options; without a binary, the program it runs lists them all. One row of the clusters' table:
 #   scripts/side-by-side.sh hits --parts clusters --traces zipf --nodes 3 --setups memcached,cold
@@ -36,7 +38,11 @@ if [ "${1:-}" = production ] || [ "${1:-}" = hits ]; then
     esac
   done
 fi
-if [ "${1:-}" = speed ]; then
+if [ "${1:-}" = production ]; then
+  scripts/install-tools.sh memcached-proxy
+  proxy=$PWD/.tools/memcached-proxy/memcached
+  if [ -x "$proxy" ]; then set -- "$@" --memcached-proxy "$proxy"; fi
+elif [ "${1:-}" = speed ]; then
   scripts/install-tools.sh tracing counting redis
   # Ten thousand connections, of which both ends are here.
   ulimit -n "$(ulimit -Hn)"

@@ -1,15 +1,16 @@
 //! Compares clusters of equal total memory.
 //!
 //! ```text
-//! workloads   traces, cut into phases      crash       hits on these traces: calm, and after one node is killed
-//! clients     spread requests over nodes   production  the keys, sizes and commands of production systems
-//! cluster     the processes of a setup
+//! workloads   traces, cut into phases      crash              hits on these traces: calm, and after one node is killed
+//! clients     spread requests over nodes   production         the keys, sizes and commands of production systems
+//! cluster     the processes of a setup     replicating_proxy  memcached's own proxy
 //! ```
 
 mod clients;
 mod cluster;
 pub(crate) mod crash;
 pub(crate) mod production;
+mod replicating_proxy;
 mod workloads;
 
 use std::ops::RangeInclusive;
@@ -22,6 +23,9 @@ use crate::servers::{Contestant, ServerSettings};
 /// The memory of all nodes of a cluster together.
 const TOTAL_MIB: u64 = 96;
 
+/// memring's default.
+const COPIES: usize = 3;
+
 /// Three copies need three nodes. A node of less than 16 MiB spends too much of it on tables of a fixed size.
 pub(crate) const NODES_RANGE: RangeInclusive<usize> = 3..=6;
 
@@ -31,25 +35,41 @@ pub(crate) enum Setup {
     Memcached,
     /// The same servers behind one proxy.
     Twemproxy,
+    /// The same servers behind memcached's own proxy, which writes as many copies as memring.
+    ReplicatingProxy,
     /// memring with its default: all copies of every item.
     AllCopies,
     /// memring with one copy of a cold item.
     Cold,
+    /// Another build of memring, configured as `AllCopies`.
+    BaselineAllCopies,
+    /// That build, configured as `Cold`.
+    BaselineCold,
 }
 
 impl Setup {
-    const ALL: [Self; 4] = [Self::Memcached, Self::Twemproxy, Self::AllCopies, Self::Cold];
+    const COLUMNS: [Self; 5] = [Self::Memcached, Self::Twemproxy, Self::ReplicatingProxy, Self::AllCopies, Self::Cold];
+
+    /// Each configuration of memring, and the baseline that it is compared with.
+    const BASELINES: [(Self, Self); 2] = [(Self::AllCopies, Self::BaselineAllCopies), (Self::Cold, Self::BaselineCold)];
 
     fn is_memring(self) -> bool {
-        matches!(self, Self::AllCopies | Self::Cold)
+        matches!(self, Self::AllCopies | Self::Cold) || self.is_baseline()
+    }
+
+    fn is_baseline(self) -> bool {
+        matches!(self, Self::BaselineAllCopies | Self::BaselineCold)
     }
 
     fn title(self) -> &'static str {
         match self {
             Self::Memcached => "memcached",
             Self::Twemproxy => "twemproxy",
+            Self::ReplicatingProxy => "memcached's proxy",
             Self::AllCopies => "memring",
             Self::Cold => "memring --cold-replicas 1",
+            Self::BaselineAllCopies => "baseline",
+            Self::BaselineCold => "baseline --cold-replicas 1",
         }
     }
 }
@@ -61,6 +81,7 @@ impl FromStr for Setup {
         match word {
             "memcached" => Ok(Self::Memcached),
             "twemproxy" => Ok(Self::Twemproxy),
+            "memcached-proxy" => Ok(Self::ReplicatingProxy),
             "all-copies" => Ok(Self::AllCopies),
             "cold" => Ok(Self::Cold),
             _ => Err(()),
@@ -92,6 +113,9 @@ pub(crate) struct Comparison<'a> {
     pub(crate) memring: &'a Contestant,
     pub(crate) memcached: &'a Contestant,
     pub(crate) proxy: Option<&'a Proxy>,
+    /// A memcached that was built with its proxy.
+    pub(crate) replicating_proxy: Option<&'a Contestant>,
+    pub(crate) baseline: Option<&'a Contestant>,
     pub(crate) plan: Plan,
     pub(crate) selection: &'a Selection,
 }
@@ -99,8 +123,20 @@ pub(crate) struct Comparison<'a> {
 impl Comparison<'_> {
     /// Returns the chosen setups whose programs are there.
     fn setups(&self) -> Vec<Setup> {
-        let is_installed = |setup: &Setup| *setup != Setup::Twemproxy || self.proxy.is_some();
-        Setup::ALL.into_iter().filter(is_installed).filter(|setup| self.selection.has_setup(*setup)).collect()
+        let is_installed = |setup| match setup {
+            Setup::Twemproxy => self.proxy.is_some(),
+            Setup::ReplicatingProxy => self.replicating_proxy.is_some(),
+            _ => true,
+        };
+        let mut setups = Setup::COLUMNS.to_vec();
+        setups.retain(|setup| is_installed(*setup) && self.selection.has_setup(*setup));
+
+        for (setup, baseline) in Setup::BASELINES {
+            if self.baseline.is_some() && setups.contains(&setup) {
+                setups.push(baseline);
+            }
+        }
+        setups
     }
 }
 
@@ -108,6 +144,8 @@ impl Comparison<'_> {
 struct ClusterSize {
     nodes: usize,
     total_mib: u64,
+    /// Applies to the setups that replicate.
+    copies: usize,
 }
 
 impl ClusterSize {

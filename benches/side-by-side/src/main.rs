@@ -62,9 +62,13 @@ use servers::{Contestant, ServerKind};
 const USAGE: &str =
     "memring-side-by-side production|memory|hits|speed|overload|size|soak [--quick] --memring BINARY --memcached BINARY [--older BINARY]
   production also takes
-  --traces LIST        only these rows: web,mimir,loki,loki-six,twitter-14,…, or a FILE's name up to its first dot
+  --traces LIST        only these rows: web,mimir,loki,zones-one,gets-one,twitter-14,…, or a FILE's name up to its first dot
   --production FILE    more rows, as for hits
-  --setups LIST        only these beside memcached: twemproxy,all-copies,cold
+  --setups LIST        only these beside memcached: twemproxy,memcached-proxy,all-copies,cold
+  --runs NUMBER        measures each row so many times, with new clusters, and reports medians [1]
+  --baseline BINARY    another memring, which takes part in the same runs and is compared below the tables
+  --memcached-proxy BINARY
+                       a column for the proxy of this memcached, which was built with --enable-proxy
   hits also takes
   --trace FILE:KEY_BYTES:VALUE_BYTES
                        a recorded trace; may come several times. One node replays it at -m 64, and no generated one
@@ -122,6 +126,9 @@ struct Arguments {
     redis: String,
     counter: String,
     nutcracker: String,
+    memcached_proxy: String,
+    baseline: String,
+    runs: Option<usize>,
     page: String,
     megabytes: Option<u64>,
     minutes: Option<u64>,
@@ -159,16 +166,24 @@ fn run(args: &Arguments) -> Result<()> {
     }
 
     let proxy = (!args.nutcracker.is_empty()).then(|| Proxy::new(Path::new(&args.nutcracker))).transpose()?;
+    let optional = |kind, binary: &str| (!binary.is_empty()).then(|| Contestant::new(kind, Path::new(binary)));
+    let replicating_proxy = optional(ServerKind::Memcached, &args.memcached_proxy).transpose()?;
+    let baseline = optional(ServerKind::Memring, &args.baseline).transpose()?;
+
     let comparison = Comparison {
         memring: &contestants[0],
         memcached: &contestants[1],
         proxy: proxy.as_ref(),
+        replicating_proxy: replicating_proxy.as_ref(),
+        baseline: baseline.as_ref(),
         plan: if args.is_quick { clusters::Plan::QUICK } else { clusters::Plan::FULL },
         selection: &args.selection,
     };
 
     match (args.what.as_str(), args.is_quick) {
-        ("production", _) => production::costs::run(&comparison, &args.production_files, &destination(args)),
+        ("production", _) => {
+            production::costs::run(&comparison, &args.production_files, args.runs.unwrap_or(1), &destination(args))
+        }
         ("memory", false) => memory_report::run(&contestants, memory::Plan::FULL),
         ("memory", true) => memory_report::run(&contestants, memory::Plan::QUICK),
         ("overload", is_quick) => overload::run(&contestants[0], &contestants[1], proxy.as_ref(), &args.only, is_quick),
@@ -250,9 +265,10 @@ fn command(args: &Arguments) -> String {
     }
 
     let rounds = args.rounds.map(|rounds| format!(" --rounds {rounds}"));
+    let runs = args.runs.map(|runs| format!(" --runs {runs}"));
     let only = (!args.only.is_empty()).then(|| format!(" --only '{}'", args.only));
     let flag = |is_given: bool, flag: &str| is_given.then(|| flag.to_owned());
-    let words = [flag(args.is_quick, " --quick"), rounds, only, flag(args.syscalls_alone, " --syscalls")];
+    let words = [flag(args.is_quick, " --quick"), rounds, runs, only, flag(args.syscalls_alone, " --syscalls")];
     words.into_iter().flatten().for_each(|word| command += &word);
     command
 }
@@ -260,6 +276,7 @@ fn command(args: &Arguments) -> String {
 /// Nothing if the words are not an order.
 fn parse_args(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
     let mut args = Arguments { what: words.next()?, ..Arguments::default() };
+    let is_production = args.what == "production";
     while let Some(word) = words.next() {
         match word.as_str() {
             "--rounds" => args.rounds = Some(words.next()?.parse().ok().filter(|rounds| *rounds > 0)?),
@@ -277,6 +294,9 @@ fn parse_args(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             "--redis" => args.redis = words.next()?,
             "--counter" => args.counter = words.next()?,
             "--nutcracker" => args.nutcracker = words.next()?,
+            "--memcached-proxy" if is_production => args.memcached_proxy = words.next()?,
+            "--baseline" if is_production => args.baseline = words.next()?,
+            "--runs" if is_production => args.runs = Some(words.next()?.parse().ok().filter(|runs| *runs > 0)?),
             "--write" => args.page = words.next()?,
             "--quick" => args.is_quick = true,
             "--memring" => args.memring = words.next()?,
@@ -330,6 +350,8 @@ mod tests {
         for line in [
             "hits",
             "speed --rounds 0 --memring /a --memcached /b",
+            "production --runs 0 --memring /a --memcached /b",
+            "hits --baseline /c --memring /a --memcached /b",
             "sped --memring /a --memcached /b",
             "hits --memring /a",
             "memory --memring",

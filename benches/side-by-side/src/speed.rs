@@ -10,16 +10,16 @@
 //! ```
 
 mod compared;
-mod generator;
+pub(crate) mod generator;
 mod idle;
 mod instructions;
 pub(crate) mod processes;
-mod replies;
+pub(crate) mod replies;
 mod requests;
-mod rounds;
+pub(crate) mod rounds;
 mod syscalls;
-mod targets;
-mod workloads;
+pub(crate) mod targets;
+pub(crate) mod workloads;
 
 use std::collections::BTreeSet;
 use std::io::{Error, Result};

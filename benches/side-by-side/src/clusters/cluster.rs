@@ -8,7 +8,7 @@ use memring_launcher::Node;
 use memring_launcher::clock::wait_for;
 
 use super::clients::Routing;
-use super::{ClusterSize, Comparison, Setup};
+use super::{ClusterSize, Comparison, Setup, replicating_proxy};
 use crate::pipeline::Pipeline;
 use crate::protocols::ServerProtocol;
 
@@ -36,9 +36,10 @@ impl Cluster {
     ) -> Result<Self> {
         let settings = size.node_settings();
         if setup.is_memring() {
-            let cold = if setup == Setup::Cold { "--cold-replicas 1" } else { "" };
-            let options = |node| format!("{cold} {}", more(node));
-            let nodes = comparison.memring.start_cluster(&settings, size.nodes, &options)?.nodes;
+            let cold = if matches!(setup, Setup::Cold | Setup::BaselineCold) { "--cold-replicas 1" } else { "" };
+            let options = |node| format!("--replicas {} {cold} {}", size.copies, more(node));
+            let memring = comparison.baseline.filter(|_| setup.is_baseline()).unwrap_or(comparison.memring);
+            let nodes = memring.start_cluster(&settings, size.nodes, &options)?.nodes;
             return Ok(Self { is_memring: true, nodes, proxy: None });
         }
 
@@ -46,6 +47,13 @@ impl Cluster {
         let proxy = match (setup, comparison.proxy) {
             (Setup::Twemproxy, Some(proxy)) => Some(proxy.start(&nodes, settings.cores, "")?),
             (Setup::Twemproxy, None) => return Err(Error::other("name twemproxy's program by --nutcracker")),
+            (Setup::ReplicatingProxy, _) => {
+                let program =
+                    comparison.replicating_proxy.ok_or_else(|| Error::other("--memcached-proxy is missing"))?;
+                let proxy = replicating_proxy::start(program, &settings, &nodes, size.copies)?;
+                replicating_proxy::check_copies(&proxy, &nodes, size.copies, &probe_keys())?;
+                Some(proxy)
+            }
             _ => None,
         };
         Ok(Self { is_memring: false, nodes, proxy })
@@ -108,8 +116,12 @@ fn port_of(address: &str) -> u16 {
     address.parse::<SocketAddr>().expect("an IP address and a port").port()
 }
 
+fn probe_keys() -> Vec<String> {
+    (0..PROBE_KEYS).map(|number| format!("probe-{number}")).collect()
+}
+
 fn serves_all_keys(proxy: &Node) -> Result<bool> {
-    let keys: Vec<String> = (0..PROBE_KEYS).map(|number| format!("probe-{number}")).collect();
+    let keys = probe_keys();
     let keys: Vec<&str> = keys.iter().map(String::as_str).collect();
 
     let mut client = Pipeline::new(proxy.connect()?, ServerProtocol::Memcached, 0);

@@ -119,7 +119,7 @@ impl Target {
     }
 }
 
-fn send_all(workload: &Workload, address: SocketAddr, order: Order) -> Result<()> {
+pub(crate) fn send_all(workload: &Workload, address: SocketAddr, order: Order) -> Result<()> {
     let items = workload.items;
     let mut generator = Generator::connect(workload, &[address], order, Keys::in_order(items))?;
     generator.run_batches(u64::from(items.count) / workload.batch.keys() as u64)

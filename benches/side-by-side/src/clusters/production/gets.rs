@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{Error, Result};
 
-use super::workload::{Item, NODE_MIB_MIN, NODES, Operation, Request, Step, VALUE_BYTES_MAX, Workload};
+use super::workload::{Item, NODE_MIB_MIN, NODES, Operation, Replication, Request, Step, VALUE_BYTES_MAX, Workload};
 use crate::clusters::Plan;
 
 /// The first half of the reads warms up, and the last ones follow the kill.
@@ -31,9 +31,10 @@ pub(super) fn parse(name: String, text: &str, plan: Plan) -> Result<Workload> {
         recipe,
         nodes: NODES,
         node_mib,
-        options: "",
+        replication: Replication::DEFAULT,
         items,
         refill: Operation::Set,
+        single_commands: None,
         warm_up: steps,
         calm,
         after_kill,

@@ -8,11 +8,12 @@ use memring_launcher::clock::pause;
 
 use super::client::WorkloadClient;
 use super::traffic::bytes_at;
-use super::workload::{Step, Workload};
+use super::workload::Workload;
 use crate::clusters::clients::Counts;
 use crate::clusters::cluster::Cluster;
-use crate::clusters::{ClusterSize, Comparison, Setup};
+use crate::clusters::{ClusterSize, Comparison, Plan, Setup};
 use crate::servers::slab_bytes;
+use crate::speed::generator::Generator;
 use crate::speed::processes::cpu_seconds;
 
 const ROUNDS: usize = 7;
@@ -22,7 +23,6 @@ const SETTLE_TIME: Duration = Duration::from_millis(50);
 
 /// The results of one workload.
 pub(super) struct Measured {
-    pub(super) name: String,
     /// The `-m` of memring.
     pub(super) node_mib: u64,
     /// The first is memcached's.
@@ -38,6 +38,7 @@ pub(super) struct Outcome {
     pub(super) cpu_seconds: f64,
     pub(super) client_bytes: u64,
     pub(super) internal_bytes: u64,
+    /// Zero for single commands, which are not timed.
     pub(super) get_p99: Duration,
 }
 
@@ -45,6 +46,8 @@ pub(super) struct Outcome {
 pub(super) struct Run<'a> {
     pub(super) cluster: Cluster,
     pub(super) client: WorkloadClient<'a>,
+    /// Sends the calm phase of a workload of single commands.
+    generator: Option<Generator>,
     setup: Setup,
     workload: &'a Workload,
     turns: Vec<Counts>,
@@ -61,7 +64,7 @@ impl Measured {
 pub(super) fn measure(comparison: &Comparison, workload: &Workload, others: &[Setup]) -> Result<Measured> {
     let start = |setup, node_mib| Run::start(comparison, setup, workload, node_mib, &|_| String::new());
     let memcached = start(Setup::Memcached, workload.node_mib)?.warmed_up()?;
-    let node_mib = memcached.allocated_mib()?;
+    let node_mib = if workload.single_commands.is_some() { workload.node_mib } else { memcached.allocated_mib()? };
 
     // Only the calm phase is timed, so the others run concurrently. A server ends with the thread that has started it.
     let mut runs = std::thread::scope(|scope| {
@@ -74,9 +77,9 @@ pub(super) fn measure(comparison: &Comparison, workload: &Workload, others: &[Se
     })?;
     runs.insert(0, memcached);
 
-    for steps in workload.calm.chunks(workload.calm.len().div_ceil(ROUNDS)) {
+    for round in 0..ROUNDS {
         for run in &mut runs {
-            run.take_turn(steps).map_err(failure_of(run.setup))?;
+            run.take_turn(round, comparison.plan).map_err(failure_of(run.setup))?;
         }
     }
 
@@ -84,7 +87,7 @@ pub(super) fn measure(comparison: &Comparison, workload: &Workload, others: &[Se
         let finish = |mut run: Run| Ok((run.setup, run.finish().map_err(failure_of(run.setup))?));
         join_all(runs.into_iter().map(|run| scope.spawn(move || finish(run))).collect())
     })?;
-    Ok(Measured { name: workload.name.clone(), node_mib, outcomes })
+    Ok(Measured { node_mib, outcomes })
 }
 
 impl<'a> Run<'a> {
@@ -97,19 +100,25 @@ impl<'a> Run<'a> {
         more: &dyn Fn(usize) -> String,
     ) -> Result<Self> {
         let node_mib = if setup.is_memring() { memring_mib } else { workload.node_mib };
-        let size = ClusterSize { nodes: workload.nodes, total_mib: node_mib * workload.nodes as u64 };
+        let Workload { nodes, replication, .. } = *workload;
+        let size = ClusterSize { nodes, total_mib: node_mib * nodes as u64, copies: replication.copies };
 
         // Most containers forbid io_uring.
-        let options = |node| format!("--io epoll {} {}", workload.options, more(node));
+        let options = |node| format!("--io epoll {} {}", replication.options(node), more(node));
         let cluster = Cluster::start(comparison, setup, size, &options).map_err(failure_of(setup))?;
 
         let client = WorkloadClient::new(&cluster, workload)?;
-        Ok(Self { cluster, client, setup, workload, turns: Vec::new(), outcome: Outcome::default() })
+        Ok(Self { cluster, client, generator: None, setup, workload, turns: Vec::new(), outcome: Outcome::default() })
     }
 
-    /// Fails unless every node is full afterwards.
+    /// Fails if the workload should fill every node and does not.
     pub(super) fn warmed_up(mut self) -> Result<Self> {
         let failed = failure_of(self.setup);
+        if let Some(commands) = self.workload.single_commands {
+            self.generator = Some(commands.warm_up(&self.cluster).map_err(&failed)?);
+            return Ok(self);
+        }
+
         self.client.replay(&self.workload.warm_up).map_err(&failed)?;
         self.client.latencies.clear();
 
@@ -130,13 +139,18 @@ impl<'a> Run<'a> {
         Ok(bytes.div_ceil((self.workload.nodes as u64) << 20))
     }
 
-    fn take_turn(&mut self, steps: &[Step]) -> Result<()> {
-        let Self { cluster, client, turns, outcome, .. } = self;
+    fn take_turn(&mut self, round: usize, plan: Plan) -> Result<()> {
+        let Self { cluster, client, generator, workload, turns, outcome, .. } = self;
         let client_bytes_before = bytes_at(&cluster.client_ports())?;
         let internal_bytes_before = bytes_at(&cluster.internal_ports())?;
         let cpu_seconds_before = cpu_seconds(&cluster.pids())?;
 
-        turns.push(client.replay(steps)?);
+        if let Some(generator) = generator {
+            generator.run_batches((plan.calm / ROUNDS) as u64)?;
+        } else {
+            let steps = workload.calm.chunks(workload.calm.len().div_ceil(ROUNDS)).nth(round);
+            turns.push(client.replay(steps.unwrap_or_default())?);
+        }
         pause(SETTLE_TIME);
 
         outcome.cpu_seconds += cpu_seconds(&cluster.pids())? - cpu_seconds_before;
@@ -150,7 +164,8 @@ impl<'a> Run<'a> {
             return Err(Error::other(format!("{} reads have failed while all nodes ran", self.client.failed_reads)));
         }
 
-        let calm = self.turns.iter().copied().sum::<Counts>().hit_rate();
+        // The generator would have failed at its first miss.
+        let calm = if self.generator.is_some() { 1.0 } else { self.turns.iter().copied().sum::<Counts>().hit_rate() };
         let get_p99 = p99(&mut self.client.latencies);
         let after_kill = self.hit_rate_after_kill()?;
         Ok(Outcome { calm, after_kill, get_p99, refused_writes: self.client.refused_writes, ..self.outcome })

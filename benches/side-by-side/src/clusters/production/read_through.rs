@@ -1,6 +1,6 @@
 //! Generates the workloads of applications that get many values of one size at a time, and set those that they miss.
 
-use super::workload::{Item, Operation, Request, Step, Workload};
+use super::workload::{Item, Level, Operation, Replication, Request, Step, Workload};
 use crate::clusters::Plan;
 use crate::random::seeded;
 use crate::zipf::Zipf;
@@ -13,6 +13,8 @@ const OVERSUBSCRIPTION: usize = 4;
 /// The warm-up reads this many times as many values as the cluster can hold.
 const WARM_UP_CAPACITIES: usize = 4;
 
+const FILL_STEP_SETS: usize = 100;
+
 const LOKI: ReadThrough = ReadThrough {
     name: "loki",
     nodes: 3,
@@ -20,7 +22,7 @@ const LOKI: ReadThrough = ReadThrough {
     value_bytes: 256_000,
     get_keys: 4,
     calm_gets: 1_000,
-    options: "--replicas 2 --read one --write one",
+    replication: Replication { copies: 2, level: Level::One, has_zones: false },
 };
 
 const MIMIR: ReadThrough = ReadThrough {
@@ -30,7 +32,7 @@ const MIMIR: ReadThrough = ReadThrough {
     value_bytes: 16_000,
     get_keys: 100,
     calm_gets: 500,
-    options: "--read one --write one",
+    replication: Replication { level: Level::One, ..Replication::DEFAULT },
 };
 
 pub(super) const WEB: ReadThrough = ReadThrough {
@@ -40,11 +42,30 @@ pub(super) const WEB: ReadThrough = ReadThrough {
     value_bytes: 1_000,
     get_keys: 20,
     calm_gets: 5_000,
-    options: "",
+    replication: Replication::DEFAULT,
 };
 
-pub(super) const ALL: [ReadThrough; 4] =
-    [WEB, MIMIR, LOKI, ReadThrough { name: "loki-six", nodes: 6, node_mib: 64, ..LOKI }];
+/// With the small values of `WEB`, filling twelve nodes would take minutes.
+const ZONES_QUORUM: ReadThrough = ReadThrough {
+    name: "zones-quorum",
+    nodes: 12,
+    value_bytes: 16_000,
+    calm_gets: 350,
+    replication: Replication { has_zones: true, ..WEB.replication },
+    ..WEB
+};
+
+const ZONES_ONE: ReadThrough = ReadThrough {
+    name: "zones-one",
+    nodes: 12,
+    node_mib: 16,
+    calm_gets: 84,
+    replication: Replication { has_zones: true, ..MIMIR.replication },
+    ..MIMIR
+};
+
+pub(super) const ALL: [ReadThrough; 6] =
+    [WEB, MIMIR, LOKI, ReadThrough { name: "loki-six", nodes: 6, node_mib: 64, ..LOKI }, ZONES_QUORUM, ZONES_ONE];
 
 #[derive(Clone, Copy)]
 pub(super) struct ReadThrough {
@@ -55,27 +76,35 @@ pub(super) struct ReadThrough {
     nodes: usize,
     node_mib: u64,
     value_bytes: usize,
-    options: &'static str,
+    replication: Replication,
 }
 
 impl ReadThrough {
     pub(super) fn workload(self, plan: Plan) -> Workload {
-        let Self { name, nodes, node_mib, value_bytes, get_keys, calm_gets, options } = self;
+        let Self { name, nodes, node_mib, value_bytes, get_keys, calm_gets, replication } = self;
         let capacity = self.capacity();
         let item = |rank| Item { key: format!("tenant/{rank:024}"), value_bytes };
 
         let mut steps = self.steps(0);
         let mut draw = |reads: usize| steps.by_ref().take(reads / get_keys).collect();
 
+        // Reads alone would take minutes to fill the many nodes of several zones.
+        let warm_up = if replication.has_zones {
+            [self.fill(), draw(capacity / 3)].concat()
+        } else {
+            draw(WARM_UP_CAPACITIES * capacity)
+        };
+
         Workload {
             name: name.to_owned(),
             recipe: format!("gets of {get_keys} x {} KB, zipf {EXPONENT}", value_bytes / 1000),
             nodes,
             node_mib,
-            options,
+            replication,
             items: (0..OVERSUBSCRIPTION * capacity).map(item).collect(),
             refill: Operation::Set,
-            warm_up: draw(WARM_UP_CAPACITIES * capacity),
+            single_commands: None,
+            warm_up,
             calm: draw(calm_gets * get_keys * plan.calm / Plan::FULL.calm),
             // More requests would refill a cache of few items, and hide the loss.
             after_kill: draw(plan.after_kill.min(capacity / 3)),
@@ -97,6 +126,13 @@ impl ReadThrough {
             }
             step
         })
+    }
+
+    /// Returns sets of more values than the cluster holds. The popular keys come last, so that they stay.
+    fn fill(self) -> Vec<Step> {
+        let ranks = (0..self.capacity() * 4 / 3).rev();
+        let sets: Vec<Request> = ranks.map(|item| Request { operation: Operation::Set, item }).collect();
+        sets.chunks(FILL_STEP_SETS).map(Vec::from).collect()
     }
 
     /// The number of values that fit into the memory of all nodes.

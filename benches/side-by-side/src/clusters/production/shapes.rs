@@ -6,7 +6,7 @@
 use std::io::{Error, Result};
 use std::ops::RangeInclusive;
 
-use super::workload::{Item, NODE_MIB_MIN, NODES, Operation, Request, Step, VALUE_BYTES_MAX, Workload};
+use super::workload::{Item, NODE_MIB_MIN, NODES, Operation, Replication, Request, Step, VALUE_BYTES_MAX, Workload};
 use crate::clusters::Plan;
 use crate::random::seeded;
 use crate::zipf::Zipf;
@@ -107,9 +107,10 @@ impl Shape {
             recipe,
             nodes: NODES,
             node_mib: NODE_MIB_MIN,
-            options: "",
+            replication: Replication::DEFAULT,
             items,
             refill,
+            single_commands: None,
             warm_up,
             calm,
             after_kill,

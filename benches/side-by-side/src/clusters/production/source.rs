@@ -6,6 +6,7 @@ use std::io::{Error, Result};
 use super::gets;
 use super::read_through::{self, ReadThrough};
 use super::shapes::{self, Shape};
+use super::single_commands::{self, SingleCommands};
 use super::workload::Workload;
 use crate::clusters::Plan;
 use crate::recorded;
@@ -15,11 +16,15 @@ pub(super) enum Source {
     Recorded(Workload),
     Shape(Shape),
     ReadThrough(ReadThrough),
+    SingleCommands(SingleCommands),
 }
 
 impl Source {
     pub(super) fn built_in() -> Vec<Self> {
-        read_through::ALL.into_iter().map(Self::ReadThrough).chain(shapes::built_in().map(Self::Shape)).collect()
+        let mut sources = Vec::from(read_through::ALL.map(Self::ReadThrough));
+        sources.extend(shapes::built_in().map(Self::Shape));
+        sources.extend(single_commands::ALL.map(Self::SingleCommands));
+        sources
     }
 
     pub(super) fn read_all(files: &[String], plan: Plan) -> Result<Vec<Self>> {
@@ -43,6 +48,7 @@ impl Source {
             Self::Recorded(workload) => &workload.name,
             Self::Shape(shape) => &shape.name,
             Self::ReadThrough(read_through) => read_through.name,
+            Self::SingleCommands(commands) => commands.name,
         }
     }
 
@@ -51,6 +57,7 @@ impl Source {
             Self::Recorded(workload) => Cow::Borrowed(workload),
             Self::Shape(shape) => Cow::Owned(shape.workload(plan)),
             Self::ReadThrough(read_through) => Cow::Owned(read_through.workload(plan)),
+            Self::SingleCommands(commands) => Cow::Owned(commands.workload(plan)),
         }
     }
 }

@@ -1,5 +1,7 @@
 //! The items and requests of one row, and their encoding in memcached's text protocol.
 
+use super::single_commands::SingleCommands;
+use crate::clusters::COPIES;
 use crate::items::put_decimal;
 use crate::requests::{self, Value};
 
@@ -21,16 +23,32 @@ pub(super) struct Workload {
     /// A short description for the table.
     pub(super) recipe: String,
     pub(super) nodes: usize,
-    /// The memory limit of a memcached. All of them together hold only a part of the items.
+    /// The memory limit of a memcached.
     pub(super) node_mib: u64,
-    /// The copies and levels of memring, if they are not the defaults.
-    pub(super) options: &'static str,
+    pub(super) replication: Replication,
     pub(super) items: Vec<Item>,
     /// The command that follows a miss.
     pub(super) refill: Operation,
+    /// Replaces the steps of the warm-up and of the calm phase. Only such a workload fits into memory.
+    pub(super) single_commands: Option<SingleCommands>,
     pub(super) warm_up: Vec<Step>,
     pub(super) calm: Vec<Step>,
     pub(super) after_kill: Vec<Step>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Replication {
+    pub(super) copies: usize,
+    pub(super) level: Level,
+    /// Whether the nodes are spread over one zone for each copy.
+    pub(super) has_zones: bool,
+}
+
+/// The consistency level of memring's reads and writes.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Level {
+    Quorum,
+    One,
 }
 
 #[derive(Clone)]
@@ -66,6 +84,16 @@ pub(super) enum Operation {
 impl Workload {
     pub(super) fn has_meta_commands(&self) -> bool {
         self.calm.iter().flatten().any(|request| request.operation == Operation::Incr)
+    }
+}
+
+impl Replication {
+    pub(super) const DEFAULT: Self = Self { copies: COPIES, level: Level::Quorum, has_zones: false };
+
+    /// Returns the options for the level and the zone of a memring node.
+    pub(super) fn options(self, node: usize) -> String {
+        let level = if self.level == Level::One { "--read one --write one" } else { "" };
+        if self.has_zones { format!("{level} --zone zone-{}", node % self.copies) } else { level.to_owned() }
     }
 }
 
