@@ -22,6 +22,7 @@ impl<M> Reads<M> {
             return self.finish_gather(ctx, id);
         }
 
+        let is_large = !self.queries.history.fits_reply(gather.reads.len());
         let mut reader = KeyReader::new(ctx, gather.is_access, &mut self.queries);
         let has_time = now.after(2 * HEDGE_AFTER_MAX) < gather.deadline;
         let is_busy = |slot| ctx.calls.peers.is_busy(now, slot);
@@ -31,8 +32,9 @@ impl<M> Reads<M> {
             let KeyReadState::Querying(op) = &read.state else { continue };
 
             let is_slow = read.hedge_at <= now;
-            if is_slow && has_time && op.has_missed() && op.awaited().any(is_busy) {
-                // To stop waiting for a replica that is only busy would report a stored item as a miss.
+            if is_slow && has_time && (op.has_missed() || is_large) && op.awaited().any(is_busy) {
+                // To stop waiting for a replica that is only busy would report a stored item as a miss. Large
+                // replies arrive one after the other, and a hedge would send their values twice.
                 read.hedge_at = now.after(HEDGE_AFTER_MAX);
             } else if is_slow {
                 let read_id = KeyReadId { gather: id, index: index as u32 };
