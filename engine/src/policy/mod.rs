@@ -238,9 +238,9 @@ impl Policy {
         earned.min(FREQUENCY_MAX).max(frequency)
     }
 
-    /// Returns the frequency of an item that a client has touched, and so has asked to keep. memcached counts a get and
-    /// a touch as two uses, after which it keeps an item for much longer.
-    pub(crate) fn frequency_after_touch(&self, frequency: u8) -> u8 {
+    /// Returns the frequency of an item that is owed a whole lifetime after its present round. That is one that a client
+    /// has touched, which memcached keeps much longer after a get, and one in use that has lost its place in a recovery.
+    pub(crate) fn extended_frequency(&self, frequency: u8) -> u8 {
         if self.is_adaptive() { frequency } else { FREQUENCY_MAX }
     }
 

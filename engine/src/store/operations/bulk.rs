@@ -89,7 +89,7 @@ impl Store {
             shard.apply_recovered(ctx, &key, recovered.entry, popularity);
             // Raise the popularity now, because storing the rest of the page may evict the item.
             if recovered.popularity.is_some() {
-                shard.raise_popularity(recovered.token(), popularity);
+                shard.restore_popularity(&key, popularity);
             }
         });
     }

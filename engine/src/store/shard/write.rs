@@ -162,14 +162,14 @@ impl Shard {
             && let Some(addr) = self.overwrite(ctx, key, current, entry, kind)
         {
             if is_touch {
-                self.record_touch(addr);
+                self.extend_lifetime(addr);
             }
             return Ok(addr);
         }
 
         let addr = self.append(ctx, key, current.map(|current| current.addr), entry, kind, None)?;
         if is_touch {
-            self.record_touch(addr);
+            self.extend_lifetime(addr);
         }
         self.cap_tombstones(ctx);
         self.unmap_excess();

@@ -1,6 +1,7 @@
 //! Describes a shard's queues and records to the [`Policy`] of their pool, and tells it of evictions and misses.
 
 use memring_protocol::key::{KeyRef, Token};
+use memring_protocol::popularity::Popularity;
 
 use crate::policy::{Eviction, ItemUse, Policy, QueueKind, QueueSizes};
 use crate::store::change::MissKind;
@@ -34,14 +35,24 @@ impl Shard {
         }
     }
 
-    /// Gives a record what a touch earns beyond an ordinary use.
+    /// Gives a record the [`Policy::extended_frequency`].
     #[inline(never)]
-    pub(in crate::store::shard) fn record_touch(&mut self, addr: Addr) {
+    pub(in crate::store::shard) fn extend_lifetime(&mut self, addr: Addr) {
         let at = self.table.segments().split(addr);
         let queue = self.table.segments().get(at.number).queue();
 
-        let frequency = self.policy_of(queue).frequency_after_touch(self.record(addr).frequency());
+        let frequency = self.policy_of(queue).extended_frequency(self.record(addr).frequency());
         self.table.segment_mut(at.number).set_frequency(at.offset, frequency);
+    }
+
+    /// Gives a recovered item the popularity that it had at its source. Items in use arrive first, so under LRU they would
+    /// otherwise be the first to go.
+    pub(crate) fn restore_popularity(&mut self, key: &KeyRef<'_>, popularity: Popularity) {
+        self.raise_popularity(key.digest().token(), popularity);
+
+        if let Some(addr) = self.find(key) {
+            self.extend_lifetime(addr);
+        }
     }
 
     /// Tells the policy that a client has not found a key, which has no record.
