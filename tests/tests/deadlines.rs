@@ -61,6 +61,19 @@ fn send_until_left(cluster: &mut Cluster, lines: &[&str]) -> Vec<Response> {
 }
 
 #[test]
+fn a_plain_meta_get_of_a_leased_item_has_the_deadline_of_a_read() {
+    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+    let [leader, second, third] = cluster.replicas_of(0, "key")[..] else { panic!("three replicas") };
+    assert!(cluster.meta(leader, "mg key N30").is_some());
+
+    for follower in [second, third] {
+        cluster.network.slow_link(follower, leader, 2_200_000);
+    }
+    let (response, took) = cluster.timed(leader, "mg key v Lone");
+    assert!(response.is_some() && took < seconds(2), "{response:?} after {took:?}");
+}
+
+#[test]
 fn a_flush_is_answered_if_its_node_is_drained_between_its_rounds() {
     let mut cluster = ring_with_a_distant_node();
     cluster.drain(LEAVING);

@@ -6,6 +6,7 @@ use memring_protocol::message::GetMutation;
 use memring_protocol::text::{EchoFlags, MetaRequest};
 
 use crate::effect::Ticket;
+use crate::now::Mono;
 use crate::store::MissReason;
 
 /// A meta command that waits for its result, with the flags that its response depends on.
@@ -33,6 +34,8 @@ pub(crate) struct MetaCall {
     pub(super) lease_request: Option<Box<GetMutation>>,
     /// Flag `L`: the consistency level of this request.
     pub(super) level: Option<Level>,
+    /// When its read has begun.
+    pub(super) read_at: Mono,
     /// Why the read found nothing. Only determined while a client watches fetches.
     pub(super) miss_reason: MissReason,
     /// The item's access state from the first read, if the leader was called for a lease afterwards.
@@ -70,6 +73,7 @@ impl MetaCall {
             lease_request: None,
             level: request.level(),
             miss_reason: MissReason::Absent,
+            read_at: Mono(0),
             first_access: None,
         }
     }

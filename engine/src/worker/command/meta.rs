@@ -158,6 +158,7 @@ impl Commands {
             lease_request: None,
             level: None,
             miss_reason: MissReason::Absent,
+            read_at: ctx.mono(),
             first_access: None,
         };
 
@@ -167,6 +168,7 @@ impl Commands {
 
     /// Starts an ordinary read: from this node's copy if that is enough, and otherwise from the replicas.
     pub(super) fn start_meta_read(&mut self, ctx: &mut Context<'_>, key: Key, mut call: MetaCall) {
+        call.read_at = ctx.mono();
         call.miss_reason = ctx.miss_reason(&key);
         let is_access = call.is_access();
         let level = if call.lease_request.is_some() { Some(Level::Quorum) } else { call.level };
@@ -193,11 +195,16 @@ impl Commands {
             // The `mg` runs again at the leader. Keep the access statistics from before this read changed them, for the
             // response.
             Ok(found) if needs_leader(&call, &found) => {
+                // A plain `mg` is a read to its client, who cannot know of the lease.
+                let deadline = match call.lease_request {
+                    Some(_) => deadline_after_wait(ctx.mono(), ctx.mono().since(call.read_at)),
+                    None => call.read_at.after(READ_TIMEOUT),
+                };
+
                 call.first_access = found.map(|(_, access)| access);
                 let plain = GetMutation { is_peek: call.is_peek, ..GetMutation::default() };
                 let get = call.lease_request.take().map_or(plain, |get| *get);
                 let target = WriteTarget::at(key, call.level);
-                let deadline = deadline_after_wait(ctx.mono(), READ_TIMEOUT);
                 self.start_write(ctx, target, Mutation::MetaGet(get), Requester::Meta(call), Some(deadline));
             }
             Ok(found) => {
