@@ -1,7 +1,7 @@
 //! Decides at the leader what a write means for the feed of changes, and logs it.
 
 use memring_messages::{WriteRequest, WriteSource};
-use memring_protocol::entry::{Entry, EntryRef};
+use memring_protocol::entry::{Entry, EntryRef, Expiry};
 use memring_protocol::feed::ChangeKind;
 use memring_protocol::message::{Invalidate, Mutation, MutationOutcome, RemoveMutation, StoreMode, StoreMutation};
 
@@ -47,6 +47,7 @@ impl<'a> Applied<'a> {
 
     fn kind(&self, ctx: &Context<'_>) -> Option<ChangeKind> {
         let has_item = self.entry.is_some_and(|entry| entry.live_item(ctx.cluster_time()).is_some());
+        let is_past = |expiry: Expiry| expiry.is_past(ctx.cluster_time());
 
         match (&self.request.mutation, self.outcome) {
             (Mutation::Confirm, _) | (_, MutationOutcome::Exists) => None,
@@ -58,7 +59,10 @@ impl<'a> Applied<'a> {
                 _ => Some(ChangeKind::Delete),
             },
             // Clients also delete by a touch with a time in the past.
-            (Mutation::Touch(expiry), _) if expiry.is_past(ctx.cluster_time()) => Some(ChangeKind::Delete),
+            (Mutation::Touch(expiry) | Mutation::GetAndTouch(expiry), _) if is_past(*expiry) => {
+                Some(ChangeKind::Delete)
+            }
+            (Mutation::MetaGet(get), _) if get.expiry.is_some_and(is_past) => Some(ChangeKind::Delete),
             (Mutation::Store(StoreMutation { mode: StoreMode::Add, .. }), MutationOutcome::NotStored) => None,
             // The other cluster may hold an item that this one has evicted, and that the client meant to change.
             (_, MutationOutcome::NotFound | MutationOutcome::NotStored | MutationOutcome::Miss) => {
