@@ -96,6 +96,11 @@ impl PrefixTable {
         self.delayed.iter().map(|(_, stamp, _)| *stamp).fold(self.newest().unwrap_or(self.ended), Stamp::max)
     }
 
+    /// The flushes that have happened: each prefix, and the stamp up to which it is flushed.
+    pub fn rows(&self) -> &[(Bytes, Stamp)] {
+        &self.rows
+    }
+
     /// The delayed flushes: each prefix, the stamp of its request, and when it is due.
     pub fn delayed(&self) -> &[(Bytes, Stamp, UnixMillis)] {
         &self.delayed

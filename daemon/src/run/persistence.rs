@@ -20,8 +20,8 @@ use memring_server::runtime::threads;
 use memring_server::storage::job::JobRunner;
 use memring_server::storage::snapshot::{SnapshotContent, SnapshotFile};
 
-use super::Process;
 use super::memory_file::MemoryFile;
+use super::{Process, saved_notes};
 
 /// A disk or a worker that has made no progress for this long hangs.
 pub(super) const SAVE_STALL_MAX: Duration = Duration::from_secs(60);
@@ -75,6 +75,8 @@ impl Process {
     ) {
         let mut snapshot_content = SnapshotContent::Nothing;
         if let Some(location) = self.snapshot_file(config, dir) {
+            saved_notes::save(&self.shared, &location).await;
+
             let mut saved = None;
             // Sealing freezes the control state, and returns what a ring member must save beside its items.
             control.call(|control, now, _| saved = control.seal(now));
@@ -109,6 +111,10 @@ impl Process {
         let Some(location) = self.choose_snapshot(config, dir) else { return Ok(true) };
         let restored = location.restore(&self.shared, &self.restore_progress, self.job_runner(signals)).await;
         let is_restored = restored.map_err(|error| format!("cannot start a thread: {error}"))?;
+
+        if is_restored {
+            saved_notes::restore(&self.shared, self.clock.now().cluster, &location).await;
+        }
 
         // The disks are marked as in use by now, so the next start would trust neither them nor the snapshot.
         if !is_restored && let Some(disks) = &self.context.disks {

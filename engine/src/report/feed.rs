@@ -8,6 +8,7 @@ use memring_protocol::ring::RingConfig;
 use memring_protocol::text::{ErrorReply, Response};
 
 use super::discovery::{client_address, config_text};
+use crate::state::feed::flush_notes;
 use crate::state::{Shared, Topology, Transport};
 
 /// Subscribes to the feed and reads a page, or returns the refusal. `is_tls` chooses the members' ports.
@@ -63,7 +64,10 @@ pub(crate) fn feed_notes(shared: &Shared, now: UnixMillis) -> Response {
     let topology = shared.topology();
     let Some(layout) = topology.layout() else { return Response::ServerError(shared.no_ring_text()) };
 
-    let notes = Notes { ring: layout.config.ring_id, now: Position::at(now.0), list: shared.feed.notes() };
+    let mut list = shared.feed.notes();
+    list.extend(flush_notes(&shared.store, now));
+
+    let notes = Notes { ring: layout.config.ring_id, now: Position::at(now.0), list };
     config_text("feed", &notes.to_text())
 }
 

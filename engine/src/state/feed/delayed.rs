@@ -32,7 +32,11 @@ impl DelayedFlushes {
         Self(ahead)
     }
 
-    pub(super) fn into_due(self, now: UnixMillis) -> impl Iterator<Item = FlushNotice> {
-        self.0.into_iter().filter(move |(at, _)| *at <= now).map(|(_, notice)| notice)
+    pub(super) fn iter(&self) -> impl Iterator<Item = &(UnixMillis, FlushNotice)> {
+        self.0.iter()
+    }
+
+    pub(super) fn take_due(&mut self, now: UnixMillis) -> Vec<FlushNotice> {
+        self.0.extract_if(.., |(at, _)| *at <= now).map(|(_, notice)| notice).collect()
     }
 }

@@ -9,11 +9,15 @@
 //! | `history` | who has been a member |
 //! | `notes` | the progress of mirrors |
 //! | `delayed` | flushes that are not due yet |
+//! | `flushes` | past and pending flushes, as notes |
+//! | `saved` | the notes as a file |
 
 mod delayed;
+mod flushes;
 mod history;
 mod log;
 mod notes;
+mod saved;
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;
@@ -27,6 +31,7 @@ use memring_protocol::version::Stamp;
 use parking_lot::Mutex;
 
 use self::delayed::DelayedFlushes;
+pub(crate) use self::flushes::flush_notes;
 use self::history::MemberHistory;
 pub(crate) use self::log::Record;
 use self::log::{Excerpt, Log};
@@ -120,6 +125,13 @@ impl Feed {
         self.append(now, &Record { stamp: notice.stamp, amount: notice.over_s, ..record }, notice.is_from_client);
     }
 
+    fn log_due_flushes(&self, now: UnixMillis) {
+        let due = self.state.lock().delayed.take_due(now);
+        for notice in due {
+            self.log_flush(now, &notice);
+        }
+    }
+
     fn append(&self, now: UnixMillis, record: &Record<'_>, is_for_all_topics: bool) {
         let now = Position::at(now.0);
         let mut state = self.state.lock();
@@ -139,6 +151,9 @@ impl Feed {
         config: &RingConfig,
         request: &PageRequest,
     ) -> (Excerpt, Option<Members>) {
+        // The page claims to be complete up to now, although the control thread may be late.
+        self.log_due_flushes(now);
+
         let now = Position::at(now.0);
         let mut state = self.state.lock();
         self.subscribe(&mut state, request.topic, now.plus(SUBSCRIBED_FOR));
@@ -242,11 +257,9 @@ impl Shared {
             return;
         }
 
+        self.feed.log_due_flushes(now);
         let ahead = DelayedFlushes::of(&self.store, now);
-        let before = std::mem::replace(&mut self.feed.state.lock().delayed, ahead);
-        for notice in before.into_due(now) {
-            self.feed.log_flush(now, &notice);
-        }
+        self.feed.state.lock().delayed = ahead;
     }
 }
 

@@ -9,7 +9,7 @@ use memring_protocol::feed::{NOTE_BYTES_MAX, Note, Position};
 const NOTES_MAX: usize = 64;
 
 /// How long a note outlasts its mirror.
-const KEPT_FOR: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+pub(super) const KEPT_FOR: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 #[derive(Default)]
 pub(super) struct NoteTable(BTreeMap<String, Note>);
