@@ -8,6 +8,7 @@ pub use memring_protocol::ring::{Epoch, RingId};
 
 use bytes::Bytes;
 use memring_protocol::feed::MIRROR_FLAG;
+use memring_protocol::level::Level;
 use memring_protocol::text::is_sendable_line;
 
 use crate::connection::Connection;
@@ -50,11 +51,21 @@ impl Connection {
 impl Pipeline {
     /// Like [`Pipeline::peek`], but at quorum, and it takes no lease.
     pub fn mirror_get(&mut self, key: &[u8]) -> Result<(), Error> {
+        self.mirror_read(key, Level::Quorum, MetaCommand::Item)
+    }
+
+    /// Like [`Pipeline::mirror_get`], at any level. A stale item and the placeholder of a lease are answered with
+    /// [`Answer::Exists`].
+    pub fn mirror_get_at(&mut self, key: &[u8], level: Level) -> Result<(), Error> {
+        self.mirror_read(key, level, MetaCommand::MirroredItem)
+    }
+
+    fn mirror_read(&mut self, key: &[u8], level: Level, command: MetaCommand) -> Result<(), Error> {
         let mut line = b"mg ".to_vec();
         let encoding = if put_key(key, false, &mut line)? { 'b' } else { 'k' };
 
-        let flags = format!(" {encoding} v f t u Lquorum P{MIRROR_FLAG}\r\n");
-        self.push(&[&line, flags.as_bytes()], AnswerForm::Meta(MetaCommand::Item));
+        let flags = format!(" {encoding} v f t u L{level} P{MIRROR_FLAG}\r\n");
+        self.push(&[&line, flags.as_bytes()], AnswerForm::Meta(command));
         Ok(())
     }
 

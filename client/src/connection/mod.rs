@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use memring_protocol::text::{ReplyStep, parse_reply};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream};
 use tokio::net::{TcpStream, ToSocketAddrs, lookup_host};
 use tokio::time::timeout;
 
@@ -129,6 +129,11 @@ impl Connection {
         Ok(Self::new(stream, Protocol::Binary, server.to_owned(), limits))
     }
 
+    /// Uses the text protocol with a server in this process, such as a simulated one. `server` is its name in errors.
+    pub fn in_memory(stream: DuplexStream, server: &str, limits: Limits) -> Self {
+        Self::new(Stream::Memory(stream), Protocol::Text, server.to_owned(), limits)
+    }
+
     fn new(stream: Stream, protocol: Protocol, server: String, limits: Limits) -> Self {
         Self { stream, server, protocol, received: BytesMut::new(), limits, in_step: true, requests: Pipeline::new() }
     }
@@ -181,6 +186,7 @@ impl Connection {
         let answers = match &mut self.stream {
             Stream::Tcp(stream) => exchange(stream.split(), pipeline, received, limits).await,
             Stream::Tls(stream) => exchange(tokio::io::split(stream), pipeline, received, limits).await,
+            Stream::Memory(stream) => exchange(tokio::io::split(stream), pipeline, received, limits).await,
             #[cfg(unix)]
             Stream::Unix(stream) => exchange(stream.split(), pipeline, received, limits).await,
         };

@@ -74,6 +74,7 @@ impl From<Stream> for Socket {
     fn from(stream: Stream) -> Self {
         match stream {
             Stream::Tcp(stream) => Self::Tcp(stream),
+            Stream::Memory(_) => unreachable!("a link opens its stream by an address"),
             Stream::Tls(stream) => {
                 let (stream, session) = stream.into_parts();
                 Self::Tls(Box::new(TlsSocket { stream, session }))

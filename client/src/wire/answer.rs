@@ -186,6 +186,8 @@ pub(crate) enum MetaCommand {
     Get,
     /// `mg` for the value, flags and TTL of an item.
     Item,
+    /// Like `Item`, but a stale item or a placeholder differs from a miss.
+    MirroredItem,
     /// `mg` that only checks whether the item exists.
     Exists,
     /// `mg` without a value; answers like touch.
@@ -207,7 +209,10 @@ impl MetaCommand {
             (Self::Get, MetaCode::Miss) => Answer::Values(Vec::new()),
             (Self::Lease, MetaCode::Value(_)) => Answer::Leased(leased(flags, value)?),
             (Self::Item, MetaCode::Value(_)) => Answer::Item(peeked(flags, value)?),
-            (Self::Item, MetaCode::Miss) => Answer::Item(None),
+            (Self::MirroredItem, MetaCode::Value(_)) => {
+                peeked(flags, value)?.map_or(Answer::Exists, |item| Answer::Item(Some(item)))
+            }
+            (Self::Item | Self::MirroredItem, MetaCode::Miss) => Answer::Item(None),
             (Self::Touch, MetaCode::Done) => Answer::Touched,
             (Self::Exists, MetaCode::Done) => Answer::Exists,
             (Self::Touch | Self::Exists, MetaCode::Miss) => Answer::NotFound,
