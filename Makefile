@@ -71,7 +71,7 @@ clean: ## remove what was built and installed here
 ##@ Simulator
 
 sim: ## simulated clusters, SEEDS of them; SIM_SEED=N replays one, and SIM_FROM=N starts there
-	SIM_SEEDS=$(SEEDS) $(CARGO) test --locked --test cluster -- sim:: connection_order:: scenarios:: rules:: reconfiguration:: removals:: --include-ignored --nocapture
+	SIM_SEEDS=$(SEEDS) $(CARGO) test --locked --test cluster -- sim:: connection_order:: scenarios:: rules:: reconfiguration:: removals:: mirror:: --include-ignored --nocapture
 
 sim-events: ## six and thirty simulated nodes killed, stopped, rolled, scaled and lost, mixed with faults: SEEDS of each
 	SIM_EVENTS=$(SEEDS) $(CARGO) test --locked --test cluster -- events:: --include-ignored --skip hundred --nocapture

@@ -942,6 +942,29 @@ mutant memory_file_ignored cli:memcached/removing_the_memory daemon/src/run/memo
   'self.snapshot.discard();' \
   ''
 
+# A mirror that is caught up has all changes. The last two break the rule that it flushes only after a loss.
+mutant mirror_unmet_read_is_absent mirror/caught_up mirror/src/values.rs \
+  'found.contains(&Found::Absent) && self.has_unmet_reads().await?' \
+  'false'
+mutant mirror_ignores_gap mirror/caught_up mirror/src/state/coverage.rs \
+  'has_gap |= is_lost;' \
+  ''
+mutant mirror_ignores_emptied_target mirror/caught_up mirror/src/state/sides.rs \
+  'if is_emptied {' \
+  'if false && is_emptied {'
+mutant mirror_stays_with_old_ring mirror/caught_up mirror/src/monitor.rs \
+  'side.cluster(mirror).probe().await' \
+  'None::<Notes>'
+mutant mirror_forgets_other_prefixes mirror/caught_up mirror/src/state/checkpoint.rs \
+  'has_same_sides && other.mode == self.mode' \
+  'has_same_sides && other.prefixes == self.prefixes'
+mutant mirror_gives_up_early mirror/caught_up mirror/src/state/coverage.rs \
+  'now.since(since) >= LOST_AFTER' \
+  'now.since(since) >= LOST_AFTER / 6'
+mutant mirror_takes_stop_for_crash mirror/caught_up mirror/src/state/coverage.rs \
+  'if page.is_last { Phase::Stopped } else { Phase::Running }' \
+  'Phase::Running'
+
 # A ring waits for a zone.
 mutant awaited_zone_removed zones/a_ring_waits engine/src/cluster/ring/state.rs \
   'self.own.waits_for_zone && !ring.absent.is_empty()' \

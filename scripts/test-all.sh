@@ -66,6 +66,7 @@ run_part() {
     sim)
       simulate "100 simulated clusters" SIM_SEEDS=100 --test cluster -- sim:: removals:: --include-ignored
       simulate "replaced nodes and other numbers of copies" SIM_SEEDS=50 --test cluster -- reconfiguration:: --include-ignored
+      simulate "mirrors between simulated clusters" SIM_SEEDS=100 --test cluster -- mirror::
       simulate "long simulations" RUST_TEST_THREADS=1 --tests -- for_long --ignored
       ;;
     sim-events)
@@ -125,7 +126,7 @@ run_part_with_binary() {
       ;;
     mirror)
       install_prerequisites
-      step "mirrors between two regions" python3 -uB tests/mirror "$MEMRING_BIN" beside-source beside-target move
+      step "mirrors between two regions" python3 -uB tests/mirror "$MEMRING_BIN" beside-source beside-target move move-loki
       ;;
     mirror-bench)
       install_prerequisites

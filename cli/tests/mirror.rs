@@ -1,13 +1,16 @@
 //! `memring mirror` between real nodes on loopback. tests/mirror has the faults of whole clusters.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
 use memring_launcher::http_get;
 use tempfile::NamedTempFile;
 
+use crate::older_release::older_node;
 use crate::real::{
-    Node, Process, capture, eventually, lone_node, memring, nobody, node_pair, send_and_quit, signal, start_node,
+    MEMRING, Node, Process, capture, eventually, lone_node, memring, nobody, node_pair, send_and_quit, signal,
+    start_node,
 };
 
 struct Mirror {
@@ -24,8 +27,13 @@ fn command(from: &Node, to: &Node, options: &str) -> Command {
 impl Mirror {
     /// Starts a mirror, and waits until it has printed `awaited`.
     fn start(from: &Node, to: &Node, options: &str, awaited: &str) -> Self {
+        Self::run(&mut command(from, to, options), awaited)
+    }
+
+    fn run(command: &mut Command, awaited: &str) -> Self {
         let output = NamedTempFile::new().expect("a file");
-        let process = Process::start(command(from, to, options).stdout(output.reopen().expect("opened")));
+        let file = output.reopen().expect("opened");
+        let process = Process::start(command.stderr(file.try_clone().expect("cloned")).stdout(file));
 
         let mirror = Self { process, output };
         mirror.wait_for(awaited);
@@ -46,6 +54,28 @@ impl Mirror {
         assert!(self.process.0.wait().expect("it exits").success(), "{}", self.output());
         self.output()
     }
+
+    /// Stops it, and expects it to fail for this reason.
+    fn fail(mut self, reason: &str) {
+        self.process.interrupt();
+        let code = self.process.0.wait().expect("it exits").code();
+
+        let output = self.output();
+        assert!(code == Some(1) && output.lines().last().is_some_and(|line| line.contains(reason)), "{output}");
+    }
+}
+
+/// A single node that can start again.
+fn saving_node(data_dir: &Path) -> Node {
+    let mut node = Node::memring(MEMRING, "n1");
+    node.add_options(["--threads", "1", "--data-dir", data_dir.to_str().expect("text")]);
+    start(&mut node);
+    node
+}
+
+fn start(node: &mut Node) {
+    node.start().expect("it starts");
+    node.wait_until(|node| node.get_ok("/startupz").map(drop)).expect("it serves");
 }
 
 fn store(node: &Node, keys: &str) {
@@ -97,12 +127,11 @@ fn a_repeat_removes_what_was_refilled_from_a_lagging_database() {
 fn values_are_copied_and_followed_and_deleted_if_they_do_not_fit() {
     let [a, b] = [start_node(&["-I", "100k"]), lone_node()];
     store(&a, "kept deleted grows");
-    store(&b, "own");
     send_and_quit(&a, "ms counter 1 F7\r\n1\r\nms YSBi 1 b\r\nx\r\n");
     let address = nobody();
     let mirror = Mirror::start(&a, &b, &format!("--mode values --metrics-listen {address}"), "clients can move");
 
-    assert_eq!(present(&b, "kept deleted grows own"), "kept deleted grows own");
+    assert_eq!(present(&b, "kept deleted grows"), "kept deleted grows");
     let metrics = http_get(&address, "/metrics", Duration::from_secs(60)).expect("served");
     assert!(metrics.contains("\nmemring_mirror_sent_keys_total 5\n"), "{metrics}");
 
@@ -111,7 +140,7 @@ fn values_are_copied_and_followed_and_deleted_if_they_do_not_fit() {
         &a,
         &format!("delete deleted\r\nincr counter 1\r\ntouch counter 990\r\nms grows 50000\r\n{large}\r\n"),
     );
-    mirror.finish();
+    mirror.fail("Give it the -I of the source");
 
     assert_eq!(present(&b, "kept deleted grows"), "kept");
     let answers = send_and_quit(&b, "mg counter v f t\r\nmg YSBi b v\r\n");
@@ -153,7 +182,7 @@ fn without_a_prefix_a_gap_is_reported_until_it_is_acknowledged() {
 }
 
 #[test]
-#[ignore = "slow: waits until a node is given up"]
+#[ignore = "slow: forms two rings, and restarts a node"]
 fn at_level_one_a_planned_stop_is_no_gap_and_a_crash_is_one() {
     for (name, remaining) in [("TERM", "p:1"), ("KILL", "")] {
         let [first, mut second] = node_pair(["a", "b"]);
@@ -163,6 +192,11 @@ fn at_level_one_a_planned_stop_is_no_gap_and_a_crash_is_one() {
 
         signal(name, second.pid());
         second.wait_exit().expect("it exits");
+        if name == "KILL" {
+            second = start_node(&["--replicas", "2", "--name", "b", "--join", &first.peers]);
+            eventually("it has its share", || second.is_synced().then_some(()));
+        }
+
         let output = mirror.finish();
         assert_eq!(present(&target, "p:1"), remaining, "{output}");
     }
@@ -179,6 +213,7 @@ fn mistakes_are_refused_with_their_reason() {
         (&a, &b, "--mode values --repeat-after 1s", 2, "only --mode deletes"),
         (&a, &b, "--mode deletes --repeat-after 1h", 2, "at most 300 s"),
         (&a, &b, "--mode deletes --prefix=", 2, "1 to 250 bytes"),
+        (&a, &b, "--mode deletes --verify", 2, "only --mode values"),
         (&closed, &b, "--mode deletes", 1, "runs with -W or -X"),
     ] {
         let (status, _, error) = capture(&mut command(from, to, options));
@@ -208,4 +243,135 @@ fn each_side_has_its_own_tls_and_login() {
 
     Mirror::start(&a, &b, &format!("{source_only} {}", to.replace("--", "--to-")), "caught up").finish();
     assert_eq!(capture(memring(&["get", "key", "--server", &b.address]).args(to.split(' '))).1.trim(), "value");
+}
+
+#[test]
+fn a_move_waits_for_an_empty_target_and_copies_again_when_it_is_emptied() {
+    const OPTIONS: &str = "--mode values --prefix p:";
+    let [a, b] = [lone_node(), lone_node()];
+    store(&a, "p:1 q:1");
+    store(&b, "p:older other");
+    Mirror::start(&a, &b, OPTIONS, "clients must wait").fail("items from before");
+
+    send_and_quit(&b, "flush_prefix p:\r\n");
+    Mirror::start(&a, &b, OPTIONS, "clients can move").finish();
+    Mirror::start(&a, &b, &format!("{OPTIONS} --prefix q:"), "clients can move").finish();
+    assert_eq!(present(&b, "p:1 q:1 p:older other"), "p:1 q:1 other");
+    assert!(send_and_quit(&b, "stats\r\n").contains("STAT cmd_flush 1\r"));
+}
+
+#[test]
+fn a_pending_flush_fails_a_move_and_a_skipped_item_does_not() {
+    let [a, b] = [lone_node(), lone_node()];
+    store(&a, "stale");
+    send_and_quit(&a, "md stale I\r\n");
+    let output = Mirror::start(&a, &b, "--mode values", "clients can move").finish();
+    assert!(output.contains("values that were not copied: 1\n"), "{output}");
+
+    let mirror = Mirror::start(&a, &b, "--mode values", "resumed");
+    send_and_quit(&a, "flush_all 900\r\n");
+    mirror.fail("flush is pending");
+}
+
+#[test]
+fn an_added_prefix_keeps_the_progress_and_a_touch_into_the_past_deletes() {
+    let [a, b] = [lone_node(), lone_node()];
+    store(&b, "p:1 p:2 p:3 p:4");
+    drop(Mirror::start(&a, &b, "--mode deletes --prefix p:", "started"));
+
+    send_and_quit(&a, "delete p:1\r\ngat -1 p:2\r\nmg p:3 T-1\r\n");
+    Mirror::start(&a, &b, "--mode deletes --prefix p: --prefix q:", "resumed").finish();
+    assert_eq!(present(&b, "p:1 p:2 p:3 p:4"), "p:4");
+}
+
+#[test]
+#[ignore = "slow: restarts both sides twice"]
+fn warm_restarts_keep_the_checkpoint_and_a_damaged_one_is_a_gap() {
+    const OPTIONS: &str = "--mode deletes --prefix p:";
+    let folders = [(); 2].map(|()| tempfile::tempdir().expect("a folder"));
+    let mut nodes = folders.each_ref().map(|folder| saving_node(folder.path()));
+    Mirror::start(&nodes[0], &nodes[1], OPTIONS, "started").finish();
+
+    for field in ["applied", "damaged"] {
+        store(&nodes[1], "p:1 other");
+        for (node, folder) in nodes.iter_mut().zip(&folders) {
+            node.stop().expect("it stops");
+            let path = folder.path().join("items.snapshot.notes");
+            std::fs::write(&path, std::fs::read_to_string(&path).expect("saved").replace("applied", field))
+                .expect("written");
+            start(node);
+        }
+
+        Mirror::start(&nodes[0], &nodes[1], OPTIONS, "gap healed").finish();
+        assert_eq!(present(&nodes[1], "p:1 other"), "other");
+    }
+}
+
+#[test]
+#[ignore = "slow: waits for the next attempt"]
+fn a_waiting_mirror_reads_a_new_password_and_chooses_an_administrator() {
+    const USERS: &str = "web:secret:role=read-write\nops:new\n";
+    let [users, own] = [USERS, "ops:old\n"].map(|text| {
+        let file = NamedTempFile::new().expect("a file");
+        std::fs::write(&file, text).expect("written");
+        file
+    });
+    let [a, b] = [lone_node(), start_node(&["--auth-file", &users.path().display().to_string()])];
+
+    let address = nobody();
+    let options =
+        format!("--mode deletes --wait --metrics-listen {address} --to-password-file {}", own.path().display());
+    let mirror = Mirror::start(&a, &b, &options, "waiting to start");
+    let metrics = http_get(&address, "/metrics", Duration::from_secs(60)).expect("served");
+    assert!(metrics.contains("\nmemring_mirror_caught_up 0\n"), "{metrics}");
+
+    std::fs::write(&own, USERS).expect("written");
+    mirror.wait_for("caught up");
+}
+
+#[test]
+#[ignore = "slow: differences are compared again after five seconds"]
+fn verify_counts_each_kind_of_difference() {
+    let [a, b] = [lone_node(), lone_node()];
+    let verify = || capture(&mut command(&a, &b, "--mode values --prefix p: --verify"));
+    store(&a, "p:equal p:value p:flags p:ttl p:missing other");
+    store(&b, "p:equal p:value p:flags p:ttl p:missing");
+    assert_eq!(verify().0, Some(0));
+
+    send_and_quit(&b, "ms p:value 3\r\nnew\r\nms p:flags 3 F1\r\nold\r\ntouch p:ttl 900\r\ndelete p:missing\r\n");
+    store(&b, "p:extra");
+    let (code, output, _) = verify();
+    assert_eq!(output, "1 equal, 3 different, 1 only in the source, 1 only in the target, 0 unreadable, 0 skipped\n");
+    assert_eq!(code, Some(1));
+}
+
+#[test]
+#[ignore = "needs OLDER_BIN: make upgrade"]
+fn an_older_release_shares_the_checkpoint_and_opens_the_snapshot() {
+    let older = || Command::new(std::env::var_os("OLDER_BIN").expect("it names an earlier release"));
+    if capture(older().args(["help", "mirror"])).0 != Some(0) {
+        return;
+    }
+
+    let folder = tempfile::tempdir().expect("a folder");
+    let [mut a, mut b] = [older_node("n1", &[], &[]), saving_node(folder.path())];
+    a.wait_until(|node| node.get_ok("/startupz").map(drop)).expect("it serves");
+    store(&a, "v:1 v:2 v:3");
+    store(&b, "d:1 d:2 d:3");
+
+    for (mode, prefix) in [("deletes", "d:"), ("values", "v:")] {
+        let options = format!("--mode {mode} --prefix {prefix}");
+        let run_older = |awaited| Mirror::run(older().args(command(&a, &b, &options).get_args()), awaited).finish();
+
+        run_older("caught up");
+        send_and_quit(&a, &format!("delete {prefix}1\r\n"));
+        assert!(!Mirror::start(&a, &b, &options, "resumed").finish().contains("gap"));
+        send_and_quit(&a, &format!("delete {prefix}2\r\n"));
+        assert!(!run_older("resumed").contains("gap"));
+    }
+
+    b.stop().expect("it stops");
+    let mut b = older_node("n1", &[], &["--data-dir", folder.path().to_str().expect("text")]);
+    b.wait_until(|node| node.get_ok("/startupz").map(drop)).expect("it serves");
+    assert_eq!(present(&b, "d:1 d:2 d:3 v:1 v:2 v:3"), "d:3 v:3");
 }

@@ -25,6 +25,7 @@ PARTS: dict[str, Callable[[Setup], None]] = {
     "beside-source": lambda setup: Faults(setup, setup.network.a).run(),
     "beside-target": lambda setup: Faults(setup, setup.network.b).run(),
     "move": move.run,
+    "move-loki": move.run_loki,
     "lag-deletes": lambda setup: bench.lag(setup, "deletes"),
     "lag-values": lambda setup: bench.lag(setup, "values"),
     "cost": bench.cost,

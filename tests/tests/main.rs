@@ -22,6 +22,7 @@ mod invalidations;
 mod large_partitions;
 mod levels;
 mod merged_writes;
+mod mirror;
 mod node_lists;
 mod overload;
 mod own_writes;

@@ -122,12 +122,6 @@ impl Servers {
         Ok(Self { tls: tls.map_err(|error| Failure::Usage(error.to_string()))?, ..self })
     }
 
-    /// Adds a node of the same cluster, which is tried first.
-    pub(crate) fn preferring(&self, server: &str) -> Self {
-        let others = self.all.iter().filter(|other| *other != server).cloned();
-        Self { all: std::iter::once(server.to_owned()).chain(others).collect(), ..self.clone() }
-    }
-
     /// Returns the addresses of the servers, including their ports.
     pub(crate) fn all(&self) -> &[String] {
         &self.all
@@ -251,6 +245,21 @@ pub(crate) fn trimmed_arg<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a
 
 /// Builds a login from the values of `--user` and `--password-file`. `flag_prefix` is used in error messages.
 pub(crate) fn login(flag_prefix: &str, user: Option<&str>, file: Option<&str>) -> Result<Option<Login>, Failure> {
+    read_login(flag_prefix, user, file, |contents| contents)
+}
+
+/// Like [`login`], but without a user it prefers the file's first administrator.
+pub(crate) fn admin_login(flag_prefix: &str, user: Option<&str>, file: Option<&str>) -> Result<Option<Login>, Failure> {
+    read_login(flag_prefix, user, file, |contents| first_admin(contents).filter(|_| user.is_none()).unwrap_or(contents))
+}
+
+/// `choose` returns the part of the file that has the account.
+fn read_login(
+    flag_prefix: &str,
+    user: Option<&str>,
+    file: Option<&str>,
+    choose: impl Fn(&str) -> &str,
+) -> Result<Option<Login>, Failure> {
     let Some(file) = file else {
         return match user {
             Some(user) => {
@@ -268,8 +277,14 @@ pub(crate) fn login(flag_prefix: &str, user: Option<&str>, file: Option<&str>) -
         return Err(invalid("too large for a password file"));
     }
     let contents = fs::read_to_string(file).map_err(|error| invalid(&error.to_string()))?;
-    let (user, password) = account(user, &contents).map_err(invalid)?;
+    let (user, password) = account(user, choose(&contents)).map_err(invalid)?;
     Login::new(user, password).map(Some).map_err(|error| invalid(&error.to_string()))
+}
+
+/// Returns the first line of an `--auth-file` that allows all commands on all keys.
+fn first_admin(contents: &str) -> Option<&str> {
+    let is_admin = |line: &str| matches!(&line[without_role(line).len()..], "" | ":role=admin");
+    contents.lines().find(|line| account(None, line).is_ok() && is_admin(line))
 }
 
 /// Extracts user and password from a file that holds either a single password or `--auth-file` lines. Without a user,

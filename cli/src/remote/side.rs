@@ -3,6 +3,7 @@
 //! They have no environment variables, because those apply to `--server`.
 
 use clap::{Arg, ArgAction, ArgMatches};
+use memring_client::Login;
 
 use crate::output::outcome::Failure;
 use crate::remote::servers::{self, Servers, trimmed_arg};
@@ -65,6 +66,15 @@ impl Side {
                 format!("Name in the certificates of {servers}, if it is not the one there"),
             ),
         ]
+    }
+
+    pub(crate) fn password_path<'a>(&self, matches: &'a ArgMatches) -> Option<&'a str> {
+        trimmed_arg(matches, self.password_file)
+    }
+
+    /// See [`servers::admin_login`].
+    pub(crate) fn admin_login(&self, matches: &ArgMatches) -> Result<Option<Login>, Failure> {
+        servers::admin_login(self.tls.flag_prefix, trimmed_arg(matches, self.user), self.password_path(matches))
     }
 
     /// Returns the side's servers, if its flag is given.

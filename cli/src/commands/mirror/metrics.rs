@@ -9,18 +9,18 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
+use memring_mirror::Status;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
-
-use super::context::{Mirror, RETRY_AFTER};
-use super::state::Status;
 
 /// Further clients wait. Each connection serves one request, within the timeout.
 const CONNECTIONS_MAX: usize = 16;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn run(mirror: &Rc<Mirror>, listener: Option<TcpListener>) -> Infallible {
+const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(200);
+
+pub(super) async fn run(status: Rc<dyn Fn() -> Status>, listener: Option<&TcpListener>) -> Infallible {
     let Some(listener) = listener else { return std::future::pending().await };
 
     let mut connections = JoinSet::new();
@@ -30,17 +30,17 @@ pub(super) async fn run(mirror: &Rc<Mirror>, listener: Option<TcpListener>) -> I
         }
 
         match listener.accept().await {
-            Ok((stream, _)) => drop(connections.spawn_local(serve(Rc::clone(mirror), stream))),
-            Err(_) => sleep(RETRY_AFTER).await,
+            Ok((stream, _)) => drop(connections.spawn_local(serve(Rc::clone(&status), stream))),
+            Err(_) => sleep(ACCEPT_AGAIN_AFTER).await,
         }
     }
 }
 
-async fn serve(mirror: Rc<Mirror>, stream: TcpStream) {
+async fn serve(status: Rc<dyn Fn() -> Status>, stream: TcpStream) {
     let answer = |request: Request<_>| {
         let response = Response::builder().header(CONTENT_TYPE, "text/plain; version=0.0.4");
         std::future::ready(match request.uri().path() {
-            "/metrics" => response.body(text(&mirror.state.borrow_mut().status(mirror.now()))),
+            "/metrics" => response.body(text(&status())),
             _ => response.status(StatusCode::NOT_FOUND).body("a mirror serves only /metrics\n".to_owned()),
         })
     };
@@ -51,16 +51,17 @@ async fn serve(mirror: Rc<Mirror>, stream: TcpStream) {
 }
 
 fn text(status: &Status) -> String {
-    let Status { lag, backlog, has_open_gap, is_caught_up, totals, .. } = *status;
+    let Status { lag, backlog, is_caught_up, totals, .. } = *status;
     let metrics = [
         ("lag_seconds", "The target has all changes that are older than this.", lag.as_secs_f64()),
         ("backlog_changes", "Changes that wait in the mirror and in the longest log of a node.", backlog as f64),
         ("caught_up", "1 if the copy is complete, the lag is small, and no gap is open.", is_caught_up.into()),
-        ("gap_open", "1 while a gap is neither healed nor acknowledged.", has_open_gap.into()),
+        ("gap_open", "1 while a gap is neither healed nor acknowledged.", status.has_open_gap().into()),
         ("gaps_total", "Times that the target may have missed changes.", totals.gaps as f64),
         ("healed_gaps_total", "Flushes of the target after a gap.", totals.healed_gaps as f64),
         ("sent_keys_total", "Keys that were stored, deleted or invalidated in the target.", totals.sent as f64),
         ("dropped_values_total", "Values that were deleted because they could not be copied.", totals.dropped as f64),
+        ("early_repeats_total", "Repeats that were sent early for lack of memory.", totals.early_repeats as f64),
     ];
 
     let families = metrics.map(|(name, help, value)| {

@@ -1,22 +1,9 @@
-//! `memring mirror`: follows the feed of one cluster, the *source*, and changes another, the *target*.
-//!
-//! ```text
-//! reader ── pages ──► state/ ── batches ──► sender ◄── values
-//! copier ── keys ───►   └────── status ───► display, metrics
-//! ```
-//!
-//! `state/` makes the decisions, and the other files do the I/O. This file starts and stops them, and saves checkpoints.
+//! `memring mirror`: the options, signals, output and metrics around the crate `memring-mirror`.
 
-mod cluster;
-mod context;
-mod copier;
+mod connector;
 mod display;
 mod metrics;
 mod options;
-mod reader;
-mod sender;
-mod state;
-mod values;
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -24,104 +11,110 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use clap::ArgMatches;
-use memring_client::Token;
-use memring_client::feed::{FeedRequest, Notes, Position};
+use memring_mirror::{Comparison, Mirror, MirrorError, Setup, Status};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::LocalSet;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use self::cluster::{Cluster, Link};
-use self::context::Mirror;
+use self::connector::SideConnector;
+use self::display::Display;
 pub(crate) use self::options::command;
-use self::state::{Checkpoint, MirrorState, Policy};
 use crate::args::copy::rate_of;
+use crate::items::rate_limit::RateLimiter;
 use crate::output::outcome::{self, Failure};
 use crate::output::print;
 use crate::remote::side::{FROM, TO};
 
-const SAVE_EVERY: Duration = Duration::from_secs(1);
+/// The pause between the attempts of `--wait`.
+const START_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
-/// How long a stopping mirror sends changes, and then saves. Kubernetes allows 30 seconds for both.
-const FINISH_TIMEOUT: Duration = Duration::from_secs(20);
-const LAST_SAVE_TIMEOUT: Duration = Duration::from_secs(3);
-
-const FINISH_POLL: Duration = Duration::from_millis(10);
+impl From<MirrorError> for Failure {
+    fn from(error: MirrorError) -> Self {
+        match error {
+            MirrorError::Direction(why) => Self::Usage(why),
+            MirrorError::Failed(why) => Self::Failed(why),
+        }
+    }
+}
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
-    outcome::block_on(LocalSet::new().run_until(start(matches)))
+    outcome::block_on(LocalSet::new().run_until(dispatch(matches)))
 }
 
-async fn start(matches: &ArgMatches) -> Result<ExitCode, Failure> {
+async fn dispatch(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let policy = options::policy_of(matches)?;
-    let source = Cluster::new(FROM.servers(matches)?.expect("--from is required"))?;
-    let target = Cluster::new(TO.servers(matches)?.expect("--to is required"))?;
-
-    let source_notes = Link::default().notes(&source, &FeedRequest::Notes).await?;
-    let target_notes = Link::default().notes(&target, &FeedRequest::Notes).await?;
-    let mut own = Checkpoint {
-        from_ring: source_notes.ring.0,
-        to_ring: target_notes.ring.0,
-        started_ms: source_notes.now.since(Position(0)).as_millis() as u64,
-        ..identity(&source, &target, &policy)
+    let display = Rc::new(Display::new(policy.clone()));
+    let warnings = Rc::clone(&display);
+    let setup = Setup {
+        source: Rc::new(SideConnector::new(&FROM, matches)?),
+        target: Rc::new(SideConnector::new(&TO, matches)?),
+        policy,
+        warn: Rc::new(move |line| warnings.warn(line)),
     };
 
-    let last = own.find_last([&source_notes, &target_notes]);
+    let mut limiter = RateLimiter::new(rate_of(matches));
+    let pace = async |items, bytes| limiter.wait(items, bytes).await;
+
     if matches.get_flag("acknowledge-gap") {
-        return acknowledge(last, [&source, &target]).await;
+        memring_mirror::acknowledge_gap(&setup).await?;
+        print("gap acknowledged\n");
+    } else if matches.get_flag("verify") {
+        report_comparison(memring_mirror::verify(&setup, pace).await?)?;
+    } else {
+        follow(matches, &setup, &display, pace).await?;
     }
-    own.find_upstream(&source_notes);
-    check_direction(&own)?;
+    Ok(ExitCode::SUCCESS)
+}
 
+async fn follow(
+    matches: &ArgMatches,
+    setup: &Setup,
+    display: &Display,
+    pace: impl AsyncFnMut(usize, u64),
+) -> Result<(), Failure> {
     let listener = listen(matches.get_one("metrics-listen").copied()).await?;
-    let source_now = reader::subscribe(&source, &policy, last.is_none()).await?;
-    let state = MirrorState::new(policy.clone(), own, last.as_ref(), source_now);
-    let mirror = Rc::new(Mirror::new(source, target, policy, state));
-    save_in_both(&mirror).await?;
+    let mut signals = Signals::new().map_err(|error| format!("cannot handle signals: {error}"))?;
 
-    let signals = Signals::new().map_err(|error| format!("cannot handle signals: {error}"))?;
-    let verb = if last.is_some() { "resumed" } else { "started" };
-    let what = format!("{} of {}", mirror.policy.topic.name(), display::scope(&mirror.policy));
-    mirror.say(&format!("{verb}: mirroring the {what} from {} to {}", mirror.source.name(), mirror.target.name()));
+    // The lag of a mirror that cannot start rises too, so that the alert fires.
+    let began = Instant::now();
+    let waiting = move || Status { lag: began.elapsed(), ..Status::default() };
+    let waits = matches.get_flag("wait");
+    let mirror = tokio::select! {
+        started = start(setup, waits) => started?,
+        () = signals.next() => return Err("stopped before it had started".to_owned().into()),
+        never = metrics::run(Rc::new(waiting), listener.as_ref().filter(|_| waits)) => match never {},
+    };
+    display.report_start(setup, mirror.has_resumed());
 
-    let result = follow(&mirror, rate_of(matches), listener, signals).await;
-    mirror.progress.borrow_mut().end();
-
-    // The target may have been flushed since the display's last update.
-    let status = mirror.state.borrow_mut().status(mirror.now());
-    display::report_events(&mirror, status);
+    let observed = Rc::clone(&mirror);
+    let result = tokio::select! {
+        result = mirror.follow(pace, async || signals.next().await) => result,
+        never = display.run(&mirror) => match never {},
+        never = metrics::run(Rc::new(move || observed.status()), listener.as_ref()) => match never {},
+    };
+    display.report_end(mirror.status());
 
     result?;
-    finish(&mirror).await
-}
-
-fn identity(source: &Cluster, target: &Cluster, policy: &Policy) -> Checkpoint {
-    let mode = policy.topic.name().to_owned();
-    let options = format!("{} {} {mode} {}", source.name(), target.name(), policy.prefixes.join(" "));
-    Checkpoint { id: Token::of(options.as_bytes()).0, mode, prefixes: policy.prefixes.clone(), ..Checkpoint::default() }
-}
-
-fn check_direction(checkpoint: &Checkpoint) -> Result<(), Failure> {
-    if checkpoint.from_ring == checkpoint.to_ring {
-        return Err(Failure::Usage(format!("--from and --to are the same cluster (ring {:016x})", checkpoint.to_ring)));
-    }
-    if checkpoint.closes_circle() {
-        let why = "the values would go in a circle: they are already mirrored from --to into --from. Stop that mirror, \
-                   or use prefixes that do not overlap";
-        return Err(Failure::Usage(why.to_owned()));
-    }
+    mirror.finish().await?;
+    display.say("stopped: the target has all changes");
     Ok(())
 }
 
-async fn acknowledge(last: Option<Checkpoint>, clusters: [&Cluster; 2]) -> Result<ExitCode, Failure> {
-    let last = last.ok_or_else(|| "no mirror with this --from, --to, --mode and --prefix has run".to_owned())?;
-    let request = last.acknowledgement().ok_or_else(|| "this mirror has no open gap".to_owned())?;
+async fn start(setup: &Setup, waits: bool) -> Result<Rc<Mirror>, MirrorError> {
+    let mut reported = String::new();
+    loop {
+        let why = match Mirror::start(setup).await {
+            Err(MirrorError::Failed(why)) if waits => why,
+            result => return result,
+        };
 
-    for cluster in clusters {
-        Link::default().notes(cluster, &request).await?;
+        if why != reported {
+            (setup.warn)(&format!("waiting to start: {why}"));
+            reported = why;
+        }
+        sleep(START_AGAIN_AFTER).await;
     }
-    print("gap acknowledged\n");
-    Ok(ExitCode::SUCCESS)
 }
 
 async fn listen(address: Option<SocketAddr>) -> Result<Option<TcpListener>, String> {
@@ -129,88 +122,17 @@ async fn listen(address: Option<SocketAddr>) -> Result<Option<TcpListener>, Stri
     TcpListener::bind(address).await.map(Some).map_err(|error| format!("--metrics-listen {address}: {error}"))
 }
 
-/// Runs all tasks until the mirror was told to stop, and has sent what it can.
-async fn follow(
-    mirror: &Rc<Mirror>,
-    rate: u32,
-    listener: Option<TcpListener>,
-    signals: Signals,
-) -> Result<(), Failure> {
-    tokio::select! {
-        () = until_stopped(mirror, signals) => Ok(()),
-        result = keep_saving(mirror, &mirror.source, MirrorState::on_source_notes) => result,
-        result = keep_saving(mirror, &mirror.target, MirrorState::on_target_notes) => result,
-        never = reader::run(mirror) => match never {},
-        never = sender::run(mirror) => match never {},
-        never = copier::run(mirror, rate) => match never {},
-        never = display::run(mirror) => match never {},
-        never = metrics::run(mirror, listener) => match never {},
+fn report_comparison(comparison: Comparison) -> Result<(), String> {
+    let Comparison { equal, different, missing, extra, skipped, unreadable } = comparison;
+    print(&format!(
+        "{equal} equal, {different} different, {missing} only in the source, {extra} only in the target, \
+         {unreadable} unreadable, {skipped} skipped\n"
+    ));
+
+    if !comparison.is_equal() {
+        return Err("the sides differ; to copy again, flush the target while the mirror runs".to_owned());
     }
-}
-
-/// Saves the checkpoint in one cluster, and reads its notes. Ends only if the mirror must not go on.
-async fn keep_saving(
-    mirror: &Mirror,
-    cluster: &Cluster,
-    on_notes: fn(&mut MirrorState, &Notes),
-) -> Result<(), Failure> {
-    let mut link = Link::default();
-    loop {
-        match save(mirror, cluster, &mut link).await {
-            Ok(notes) => on_notes(&mut mirror.state.borrow_mut(), &notes),
-            Err(why) => mirror.warn("cannot save the progress", &why),
-        }
-        check_direction(&mirror.state.borrow().checkpoint)?;
-
-        link.refresh_members(cluster).await;
-        sleep(SAVE_EVERY).await;
-    }
-}
-
-async fn save(mirror: &Mirror, cluster: &Cluster, link: &mut Link) -> Result<Notes, String> {
-    link.open(cluster).await?;
-    let request = mirror.state.borrow_mut().next_checkpoint().to_request();
-    link.notes(cluster, &request).await
-}
-
-async fn save_in_both(mirror: &Mirror) -> Result<(), String> {
-    let save_in = async |cluster| save(mirror, cluster, &mut Link::default()).await;
-    let (in_source, in_target) = tokio::join!(save_in(&mirror.source), save_in(&mirror.target));
-    in_source.and(in_target).map(drop)
-}
-
-async fn until_stopped(mirror: &Mirror, mut signals: Signals) {
-    signals.next().await;
-    mirror.state.borrow_mut().stop(mirror.now());
-
-    let finished = async {
-        while !mirror.state.borrow().has_finished() {
-            sleep(FINISH_POLL).await;
-        }
-    };
-    tokio::select! {
-        _ = timeout(FINISH_TIMEOUT, finished) => {}
-        () = signals.next() => {}
-    }
-}
-
-/// Saves the last checkpoint, and says whether clients can rely on the target.
-async fn finish(mirror: &Mirror) -> Result<ExitCode, Failure> {
-    // If this fails, the next process only repeats a little more.
-    let _ = timeout(LAST_SAVE_TIMEOUT, save_in_both(mirror)).await;
-
-    let status = mirror.state.borrow_mut().status(mirror.now());
-    if status.has_open_gap {
-        return Err(format!("stopped with a gap: {}", display::OPEN_GAP).into());
-    }
-    if status.copy_from.is_some() || !mirror.state.borrow().has_finished() {
-        return Err("stopped before the target had all changes; run the same command again to continue"
-            .to_owned()
-            .into());
-    }
-
-    mirror.say("stopped: the target has all changes");
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 struct Signals {

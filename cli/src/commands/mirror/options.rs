@@ -3,12 +3,13 @@
 use std::net::{AddrParseError, SocketAddr};
 use std::time::Duration;
 
+use clap::builder::FalseyValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use memring_client::feed::Topic;
 use memring_client::with_port_or;
 use memring_daemon::config;
+use memring_mirror::Policy;
 
-use super::state::Policy;
 use crate::args::copy::rate_argument;
 use crate::output::outcome::Failure;
 use crate::remote::side::{FROM, TO};
@@ -44,6 +45,13 @@ pub(crate) fn command() -> Command {
         .arg(option("repeat-after", "TIME", "Send each delete again after this time, such as 10s"))
         .arg(switch("allow-flush-all", "Without --prefix: flush the whole target after a gap"))
         .arg(switch("acknowledge-gap", "Acknowledge the open gap of the mirror with these options, and exit"))
+        .arg(switch("verify", "Compare the items of both sides, and exit with 1 if they differ").conflicts_with("acknowledge-gap"))
+        .arg(
+            switch("wait", "At the start, wait for a side that does not answer yet")
+                .env("MEMRING_MIRROR_WAIT")
+                .hide_env_values(true)
+                .value_parser(FalseyValueParser::new()),
+        )
         .arg(rate_argument().help("Existing items to copy per second; large values count more; 0 means no limit"))
         .arg(option("metrics-listen", "IP[:PORT]", "Serve /metrics here [port 11213]").value_parser(metrics_address))
         .args(FROM.access_arguments())
@@ -52,7 +60,7 @@ pub(crate) fn command() -> Command {
             "The mirror keeps its progress in both clusters, and needs the role admin in each. After an outage that the\n\
              source's feed does not cover, it flushes its prefixes in the target. A first start never flushes.\n\n\
              After Ctrl-C or SIGTERM, it sends the changes up to that moment. The exit code is 0 if the target then has them\n\
-             all. cas, incr, add and leases hold within one cluster only.\n\n\
+             all, and clients can move. cas, incr, add and leases hold within one cluster only.\n\n\
              Examples:\n  memring mirror --from cache.eu --to cache.us --mode deletes --prefix user: --repeat-after 10s\n  \
              memring mirror --from old-cache --to new-cache --mode values --allow-flush-all",
         )
@@ -60,6 +68,10 @@ pub(crate) fn command() -> Command {
 
 pub(super) fn policy_of(matches: &ArgMatches) -> Result<Policy, Failure> {
     let topic = matches.get_one::<String>("mode").and_then(|name| Topic::named(name)).expect("clap has checked it");
+    if matches.get_flag("verify") && topic != Topic::Values {
+        return Err(Failure::Usage("--verify: only --mode values makes both sides equal".to_owned()));
+    }
+
     let prefixes = matches.get_many::<String>("prefix").unwrap_or_default().cloned().collect();
     let repeat_after = matches
         .get_one::<String>("repeat-after")

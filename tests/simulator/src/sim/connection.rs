@@ -11,11 +11,11 @@ use bytes::{Bytes, BytesMut};
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Now;
 use memring_engine::worker::{
-    GetLimit, LongGet, OUTPUT_BYTES_MAX, Predecessors, RejectReason, RequestSource, Worker, WorkerRequest,
+    Extension, GetLimit, LongGet, OUTPUT_BYTES_MAX, Predecessors, RejectReason, RequestSource, Worker, WorkerRequest,
     needs_large_block,
 };
 use memring_protocol::binary::{self, BinaryStep, FastRequest, MetaFlagBuffer, parse_fast};
-use memring_protocol::text::{Command, ParseStep, Response, TextLimits, parse};
+use memring_protocol::text::{Command, ParseStep, Response, TextLimits, parse, parse_core};
 
 use super::network::Coverage;
 use super::pressure::UNANSWERED;
@@ -122,7 +122,7 @@ impl Iteration<'_> {
             ParseStep::Incomplete { needed } if needs_large_block(needed, received.len())
         );
 
-        match parse(&frame, &self.limits) {
+        match parse_core(&frame, &self.limits) {
             ParseStep::Command { command, .. } if is_large => {
                 self.submit(&WorkerRequest::Large { command: &command, frame: &frame });
             }
@@ -130,7 +130,10 @@ impl Iteration<'_> {
             ParseStep::TooLarge { key, removes, .. } => {
                 self.submit(&WorkerRequest::Rejected { why: RejectReason::TooLarge, key: &key, removes });
             }
-            _ => panic!("not a command: {line:?}"),
+            _ => match Extension::parse(&frame) {
+                Ok(extension) => self.submit(&WorkerRequest::Extension(&extension)),
+                Err(_) => panic!("not a command: {line:?}"),
+            },
         }
     }
 

@@ -6,14 +6,15 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use memring_client::Connection;
 use memring_client::feed::{Epoch, PageRequest, Position};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::cluster::{Cluster, Link, has_no_feed};
-use super::context::Mirror;
-use super::state::{Policy, Poll, Polled};
+use crate::cluster::{Cluster, Link, has_no_feed};
+use crate::context::Mirror;
+use crate::state::{Policy, Poll, Polled};
 
 /// Each round wakes every node of the source. Half of this time is added to the mean lag.
 const ROUND_EVERY: Duration = Duration::from_millis(100);
@@ -24,29 +25,38 @@ const ROUND_TIMEOUT: Duration = Duration::from_millis(200);
 /// The bytes of logs that one round reads from all members together.
 const ROUND_BYTES: usize = 1024 * 1024;
 
-/// Subscribes to the source's feed, and returns a position at which all that was reached logs its changes.
-pub(super) async fn subscribe(source: &Cluster, policy: &Policy, needs_all: bool) -> Result<Position, String> {
+pub(crate) struct Subscription {
+    /// From here on, all members that were reached log their changes.
+    pub(crate) now: Position,
+    /// The fewest members that log a write.
+    pub(crate) copies: usize,
+    /// Why a member that is up was not reached.
+    pub(crate) failure: Option<String>,
+}
+
+pub(crate) async fn subscribe(source: &Cluster, policy: &Policy) -> Result<Subscription, String> {
     let request = request_of(source, policy, &discovery(), 0);
     let mut link = Link::default();
     link.open(source).await?;
     link.refresh_members(source).await;
     let page = link.open(source).await?.read_feed(request.clone()).await.map_err(|error| link.fail(source, error))?;
 
-    let mut now = page.now;
     let members = page.members.map(|members| members.list).unwrap_or_default();
-    let is_alone = members.iter().filter(|member| member.left.is_none()).count() == 1;
-
-    for member in members.into_iter().filter(|member| needs_all && !is_alone && member.is_up) {
+    let is_alone = members.iter().all(|member| member.left.is_some() || member.name == page.node);
+    let reads = members.iter().filter(|member| !is_alone && member.is_up).map(async |member| {
         let failure = |why| format!("a mirror must reach every node of --from, and {} fails: {why}", member.name);
         let address = member.client.ok_or_else(|| failure("it advertises no address".to_owned()))?.to_string();
 
         let read = async { source.connect_to(&address).await?.read_feed(request.clone()).await };
-        now = now.max(read.await.map_err(|error| failure(source.describe(&address, error)))?.now);
-    }
-    Ok(now)
+        read.await.map(|page| page.now).map_err(|error| failure(source.describe(&address, error)))
+    });
+
+    let results = join_all(reads).await;
+    let now = results.iter().flatten().copied().fold(page.now, Position::max);
+    Ok(Subscription { now, copies: page.copies, failure: results.into_iter().find_map(Result::err) })
 }
 
-pub(super) async fn run(mirror: &Rc<Mirror>) -> Infallible {
+pub(crate) async fn run(mirror: &Rc<Mirror>) -> Infallible {
     let mut reader = Reader::default();
     loop {
         let began = Instant::now();
@@ -136,6 +146,7 @@ async fn read(mirror: &Mirror, poll: Poll, bytes: usize, connection: Option<Conn
     let is_new = connection.is_none();
     let mut connection = match connection {
         Some(connection) => connection,
+        None if poll.is_alone => source.connect_to_only(&poll.name, poll.address).await.map_err(describe)?,
         None if poll.address.is_some() => source.connect_to(&address).await.map_err(describe)?,
         None => Link::default().connect(source).await?,
     };
@@ -145,8 +156,7 @@ async fn read(mirror: &Mirror, poll: Poll, bytes: usize, connection: Option<Conn
         connection.ring().await.map_err(describe)?;
     }
 
-    let ring = Some(mirror.state.borrow().source_ring());
-    let request = PageRequest { ring, ..request_of(source, &mirror.policy, &poll, bytes) };
+    let request = request_of(source, &mirror.setup.policy, &poll, bytes);
     let sent = mirror.now();
     let page = connection.read_feed(request).await.map_err(describe)?;
     Ok((Polled { poll, sent, page }, connection))
@@ -154,10 +164,17 @@ async fn read(mirror: &Mirror, poll: Poll, bytes: usize, connection: Option<Conn
 
 /// Asks any node for the members.
 fn discovery() -> Poll {
-    Poll { name: String::new(), address: None, after: Position::END, epoch: Epoch(0) }
+    Poll { name: String::new(), address: None, is_alone: false, after: Position::END, epoch: Epoch(0) }
 }
 
 fn request_of(source: &Cluster, policy: &Policy, poll: &Poll, bytes: usize) -> PageRequest {
     let prefixes = policy.prefixes.iter().cloned().map(Bytes::from).collect();
-    PageRequest { topic: policy.topic, ring: source.ring(), epoch: poll.epoch, after: poll.after, bytes, prefixes }
+    PageRequest {
+        topic: policy.topic,
+        ring: Some(source.ring()),
+        epoch: poll.epoch,
+        after: poll.after,
+        bytes,
+        prefixes,
+    }
 }

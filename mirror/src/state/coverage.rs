@@ -17,8 +17,14 @@ const WRITE_SPREAD: Duration = Duration::from_secs(4);
 /// Far more than the cluster's time differs between members.
 const CLOCK_SKEW: Duration = Duration::from_millis(250);
 
-/// A member that the others have reported as down for this long has lost its log.
-const LOST_AFTER: Duration = Duration::from_secs(5);
+/// A member that the others have reported as down for this long has lost its log. Until then it may only be paused.
+pub const LOST_AFTER: Duration = Duration::from_secs(30);
+
+/// How long a member is kept after it has left. Another node may learn of that later, and list a later time.
+const FORMER_KEPT_FOR: Duration = Duration::from_secs(15 * 60);
+
+/// It takes this many ring configs for a former member to join and leave again.
+const RETURN_EPOCHS: u64 = 3;
 
 /// If the mirror has no news of a stopped member for longer, a process may have started, served and crashed unseen.
 const UNOBSERVED_MAX: Duration = Duration::from_secs(5);
@@ -28,15 +34,17 @@ const LOWER_LEVEL_FOR: Duration = Duration::from_secs(60);
 
 pub(crate) struct Coverage {
     watermark: Position,
-    first_watermark: Position,
+    /// Where the logs of the first members are read from.
+    first_cursor: Position,
     /// The latest end of any log.
     now: Position,
+    /// `now` after the last round, up to which the ring had the members of that round.
+    last_round: Position,
     epoch: Epoch,
     members: BTreeMap<String, MemberLog>,
-    /// The members that have left and were read to their end, in this epoch. A node that learns of the departure later
-    /// lists a later time and no address, which would look like a gap.
-    finished: BTreeSet<String>,
     copies: usize,
+    /// What `copies` was for the last process. The ring may have grown since.
+    earlier_copies: Option<usize>,
     /// `copies` may rise once the watermark has passed this position.
     copies_until: Position,
     /// A member that was given up has returned, and has dropped changes meanwhile.
@@ -49,8 +57,9 @@ pub(crate) struct Coverage {
 #[derive(Clone, Debug)]
 pub(crate) struct Poll {
     pub(crate) name: String,
-    /// `None` for any address of the cluster. A node that is alone may not know how others reach it.
     pub(crate) address: Option<SocketAddr>,
+    /// Whether it is the only member, which may not know how others reach it.
+    pub(crate) is_alone: bool,
     pub(crate) after: Position,
     pub(crate) epoch: Epoch,
 }
@@ -87,32 +96,37 @@ struct MemberLog {
 }
 
 impl Coverage {
-    pub(crate) fn new(watermark: Position) -> Self {
+    pub(crate) fn new(watermark: Position, first_cursor: Position) -> Self {
         Self {
             watermark,
-            first_watermark: watermark,
+            first_cursor,
             now: watermark,
+            last_round: watermark,
             epoch: Epoch(0),
             members: BTreeMap::new(),
-            finished: BTreeSet::new(),
             copies: usize::MAX,
+            earlier_copies: None,
             copies_until: watermark,
             has_late_loss: false,
             is_first_start: false,
         }
     }
 
+    pub(crate) fn with_earlier_copies(self, earlier_copies: Option<usize>) -> Self {
+        Self { earlier_copies, ..self }
+    }
+
     pub(crate) fn first_start(now: Position) -> Self {
-        Self { is_first_start: true, ..Self::new(now) }
+        Self { is_first_start: true, ..Self::new(now, now) }
     }
 
     pub(crate) fn watermark(&self) -> Position {
         self.watermark
     }
 
-    /// Whether enough members have been read to move the watermark.
-    pub(crate) fn has_advanced(&self) -> bool {
-        self.watermark > self.first_watermark
+    /// The fewest members that log an acknowledged write, once a page has said so.
+    pub(crate) fn copies(&self) -> Option<usize> {
+        (self.copies != usize::MAX).then_some(self.copies)
     }
 
     /// The most changes that wait in the log of one member that is up.
@@ -121,23 +135,23 @@ impl Coverage {
     }
 
     pub(crate) fn polls(&self) -> Vec<Poll> {
-        let is_alone = self.members.len() == 1;
-        let poll = |log: &MemberLog| {
-            // Other members have reported what is far behind the watermark, unless this one was given up.
-            let needed = if log.phase == Phase::Stopped { log.cursor } else { self.watermark.minus(WRITE_SPREAD) };
-            let address = if is_alone { None } else { Some(log.member.client?) };
-            Some(Poll {
-                name: log.member.name.clone(),
-                address,
-                after: log.cursor.max(needed),
-                epoch: log.listed_epoch,
-            })
+        let is_alone = self.member_count() == 1;
+        let poll = |log: &MemberLog| Poll {
+            name: log.member.name.clone(),
+            address: log.member.client,
+            is_alone,
+            after: log.next_after(self.watermark),
+            epoch: log.listed_epoch,
         };
-        self.members.values().filter_map(poll).collect()
+        self.unfinished().map(poll).filter(|poll| is_alone || poll.address.is_some()).collect()
     }
 
     pub(crate) fn member_count(&self) -> usize {
-        self.members.len()
+        self.unfinished().count()
+    }
+
+    fn unfinished(&self) -> impl Iterator<Item = &MemberLog> {
+        self.members.values().filter(|log| !log.is_finished(self.watermark))
     }
 
     /// Takes the members that a node has listed at `now`.
@@ -147,17 +161,10 @@ impl Coverage {
             return;
         }
 
-        let has_grown = self.epoch != Epoch(0) && members.epoch > self.epoch;
-        if has_grown {
-            self.finished.clear();
-        }
-
-        self.epoch = members.epoch;
         for member in &members.list {
-            if member.left.is_none() || !self.finished.contains(&member.name) {
-                self.on_member(member, members.since, has_grown);
-            }
+            self.on_member(member, members);
         }
+        self.epoch = members.epoch;
         self.is_first_start = false;
 
         // A minority that is cut off takes all others for down, although they serve.
@@ -179,18 +186,35 @@ impl Coverage {
         }
     }
 
-    fn on_member(&mut self, member: &Member, known_since: Position, has_grown: bool) {
-        let was_member = self.members.get(&member.name).is_some_and(|log| log.member.left.is_none());
-        let log = self.members.entry(member.name.clone()).or_insert_with(|| MemberLog::new(member, self.watermark));
+    fn on_member(&mut self, member: &Member, list: &Members) {
+        let Self { watermark, last_round, .. } = *self;
+        let is_first_list = self.epoch == Epoch(0);
+        let new_epochs = if is_first_list { 0 } else { list.epoch.0 - self.epoch.0 };
 
-        // A member that has left is still read at its last address.
-        log.member = Member { client: member.client.or(log.member.client), ..member.clone() };
-        if let Some(joined) = member.joined {
-            log.cover(known_since, joined);
+        let is_new = !self.members.contains_key(&member.name);
+        let log = self.members.entry(member.name.clone()).or_insert_with(|| MemberLog::new(member, watermark));
+        if is_first_list {
+            log.cursor = self.first_cursor;
         }
 
-        let has_joined = member.joined.is_some_and(|joined| joined > self.watermark) || (has_grown && !was_member);
-        if has_joined && log.phase == Phase::Unread {
+        // The ring of the last round was without it, so it took no writes until then.
+        let absent_from = if is_new { Some(watermark).filter(|_| new_epochs > 0) } else { log.member.left };
+        let has_returned = member.left.is_none_or(|left| left > last_round && new_epochs >= RETURN_EPOCHS);
+        if let Some(from) = absent_from.filter(|_| has_returned) {
+            log.cover(from, last_round);
+            log.phase = Phase::Joined;
+            log.member.left = None;
+            log.down_since = None;
+        }
+
+        // Nodes date a departure differently, and the first report counts. A former member is read at its last address.
+        let left = member.left.map(|left| log.member.left.unwrap_or(left.max(last_round)));
+        log.member = Member { left, client: member.client.or(log.member.client), ..member.clone() };
+
+        if let Some(joined) = member.joined {
+            log.on_absence(list.since, joined);
+        }
+        if log.phase == Phase::Unread && member.joined.is_some_and(|joined| joined > watermark) {
             log.phase = Phase::Joined;
         } else if self.is_first_start && !member.is_up {
             log.phase = Phase::Stopped;
@@ -202,6 +226,11 @@ impl Coverage {
         self.now = self.now.max(page.now);
         self.note_copies(page.copies);
         let Some(log) = self.members.get_mut(&page.node) else { return };
+
+        // The poll was sent before the mirror went back to an earlier position.
+        if after > log.next_after(self.watermark) {
+            return;
+        }
 
         let mut from = after.max(page.since);
         if page.has_overflowed && page.since > after {
@@ -229,6 +258,11 @@ impl Coverage {
     }
 
     fn note_copies(&mut self, copies: usize) {
+        if let Some(earlier) = self.earlier_copies.take() {
+            self.copies = earlier.max(1);
+            self.copies_until = self.now;
+        }
+
         if copies <= self.copies || self.watermark > self.copies_until {
             self.copies = copies.max(1);
             self.copies_until = self.now.plus(LOWER_LEVEL_FOR);
@@ -253,13 +287,8 @@ impl Coverage {
         }
 
         let Self { watermark, now, .. } = *self;
-        self.members.retain(|name, log| {
-            let is_finished = log.member.left.is_some_and(|left| left <= watermark);
-            if is_finished {
-                self.finished.insert(name.clone());
-            }
-            !is_finished
-        });
+        self.last_round = now;
+        self.members.retain(|_, log| !log.is_finished(watermark.minus(FORMER_KEPT_FOR)));
 
         for log in self.members.values_mut() {
             log.covered.retain(|span| span.to > watermark);
@@ -276,6 +305,7 @@ impl Coverage {
     /// Skips all that the members have logged so far, because a flush replaces it.
     pub(crate) fn skip_to_present(&mut self) {
         self.watermark = self.watermark.max(self.now);
+        self.first_cursor = self.watermark;
         for log in self.members.values_mut() {
             log.cursor = log.cursor.max(self.now.minus(CLOCK_SKEW));
         }
@@ -302,10 +332,19 @@ impl MemberLog {
         }
     }
 
+    /// Whether it has left, and all of its time as a member is behind the watermark.
+    fn is_finished(&self, watermark: Position) -> bool {
+        self.member.left.is_some_and(|left| left <= watermark)
+    }
+
+    fn next_after(&self, watermark: Position) -> Position {
+        // Other members have reported what is far behind the watermark, unless this one was given up.
+        if self.phase == Phase::Stopped { self.cursor } else { self.cursor.max(watermark.minus(WRITE_SPREAD)) }
+    }
+
     /// Whether it covers the position that follows `at`.
     fn covers(&self, at: Position) -> bool {
-        self.member.left.is_some_and(|left| left <= at)
-            || self.covered.iter().any(|span| span.from <= at && at < span.to)
+        self.is_finished(at) || self.covered.iter().any(|span| span.from <= at && at < span.to)
     }
 
     /// The next position at which its coverage or its loss begins or ends.
@@ -316,7 +355,16 @@ impl MemberLog {
 
     fn cover(&mut self, from: Position, to: Position) {
         self.covered_upto = self.covered_upto.max(to);
+        self.add_span(from, to);
+    }
 
+    /// Covers a time before it joined. A node that has only just started knows just the end of that time, which must
+    /// not hide the rest from [`MemberLog::extend_cover`].
+    fn on_absence(&mut self, from: Position, to: Position) {
+        if from <= self.covered_upto { self.cover(from, to) } else { self.add_span(from, to) }
+    }
+
+    fn add_span(&mut self, from: Position, to: Position) {
         match self.covered.iter_mut().find(|span| span.from <= from && from <= span.to) {
             Some(span) => span.to = span.to.max(to),
             None if from < to => self.covered.push(Span { from, to }),

@@ -1,11 +1,12 @@
 //! A mirror's decisions, against a model of the members' logs in virtual time.
 
-use memring_client::feed::{Epoch, FeedRequest, Member, Members, NOTE_BYTES_MAX, Note};
+use memring_client::feed::{Epoch, FeedRequest, Member, Members, Note, Notes, RingId};
 
 use super::*;
 
 const START: Position = Position(1_000_000_000_000);
 const STEP: Duration = Duration::from_millis(100);
+const ROUTE: &str = "from to";
 
 struct Node {
     member: Member,
@@ -38,6 +39,12 @@ fn notes_of(requests: impl IntoIterator<Item = FeedRequest>) -> Notes {
         other => panic!("{other:?} is no note"),
     };
     Notes { ring: RingId(0), now: START, list: requests.into_iter().map(note).collect() }
+}
+
+/// The checkpoint of a new mirror of deletes with these prefixes.
+fn named(prefixes: &str) -> Checkpoint {
+    let policy = Policy { prefixes: prefixes.split(' ').map(str::to_owned).collect(), ..policy("") };
+    Checkpoint::new(ROUTE, &policy, &notes_of([]), &notes_of([]))
 }
 
 impl World {
@@ -120,7 +127,7 @@ impl World {
     }
 
     fn restart_mirror(&mut self) {
-        let last = self.state.next_checkpoint().clone();
+        let last = self.state.next_checkpoint();
         self.state = MirrorState::new(self.state.policy.clone(), Checkpoint::default(), Some(&last), self.now);
         self.started = self.now;
     }
@@ -134,12 +141,13 @@ impl World {
     }
 
     fn answer(&self, node: &Node, polls: &[Poll]) -> Polled {
-        let discovery = Poll { name: String::new(), address: None, after: Position::END, epoch: Epoch(0) };
+        let discovery =
+            Poll { name: String::new(), address: None, is_alone: false, after: Position::END, epoch: Epoch(0) };
         let poll = polls.iter().find(|poll| poll.name == node.member.name).unwrap_or(&discovery).clone();
         let list = self.nodes.iter().map(|node| node.member.clone()).collect();
 
         let page = Page {
-            ring: self.state.source_ring(),
+            ring: RingId(0),
             node: node.member.name.clone(),
             since: node.since,
             upto: self.now,
@@ -160,13 +168,17 @@ impl World {
             let polls = self.state.coverage.polls();
             let answering = self.nodes.iter().filter(|node| node.member.is_up && node.is_reachable);
             self.state.on_pages(answering.map(|node| self.answer(node, &polls)).collect());
+            self.state.on_target_notes(self.elapsed(), &notes_of([]));
 
             while self.is_target_up
                 && let Some(batch) = self.state.next_batch(self.elapsed())
             {
                 self.received.extend(batch.flushes.keys().map(|prefix| format!("flush {}", prefix.escape_ascii())));
                 self.received.extend(batch.tasks.keys().map(|key| key.escape_ascii().to_string()));
-                self.state.on_sent(self.elapsed(), batch, &Sent::default());
+
+                let copied = batch.tasks.iter().filter(|(_, task)| task.kind == ChangeKind::Write);
+                let sent = Sent { stored: copied.map(|(key, _)| key.clone()).collect(), ..Sent::default() };
+                self.state.on_sent(self.elapsed(), batch, &sent);
             }
         }
     }
@@ -174,7 +186,7 @@ impl World {
     /// Runs for long enough to decide everything, and checks what the target has got since the last check.
     #[track_caller]
     fn check(&mut self, expected: &[&str]) {
-        self.run(100);
+        self.run(LOST_AFTER.div_duration_f64(STEP) as usize + 10);
         assert_eq!(std::mem::take(&mut self.received), expected);
         assert!(self.status().lag <= STEP, "{:?}", self.status());
     }
@@ -267,16 +279,16 @@ fn a_gap_without_the_right_to_flush_stays_open_until_it_is_acknowledged() {
 
     world.restart_mirror();
     world.check(&[]);
-    assert!(world.status().has_open_gap && !world.status().is_caught_up);
+    assert!(world.status().has_open_gap() && !world.status().is_caught_up);
 
     let acknowledgement = notes_of(world.state.checkpoint.acknowledgement());
-    world.state.on_target_notes(&acknowledgement);
+    world.state.on_target_notes(world.elapsed(), &acknowledgement);
     assert!(world.status().is_caught_up);
 
     world.overflow(0);
     world.check(&[]);
-    world.state.on_target_notes(&acknowledgement);
-    assert!(world.status().has_open_gap, "a later gap needs its own acknowledgement");
+    world.state.on_target_notes(world.elapsed(), &acknowledgement);
+    assert!(world.status().has_open_gap(), "a later gap needs its own acknowledgement");
 
     world.state.policy.may_flush_all = true;
     world.restart_mirror();
@@ -285,7 +297,7 @@ fn a_gap_without_the_right_to_flush_stays_open_until_it_is_acknowledged() {
 
 #[test]
 fn a_restart_sends_the_pending_repeats_and_no_flush_twice() {
-    let mut world = World::running(3, 2, Policy { repeat_after: Some(Duration::from_secs(15)), ..policy("p") });
+    let mut world = World::running(3, 2, Policy { repeat_after: Some(Duration::from_secs(45)), ..policy("p") });
     world.log(&[0, 1, 2], ChangeKind::Delete, "p1");
     world.log(&[0, 1, 2], ChangeKind::Flush, "");
     world.check(&["flush p", "p1"]);
@@ -311,7 +323,7 @@ fn a_value_in_doubt_is_copied_again_when_the_lost_set_can_no_longer_arrive() {
 
     world.overflow(0);
     world.check(&["flush p"]);
-    assert_eq!(world.state.unlisted_from(), Some(0));
+    assert_eq!(world.state.copy.unlisted_from(), Some(0));
 }
 
 #[test]
@@ -333,7 +345,7 @@ fn after_any_faults_each_delete_has_arrived_or_a_later_flush_has() {
                 3 => world.restart_mirror(),
                 4 => world.is_target_up ^= true,
                 5 | 6 => world.nodes[node].is_reachable ^= true,
-                7 => world.run(60),
+                7 => world.run(if step % 4 == 0 { 310 } else { 60 }),
                 8..20 if !is_up => {
                     world.start(node);
                     // A process that starts, serves and dies between two polls is beyond the mirror's knowledge.
@@ -399,12 +411,16 @@ fn a_checkpoint_of_format_1_is_read_and_the_largest_fits_a_note() {
         r#""copy_from":16383,"open_gap":X,"is_running":false,"started_ms":X,"upstream":{}}"#
     );
     let note = FeedRequest::Note { name: "mirror/1/0".to_owned(), text: text.replace('X', &u64::MAX.to_string()) };
-    let mut largest = Checkpoint::default().find_last([&notes_of([note]), &notes_of([])]).unwrap();
+    let mut largest = Checkpoint { from_ring: u64::MAX, to_ring: u64::MAX, ..named("") }
+        .find_last(ROUTE, &[&notes_of([note])])
+        .unwrap();
 
     largest.id = u64::MAX;
     largest.prefixes = vec!["\"".repeat(16); 32];
     largest.upstream = (0..12).map(|ring| (u64::MAX - ring, 1 << 42)).collect();
-    assert!(largest.to_request().to_line().len() <= NOTE_BYTES_MAX);
+    largest.flushes = vec![u64::MAX; 32];
+    (largest.target_flush, largest.older_items) = (Some(u64::MAX), Some(u64::MAX));
+    assert!(FeedRequest::parse(&largest.to_request().to_line()).is_some());
 }
 
 #[test]
@@ -430,4 +446,104 @@ fn a_member_that_was_read_to_its_end_is_no_gap_when_another_node_dates_its_depar
     world.state.coverage.on_members(later, &Members { epoch: Epoch(world.epoch), since: START, list });
 
     world.check(&[]);
+}
+
+#[test]
+fn a_paused_member_is_awaited_and_is_no_gap() {
+    let mut world = World::running(3, 1, policy("p"));
+    world.log(&[0], ChangeKind::Delete, "p1");
+    world.kill(0);
+    world.run(250);
+    assert!(!world.status().is_caught_up);
+
+    world.nodes[0].member.is_up = true;
+    world.check(&["p1"]);
+}
+
+#[test]
+fn a_member_that_leaves_and_returns_is_no_gap_however_long_it_is_away() {
+    let mut world = World::running(2, 1, policy("p"));
+    for steps in [0, 1, 2, 100] {
+        world.leave(1);
+        world.stop(1);
+        world.run(steps);
+
+        world.now = world.now.plus(STEP / 2);
+        world.epoch += 1;
+        world.nodes[1].member.left = None;
+        world.start(1);
+        world.log(&[1], ChangeKind::Delete, "p1");
+        world.check(&["p1"]);
+    }
+}
+
+#[test]
+fn the_only_log_of_a_write_counts_although_the_ring_has_grown_while_the_mirror_was_away() {
+    let mut world = World::running(1, 1, policy("p"));
+    world.log(&[0], ChangeKind::Delete, "p1");
+    world.now = world.now.plus(STEP);
+    world.join();
+    world.copies = 2;
+    world.now = world.now.plus(STEP);
+    world.start(0);
+
+    world.restart_mirror();
+    world.check(&["flush p"]);
+}
+
+#[test]
+fn a_flush_that_a_member_logs_late_is_not_sent_again_after_a_restart() {
+    let mut world = World::running(3, 2, policy("p"));
+    world.log(&[0, 1], ChangeKind::Flush, "p");
+    world.check(&["flush p"]);
+
+    world.restart_mirror();
+    let late = Change { position: world.now.plus(STEP), ..world.nodes[0].log[0].clone() };
+    world.nodes[2].log.push(late);
+    world.check(&[]);
+}
+
+#[test]
+fn only_the_keys_that_race_with_a_flush_are_copied_again() {
+    let mut world = World::running(1, 1, Policy { topic: Topic::Values, ..policy("p") });
+    world.log(&[0], ChangeKind::Write, "p1:racing");
+    world.run(1);
+
+    world.log(&[0], ChangeKind::Flush, "p1:");
+    world.log(&[0], ChangeKind::Write, "p2:other");
+    world.run(1);
+    assert_eq!(std::mem::take(&mut world.received), ["p1:racing", "flush p1:", "p1:racing", "p2:other"]);
+
+    world.check(&["p1:racing"]);
+}
+
+#[test]
+#[ignore = "slow: fills the memory for repeats"]
+fn repeats_beyond_their_memory_are_sent_early_and_hold_nothing_back() {
+    let mut world = World::running(1, 1, Policy { repeat_after: Some(Duration::from_secs(300)), ..policy("p") });
+    for _ in 0..70 {
+        world.nodes[0].log.clear();
+        world.received.clear();
+        for number in 0..4000 {
+            world.log(&[0], ChangeKind::Delete, &format!("p{number:0249}"));
+        }
+
+        world.run(1);
+        assert!(world.state.wants_changes() && world.status().lag <= STEP);
+    }
+    assert_eq!(world.status().totals.early_repeats, 5 * 4000);
+}
+
+#[test]
+fn each_prefix_continues_after_the_last_mirror_that_had_it() {
+    let ran = |prefixes, from_ms, to_ms| {
+        let end = Position::at(to_ms).0;
+        Checkpoint { started_ms: from_ms, sequence: to_ms, applied: end, resume: end, ..named(prefixes) }.to_request()
+    };
+    let notes = notes_of([ran("a", 1, 2), ran("a b", 3, 4), ran("c", 5, 6), ran("c1", 5, 7)]);
+
+    for (prefixes, expected_ms) in [("a", Some(4)), ("b d", Some(4)), ("a c", Some(4)), ("c", Some(6)), ("d", None)] {
+        let last = named(prefixes).find_last(ROUTE, &[&notes]);
+        assert_eq!(last.map(|last| Position(last.resume)), expected_ms.map(Position::at), "{prefixes}");
+    }
 }

@@ -31,6 +31,8 @@ pub(crate) struct Task {
     pub(crate) reporter: Option<SocketAddr>,
     /// Whether this is the second sending of a delete.
     pub(crate) is_repeat: bool,
+    /// Whether the old value was removed from the target, because the new one could not be read.
+    pub(crate) is_removed: bool,
 }
 
 /// Flushes, and the keys to send after them.
@@ -41,6 +43,8 @@ pub(crate) struct Batch {
     pub(crate) tasks: BTreeMap<Bytes, Task>,
     /// If the flushes heal a gap, the position up to which they replace all changes.
     pub(crate) heals: Option<Position>,
+    /// Whether the flushes also remove items that the source still has.
+    pub(super) restarts_copy: bool,
     pub(super) holds: Progress,
     bytes: usize,
     value_bytes: usize,
@@ -58,15 +62,30 @@ pub(crate) struct Progress {
 #[derive(Default)]
 pub(super) struct Backlog {
     ready: VecDeque<Batch>,
-    /// Repeats and retries, with the time at which they are due.
+    /// Retries, with the time at which they are due.
     delayed: Vec<(Duration, Batch)>,
-    /// What the batch that is being sent holds back, and its length.
-    in_flight: Option<(Progress, usize)>,
+    in_flight: Option<InFlight>,
+}
+
+/// What must be known of the batch that is being sent.
+#[derive(Clone, Copy)]
+struct InFlight {
+    holds: Progress,
+    len: usize,
+    heals: bool,
+    restarts_copy: bool,
 }
 
 impl Task {
     pub(crate) fn copy(value_bytes: u32) -> Self {
-        Self { kind: ChangeKind::Write, amount: value_bytes, stamp: 0, reporter: None, is_repeat: false }
+        Self {
+            kind: ChangeKind::Write,
+            amount: value_bytes,
+            stamp: 0,
+            reporter: None,
+            is_repeat: false,
+            is_removed: false,
+        }
     }
 
     fn merged(self, later: Self) -> Self {
@@ -74,7 +93,12 @@ impl Task {
         let has_delete = self.kind == ChangeKind::Delete || later.kind == ChangeKind::Delete;
 
         let kind = if has_delete { ChangeKind::Delete } else { newest.kind };
-        Self { kind, is_repeat: self.is_repeat && later.is_repeat, ..newest }
+        Self {
+            kind,
+            is_repeat: self.is_repeat && later.is_repeat,
+            is_removed: self.is_removed && later.is_removed,
+            ..newest
+        }
     }
 
     fn value_bytes(self) -> usize {
@@ -87,14 +111,26 @@ impl Progress {
         Self { applied: position, resume: position }
     }
 
-    fn earliest(self, other: Self) -> Self {
+    pub(super) fn of_repeats(resume: Position) -> Self {
+        Self { applied: Position::END, resume }
+    }
+
+    pub(super) fn earliest(self, other: Self) -> Self {
         Self { applied: self.applied.min(other.applied), resume: self.resume.min(other.resume) }
     }
 }
 
 impl Batch {
     pub(super) fn new(holds: Progress) -> Self {
-        Self { flushes: BTreeMap::new(), tasks: BTreeMap::new(), heals: None, holds, bytes: 0, value_bytes: 0 }
+        Self {
+            flushes: BTreeMap::new(),
+            tasks: BTreeMap::new(),
+            heals: None,
+            restarts_copy: false,
+            holds,
+            bytes: 0,
+            value_bytes: 0,
+        }
     }
 
     pub(super) fn add(&mut self, key: Bytes, task: Task) {
@@ -115,11 +151,19 @@ impl Batch {
         *shortest = over_s.min(*shortest);
     }
 
+    fn take_flushes_of(&mut self, later: &mut Self) {
+        self.holds = self.holds.earliest(later.holds);
+        self.restarts_copy |= std::mem::take(&mut later.restarts_copy);
+        for (prefix, over_s) in std::mem::take(&mut later.flushes) {
+            self.add_flush(&prefix, over_s);
+        }
+    }
+
     fn len(&self) -> usize {
         self.flushes.len() + self.tasks.len()
     }
 
-    fn is_full(&self) -> bool {
+    pub(super) fn is_full(&self) -> bool {
         self.len() >= BATCH_KEYS_MAX || self.value_bytes >= BATCH_VALUE_BYTES_MAX
     }
 
@@ -152,11 +196,22 @@ impl Backlog {
         self.open_batch(holds)
     }
 
+    /// Whether the flush after a gap waits, or is being sent.
     pub(super) fn is_healing(&self) -> bool {
+        self.is_heal_waiting() || self.in_flight.is_some_and(|batch| batch.heals)
+    }
+
+    /// Whether a flush is being sent after which the copy begins again.
+    pub(super) fn restarts_copy(&self) -> bool {
+        self.in_flight.is_some_and(|batch| batch.restarts_copy)
+    }
+
+    pub(super) fn is_heal_waiting(&self) -> bool {
         self.ready.front().is_some_and(|batch| batch.heals.is_some())
     }
 
-    pub(super) fn begin_sending(&mut self, now: Duration) -> Option<Batch> {
+    /// Takes the next batch, which is empty if nothing waits.
+    pub(super) fn take_next(&mut self, now: Duration) -> Batch {
         let due: Vec<_> = self.delayed.extract_if(.., |(until, _)| *until <= now).collect();
         for (_, batch) in due {
             for (key, task) in batch.tasks {
@@ -164,8 +219,26 @@ impl Backlog {
             }
         }
 
-        let batch = self.ready.pop_front()?;
-        self.in_flight = Some((batch.holds, batch.len()));
+        self.ready.retain(|batch| batch.len() > 0);
+        let mut batch = self.ready.pop_front().unwrap_or_else(|| Batch::new(Progress::at(Position::END)));
+
+        // A round of flushes can take a second, so it serves all that wait. The keys between them are read afterwards.
+        if !batch.flushes.is_empty() {
+            for later in self.ready.iter_mut().filter(|later| !later.flushes.is_empty()) {
+                batch.take_flushes_of(later);
+            }
+        }
+        batch
+    }
+
+    /// Returns the batch, unless it is empty.
+    pub(super) fn begin_sending(&mut self, batch: Batch) -> Option<Batch> {
+        if batch.len() == 0 {
+            return None;
+        }
+
+        let Batch { holds, restarts_copy, .. } = batch;
+        self.in_flight = Some(InFlight { holds, len: batch.len(), heals: batch.heals.is_some(), restarts_copy });
         Some(batch)
     }
 
@@ -175,23 +248,27 @@ impl Backlog {
 
     /// The progress, if all changes up to the watermark were added.
     pub(super) fn progress(&self, watermark: Position) -> Progress {
-        let held = self.batches().map(|batch| batch.holds).chain(self.in_flight.map(|(holds, _)| holds));
+        let held = self.batches().map(|batch| batch.holds).chain(self.in_flight.map(|batch| batch.holds));
         held.fold(Progress::at(watermark), Progress::earliest)
     }
 
     /// The keys and flushes that the target lacks.
     pub(super) fn len(&self) -> usize {
         let waiting: usize = self.batches().filter(|batch| !batch.has_only_repeats()).map(Batch::len).sum();
-        waiting + self.in_flight.map_or(0, |(_, len)| len)
+        waiting + self.in_flight.map_or(0, |batch| batch.len)
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.batches().map(|batch| batch.bytes).sum::<usize>() >= BACKLOG_BYTES_MAX
+        self.bytes() >= BACKLOG_BYTES_MAX
     }
 
-    /// Whether a further key would be in the next batch.
+    fn bytes(&self) -> usize {
+        self.batches().map(|batch| batch.bytes).sum()
+    }
+
+    /// Whether a further key would be in the next batch, and few wait for a retry.
     pub(super) fn is_short(&self) -> bool {
-        self.ready.front().is_none_or(|batch| !batch.is_full())
+        self.ready.front().is_none_or(|batch| !batch.is_full()) && self.bytes() < BACKLOG_BYTES_MAX / 4
     }
 
     fn batches(&self) -> impl Iterator<Item = &Batch> {
