@@ -53,16 +53,25 @@
 {{- end -}}
 {{- end -}}
 
+{{- /* The feed has a log for each mode of `mirrors`: a 64th of `memory`, within 1 to 256 MiB. */ -}}
+{{- define "memring.feedMiB" -}}
+{{- $modes := dict -}}
+{{- range .Values.mirrors -}}
+{{- $_ := set $modes .mode true -}}
+{{- end -}}
+{{- mul (len $modes) (min 256 (div (add (include "memring.memoryMiB" . | int64) 63) 64)) -}}
+{{- end -}}
+
 {{- /*
 Memory limit of the container: 1.2 × `memory`, as in charts of memcached. The process needs 1.05 × `memory`, 32 MiB, 4 KiB per
-connection and the hints, which is more on a small node. Values on their way to and from a disk take 64 MiB.
+connection, the hints and the feed, which is more on a small node. Values on their way to and from a disk take 64 MiB.
 */ -}}
 {{- define "memring.limitMiB" -}}
 {{- $memory := include "memring.memoryMiB" . | int64 -}}
 {{- $resident := div (add (mul $memory 21) 19) 20 -}}
 {{- $connections := div (add (mul (int64 .Values.connectionLimit) 4) 1023) 1024 -}}
 {{- $disk := ternary 64 0 (eq (include "memring.hasDisk" .) "true") -}}
-{{- $beside := add 32 $connections (include "memring.hintMemoryMiB" . | int64) $disk -}}
+{{- $beside := add 32 $connections (include "memring.hintMemoryMiB" . | int64) (include "memring.feedMiB" . | int64) $disk -}}
 {{- max (add (div (add (mul $memory 6) 4) 5) $disk) (add $resident $beside) -}}
 {{- end -}}
 

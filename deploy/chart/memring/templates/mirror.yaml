@@ -83,6 +83,9 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            {{- /* An image of 0.3.0 ignores the variable, and would refuse the flag. */}}
+            - name: MEMRING_MIRROR_WAIT
+              value: "true"
           ports:
             - name: http-mirror
               containerPort: 11213

@@ -41,6 +41,26 @@ tests:
             - {name: target, secret: {secretName: us}}
             - {name: tls, secret: {secretName: own, items: [{key: ca.crt, path: ca.crt}]}}
 
+  - it: waits for a side that is not there yet
+    template: mirror.yaml
+    documentIndex: 0
+    asserts:
+      - contains:
+          path: spec.template.spec.containers[0].env
+          content: {name: MEMRING_MIRROR_WAIT, value: "true"}
+
+  - it: gives the nodes memory for one log of each mode
+    template: statefulset.yaml
+    set:
+      memory: 512
+      mirrors:
+        - {name: us, to: cache.us, mode: deletes}
+        - {name: asia, to: cache.asia, mode: deletes}
+        - {name: new, to: new-cache, mode: values}
+    asserts:
+      # 698 without mirrors, and 2 * 512 / 64
+      - equal: {path: "spec.template.spec.containers[0].resources.limits.memory", value: 714Mi}
+
   - it: lets the mirror reach the nodes
     template: networkpolicy.yaml
     set:
