@@ -1,6 +1,7 @@
 //! Whether this node's copy of a partition counts, and how it compares with those of the other replicas.
 
 use memring_protocol::key::Partition;
+use memring_protocol::version::Ballot;
 use memring_protocol::version::{Slot, Stamp};
 
 use crate::state::{Shared, Topology};
@@ -18,6 +19,11 @@ impl Shared {
     pub(crate) fn serves_unverified(&self, topology: &Topology, partition: Partition) -> bool {
         let has_other_replicas = topology.layout().is_some_and(|layout| layout.replicas(partition).len() > 1);
         has_other_replicas && !topology.was_paused() && self.roles.is_unverified(partition)
+    }
+
+    /// The highest ballot that this node has promised for a partition. The simulator follows the leaders by it.
+    pub fn promised(&self, partition: Partition) -> Ballot {
+        self.store.promised(partition)
     }
 
     /// The digest of this node's copy of a partition, by keys and versions; `None` if this node is not a replica.

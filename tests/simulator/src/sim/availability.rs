@@ -6,7 +6,9 @@
 
 use std::time::Duration;
 
+use memring_protocol::key::{Partition, Token};
 use memring_protocol::level::majority;
+use memring_protocol::version::Ballot;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -162,7 +164,7 @@ impl Run {
 
     /// Sends each kind of command through every running node.
     fn probe(&mut self, outage: &Outage, when: &str) {
-        for key in (0..KEYS).map(|number| format!("probe-{number}")) {
+        for key in probed_keys() {
             for node in outage.running() {
                 let replicas = self.cluster.replicas_of(node, &key);
 
@@ -180,18 +182,33 @@ impl Run {
         }
     }
 
-    /// A partition gets its leader with its first write, and the preferred one soon after. Then no term may begin.
+    /// A partition gets its leader with its first write, and the preferred one soon after. Then no other may take over,
+    /// and the probed keys may begin no term. Elsewhere, a late hint can be the first write after a transfer.
     fn check_takeovers(&mut self, outage: &Outage) {
-        let counts = [seconds(2), seconds(1)].map(|pause| {
+        let [(count_before, before), (count, after)] = [seconds(2), seconds(1)].map(|pause| {
             self.contention.finish(&mut self.cluster);
             self.cluster.run_for(pause);
             self.probe(outage, "later in the outage");
-            self.cluster.sum(&outage.running(), "takeovers")
+            (self.cluster.sum(&outage.running(), "takeovers"), self.highest_ballots(outage))
         });
 
-        if counts[1] > counts[0] {
-            self.violations.push(Violation(format!("takeovers go on: {counts:?}")));
+        let probed: Vec<Partition> = probed_keys().map(|key| Token::of(key.as_bytes()).partition()).collect();
+        let has_begun_first_term = |partition: &Partition| {
+            let [old, new] = [&before, &after].map(|ballots| ballots[partition.index()]);
+            new != old && new.holder() == old.holder() && !probed.contains(partition)
+        };
+
+        let first_terms = Partition::all().filter(has_begun_first_term).count() as u64;
+        if count > count_before + first_terms {
+            self.violations.push(Violation(format!("takeovers go on: {count} after {count_before}")));
         }
+    }
+
+    /// Returns the highest ballot that a running node has promised, for each partition.
+    fn highest_ballots(&self, outage: &Outage) -> Vec<Ballot> {
+        let nodes: Vec<_> = outage.running().into_iter().filter_map(|node| self.cluster.shared(node)).collect();
+        let highest = |partition| nodes.iter().map(|shared| shared.promised(partition)).fold(Ballot::NONE, Ballot::max);
+        Partition::all().map(highest).collect()
     }
 
     fn finish(self) -> SimReport {
@@ -205,6 +222,10 @@ impl Run {
         let done = contention.history.len() - failed;
         SimReport { violations, done, failed, searched: contention.keys(), undecided, ..SimReport::default() }
     }
+}
+
+fn probed_keys() -> impl Iterator<Item = String> {
+    (0..KEYS).map(|number| format!("probe-{number}"))
 }
 
 /// Commands for a key, each with the number of replicas that it needs.
