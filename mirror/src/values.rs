@@ -18,6 +18,9 @@ use crate::state::Batch;
 /// The first connection may be one to a node that has restarted.
 const FAILURES_MAX: usize = 2;
 
+/// A time to live is rounded, and a request may be on its way for five seconds.
+pub(crate) const TTL_TOLERANCE_S: u32 = 10;
+
 /// The result of reading a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Found {
@@ -119,7 +122,10 @@ impl NodeReader {
             (None, Some(member)) => ReadConnection::new(ring, cluster.connect_to(&member.to_string()).await?).await?,
             (None, None) => ReadConnection::new(ring, self.any.connect(cluster).await.map_err(Error::Failed)?).await?,
         };
-        let found = connection.read(keys, level).await?;
+        let found = match member {
+            Some(_) if level == Level::All => connection.read_with_own_copy(keys).await?,
+            _ => connection.read(keys, level).await?,
+        };
 
         // A node that can read nothing may be cut off from its cluster, so the next read goes to another.
         let is_useful = self.member.is_some() || found.iter().any(|found| *found != Found::Unknown);
@@ -155,6 +161,25 @@ impl ReadConnection {
         Ok(found)
     }
 
+    /// Reads at `all` on the node that has reported the keys. After a write at `one`, a leader that was away decides
+    /// such a read by its older value, until it has its hints. So the result must agree with this node's copy.
+    async fn read_with_own_copy(&mut self, keys: &[Bytes]) -> Result<Vec<Found>, Error> {
+        let own = self.get(keys.iter(), Level::One).await?;
+        let mut found = self.read(keys, Level::All).await?;
+
+        let differs = |index: &usize| found[*index] != Found::Unknown && !found[*index].is_same(&own[*index]);
+        let differing = Vec::from_iter((0..keys.len()).filter(differs));
+
+        // If the copy has changed meanwhile, the read has repaired it, or the feed has a further change.
+        let again = self.get(differing.iter().map(|index| &keys[*index]), Level::One).await?;
+        for (index, later) in differing.into_iter().zip(again) {
+            if later.is_same(&own[index]) {
+                found[index] = Found::Unknown;
+            }
+        }
+        Ok(found)
+    }
+
     async fn get(&mut self, keys: impl Iterator<Item = &Bytes>, level: Level) -> Result<Vec<Found>, Error> {
         let mut requests = Pipeline::new();
         for key in keys {
@@ -182,6 +207,13 @@ impl Found {
             Answer::Exists => Self::Skipped,
             _ => Self::Unknown,
         }
+    }
+
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        let (Self::Item(one), Self::Item(other)) = (self, other) else { return self == other };
+
+        let ttl_difference_s = one.ttl.unwrap_or(u32::MAX).abs_diff(other.ttl.unwrap_or(u32::MAX));
+        one.bytes == other.bytes && one.flags == other.flags && ttl_difference_s <= TTL_TOLERANCE_S
     }
 
     fn bytes(&self) -> usize {

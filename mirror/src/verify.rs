@@ -9,13 +9,10 @@ use crate::context::{MirrorError, Setup};
 use crate::listing::{ListedKey, Listing};
 use crate::preflight::check_direction;
 use crate::state::{BEHIND_LAG, Checkpoint, has_prefix};
-use crate::values::{Found, NodeReader, can_be_copied};
+use crate::values::{Found, NodeReader, TTL_TOLERANCE_S, can_be_copied};
 
 /// The most differences that are checked a second time. More cannot be due to the lag.
 const SUSPECTS_MAX: usize = 100_000;
-
-/// A time to live is rounded, and a set may be on its way for five seconds.
-const TTL_TOLERANCE_S: u32 = 10;
 
 /// Numbers of keys, by the result of their comparison.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -161,18 +158,13 @@ fn outcome_of(original: &Found, copy: &Found) -> Outcome {
 
     match (original, copy) {
         (Found::Unknown, _) | (_, Found::Unknown) => Outcome::Unreadable,
-        (Found::Item(original), Found::Item(copy)) if is_same(original, copy) => Outcome::Equal,
+        (Found::Item(_), _) if original.is_same(copy) => Outcome::Equal,
         (Found::Item(_) | Found::Skipped, Found::Item(_)) | (Found::Item(_), Found::Skipped) => Outcome::Different,
         (Found::Item(item), Found::Absent) | (Found::Absent, Found::Item(item)) if ends_soon(item) => Outcome::Skipped,
         (Found::Item(_), Found::Absent) => Outcome::Missing,
         (Found::Absent, Found::Item(_) | Found::Skipped) => Outcome::Extra,
         (Found::Absent, Found::Absent) | (Found::Skipped, _) => Outcome::Skipped,
     }
-}
-
-fn is_same(original: &Item, copy: &Item) -> bool {
-    let ttl_difference_s = original.ttl.unwrap_or(u32::MAX).abs_diff(copy.ttl.unwrap_or(u32::MAX));
-    original.bytes == copy.bytes && original.flags == copy.flags && ttl_difference_s <= TTL_TOLERANCE_S
 }
 
 fn digest(found: &Found) -> Option<(Token, u32)> {

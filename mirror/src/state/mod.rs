@@ -345,7 +345,9 @@ impl MirrorState {
             if sent.unsettled.contains(&key) {
                 unsettled.add(key, Task { is_removed: false, ..task });
             } else if sent.unread.contains(&key) {
-                unread.add(key, Task { is_removed: true, reporter: None, ..task });
+                // The reporter may be cut off, so it is asked again only if no other node need have the write.
+                let reporter = task.reporter.filter(|_| self.coverage.copies() == Some(1));
+                unread.add(key, Task { is_removed: true, reporter, ..task });
             } else if !task.is_repeat {
                 done.push((key, task));
             }
