@@ -1,11 +1,18 @@
 //! What a mirror checks before it writes to a target.
 
+use std::time::Duration;
+
 use memring_client::feed::{Notes, Topic};
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, Link};
 use crate::context::{MirrorError, Setup};
 use crate::listing::Listing;
 use crate::state::{Checkpoint, FoundTarget, has_prefix};
+
+/// A listing fails while a node of the target restarts, but for ever if only its balancer can be reached.
+const LIST_FOR: Duration = Duration::from_secs(20);
+const LIST_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
 pub(crate) fn check_direction(checkpoint: &Checkpoint) -> Result<(), MirrorError> {
     if checkpoint.from_ring == checkpoint.to_ring {
@@ -62,7 +69,7 @@ async fn may_hold(setup: &Setup, target: &Cluster, is_wanted: impl Fn(&[u8]) -> 
         return Ok(false);
     }
 
-    let search = async {
+    let search = async || {
         let mut listing = Listing::open(target, usize::MAX).await?;
         while let Some(keys) = listing.next_keys().await? {
             if keys.iter().any(|listed| is_wanted(&listed.key)) {
@@ -71,8 +78,16 @@ async fn may_hold(setup: &Setup, target: &Cluster, is_wanted: impl Fn(&[u8]) -> 
         }
         Ok::<_, String>(false)
     };
-    Ok(search.await.unwrap_or_else(|why| {
-        (setup.warn)(&format!("cannot list the keys of the target: {why}"));
-        true
-    }))
+
+    let began = Instant::now();
+    loop {
+        match search().await {
+            Ok(has_key) => return Ok(has_key),
+            Err(_) if began.elapsed() < LIST_FOR => sleep(LIST_AGAIN_AFTER).await,
+            Err(why) => {
+                (setup.warn)(&format!("cannot list the keys of the target: {why}"));
+                return Ok(true);
+            }
+        }
+    }
 }
