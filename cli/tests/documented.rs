@@ -165,7 +165,7 @@ fn variables_in_the_pages_exist() {
     // Those of the client commands, and of the scripts.
     let others =
         ["SERVER", "USER", "PASSWORD_FILE", "TLS", "CA", "CERT", "KEY", "SERVER_NAME", "CERTS", "CONFIG", "BIN"];
-    variables.extend(others.iter().chain(&["STATEFULSET"]).map(|name| format!("MEMRING_{name}")));
+    variables.extend(others.iter().chain(&["STATEFULSET", "MIRROR_WAIT"]).map(|name| format!("MEMRING_{name}")));
     hold(&pages(), |code| {
         let named = words(&code.text).filter(|word| word.starts_with("MEMRING_") && word.len() > "MEMRING_".len());
         named.filter(|name| !variables.contains(*name)).map(str::to_owned).collect()

@@ -5,7 +5,7 @@ use std::time::Duration;
 use memring_client::feed::{Notes, Topic};
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, Link};
+use crate::cluster::{Cluster, Link, Stats};
 use crate::context::{MirrorError, Setup};
 use crate::listing::Listing;
 use crate::state::{Checkpoint, FoundTarget, has_prefix};
@@ -65,7 +65,7 @@ pub(crate) async fn examine_target(
 
 async fn may_hold(setup: &Setup, target: &Cluster, is_wanted: impl Fn(&[u8]) -> bool) -> Result<bool, String> {
     let stats = Link::default().stats(target, "cluster").await?;
-    if stats.number("curr_items") == Some(0) && stats.number("nodes") == stats.number("nodes_answered") {
+    if stats.number("curr_items") == Some(0) && is_of_all_nodes(&stats) {
         return Ok(false);
     }
 
@@ -85,9 +85,19 @@ async fn may_hold(setup: &Setup, target: &Cluster, is_wanted: impl Fn(&[u8]) -> 
             Ok(has_key) => return Ok(has_key),
             Err(_) if began.elapsed() < LIST_FOR => sleep(LIST_AGAIN_AFTER).await,
             Err(why) => {
-                (setup.warn)(&format!("cannot list the keys of the target: {why}"));
+                let why = format!("cannot list the keys of the target: {why}");
+
+                // A later attempt can succeed if the cause is a node that is away.
+                if !is_of_all_nodes(&Link::default().stats(target, "cluster").await?) {
+                    return Err(why);
+                }
+                (setup.warn)(&why);
                 return Ok(true);
             }
         }
     }
+}
+
+fn is_of_all_nodes(stats: &Stats) -> bool {
+    stats.number("nodes") == stats.number("nodes_answered")
 }

@@ -178,6 +178,16 @@ impl World {
             }
         }
 
+        // At level `one`, a node that returns serves older values until it has its hints, also to the checker.
+        let has_returned = matches!(event, Event::Pause | Event::LongPause | Event::Isolate);
+        if has_returned
+            && Rc::ptr_eq(route, &self.target)
+            && region.shape.get().is_level_one
+            && region.members().len() > 1
+        {
+            self.excuse_until_noticed();
+        }
+
         route.region().until_healthy().await;
         self.trace(|| format!("end of {event:?}"));
     }
