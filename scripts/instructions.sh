@@ -73,16 +73,16 @@ quorum_pipelined_max=4850
 # one word whether it holds the same. Both sides touch what 32 keys at a time will want before they look: 100 instructions a
 # key, for waiting less. The first limit is for repeated gets, which the peer confirms by its log; the second is for its
 # part in a first get.
-quorum_mget_max=265000
+quorum_mget_max=268000
 quorum_mget_replica_max=112000
 # Coordinator: the key's bytes, the message's keys, its own copy of the value, the lists of results and of values; peer: keys,
 # their bytes, results.
 quorum_get_allocations=8
 quorum_get_replica_allocations=3
 quorum_pipelined_allocations=1
-# The keys' bytes, their being shared, the list of keys, that of the message, the digests, and the reply on each side. The
+# The keys' bytes, their being shared, the list of keys, that of the message, its rows, the digests, and the reply on each side. The
 # values' buffer comes back.
-quorum_mget_allocations=7
+quorum_mget_allocations=8
 quorum_mget_replica_allocations=1
 
 # What a plain request may cost a real server in all, SHA-1 in software included: reading it, the store's part above, the value's
