@@ -61,7 +61,7 @@ impl Input {
             return socket.read_append(&mut block.partial_frame, missing.min(BLOCK_READ_BYTES));
         }
         let len = self.received.len();
-        if len == 0 {
+        if self.received.capacity() == 0 {
             self.received = pool.take();
         } else if self.received.capacity() < READ_BYTES {
             self.move_to_pooled_buffer(pool);
