@@ -11,7 +11,7 @@ WAIT_FOR_THREADS = 0x40000000
 
 libc = ctypes.CDLL(None, use_errno=True)
 tasks = [task for pid in sys.argv[1:] for task in pathlib.Path(f"/proc/{pid}/task").iterdir()]
-workers = [int(task.name) for task in tasks if "worker" in (task / "comm").read_text()]
+workers = [int(task.name) for task in tasks if (task / "comm").read_text().startswith("worker-")]
 
 for thread in workers:
     for request in (PTRACE_SEIZE, PTRACE_INTERRUPT):
