@@ -78,8 +78,8 @@ impl Process {
             saved_notes::save(&self.shared, &location).await;
 
             let mut saved = None;
-            // Sealing freezes the control state, and returns what a ring member must save beside its items.
-            control.call(|control, now, _| saved = control.seal(now));
+            // Halting freezes the control state, and returns what a ring member must save beside its items.
+            control.call(|control, now, _| saved = control.halt(now));
             snapshot_content = location.save(&self.shared, saved, until, self.job_runner(signals)).await;
         }
         if let Some(file) = MemoryFile::of(config, dir) {

@@ -30,7 +30,7 @@ impl Control {
         request: Request,
         effects: &mut Vec<Effect>,
     ) {
-        if self.is_sealed {
+        if self.is_halted {
             return;
         }
         if trace::is_on() {
@@ -120,7 +120,7 @@ impl Control {
         reply: Reply,
         effects: &mut Vec<Effect>,
     ) {
-        if self.is_sealed {
+        if self.is_halted {
             return;
         }
         if trace::is_on() {

@@ -114,8 +114,8 @@ pub struct Control {
     is_resting: bool,
     /// Whether [`Control::finish_input`] must pass a change of gossip's members or of the ring on.
     members_changed: bool,
-    /// Whether all input is ignored, because the node's copies are being saved: see [`Control::seal`].
-    is_sealed: bool,
+    /// Whether all input is ignored, because the node's copies are being saved: see [`Control::halt`].
+    is_halted: bool,
     /// Whether all hints must go to the disk because this node stops.
     saves_hints: bool,
 }
@@ -174,7 +174,7 @@ impl Control {
             background: BackgroundSchedule::default(),
             is_resting: false,
             members_changed: true,
-            is_sealed: false,
+            is_halted: false,
             saves_hints: false,
             shared,
         }
@@ -199,7 +199,7 @@ impl Control {
 
     /// Handles a gossip packet.
     pub fn on_packet(&mut self, now: Now, from: SocketAddr, packet: &[u8], effects: &mut Vec<Effect>) {
-        if self.is_sealed {
+        if self.is_halted {
             return;
         }
         self.with_membership(effects, |membership, out| membership.on_packet(now.mono, from, packet, out));
@@ -216,14 +216,14 @@ impl Control {
     /// Handles the result of reading a value from disk.
     pub fn on_disk_read(&mut self, now: Now, read: DiskRead, loaded: &LoadOutcome, effects: &mut Vec<Effect>) {
         self.copies.on_disk_read(now, read, loaded, effects);
-        if self.departure.on_disk_read(read, loaded) && !self.is_sealed {
+        if self.departure.on_disk_read(read, loaded) && !self.is_halted {
             self.advance_departure(now, effects);
         }
     }
 
     /// Handles the result of an [`Effect::Recover`].
     pub fn on_job(&mut self, now: Now, job: FinishedJob, effects: &mut Vec<Effect>) {
-        if !self.is_sealed {
+        if !self.is_halted {
             self.copies.on_job(now, job, &mut self.calls, effects);
             self.finish_input(now, effects);
         }
@@ -237,7 +237,7 @@ impl Control {
     /// Returns how many of the `open` client connections to close, because another member has clearly fewer. Call it
     /// every few seconds.
     pub fn spread_connections(&mut self, now: Now, open: u64, effects: &mut Vec<Effect>) -> u64 {
-        if self.is_sealed {
+        if self.is_halted {
             return 0;
         }
         self.spreader.on_round(now, &self.shared, open, &mut self.calls, effects)
@@ -245,7 +245,7 @@ impl Control {
 
     /// Runs what is due.
     pub fn on_timer(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if self.is_sealed {
+        if self.is_halted {
             return;
         }
 
@@ -266,7 +266,7 @@ impl Control {
 
     /// When [`Control::on_timer`] wants the next call.
     pub fn next_deadline(&self) -> Option<Mono> {
-        if self.is_sealed {
+        if self.is_halted {
             return None;
         }
 
@@ -387,11 +387,11 @@ impl Control {
 
     /// Returns what a member of a larger ring must save beside its items, and then ignores all input: its copies and
     /// its ring config must stay as they are saved. Call it at a planned stop, after the workers and all jobs have ended.
-    pub fn seal(&mut self, now: Now) -> Option<SavedCopies> {
+    pub fn halt(&mut self, now: Now) -> Option<SavedCopies> {
         let mut saved = self.copies.to_saved(now, self.peers.majority_seen_at(), self.departure.has_left_for_stop())?;
         saved.record.seen = self.runs.to_saved(&self.shared);
 
-        self.is_sealed = true;
+        self.is_halted = true;
         Some(saved)
     }
 

@@ -105,8 +105,8 @@ impl Control {
         let Some(config) = self.time.take_config() else { return };
         let epoch_before = self.shared.topology().epoch();
         let ring_before = self.shared.topology().layout().map(|layout| layout.config.ring_id);
-        // A sealed node is saving its copies for a stop, and must keep the config that they belong to.
-        if self.is_sealed || (ring_before == Some(config.ring_id) && config.epoch <= epoch_before) {
+        // A halted node is saving its copies for a stop, and must keep the config that they belong to.
+        if self.is_halted || (ring_before == Some(config.ring_id) && config.epoch <= epoch_before) {
             return;
         }
         self.log_adoption(&config);

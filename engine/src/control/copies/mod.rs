@@ -411,7 +411,7 @@ mod tests {
 
         let mut steps = 0;
         while control.copies.is_recovering() {
-            now.mono = control.next_deadline().expect("it is not sealed");
+            now.mono = control.next_deadline().expect("it is not halted");
             control.on_timer(now, &mut Vec::new());
             assert!(Partition::all().all(|one| !shared.roles.is_synced(one) || shared.store.digest(one) == 0));
 

@@ -83,7 +83,7 @@ impl LoadError {
     }
 }
 
-/// Makes the sections of a node that was [sealed](crate::control::Control::seal), so that it takes no more writes.
+/// Makes the sections of a node that was [halted](crate::control::Control::halt), so that it takes no more writes.
 ///
 /// Its steps come in the order of its methods. Several threads may share a step, which must end before the next begins.
 pub struct SectionWriter<'a> {

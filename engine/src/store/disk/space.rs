@@ -216,7 +216,7 @@ impl DiskSpace {
     }
 
     /// Closes a segment for further values.
-    pub(super) fn seal(&mut self, number: u64) {
+    pub(super) fn close_segment(&mut self, number: u64) {
         self.open.retain(|_, open| open.number != number);
     }
 
@@ -252,7 +252,7 @@ impl DiskSpace {
             sparse.or(candidate).or(oldest)?
         };
 
-        self.seal(number);
+        self.close_segment(number);
         self.cleaning = Some(number);
         Some(Victim { number, region: self.segments[&number].region, is_sparse: sparse == Some(number) })
     }

@@ -368,7 +368,7 @@ impl DiskTier {
     pub(crate) fn on_out_of_space(&self, segment: u64, region: u32) -> u32 {
         let mut state = self.lock();
         let first_excluded = state.space.exclude_regions_from(region);
-        state.space.seal(segment);
+        state.space.close_segment(segment);
         state.stats.full = 1;
         first_excluded
     }

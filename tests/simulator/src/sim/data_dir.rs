@@ -22,7 +22,7 @@ impl DataDir {
     /// Saves the node's items, as at a planned stop.
     pub(super) fn save(&mut self, now: Now, shared: &Shared, control: &mut Control) {
         self.sections.clear();
-        let Some(saved) = control.seal(now) else { return };
+        let Some(saved) = control.halt(now) else { return };
         let writer = SectionWriter::new(shared, &saved);
 
         self.append(|sections| writer.put_stop(sections));
