@@ -323,8 +323,8 @@ mutant writes_pass_over_new_homes rules/a_write_during engine/src/worker/write/r
   'Some(Quorum::for_writes(layout.replicas(partition), None, request.copies))'
 # Planned stops that lend nothing, or wait for nobody.
 mutant stops_without_lending restarts/a_rolling_restart_keeps_every_item_where_there_is_one_copy engine/src/control/departure.rs \
-  'let hands_over = self.is_leaving || (must_leave && !others.staying.is_empty());' \
-  'let hands_over = self.is_leaving;'
+  'let leaves_ring = self.is_leaving || (must_leave && !others.staying.is_empty());' \
+  'let leaves_ring = self.is_leaving;'
 mutant stops_without_replacing reconfiguration/all_nodes_are_replaced engine/src/cluster/ring/next_move.rs \
   'self.replaces_absent = is_enabled && self.own.remove_after.is_some();' \
   'self.replaces_absent = false;'
@@ -689,7 +689,7 @@ mutant stand_in_fetches_nothing cold_replicas/a_drain_gives_the_values engine/sr
 mutant restarted_keeper_trusted sim/no_planned_operation engine/src/store/shard/spares.rs \
   'record.stamp() > ranks.restarted_at' \
   '(true || record.stamp() > ranks.restarted_at)'
-mutant disk_not_handed_over cold_replicas/a_stopping_keeper_hands engine/src/store/shard/handover.rs \
+mutant disk_not_handed_over cold_replicas/a_stopping_keeper_hands engine/src/store/shard/export.rs \
   'record.is_on_disk_only() ||' \
   'false ||'
 mutant saved_values_stay cold_replicas/values_that_their engine/src/store/replication/ranks.rs \

@@ -105,7 +105,7 @@ impl WorkerThread {
                 thread.handler.notice_retired();
                 match *self.phase.borrow_and_update() {
                     Phase::Serving => {}
-                    // This includes the clients that were just handed over.
+                    // This includes the clients that have just arrived.
                     Phase::Finishing => thread.handler.stop(),
                     Phase::Ended => return Ok(()),
                 }

@@ -6,7 +6,7 @@
 //! members that *outlast* it: those that stay, or exit later. If all stop, none waits.
 //!
 //! If it has the only copy of its keys, or the other member of a ring of two would be left without a majority, it
-//! *hands over*: it leaves the ring, serves while the others copy its share (a *move*), and joins again at its next
+//! leaves the ring, serves while the others copy its share (a *move*), and joins again at its next
 //! start. That costs four ring configs, but needs no mechanism besides moves. If the wait ends first, the move
 //! continues without this node, and what was not copied is lost.
 //!
@@ -52,7 +52,7 @@ const FAULT_TOLERANT_MEMBERS: usize = 3;
 /// How long a node that has left the ring still answers. From its refusals others learn that its keys have moved.
 const LINGER: Duration = Duration::from_millis(300);
 
-/// What one check has found out about the ring, and whether this node hands its share over.
+/// What one check has found out about the ring, and whether this node leaves it.
 pub(super) struct DeparturePlan<'a> {
     /// Whether this node must now request to leave the ring.
     pub(super) starts_leave: bool,
@@ -61,7 +61,7 @@ pub(super) struct DeparturePlan<'a> {
     me: Slot,
     others: OtherMembers,
     /// Whether the others must copy this node's share before it stops.
-    hands_over: bool,
+    leaves_ring: bool,
 }
 
 struct OtherMembers {
@@ -132,7 +132,7 @@ impl Departure {
         self.give_up_at.is_some()
     }
 
-    /// Whether this node has handed its share over in order to stop, and so is expected back.
+    /// Whether this node has left the ring in order to stop, and so is expected back.
     pub(super) fn has_left_for_stop(&self) -> bool {
         self.leaves_for_stop && self.out_since.is_some()
     }
@@ -234,11 +234,11 @@ impl Departure {
         let others = self.others(shared, topology, membership, layout, me);
         let must_leave =
             layout.replica_count() == 1 || (!self.is_announcing(now) && leaves_ring_of_two(shared, layout, me));
-        let hands_over = self.is_leaving || (must_leave && !others.staying.is_empty());
+        let leaves_ring = self.is_leaving || (must_leave && !others.staying.is_empty());
 
         // The ring makes one move at a time, so wait for another member's move to end.
         let moves_itself = layout.config.member(me).is_some_and(|member| member.standing != MemberStatus::Active);
-        let starts_leave = hands_over && !self.is_leaving && (moves_itself || !layout.config.is_in_transition());
+        let starts_leave = leaves_ring && !self.is_leaving && (moves_itself || !layout.config.is_in_transition());
         if starts_leave {
             self.is_leaving = true;
             self.leaves_for_stop = true;
@@ -249,7 +249,7 @@ impl Departure {
             tracing::info!("{reason}: this node leaves the ring until its next start");
         }
 
-        Some(DeparturePlan { starts_leave, topology, layout, me, others, hands_over })
+        Some(DeparturePlan { starts_leave, topology, layout, me, others, leaves_ring })
     }
 
     /// Decides whether the node may exit, and queries the replicas whose copies it still waits for.
@@ -262,13 +262,14 @@ impl Departure {
         calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
     ) {
-        let DeparturePlan { topology, layout, me, ref others, hands_over, .. } = *plan;
-        let requirements = requirements(shared, layout, me, hands_over, &others.outlasting);
+        let DeparturePlan { topology, layout, me, ref others, leaves_ring, .. } = *plan;
+        let requirements = requirements(shared, layout, me, leaves_ring, &others.outlasting);
         self.update_progress(shared, plan, &requirements);
         self.renew_wait(now, shared);
 
-        // A node that hands its share over does not stop here: `plan` lets it once it is no member.
-        let others_suffice = !hands_over && self.partitions_left == 0 && keeps_majority(layout, me, &others.outlasting);
+        // A node that leaves the ring does not stop here: `plan` lets it once it is no member.
+        let others_suffice =
+            !leaves_ring && self.partitions_left == 0 && keeps_majority(layout, me, &others.outlasting);
         let is_safe = others.is_shutdown || (others_suffice && !self.is_announcing(now) && layout.replica_count() > 1);
         // A node that is still joining has no vote, and nobody depends on its copies.
         let is_joiner = layout.config.voters().all(|voter| voter.slot != me);
@@ -276,7 +277,7 @@ impl Departure {
         // Values go once the others have heard of the stop. They may take half of the wait, which leaves time to save.
         let has_time = self.give_up_at.is_some_and(|at| now.mono.since(self.wait_began) < at.since(now.mono));
         let mut are_values_done = true;
-        if has_time && !hands_over && !self.is_announcing(now) {
+        if has_time && !leaves_ring && !self.is_announcing(now) {
             are_values_done = self.values.advance(now, shared, topology, &others.staying, calls, effects);
         }
 
@@ -493,7 +494,7 @@ fn requirements(
     shared: &Shared,
     layout: &Layout,
     me: Slot,
-    hands_over: bool,
+    leaves_ring: bool,
     outlasting: &BTreeSet<Slot>,
 ) -> Vec<CopyRequirement> {
     let links = shared.peers.links.load();
@@ -503,7 +504,7 @@ fn requirements(
             return None;
         }
 
-        if !hands_over {
+        if !leaves_ring {
             let others: Slots = replicas.iter().copied().filter(|slot| outlasting.contains(slot)).collect();
             let is_held = shared.roles.is_synced(partition);
             let requirement = CopyRequirement::for_stop(partition, replicas.len(), links.best_connected(others));

@@ -42,7 +42,7 @@ const BATCH_SAMPLES_MIN: usize = 128;
 const INTERVAL: Duration = Duration::from_secs(1);
 
 /// A member that no longer gets samples keeps its miniatures for this long, in case the other one fails again.
-const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
+const REPLACED_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An estimate that was not renewed for this long is withdrawn: the cache is not in use.
 const ESTIMATE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
@@ -252,7 +252,7 @@ impl Estimator {
     /// Ends a simulation that another member has taken over, and withdraws an old estimate.
     fn expire(&mut self, now: Now, topology: &Topology) {
         let is_replaced = self.simulating_member(topology) != topology.me();
-        let timeout = if is_replaced { HANDOVER_TIMEOUT } else { ESTIMATE_TIMEOUT };
+        let timeout = if is_replaced { REPLACED_TIMEOUT } else { ESTIMATE_TIMEOUT };
         if self.simulating.as_ref().is_some_and(|simulating| now.mono.since(simulating.fed_at) >= timeout) {
             self.simulating = None;
             self.reserve_memory(now);

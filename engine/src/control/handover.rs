@@ -21,7 +21,7 @@ use super::calls::{CallKind, ControlCalls};
 use crate::effect::Effect;
 use crate::now::Now;
 use crate::state::{Layout, Shared, Topology};
-use crate::store::{DiskRead, Handover, HandoverItem, LoadOutcome, RemainingValue, StubValue};
+use crate::store::{DiskRead, ExportCursor, ExportedItem, LoadOutcome, RemainingValue, StubValue};
 
 /// The most messages without a reply. Two keep a link busy, and little waits in memory.
 const CALLS_MAX: usize = 2;
@@ -53,7 +53,7 @@ pub(super) struct ValueHandover {
 
 #[derive(Debug)]
 enum Phase {
-    Memory(Handover),
+    Memory(ExportCursor),
     /// With the first token of the range that was searched last, and that of the next one.
     Partitions {
         searched: Token,
@@ -64,7 +64,7 @@ enum Phase {
 
 impl Default for Phase {
     fn default() -> Self {
-        Self::Memory(Handover::default())
+        Self::Memory(ExportCursor::default())
     }
 }
 
@@ -172,7 +172,7 @@ impl ValueHandover {
 
         let mut bytes = 0;
         for _ in successors.shared.store.step_budget().limit(0..READS_PER_STEP) {
-            let collect = |exported: &HandoverItem<'_>| {
+            let collect = |exported: &ExportedItem<'_>| {
                 let Some(to) = successors.of(exported.partition, exported.key) else { return };
                 let key = Bytes::copy_from_slice(exported.key);
                 let value = exported.item.to_item().value;
@@ -180,7 +180,7 @@ impl ValueHandover {
                 self.ready.push(OutgoingValue { to, key, version: exported.version, value });
             };
 
-            if !successors.shared.store.hand_over(now.cluster, cursor, collect) {
+            if !successors.shared.store.export(now.cluster, cursor, collect) {
                 self.phase = Phase::Partitions { searched: Token(0), next: Some(Token(0)) };
                 return;
             }

@@ -73,7 +73,7 @@ pub(crate) use self::hash::entry_digest;
 pub use self::memory::MemoryShare;
 use self::memory::{NamespaceShares, SharedPool};
 use self::operations::SweepState;
-pub use self::operations::{CopyDigests, Handover, HandoverBatch, VersionPage};
+pub use self::operations::{CopyDigests, ExportBatch, ExportCursor, VersionPage};
 pub(crate) use self::operations::{InheritedItem, RecoveredEntry};
 pub(crate) use self::records::WitnessState;
 use self::records::{AccessContext, EvictionWatch, InvalidationLog};
@@ -87,7 +87,7 @@ pub(crate) use self::scan::ScanBudget;
 use self::scan::ScanMeter;
 use self::shard::Shard;
 pub use self::shard::{
-    AccessState, CurrentEntry, EntryPage, HandoverItem, KnownEntries, MissingValue, TOMBSTONE_TTL_MS,
+    AccessState, CurrentEntry, EntryPage, ExportedItem, KnownEntries, MissingValue, TOMBSTONE_TTL_MS,
 };
 pub(crate) use self::shard::{RemainingValue, RestoreOutcome, StubValue, ValueOrigin, bucket_of};
 use self::stats::ShardNamespaces;

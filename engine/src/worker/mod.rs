@@ -2,7 +2,7 @@
 //! out.
 //!
 //! A [`Worker`] coordinates its clients' requests, answers peers as a replica, and orders writes as a leader. Clients
-//! and peers share the workers, because separate threads would cost every request two hand-overs. Limits keep this
+//! and peers share the workers, because separate threads would cost every request two switches. Limits keep this
 //! fair: a link or connection yields after its time slice, and long gets run in parts. This layer performs no I/O: the
 //! server or the simulator executes its effects.
 //!

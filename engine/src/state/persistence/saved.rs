@@ -29,7 +29,7 @@ pub use super::saved_copies::SavedCopies;
 use super::snapshot::{self, DECODED_ITEMS_MAX, ItemHead, PageBuffer, RestoreStats, SnapshotPage};
 use super::stop_record::StopRecord;
 use crate::state::{LossCause, Shared};
-use crate::store::{AccessState, ApplyOutcome, HandoverBatch, InheritedItem, WitnessState};
+use crate::store::{AccessState, ApplyOutcome, ExportBatch, InheritedItem, WitnessState};
 
 // The tags of sections.
 const STOP: u8 = 1;
@@ -106,8 +106,8 @@ impl<'a> SectionWriter<'a> {
     }
 
     /// Encodes the items of one of the [`Shared::snapshot_batches`].
-    pub fn put_items(&self, batch: &HandoverBatch, sections: &mut PageBuffer) {
-        self.shared.store.hand_over_batch(self.saved.at, batch, |exported| {
+    pub fn put_items(&self, batch: &ExportBatch, sections: &mut PageBuffer) {
+        self.shared.store.export_batch(self.saved.at, batch, |exported| {
             if self.is_saved[exported.partition.index()] {
                 let head = ItemHead::of(exported, WallOffset(0));
                 sections.put_item(exported, |section| put_head(section, ITEM, exported.version.ballot, &head));
@@ -124,7 +124,7 @@ impl<'a> SectionWriter<'a> {
     pub fn put_valueless(&self, partitions: &[Partition], sections: &mut PageBuffer) {
         for &partition in partitions {
             let put = |key: KeyRef<'_>, entry: &Entry, witness| put_valueless(sections.open(), key, entry, witness);
-            self.shared.store.hand_over_valueless(self.saved.at, partition, put);
+            self.shared.store.export_valueless(self.saved.at, partition, put);
         }
     }
 

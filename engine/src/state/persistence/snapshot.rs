@@ -20,7 +20,7 @@ use memring_protocol::message::FetchReply;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 use crate::state::{LossCause, Shared};
-use crate::store::{AccessState, ApplyOutcome, Handover, HandoverBatch, HandoverItem, InheritedItem};
+use crate::store::{AccessState, ApplyOutcome, ExportBatch, ExportCursor, ExportedItem, InheritedItem};
 
 /// A page is full from this size on. With its last item, whose value is in the store's log, it stays below
 /// [`PAGE_BYTES_MAX`].
@@ -95,7 +95,7 @@ impl PageBuffer {
     }
 
     /// Adds an item, whose head `put_head` writes. A large value is not copied, and gets a page of its own.
-    pub(super) fn put_item(&mut self, exported: &HandoverItem<'_>, put_head: impl FnOnce(&mut SnapshotPage)) {
+    pub(super) fn put_item(&mut self, exported: &ExportedItem<'_>, put_head: impl FnOnce(&mut SnapshotPage)) {
         if let Some(value) = exported.item.large_value() {
             let mut own = SnapshotPage { value, ..SnapshotPage::default() };
             put_head(&mut own);
@@ -179,15 +179,15 @@ impl Shared {
     }
 
     /// Divides the items into batches, beginning with those that would be evicted last.
-    pub fn snapshot_batches(&self) -> impl Iterator<Item = HandoverBatch> + Send {
-        let mut handover = Handover::default();
-        std::iter::from_fn(move || self.store.next_handover_batch(&mut handover, BATCH_BYTES))
+    pub fn snapshot_batches(&self) -> impl Iterator<Item = ExportBatch> + Send {
+        let mut cursor = ExportCursor::default();
+        std::iter::from_fn(move || self.store.next_export_batch(&mut cursor, BATCH_BYTES))
     }
 
     /// Encodes the live items of a batch. Several threads may call this at once.
-    pub fn encode_batch(&self, now: UnixMillis, batch: &HandoverBatch, pages: &mut PageBuffer) {
+    pub fn encode_batch(&self, now: UnixMillis, batch: &ExportBatch, pages: &mut PageBuffer) {
         let ahead = self.wall_ahead();
-        self.store.hand_over_batch(now, batch, |exported| {
+        self.store.export_batch(now, batch, |exported| {
             pages.put_item(exported, |page| {
                 ItemHead::of(exported, ahead).put(&mut page.bytes);
                 page.items += 1;
@@ -315,8 +315,8 @@ pub(super) struct ItemHead<'a> {
 
 impl<'a> ItemHead<'a> {
     /// Converts the times to a clock that is `ahead` of cluster time.
-    pub(super) fn of(exported: &HandoverItem<'a>, ahead: WallOffset) -> Self {
-        let HandoverItem { key, version, access: reads, item, .. } = exported;
+    pub(super) fn of(exported: &ExportedItem<'a>, ahead: WallOffset) -> Self {
+        let ExportedItem { key, version, access: reads, item, .. } = exported;
         Self {
             key,
             stamp: version.stamp,

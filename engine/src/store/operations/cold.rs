@@ -114,7 +114,7 @@ impl Store {
         })
     }
 
-    /// Returns items from the token `first` on that [`Store::hand_over`] may have missed since the second `began_s`, and
+    /// Returns items from the token `first` on that [`Store::export`] may have missed since the second `began_s`, and
     /// the token at which the search continues. The items are of one partition.
     pub(crate) fn remaining_values(
         &self,

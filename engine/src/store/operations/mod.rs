@@ -7,8 +7,8 @@
 
 mod bulk;
 mod cold;
+mod export;
 mod flushes;
-mod handover;
 mod inspect;
 mod limit;
 mod partitions;
@@ -18,6 +18,6 @@ mod tiering;
 mod unverified;
 
 pub(crate) use self::bulk::{InheritedItem, RecoveredEntry};
-pub use self::handover::{Handover, HandoverBatch};
+pub use self::export::{ExportBatch, ExportCursor};
 pub use self::partitions::{CopyDigests, VersionPage};
 pub(super) use self::sweep::SweepState;

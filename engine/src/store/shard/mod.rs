@@ -16,14 +16,14 @@
 //! | `stubs`, `witnesses` | the same for items whose values are on disk, or on other replicas |
 //! | `partial` | store an entry that arrives without its value |
 //! | `partitions`, `page` | promise, compare and copy a partition |
-//! | `bulk`, `handover`, `inspect` | restarts and reports |
+//! | `bulk`, `export`, `inspect` | restarts and reports |
 
 mod bulk;
 mod compaction;
 mod current;
 mod demotion;
 pub(super) mod eviction;
-mod handover;
+mod export;
 mod inspect;
 mod keyless;
 mod memory;
@@ -51,9 +51,9 @@ use memring_protocol::version::{Stamp, Version};
 pub use self::current::CurrentEntry;
 pub(super) use self::demotion::STUBS_DIVISOR;
 use self::eviction::GhostQueue;
-pub(super) use self::handover::HandoverPass;
-pub(crate) use self::handover::RemainingValue;
-pub use self::handover::{AccessState, HandoverItem};
+pub(super) use self::export::ExportPass;
+pub(crate) use self::export::RemainingValue;
+pub use self::export::{AccessState, ExportedItem};
 pub(super) use self::page::PageRequest;
 pub use self::page::{EntryPage, KnownEntries, MissingValue};
 pub(crate) use self::partitions::bucket_of;

@@ -3,7 +3,7 @@
 use memring_protocol::prefix_flush::PrefixTable;
 
 use super::{at, check_sound, item, key, page_all, store_of, version_at};
-use crate::store::{ApplyOutcome, Handover, MissReason, Store};
+use crate::store::{ApplyOutcome, ExportCursor, MissReason, Store};
 
 const KEYS: usize = 200;
 
@@ -31,8 +31,8 @@ fn a_flushed_prefix_is_gone_at_once_and_takes_only_later_writes() {
 
 #[test]
 fn snapshots_and_pages_have_no_item_of_a_flushed_prefix() {
-    let (store, mut handover, mut keys) = (flushed(), Handover::default(), Vec::new());
-    while store.hand_over(at(3), &mut handover, |handed| keys.push(handed.key.to_vec())) {}
+    let (store, mut cursor, mut keys) = (flushed(), ExportCursor::default(), Vec::new());
+    while store.export(at(3), &mut cursor, |exported| keys.push(exported.key.to_vec())) {}
     keys.extend(page_all(&store, at(3)).iter().map(|(key, _)| key.as_bytes().to_vec()));
     assert!(keys.len() == 2 * KEYS && keys.iter().all(|key| key.starts_with(b"b:")));
 }

@@ -12,7 +12,7 @@ use super::{adaptive_config_of, at, check_sound, item, key, store_with_prefixes,
 use crate::store::hash::entry_digest;
 use crate::store::records::Queue;
 use crate::store::replication::{KeeperRanks, Rank};
-use crate::store::{Handover, MemoryShare, Store, StoreConfig};
+use crate::store::{ExportCursor, MemoryShare, Store, StoreConfig};
 
 const MEMORY: usize = 8 << 20;
 const TINY: usize = 400;
@@ -238,10 +238,8 @@ fn witness_records_last_as_long_as_their_items_do_on_the_keeper() {
 fn tiny_items_keep_their_place_over_a_restart() {
     let (old, new) = (Store::new(config()), Store::new(config()));
     write_groups(&old, 0..2 * GROUPS);
-    let (mut handover, mut saved) = (Handover::default(), Vec::new());
-    while old.hand_over(at(0), &mut handover, |item| saved.push((item.key.to_vec(), item.item.to_item(), item.access)))
-    {
-    }
+    let (mut cursor, mut saved) = (ExportCursor::default(), Vec::new());
+    while old.export(at(0), &mut cursor, |item| saved.push((item.key.to_vec(), item.item.to_item(), item.access))) {}
     for (name, old_item, access) in saved.into_iter().rev() {
         let (key, entry) = (key(str::from_utf8(&name).expect("text")), item(at(0), &old_item.value));
         new.inherit(at(0), &(&key).into(), &(&entry).into(), access);

@@ -4,7 +4,7 @@
 //! majority has promised b, no write of an earlier term can be acknowledged. Every acknowledged write is on a majority,
 //! so the new leader finds it on any majority that it queries.
 //!
-//! A promise carries a digest of the partition and not its entries, because a crash hands over thousands of partitions
+//! A promise carries a digest of the partition and not its entries, because a crash affects thousands of partitions
 //! and most of their keys are never written again. Instead, the leader looks a key up on a majority before it first
 //! changes it (`lookup.rs`). If all promised digests equal its own, it needs no lookups at all.
 

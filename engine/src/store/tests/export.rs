@@ -1,4 +1,4 @@
-//! What a store hands over to the next one: everything, and who is to go first.
+//! What a store exports for the next one: everything, and who is to go first.
 
 use bytes::Bytes;
 use memring_protocol::entry::{Expiry, UnixMillis};
@@ -6,16 +6,16 @@ use memring_protocol::key::Key;
 use memring_protocol::version::Stamp;
 
 use super::{adaptive_config_of, at, check_sound, config_of, item, item_of, key, store_of, tombstone, version_at};
-use crate::store::{AccessState, ApplyOutcome, Handover, Store, StoreConfig};
+use crate::store::{AccessState, ApplyOutcome, ExportCursor, Store, StoreConfig};
 
 /// An item as it was shown.
 type Shown = (Bytes, Stamp, AccessState, Bytes);
 
-fn hand_over(store: &Store, now: UnixMillis) -> Vec<Shown> {
-    let (mut handover, mut shown) = (Handover::default(), Vec::new());
-    while store.hand_over(now, &mut handover, |handed| {
-        let value = handed.item.to_item().value;
-        shown.push((Bytes::copy_from_slice(handed.key), handed.version.stamp, handed.access, value));
+fn export(store: &Store, now: UnixMillis) -> Vec<Shown> {
+    let (mut cursor, mut shown) = (ExportCursor::default(), Vec::new());
+    while store.export(now, &mut cursor, |exported| {
+        let value = exported.item.to_item().value;
+        shown.push((Bytes::copy_from_slice(exported.key), exported.version.stamp, exported.access, value));
     }) {}
     shown
 }
@@ -41,7 +41,7 @@ fn live(store: &Store, name: &str, count: usize) -> Vec<usize> {
 }
 
 #[test]
-fn every_live_item_is_handed_over_once_whatever_its_size_and_nothing_else() {
+fn every_live_item_is_exported_once_whatever_its_size_and_nothing_else() {
     let store = Store::new(StoreConfig { item_bytes_max: 4 << 20, ..config_of(64 << 20) });
     for (name, value_len, count) in [("empty", 0, 10), ("small", 20, 3000), ("long", 9000, 300), ("large", 2 << 20, 5)]
     {
@@ -50,7 +50,7 @@ fn every_live_item_is_handed_over_once_whatever_its_size_and_nothing_else() {
     store.apply(at(0), &key("ends"), None, &item_of(version_at(at(0)), b"v", Expiry::at((at(5).0 / 1000) as u32)));
     store.apply(at(0), &key("deleted"), None, &tombstone(at(0)));
     assert_eq!(store.apply(at(9), &key("small-7"), None, &item(at(9), b"newer")), ApplyOutcome::Stored);
-    let shown = hand_over(&store, at(9));
+    let shown = export(&store, at(9));
     let mut names: Vec<_> = shown.iter().map(|(name, ..)| name.clone()).collect();
     names.sort();
     names.dedup();
@@ -71,7 +71,7 @@ fn the_next_store_evicts_what_this_one_would_have() {
         store.get(at(0), &key(&format!("hot-{n}")));
     }
     fill(&store, "cold", 40_000, 100);
-    inherit(&next, at(0), &hand_over(&store, at(0)));
+    inherit(&next, at(0), &export(&store, at(0)));
     assert_eq!(next.stats().curr_items, store.stats().curr_items, "as much fits as before");
     for store in [&store, &next] {
         fill(store, "new", 15_000, 100);
@@ -96,7 +96,7 @@ fn a_smaller_store_keeps_what_was_read_most() {
         store.get(at(0), &key(&format!("hot-{n}")));
     }
     fill(&store, "cold", 30_000, 100);
-    inherit(&next, at(0), &hand_over(&store, at(0)));
+    inherit(&next, at(0), &export(&store, at(0)));
     let hot = live(&next, "hot", 5000).len();
     assert!(hot > 4900, "{hot} of 5000, and {} cold ones", live(&next, "cold", 30_000).len());
     check_sound(&next, at(0));
@@ -112,6 +112,6 @@ fn under_lru_a_smaller_store_keeps_what_was_used_last() {
         store.get(at(0), &key(&format!("read-{n}")));
     }
 
-    inherit(&next, at(0), &hand_over(&store, at(0)));
+    inherit(&next, at(0), &export(&store, at(0)));
     assert_eq!(["read", "old", "new"].map(|name| live(&next, name, 2000).len()), [2000, 0, 2000]);
 }

@@ -27,7 +27,7 @@ pub struct AccessState {
 }
 
 /// An exported item, borrowed under its shard's lock.
-pub struct HandoverItem<'a> {
+pub struct ExportedItem<'a> {
     /// Its key.
     pub key: &'a [u8],
     /// The partition of its key.
@@ -51,7 +51,7 @@ pub(crate) struct RemainingValue {
 
 /// The items that one pass of an export visits.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct HandoverPass {
+pub(crate) struct ExportPass {
     /// Whether they are in the main queues.
     pub(crate) promoted: bool,
     pub(crate) heat: Heat,
@@ -59,7 +59,7 @@ pub(crate) struct HandoverPass {
 
 impl Shard {
     /// Returns the segments that a pass visits, oldest first within each queue.
-    pub(crate) fn segments_of(&self, pass: HandoverPass) -> Vec<u32> {
+    pub(crate) fn segments_of(&self, pass: ExportPass) -> Vec<u32> {
         let mut numbers = Vec::new();
         for queue in self.table.item_queues().filter(|queue| queue.is_main() == pass.promoted) {
             let mut number = self.log(queue).newest_segment();
@@ -78,8 +78,8 @@ impl Shard {
         &self,
         ctx: AccessContext,
         number: u32,
-        pass: HandoverPass,
-        mut visit: impl FnMut(&HandoverItem<'_>),
+        pass: ExportPass,
+        mut visit: impl FnMut(&ExportedItem<'_>),
     ) {
         let table = &self.table;
         // The segment may have been freed or reused since it was listed.
@@ -98,7 +98,7 @@ impl Shard {
             }
 
             let AccessHistory { fetched, frequency, accessed_s } = record.history();
-            visit(&HandoverItem {
+            visit(&ExportedItem {
                 key: record.key(),
                 partition: record.partition(),
                 version: table.version(addr),

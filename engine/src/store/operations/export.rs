@@ -11,20 +11,20 @@ use crate::store::Store;
 use crate::store::change::ApplyOutcome;
 use crate::store::records::WitnessState;
 use crate::store::replication::Heat;
-use crate::store::shard::{AccessState, HandoverItem, HandoverPass};
+use crate::store::shard::{AccessState, ExportPass, ExportedItem};
 
 /// The passes of an export. The most valuable items come first.
-const PASSES: [HandoverPass; 4] = [
-    HandoverPass { promoted: true, heat: Heat::Hot },
-    HandoverPass { promoted: false, heat: Heat::Hot },
-    HandoverPass { promoted: false, heat: Heat::Warm },
-    HandoverPass { promoted: false, heat: Heat::Cold },
+const PASSES: [ExportPass; 4] = [
+    ExportPass { promoted: true, heat: Heat::Hot },
+    ExportPass { promoted: false, heat: Heat::Hot },
+    ExportPass { promoted: false, heat: Heat::Warm },
+    ExportPass { promoted: false, heat: Heat::Cold },
 ];
 
-/// The cursor of a handover. The store should no longer be written to: a record that moves meanwhile is missed or
+/// The cursor of an export. The store should no longer be written to: a record that moves meanwhile is missed or
 /// visited twice.
 #[derive(Debug, Default)]
-pub struct Handover {
+pub struct ExportCursor {
     /// How many of the passes have begun.
     begun: usize,
     /// Each shard's remaining segments in this pass, the newest last.
@@ -37,9 +37,9 @@ pub struct Handover {
 
 /// Neighbouring segments of one shard. Several threads can each export a batch.
 #[derive(Debug)]
-pub struct HandoverBatch {
+pub struct ExportBatch {
     shard: usize,
-    pass: HandoverPass,
+    pass: ExportPass,
     /// The oldest first.
     segments: Vec<u32>,
 }
@@ -47,38 +47,33 @@ pub struct HandoverBatch {
 impl Store {
     /// Visits the live items of the next segment in queue order, newest segments first. Returns false when there are no
     /// more.
-    pub fn hand_over(&self, now: UnixMillis, handover: &mut Handover, visit: impl FnMut(&HandoverItem<'_>)) -> bool {
-        let Some(batch) = self.next_handover_batch(handover, 0) else { return false };
-        self.hand_over_batch(now, &batch, visit);
+    pub fn export(&self, now: UnixMillis, cursor: &mut ExportCursor, visit: impl FnMut(&ExportedItem<'_>)) -> bool {
+        let Some(batch) = self.next_export_batch(cursor, 0) else { return false };
+        self.export_batch(now, &batch, visit);
         true
     }
 
     /// Takes the newest remaining segments of the next shard: as many as fit into `bytes`, or one.
-    pub(crate) fn next_handover_batch(&self, handover: &mut Handover, bytes: usize) -> Option<HandoverBatch> {
-        while handover.remaining.iter().all(Vec::is_empty) {
-            let pass = *PASSES.get(handover.begun)?;
-            handover.remaining = self.shards.iter().map(|shard| shard.lock().segments_of(pass)).collect();
-            handover.segment_bytes = self.shards.iter().map(|shard| shard.lock().table().segments().size()).collect();
-            handover.begun += 1;
-            handover.shard = 0;
+    pub(crate) fn next_export_batch(&self, cursor: &mut ExportCursor, bytes: usize) -> Option<ExportBatch> {
+        while cursor.remaining.iter().all(Vec::is_empty) {
+            let pass = *PASSES.get(cursor.begun)?;
+            cursor.remaining = self.shards.iter().map(|shard| shard.lock().segments_of(pass)).collect();
+            cursor.segment_bytes = self.shards.iter().map(|shard| shard.lock().table().segments().size()).collect();
+            cursor.begun += 1;
+            cursor.shard = 0;
         }
 
-        let shard = handover.shard;
-        handover.shard = (shard + 1) % self.shards.len();
+        let shard = cursor.shard;
+        cursor.shard = (shard + 1) % self.shards.len();
 
-        let count = (bytes / handover.segment_bytes[shard]).max(1);
-        let remaining = &mut handover.remaining[shard];
+        let count = (bytes / cursor.segment_bytes[shard]).max(1);
+        let remaining = &mut cursor.remaining[shard];
         let segments = remaining.split_off(remaining.len().saturating_sub(count));
-        Some(HandoverBatch { shard, pass: PASSES[handover.begun - 1], segments })
+        Some(ExportBatch { shard, pass: PASSES[cursor.begun - 1], segments })
     }
 
     /// Visits the live items of a batch, the oldest first.
-    pub(crate) fn hand_over_batch(
-        &self,
-        now: UnixMillis,
-        batch: &HandoverBatch,
-        mut visit: impl FnMut(&HandoverItem<'_>),
-    ) {
+    pub(crate) fn export_batch(&self, now: UnixMillis, batch: &ExportBatch, mut visit: impl FnMut(&ExportedItem<'_>)) {
         for &number in &batch.segments {
             self.shards[batch.shard].lock().visit_segment(self.context(now), number, batch.pass, &mut visit);
         }
@@ -86,7 +81,7 @@ impl Store {
 
     /// Visits a partition's tombstones, witness records, and items whose values are only on disk. An expired item that
     /// another replica may have missed appears as a tombstone.
-    pub(crate) fn hand_over_valueless(
+    pub(crate) fn export_valueless(
         &self,
         now: UnixMillis,
         partition: Partition,
