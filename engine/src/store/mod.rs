@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! Store ── flush register, invalidation log
-//!   ├─ shared pool   the part of the memory limit that is in no shard's budget
+//!   ├─ account       the part of the memory limit that is in no shard's budget
 //!   ├─ shares        each namespace's use of memory, and its minimum and maximum
 //!   ├─ disks         values that were evicted from memory
 //!   └─ Shard (partition mod S, one lock each)
@@ -71,7 +71,7 @@ use self::flush::FlushRegister;
 pub use self::flush::Prefixes;
 pub(crate) use self::hash::entry_digest;
 pub use self::memory::MemoryShare;
-use self::memory::{NamespaceShares, SharedPool};
+use self::memory::{MemoryAccount, NamespaceShares};
 use self::operations::SweepState;
 pub use self::operations::{CopyDigests, ExportBatch, ExportCursor, VersionPage};
 pub(crate) use self::operations::{InheritedItem, RecoveredEntry};
@@ -134,10 +134,10 @@ pub struct Store {
     shards: Box<[PaddedShard]>,
     flush: FlushRegister,
     invalidations: Arc<InvalidationLog>,
-    shared_pool: Arc<SharedPool>,
+    account: Arc<MemoryAccount>,
     /// The memory shares of the namespaces, if there are any.
     shares: Option<Arc<NamespaceShares>>,
-    /// Held while shards are shrunk to repay a debt to the shared pool.
+    /// Held while shards are shrunk to repay a debt to the memory account.
     repaying: Mutex<()>,
     sweeps: SweepState,
     meter: ScanMeter,
@@ -156,13 +156,13 @@ impl Store {
     pub fn with_namespaces(config: StoreConfig, namespaces: &[NamespaceConfig<'_>]) -> Self {
         let limit_bytes = config.memory_limit_bytes.max(MEMORY_LIMIT_MIN_BYTES);
         let count = shard_count(&config, limit_bytes);
-        let shared_pool = Arc::new(SharedPool::new(limit_bytes));
+        let account = Arc::new(MemoryAccount::new(limit_bytes));
         let shares = (!namespaces.is_empty()).then(|| Arc::new(NamespaceShares::new(config.eviction, namespaces)));
         let invalidations = Arc::new(InvalidationLog::new());
         let meter = ScanMeter::default();
 
         let new_shard = || {
-            let mut shard = Shard::new(&config, &shared_pool, &invalidations, &meter, count);
+            let mut shard = Shard::new(&config, &account, &invalidations, &meter, count);
             if let Some(shares) = &shares {
                 shard.set_namespaces(ShardNamespaces::new(shares));
             }
@@ -174,7 +174,7 @@ impl Store {
             shares,
             flush: FlushRegister::new(),
             invalidations,
-            shared_pool,
+            account,
             repaying: Mutex::new(()),
             sweeps: SweepState::new(),
             meter,
@@ -216,7 +216,7 @@ impl Store {
     }
 
     /// Unlocks a shard after a write. Then drops the removed large values, because freeing a gigabyte is slow, and
-    /// repays any debt to the shared pool.
+    /// repays any debt to the memory account.
     #[inline]
     fn unlock(&self, ctx: AccessContext, partition: Partition, mut shard: MutexGuard<'_, Shard>) {
         self.watch.flag(shard.evictions());

@@ -1,31 +1,31 @@
-//! How shards divide the memory limit. Each takes its *budget*, the bytes that it may use, from a shared pool, and
+//! How shards divide the memory limit. Each takes its *budget*, the bytes that it may use, from a memory account, and
 //! returns what it does not need. Its *share* is the limit divided by the number of shards.
 //!
 //! A budget grows with the shard's contents. Small values spread evenly over the shards. Large values are few, so one
 //! shard may hold three times as much as another. A shard may therefore exceed its equal share by the size of its large
-//! values while the pool has free memory. It is always entitled to its share: if that is lent out, it overdraws the
-//! pool, and its thread then shrinks other shards until the debt is repaid.
+//! values while the account has free memory. It is always entitled to its share: if that is lent out, it overdraws the
+//! account, and its thread then shrinks other shards until the debt is repaid.
 
 use std::sync::Arc;
 
 use crate::store::sync::{AtomicBool, AtomicUsize, Mutex, Ordering};
 
-/// The memory that one shard may use. Every change goes through the pool, so the budgets and the pool's balance always
+/// The memory that one shard may use. Every change goes through the account, so the budgets and the account's balance always
 /// add up to the limit.
 pub(crate) struct Budget {
-    pool: Arc<SharedPool>,
+    account: Arc<MemoryAccount>,
     bytes: usize,
     share: usize,
     has_debt: bool,
 }
 
 impl Budget {
-    pub(crate) fn new(pool: &Arc<SharedPool>, share: usize) -> Self {
-        Self { pool: Arc::clone(pool), bytes: 0, share, has_debt: false }
+    pub(crate) fn new(account: &Arc<MemoryAccount>, share: usize) -> Self {
+        Self { account: Arc::clone(account), bytes: 0, share, has_debt: false }
     }
 
-    pub(crate) fn pool(&self) -> &SharedPool {
-        &self.pool
+    pub(crate) fn account(&self) -> &MemoryAccount {
+        &self.account
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -41,27 +41,27 @@ impl Budget {
         self.share = share;
     }
 
-    /// Grows towards `bytes`, as far as the pool has free memory.
+    /// Grows towards `bytes`, as far as the account has free memory.
     pub(crate) fn grow_to(&mut self, bytes: usize) {
-        self.bytes += self.pool.take_free(bytes.saturating_sub(self.bytes));
+        self.bytes += self.account.take_free(bytes.saturating_sub(self.bytes));
     }
 
-    /// Grows to at least `bytes`, and overdraws the pool if necessary.
+    /// Grows to at least `bytes`, and overdraws the account if necessary.
     pub(crate) fn overdraw_to(&mut self, bytes: usize) {
         if bytes > self.bytes {
-            self.has_debt |= self.pool.take(bytes - self.bytes);
+            self.has_debt |= self.account.take(bytes - self.bytes);
             self.bytes = bytes;
         }
     }
 
     pub(crate) fn lower_to(&mut self, bytes: usize) {
         if bytes < self.bytes {
-            self.pool.give(self.bytes - bytes);
+            self.account.give(self.bytes - bytes);
             self.bytes = bytes;
         }
     }
 
-    /// Returns whether the shard has overdrawn the pool since the last call.
+    /// Returns whether the shard has overdrawn the account since the last call.
     #[inline]
     pub(crate) fn take_debt(&mut self) -> bool {
         std::mem::take(&mut self.has_debt)
@@ -69,7 +69,7 @@ impl Budget {
 }
 
 /// The memory that shards take their budgets from. Its lock is the innermost one, and is held for a few additions.
-pub(crate) struct SharedPool {
+pub(crate) struct MemoryAccount {
     limit_bytes: AtomicUsize,
     balance: Mutex<Balance>,
     /// Whether a large value found too little memory since the shards last returned their unused budget.
@@ -80,13 +80,13 @@ pub(crate) struct SharedPool {
 struct Balance {
     /// Bytes that are in no shard's budget.
     free: usize,
-    /// Bytes by which the pool is overdrawn.
+    /// Bytes by which the account is overdrawn.
     debt: usize,
     /// Bytes by which the budgets still exceed a lowered limit.
     excess: usize,
 }
 
-impl SharedPool {
+impl MemoryAccount {
     pub(crate) fn new(limit_bytes: usize) -> Self {
         let balance = Balance { free: limit_bytes, debt: 0, excess: 0 };
         Self {
@@ -112,10 +112,10 @@ impl SharedPool {
         } else {
             balance.give(limit_bytes - before);
         }
-        debug_assert!(balance.is_valid(limit_bytes), "a new limit keeps the pool balanced: {:?}", *balance);
+        debug_assert!(balance.is_valid(limit_bytes), "a new limit keeps the account balanced: {:?}", *balance);
     }
 
-    /// Takes `bytes`, and overdraws the pool if necessary. Returns whether it did.
+    /// Takes `bytes`, and overdraws the account if necessary. Returns whether it did.
     fn take(&self, bytes: usize) -> bool {
         let mut balance = self.balance.lock();
         let taken = balance.take_free(bytes);
@@ -186,18 +186,18 @@ mod tests {
 
     #[test]
     fn what_is_given_back_pays_what_is_owed_then_what_exceeds_the_limit() {
-        let shared_pool = SharedPool::new(100);
-        assert!(!shared_pool.take(70));
-        assert_eq!((shared_pool.take_free(40), shared_pool.take_free(1)), (30, 0));
-        assert!(shared_pool.take(20));
-        shared_pool.set_limit(90);
-        assert_eq!((shared_pool.debt(), shared_pool.excess()), (20, 10));
-        shared_pool.give(25);
-        assert_eq!((shared_pool.debt(), shared_pool.excess()), (0, 5));
-        shared_pool.set_limit(100);
-        assert_eq!((shared_pool.excess(), shared_pool.take_free(100), shared_pool.limit_bytes()), (0, 5, 100));
-        shared_pool.give(100);
-        shared_pool.set_limit(40);
-        assert_eq!((shared_pool.excess(), shared_pool.take_free(100)), (0, 40));
+        let account = MemoryAccount::new(100);
+        assert!(!account.take(70));
+        assert_eq!((account.take_free(40), account.take_free(1)), (30, 0));
+        assert!(account.take(20));
+        account.set_limit(90);
+        assert_eq!((account.debt(), account.excess()), (20, 10));
+        account.give(25);
+        assert_eq!((account.debt(), account.excess()), (0, 5));
+        account.set_limit(100);
+        assert_eq!((account.excess(), account.take_free(100), account.limit_bytes()), (0, 5, 100));
+        account.give(100);
+        account.set_limit(40);
+        assert_eq!((account.excess(), account.take_free(100)), (0, 40));
     }
 }

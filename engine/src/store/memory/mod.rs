@@ -3,7 +3,7 @@
 //! This folder only counts. It must not know what the bytes hold or how to free them, and imports no other folder.
 //!
 //! - `accounting`: the cost of an allocation
-//! - `budget`: each shard's part of the limit, and the pool that it comes from
+//! - `budget`: each shard's part of the limit, and the account that it comes from
 //! - `shares`: the use, minimum and maximum of each namespace
 //! - `sums`: the macro for counts that add up over shards or disks
 
@@ -13,7 +13,7 @@ mod shares;
 mod sums;
 
 pub(super) use self::accounting::allocation;
-pub(super) use self::budget::{Budget, SharedPool};
+pub(super) use self::budget::{Budget, MemoryAccount};
 pub use self::shares::MemoryShare;
 pub(super) use self::shares::{DEFAULT_NAMESPACE, NamespaceShares};
 pub(super) use self::sums::stats_struct;

@@ -1,7 +1,7 @@
 //! The store's memory limit and namespace shares, and the shrinking of shards. Two shards are never locked at once.
 //!
 //! A shard's [`Budget`](crate::store::memory::Budget) must shrink when the budgets exceed a lowered limit (the
-//! *excess*), and when a shard has claimed its share although the shared pool was empty (the *debt*). A namespace's
+//! *excess*), and when a shard has claimed its share although the memory account was empty (the *debt*). A namespace's
 //! [`MemoryShare`] is unrelated to a shard's share.
 
 use memring_protocol::entry::UnixMillis;
@@ -36,7 +36,7 @@ impl Store {
             }
         }
 
-        self.shared_pool.set_limit(limit_bytes);
+        self.account.set_limit(limit_bytes);
         for shard in &self.shards {
             shard.lock().set_share(share);
         }
@@ -45,7 +45,7 @@ impl Store {
 
     /// The memory limit, in bytes.
     pub fn limit_bytes(&self) -> usize {
-        self.shared_pool.limit_bytes()
+        self.account.limit_bytes()
     }
 
     /// Drops up to `records_max` live records from each shard that is above its share of a lowered limit. Returns true
@@ -56,7 +56,7 @@ impl Store {
 
         let mut fits = true;
         for shard in &self.shards {
-            let excess = self.shared_pool.excess();
+            let excess = self.account.excess();
             if excess == 0 {
                 return true;
             }
@@ -96,21 +96,21 @@ impl Store {
         }
     }
 
-    /// Shrinks shards until the shared pool has no debt. They first return unused budget. Then the largest ones evict,
-    /// and `debtor`, which overdrew the pool, evicts last.
+    /// Shrinks shards until the memory account has no debt. They first return unused budget. Then the largest ones evict,
+    /// and `debtor`, which overdrew the account, evicts last.
     #[cold]
     pub(crate) fn repay_debt(&self, ctx: AccessContext, debtor: Option<usize>) {
         // Two threads that repay the same debt would evict twice as much.
         let _repaying = self.repaying.lock();
         for shard in &self.shards {
-            if self.shared_pool.debt() == 0 {
+            if self.account.debt() == 0 {
                 return;
             }
             shard.lock().release_unused();
         }
 
         let mut can_continue = true;
-        while self.shared_pool.debt() > 0 && can_continue {
+        while self.account.debt() > 0 && can_continue {
             can_continue = self.shrink_largest(ctx, debtor);
         }
 
@@ -129,7 +129,7 @@ impl Store {
         }
         budgets.sort_unstable_by(|a, b| b.cmp(a));
 
-        let level = level_below(&budgets, self.shared_pool.debt());
+        let level = level_below(&budgets, self.account.debt());
         let mut can_continue = false;
         for &(_, at) in budgets.iter().take_while(|(budget, _)| *budget > level) {
             can_continue |= self.shrink_shard(ctx, at, level);
@@ -139,7 +139,7 @@ impl Store {
 
     /// Shrinks a shard towards `budget`, by no more than the debt. Returns whether it has further to go.
     fn shrink_shard(&self, ctx: AccessContext, at: usize, budget: usize) -> bool {
-        let debt = self.shared_pool.debt();
+        let debt = self.account.debt();
         if debt == 0 {
             return false;
         }

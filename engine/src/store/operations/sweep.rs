@@ -81,7 +81,7 @@ impl Store {
         let first = self.sweeps.maintain_from.load(Ordering::Relaxed);
         let mut segments = 0;
         let mut removed = 0;
-        let had_memory_shortage = self.shared_pool.take_shortage();
+        let had_memory_shortage = self.account.take_shortage();
 
         for step in 0..self.shards.len() {
             let at = (first + step) % self.shards.len();
@@ -105,7 +105,7 @@ impl Store {
             }
         }
 
-        if self.shared_pool.debt() > 0 {
+        if self.account.debt() > 0 {
             self.repay_debt(ctx, None);
         }
         removed

@@ -115,7 +115,7 @@ impl Store {
     /// Returns each pool's share of the memory, scaled to the size of a disk.
     pub(crate) fn disk_shares(&self, tier: &DiskTier) -> Vec<MemoryShare> {
         let Some(shares) = &self.shares else { return vec![MemoryShare::NONE] };
-        let memory_bytes = self.shared_pool.limit_bytes();
+        let memory_bytes = self.account.limit_bytes();
         let disk_bytes = tier.config().file_bytes() as usize;
         (0..shares.count()).map(|namespace| shares.of(namespace).scaled(memory_bytes, disk_bytes)).collect()
     }

@@ -16,7 +16,7 @@ impl Store {
     /// Returns the most values of a disk that there would be memory for as stubs.
     pub(crate) fn unverified_max(&self, tier: &DiskTier) -> usize {
         // Assume that a stub with its key takes twice the fixed fields.
-        let all = (self.shared_pool.limit_bytes() / STUBS_DIVISOR / (2 * FIXED_BYTES)) as u128;
+        let all = (self.account.limit_bytes() / STUBS_DIVISOR / (2 * FIXED_BYTES)) as u128;
 
         // Disks share the total by size.
         let Some(disks) = self.disks.get() else { return 0 };
@@ -26,7 +26,7 @@ impl Store {
     /// Adds values of an earlier run as unverified. Call [`Store::sort_unverified`] after the last.
     pub(crate) fn add_unverified(&self, stubs: &[Stub], needs_keys: bool) {
         let Some(disks) = self.disks.get() else { return };
-        let key_bytes_max = if needs_keys { self.shared_pool.limit_bytes() / STUBS_DIVISOR } else { 0 };
+        let key_bytes_max = if needs_keys { self.account.limit_bytes() / STUBS_DIVISOR } else { 0 };
 
         for stub in stubs {
             disks.tier_at(stub.at).retain(stub.at);

@@ -100,7 +100,7 @@ impl Shard {
         self.try_reserve(2 * STEP_SEGMENTS * self.table.segments().size());
     }
 
-    /// Returns whether `bytes` more fit into the budget, which it grows from the pool's free memory if necessary.
+    /// Returns whether `bytes` more fit into the budget, which it grows from the account's free memory if necessary.
     pub(super) fn try_reserve(&mut self, bytes: usize) -> bool {
         let needed = self.used() + bytes;
         if needed > self.budget.bytes() && needed <= self.budget.share() + self.table.larges().weights() {
@@ -114,7 +114,7 @@ impl Shard {
         while self.used() > self.budget.bytes() && self.table.unmap() {}
     }
 
-    /// Returns to the pool the budget that the shard will not need soon.
+    /// Returns to the account the budget that the shard will not need soon.
     pub(super) fn trim_budget(&mut self) {
         let step = STEP_SEGMENTS * self.table.segments().size();
         let kept = self.used() + self.headroom() + step;
@@ -136,7 +136,7 @@ impl Shard {
         self.lower_budget(share);
     }
 
-    /// Changes the memory outside the store that this shard pays for. The budget follows as far as the shared pool has
+    /// Changes the memory outside the store that this shard pays for. The budget follows as far as the memory account has
     /// free memory, also beyond the share, which large values may have exceeded already.
     pub(crate) fn charge_external(&mut self, old_bytes: usize, new_bytes: usize) {
         debug_assert!(self.fixed_bytes >= size_of::<Self>() + old_bytes, "only what was charged is returned");
@@ -158,7 +158,7 @@ impl Shard {
         true
     }
 
-    /// Returns whether the shard has overdrawn the shared pool since the last call.
+    /// Returns whether the shard has overdrawn the memory account since the last call.
     #[inline]
     pub(crate) fn take_debt(&mut self) -> bool {
         self.budget.take_debt()

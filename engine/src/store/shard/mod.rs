@@ -61,7 +61,7 @@ pub use self::removal::TOMBSTONE_TTL_MS;
 pub(crate) use self::stubs::StubValue;
 pub(crate) use self::witnesses::{RestoreOutcome, ValueOrigin};
 use super::config::StoreConfig;
-use super::memory::{Budget, SharedPool};
+use super::memory::{Budget, MemoryAccount};
 use super::records::{Addr, Evictions, Index, InvalidationLog, Log, Queue, Record, RecordTable, Segments};
 use super::replication::{PopularityReports, Spares, WatermarkTable};
 use super::scan::ScanMeter;
@@ -142,15 +142,15 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    /// Creates one of `shards` equal shards of a store, with a small initial budget from the pool.
+    /// Creates one of `shards` equal shards of a store, with a small initial budget from the account.
     pub(super) fn new(
         config: &StoreConfig,
-        shared_pool: &Arc<SharedPool>,
+        account: &Arc<MemoryAccount>,
         invalidations: &Arc<InvalidationLog>,
         meter: &ScanMeter,
         shards: usize,
     ) -> Self {
-        let share = shared_pool.limit_bytes() / shards;
+        let share = account.limit_bytes() / shards;
 
         let index = Index::new(shards, share, config.hash_seed, Arc::clone(invalidations), meter.clone());
         let hot = HotKeys::new();
@@ -160,7 +160,7 @@ impl Shard {
 
         let mut shard = Self {
             table: RecordTable::new(Segments::new(share), index),
-            budget: Budget::new(shared_pool, share),
+            budget: Budget::new(account, share),
             counters: ShardCounters::new(),
             watermarks: WatermarkTable::new(shards),
             reports: PopularityReports::default(),

@@ -1,7 +1,6 @@
 //! Which *pool* an item belongs to, and how much memory each pool takes.
 //!
-//! A pool is a set of eviction queues, which [`PoolLayout`](crate::policy::PoolLayout) assigns to namespaces. The
-//! store's shared pool of memory is a different thing.
+//! A pool is a set of eviction queues, which [`PoolLayout`](crate::policy::PoolLayout) assigns to namespaces.
 
 use memring_protocol::key::KeyRef;
 

@@ -259,7 +259,7 @@ impl Shard {
         }
     }
 
-    /// Grows the budget towards `needed` bytes. If the shared pool has too little, overdraws it by what the shard is
+    /// Grows the budget towards `needed` bytes. If the memory account has too little, overdraws it by what the shard is
     /// entitled to. Other shards then shrink to repay that debt.
     #[cold]
     fn claim_budget(&mut self, needed: usize, need: &SpaceRequest) {
@@ -271,13 +271,13 @@ impl Shard {
         }
 
         let minimum = self.overhead() + need.extra + need.large + need.len + self.headroom();
-        let limit = self.budget.pool().limit_bytes();
+        let limit = self.budget.account().limit_bytes();
 
         // Claim only the equal share if this is the only shard, or if the write would take over half of the memory.
         let entitled = if self.budget.share() == limit || minimum > limit / 2 {
             self.budget.share()
-        } else if need.large > 0 && self.budget.pool().flag_shortage() {
-            // The first large value that finds the pool empty may overdraw it, so other shards return unused budget.
+        } else if need.large > 0 && self.budget.account().flag_shortage() {
+            // The first large value that finds the account empty may overdraw it, so other shards return unused budget.
             target
         } else {
             // A large value is stored even if the share has become smaller than it.

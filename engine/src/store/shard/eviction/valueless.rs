@@ -75,6 +75,6 @@ impl Shard {
         let Some(namespaces) = self.counters.namespaces() else { return false };
         let (namespace, all) = (namespaces.shares().namespace_of(key), self.table.keys());
         namespaces.stats()[namespace].items
-            < namespaces.shares().of(namespace).scaled(self.budget.pool().limit_bytes(), all).min as u64
+            < namespaces.shares().of(namespace).scaled(self.budget.account().limit_bytes(), all).min as u64
     }
 }
