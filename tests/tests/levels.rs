@@ -299,6 +299,27 @@ fn a_change_that_depends_on_the_old_value_needs_a_majority_at_level_one_too() {
 }
 
 #[test]
+fn at_level_one_the_later_write_wins_on_either_side_of_a_cut() {
+    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+    cluster.network.split(&[0], &[1, 2]);
+    cluster.run_for(seconds(2));
+
+    for (key, earlier, later) in [("fast:a", 0, 1), ("fast:b", 1, 0)] {
+        cluster.set(earlier, key, "earlier");
+        cluster.run_for(seconds(1));
+        cluster.set(later, key, "later");
+    }
+
+    cluster.network.heal();
+    cluster.await_equal(&ALL, seconds(10));
+    for node in ALL {
+        for key in ["fast:a", "fast:b"] {
+            assert_eq!(cluster.get(node, key).as_deref(), Some("later"), "{key} through node {node}");
+        }
+    }
+}
+
+#[test]
 fn a_write_in_doubt_may_have_happened() {
     let mut cluster = with_one_dead(with_misses, 8);
     let doubt = "SERVER_ERROR quorum not reached (some of 3)";
