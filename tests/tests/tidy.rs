@@ -885,16 +885,28 @@ fn functions_are_measured_from_signature_to_brace() {
     assert_eq!(source.production_len(), 10);
 }
 
-/// The index quotes each promise of the page on consistency, and names the tests behind it.
+/// The index quotes the promises of the manual, and names the tests behind it.
 #[test]
 fn every_promise_names_a_test_and_every_test_it_names_exists() {
-    let tests: BTreeSet<String> = rust_sources().iter().flat_map(test_names).collect();
+    let mut tests: BTreeSet<String> = rust_sources().iter().flat_map(test_names).collect();
     assert!(tests.contains("every_promise_names_a_test_and_every_test_it_names_exists"), "no test is found");
     let read = |path: &str| fs::read_to_string(top().join(path)).unwrap_or_else(|error| panic!("{path}: {error}"));
     let page = read(PROMISES_PAGE);
     let stated = promises(&page).len();
     assert!(stated > 40, "only {stated} promises were seen");
-    assert_none(&promise_violations(&page, &read(PROMISES_INDEX), &tests));
+
+    let index = read(PROMISES_INDEX);
+    for line in index.lines().filter(|line| line.starts_with("tests/")) {
+        let (script, function) = line.split_once("::").expect("a script and a function");
+        if read(script).contains(&format!("def {function}(")) {
+            tests.insert(line.to_owned());
+        }
+    }
+
+    let other_pages = index.lines().filter_map(|line| line.strip_prefix("= "));
+    for path in other_pages.chain([PROMISES_PAGE]) {
+        assert_none(&promise_violations(path, &read(path), &index, &tests));
+    }
 }
 
 #[test]
@@ -902,7 +914,7 @@ fn a_promise_and_its_index_entry_must_match() {
     let page = "Intro.\n\n- A [set](a.md#b) is\n  kept.\n\n| head |\n|---|\n| A get sees it. |\n";
     let tests = BTreeSet::from(["it_holds".to_owned()]);
     let index = "# Comment\n> A set is kept.\nit_holds\n\n> A get sees it.\nit_holds\n";
-    assert_none(&promise_violations(page, index, &tests));
+    assert_none(&promise_violations(PROMISES_PAGE, page, index, &tests));
     for (page, index, expected) in [
         (format!("{page}\n- A new one.\n"), index.to_owned(), "a promise that"),
         (format!("{page}| A new one. |\n"), index.to_owned(), "a promise that"),
@@ -913,22 +925,46 @@ fn a_promise_and_its_index_entry_must_match() {
         (page.to_owned(), format!("{index}made_up\n"), "there is no test made_up"),
         (page.to_owned(), format!("it_holds\n{index}"), "before the first quotation"),
     ] {
-        let violations = promise_violations(&page, &index, &tests);
+        let violations = promise_violations(PROMISES_PAGE, &page, &index, &tests);
         assert!(violations.len() == 1 && violations[0].contains(expected), "{expected}: {violations:?}");
     }
 }
 
+#[test]
+fn an_index_entry_belongs_to_the_page_that_is_named_above_it() {
+    let tests = BTreeSet::from(["it_holds".to_owned()]);
+    let index = "> First.\nit_holds\n= guide.md\n> Second.\nit_holds\n";
+
+    assert_none(&promise_violations(PROMISES_PAGE, "First.", index, &tests));
+    assert_none(&promise_violations("guide.md", "Second.\n- A step.\n", index, &tests));
+    assert_eq!(promise_violations("guide.md", "First.", index, &tests).len(), 1);
+}
+
+/// The quotations and tests that the index has for one page, with their line numbers.
+fn index_lines<'a>(index: &'a str, path: &str) -> Vec<(usize, &'a str)> {
+    let mut current = PROMISES_PAGE;
+    let mut lines = Vec::new();
+    for (number, line) in (1..).zip(index.lines()) {
+        if let Some(next) = line.strip_prefix("= ") {
+            current = next;
+        } else if current == path && !line.is_empty() && !line.starts_with('#') {
+            lines.push((number, line));
+        }
+    }
+    lines
+}
+
 /// Where the page, its index and the names of the existing tests disagree. The index explains its format.
-fn promise_violations(page: &str, index: &str, tests: &BTreeSet<String>) -> Vec<String> {
+fn promise_violations(path: &str, page: &str, index: &str, tests: &BTreeSet<String>) -> Vec<String> {
     let (whole_page, mut violations) = (quotable(page), Vec::new());
     // The line, the quotation and the number of tests of each entry.
     let mut entries: Vec<(usize, &str, usize)> = Vec::new();
-    for (number, line) in (1..).zip(index.lines()).filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
+    for (number, line) in index_lines(index, path) {
         let mut report = |what: String| violations.push(format!("{PROMISES_INDEX}:{number}: {what}"));
         if let Some(quotation) = line.strip_prefix("> ") {
             let count = whole_page.matches(quotation).count();
             if count != 1 {
-                report(format!("{PROMISES_PAGE} has this text {count} times"));
+                report(format!("{path} has this text {count} times"));
             }
             if entries.iter().any(|(_, earlier, _)| *earlier == quotation) {
                 report("a second entry for this promise".to_owned());
@@ -945,6 +981,12 @@ fn promise_violations(page: &str, index: &str, tests: &BTreeSet<String>) -> Vec<
     }
     let untested = entries.iter().filter(|(_, _, named)| *named == 0);
     violations.extend(untested.map(|(number, ..)| format!("{PROMISES_INDEX}:{number}: the entry names no test")));
+
+    // The lists and tables of other pages also hold steps and advice.
+    if path != PROMISES_PAGE {
+        return violations;
+    }
+
     for (number, promise) in promises(page) {
         let promise = quotable(&promise);
         if !entries.iter().any(|(_, quotation, _)| promise.contains(quotation)) {
