@@ -23,7 +23,7 @@ FILL = 0.85
 KEPT_GOAL = 0.99
 CAPACITY_KEPT_GOAL = 0.95
 
-# Restarts of nearly full nodes are known to miss the goals (docs/cold-replicas.md), so they fail only this far below.
+# Restarts of nearly full nodes are known to miss the goals (benches/README.md), so they fail only this far below.
 RESTART_SHORTFALL_MAX = 0.1
 
 # Spare copies go some seconds after their keepers have returned.

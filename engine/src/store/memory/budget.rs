@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use crate::store::sync::{AtomicBool, AtomicUsize, Mutex, Ordering};
 
-/// The memory that one shard may use. Every change goes through the account, so the budgets and the account's balance always
-/// add up to the limit.
+/// The memory that one shard may use. Every change goes through the account, so the budgets and the account's
+/// balance always add up to the limit.
 pub(crate) struct Budget {
     account: Arc<MemoryAccount>,
     bytes: usize,

@@ -96,7 +96,7 @@ impl Store {
         }
     }
 
-    /// Shrinks shards until the memory account has no debt. They first return unused budget. Then the largest ones evict,
+    /// Shrinks shards until the account has no debt. They first return unused budget. Then the largest ones evict,
     /// and `debtor`, which overdrew the account, evicts last.
     #[cold]
     pub(crate) fn repay_debt(&self, ctx: AccessContext, debtor: Option<usize>) {

@@ -136,7 +136,7 @@ impl Shard {
         self.lower_budget(share);
     }
 
-    /// Changes the memory outside the store that this shard pays for. The budget follows as far as the memory account has
+    /// Changes the memory outside the store that this shard pays for. The budget follows as far as the account has
     /// free memory, also beyond the share, which large values may have exceeded already.
     pub(crate) fn charge_external(&mut self, old_bytes: usize, new_bytes: usize) {
         debug_assert!(self.fixed_bytes >= size_of::<Self>() + old_bytes, "only what was charged is returned");
