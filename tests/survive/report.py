@@ -40,8 +40,8 @@ servers, which they look up every {refresh:.0f} s (*list*).
 The difference in failed requests comes from these setups: a client with a list also keeps sending to a memring node that is away.
 
 The hit rate is that of the worst 5 s from the start of the event, among the answered gets. Failed requests are single operations and
-multi-gets that got an error or timed out. Each figure is the median of the runs (`RUNS={runs}`). `make survive` also prints latencies, memory and
-the figures of other setups.
+multi-gets that got an error or timed out. The table was measured with `RUNS={runs}`; several runs give their median.
+`make survive` also prints latencies, memory and the figures of other setups.
 """
 # The page's table compares each server as people deploy it.
 COMPARED = (("service", "memring N=3"), ("service", "memring N=2 cold=1"), ("list", "memcached"))
