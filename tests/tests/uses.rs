@@ -82,6 +82,30 @@ fn assert_that_uses_keep_keys(options: ClusterOptions) {
 }
 
 #[test]
+fn a_touched_item_outlives_one_that_was_only_read() {
+    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+    let mut fillers = (0..).map(|number| format!("filler-{number}"));
+    fillers.by_ref().take(2 * CAPACITY).for_each(|key| set(&mut cluster, &key));
+
+    for key in ["read", "touched"] {
+        set(&mut cluster, key);
+        assert!(is_hit(&mut cluster, 0, key, "all"));
+    }
+    assert_eq!(cluster.call(0, "touch touched 900"), Some(Response::Touched));
+
+    let mut lifetimes = [0, 0];
+    for filler in fillers.take(4 * CAPACITY) {
+        set(&mut cluster, &filler);
+        for (lifetime, key) in lifetimes.iter_mut().zip(["read", "touched"]) {
+            *lifetime += usize::from(ALL.iter().all(|node| cluster.holds(*node, key)));
+        }
+    }
+
+    let [read, touched] = lifetimes;
+    assert!((read + CAPACITY / 2..3 * CAPACITY).contains(&touched), "{touched} writes against {read}");
+}
+
+#[test]
 fn jobs_that_are_read_once_displace_items_that_were_hot() {
     assert_that_jobs_are_found(ClusterOptions::default(), 0);
     assert_that_jobs_are_found(adaptive(), 2 * CAPACITY);

@@ -48,3 +48,31 @@ pub(super) fn limit_kernel_unsent(socket: &Socket, bytes: usize) {
     #[cfg(target_os = "linux")]
     let _ = socket.options().set_tcp_notsent_lowat(bytes as u32);
 }
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+    use crate::net::reactor::RawStream;
+
+    #[test]
+    fn little_is_queued_ahead_of_small_messages_only_while_fragments_wait_for_the_network() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let socket = Socket::new(RawStream::Tcp(TcpStream::connect(listener.local_addr().unwrap()).unwrap()));
+        limit_kernel_unsent(&socket, KERNEL_UNSENT_BYTES_MAX);
+
+        let saturation = Saturation::default();
+        let limits = || (socket.options().tcp_notsent_lowat().unwrap() as usize, saturation.fragment_bytes_max());
+
+        saturation.on_blocked(&socket, false);
+        assert_eq!(limits(), (KERNEL_UNSENT_BYTES_MAX, usize::MAX));
+
+        saturation.on_blocked(&socket, true);
+        saturation.on_sent(&socket, SATURATED_BYTES_MAX);
+        assert_eq!(limits(), (SATURATED_BYTES_MAX, SATURATED_BYTES_MAX));
+
+        saturation.on_sent(&socket, KERNEL_UNSENT_BYTES_MAX);
+        assert_eq!(limits(), (KERNEL_UNSENT_BYTES_MAX, usize::MAX));
+    }
+}
