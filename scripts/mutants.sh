@@ -853,6 +853,9 @@ mutant voided_set_in_races races/a_set engine/src/worker/write/mod.rs \
 mutant lost_write_in_races races/a_set engine/src/worker/write/mod.rs \
   'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
   'write.retry == Some(Retry::InDoubt)'
+mutant lineage_not_kept short_writes/a_voided_set_succeeds engine/src/state/copies/lineage.rs \
+  'self.push(RETRY_GROUP, token, LineageRecord { stamp, lineage })' \
+  'drop((token, stamp, lineage))'
 mutant lineage_not_fetched retries/a_retried_set_leaves engine/src/worker/write/retry.rs \
   '=> Resolution::NeedsLineage,' \
   '=> Resolution::InDoubt,'

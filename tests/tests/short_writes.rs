@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use memring_protocol::key::Token;
 use memring_protocol::text::Response;
 use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
@@ -113,4 +114,34 @@ fn a_set_that_a_lookup_has_voided_does_not_undo_the_next_write() {
 
     await_stored(&mut cluster);
     assert_eq!(cluster.get(third, "key").as_deref(), Some("6"));
+}
+
+#[test]
+fn a_voided_set_succeeds_however_much_its_leader_has_written_since() {
+    let (mut cluster, [leader, successor, coordinator]) = ring();
+
+    // The log of lineage has 512 records for the keys of one leader whose tokens end in the same four bits.
+    let queue_of = |key: &str| Token::of(key.as_bytes()).0 % 16;
+    let mut keys = (0..).map(|number| format!("busy-{number}"));
+    let busy = keys.find(|key| queue_of(key) == queue_of("key") && cluster.replicas_of(0, key)[0] == leader).unwrap();
+    cluster.set(leader, &busy, "0");
+
+    // The answer arrives when the coordinator no longer hears the leader, and has yet to find it silent.
+    cluster.network.slow_link(leader, coordinator, 320_000);
+    assert!(cluster.request_line(coordinator, SET, "set key 0 0 1\r\n5"));
+    cluster.run_for(millis(5));
+    cluster.network.split(&[leader], &[coordinator]);
+
+    for operation in 100..700 {
+        assert!(cluster.request_line(leader, operation, &format!("set {busy} 0 0 1\r\n0")));
+        cluster.run_for(Duration::from_micros(450));
+    }
+
+    cluster.crash(leader);
+    cluster.run_for(millis(5));
+    assert_eq!(cluster.call(successor, "touch key 0"), Some(Response::Touched));
+    assert!(cluster.take_answers_to(SET..SET + 1).is_empty(), "the new leader's lookup comes first");
+
+    await_stored(&mut cluster);
+    assert_eq!(cluster.get(successor, "key").as_deref(), Some("5"));
 }

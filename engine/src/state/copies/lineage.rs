@@ -4,7 +4,8 @@
 //! doubt, and never repeats a write. So the log needs no recovery, and may forget.
 //!
 //! Retries ask about the last writes of a leader that has failed. Records are therefore grouped by the node that made
-//! the stamp, so that the other leaders' writes do not displace those.
+//! the stamp, so that the other leaders' writes do not displace those. A busy leader that lives on displaces its own
+//! within a tenth of a second, so the writes that are known to need a retry have a further group.
 
 use std::collections::VecDeque;
 
@@ -16,13 +17,18 @@ use parking_lot::Mutex;
 /// Leaders share a group only in rings with more members than this.
 const LEADER_GROUPS: usize = 16;
 
+/// The group of [`LineageLog::keep_for_retry`], which is the last one.
+const RETRY_GROUP: usize = LEADER_GROUPS;
+
+const GROUPS: usize = RETRY_GROUP + 1;
+
 /// Each group has this many queues, so that threads rarely meet and a search is short.
 const QUEUES_PER_GROUP: usize = 16;
 
 /// A group then has 8,192 records: what a worker admits at over 100,000 writes a second.
 const QUEUE_RECORDS_MIN: usize = 512;
 
-/// All groups together then take 20 MiB.
+/// All groups together then take 21 MiB.
 const QUEUE_RECORDS_MAX: usize = 2048;
 
 /// Between these limits, a queue has one record for this much of `-m`. All groups together take 0.5 % of that.
@@ -43,7 +49,7 @@ impl LineageLog {
         let records = (memory_limit_bytes / MEMORY_BYTES_PER_RECORD).clamp(QUEUE_RECORDS_MIN, QUEUE_RECORDS_MAX);
 
         Self {
-            queues: (0..LEADER_GROUPS * QUEUES_PER_GROUP).map(|_| Queue::default()).collect(),
+            queues: (0..GROUPS * QUEUES_PER_GROUP).map(|_| Queue::default()).collect(),
             // A queue doubles its capacity as it grows.
             queue_records: 1 << records.ilog2(),
         }
@@ -52,36 +58,53 @@ impl LineageLog {
     /// Call this before the version is stored, so that whoever finds the version also finds its record.
     #[inline]
     pub(crate) fn record(&self, token: Token, stamp: Stamp, lineage: Lineage) {
-        let mut queue = self.queue(stamp.slot().index(), token).0.lock();
-        if queue.len() == self.queue_records {
-            queue.pop_front();
-        }
-        queue.push_back((token, LineageRecord { stamp, lineage }));
+        self.push(group_of(stamp), token, LineageRecord { stamp, lineage });
+    }
+
+    /// Records an attempt that has failed after it was applied, where no ordinary write displaces it.
+    #[cold]
+    pub(crate) fn keep_for_retry(&self, token: Token, stamp: Stamp, lineage: Lineage) {
+        self.push(RETRY_GROUP, token, LineageRecord { stamp, lineage });
     }
 
     pub(crate) fn find(&self, token: Token, stamp: Stamp) -> Option<Lineage> {
-        let queue = self.queue(stamp.slot().index(), token).0.lock();
+        let queue = self.queue(group_of(stamp), token).0.lock();
         queue.iter().rfind(|(of, record)| *of == token && record.stamp == stamp).map(|(_, record)| record.lineage)
     }
 
     /// Returns a key's latest records with a stamp above `after`, newest first.
     pub(crate) fn records_after(&self, token: Token, after: Stamp) -> Vec<LineageRecord> {
         let mut records = Vec::new();
-        for group in 0..LEADER_GROUPS {
+        for group in 0..GROUPS {
             let queue = self.queue(group, token).0.lock();
             let of_key = queue.iter().filter(|(of, record)| *of == token && record.stamp > after);
             records.extend(of_key.map(|(_, record)| *record));
         }
 
         records.sort_unstable_by_key(|record| std::cmp::Reverse(record.stamp));
+        records.dedup_by_key(|record| record.stamp);
         records.truncate(LINEAGE_RECORDS_MAX);
         records
     }
 
     #[inline]
-    fn queue(&self, leader: usize, token: Token) -> &Queue {
-        &self.queues[leader % LEADER_GROUPS * QUEUES_PER_GROUP + token.0 as usize % QUEUES_PER_GROUP]
+    fn push(&self, group: usize, token: Token, record: LineageRecord) {
+        let mut queue = self.queue(group, token).0.lock();
+        if queue.len() == self.queue_records {
+            queue.pop_front();
+        }
+        queue.push_back((token, record));
     }
+
+    #[inline]
+    fn queue(&self, group: usize, token: Token) -> &Queue {
+        &self.queues[group * QUEUES_PER_GROUP + token.0 as usize % QUEUES_PER_GROUP]
+    }
+}
+
+#[inline]
+fn group_of(stamp: Stamp) -> usize {
+    stamp.slot().index() % LEADER_GROUPS
 }
 
 #[cfg(test)]

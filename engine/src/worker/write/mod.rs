@@ -325,6 +325,10 @@ impl<P> Writes<P> {
             None => None,
         };
         let Some(outcome) = stored else {
+            if let Some(lineage) = lineage {
+                ctx.shared.lineage.keep_for_retry(write.key.digest().token(), version.stamp, lineage);
+            }
+
             write.retry = Some(Retry::Ordered(version));
             return self.attempt(ctx, id);
         };

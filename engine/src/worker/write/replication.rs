@@ -214,12 +214,26 @@ impl Replication {
             }
             QuorumState::Impossible => {
                 self.mark_answered(ctx, &request.key);
+                self.keep_lineage(ctx, &request.key);
                 self.step_down_without_majority(ctx, partition);
 
                 let holder = ctx.shared.store.promised(partition).holder();
                 let new_leader = holder.filter(|slot| Some(*slot) != ctx.topology.me());
                 Some(self.failure_reply(&request.mutation, new_leader))
             }
+        }
+    }
+
+    /// Keeps the record by which the retry of this failed write finds its version.
+    #[cold]
+    fn keep_lineage(&self, ctx: &Context<'_>, key: &Key) {
+        let lineage = match &self.payload {
+            Payload::Touched(versions) => Some(versions.lineage),
+            _ => self.lineage(),
+        };
+
+        if let Some((version, lineage)) = self.version().zip(lineage) {
+            ctx.shared.lineage.keep_for_retry(key.digest().token(), version.stamp, lineage);
         }
     }
 
@@ -673,6 +687,7 @@ impl Leader {
         let Some(write) = self.writes.get_mut(id) else { return };
         let WritePhase::Replicate(replication) = &mut write.phase else { return };
         replication.mark_answered(ctx, &write.request.key);
+        replication.keep_lineage(ctx, &write.request.key);
 
         let origin = write.origin;
         let reply = replication.failure_reply(&write.request.mutation, new_leader);
