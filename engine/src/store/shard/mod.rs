@@ -129,6 +129,8 @@ pub(super) struct Shard {
     clearing: BTreeMap<Partition, Token>,
     /// The segment at which the next maintenance resumes.
     maintain_from: u32,
+    /// The second and the flush floor at which maintenance last began with the first segment.
+    maintained_at: Option<(u32, Stamp)>,
     /// The options that the store was created with. The memory limit may have changed since.
     config: StoreConfig,
     /// The bytes in use that do not depend on the contents.
@@ -175,6 +177,7 @@ impl Shard {
             witness_sweep: WitnessSweep { cursor: Token(0), finds_many_dead: false, lost_from: None },
             clearing: BTreeMap::new(),
             maintain_from: 0,
+            maintained_at: None,
             config: *config,
             fixed_bytes,
             log_value_max: (share / LOG_VALUE_DIVISOR).clamp(LOG_VALUE_BYTES.start, LOG_VALUE_BYTES.end),

@@ -93,7 +93,7 @@ impl Shard {
     ) -> MaintainProgress {
         let end = self.table.segments().end();
         let size = self.table.segments().size();
-        let from = self.maintain_from.min(end);
+        let from = self.next_to_maintain(ctx).map_or(end, |number| number.min(end));
 
         let mut bytes = 0;
         let mut removed = 0;
@@ -111,6 +111,10 @@ impl Shard {
         }
         let finished = number == end;
         self.maintain_from = if finished { 0 } else { number };
+        if bytes > 0 {
+            // Compaction can move dead records into segments that this pass has left behind.
+            self.maintained_at = None;
+        }
 
         self.drop_old_tombstones(ctx);
         self.cap_tombstones(ctx);
@@ -125,6 +129,18 @@ impl Shard {
         self.hot.age_if_due(second_of(ctx.now));
 
         MaintainProgress { segments: (number - from) as usize, removed, finished }
+    }
+
+    /// Returns the segment at which maintenance goes on. Segments become due only with a new second or a flush, so a
+    /// further pass waits for one of these.
+    fn next_to_maintain(&mut self, ctx: AccessContext) -> Option<u32> {
+        if self.maintain_from > 0 {
+            return Some(self.maintain_from);
+        }
+
+        let now = (second_of(ctx.now), ctx.floors.everywhere);
+        let last = self.maintained_at.replace(now);
+        (last != Some(now)).then_some(0)
     }
 
     /// Reclaims all dead records of a segment, and returns how many there were.
