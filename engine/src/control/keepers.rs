@@ -16,6 +16,7 @@ use memring_protocol::version::{Slot, Stamp, Version};
 use memring_protocol::witness::WitnessedValue;
 
 use super::calls::{CallKind, ControlCalls};
+use super::reports::ReportQueue;
 use crate::cluster::membership::Membership;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
@@ -71,7 +72,7 @@ struct OtherMembers {
 }
 
 impl Keepers {
-    /// Returns whether the store is evicting, and so needs the next tick soon.
+    /// Publishes the ranks if they have changed, and requests the wanted values.
     pub(super) fn on_tick(
         &mut self,
         now: Now,
@@ -79,14 +80,14 @@ impl Keepers {
         membership: &Membership,
         calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
-    ) -> bool {
+    ) {
         if !shared.has_spares() {
-            return false;
+            return;
         }
 
         let topology = Arc::clone(&shared.topology());
-        let Some(layout) = topology.layout() else { return false };
-        let Some(me) = topology.me() else { return false };
+        let Some(layout) = topology.layout() else { return };
+        let Some(me) = topology.me() else { return };
 
         let others = self.other_members(shared, &topology, layout, membership);
         let is_current = |inputs: &RankInputs| Arc::ptr_eq(&inputs.layout, layout) && inputs.others == others;
@@ -97,7 +98,6 @@ impl Keepers {
         }
 
         request_wanted(now, shared, &topology, calls, effects);
-        send_notices(now, shared, &topology, calls, effects)
     }
 
     /// Advances the store's search for spare copies, and schedules another if this one has left some. Returns whether
@@ -291,14 +291,9 @@ pub(super) fn on_values(now: Now, shared: &Shared, mut page: FetchReply) {
     }
 }
 
-/// Sends the store's eviction notices to the other replicas. Returns whether there were any.
-fn send_notices(
-    now: Now,
-    shared: &Shared,
-    topology: &Topology,
-    calls: &mut ControlCalls,
-    effects: &mut Vec<Effect>,
-) -> bool {
+/// Queues the store's eviction notices for the other replicas. Returns whether there were any.
+pub(super) fn report_evictions(shared: &Shared, queue: &mut ReportQueue) -> bool {
+    let topology = Arc::clone(&shared.topology());
     let Some(layout) = topology.layout() else { return false };
     let Some(me) = topology.me() else { return false };
 
@@ -315,13 +310,13 @@ fn send_notices(
         }
     }
 
-    for (replica, notices) in by_replica.iter().filter(|(slot, _)| shared.is_usable(topology, **slot)) {
+    for (replica, notices) in by_replica.iter().filter(|(slot, _)| shared.is_usable(&topology, **slot)) {
         let Some(peer) = topology.peer(*replica) else { continue };
         for notices in notices.chunks(LISTED_ENTRIES_MAX) {
             let query = AntiEntropyQuery::EvictionNotices(notices.to_vec());
             let request =
                 AntiEntropyRequest { epoch: topology.epoch(), sender: me, latest: shared.clock.latest(), query };
-            calls.send(now, peer.address, CallKind::Notification, Request::AntiEntropy(request), effects);
+            queue.push(peer.address, Request::AntiEntropy(request));
         }
     }
     !by_replica.is_empty()

@@ -12,6 +12,7 @@ use memring_protocol::version::{Slot, Stamp};
 
 use super::Control;
 use super::repair::AntiEntropy;
+use super::reports::ReportQueue;
 use crate::cluster::membership::{MergeFlush, RingMerge};
 use crate::cluster::ring::JoinFindings;
 use crate::effect::Effect;
@@ -133,6 +134,7 @@ impl Control {
         self.repair = AntiEntropy::new(Arc::clone(shared));
 
         self.calls.clear();
+        self.reports = ReportQueue::default();
         self.peers.forget_absent();
         self.time.drop_config();
     }

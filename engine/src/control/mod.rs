@@ -35,6 +35,7 @@ mod peers;
 mod popularity;
 mod prefixes;
 mod repair;
+mod reports;
 mod restart;
 mod ring;
 mod ring_log;
@@ -63,6 +64,7 @@ pub use self::operator::{RemovalError, RemovalPlan};
 use self::peers::PeerMonitor;
 use self::prefixes::PrefixSync;
 use self::repair::AntiEntropy;
+use self::reports::ReportQueue;
 use self::restart::KnownRuns;
 use self::spread::ConnectionSpreader;
 use crate::cluster::membership::{JoinKind, JoinList, Membership, MembershipConfig};
@@ -95,6 +97,7 @@ pub struct Control {
     runs: KnownRuns,
     rings: RingChanges,
     calls: ControlCalls,
+    reports: ReportQueue,
     time: TimeSync,
     peers: PeerMonitor,
     links: LinkExchange,
@@ -158,6 +161,7 @@ impl Control {
             runs,
             rings: RingChanges::default(),
             calls: ControlCalls::default(),
+            reports: ReportQueue::default(),
             time,
             peers: PeerMonitor::new(Arc::clone(&shared)),
             links: LinkExchange::new(Arc::clone(&shared)),
@@ -316,12 +320,12 @@ impl Control {
         self.links.set_declines_to_lead(self.leader_transfer.declines_to_lead());
 
         // Recovery must know of which keys it needs the values.
-        let is_evicting = self.keepers.on_tick(now, &self.shared, &self.membership, &mut self.calls, effects);
+        self.keepers.on_tick(now, &self.shared, &self.membership, &mut self.calls, effects);
         self.copies.on_ranks_published();
         self.recover(now, effects);
         self.repair.on_tick(now, &mut self.calls, effects);
 
-        let has_reported_reads = popularity::report(now, &self.shared, &mut self.calls, effects);
+        let has_reports = self.send_reports(now, effects);
         let is_sampling = self.estimator.on_tick(now, &mut self.calls, effects);
         self.poll_hint_disk(now, effects);
         if self.departure.is_check_due(now) {
@@ -339,7 +343,17 @@ impl Control {
 
         let repairs = self.shared.repair.pending_partitions();
         let has_work = self.copies.is_recovering() || repairs > 0 || self.departure.is_active();
-        self.is_resting = !(has_work || is_pinging || has_reported_reads || is_sampling || is_evicting);
+        self.is_resting = !(has_work || is_pinging || has_reports || is_sampling);
+    }
+
+    /// Tells the other replicas what was evicted and read here. Returns whether there was anything new.
+    fn send_reports(&mut self, now: Now, effects: &mut Vec<Effect>) -> bool {
+        let has_evicted = self.shared.has_spares() && keepers::report_evictions(&self.shared, &mut self.reports);
+        let has_read = popularity::report(&self.shared, &mut self.reports);
+
+        let is_pinged = |peer| self.peers.last_ping(peer) == Some(now.mono);
+        self.reports.on_tick(now, is_pinged, &mut self.calls, effects);
+        has_evicted || has_read
     }
 
     fn run_background(&mut self, now: Now, effects: &mut Vec<Effect>) {

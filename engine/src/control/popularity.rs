@@ -7,13 +7,11 @@ use memring_protocol::key::Token;
 use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::Slot;
 
-use super::calls::{CallKind, ControlCalls};
-use crate::effect::Effect;
-use crate::now::Now;
+use super::reports::ReportQueue;
 use crate::state::Shared;
 
-/// Sends each replica at most one message. Returns whether there was anything to report.
-pub(super) fn report(now: Now, shared: &Shared, calls: &mut ControlCalls, effects: &mut Vec<Effect>) -> bool {
+/// Queues at most one message for each replica. Returns whether there was anything to report.
+pub(super) fn report(shared: &Shared, queue: &mut ReportQueue) -> bool {
     let popular = shared.store.take_popular();
     let topology = Arc::clone(&shared.topology());
     let Some(layout) = topology.layout() else { return false };
@@ -44,7 +42,7 @@ pub(super) fn report(now: Now, shared: &Shared, calls: &mut ControlCalls, effect
         if let Some(peer) = topology.peer(slot)
             && shared.is_usable(&topology, slot)
         {
-            calls.send(now, peer.address, CallKind::Notification, Request::Popular(items), effects);
+            queue.push(peer.address, Request::Popular(items));
         }
     }
     true

@@ -314,7 +314,7 @@ impl PeerMonitor {
         peer.publish(&self.shared, address);
     }
 
-    fn last_ping(&self, peer: SocketAddr) -> Option<Mono> {
+    pub(super) fn last_ping(&self, peer: SocketAddr) -> Option<Mono> {
         self.peers.get(&peer)?.health.last_ping()
     }
 
