@@ -1,7 +1,6 @@
 //! Whether this node's copy of a partition counts, and how it compares with those of the other replicas.
 
 use memring_protocol::key::Partition;
-use memring_protocol::version::Ballot;
 use memring_protocol::version::{Slot, Stamp};
 
 use crate::state::{Shared, Topology};
@@ -21,9 +20,12 @@ impl Shared {
         has_other_replicas && !topology.was_paused() && self.roles.is_unverified(partition)
     }
 
-    /// The highest ballot that this node has promised for a partition. The simulator follows the leaders by it.
-    pub fn promised(&self, partition: Partition) -> Ballot {
-        self.store.promised(partition)
+    /// Whether a partition's highest ballot is this node's, and the next write will begin a term.
+    pub fn awaits_term(&self, partition: Partition) -> bool {
+        let promised = self.store.promised(partition);
+        let is_holder = promised.holder().is_some_and(|holder| Some(holder) == self.topology().me());
+
+        is_holder && self.roles.term(partition).is_none_or(|term| term.ballot != promised)
     }
 
     /// The digest of this node's copy of a partition, by keys and versions; `None` if this node is not a replica.

@@ -6,15 +6,14 @@
 
 use std::time::Duration;
 
-use memring_protocol::key::{Partition, Token};
+use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
-use memring_protocol::version::Ballot;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
 use super::contention::KeyWorkload;
-use super::pressure::{MemoryPressure, memory_of};
+use super::pressure::{MemoryPressure, key_in, memory_of};
 use super::runs::{SimReport, contend};
 use super::steps::{is_error, millis, seconds};
 use crate::check::key_order::{KeyOutcome, check_keys};
@@ -164,7 +163,7 @@ impl Run {
 
     /// Sends each kind of command through every running node.
     fn probe(&mut self, outage: &Outage, when: &str) {
-        for key in probed_keys() {
+        for key in (0..KEYS).map(|number| format!("probe-{number}")) {
             for node in outage.running() {
                 let replicas = self.cluster.replicas_of(node, &key);
 
@@ -182,33 +181,31 @@ impl Run {
         }
     }
 
-    /// A partition gets its leader with its first write, and the preferred one soon after. Then no other may take over,
-    /// and the probed keys may begin no term. Elsewhere, a late hint can be the first write after a transfer.
+    /// A partition gets its leader with its first write, and the preferred one soon after. Then no term may begin.
     fn check_takeovers(&mut self, outage: &Outage) {
-        let [(count_before, before), (count, after)] = [seconds(2), seconds(1)].map(|pause| {
-            self.contention.finish(&mut self.cluster);
-            self.cluster.run_for(pause);
-            self.probe(outage, "later in the outage");
-            (self.cluster.sum(&outage.running(), "takeovers"), self.highest_ballots(outage))
-        });
+        self.contention.finish(&mut self.cluster);
+        self.cluster.run_for(seconds(2));
+        self.probe(outage, "later in the outage");
+        outage.running().into_iter().for_each(|node| self.write_as_successor(node));
+        let before = self.cluster.sum(&outage.running(), "takeovers");
 
-        let probed: Vec<Partition> = probed_keys().map(|key| Token::of(key.as_bytes()).partition()).collect();
-        let has_begun_first_term = |partition: &Partition| {
-            let [old, new] = [&before, &after].map(|ballots| ballots[partition.index()]);
-            new != old && new.holder() == old.holder() && !probed.contains(partition)
-        };
+        self.cluster.run_for(seconds(1));
+        self.probe(outage, "at the end of the outage");
 
-        let first_terms = Partition::all().filter(has_begun_first_term).count() as u64;
-        if count > count_before + first_terms {
-            self.violations.push(Violation(format!("takeovers go on: {count} after {count_before}")));
+        let after = self.cluster.sum(&outage.running(), "takeovers");
+        if after > before {
+            self.violations.push(Violation(format!("takeovers go on: {after} after {before}")));
         }
     }
 
-    /// Returns the highest ballot that a running node has promised, for each partition.
-    fn highest_ballots(&self, outage: &Outage) -> Vec<Ballot> {
-        let nodes: Vec<_> = outage.running().into_iter().filter_map(|node| self.cluster.shared(node)).collect();
-        let highest = |partition| nodes.iter().map(|shared| shared.promised(partition)).fold(Ballot::NONE, Ballot::max);
-        Partition::all().map(highest).collect()
+    /// Writes to each partition that a node has been given, because its term begins only with the first write.
+    fn write_as_successor(&mut self, node: usize) {
+        let shared = self.cluster.shared(node).expect("it runs");
+        let given: Vec<Partition> = Partition::all().filter(|partition| shared.awaits_term(*partition)).collect();
+
+        for partition in given {
+            self.cluster.call(node, &format!("touch {} 0", key_in(partition)));
+        }
     }
 
     fn finish(self) -> SimReport {
@@ -222,10 +219,6 @@ impl Run {
         let done = contention.history.len() - failed;
         SimReport { violations, done, failed, searched: contention.keys(), undecided, ..SimReport::default() }
     }
-}
-
-fn probed_keys() -> impl Iterator<Item = String> {
-    (0..KEYS).map(|number| format!("probe-{number}"))
 }
 
 /// Commands for a key, each with the number of replicas that it needs.

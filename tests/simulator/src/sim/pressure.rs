@@ -5,11 +5,11 @@
 //! instead, on any subset of their replicas, and so are other keys of their partitions. Every fourth seed, and with
 //! `SIM_COLD=1` each, runs with `--cold-replicas 1`. There the watched keys also lose their values on any replicas.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use memring_protocol::key::{PARTITIONS, Token};
+use memring_protocol::key::{PARTITIONS, Partition, Token};
 use memring_protocol::level::majority;
 use memring_protocol::text::Response;
 use memring_protocol::version::Version;
@@ -59,7 +59,12 @@ static NEIGHBOURS: LazyLock<Vec<String>> = LazyLock::new(|| {
 
 /// Another key of the same partition.
 pub fn neighbour(name: &str) -> &'static str {
-    &NEIGHBOURS[key_of(name).partition().index()]
+    key_in(key_of(name).partition())
+}
+
+/// A key of this partition that no checker watches.
+pub(super) fn key_in(partition: Partition) -> &'static str {
+    &NEIGHBOURS[partition.index()]
 }
 
 /// Every other seed of a scenario runs with full memory, and with `SIM_FULL=1` every seed.
@@ -75,7 +80,8 @@ pub struct MemoryPressure {
     /// The probability that a step evicts a watched key.
     eviction_probability: f64,
     recent: VecDeque<String>,
-    watched: BTreeSet<String>,
+    /// The watched keys, and how many copies of each were evicted at random.
+    watched: BTreeMap<String, u64>,
     is_on: bool,
 }
 
@@ -92,7 +98,7 @@ impl MemoryPressure {
         let capacity = cluster.memory_bytes.iter().sum::<usize>() / usize::from(cluster.options().replicas);
         let (fillers, eviction_probability) =
             (capacity / VALUE_BYTES * random.random_range(2..=10), random.random_range(0.05..0.9));
-        let (recent, watched) = (VecDeque::new(), BTreeSet::new());
+        let (recent, watched) = (VecDeque::new(), BTreeMap::new());
         cluster.pressure = Some(Self { random, fillers, eviction_probability, recent, watched, is_on: false });
     }
 
@@ -120,7 +126,7 @@ impl MemoryPressure {
         let is_watched = |word: &&str| ["register-", "contest-", "lease"].iter().any(|name| word.contains(name));
         let Some(name) = line.split_ascii_whitespace().find(is_watched) else { return };
         if !self.recent.iter().any(|recent| recent == name) {
-            self.watched.insert(name.to_owned());
+            self.watched.entry(name.to_owned()).or_default();
             self.recent.truncate(RECENT_KEYS - 1);
             self.recent.push_front(name.to_owned());
         }
@@ -142,15 +148,21 @@ impl MemoryPressure {
             }
             let drops_values = cluster.cold_replicas.is_some() && self.random.random_bool(0.6);
             for node in (0..cluster.size()).filter(|node| self.random.random_bool(0.5) && cluster.is_up(*node)) {
+                self.watched.entry(name.clone()).and_modify(|evictions| *evictions += 1);
                 if drops_values { cluster.drop_value(node, &name) } else { cluster.evict(node, &name) }
             }
         }
         true
     }
 
+    /// How many copies of a watched key were evicted at random.
+    pub(super) fn evictions_of(cluster: &Cluster, name: &str) -> u64 {
+        cluster.pressure.as_ref().and_then(|pressure| pressure.watched.get(name)).copied().unwrap_or(0)
+    }
+
     fn checked_keys(&self) -> Vec<String> {
         let fillers = (0..self.fillers).step_by(self.fillers.div_ceil(CHECKED_FILLERS));
-        self.watched.iter().cloned().chain(fillers.map(|filler| format!("filler-{filler}"))).collect()
+        self.watched.keys().cloned().chain(fillers.map(|filler| format!("filler-{filler}"))).collect()
     }
 }
 
