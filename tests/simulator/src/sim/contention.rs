@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use memring_protocol::level::majority;
 use memring_protocol::text::{ErrorReply, Response};
 use memring_protocol::version::Version;
 use rand::rngs::StdRng;
@@ -14,7 +15,7 @@ use super::cluster::Cluster;
 use super::in_flight::{ENDED_WITHIN_US, InFlight, reply_time_us};
 use super::key_pool::KeyPool;
 use super::meta::MetaReply;
-use super::pressure::{UNANSWERED, neighbour};
+use super::pressure::{MemoryPressure, UNANSWERED, neighbour};
 use crate::check::evictable::Memory;
 use crate::check::key_order::{KeyAction, KeyOp, KeyOutcome, ObservedItem, affix, expires, flags_of};
 
@@ -40,6 +41,8 @@ struct OpenKeyOp {
     operation: KeyOp,
     /// The version of the item that all replicas held when the request was sent.
     held_by_all: Option<Version>,
+    /// The key's evictions until then.
+    evictions: u64,
 }
 
 /// Clients that contend for a few keys, and their history.
@@ -149,18 +152,22 @@ impl KeyWorkload {
         let name = name_of(key);
         let line = if self.random.random_bool(0.5) { meta(&name, action) } else { classic(&name, action) };
         let held_by_all = version_held_by_all(cluster, &operation);
-        self.open.send(cluster, node, &line, OpenKeyOp { operation, held_by_all });
+        let evictions = MemoryPressure::evictions_of(cluster, &name);
+        self.open.send(cluster, node, &line, OpenKeyOp { operation, held_by_all, evictions });
     }
 
     /// Records the replies that have arrived, and the operations that have timed out.
     pub fn collect(&mut self, cluster: &mut Cluster) {
-        for (OpenKeyOp { mut operation, held_by_all }, response) in self.open.take_ended(cluster) {
+        for (OpenKeyOp { mut operation, held_by_all, evictions }, response) in self.open.take_ended(cluster) {
             operation.outcome =
                 response.map_or(KeyOutcome::InDoubt, |response| outcome_of(operation.action, &response));
             // The checker does not know what was evicted, so it would excuse this miss.
             if operation.outcome == KeyOutcome::Missing && held_by_all.is_some() {
-                let held_now = version_held_by_all(cluster, &operation);
-                assert!(held_now != held_by_all, "{operation:?} has missed an item that all replicas hold");
+                let has_changed = version_held_by_all(cluster, &operation) != held_by_all;
+                assert!(
+                    has_changed || has_lost_majority(cluster, &operation, evictions),
+                    "{operation:?} has missed an item that all replicas hold"
+                );
             }
 
             let is_in_doubt = operation.outcome == KeyOutcome::InDoubt;
@@ -185,6 +192,16 @@ fn version_held_by_all(cluster: &Cluster, operation: &KeyOp) -> Option<Version> 
     let mut copies = cluster.replicas_of(operation.node, &name).into_iter().map(|node| cluster.held(node, &name));
     let (version, has_value) = copies.next()??;
     (has_value && copies.all(|copy| copy == Some((version, true)))).then_some(version)
+}
+
+/// Whether so many copies were evicted during an operation that no majority was left. The versions at its end do not show
+/// that, because another command can have restored them.
+fn has_lost_majority(cluster: &Cluster, operation: &KeyOp, evictions_before: u64) -> bool {
+    let name = name_of(operation.key);
+    let replicas = cluster.replicas_of(operation.node, &name).len();
+
+    let evicted = MemoryPressure::evictions_of(cluster, &name) - evictions_before;
+    evicted as usize > replicas - majority(replicas)
 }
 
 /// Chooses a client's next request. A write stores `number`, and a `cas` needs a known `token`.
