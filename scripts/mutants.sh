@@ -652,6 +652,9 @@ mutant transfer_flaps overload/leadership_does_not engine/src/cluster/leadership
   '0'
 
 # Partial failures.
+mutant absence_ends_unreachable partial_failures/a_node_that_gossip engine/src/cluster/health/record.rs \
+  'if self.verdict() != Verdict::Unreachable {' \
+  'if true {'
 mutant heard_leader_deposed partial_failures/a_leader_that engine/src/worker/write/pre_vote.rs \
   'let hears_leader = is_current &&' \
   'let hears_leader = false && is_current &&'

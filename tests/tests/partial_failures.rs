@@ -199,6 +199,27 @@ fn all_nodes_name_a_cut_link_and_the_node_between_its_ends_does_not_stop() {
 }
 
 #[test]
+fn a_node_that_gossip_finds_again_is_not_waited_for_over_a_cut_link() {
+    let mut cluster = filled(ClusterOptions::ring_of(4));
+    let [coordinator, lost, crashed] = cluster.replicas_of(0, "key-0")[..] else { panic!("three replicas") };
+    cluster.crash(crashed);
+    cluster.network.split(&[coordinator], &[lost]);
+    cluster.run_for(seconds(10));
+
+    cluster.isolate(lost);
+    assert!(cluster.run_until(seconds(20), |cluster| cluster.state_of(coordinator, lost) == "failed"));
+    cluster.run_for(millis(200));
+
+    cluster.network.heal();
+    cluster.network.split(&[coordinator], &[lost]);
+    assert!(cluster.run_until(seconds(20), |cluster| cluster.state_of(coordinator, lost) != "failed"));
+
+    let (response, took) = cluster.timed(coordinator, "incr key-0 1");
+    assert!(is_error(&response.expect("an answer")));
+    assert!(took < millis(100), "{took:?}");
+}
+
+#[test]
 fn a_lossy_link_is_named_and_a_slow_one_is_not() {
     let mut cluster = filled(ClusterOptions::default());
     cluster.network.lose_packets(0, 1, 0.25);

@@ -12,6 +12,7 @@ use memring_messages::{Features, LinkReport, Request};
 use memring_protocol::version::Slot;
 
 use super::calls::{CallKind, ControlCalls};
+use crate::cluster::health::UNREACHABLE_AFTER;
 use crate::cluster::links::LinkMap;
 use crate::cluster::membership::Membership;
 use crate::effect::Effect;
@@ -33,6 +34,8 @@ pub(super) struct LinkExchange {
     own: LinkReport,
     /// The members that this node reaches. The report of any other would become outdated.
     peers: LiteMap<Slot, Exchange>,
+    /// The members that gossip has had as down a moment ago, and when. They have had no time to answer a ping.
+    down_at: LiteMap<Slot, Mono>,
     due_at: Mono,
 }
 
@@ -46,7 +49,7 @@ struct Exchange {
 
 impl LinkExchange {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, own: LinkReport::default(), peers: LiteMap::new(), due_at: Mono(0) }
+        Self { shared, own: LinkReport::default(), peers: LiteMap::new(), down_at: LiteMap::new(), due_at: Mono(0) }
     }
 
     pub(super) fn set_declines_to_lead(&mut self, declines: bool) {
@@ -67,7 +70,7 @@ impl LinkExchange {
         self.due_at = now.mono.after(UPDATE_EVERY);
 
         let topology = Arc::clone(&self.shared.topology());
-        self.judge_links(&topology, membership);
+        self.judge_links(now.mono, &topology, membership);
 
         let mut map = LinkMap::default();
         if let Some(me) = topology.me() {
@@ -115,8 +118,9 @@ impl LinkExchange {
     }
 
     /// Renews this node's report, and the set of members with which it exchanges reports.
-    fn judge_links(&mut self, topology: &Topology, membership: &Membership) {
-        let Self { shared, own, peers, .. } = self;
+    fn judge_links(&mut self, now: Mono, topology: &Topology, membership: &Membership) {
+        let Self { shared, own, peers, down_at, .. } = self;
+        down_at.retain(|_, at| now.since(*at) <= UNREACHABLE_AFTER);
         own.unreachable.clear();
         own.lossy.clear();
         peers.retain(|slot, exchange| {
@@ -126,9 +130,15 @@ impl LinkExchange {
 
         let members = topology.layout().into_iter().flat_map(|layout| &layout.config.members);
         for slot in members.map(|member| member.slot).filter(|slot| Some(*slot) != topology.me()) {
-            let Some(peer) = topology.peer(slot).filter(|_| topology.is_up(slot)) else { continue };
+            let Some(peer) = topology.peer(slot).filter(|_| topology.is_up(slot)) else {
+                down_at.insert(slot, now);
+                continue;
+            };
+
             if !shared.is_reachable(topology, slot) {
-                own.unreachable.push(slot);
+                if !down_at.contains_key(&slot) {
+                    own.unreachable.push(slot);
+                }
                 continue;
             }
 

@@ -29,7 +29,7 @@ pub const HEARD_FOR: Duration = Duration::from_millis(250);
 const PARTIAL_SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// How long a peer stays [`Verdict::Silent`] before it is unreachable. A shorter stall delays writes, but fails none.
-const UNREACHABLE_AFTER: Duration = Duration::from_secs(1);
+pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(1);
 
 /// The shortest trial: the time over which an avoided peer must answer its pings.
 const TRIAL_MIN: Duration = Duration::from_millis(200);

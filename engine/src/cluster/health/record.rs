@@ -122,8 +122,18 @@ impl PeerRecord {
     }
 
     /// Records that gossip has the peer as down. It gets no pings then, so that time does not make it unreachable.
+    ///
+    /// One that is unreachable already stays so. Gossip loses and finds a node with many cut links again and again, and
+    /// writes would wait for it each time.
     pub fn on_absent(&mut self, now: Mono) {
         self.waiting_since = None;
+        if self.verdict() != Verdict::Unreachable {
+            self.restart_silence(now);
+        }
+    }
+
+    /// Records that another process has the peer's address, and is worth waiting for.
+    pub fn on_new_process(&mut self, now: Mono) {
         self.restart_silence(now);
     }
 

@@ -17,6 +17,7 @@ use std::time::Duration;
 use litemap::LiteMap;
 use memring_messages::Request;
 use memring_protocol::flush::FlushState;
+use memring_protocol::gossip::NodeId;
 use memring_protocol::message::{ControlRequest, NodeStatus};
 use memring_protocol::ring::{MemberState, RingMember};
 use memring_protocol::version::Slot;
@@ -36,6 +37,10 @@ const USED_FOR: Duration = CALL_TIMEOUT;
 
 /// How often a node without a ring samples other clocks. A sample stays valid for longer.
 const CLOCK_SAMPLE_EVERY: Duration = Duration::from_secs(1);
+
+/// A generation begins as the process's start time in milliseconds, and rises by one when the process rejoins. So a larger
+/// step than this is a restart.
+const REJOINS_MAX: u64 = 100;
 
 #[derive(Debug, Default)]
 struct MonitoredPeer {
@@ -80,6 +85,8 @@ struct DuePings {
 pub(super) struct PeerMonitor {
     shared: Arc<Shared>,
     peers: LiteMap<SocketAddr, MonitoredPeer>,
+    /// The generation of the last live process at each address.
+    generations: LiteMap<SocketAddr, u64>,
     schedule: PingSchedule,
     window_ends: Mono,
     /// Since when every tick was on time.
@@ -102,6 +109,7 @@ impl PeerMonitor {
         Self {
             shared,
             peers: LiteMap::new(),
+            generations: LiteMap::new(),
             schedule: PingSchedule::default(),
             window_ends: Mono(0),
             awake_since: Mono(0),
@@ -340,6 +348,7 @@ impl PeerMonitor {
         let mut peers = Vec::new();
         for member in members {
             self.shared.cluster.note_process(&member.id);
+            self.note_generation(now, member);
             if let Some(in_ring) = topology.layout().and_then(|layout| layout.config.member_named(&member.id.name)) {
                 let peer = TopologyPeer { name: member.id.name.clone(), address: member.id.peer, state: member.state };
                 peers.push((in_ring.slot, peer));
@@ -353,9 +362,22 @@ impl PeerMonitor {
 
         let addresses: BTreeSet<_> = members.iter().map(|member| member.id.peer).collect();
         self.peers.retain(|address, _| addresses.contains(address));
+        self.generations.retain(|address, _| addresses.contains(address));
         self.shared.peers.retain(|address| addresses.contains(address));
         let names: BTreeSet<_> = members.iter().map(|member| member.id.name.as_str()).collect();
         self.shared.cluster.retain_ping_reports(|name| names.contains(name));
+    }
+
+    fn note_generation(&mut self, now: Now, member: &MemberView) {
+        let NodeId { peer, generation, .. } = member.id;
+        if member.state != MemberState::Alive {
+            return;
+        }
+
+        let before = self.generations.insert(peer, generation);
+        if before.is_some_and(|before| before.abs_diff(generation) > REJOINS_MAX) {
+            self.update(peer, |health| health.on_new_process(now.mono));
+        }
     }
 
     /// Publishes whether all members have recently reported their flushes. A leader must know of every acknowledged
