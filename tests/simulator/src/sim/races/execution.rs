@@ -120,7 +120,12 @@ impl Execution {
             assert!(cluster.holds(leader, other_key), "{}", self.schedule);
         }
         if race.is_full {
-            self.nodes.iter().for_each(|node| cluster.evict(*node, other_key));
+            let (evicted, _) = cluster.held(leader, other_key).expect("it was just stored");
+            for node in self.nodes {
+                cluster.evict(node, other_key);
+                // No time passes, so the node without a copy would date its writes before the evicted item.
+                cluster.shared(node).expect("it runs").observe(evicted.stamp);
+            }
         }
     }
 
