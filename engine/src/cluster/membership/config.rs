@@ -11,7 +11,7 @@ use memring_protocol::gossip::GOSSIP_BYTES_MAX;
 /// All members know of a crash once two of them have probed in vain and `suspect_after` is over. Among `n` nodes a
 /// member finds out within `2n - 2` periods, plus one in which the probe fails. In larger clusters more members probe,
 /// so it takes no longer: two seconds, as `tests/tests/detection.rs` measures, with the cost. Each node sends two
-/// packets in each `probe_period`, and three in each `gossip_period` while there is news. A process that stops for
+/// packets in each `probe_period`, and up to 16 in each `gossip_period` while there is news. A process that stops for
 /// longer than `suspect_after` and one period counts as failed until it speaks again.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct MembershipConfig {
@@ -27,7 +27,7 @@ pub struct MembershipConfig {
     pub recheck_after: Duration,
     /// How many members must report a failure. Fewer are enough if fewer are left that can report.
     pub reporters_needed: usize,
-    /// How often updates are gossiped, to three peers each time.
+    /// How often updates are gossiped.
     pub gossip_period: Duration,
     /// How often a node requests a peer's list of members, to repair what gossip missed. A reply holds about thirty
     /// members. If a hundred nodes start at once, a node must soon learn of those that it has missed.
@@ -60,12 +60,14 @@ impl Default for MembershipConfig {
     }
 }
 
-/// How many peers make an indirect probe, and get updates in one gossip round.
-const FANOUT: NonZeroUsize = NonZeroUsize::new(3).expect("not zero");
+/// How many peers make an indirect probe.
+const INDIRECT_PROBES: NonZeroUsize = NonZeroUsize::new(3).expect("not zero");
 
-/// How many packets of one node carry each update. The usual rule is 4 log10 n, so ten are enough for several hundred
-/// nodes.
-const TRANSMISSIONS: NonZeroU8 = NonZeroU8::new(10).expect("not zero");
+/// How many packets of one node carry each update. The usual rule of 4 log10 n assumes that all links work.
+///
+/// They go out in one round, because foca chooses distinct peers only within a round. In a dozen nodes, a refutation
+/// thus crosses every working link. If it missed a node's last link, that node would declare a live member failed.
+const TRANSMISSIONS: NonZeroU8 = NonZeroU8::new(16).expect("not zero");
 
 impl MembershipConfig {
     pub(super) fn to_foca(&self) -> foca::Config {
@@ -75,7 +77,7 @@ impl MembershipConfig {
         foca::Config {
             probe_period: self.probe_period,
             probe_rtt: self.probe_rtt,
-            num_indirect_probes: FANOUT,
+            num_indirect_probes: INDIRECT_PROBES,
             max_transmissions: TRANSMISSIONS,
             suspect_to_down_after: self.suspect_after,
             // Membership forgets members itself. foca would keep one timer for each verdict, as many as a hostile
@@ -85,7 +87,7 @@ impl MembershipConfig {
             notify_down_members: true,
             periodic_announce: every(self.announce_period, NonZeroUsize::MIN),
             periodic_announce_to_down_members: every(self.announce_to_failed_period, two),
-            periodic_gossip: every(self.gossip_period, FANOUT),
+            periodic_gossip: every(self.gossip_period, TRANSMISSIONS.into()),
         }
     }
 

@@ -1,4 +1,4 @@
-//! What a link that ends says of its peer.
+//! What a link that ends, or is cut, says of its peer.
 
 use std::time::Duration;
 
@@ -42,5 +42,25 @@ fn a_live_node_survives_the_loss_of_its_links() {
             assert_eq!(world.verdicts(node, of), 0, "node {node} on {of}, seed {seed}");
         }
         assert!(world.is_whole(), "seed {seed}");
+    }
+}
+
+/// The last node suspects all but its one neighbour, and each refutation must find that link within `suspect_after`.
+#[test]
+fn a_node_with_one_working_link_declares_no_live_node_failed() {
+    const NODES: usize = 12;
+    let is_cut = |low: usize, high: usize| match high {
+        11 => low != 0,
+        _ => (low + high).is_multiple_of(2),
+    };
+
+    for seed in 0..3 {
+        let loss = move |now, from: usize, to: usize| f64::from(now > at(5.0) && is_cut(from.min(to), from.max(to)));
+        let mut world = World::new(NODES, seed, Box::new(loss));
+        world.run_until(at(25.0));
+
+        for (node, of) in pairs(NODES) {
+            assert_eq!(world.verdicts(node, of), 0, "node {node} on {of}, seed {seed}");
+        }
     }
 }
