@@ -10,7 +10,6 @@ use crate::real::{Client, Node, ring};
 use crate::repository;
 
 const NODES: usize = 3;
-const COPIES: usize = 3;
 const MIB: f64 = 1024.0 * 1024.0;
 
 /// The manual's formula, with `#` for each constant.
@@ -35,11 +34,12 @@ const BATCH_BYTES: usize = 32 << 10;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A series of Thanos's index cache, the median item of Twitter's clusters, and a part of a chunk of Mimir.
-const CASES: [Case; 4] = [
-    Case { key_bytes: 36, value_bytes: 55, cold_replicas: 1, memory_mib: 8 },
-    Case { key_bytes: 36, value_bytes: 224, cold_replicas: 1, memory_mib: 8 },
-    Case { key_bytes: 36, value_bytes: 224, cold_replicas: COPIES, memory_mib: 8 },
-    Case { key_bytes: 67, value_bytes: 16_000, cold_replicas: 1, memory_mib: 24 },
+const CASES: [Case; 5] = [
+    Case { key_bytes: 36, value_bytes: 55, copies: 2, cold_replicas: 1, memory_mib: 8 },
+    Case { key_bytes: 36, value_bytes: 55, copies: 3, cold_replicas: 1, memory_mib: 8 },
+    Case { key_bytes: 36, value_bytes: 224, copies: 3, cold_replicas: 1, memory_mib: 8 },
+    Case { key_bytes: 36, value_bytes: 224, copies: 3, cold_replicas: 3, memory_mib: 8 },
+    Case { key_bytes: 67, value_bytes: 16_000, copies: 3, cold_replicas: 1, memory_mib: 24 },
 ];
 
 #[test]
@@ -68,14 +68,15 @@ fn a_cluster_sized_by_the_manual_keeps_its_items_and_wastes_little() {
 struct Case {
     key_bytes: usize,
     value_bytes: usize,
+    copies: usize,
     cold_replicas: usize,
     memory_mib: usize,
 }
 
 impl Case {
     fn start(&self) -> Vec<Node> {
-        let Self { cold_replicas, memory_mib, .. } = self;
-        let options = format!("-m {memory_mib} -I 32k --threads 1 --replicas {COPIES} --cold-replicas {cold_replicas}");
+        let Self { copies, cold_replicas, memory_mib, .. } = self;
+        let options = format!("-m {memory_mib} -I 32k --threads 1 --replicas {copies} --cold-replicas {cold_replicas}");
 
         ring(NODES, &options.split(' ').collect::<Vec<_>>())
     }
@@ -91,8 +92,8 @@ impl Case {
 
 impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { key_bytes, value_bytes, cold_replicas, memory_mib } = self;
-        write!(f, "{key_bytes} + {value_bytes} bytes, --cold-replicas {cold_replicas}, -m {memory_mib}")
+        let Self { key_bytes, value_bytes, copies, cold_replicas, memory_mib } = self;
+        write!(f, "{key_bytes} + {value_bytes} bytes, {copies} copies, {cold_replicas} cold, -m {memory_mib}")
     }
 }
 
@@ -125,7 +126,7 @@ impl Formula {
     /// Returns the most items for which the formula asks for no more than the case's memory.
     fn items(&self, case: &Case) -> usize {
         let copy_bytes = (case.key_bytes + case.value_bytes) as f64 + self.overhead_bytes;
-        let witnesses = COPIES - case.cold_replicas;
+        let witnesses = case.copies - case.cold_replicas;
         let item_bytes = case.cold_replicas as f64 * copy_bytes + witnesses as f64 * self.witness_bytes;
 
         let cluster_bytes = NODES as f64 * (case.memory_mib as f64 - self.fixed_mib) * MIB;

@@ -1,5 +1,6 @@
 //! `--cold-replicas`: a full cache keeps the values of cold items on their keepers only, and witness records elsewhere.
 
+use memring_engine::state::{MemoryPortion, Namespace, Settings};
 use memring_messages::Features;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::Response;
@@ -91,6 +92,29 @@ fn a_namespace_has_its_own_number_of_cold_replicas() {
 }
 
 #[test]
+fn sessions_keep_all_copies_beside_cold_rows_that_overfill_the_cache() {
+    let adjust = |settings: &mut Settings| {
+        settings.cold_replicas = Some(1);
+        settings.namespaces = vec![Namespace {
+            prefix: b"session:".to_vec(),
+            cold_replicas: Some(3),
+            memory_min: Some(MemoryPortion::Percent(25)),
+            ..Namespace::default()
+        }];
+    };
+    let mut cluster = ring(ClusterOptions { adjust, ..options() });
+    let sessions: Vec<String> = (0..50).map(|number| format!("session:{number}")).collect();
+
+    sessions.iter().for_each(|key| cluster.set(0, key, &value(0)));
+    fill(&mut cluster, 3 * ITEMS);
+
+    assert!(cluster.sum(&ALL, "evictions") > 0);
+    for key in &sessions {
+        assert_eq!(holders(&cluster, key), ALL, "{key}");
+    }
+}
+
+#[test]
 fn a_read_of_a_cold_item_takes_one_message_through_any_replica() {
     let mut cluster = ring(options());
     set_cold(&mut cluster, "key", &value(0), &[0]);
@@ -117,6 +141,24 @@ fn an_item_that_becomes_hot_gets_its_copies_back_and_survives_its_keeper() {
     let other = cluster.others(keeper)[0];
     assert_eq!(cluster.get(other, &key), Some(value(0)));
     assert!((ITEMS * 2 / 3..ITEMS).contains(&hits(&mut cluster, other, ITEMS, "quorum")), "its cold items are misses");
+}
+
+#[test]
+fn hot_items_survive_a_crash_with_two_copies_at_level_one() {
+    const HOT: usize = 30;
+    let mut cluster = ring(ClusterOptions { replicas: 2, ..options() });
+    fill(&mut cluster, ITEMS + 200);
+    assert!((0..HOT).all(|number| holders(&cluster, &name(number)).len() == 1), "the items are cold");
+
+    // Only a sample of the reads restores a copy.
+    for node in ALL.into_iter().cycle().take(150) {
+        assert!((0..HOT).all(|number| cluster.finds(node, &name(number))));
+        cluster.run_for(millis(20));
+    }
+    cluster.crash(0);
+    cluster.run_for(seconds(5));
+
+    assert_eq!(hits(&mut cluster, 1, HOT, "one"), HOT);
 }
 
 #[test]

@@ -630,6 +630,7 @@ fn a_member_that_is_gone_for_good_is_replaced() {
         assert!(cluster.run_until(seconds(40), is_out), "it is still a member");
         assert_eq!(members(&cluster, gone), 4, "one of four has changed the ring");
         for key in &keys {
+            assert!(staying.iter().all(|node| cluster.holds(*node, key)), "{key} has three copies again");
             cluster.set(staying[0], key, "b");
         }
         cluster.run_for(seconds(10));
