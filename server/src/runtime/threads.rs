@@ -30,6 +30,8 @@ pub(crate) fn run_parallel(name: &str, count: u16, work: impl Fn() + Sync) {
 /// Builds a single-threaded tokio runtime.
 pub fn runtime() -> io::Result<LocalRuntime> {
     let mut builder = Builder::new_current_thread();
+    // With tokio's default name, these threads would pass for workers in `top -H` and in profiles.
+    builder.thread_name("blocking");
     builder.on_thread_unpark(|| steps::begin(Work::Other));
     builder.enable_all().max_blocking_threads(BLOCKING_THREADS_MAX).build_local(LocalOptions::default())
 }
