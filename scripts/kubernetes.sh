@@ -34,6 +34,9 @@ MEMRING_BIN=$(realpath "$MEMRING_BIN") OLDER_BIN=$(realpath -m "$OLDER_BIN")
 # Paths of sockets are limited to 108 bytes, so the state is not in the checkout.
 K8S_DIR=$(mktemp -d -t memring-k8s.XXXXXX)
 export MEMRING_BIN OLDER_BIN K8S_DIR
+# The image gets its licences from cargo, which has another home folder and no network inside the cluster.
+export CARGO_HOME=${CARGO_HOME:-$HOME/.cargo} RUSTUP_HOME=${RUSTUP_HOME:-$HOME/.rustup}
+cargo fetch --locked --quiet
 cluster=tests/kubernetes/cluster.sh
 trap '$cluster down' EXIT
 trap 'exit 130' INT TERM
