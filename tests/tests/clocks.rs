@@ -141,6 +141,7 @@ fn n_seconds_are_n_seconds_on_every_copy_whichever_command_gives_them() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn beside_nodes_that_know_whole_seconds_an_item_ends_no_sooner_and_a_second_later_at_most() {
     for seed in 0..share_of(15, 5) {
         let mut cluster = Cluster::new(ClusterOptions::default(), seed);

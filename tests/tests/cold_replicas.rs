@@ -265,6 +265,7 @@ fn a_rolling_restart_keeps_the_cold_items() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_cluster_that_stops_as_a_whole_returns_with_its_cold_items() {
     let mut cluster = filled(ClusterOptions { has_data_dir: true, ..options() });
     ALL.into_iter().for_each(|node| cluster.terminate(node, seconds(60)));
@@ -420,6 +421,7 @@ fn the_number_of_copies_changes_only_when_the_last_restarted_node_has_recovered(
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn saved_spare_copies_may_go_as_soon_as_recovery_has_found_them_on_their_keeper() {
     let mut cluster = ring(ClusterOptions { has_data_dir: true, ..options() });
     // Node 2 orders these writes, so only acknowledgements have shown that the keepers hold them.

@@ -206,6 +206,7 @@ fn no_command_sees_the_value_of_a_colliding_key_on_disk() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn no_command_sees_the_value_of_a_colliding_key_after_a_restart_with_witness_records() {
     check_commands(ClusterOptions { has_data_dir: true, ..cold_ring() }, |cluster, pairs| {
         drop_spare_copies(cluster, pairs);
@@ -300,16 +301,19 @@ fn on_each_copy_of_a(cluster: &Cluster, pairs: &[Pair], action: fn(&Cluster, usi
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_old_value_stays_gone_when_the_colliding_key_is_evicted() {
     check_old_value_stays_gone(|cluster, pairs| on_each_copy_of_a(cluster, pairs, Cluster::evict));
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_old_value_stays_gone_when_the_colliding_key_becomes_a_witness_record() {
     check_old_value_stays_gone(|cluster, pairs| on_each_copy_of_a(cluster, pairs, Cluster::drop_value));
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_old_value_stays_gone_when_the_witness_records_of_the_colliding_key_are_evicted() {
     check_old_value_stays_gone(|cluster, pairs| {
         on_each_copy_of_a(cluster, pairs, Cluster::drop_value);
@@ -318,6 +322,7 @@ fn an_old_value_stays_gone_when_the_witness_records_of_the_colliding_key_are_evi
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_old_value_stays_gone_when_the_colliding_key_is_flushed_by_its_prefix() {
     check_old_value_stays_gone(|cluster, _| flush(cluster, "a:"));
 }

@@ -43,6 +43,7 @@ fn scanned(cluster: &Cluster) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn repair_scans_only_where_a_write_was_missed() {
     let _mask = TokenMask::set(ONE_PARTITION);
     let mut cluster = filled(ClusterOptions::without_hints(), 0);
@@ -69,6 +70,7 @@ fn repair_scans_only_where_a_write_was_missed() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_recovered_copy_loses_its_unproven_entries_in_all_ranges() {
     let _mask = TokenMask::set(ONE_PARTITION);
     let mut cluster = filled(ClusterOptions::default(), 0);

@@ -119,6 +119,7 @@ fn assert_overload_is_harmless(capacity: Capacity, seed: u64) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_saturated_network_fails_no_request() {
     for_seeds(2, |seed| assert_overload_is_harmless(SLOW_NETWORK, seed));
 }
@@ -254,6 +255,7 @@ fn a_slow_leader_transfers_its_partitions_and_no_write_is_in_doubt() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_transfer_waits_for_the_writes_in_the_leaders_queue() {
     for_seeds(30, transfer_behind_a_queue);
 }

@@ -107,6 +107,7 @@ fn the_node_between_the_ends_of_a_cut_link_comes_to_lead_also_at_level_one() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn leadership_returns_after_a_rolling_restart_and_no_increment_fails() {
     let mut cluster = filled(ClusterOptions::default());
     let leaders = |cluster: &Cluster| keys().map(|key| leader_of(cluster, &key)).collect::<Vec<_>>();
@@ -154,6 +155,7 @@ fn without_a_quorum_every_command_fails_at_once_also_beside_an_empty_node() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn at_level_one_a_survivor_serves_while_it_verifies_its_copies() {
     let mut cluster = filled(at_level_one());
     cluster.crash(1);

@@ -356,6 +356,7 @@ fn recovery_keeps_to_its_rate_and_every_node_knows_the_time_left() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_cluster_whose_time_is_seconds_off_the_wall_clock_keeps_its_items_and_prolongs_none() {
     for wall_ahead_ms in [-8000, 3000] {
         let mut cluster = filled(options(3));
@@ -384,6 +385,7 @@ fn move_away(cluster: &mut Cluster, node: usize) -> DataDir {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn nodes_that_return_to_their_old_files_bring_nothing_back() {
     let mut cluster = filled(options(3));
     let old_files = ALL.map(|node| move_away(&mut cluster, node));
@@ -452,6 +454,7 @@ fn restart_until_founded(cluster: &mut Cluster) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_stop_right_after_the_start_waits_until_the_saved_copies_count() {
     let mut cluster = filled(options(3));
     restart_until_founded(&mut cluster);
@@ -484,6 +487,7 @@ fn founders_that_hang_do_not_cost_the_saved_items() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn clocks_that_are_set_back_during_a_stop_bring_no_expired_item_back() {
     for (back_ms, expected) in [(9000, KEYS), (60_000, 0)] {
         let mut cluster = filled(options(3));

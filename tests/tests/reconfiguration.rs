@@ -208,6 +208,7 @@ fn a_stop_has_a_failed_member_removed_unless_removals_are_switched_off() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn nodes_that_are_stopped_for_good_leave_the_last_one_a_ring_that_works() {
     let mut cluster = Cluster::started(options(3, 3), 4);
     set_all(&mut cluster, 0, 'a');

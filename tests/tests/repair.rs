@@ -90,6 +90,7 @@ fn a_paused_replica_gets_the_writes_whose_hints_were_dropped() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_version_that_another_node_than_its_author_confirmed_reaches_all_replicas() {
     let mut cluster =
         Cluster::started(ClusterOptions { replicas: 5, hint_memory_bytes: 0, ..ClusterOptions::ring_of(5) }, 1);

@@ -480,6 +480,7 @@ fn store(value: &'static [u8]) -> Command<'static> {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_lone_reader_never_has_to_wait_for_another() {
     for_seeds(40, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);

@@ -106,6 +106,7 @@ fn a_touched_item_outlives_one_that_was_only_read() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn jobs_that_are_read_once_displace_items_that_were_hot() {
     assert_that_jobs_are_found(ClusterOptions::default(), 0);
     assert_that_jobs_are_found(adaptive(), 2 * CAPACITY);

@@ -153,6 +153,7 @@ fn on_disk(cluster: &mut Cluster) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_rolling_restart_onto_empty_disks_keeps_the_small_items() {
     let options = ClusterOptions { value_segments: Some(2048), ..ClusterOptions::default() };
     let mut cluster = Cluster::started(options, 1);

@@ -22,6 +22,7 @@ fn keeper_of(cluster: &Cluster, key: &str) -> usize {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_record_takes_a_few_bytes_whatever_the_lengths_of_key_and_value() {
     let mut cluster = ring(options());
     let key = |number: usize| format!("{number:0>250}");
@@ -173,6 +174,7 @@ fn the_records_of_values_that_a_crash_has_lost_go_before_any_item() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn repair_ends_an_outdated_value_when_only_records_of_the_newer_one_are_left() {
     for outdated in ALL {
         let mut cluster = ring(ClusterOptions { hint_memory_bytes: 0, ..options() });

@@ -89,6 +89,7 @@ fn the_estimate_is_close_to_real_runs_with_equal_sizes() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn the_estimate_is_close_to_real_runs_with_mixed_sizes() {
     for eviction in [Eviction::Lru, Eviction::Adaptive] {
         assert_estimate_is_close(eviction, 12_000, |key| if key % 5 == 0 { 30_000 } else { 200 });

@@ -49,6 +49,7 @@ fn items_that_come_and_go_neither_evict_nor_move_the_lasting_ones() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn nothing_is_evicted_or_damaged_while_an_eighth_of_the_memory_is_garbage() {
     for (seed, len_max) in [(1, 200), (2, 3000), (3, 10_000)] {
         let store = store_of(MEMORY);

@@ -22,6 +22,7 @@ fn spare_replica() -> Store {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn records_stay_within_the_limit_and_the_oldest_go_under_a_mark() {
     const WRITES: u64 = 400_000;
 

@@ -29,6 +29,7 @@ fn a_crash_that_ends_links_is_known_within_two_seconds_however_many_they_are() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_live_node_survives_the_loss_of_its_links() {
     for (seed, loss) in (0..SEEDS_OF_LONG).flat_map(|seed| [(seed, 0.0), (seed, 0.05)]) {
         let mut world = World::new(5, seed, Box::new(move |_, _, _| loss));

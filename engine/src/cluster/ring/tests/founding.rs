@@ -99,6 +99,7 @@ fn without_expect_a_node_founds_alone_ten_seconds_after_join_began_to_name_nobod
 
 /// A name that enters DNS long after the nodes have started, and is looked up by each of them at another moment.
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn nodes_that_see_each_other_late_form_one_ring() {
     for seed in 0..300 {
         let count = 3 + (seed % 4) as usize;
