@@ -363,6 +363,7 @@ fn nodes_that_restart_one_after_the_other_with_wrong_clocks_keep_the_clusters_ti
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn hangs_beside_a_dead_node_do_not_move_the_clusters_time() {
     let mut cluster = Cluster::started(ClusterOptions::default(), 1);
     cluster.crash(2);

@@ -174,6 +174,7 @@ fn writes_that_need_the_old_value_find_it_on_any_replica() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_item_whose_keeper_is_away_is_a_miss_until_it_returns_unless_it_was_deleted() {
     let mut cluster = ring(options());
     for (key, delete) in [("read", None), ("deleted", Some("Lquorum")), ("deleted-at-one", Some("Lone"))] {
@@ -276,6 +277,7 @@ fn a_cluster_that_stops_as_a_whole_returns_with_its_cold_items() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_drain_gives_the_cold_items_to_their_next_keepers() {
     let mut cluster = filled(ClusterOptions { nodes: 4, expect: Some(4), ..options() });
     assert!(cluster.sum(&ALL, "witness_records") > 300);
@@ -306,6 +308,7 @@ fn restart_in_turn(cluster: &mut Cluster) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_new_keeper_asks_every_replica_for_its_values() {
     let mut cluster = ring(ClusterOptions { nodes: 4, expect: Some(4), ..options() });
     fill_cold(&mut cluster, 200);
@@ -457,6 +460,7 @@ fn operators_learn_which_items_have_only_one_copy() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_replica_that_leads_as_a_spare_drops_its_copies_once_the_keeper_has_them() {
     let mut cluster = ring(options());
     // Others take over the partitions of the node that is away, and go on leading them.

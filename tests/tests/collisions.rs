@@ -215,6 +215,7 @@ fn no_command_sees_the_value_of_a_colliding_key_after_a_restart_with_witness_rec
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn no_command_sees_the_value_of_a_colliding_key_after_a_restart_with_both_values_on_disk() {
     for options in [lone_node(), ClusterOptions { has_data_dir: true, ..ClusterOptions::default() }] {
         check_commands(with_disks(options), |cluster, _| restart_all(cluster));

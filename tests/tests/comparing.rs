@@ -232,6 +232,7 @@ fn only_the_gets_of_a_batch_whose_copies_differ_are_read_again() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_batch_does_not_wait_for_a_slow_replica() {
     for slow in [1, 2] {
         let mut cluster = filled(7);

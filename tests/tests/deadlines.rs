@@ -92,6 +92,7 @@ fn reads_writes_and_reports_are_answered_if_their_node_is_drained() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn every_command_is_answered_if_its_node_is_removed_during_a_pause() {
     let options =
         ClusterOptions { adjust: |settings| settings.remove_after = Some(seconds(10)), ..ClusterOptions::ring_of(4) };

@@ -158,6 +158,7 @@ fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_whose_link_was_reset()
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_flush_spreads_from_node_to_node_without_any_client() {
     for seed in 0..share_of(15, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);
@@ -364,6 +365,7 @@ fn flush_all_replaces_a_paced_flush() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_paced_flush_needs_a_majority_and_goes_on_where_it_was_not_heard_of() {
     for seed in 0..share_of(10, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);

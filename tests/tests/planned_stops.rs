@@ -114,6 +114,7 @@ fn a_cluster_whose_nodes_stopped_in_turn_returns_warm() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_cluster_waits_for_members_that_start_late_and_says_so() {
     let mut cluster = five();
     stop(&mut cluster, &[0, 1, 2, 3, 4]);
@@ -194,6 +195,7 @@ fn a_prefix_flush_outlasts_a_stop_of_the_whole_cluster() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_first_node_without_join_waits_for_the_others_and_keeps_its_items() {
     let adjust = |settings: &mut memring_engine::state::Settings| {
         settings.namespaces.clear();
@@ -235,6 +237,7 @@ fn a_node_that_outlasts_a_long_stop_of_the_majority_confirms_their_saved_copies(
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_was_cut_off_brings_no_deleted_item_back_to_saved_copies() {
     let mut cluster = filled(ClusterOptions { adjust: |settings| settings.sloppy = true, ..options(3) });
     cluster.isolate(2);
@@ -312,6 +315,7 @@ fn a_member_whose_file_of_values_was_replaced_fetches_its_values_again() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_crash_a_drain_and_a_join_each_copy_a_share_once() {
     let mut cluster = filled(ClusterOptions { nodes: 4, expect: Some(4), ..options(3) });
     let share = cluster.count(3, "curr_items") * VALUE_BYTES as u64;
@@ -415,6 +419,7 @@ fn a_running_ring_refuses_an_old_file_even_of_an_earlier_release() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn one_file_of_an_earlier_ring_costs_the_cluster_nothing() {
     let mut cluster = filled(options(3));
     stop(&mut cluster, &ALL);

@@ -180,6 +180,7 @@ fn a_node_that_missed_a_failure_has_that_member_removed_before_it_stops() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_restart_under_the_same_name_changes_no_ring_config() {
     let mut cluster = Cluster::started(options(4, 3), 2);
     stop(&mut cluster, 0, seconds(1));

@@ -113,6 +113,7 @@ fn a_version_that_another_node_than_its_author_confirmed_reaches_all_replicas() 
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn partitions_are_compared_when_a_replica_has_left() {
     let mut cluster = Cluster::started(ClusterOptions::ring_of(4), 1);
     cluster.run_for(seconds(10));

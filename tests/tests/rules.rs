@@ -74,6 +74,7 @@ fn for_keys(options: &ClusterOptions, scenario: impl Fn(&mut Cluster, &str, [usi
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_new_leader_sees_what_one_other_replica_holds() {
     for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
         // For every other key, the new leader holds an older value instead of none.
@@ -156,6 +157,7 @@ fn a_replica_that_is_looked_at_takes_nothing_of_earlier_terms() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_write_that_is_tried_again_is_ordered_above_its_first_attempt() {
     let options = ClusterOptions::ring_of(4);
     for_keys(&options, |cluster, key, replicas| {
@@ -204,6 +206,7 @@ fn leave_to_the_third(cluster: &mut Cluster, key: &str, [first, second, third]: 
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_recovering_replica_does_not_answer_reads() {
     for_keys(&ClusterOptions::without_hints(), |cluster, key, replicas| {
         leave_to_the_third(cluster, key, replicas);
@@ -241,6 +244,7 @@ fn a_recovering_replica_promises_nothing() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_recovering_replica_orders_nothing() {
     for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
         let key = format!("fast:{key}");
@@ -477,6 +481,7 @@ fn count(cluster: &mut Cluster, node: usize, keys: usize) -> usize {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn what_was_deleted_does_not_come_back_from_a_replica_that_missed_it() {
     for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
         cluster.set(first, key, "a");
@@ -567,6 +572,7 @@ fn what_was_flushed_does_not_come_back_from_a_member_that_missed_it() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn of_many_readers_of_a_stale_item_one_wins_whoever_orders() {
     for_keys(&ClusterOptions::default(), |cluster, key, [first, second, third]| {
         cluster.set(first, key, "a");

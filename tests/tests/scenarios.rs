@@ -130,6 +130,7 @@ fn an_isolated_node_never_makes_the_others_drop_a_healthy_one() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn two_of_three_restart_together_and_the_third_keeps_the_data() {
     for_seeds(20, |seed| {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);

@@ -119,6 +119,7 @@ fn a_touch_reaches_all_copies_and_no_disk() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_delete_reaches_all_copies_whichever_replica_has_evicted_its_own() {
     for evicts in ALL {
         let mut cluster = ring(3, 1);

@@ -315,6 +315,7 @@ fn one_reporter_would_let_an_isolated_node_condemn_the_healthy() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn two_halves_find_each_other_again() {
     let mut times = Vec::new();
     for seed in 0..SEEDS_OF_LONG {

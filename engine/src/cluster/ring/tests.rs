@@ -536,6 +536,7 @@ fn a_member_that_could_not_look_its_zone_up_keeps_the_one_that_it_has() {
 
 /// Who sees nobody, or was stopped, has missed the others for long, and they are there.
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn who_was_out_of_touch_removes_nobody_for_having_missed_them() {
     let names = ["n1", "n2", "n3", "n4", "n5"];
     for seed in 0..20 {
@@ -735,6 +736,7 @@ fn survive(seeds: Range<u64>) {
 
 /// Slow links, and voters that forget and return while opposite wishes are voted on: what the recovery of voters is for.
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn forgetful_voters_never_help_to_decide_twice() {
     let mut decided = 0;
     for seed in 0..150_u64 {

@@ -78,6 +78,7 @@ fn fill_raised(first_limit: usize, limit: usize) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_limit_that_was_raised_many_times_over_is_used() {
     fill_raised(4 << 20, 400 << 20);
 }

@@ -105,6 +105,7 @@ fn a_namespace_above_its_maximum_evicts_its_own_items() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_share_given_to_a_running_store_holds_for_what_is_there() {
     let store = store_with(8 * MIB, &[]);
     for round in 0..4 {

@@ -54,6 +54,7 @@ fn sessions_survive_their_pauses_beside_pages() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn jobs_wait_for_their_only_read_beside_pages() {
     let jobs = kind(Pattern::Jobs { delay_max: 0.5, spread: 0.5, ending: JobEnding::Deleted }, 0.3);
     assert_eq!(both_policies().map(|config| shortfall(config, &[pages(), jobs])), [None, None]);
