@@ -237,6 +237,9 @@ mutant all_holders_send repair/copies_that_differ engine/src/replica/anti_entrop
 mutant missed_is_not_offered repair/an_entry_older engine/src/worker/write/replay.rs \
   'Some(slot) if Some(slot) != ctx.topology.me() => self.send_missed(ctx, missed, entry, slot, promised),' \
   'Some(slot) if Some(slot) != ctx.topology.me() => { let _ = entry; self.request_read_repair(missed) }'
+mutant repair_left_to_leader repair/a_write_of_an_earlier_term engine/src/worker/write/replay.rs \
+  'held.version.stamp == missed.version.stamp' \
+  'held.version == missed.version'
 mutant fenced_is_not_offered repair/an_entry_older engine/src/worker/write/replay.rs \
   'Some(entry) if entry.version == missed.version => self.offer(ctx, missed, entry, ballot),' \
   'Some(entry) if entry.version == missed.version && ballot.holder().is_none() => self.offer(ctx, missed, entry, ballot),'

@@ -2,10 +2,11 @@
 //!
 //! Nobody reads in them, so that no read repairs anything.
 
-use memring_protocol::key::Key;
+use memring_protocol::key::{Key, Token};
 use memring_protocol::text::Response;
 use memring_tests::sim::measurements::for_seeds;
 use memring_tests::sim::network::NetConditions;
+use memring_tests::sim::pressure::key_in;
 use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
@@ -110,6 +111,34 @@ fn a_version_that_another_node_than_its_author_confirmed_reaches_all_replicas() 
 
     cluster.network.heal();
     cluster.await_equal(&replicas, seconds(10));
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_write_of_an_earlier_term_reaches_a_replica_that_the_leader_cannot_reach() {
+    let options = ClusterOptions { replicas: 5, hint_memory_bytes: 0, ..ClusterOptions::ring_of(5) };
+    let mut cluster = Cluster::started(options, 1);
+    let replicas = cluster.replicas_of(0, "key");
+    let [leader, author, .., target] = replicas[..] else { panic!("five replicas") };
+
+    cluster.network.split(&[leader, target], &replicas[1..4]);
+    cluster.run_for(seconds(5));
+    cluster.set(author, "key", "value");
+
+    // The first replica gets the write and its partition back, and begins a term with another key.
+    cluster.network.heal();
+    cluster.isolate(target);
+    let neighbour = key_in(Token::of(b"key").partition());
+    for _ in 0..20 {
+        cluster.run_for(seconds(1));
+        cluster.set(leader, neighbour, "value");
+    }
+    let ballot_of = |key| cluster.held(author, key).expect("it was stored").0.ballot;
+    assert!(ballot_of("key") < ballot_of(neighbour));
+
+    cluster.network.heal();
+    cluster.network.split(&[leader], &[target]);
+    assert!(cluster.run_until(seconds(10), |cluster| cluster.holds(target, "key")));
 }
 
 #[test]

@@ -319,10 +319,16 @@ impl Replays {
 
     /// Handles the end of a read repair. If this node still holds the old version, the read repair has missed the
     /// entry, and the replay is retried.
+    ///
+    /// A repair also goes on with the confirmed version, until the target acknowledges it. The leader may not reach the
+    /// target, and no later comparison offers this stamp again.
     pub(crate) fn on_read_repair_ended(&mut self, ctx: &mut Context<'_>, missed: &MissedWrite, result: &WriteResult) {
         let held = ctx.shared.store.held_version(ctx.cluster_time(), &missed.key, false);
         // A witness record gets a read repair in any term, so its version may well stay.
-        let is_missed = held.is_some_and(|held| held.version == missed.version && !held.is_witness);
+        let is_missed = held.filter(|held| !held.is_witness).is_some_and(|held| match missed.kind {
+            ReplayKind::Hint => held.version == missed.version,
+            ReplayKind::Repair => held.version.stamp == missed.version.stamp,
+        });
 
         let end = match result {
             WriteResult::Done(_) if !is_missed => ReplayEnd::Done,

@@ -63,7 +63,7 @@ pub fn neighbour(name: &str) -> &'static str {
 }
 
 /// A key of this partition that no checker watches.
-pub(super) fn key_in(partition: Partition) -> &'static str {
+pub fn key_in(partition: Partition) -> &'static str {
     &NEIGHBOURS[partition.index()]
 }
 
