@@ -13,7 +13,7 @@ const TEMPLATE: &str = "daemon/src/admin/reference/admin-api.md.in";
 
 /// The files that define the structs.
 const SOURCES: [&str; 17] = [
-    "engine/src/cluster/availability.rs",
+    "engine/src/cluster/availability/mod.rs",
     "engine/src/cluster/membership/split.rs",
     "engine/src/control/operator.rs",
     "engine/src/report/estimate.rs",

@@ -1,6 +1,6 @@
 //! Computes what the ring can serve with the members that are up, and which of them may stop safely.
 
-use std::collections::BTreeSet;
+mod totals;
 
 use litemap::LiteMap;
 use memring_protocol::key::{PARTITIONS, Partition};
@@ -9,9 +9,8 @@ use memring_protocol::ring::{MemberStatus, NodeName, RingConfig, RingMember};
 use memring_protocol::version::Slot;
 use serde::{Deserialize, Serialize};
 
-use super::departure::needed_to_stop;
+use self::totals::QuorumTotals;
 use super::links::LinkMap;
-use super::quorum::Slots;
 
 /// The most members or links that a summary names.
 const NAMES_MAX: usize = 5;
@@ -127,15 +126,6 @@ pub struct RingSnapshot<'a> {
     pub has_spares: bool,
 }
 
-#[derive(Default)]
-struct QuorumTotals {
-    without_quorum: usize,
-    /// Partitions that one more failure can leave without a quorum.
-    at_risk: usize,
-    /// Members that others depend on for a quorum or for the majority.
-    indispensable: BTreeSet<Slot>,
-}
-
 impl QuorumTotals {
     /// Formats a clause about the writes that fail or are at risk, if any are.
     fn effect_on_writes(&self, severity: Severity) -> Option<String> {
@@ -152,7 +142,7 @@ impl RingSnapshot<'_> {
     /// Computes the cluster's health.
     pub fn availability(&self) -> Availability {
         let faulty_links = self.faulty_links();
-        let totals = self.totals(faulty_links.iter().any(|link| link.is_cut));
+        let totals = QuorumTotals::of(self);
         let members = &self.config.members;
         let up = members.iter().filter(|member| self.is_up(member.slot)).count();
         let voters_up = self.config.voters().filter(|voter| self.is_up(voter.slot)).count();
@@ -211,7 +201,7 @@ impl RingSnapshot<'_> {
         let voters = self.config.voters().count();
         let may_stop = |member: &&RingMember| {
             let has_successor = voters > 1 || member.standing == MemberStatus::Joining;
-            self.is_up(member.slot) && has_successor && !totals.indispensable.contains(&member.slot)
+            self.is_up(member.slot) && has_successor && !totals.is_indispensable(member.slot)
         };
         self.config.members.iter().filter(may_stop).map(|member| member.name.clone()).collect()
     }
@@ -235,54 +225,6 @@ impl RingSnapshot<'_> {
 
     fn presence_of(&self, slot: Slot) -> Presence {
         self.presence.get(&slot).copied().unwrap_or(Presence::Down)
-    }
-
-    fn totals(&self, has_cuts: bool) -> QuorumTotals {
-        let mut totals = QuorumTotals::default();
-
-        // If all members are ready and reach each other, one partition stands for all.
-        let is_uniform = !has_cuts && self.presence.values().all(|presence| *presence == Presence::Ready);
-        let stands_for = if is_uniform { usize::from(PARTITIONS) } else { 1 };
-        let examined = Partition::all().take(usize::from(PARTITIONS) / stands_for);
-        let examined: Vec<&[Slot]> = examined.map(self.replicas).collect();
-
-        // Neighbouring partitions mostly have the same replicas.
-        for run in examined.chunk_by(PartialEq::eq) {
-            let replicas = run[0];
-            let weight = stands_for * run.len();
-            let up =
-                self.links.best_connected(replicas.iter().copied().filter(|slot| self.is_up(*slot)).collect()).len();
-            // Above level one a write always needs a majority, so that the next leader sees it.
-            let needed = match self.level.needed(replicas.len()) {
-                1 => 1,
-                needed => needed.max(majority(replicas.len())),
-            };
-            totals.without_quorum += weight * usize::from(up < needed);
-            totals.at_risk += weight * usize::from(up == needed);
-            self.note_indispensable(replicas, |presence| presence == Presence::Ready, &mut totals);
-
-            let is_copying = |slot: &Slot| self.presence_of(*slot) == Presence::Copying;
-            if self.has_spares && replicas.iter().any(is_copying) {
-                totals.indispensable.extend(replicas.iter().filter(|slot| !is_copying(slot)));
-            }
-        }
-
-        let voters: Vec<Slot> = self.config.voters().map(|voter| voter.slot).collect();
-        let can_vote = |presence| matches!(presence, Presence::Ready | Presence::Copying);
-        self.note_indispensable(&voters, can_vote, &mut totals);
-        totals
-    }
-
-    /// Adds the members of `group` without which too few usable ones would reach each other.
-    fn note_indispensable(&self, group: &[Slot], is_usable: fn(Presence) -> bool, totals: &mut QuorumTotals) {
-        let usable: Slots = group.iter().copied().filter(|slot| is_usable(self.presence_of(*slot))).collect();
-
-        for member in group {
-            let remaining = usable.iter().copied().filter(|slot| slot != member).collect();
-            if self.links.best_connected(remaining).len() < needed_to_stop(group.len()) {
-                totals.indispensable.insert(*member);
-            }
-        }
     }
 
     /// Formats a clause such as "n1 and n2 are down", if any members are in that state.
