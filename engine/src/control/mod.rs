@@ -203,10 +203,25 @@ impl Control {
 
     /// Handles a gossip packet.
     pub fn on_packet(&mut self, now: Now, from: SocketAddr, packet: &[u8], effects: &mut Vec<Effect>) {
+        self.on_packets(now, &[(from, packet)], effects);
+    }
+
+    /// Handles gossip packets that have queued up, each with its sender.
+    ///
+    /// Their changes of the members are published once, because in a large ring that costs far more than a packet.
+    /// Otherwise a node that lags would answer probes ever later, and the suspicions would cause yet more changes.
+    pub fn on_packets(&mut self, now: Now, packets: &[(SocketAddr, &[u8])], effects: &mut Vec<Effect>) {
         if self.is_halted {
             return;
         }
-        self.with_membership(effects, |membership, out| membership.on_packet(now.mono, from, packet, out));
+
+        for (index, &(from, packet)) in packets.iter().enumerate() {
+            // The packet before may have made this node leave its ring.
+            if index > 0 {
+                self.align_rings(now, effects);
+            }
+            self.with_membership(effects, |membership, out| membership.on_packet(now.mono, from, packet, out));
+        }
         self.finish_input(now, effects);
     }
 

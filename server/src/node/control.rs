@@ -5,6 +5,7 @@
 //! *effects* for this module to perform. A *hint* is a note that another replica has missed a write.
 
 use std::cell::Cell;
+use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +28,9 @@ pub type ControlLoop = EventLoop<Control, ControlEffects>;
 
 /// The largest packet that UDP carries.
 const PACKET_BYTES_MAX: usize = 64 * 1024;
+
+/// The most packets in one step of the control thread, which then takes a few milliseconds in a large ring.
+const BATCH_PACKETS_MAX: usize = 64;
 
 /// How often the wall clock is read, and so how soon a correction takes effect.
 const CLOCK_READ_EVERY: Duration = Duration::from_secs(1);
@@ -144,19 +148,38 @@ async fn run_loop(thread: Rc<ControlLoop>) {
 
 async fn receive_packets(thread: Rc<ControlLoop>) {
     let udp = Rc::clone(&thread.handler.udp);
-    let mut packet = vec![0; PACKET_BYTES_MAX];
+    let mut buffer = vec![0; PACKET_BYTES_MAX];
     loop {
-        match udp.recv_from(&mut packet).await {
-            Ok((length, from)) => {
-                steps::begin(Work::Gossip);
-                thread.call(|control, now, fx| control.on_packet(now, from, &packet[..length], fx));
-                steps::begin(Work::Other);
-            }
+        let batch = receive_batch(&udp, &mut buffer).await;
+        let packets: Vec<_> = batch.iter().map(|(from, packet)| (*from, &packet[..])).collect();
+
+        steps::begin(Work::Gossip);
+        thread.call(|control, now, fx| control.on_packets(now, &packets, fx));
+        steps::begin(Work::Other);
+
+        // Timers and links must not wait until the socket is empty.
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Waits for a packet, and returns it with those that have queued up behind it.
+async fn receive_batch(udp: &SecureGossipSocket, buffer: &mut [u8]) -> Vec<(SocketAddr, Vec<u8>)> {
+    let mut batch = Vec::new();
+
+    while batch.len() < BATCH_PACKETS_MAX {
+        let received = tokio::select! {
+            biased;
+            received = udp.recv_from(buffer) => received,
+            () = std::future::ready(()), if !batch.is_empty() => break,
+        };
+
+        match received {
+            Ok((length, from)) => batch.push((from, buffer[..length].to_vec())),
             // This is how a closed port answers. It only means that a packet was lost.
             Err(error) => tracing::debug!(%error, "cannot receive a packet"),
         }
-        tokio::task::consume_budget().await;
     }
+    batch
 }
 
 /// Passes readings of the system clocks to the engine for ever. It polls because the kernel does not report every

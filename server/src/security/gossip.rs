@@ -42,7 +42,7 @@ impl SecureGossipSocket {
         }
     }
 
-    /// Receives the next valid packet, and returns its length and sender.
+    /// Receives the next valid packet, and returns its length and sender. It is cancel safe.
     pub async fn recv_from(&self, packet: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         loop {
             let (length, from) = self.socket.recv_from(packet).await?;
