@@ -382,8 +382,7 @@ impl Departure {
         layout: &Layout,
         me: Slot,
     ) -> OtherMembers {
-        let stopping: BTreeSet<_> =
-            membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
+        let stopping = membership.stopping();
         // A member that has been silent since this stop began may be stopping too, and be counting on this node.
         let is_silent = |member: &MemberView| self.is_stopping() && member.heard_at < Some(self.stop_began);
         let silent: BTreeSet<_> = membership.members().filter(is_silent).map(|member| member.id.name).collect();

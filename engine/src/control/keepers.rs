@@ -138,8 +138,7 @@ impl Keepers {
             return others;
         }
 
-        let stopping: Vec<_> =
-            membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
+        let stopping = membership.stopping();
         for member in layout.config.members.iter().filter(|member| Some(member.slot) != topology.me()) {
             let is_stopping = topology.is_up(member.slot) && stopping.contains(&member.name);
             others.has_stopping |= is_stopping;

@@ -209,8 +209,7 @@ impl LeaderTransfer {
         let shared = &self.shared;
         let members = &layout.config.members;
         let links = shared.peers.links.load();
-        let stopping: BTreeSet<_> =
-            membership.members().filter(|member| member.is_stopping).map(|member| member.id.name).collect();
+        let stopping = membership.stopping();
 
         let condition_of = |member: &RingMember| {
             let report = links.report(member.slot).cloned().unwrap_or_default();

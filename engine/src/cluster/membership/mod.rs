@@ -42,6 +42,7 @@ mod tests;
 mod timers;
 mod verdict;
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -205,6 +206,11 @@ impl Membership {
         self.roster.lock().views().into_iter()
     }
 
+    /// The other nodes that have announced a stop.
+    pub fn stopping(&self) -> BTreeSet<NodeName> {
+        self.roster.lock().stopping().cloned().collect()
+    }
+
     /// Packets refused since the start: they were broken, of another cluster, or too many.
     pub fn packets_refused(&self) -> u64 {
         self.packets_refused
@@ -309,11 +315,15 @@ impl Membership {
     }
 
     fn fire_foca_timer(&mut self, now: Mono, due: DueTimer, out: &mut Vec<MembershipEffect>) {
-        if let Some(timer) = due.timer {
-            let mut output = FocaOutput::default();
-            // The only possible error is a probe that was cut short, and foca recovers from it.
-            let _ = self.foca.handle_timer(timer, &mut output);
-            self.apply_foca_output(now, output, out);
+        let Some(timer) = due.timer else { return };
+        let mut output = FocaOutput::default();
+        // The only possible error is a probe that was cut short, and foca recovers from it.
+        let _ = self.foca.handle_timer(timer, &mut output);
+
+        match due.kind {
+            // These are frequent and change no member, so they skip the comparison of the whole list.
+            TimerKind::Gossip | TimerKind::IndirectProbe | TimerKind::Announce => self.dispatch(now, output, out),
+            _ => self.apply_foca_output(now, output, out),
         }
     }
 
@@ -329,8 +339,8 @@ impl Membership {
         self.arm_forget();
     }
 
-    /// Sets foca's timers, sends its packets, copies its member list and reports changes. Follows every call of foca.
-    fn apply_foca_output(&mut self, now: Mono, mut output: FocaOutput, out: &mut Vec<MembershipEffect>) {
+    /// Sets foca's timers, and sends its packets.
+    fn dispatch(&mut self, now: Mono, mut output: FocaOutput, out: &mut Vec<MembershipEffect>) {
         for (after, timer) in output.timers.drain(..) {
             self.arm_foca(now.after(after), timer);
         }
@@ -344,6 +354,11 @@ impl Membership {
         if let Some(is_active) = output.is_active {
             self.set_active(now, is_active);
         }
+    }
+
+    /// Dispatches foca's output, copies its member list and reports changes. Follows every call that may change the list.
+    fn apply_foca_output(&mut self, now: Mono, output: FocaOutput, out: &mut Vec<MembershipEffect>) {
+        self.dispatch(now, output, out);
 
         let namesake = self.sync_roster(now, out);
         if self.me != *self.foca.identity() {

@@ -97,6 +97,10 @@ impl RosterEntry {
         }
     }
 
+    fn is_stopping(&self) -> bool {
+        self.stopping == Some(self.id.generation)
+    }
+
     fn has_current_reports(&self) -> bool {
         !self.reports.by.is_empty() && self.reports.are_about(self.id.generation, self.incarnation)
     }
@@ -297,10 +301,14 @@ impl Roster {
         let view = |known: &RosterEntry| MemberView {
             id: known.id.clone(),
             state: known.state(),
-            is_stopping: known.stopping == Some(known.id.generation),
+            is_stopping: known.is_stopping(),
             heard_at: known.heard_at,
         };
         self.members.values().map(view).collect()
+    }
+
+    pub(super) fn stopping(&self) -> impl Iterator<Item = &NodeName> {
+        self.members.values().filter(|known| known.is_stopping()).map(|known| &known.id.name)
     }
 
     /// The members that are down, and since when.
