@@ -170,13 +170,13 @@ mutant isolated_copy_hides_its_rebuild planned_stops/an_isolated_replica engine/
   'let complete_since = self.complete_since(partition);' \
   'let complete_since = UnixMillis(0);'
 # Witness records.
-mutant witnessed_version_ignored cold_replicas/an_outdated_value engine/src/cluster/lookup.rs \
+mutant witnessed_version_ignored cold_replicas/a_leader_does_not_append engine/src/cluster/lookup.rs \
   'if with_value < own.version.max(self.witnessed) {' \
   'if with_value < own.version.max(self.witnessed) && false {'
 mutant leader_trusts_its_witness_record cold_replicas/writes_that_need engine/src/worker/write/certainty.rs \
   ' && !held.is_witness(),' \
   ','
-mutant evicted_witness_leaves_no_mark cold_replicas/an_outdated_value engine/src/store/shard/witness_removal.rs \
+mutant evicted_witness_leaves_no_mark cold_replicas/a_leader_does_not_append engine/src/store/shard/witness_removal.rs \
   'self.watermarks.raise_eviction_mark(token.partition(), EvictionMark::of(version));' \
   'let _ = version;'
 mutant witness_takes_any_value cold_replicas/a_stopping_keeper engine/src/store/shard/witnesses.rs \

@@ -215,6 +215,29 @@ fn an_outdated_value_is_not_used_when_the_newest_has_only_witness_records_left()
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_leader_does_not_append_to_an_outdated_value_that_its_lookup_finds() {
+    for evicts_witness in [false, true] {
+        let mut cluster = ring(ClusterOptions { hint_memory_bytes: 0, ..options() });
+        let [leader, current, outdated] = set_cold(&mut cluster, "key", "old", &[0, 1, 2])[..] else { unreachable!() };
+
+        cluster.network.cut(leader, outdated);
+        cluster.set(leader, "key", "new");
+        cluster.network.heal();
+        cluster.run_for(millis(600));
+        assert!(cluster.held(outdated, "key") < cluster.held(leader, "key"), "repair has come too early");
+
+        // The append follows at once, before the leader reports its eviction.
+        cluster.evict(leader, "key");
+        cluster.drop_value(current, "key");
+        if evicts_witness {
+            cluster.evict(current, "key");
+        }
+        assert_eq!(cluster.call(leader, "append key 0 0 1\r\n!"), Some(Response::NotStored));
+    }
+}
+
+#[test]
 fn a_stopping_keeper_does_not_hand_an_outdated_value_to_the_witnesses_of_a_newer_one() {
     let mut cluster = ring(ClusterOptions { hint_memory_bytes: 0, ..options() });
     let keeper = set_cold(&mut cluster, "key", "old", &[0])[0];

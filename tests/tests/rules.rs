@@ -4,11 +4,18 @@
 //! "Invariants".
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use memring_engine::cluster::health::RELAPSE_WINDOW;
+use memring_engine::effect::LinkId;
 use memring_engine::state::Settings;
+use memring_engine::worker::Worker;
+use memring_messages::{ReadRequest, Request};
+use memring_protocol::key::Key;
+use memring_protocol::message::{ReadMode, RequestId};
 use memring_protocol::text::Response;
+use memring_protocol::version::Ballot;
 use memring_tests::sim::measurements::share_of;
 use memring_tests::sim::meta::MetaReply;
 use memring_tests::sim::pressure::neighbour;
@@ -130,29 +137,41 @@ fn a_deposed_leader_that_has_to_look_queries_its_successor() {
     });
 }
 
+/// Gives `replica` a lookup of `leader`, whose term follows `term` and is news to the replica.
+fn look_up_in_next_term(cluster: &Cluster, term: Ballot, leader: usize, replica: usize, key: &str) {
+    let key = Key::new(key.to_owned().into()).expect("a valid key");
+    let slot = cluster.shared(leader).and_then(|shared| shared.topology().me()).expect("a member");
+    let shared = cluster.shared(replica).expect("it runs");
+
+    let request = Request::Read(ReadRequest {
+        epoch: shared.topology().epoch(),
+        mode: ReadMode::Lookup(term.above(0, slot)),
+        is_access: false,
+        logs_delete: false,
+        is_last_resort: false,
+        keys: vec![key],
+    });
+
+    let mut worker = Worker::new(Arc::clone(shared), 0);
+    worker.on_peer_request(cluster.node_now(replica), LinkId(1), RequestId(1), request, &mut Vec::new());
+}
+
 #[test]
 fn a_replica_that_is_looked_at_takes_nothing_of_earlier_terms() {
     for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
         assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
-        // The first replica orders an add that is still on its way to the third when the second replica takes over. The
-        // third hears of that only by being looked at, and answers before it has got the add; the answer takes longer
-        // than it.
-        cluster.take_answers();
+        cluster.run_for(millis(20));
+
+        // The first replica orders an add, which travels slowly and only to the third.
         cluster.network.cut(first, second);
         cluster.network.slow_link(first, third, 10_000);
         assert!(cluster.request_line(first, 1, &format!("add {key} 0 0 1\r\n1")));
-        cluster.network.heal();
-        cluster.network.slow_link(third, second, 20_000);
-        cluster.reset_links(first, second);
-        cluster.network.cut(second, third);
-        assert!(cluster.request_line(second, 2, &format!("add {key} 0 0 1\r\n2")));
-        cluster.network.heal();
-        cluster.network.slow_link(third, second, 20_000);
-        cluster.network.cut(second, first);
-        cluster.run_for(seconds(5));
-        let answers = cluster.take_answers();
-        let stored = answers.iter().filter(|answer| answer.response == Response::Stored).count();
-        assert!(stored <= 1, "both adds were stored: {answers:?}");
+        cluster.run_for(millis(5));
+        let (added, _) = cluster.held(first, key).expect("it is ordered");
+
+        look_up_in_next_term(cluster, added.ballot, second, third, key);
+        cluster.run_for(millis(10));
+        assert!(!cluster.holds(third, key), "the lookup has missed a write that a majority holds");
     });
 }
 
