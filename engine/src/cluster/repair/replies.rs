@@ -91,7 +91,9 @@ impl ReplicaPair {
         state.has_differed = digests.mine != digests.theirs;
 
         let has_same_writes = offset.is_some() && offset == state.clean_offset;
-        if !state.has_differed || has_same_writes {
+        // Evictions keep digests different. If both are as when a pass found nothing missing, so would another one.
+        let is_unchanged = state.clean_digests == Some(digests);
+        if !state.has_differed || has_same_writes || is_unchanged {
             state.agreed = state.agreed.max(self.settled);
             state.clean_digests = (!state.has_differed).then_some(digests).or(state.clean_digests);
             state.clean_offset = offset.or(state.clean_offset);
@@ -99,11 +101,8 @@ impl ReplicaPair {
             return;
         }
 
-        // Evictions keep digests different, so no pass starts if both are as they were when one last found nothing
-        // missing. Nor does one start while a deferred entry may still arrive.
-        let is_unchanged = state.clean_digests == Some(digests);
-        let awaits_deferred = state.recheck_at.is_some_and(|at| now < at);
-        if is_unchanged || awaits_deferred {
+        // No pass starts while a deferred entry may still arrive.
+        if state.recheck_at.is_some_and(|at| now < at) {
             return;
         }
 

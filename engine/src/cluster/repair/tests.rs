@@ -209,6 +209,19 @@ fn a_new_offset_counts_only_after_a_pass_has_found_nothing_missing() {
 }
 
 #[test]
+fn copies_that_are_as_at_the_last_pass_keep_agreeing() {
+    let mut scenario = Scenario::marked(1);
+    scenario.compare((8, 7), 5);
+    scenario.reach_lists(0);
+    scenario.found(0, is_complete(), NOTHING);
+    let agreed = scenario.pair.agreed(partition(0));
+
+    // One replica has stored an old tombstone, and dropped it again. The other can drop its own only if they agree.
+    scenario.compare((8, 7), 6);
+    assert!(scenario.pair.agreed(partition(0)) > agreed && scenario.pair.pending() == 0);
+}
+
+#[test]
 fn an_audit_lists_each_partition_once_in_a_time_that_follows_the_entries() {
     let mut scenario = Scenario::marked(1);
     scenario.compare((7, 7), 5);
