@@ -418,7 +418,7 @@ mutant stamps_from_the_wall_clock rules/writes_of_one_millisecond engine/src/clo
 mutant flush_not_told_in_pings flush/a_flush_spreads engine/src/control/peers/mod.rs \
   'self.shared.merge_flush(status.flush);' \
   'self.shared.clock.observe(status.flush.floor);'
-mutant orders_out_of_touch flush/a_counter_that_was_flushed engine/src/worker/write/leader.rs \
+mutant orders_out_of_touch flush/a_counter_that_was_flushed_is_not_counted_on_by_a_leader engine/src/worker/write/leader.rs \
   'if !ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {' \
   'if false {'
 mutant unreachable_not_waited_for flush/a_counter_that_was_flushed engine/src/worker/command/flush.rs \
@@ -430,13 +430,13 @@ mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced engine/
 mutant a_majority_of_the_ring_is_enough flush/a_flush_that_misses engine/src/worker/command/flush.rs \
   'if is_on_each_majority(layout, &acked) {' \
   'if is_on_each_majority(layout, &acked) || acked.len() >= needed {'
-mutant flushed_replica_is_witness prefix_flush/a_node_that_has_missed engine/src/replica/mod.rs \
+mutant flushed_replica_is_witness rules/a_replica_that_has_flushed engine/src/replica/mod.rs \
   'shared.store.absence_mark(now, key)' \
   'shared.store.eviction_mark(key.partition())'
 mutant prefixes_not_compared prefix_flush/a_leader_that_was_cut_off engine/src/control/prefixes.rs \
   'Some(digest) if digest == own.digest() =>' \
   'Some(digest) if digest == own.digest() || digest != 0 =>'
-mutant prefixes_not_in_pages flush/a_counter_that_was_flushed engine/src/worker/write/flush_sync.rs \
+mutant prefixes_not_in_pages flush/a_counter_that_was_flushed_is_not_counted_on_by_a_leader engine/src/worker/write/flush_sync.rs \
   'ctx.shared.merge_flushes_of(&page);' \
   'ctx.shared.merge_flush(page.flush);'
 mutant prefix_ends_without_absent_node prefix_flush/a_prefix_flush_ends_only engine/src/cluster/prefix_retention.rs \

@@ -159,6 +159,30 @@ fn a_counter_that_was_flushed_is_not_counted_on_by_a_node_whose_link_was_reset()
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_counter_that_was_flushed_is_not_counted_on_by_a_leader_that_was_paused() {
+    for flush in ["flush_all", "flush_prefix count-"] {
+        let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+        (0..KEYS).for_each(|key| cluster.set(0, &format!("count-{key}"), "5"));
+        cluster.run_for(seconds(1));
+
+        // A running node would notice the cut, and refuse writes for that reason.
+        cluster.pause(0);
+        cluster.isolate(0);
+        assert_eq!(cluster.call(1, flush), Some(Response::Ok));
+        cluster.network.heal();
+        cluster.resume(0);
+
+        (0..KEYS).for_each(|key| assert!(cluster.request_line(0, key as u64, &format!("incr count-{key} 1"))));
+        cluster.run_for(seconds(3));
+
+        let answers = cluster.take_answers();
+        assert_eq!(answers.len(), KEYS);
+        assert!(answers.iter().all(|answer| answer.response == Response::NotFound), "{flush}: {answers:?}");
+    }
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_flush_spreads_from_node_to_node_without_any_client() {
     for seed in 0..share_of(15, 5) {
         let mut cluster = Cluster::started(ClusterOptions::default(), seed);

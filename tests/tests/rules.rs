@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use memring_engine::cluster::health::RELAPSE_WINDOW;
-use memring_engine::effect::LinkId;
+use memring_engine::effect::{Effect, LinkId};
 use memring_engine::state::Settings;
 use memring_engine::worker::Worker;
-use memring_messages::{ReadRequest, Request};
+use memring_messages::{Message, ReadRequest, Reply, Request};
 use memring_protocol::key::Key;
-use memring_protocol::message::{ReadMode, RequestId};
+use memring_protocol::message::{ReadMode, ReadResult, RequestId};
 use memring_protocol::text::Response;
 use memring_protocol::version::Ballot;
 use memring_tests::sim::measurements::share_of;
@@ -138,7 +138,7 @@ fn a_deposed_leader_that_has_to_look_queries_its_successor() {
 }
 
 /// Gives `replica` a lookup of `leader`, whose term follows `term` and is news to the replica.
-fn look_up_in_next_term(cluster: &Cluster, term: Ballot, leader: usize, replica: usize, key: &str) {
+fn look_up_in_next_term(cluster: &Cluster, term: Ballot, leader: usize, replica: usize, key: &str) -> ReadResult {
     let key = Key::new(key.to_owned().into()).expect("a valid key");
     let slot = cluster.shared(leader).and_then(|shared| shared.topology().me()).expect("a member");
     let shared = cluster.shared(replica).expect("it runs");
@@ -153,7 +153,29 @@ fn look_up_in_next_term(cluster: &Cluster, term: Ballot, leader: usize, replica:
     });
 
     let mut worker = Worker::new(Arc::clone(shared), 0);
-    worker.on_peer_request(cluster.node_now(replica), LinkId(1), RequestId(1), request, &mut Vec::new());
+    let mut effects = Vec::new();
+    worker.on_peer_request(cluster.node_now(replica), LinkId(1), RequestId(1), request, &mut effects);
+
+    let [Effect::Answer(_, Message::Reply(_, Reply::Read(results)))] = &effects[..] else { panic!("{effects:?}") };
+    results[0].clone()
+}
+
+/// A leader that has missed both a write and its flush would otherwise take its older value for the newest.
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_replica_that_has_flushed_a_key_does_not_deny_that_it_was_written() {
+    for flush in ["flush_prefix key", "flush_all"] {
+        let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+        cluster.set(0, "key", "old");
+        cluster.run_for(millis(20));
+        let (old, _) = cluster.held(0, "key").expect("it is stored");
+
+        cluster.set(0, "key", "new");
+        assert_eq!(cluster.call(0, flush), Some(Response::Ok));
+
+        let found = look_up_in_next_term(&cluster, old.ballot, 0, 1, "key");
+        assert!(matches!(found, ReadResult::MaybeEvicted(mark) if mark.covers(old)), "{flush}: {found:?}");
+    }
 }
 
 #[test]
