@@ -8,6 +8,10 @@ use super::{SLOW_FACTOR, SLOW_US_MIN};
 /// If the workers got fewer replies from a peer in a window, its latency is taken from pings instead.
 const REPLIES_MIN: u64 = 8;
 
+/// After this many windows without a sample, a faster sample replaces the average. An idle peer in a large ring is pinged
+/// so rarely that one late reply would otherwise make it slow for minutes.
+const STALE_AFTER_WINDOWS: u32 = 20;
+
 /// How many replies were measured, and how long they took together.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct LatencySums {
@@ -25,6 +29,7 @@ pub struct Latency {
     /// The pings of this window.
     pings: LatencySums,
     smoothed_us: Option<u64>,
+    windows_without_sample: u32,
     is_slow: bool,
     /// The result of the last comparison. Two in a row must agree before `is_slow` changes.
     seemed_slow: bool,
@@ -40,9 +45,14 @@ impl Latency {
             count @ REPLIES_MIN.. => Some(replies.took_us.saturating_sub(before.took_us) / count),
             _ => pings.took_us.checked_div(pings.count),
         };
-        if let Some(mean_us) = mean_us {
-            self.smoothed_us = Some(self.smoothed_us.unwrap_or(mean_us).midpoint(mean_us));
-        }
+        let Some(mean_us) = mean_us else {
+            self.windows_without_sample = self.windows_without_sample.saturating_add(1);
+            return;
+        };
+
+        let is_stale = std::mem::take(&mut self.windows_without_sample) >= STALE_AFTER_WINDOWS;
+        let smoothed_us = self.smoothed_us.unwrap_or(mean_us).midpoint(mean_us);
+        self.smoothed_us = Some(if is_stale { smoothed_us.min(mean_us) } else { smoothed_us });
     }
 
     pub(super) fn on_pong(&mut self, took: Duration) {
@@ -111,6 +121,20 @@ mod tests {
         // Less slow than it had to be to become so, and still slow.
         assert_eq!(windows(&mut latency, &[(1, 1_000), (2, 1_100), (3, 4_000)], 20), [3]);
         assert_eq!(windows(&mut latency, &[(1, 1_000), (2, 1_100), (3, 1_000)], 6), []);
+    }
+
+    #[test]
+    fn a_rarely_pinged_peer_is_slow_only_until_its_next_fast_reply() {
+        let mut latency = BTreeMap::new();
+        assert_eq!(windows(&mut latency, &[(1, 200), (2, 200), (3, 300_000)], 2), [3]);
+
+        for (next_us, is_slow) in [(300_000, true), (200, false)] {
+            let idle = latency.get_mut(&3).unwrap();
+            (0..STALE_AFTER_WINDOWS).for_each(|_| idle.end_window(LatencySums::default()));
+
+            windows(&mut latency, &[(3, next_us)], 1);
+            assert_eq!(windows(&mut latency, &[], 1).contains(&3), is_slow);
+        }
     }
 
     #[test]
