@@ -329,13 +329,14 @@ fn a_nodes_time_never_runs_backwards_and_stays_with_the_others_while_clocks_drif
         cluster.start_all(&ALL);
         cluster.await_healthy(&ALL, seconds(90));
         let mut shown = [0; 3];
-        for step in 0..6000 {
-            cluster.run_for(millis(100));
+        // A small correction would not show across a longer step.
+        for step in 0..600_000 {
+            cluster.run_for(millis(1));
             let times = ALL.map(|node| cluster.cluster_time(node).0);
             for node in ALL {
                 assert!(times[node] >= shown[node], "node {node} showed {} and then {}", shown[node], times[node]);
                 let apart = times[node].abs_diff(times[(node + 1) % 3]);
-                assert!(step < 100 || apart <= 2 * TOGETHER_MS, "{apart} ms apart after {step} steps");
+                assert!(step < 10_000 || apart <= 2 * TOGETHER_MS, "{apart} ms apart after {step} steps");
             }
             shown = times;
         }
