@@ -116,6 +116,9 @@ fn a_retried_set_leaves_a_later_increment_that_the_new_leader_has_missed() {
 
     ring.cluster.network.cut(ring.leader, ring.followers[0]);
     assert_eq!(ring.meanwhile("incr key 1"), Response::Number(6));
+
+    // The follower must notice the crash at once, or the other one takes over.
+    ring.cluster.network.heal();
     assert_eq!(ring.finish(), (Response::Stored, Some("6".into())));
 }
 
