@@ -137,9 +137,35 @@ fn a_deposed_leader_that_has_to_look_queries_its_successor() {
     });
 }
 
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn of_two_adds_across_failing_links_at_most_one_is_stored() {
+    for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
+        assert_eq!(cluster.call(first, &format!("touch {key} 0")), Some(Response::NotFound));
+
+        // The first add is still on its way to the third replica when the second loses the leader and gets another.
+        cluster.take_answers();
+        cluster.network.cut(first, second);
+        cluster.network.slow_link(first, third, 10_000);
+        assert!(cluster.request_line(first, 1, &format!("add {key} 0 0 1\r\n1")));
+        cluster.network.heal();
+        cluster.network.slow_link(third, second, 20_000);
+        cluster.reset_links(first, second);
+        cluster.network.cut(second, third);
+        assert!(cluster.request_line(second, 2, &format!("add {key} 0 0 1\r\n2")));
+        cluster.network.heal();
+        cluster.network.slow_link(third, second, 20_000);
+        cluster.network.cut(second, first);
+        cluster.run_for(seconds(5));
+        let answers = cluster.take_answers();
+        let stored = answers.iter().filter(|answer| answer.response == Response::Stored).count();
+        assert!(stored <= 1, "both adds were stored: {answers:?}");
+    });
+}
+
 /// Gives `replica` a lookup of `leader`, whose term follows `term` and is news to the replica.
 fn look_up_in_next_term(cluster: &Cluster, term: Ballot, leader: usize, replica: usize, key: &str) -> ReadResult {
-    let key = Key::new(key.to_owned().into()).expect("a valid key");
+    let key = Key::copy_from(key.as_bytes()).expect("a valid key");
     let slot = cluster.shared(leader).and_then(|shared| shared.topology().me()).expect("a member");
     let shared = cluster.shared(replica).expect("it runs");
 
