@@ -218,6 +218,9 @@ mutant recovery_forgets_promises rules/recovery_brings_back engine/src/control/c
 mutant read_repair_skipped rules/a_value_that_was_read engine/src/cluster/read.rs \
   'self.differs |= self.first_version != version;' \
   'self.differs |= self.first_version != version && (wanted_value || version > self.newest.version());'
+mutant read_below_next_majority reconfiguration/what_is_read_during_a_join engine/src/cluster/read.rs \
+  'if reads_majority { majority(next) } else { needed.min(majority(next)) }' \
+  'needed.min(next + 1 - majority(next))'
 mutant read_repair_reversed sim engine/src/worker/write/apply.rs \
   'if version(&other) > version(&one) { other } else { one }' \
   'if one.is_none() || (other.is_some() && version(&other) < version(&one)) { other } else { one }'

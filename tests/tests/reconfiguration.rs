@@ -7,11 +7,12 @@ use memring_engine::effect::{Effect, Ticket};
 use memring_engine::state::Settings;
 use memring_engine::worker::Worker;
 use memring_messages::{Message, Reply, Request};
+use memring_protocol::level::Level;
 use memring_protocol::message::WriteReply;
 use memring_protocol::text::{Command, Response};
 use memring_tests::sim::reconfiguration::{CHANGES, ORDERS, change_replicas, replace_all};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
-use memring_tests::sim::steps::seconds;
+use memring_tests::sim::steps::{millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 const STOP_WAIT: Duration = seconds(60);
@@ -79,6 +80,61 @@ fn a_removal_does_not_wait_for_the_cold_values_of_a_stopped_node() {
 fn the_number_of_replicas_changes_under_faults() {
     let count = env_number("SIM_SEEDS").unwrap_or(2);
     assert_coverage("sim replicas", &run_seeds("sim replicas", count, change_replicas), &CHANGES, count >= 50);
+}
+
+/// Returns a cluster at level quorum. Its last node is joining, and has just copied the value `a` of its keys.
+fn about_to_complete_join(members: &[usize], replicas: u8) -> Cluster {
+    let joiner = members.len();
+    let options = ClusterOptions {
+        nodes: members.len() + 1,
+        expect: Some(members.len()),
+        replicas,
+        adjust: |settings| (settings.read, settings.write) = (Some(Level::Quorum), Some(Level::Quorum)),
+        ..ClusterOptions::without_hints()
+    };
+    let mut cluster = Cluster::new(options, 1);
+    cluster.start_all(members);
+    cluster.await_healthy(members, seconds(60));
+    set_all(&mut cluster, 0, 'a');
+
+    let moving = cluster.epoch(0) + 1;
+    let give_up_us = cluster.now_us() + 60_000_000;
+    cluster.start(joiner);
+    while cluster.epoch(0) != moving || cluster.epoch(joiner) != moving || !cluster.is_synced(joiner) {
+        assert!(cluster.now_us() < give_up_us, "the node does not join");
+        cluster.step(u64::MAX);
+    }
+    cluster
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn what_is_read_during_a_join_does_not_give_way_to_the_older_value_of_the_new_replica() {
+    for (members, replicas) in [(&[0][..], 3), (&[0, 1], 2), (&[0, 1, 2], 2), (&[0, 1, 2], 3)] {
+        let mut cluster = about_to_complete_join(members, replicas);
+        let reads = |cluster: &mut Cluster, key: &str, value: &[u8]| {
+            cluster.meta(0, &format!("mg {key} v")).is_some_and(|reply| reply.value.as_deref() == Some(value))
+        };
+
+        // The new replica misses these writes.
+        members.iter().for_each(|member| cluster.network.cut(*member, members.len()));
+        let mut keys: Vec<String> = (0..KEYS).map(|key| format!("key-{key}")).collect();
+        for (client, key) in (0..).zip(&keys) {
+            assert!(cluster.request_line(0, client, &format!("set {key} 0 0 1\r\nb")));
+        }
+        cluster.run_for(millis(3));
+        keys.retain(|key| reads(&mut cluster, key, b"b"));
+
+        cluster.run_for(seconds(2));
+        for key in &keys {
+            members.iter().for_each(|member| cluster.evict(*member, key));
+        }
+        cluster.network.heal();
+        cluster.run_for(seconds(1));
+
+        keys.retain(|key| reads(&mut cluster, key, b"a"));
+        assert!(keys.is_empty(), "{keys:?}, with {replicas} copies on {members:?}");
+    }
 }
 
 #[test]

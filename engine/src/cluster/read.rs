@@ -15,12 +15,24 @@
 //! The worker sends the queries, passes in the replies, and handles timeouts.
 
 use memring_protocol::entry::{AccessInfo, Body, Entry};
-use memring_protocol::level::majority;
+use memring_protocol::level::{Level, majority};
 use memring_protocol::message::{ReadMode, ReadResult, Refusal};
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Slot, Stamp, Version};
 
 use super::quorum::{REPLICAS_MAX, Slots};
+
+/// How many staying replicas must agree in a read, while a key moves from `current` replicas to `next`.
+///
+/// The move may have ended unknown to the reader and to those it queries. Writes then go only to a majority of the next
+/// set, which the answers must overlap. A read of a majority also promises that no later read returns an older version,
+/// so its version must be on a majority of the next set. If that set has an even size, this takes one answer more.
+pub fn staying_answers_needed(level: Level, current: usize, next: usize) -> usize {
+    let needed = level.needed(current);
+    let reads_majority = !level.is_one() && needed >= majority(current);
+
+    if reads_majority { majority(next) } else { needed.min(majority(next)) }
+}
 
 /// The next step of a read.
 #[derive(Clone, PartialEq, Debug)]
@@ -175,16 +187,12 @@ impl ReadOp {
         self
     }
 
-    /// Adapts the read to a move in progress; `next` are the replicas after the move.
-    ///
-    /// The move may have ended unknown to this node and to those it queries. Writes then go only to a majority of
-    /// `next`. To see them, `next.len() - majority + 1` staying replicas must answer, or the read goes to the leader.
-    pub fn during_move(mut self, next: &[Slot]) -> Self {
+    /// Adapts the read to a move in progress. Unless `staying_needed` of `next`, the replicas after the move, are among
+    /// those that answer, the read goes to the leader. See [`staying_answers_needed`].
+    pub fn during_move(mut self, next: &[Slot], staying_needed: usize) -> Self {
         let stays = (0..self.candidates.len()).filter(|index| next.contains(&self.candidates[*index]));
         self.staying = stays.fold(0, |stay, index| stay | 1 << index);
-
-        let to_meet_any_majority = next.len() + 1 - majority(next.len());
-        self.staying_needed = self.needed.min(to_meet_any_majority as u32);
+        self.staying_needed = staying_needed as u32;
         self
     }
 
@@ -646,14 +654,14 @@ mod tests {
             (found(5), ReadStep::Answer(Some((entry(5), AccessInfo::default())))),
             (ReadResult::Refused(Refusal::Recovering), ReadStep::Unmet),
         ] {
-            let op = ReadOp::new([slot(0)].into_iter().collect(), 1).during_move(&[slot(1)]);
+            let op = ReadOp::new([slot(0)].into_iter().collect(), 1).during_move(&[slot(1)], 1);
             let mut op = op.with_successors(&[slot(1)]);
             assert_eq!(steps(&mut op), [ReadStep::Query(slot(0), ReadMode::Value)]);
             op.on_lost(slot(0));
             assert_eq!(steps(&mut op), [ReadStep::Query(slot(1), ReadMode::Value)]);
             assert_eq!(answer(&mut op, 1, successor), [expected]);
         }
-        let op = ReadOp::new([slot(0)].into_iter().collect(), 1).during_move(&[slot(1)]);
+        let op = ReadOp::new([slot(0)].into_iter().collect(), 1).during_move(&[slot(1)], 1);
         let mut op = op.with_successors(&[slot(1)]);
         steps(&mut op);
         assert_eq!(answer(&mut op, 0, found(5)), [ReadStep::Repair], "while it answers it is queried as before");

@@ -10,11 +10,13 @@ use std::sync::atomic::Ordering;
 use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::level::{Level, majority};
 use memring_protocol::message::Mutation;
+use memring_protocol::version::Slot;
 use serde::Serialize;
 
 use super::live_levels::Levels;
 use super::startup::UnmetPolicy;
 use crate::cluster::mutation::is_unordered_at_one;
+use crate::cluster::read::staying_answers_needed;
 use crate::state::{Shared, Topology};
 
 /// The levels of a node, as `/api/cluster` shows them.
@@ -70,9 +72,9 @@ impl Shared {
         self.levels.read(key).unwrap_or_else(|| default_level(topology))
     }
 
-    /// Whether the local copy alone can answer a read: one copy is enough, it is complete, and this node stays a
-    /// replica after the ring change under way, if any. Other nodes may have finished that change already, and then no
-    /// longer send their writes to a departing replica.
+    /// Whether the local copy alone can answer a read: it is complete, and enough both now and after the ring change
+    /// under way, if any. Other nodes may have finished that change already, and then no longer send their writes to a
+    /// departing replica.
     #[inline(always)]
     pub(crate) fn can_read_locally(&self, topology: &Topology, key: KeyRef<'_>, level: Option<Level>) -> bool {
         let Some(layout) = topology.layout() else { return false };
@@ -81,10 +83,12 @@ impl Shared {
         let partition = key.partition();
         let replicas = layout.replicas(partition);
         let level = level.unwrap_or_else(|| self.read_level(topology, key.as_bytes()));
+        let is_enough_in =
+            |next: &[Slot]| next.contains(&me) && staying_answers_needed(level, replicas.len(), next.len()) == 1;
 
         level.needed(replicas.len()) == 1
             && replicas.contains(&me)
-            && layout.next_replicas(partition).is_none_or(|next| next.contains(&me))
+            && layout.next_replicas(partition).is_none_or(is_enough_in)
             && self.counts_in_quorum(topology, partition)
     }
 

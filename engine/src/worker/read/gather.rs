@@ -15,7 +15,7 @@ use super::batches::QueryBatches;
 use super::hedging::{HEDGE_AFTER_MAX, Hedging};
 use super::rules::is_only_copy;
 use crate::cluster::quorum::Slots;
-use crate::cluster::read::{ReadOp, ReadStep};
+use crate::cluster::read::{ReadOp, ReadStep, staying_answers_needed};
 use crate::now::{Mono, Now};
 use crate::replica::{self, ReadOptions};
 use crate::state::copies::LastWriter;
@@ -172,7 +172,7 @@ impl<'a> KeyReader<'a> {
         }
 
         let next = layout.and_then(|layout| layout.next_replicas(partition));
-        let mut op = self.read_op(&read.key, replicas, next, needed, writer);
+        let mut op = self.read_op(&read.key, replicas, next, level, writer);
         if let KeyReadState::Avoiding(slot) = read.state {
             op.avoid(slot);
         }
@@ -285,7 +285,7 @@ impl<'a> KeyReader<'a> {
         self.advance(read_id, read)
     }
 
-    /// Plans the read of a key from `needed` of its replicas. `writer`, the replica that takes the writes, comes right
+    /// Plans the read of a key from its replicas at a level. `writer`, the replica that takes the writes, comes right
     /// after this node if its copy may be ahead, and else the keeper, which has the value of a cold item. While the
     /// partition moves to the replicas `next`, those that stay come first. If its only replica is leaving the ring, the
     /// read may fall back to the nodes that take over.
@@ -294,7 +294,7 @@ impl<'a> KeyReader<'a> {
         key: &Key,
         replicas: &[Slot],
         next: Option<&[Slot]>,
-        needed: usize,
+        level: Level,
         writer: Option<LastWriter>,
     ) -> ReadOp {
         let mut candidates = self.candidates(replicas);
@@ -309,9 +309,13 @@ impl<'a> KeyReader<'a> {
             self.move_forward(&mut candidates, writer.slot);
         }
 
+        let needed = level.needed(replicas.len());
         let Some(next) = next else { return ReadOp::new(candidates, needed) };
+
         candidates.sort_by_key(|slot| (!self.shared.is_usable(self.topology, *slot), !next.contains(slot)));
-        let op = ReadOp::new(candidates, needed).during_move(next);
+        let staying_needed = staying_answers_needed(level, replicas.len(), next.len());
+        let op = ReadOp::new(candidates, needed).during_move(next, staying_needed);
+
         let is_leave = self.topology.layout().is_some_and(|layout| layout.is_leave());
         if is_leave { op.with_successors(next) } else { op }
     }

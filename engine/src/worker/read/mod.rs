@@ -193,8 +193,8 @@ impl<M> Reads<M> {
 
             match reader.begin(read_id, read, level, counters) {
                 NextStep::Wait => {}
-                // No peer was queried yet, but the key is moving away from this node, its only replica. The local copy
-                // may be outdated if that move has ended, which only the leader knows.
+                // No peer was queried yet, but this node is the only replica of a key that moves. The new replica may
+                // have another version, which only the leader can find out.
                 NextStep::Repair => disputed.push(read_id),
                 NextStep::Done => gather.count_key_done(),
                 NextStep::Unmet => gather.count_key_unmet(counters),
