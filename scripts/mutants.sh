@@ -221,6 +221,9 @@ mutant read_repair_skipped rules/a_value_that_was_read engine/src/cluster/read.r
 mutant read_below_next_majority reconfiguration/what_is_read_during_a_join engine/src/cluster/read.rs \
   'if reads_majority { majority(next) } else { needed.min(majority(next)) }' \
   'needed.min(next + 1 - majority(next))'
+mutant small_reply_extends_deadline deadlines/a_small_value_on_the_disk engine/src/worker/read/mod.rs \
+  'if results.iter().map(value_len).sum::<usize>() < LARGE_REPLY_BYTES {' \
+  'if false {'
 mutant read_repair_reversed sim engine/src/worker/write/apply.rs \
   'if version(&other) > version(&one) { other } else { one }' \
   'if one.is_none() || (other.is_some() && version(&other) < version(&one)) { other } else { one }'

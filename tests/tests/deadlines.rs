@@ -1,6 +1,12 @@
 //! Every request gets an answer in time, also if its node leaves the ring meanwhile. The simulator checks the deadlines.
 
-use memring_protocol::text::Response;
+use std::sync::Arc;
+
+use memring_engine::effect::{Effect, Ticket};
+use memring_engine::worker::Worker;
+use memring_messages::{Message, Reply};
+use memring_protocol::message::ReadResult;
+use memring_protocol::text::{ParseStep, Response, TextLimits, parse};
 use memring_tests::sim::steps::{is_error, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
@@ -71,6 +77,32 @@ fn a_plain_meta_get_of_a_leased_item_has_the_deadline_of_a_read() {
     }
     let (response, took) = cluster.timed(leader, "mg key v Lone");
     assert!(response.is_some() && took < seconds(2), "{response:?} after {took:?}");
+}
+
+#[test]
+fn a_small_value_on_the_disk_of_a_replica_does_not_extend_the_deadline_of_a_get() {
+    let cluster = Cluster::started(ClusterOptions { replicas: 1, ..ClusterOptions::ring_of(2) }, 1);
+    let keys = (0..).map(|number| format!("key-{number}"));
+    let keys = keys.filter(|key| cluster.replicas_of(0, key) == [1]).take(2).collect::<Vec<_>>().join(" ");
+
+    let line = format!("get {keys}\r\n");
+    let limits = TextLimits { item_bytes_max: 1024, get_line_bytes_max: 1024 };
+    let ParseStep::Command { command: get, .. } = parse(line.as_bytes(), &limits) else { panic!("{line}") };
+
+    // This worker is outside of the simulator, so that the test can choose the replica's reply and its time.
+    let mut worker = Worker::new(Arc::clone(cluster.shared(0).expect("it runs")), 0);
+    let mut now = cluster.node_now(0);
+    let mut effects = Vec::new();
+    worker.on_request(now, Ticket { connection: 1, sequence: 0 }, &get, &mut effects);
+    let Some(Effect::Send(peer, Message::Request(id, _))) = effects.pop() else { panic!("no query") };
+
+    now.mono = now.mono.after(seconds(1));
+    worker.on_peer_reply(now, peer, id, Reply::Read(vec![ReadResult::Absent, ReadResult::Later]), &mut effects);
+    assert!(matches!(effects[..], [Effect::Send(..)]), "{effects:?}");
+
+    now.mono = now.mono.after(millis(900));
+    worker.on_timer(now, &mut effects);
+    assert!(matches!(effects.last(), Some(Effect::Respond(..))), "no answer: {effects:?}");
 }
 
 #[test]

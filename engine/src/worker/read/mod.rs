@@ -52,12 +52,15 @@ use super::runtime::timers::Timer;
 use super::write::WriteTarget;
 use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
-use crate::replica::{ReadOptions, prefetch};
+use crate::replica::{READ_REPLY_BYTES, ReadOptions, prefetch};
 use crate::state::UnmetPolicy;
 use crate::store::PREFETCH_KEYS_MAX;
 
 /// A read that too few replicas have answered after this time is unmet.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(1500);
+
+/// A reply with this many bytes of values is large. It need not be full, because a disk may have lost some of them.
+const LARGE_REPLY_BYTES: usize = READ_REPLY_BYTES / 2;
 
 /// A request may load this many bytes from local disks, or an eighth of the memory limit if that is more. There is a
 /// limit because the values stay in memory until the request is answered.
@@ -251,6 +254,9 @@ impl<M> Reads<M> {
                 if results.len() == read_ids.len()
                     && results.iter().any(|result| !matches!(result, ReadResult::Later)) =>
             {
+                if matches!(results.last(), Some(ReadResult::Later)) {
+                    self.extend_deadlines(ctx, read_ids, &results);
+                }
                 for (read_id, result) in read_ids.iter().zip(results) {
                     self.on_read_result(ctx, *read_id, from, result);
                 }
@@ -259,6 +265,25 @@ impl<M> Reads<M> {
                 for read_id in read_ids {
                     self.on_lost(ctx, *read_id, from);
                 }
+            }
+        }
+    }
+
+    /// Restarts the timeout of the reads that a reply has deferred, if they have waited behind large values.
+    #[cold]
+    fn extend_deadlines(&mut self, ctx: &Context<'_>, read_ids: &[KeyReadId], results: &[ReadResult]) {
+        let value_len = |result: &ReadResult| match result {
+            ReadResult::Found(entry, _) => entry.value_len(),
+            _ => 0,
+        };
+        if results.iter().map(value_len).sum::<usize>() < LARGE_REPLY_BYTES {
+            return;
+        }
+
+        let deferred = read_ids.iter().zip(results).filter(|(_, result)| **result == ReadResult::Later);
+        for (read_id, _) in deferred {
+            if let Some(gather) = self.gathers.get_mut(read_id.gather) {
+                gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
             }
         }
     }
@@ -276,7 +301,6 @@ impl<M> Reads<M> {
 
         if result == ReadResult::Later {
             // The replica is not slow: it deferred this key because the reply was full, or the value is on disk.
-            gather.deadline = gather.deadline.max(ctx.mono().after(READ_TIMEOUT));
             read.hedge_at = ctx.mono().after(HEDGE_AFTER_MAX);
             let is_last_resort = op.is_last_resort();
             let options = ReadOptions { epoch: ctx.topology.epoch(), mode: ReadMode::Value, is_access, is_last_resort };
