@@ -25,6 +25,10 @@ const UPDATE_EVERY: Duration = Duration::from_millis(200);
 /// How often an exchange is repeated while it names a fault, or has no reply.
 const REPEAT_EVERY: Duration = Duration::from_secs(2);
 
+/// For each so many peers, an answered exchange is repeated another [`REPEAT_EVERY`] later. The traffic of a node then
+/// does not grow with the ring, in which idle peers can count as slow for a minute.
+const PEERS_PER_REPEAT: usize = 12;
+
 /// The most reports that one update sends, so that a fault in a large ring causes no burst.
 const REPORTS_AT_A_TIME: usize = 16;
 
@@ -157,10 +161,12 @@ impl LinkExchange {
         calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
     ) {
+        let delay = REPEAT_EVERY * (self.peers.len() / PEERS_PER_REPEAT) as u32;
+
         let mut due = Vec::new();
         for (&slot, exchange) in self.peers.iter() {
             let report = self.report_for(topology, slot);
-            if exchange.is_due(now.mono, &report)
+            if exchange.is_due(now.mono, &report, delay)
                 && self.shared.can_answer(topology, slot)
                 && self.shared.features.supports(topology, slot, Features::PARTIAL_FAILURES) == Some(true)
             {
@@ -189,8 +195,10 @@ impl Exchange {
         Self { address, sent: none(), received: none(), is_answered: false, repeat_at: Mono(0) }
     }
 
-    fn is_due(&self, now: Mono, report: &LinkReport) -> bool {
+    /// `delay` postpones the repeat of an exchange that was answered.
+    fn is_due(&self, now: Mono, report: &LinkReport, delay: Duration) -> bool {
+        let repeat_at = if self.is_answered { self.repeat_at.after(delay) } else { self.repeat_at };
         let is_settled = self.is_answered && self.sent.is_empty() && self.received.is_empty();
-        *report != self.sent || (!is_settled && now >= self.repeat_at)
+        *report != self.sent || (!is_settled && now >= repeat_at)
     }
 }
