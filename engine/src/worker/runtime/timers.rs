@@ -331,15 +331,15 @@ mod tests {
 
         fn set(&mut self, id: u64, after: u64) {
             self.clear(id);
-            let noted = &self.noted;
-            let is_live = |at, timer| matches!(timer, Timer::Write(id) if noted.get(&id) == Some(&at));
             let timers = self.timers.as_mut().expect("made with the world");
             let at = timers.insert(Mono(self.now.0 + after), Timer::Write(id));
-            if timers.is_crowded() {
-                timers.sweep(is_live);
-            }
             self.noted.insert(id, at);
             self.model.insert((at, id));
+
+            // As in a worker, the owner has recorded its timer before a sweep.
+            if timers.is_crowded() {
+                timers.sweep(|at, timer| matches!(timer, Timer::Write(id) if self.noted.get(&id) == Some(&at)));
+            }
         }
 
         fn clear(&mut self, id: u64) {
