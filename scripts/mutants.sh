@@ -90,8 +90,8 @@ mutant promises_one_short sim engine/src/cluster/quorum.rs \
   'Self::for_writes(current, next, 0)' \
   'Self { current: ReplicaSet::new(current, majority(current.len()) - 1), next: next.map(|replicas| Box::new(ReplicaSet::new(replicas, 1))) }'
 mutant reads_one_short sim engine/src/worker/read/gather.rs \
-  'replicas, next, needed, writer);' \
-  'replicas, next, needed - 1, writer);'
+  'return ReadOp::new(candidates, needed) };' \
+  'return ReadOp::new(candidates, needed - 1) };'
 
 # Terms not respected.
 mutant entries_not_fenced sim engine/src/store/shard/write.rs \
