@@ -41,6 +41,10 @@ pub fn run_on_bad_disks(seed: u64) -> SimReport {
             kind.inspect(|kind| *coverage.entry(COVERAGE[*kind]).or_default() += 1);
         }
     });
+
+    // The final reads must meet their level, and a replica whose disk times out does not count. Other faults remain.
+    let slow_disks = cluster.value_files.iter().filter(|file| file.fault() == Some(DiskFault::Slow));
+    slow_disks.skip(1).for_each(|file| file.set_fault(None));
     let failed_reads = read_all_keys(&mut cluster, &mut clients);
 
     let mut report = clients.check_histories(Memory::Full);

@@ -50,6 +50,11 @@ impl SimValueFile {
         })))
     }
 
+    /// The file's fault, if it has one.
+    pub fn fault(&self) -> Option<DiskFault> {
+        self.0.lock().fault
+    }
+
     /// Sets or clears the file's fault.
     pub fn set_fault(&self, fault: Option<DiskFault>) {
         self.0.lock().fault = fault;
