@@ -98,7 +98,8 @@ run_part_with_binary() {
     slow-tests)
       install_prerequisites
       # The seeds of `sim` include these.
-      [[ $selected == *" sim "* ]] || simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim::
+      [[ $selected == *" sim "* ]] || simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim:: --include-ignored \
+        --skip every_outage_of_three --skip clusters_that_exchange_addresses --skip split_rings_merge
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
         --skip faults:: --skip client:: --skip hundred --skip repair::a_million --skip for_long --skip older_release --skip mixed_ring \
         --skip growth::one_shard --skip races::every --skip saturated_processors

@@ -329,6 +329,7 @@ fn an_old_value_stays_gone_when_the_colliding_key_is_flushed_by_its_prefix() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_old_value_stays_gone_when_the_colliding_key_expires() {
     check_old_value_stays_gone(|cluster, pairs| {
         for Pair { a, .. } in pairs {

@@ -98,6 +98,7 @@ fn a_saved_copy_gets_the_writes_that_it_has_missed() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_partition_moves_to_another_node_and_back() {
     let _mask = TokenMask::set(ONE_PARTITION);
     let mut cluster = filled(ClusterOptions::ring_of(4), 0);

@@ -185,6 +185,7 @@ fn requests_that_wait_for_a_silent_peer_do_not_hold_up_the_others() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn at_level_one_a_slow_replica_gets_hints_and_blocks_nobody() {
     let mut cluster = cluster_of(ClusterOptions::default(), AMPLE, 1);
     cluster.capacities[2] = Some(Capacity { message_us: 200, ..AMPLE });
@@ -233,6 +234,7 @@ fn retries_slow_down_when_their_budget_is_used_up() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_slow_leader_transfers_its_partitions_and_no_write_is_in_doubt() {
     for_seeds(4, |seed| {
         let nodes = if seed % 2 == 0 { 3 } else { 5 };

@@ -167,6 +167,7 @@ fn a_write_with_two_keepers_is_acknowledged_only_with_two_values() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn the_next_replica_stands_in_for_an_absent_keeper() {
     let mut cluster = full_ring(ClusterOptions { adjust: |settings| settings.cold_replicas = Some(2), ..options() });
     assert_eq!(ranks_with_value(&mut cluster, "fast:calm"), [0, 1]);

@@ -226,6 +226,7 @@ fn two_of_three_saved_copies_are_enough_at_quorum_but_not_with_sloppy_writes() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_node_that_outlasts_a_long_stop_of_the_majority_confirms_their_saved_copies() {
     let mut cluster = filled(ClusterOptions { adjust: |settings| settings.sloppy = true, ..options(3) });
     stop(&mut cluster, &[0, 1]);
@@ -250,6 +251,7 @@ fn a_node_that_was_cut_off_brings_no_deleted_item_back_to_saved_copies() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_sloppy_write_in_an_old_term_is_not_undone_by_an_earlier_write_in_a_newer_one() {
     let mut cluster = filled(ClusterOptions { adjust: |settings| settings.sloppy = true, ..options(3) });
     let replicas = cluster.replicas_of(0, "k0");

@@ -203,6 +203,7 @@ fn a_node_that_is_cut_off_does_not_take_an_earlier_stop_for_a_shutdown() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn two_nodes_that_cannot_hear_each_other_do_not_stop_together() {
     let mut cluster = Cluster::started(options(4, 3), 9);
     cluster.run_for(seconds(3));

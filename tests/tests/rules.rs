@@ -449,6 +449,7 @@ fn all_replicas_are_those_of_the_new_set_too() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn an_item_ends_on_every_copy_at_one_time_however_late_the_copy_came() {
     for_keys(&ClusterOptions::default(), |cluster, key, replicas| {
         let [first, _, third] = replicas;

@@ -44,11 +44,13 @@ fn availability_holds_in_every_outage_of_three_nodes() {
 }
 
 #[test]
+#[ignore = "slow: make sim"]
 fn availability_holds_in_sampled_outages_of_five_and_twelve_nodes() {
     run_seeds("sim availability", env_number("SIM_SEEDS").unwrap_or(SEEDS), |seed| Outage::sampled(seed).check(seed));
 }
 
 #[test]
+#[ignore = "slow: make sim"]
 fn nothing_is_lost_or_stale_beside_nodes_of_each_release() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(2);
     let met = run_seeds("sim releases", count, mixed_releases::run_mixed);
@@ -61,6 +63,7 @@ fn nothing_is_lost_or_stale_while_values_are_on_disk() {
 }
 
 #[test]
+#[ignore = "slow: make sim"]
 fn nothing_is_stale_while_disks_are_slow_torn_lost_or_full() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = run_seeds("sim bad disks", count.div_ceil(4), run_on_bad_disks);
@@ -75,6 +78,7 @@ fn nothing_returns_from_a_planned_stop_that_was_overwritten_deleted_flushed_or_e
 }
 
 #[test]
+#[ignore = "slow: make sim"]
 fn no_planned_operation_loses_a_cold_item() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = run_seeds("sim planned operations", count, operate_without_loss);
@@ -99,6 +103,7 @@ fn each_lease_is_won_once_through_any_nodes_under_faults() {
 }
 
 #[test]
+#[ignore = "slow: make sim"]
 fn one_name_has_one_process_and_no_acknowledged_write_is_lost_over_it() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = run_seeds("sim names", count, one_name_twice);
@@ -113,6 +118,7 @@ fn no_item_of_a_flushed_prefix_returns_and_no_later_write_is_lost() {
 }
 
 #[test]
+#[ignore = "slow: make sim"]
 fn colliding_keys_may_miss_but_never_return_another_keys_value_or_an_outdated_one() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS).max(collisions::WORKLOADS);
     let met = run_seeds("sim collisions", count, |seed| {

@@ -125,6 +125,7 @@ fn assert_that_jobs_are_found(options: ClusterOptions, writes_to_learn: usize) {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_miss_is_no_loss_if_another_replica_serves_the_read() {
     let mut cluster = Cluster::started(adaptive(), 1);
 

@@ -74,6 +74,7 @@ fn a_stop_gives_up_when_the_progress_ends() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_stop_waits_for_a_member_that_is_loading_and_does_not_replace_it() {
     let mut cluster = with_one_stopped(4);
     let epoch = cluster.epoch(1);

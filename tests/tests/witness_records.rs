@@ -125,6 +125,7 @@ fn a_late_write_does_not_replace_the_record_of_a_newer_one() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn repair_removes_the_records_of_a_flushed_prefix() {
     let mut cluster = ring(options());
     fill_cold(&mut cluster, 30);
@@ -156,6 +157,7 @@ fn records_go_after_their_expiry_and_after_a_flush() {
 }
 
 #[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
 fn the_records_of_values_that_a_crash_has_lost_go_before_any_item() {
     let mut cluster = ring(options());
     let keys: Vec<String> = (0..30).map(|number| format!("lost-{number}")).collect();
