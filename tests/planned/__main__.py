@@ -23,13 +23,15 @@ FILL = 0.85
 KEPT_GOAL = 0.99
 CAPACITY_KEPT_GOAL = 0.95
 
-# Restarts of nearly full nodes are known to miss the goals (benches/README.md), so they fail only this far below.
+# These operations are known to miss the goals (benches/README.md), so they fail only this far below.
 RESTART_SHORTFALL_MAX = 0.1
+REPLACE_SHORTFALL_MAX = 0.02
 
 # Spare copies go some seconds after their keepers have returned.
 SETTLE_SECONDS = 6
 
-WITH_ALL_NODES = (Ring.join, Ring.change_weight, Ring.cancel_drain, Ring.drain, Ring.replace)
+# Each drain leaves three nodes of equal weight, which have room for all items.
+WITH_ALL_NODES = (Ring.join, Ring.cancel_drain, Ring.change_weight, Ring.drain, Ring.replace)
 WITH_RESTARTS = (Ring.restart_in_turn, Ring.change_copies)
 
 
@@ -54,6 +56,14 @@ def capacity_of_one_node(ring, product):
     return held // NODES
 
 
+def accepted_shortfall(ring, operation, capacity):
+    if capacity:
+        return RESTART_SHORTFALL_MAX
+    if ring.data and operation is Ring.replace:
+        return REPLACE_SHORTFALL_MAX
+    return 0
+
+
 def check(label, ring, keys, operations, capacity=None):
     """Performs the operations, and returns how many have kept too little. `capacity` limits what they can keep."""
     failures = 0
@@ -69,7 +79,7 @@ def check(label, ring, keys, operations, capacity=None):
             hot_share = len(hot & kept) / len(hot)
             share = len(kept) / (capacity or len(before))
             shortfall = max((CAPACITY_KEPT_GOAL if capacity else KEPT_GOAL) - share, KEPT_GOAL - hot_share)
-            is_known_miss = (capacity or ring.data) and shortfall <= RESTART_SHORTFALL_MAX
+            is_known_miss = shortfall <= accepted_shortfall(ring, operation, capacity)
             verdict = "ok" if shortfall <= 0 else "MISSED" if is_known_miss else "FAIL"
             failures += verdict == "FAIL"
 
