@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Checks that the binary of `make run` still runs the tuned code: a GET and a SET may take a tenth more instructions than in the
 # binary of the packages. If this fails, a crate of the request path is missing under [profile.quick.package] in Cargo.toml.
+# Use an idle machine: on a busy one, the counts vary by nearly a tenth.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 percent_max=110
