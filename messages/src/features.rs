@@ -7,12 +7,13 @@ use memring_protocol::frame;
 pub struct Features(pub u64);
 
 /// The commit and the features of each release, oldest first.
-pub const RELEASES: [(&str, Features); 5] = [
+pub const RELEASES: [(&str, Features); 6] = [
     ("d0da5be", Features::V0_1),
     ("c1ad7e1", Features::V0_1),
     ("b9dcb62", Features::V0_2_DECEMBER_26),
     ("8cb21fc", Features::V0_2_DECEMBER_29),
     ("03e0584", Features::V0_3),
+    ("ea33a45", Features::V0_4),
 ];
 
 impl Features {
@@ -79,8 +80,10 @@ impl Features {
         .with(Self::INVALIDATIONS);
     /// Release 0.3.0.
     pub const V0_3: Self = Self::V0_2_DECEMBER_29.with(Self::KEYLESS_WITNESSES).with(Self::PARTIAL_ENTRIES);
+    /// Release 0.4.0.
+    pub const V0_4: Self = Self::V0_3.with(Self::WRITE_IDS).with(Self::RUN_REPORTS).with(Self::PARTIAL_FAILURES);
     /// What this build supports.
-    pub const CURRENT: Self = Self::V0_3.with(Self::WRITE_IDS).with(Self::RUN_REPORTS).with(Self::PARTIAL_FAILURES);
+    pub const CURRENT: Self = Self::V0_4;
 
     /// Whether the set has all of `features`.
     #[inline]

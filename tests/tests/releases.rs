@@ -13,6 +13,7 @@ const RELEASES: &[(&str, &str)] = &[
     ("0.2.0-dev", "b9dcb6297ed747857f09e4c0b99802f5457b9a2e"),
     ("0.2.0-dev", "8cb21fcbd7c018b989438c06bcc430a3217a738d"),
     ("0.3.0", "03e0584e961ced0332d8a8a089e36bc67cdb32ef"),
+    ("0.4.0", "ea33a451656c62fe96fa5bffcdce387e8344dc91"),
 ];
 
 /// What git prints; `None` where there is no git or no history, as in an unpacked archive.
