@@ -404,7 +404,8 @@ pub(super) mod reference {
         };
         let mut all = Vec::new();
         for own in OWN_STATS {
-            all.extend(own.metric.map(|name| define(name, Vec::new(), own.help, "", own.stat.map(|stat| ("", stat)))));
+            let stat = own.stat.map(|stat| (own.group, stat));
+            all.extend(own.metric.map(|name| define(name, Vec::new(), own.help, "", stat)));
         }
         for (table, condition) in [(ALWAYS, ""), (WITH_DISKS, "Only with `--disk`."), (WITH_TLS, "Only with TLS.")] {
             for Metric(name, help, shape) in table {

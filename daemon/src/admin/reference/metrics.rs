@@ -43,6 +43,8 @@ const NOTES: &[(&str, &str)] = &[
     ("memring_peer_received_bytes_total", "Gossip and the overhead of TCP and TLS are not counted."),
     ("memring_peer_cross_zone_received_bytes_total",
         "Both nodes need a `--zone`. The sum over all nodes is the traffic between zones, without that of clients."),
+    ("memring_invalid_inputs_total",
+        "The log has a warning for them. A count above 0 points to a bug or to damaged data."),
     ("memring_peer_slow", "Such a peer takes at least 5 ms, and five times as long as the others."),
     ("memring_peers_refused_total", "The reason is a wrong certificate or gossip key."),
     ("memcached_lru_crawler_starts_total", "These are the rounds in the background, and the crawls that clients requested."),
@@ -88,7 +90,7 @@ fn the_reference_page_on_metrics_is_current() {
 fn the_reference_page_on_statistics_is_current() {
     page::check("daemon/src/admin/reference/statistics.md.in", |words| match words {
         ["without-metrics"] => {
-            let only_stats = OWN_STATS.iter().filter(|own| own.metric.is_none());
+            let only_stats = OWN_STATS.iter().filter(|own| own.group.is_empty() && own.metric.is_none());
             let row = |stat, help| [format!("`{stat}`"), description(stat, help, "")];
             table(["name", "meaning"], only_stats.filter_map(|own| Some(row(own.stat?, own.help))))
         }
@@ -103,6 +105,13 @@ fn the_reference_page_on_statistics_is_current() {
         }
         _ => panic!("unknown placeholder {words:?}"),
     });
+}
+
+/// The page describes the statistics of a group only through their metrics.
+#[test]
+fn each_statistic_in_a_group_is_a_metric() {
+    let mut grouped = OWN_STATS.iter().filter(|own| !own.group.is_empty() && own.stat.is_some());
+    assert_eq!(grouped.find(|own| own.metric.is_none()).map(|own| own.stat), None);
 }
 
 #[test]

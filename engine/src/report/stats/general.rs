@@ -4,7 +4,7 @@
 
 use memring_protocol::entry::UnixMillis;
 
-use super::{ReportLines, VERSION, disks, put, put_zeros};
+use super::{ReportLines, VERSION, disks, own, put, put_zeros};
 use crate::state::{OWN_STATS, Shared, StatInputs, StatSource};
 use crate::store::StoreStats;
 
@@ -72,7 +72,7 @@ const NOT_SUMMED: &[&str] = &[
 ];
 
 pub(super) fn is_summed(name: &str) -> bool {
-    match OWN_STATS.iter().find(|own| own.stat == Some(name)) {
+    match OWN_STATS.iter().find(|own| own.group.is_empty() && own.stat == Some(name)) {
         Some(own) => matches!(own.source, StatSource::Summed(_) | StatSource::SinceReset(_)),
         None => ![NOT_SUMMED, BUFFERS, SLAB_MOVES, THREADS, NETWORK_QUEUES].iter().any(|names| names.contains(&name)),
     }
@@ -90,7 +90,7 @@ pub(super) fn lines(shared: &Shared, now: UnixMillis) -> ReportLines {
     tls_lines(shared, &mut lines);
     put_zeros(&mut lines, NETWORK_QUEUES);
     item_lines(&inputs.store, &mut lines);
-    memring_lines(shared, &inputs, &mut lines);
+    own::put_group(shared, &inputs, "", &mut lines);
     lines
 }
 
@@ -223,19 +223,5 @@ fn item_lines(store: &StoreStats, lines: &mut ReportLines) {
         ("lru_bumps_dropped", 0),
     ] {
         put(lines, name, count);
-    }
-}
-
-fn memring_lines(shared: &Shared, inputs: &StatInputs<'_>, lines: &mut ReportLines) {
-    let process = shared.telemetry.process();
-    let before = shared.telemetry.process_at_reset();
-
-    for own in OWN_STATS {
-        let Some(name) = own.stat else { continue };
-        match own.source {
-            StatSource::Summed(read) | StatSource::PerNode(read) => put(lines, name, read(inputs)),
-            StatSource::Millis(read) => put(lines, name, read(inputs)),
-            StatSource::SinceReset(read) => put(lines, name, read(&process).saturating_sub(read(&before))),
-        }
     }
 }

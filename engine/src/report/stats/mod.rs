@@ -8,6 +8,7 @@ mod detail;
 mod disks;
 mod general;
 pub(crate) mod namespaces;
+mod own;
 mod settings;
 
 use std::borrow::Cow;
@@ -49,6 +50,7 @@ pub(crate) fn respond(shared: &Shared, now: UnixMillis, arguments: &[u8]) -> Res
         Some(b"settings") => Response::Stats(settings::lines(shared)),
         Some(b"items") => Response::Stats(classes::items(shared, now)),
         Some(b"namespaces") => Response::Stats(namespaces::lines(shared)),
+        Some(b"memring") => Response::Stats(own::lines(shared, now)),
         Some(b"estimate") => Response::Stats(super::estimate::lines(shared)),
         Some(b"slabs") => Response::Stats(classes::slabs(shared, now)),
         Some(b"sizes") => Response::Stats(vec![(Cow::Borrowed("sizes_status"), "disabled".to_owned())]),

@@ -3,8 +3,8 @@
 //! Each thread has its own set of counters and counts without locked instructions, so no two threads write to one cache
 //! line. A reader adds the sets up. No decision may depend on a counter, except whether a ring has had any write.
 //!
-//! A row of the `own` table below is the only definition of its statistic: `stats`, `stats cluster`, `/metrics` and
-//! docs/metrics.md follow from it.
+//! A row of an `own` table below is the only definition of its statistic: `stats`, `stats cluster`, `/metrics` and
+//! docs/metrics.md follow from it. New rows go into the table of `stats memring`.
 
 use std::sync::Arc;
 
@@ -21,7 +21,9 @@ use crate::store::{CLASSES, StoreStats, class_of};
 
 /// The definition of a statistic that memcached does not have.
 pub struct OwnStat {
-    /// Its name in `stats`, if it appears there.
+    /// The argument of the `stats` command that shows it; empty for plain `stats`, which alone `stats cluster` sums.
+    pub group: &'static str,
+    /// Its name in that group, if it appears there.
     pub stat: Option<&'static str>,
     /// Its name in `/metrics`, if it appears there. The name of a counter ends in `_total`.
     pub metric: Option<&'static str>,
@@ -71,23 +73,23 @@ macro_rules! optional {
 
 /// Declares a set of counters. `stats reset` clears those in the first block.
 ///
-/// The `own` block also declares [`OWN_STATS`]. A row has a help text of one line, the names in `stats` and in
-/// `/metrics` (`_` for none), and either `counted in FIELD`, which adds a counter to the set, or `=` and a
-/// [`StatSource`].
+/// The `own` blocks, one for each group of `stats`, also declare [`OWN_STATS`]. A row has a help text of one line, the
+/// names in the group and in `/metrics` (`_` for none), and either `counted in FIELD`, which adds a counter to the set,
+/// or `=` and a [`StatSource`].
 macro_rules! counters {
     ($(#[$type_doc:meta])* $type:ident {
         $($(#[$doc:meta])* $name:ident,)*
     } $(beside {
         $(#[$other_doc:meta])* $other:ident: $other_type:ty,
-    } own {
+    } $(own $group:literal {
         $(#[doc = $help:literal] ($stat:tt, $metric:tt) $(counted in $field:ident)? $(= $source:expr)?;)*
-    })?) => {
+    })+)?) => {
         $(#[$type_doc])*
         #[derive(Debug, Default)]
         pub struct $type {
             $($(#[$doc])* pub $name: Counter,)*
             $(
-                $($(#[doc = $help] pub $field: Counter,)?)*
+                $($($(#[doc = $help] pub $field: Counter,)?)*)+
                 $(#[$other_doc])* pub $other: $other_type,
             )?
         }
@@ -95,7 +97,7 @@ macro_rules! counters {
         impl $type {
             fn add_set(&self, other: &Self) {
                 $(self.$name.add(other.$name.value());)*
-                $($($(self.$field.add(other.$field.value());)?)*)?
+                $($($($(self.$field.add(other.$field.value());)?)*)+)?
             }
 
             /// Subtracts the counts at the last reset from the counters that a reset clears.
@@ -106,12 +108,13 @@ macro_rules! counters {
 
         $(
             /// The statistics that memring adds to memcached's, in the order of `stats`.
-            pub const OWN_STATS: &[OwnStat] = &[$(OwnStat {
+            pub const OWN_STATS: &[OwnStat] = &[$($(OwnStat {
+                group: $group,
                 stat: optional!($stat),
                 metric: optional!($metric),
                 help: $help.trim_ascii(),
                 source: $(Summed(|node| node.counters.$field.value()))? $($source)?,
-            },)*];
+            },)*)+];
         )?
     };
 }
@@ -163,7 +166,12 @@ counters! {
     } beside {
         /// By size class, from class 1 on.
         classes: [ClassCounters; CLASSES as usize],
-    } own {
+    } own "memring" {
+        /// Inputs that were refused because no correct peer or intact file supplies them.
+        ("invalid_inputs", "memring_invalid_inputs_total") = Summed(|node| node.shared.invalid_inputs());
+    } own "" {
+        // This table is closed, because collectd reads only 4,096 bytes of plain `stats`.
+
         /// Cluster time minus the node's own clock.
         ("clock_offset_ms", "memring_clock_offset_seconds")
             = Millis(|node| node.shared.cluster.clock_offset_ms());

@@ -9,6 +9,7 @@
 //! | `counter`, `counters` | one count; each thread's set of them, and the table of memring's own statistics |
 //! | `namespace_reads`, `namespace_reports` | hits and misses by namespace; all statistics of a namespace |
 //! | `details` | commands by key prefix, for `stats detail` |
+//! | `invalid_input` | the count and the warning of input that was refused as invalid |
 //! | `process` | what the server reports about the process |
 //! | `key_reports`, `explain` | failed writes and dropped keys; this node's report on one key |
 //! | `sampling`, `sampler` | turns accesses into samples; buffers them for the control thread |
@@ -17,6 +18,7 @@ mod counter;
 mod counters;
 mod details;
 mod explain;
+mod invalid_input;
 mod key_reports;
 mod namespace_reads;
 mod namespace_reports;
@@ -25,7 +27,7 @@ mod sampler;
 mod sampling;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, Guard};
 use memring_protocol::text::WatchKinds;
@@ -58,6 +60,8 @@ pub(crate) struct Telemetry {
     watched: AtomicU8,
     /// Whether the warning about values that are too large has been logged.
     logged_too_large: AtomicBool,
+    /// Not a [`Counter`], because threads without a set of counters read files and store pages too.
+    invalid_inputs: AtomicU64,
 }
 
 impl Telemetry {
