@@ -275,3 +275,16 @@ fn restart_during_delayed_flush(storage: &[&str]) {
     let request = format!("mg other\r\nmg {PREFIX}k\r\n");
     eventually("the flush happens", || (say_text(&node.address, &request) == "HD\r\nEN\r\nMN\r\n").then_some(()));
 }
+
+#[test]
+fn a_key_in_base64_may_have_250_bytes_with_its_prefix() {
+    let prefixed = &format!("127.0.0.1:{}", unused_port());
+    let prefix = "p".repeat(64);
+    let node = start_node(&["--replicas", "1", "--listen", &format!("127.0.0.1,{prefixed}/{prefix}")]);
+    eventually("the node has a ring", || node.is_synced().then_some(()));
+
+    // "a2tr" is "kkk" in base64, so this is the longest such key that a line may have: 186 bytes.
+    let key = "a2tr".repeat(62);
+    let answers = say_text(prefixed, &format!("ms {key} 1 b\r\nx\r\nmg {key} b k v\r\nmd {key} b\r\n"));
+    assert_eq!(answers, format!("HD\r\nVA 1 k{key} b\r\nx\r\nHD\r\nMN\r\n"));
+}

@@ -24,7 +24,7 @@ const SEXTETS: [u8; 256] = {
 pub(super) fn decode(text: &[u8], out: &mut [u8]) -> Option<usize> {
     let sextets = || text.iter().copied().filter(|&byte| SEXTETS[usize::from(byte)] != SKIP);
     let count = sextets().count();
-    if count == 0 || !count.is_multiple_of(4) || count / 4 * 3 > out.len() {
+    if count == 0 || !count.is_multiple_of(4) {
         return None;
     }
     let mut rest = sextets();
@@ -33,18 +33,22 @@ pub(super) fn decode(text: &[u8], out: &mut [u8]) -> Option<usize> {
         let block = [a, b, c, d];
         let bits = block.iter().fold(0u32, |bits, &byte| bits << 6 | u32::from(SEXTETS[usize::from(byte)]));
         let [_, bytes @ ..] = bits.to_be_bytes();
-        out[len..len + 3].copy_from_slice(&bytes);
-        len += 3;
-        match block.iter().filter(|&&byte| byte == b'=').count() {
-            0 => {}
-            padding @ 1..=2 => {
-                len -= padding;
-                break;
-            }
-            _ => return None,
+
+        if !block.contains(&b'=') {
+            out.get_mut(len..len + 3)?.copy_from_slice(&bytes);
+            len += 3;
+            continue;
         }
+
+        // The padding needs no room, so that a key of the greatest length fits.
+        let last_len = match block.iter().filter(|&&byte| byte == b'=').count() {
+            padding @ 1..=2 => 3 - padding,
+            _ => return None,
+        };
+        out.get_mut(len..len + last_len)?.copy_from_slice(&bytes[..last_len]);
+        return Some(len + last_len);
     }
-    (len > 0).then_some(len)
+    Some(len)
 }
 
 /// Appends a key as it was sent: in base64, or as it is.
@@ -92,7 +96,7 @@ mod tests {
 
     #[test]
     fn bytes_of_every_length_a_key_can_have_come_back() {
-        for len in 1..=186 {
+        for len in 1..=250 {
             for step in [0u8, 1, 7, 85, 255] {
                 let bytes: Vec<u8> =
                     (0..len).map(|at: usize| (at as u8).wrapping_mul(step).wrapping_sub(step)).collect();
@@ -114,5 +118,6 @@ mod tests {
         assert_eq!(&out[..3], b"foo");
         assert_eq!(decode(b"Zg==Zg==", &mut out), Some(1));
         assert_eq!(decode(&[b'A'; 400], &mut out), None);
+        assert_eq!(decode(&encoded(&[0; 251]), &mut out), None);
     }
 }

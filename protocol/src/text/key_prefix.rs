@@ -235,6 +235,19 @@ mod tests {
     }
 
     #[test]
+    fn a_key_in_base64_may_reach_the_longest_length_with_its_prefix() {
+        let (prefix, mut buffer) = ([b'p'; KEY_BYTES_MAX - 1], Vec::new());
+        let step = parse(b"mg YQ== b\r\n", &LIMITS).with_prefix(&prefix, &mut buffer);
+        let ParseStep::Command { command: Command::MetaGet(request), .. } = step else { panic!("{step:?}") };
+        let stored = [&prefix[..], b"a"].concat();
+        assert_eq!(request.key().bytes(&mut [0; KEY_BYTES_MAX]), stored);
+
+        let mut in_reply = Vec::new();
+        put_key_as_sent(&stored, true, &mut in_reply);
+        assert_eq!(key_without(&in_reply, true, &prefix), b"YQ==");
+    }
+
+    #[test]
     fn each_key_of_an_answer_loses_the_prefix() {
         let meta = |line: &str| Response::Meta(MetaLine::from_slice(line.as_bytes()), None);
         let item = Item { value: "v".into(), flags: 1, cas: 2, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
