@@ -55,7 +55,7 @@ pub(crate) struct FileJob {
 }
 
 impl FileJob {
-    fn new(clock: Clock) -> Self {
+    pub(super) fn new(clock: Clock) -> Self {
         let (done, total) = (AtomicU64::new(0), AtomicU64::new(0));
         Self {
             clock,

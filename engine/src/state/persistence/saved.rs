@@ -98,11 +98,22 @@ impl<'a> SectionWriter<'a> {
         Self { shared, saved, is_saved: saved.by_partition() }
     }
 
+    /// Whether the section that describes the stop fits into a page. The ring config and the prefix flushes each do, but
+    /// together they may not.
+    pub fn stop_fits(saved: &SavedCopies) -> bool {
+        let mut section = vec![STOP];
+        codec::encode(saved, &mut section).is_ok() && section.len() <= snapshot::PAGE_BYTES_MAX
+    }
+
     /// Encodes the section that describes the stop.
+    ///
+    /// # Panics
+    ///
+    /// Unless it [fits into a page](SectionWriter::stop_fits).
     pub fn put_stop(&self, sections: &mut PageBuffer) {
         let bytes = &mut sections.open().bytes;
         bytes.put_u8(STOP);
-        codec::encode(self.saved, bytes).expect("a ring config and the partitions fit into a control message");
+        codec::encode(self.saved, bytes).expect("the caller has checked the size");
     }
 
     /// Encodes the items of one of the [`Shared::snapshot_batches`].

@@ -70,6 +70,11 @@ pub(super) fn write_copies(
     job: &FileJob,
     deadline: Mono,
 ) -> Option<u64> {
+    if !SectionWriter::stop_fits(&saved) {
+        abandon_copies(path, "the ring config and the pending prefix flushes are too large together");
+        return None;
+    }
+
     let written_at = saved.stopped_at();
     let held = shared.keys_held();
     let mut expected = held;
@@ -102,10 +107,13 @@ pub(super) fn write_copies(
         }
     }
 
-    let why = shortage.unwrap_or_default();
+    abandon_copies(path, &shortage.unwrap_or_default());
+    None
+}
+
+fn abandon_copies(path: &Path, why: &str) {
     tracing::error!("cannot save the items to {}: {why}; the next start fetches them from other nodes", path.display());
     truncate(path);
-    None
 }
 
 /// Empties a file that must not be restored, so that the next start reports the loss.
@@ -128,4 +136,65 @@ fn write_sections(mut file: PageAppender<'_>, shared: &Shared, saved: &SavedCopi
     file.append_batches(threads, writer.partition_batches(), |batch, sections| writer.put_valueless(batch, sections));
     file.append(|sections| writer.put_marks(sections));
     file.finish(Some(&writer.stop_record()))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use memring_engine::state::Settings;
+    use memring_protocol::codec;
+    use memring_protocol::flush::FlushState;
+    use memring_protocol::key::Partition;
+    use memring_protocol::message::Provenance;
+    use memring_protocol::prefix_flush::PREFIXES_MAX;
+    use memring_protocol::ring::{
+        Epoch, LABEL_BYTES_MAX, MemberStatus, NODE_NAME_BYTES_MAX, NodeName, RingConfig, RingId, RingMember, Share,
+    };
+    use memring_protocol::version::{SLOTS_MAX, Slot, Stamp};
+
+    use super::*;
+    use crate::runtime::clock::Clock;
+
+    /// The most members, with the longest names.
+    fn largest_config() -> RingConfig {
+        let member = |number: u16| RingMember {
+            name: NodeName::new(&format!("{number:0NODE_NAME_BYTES_MAX$}")).expect("a legal name"),
+            slot: Slot::new(number).expect("a legal slot"),
+            share: Share { zone: "z".repeat(LABEL_BYTES_MAX), weight: 100 },
+            standing: MemberStatus::Active,
+        };
+        let members = (0..SLOTS_MAX).map(member).collect();
+        RingConfig { ring_id: RingId(1), epoch: Epoch(1), cluster: String::new(), replicas: 3, vnodes: 1, members }
+    }
+
+    /// The state of a member of the largest ring, with the most prefix flushes that peers can report.
+    fn largest_state() -> SavedCopies {
+        let (config, at, stamp) = (largest_config(), UnixMillis(1), Stamp(1));
+        let provenance = Provenance { ring: config.ring_id, complete_since: at, counted_until: at };
+        let rows: Vec<_> = (0..2 * PREFIXES_MAX).map(|number| (format!("a{number:0249}"), stamp)).collect();
+        let delayed: Vec<_> = (0..PREFIXES_MAX).map(|number| (format!("b{number:0249}"), stamp, at)).collect();
+        let prefixes = (Stamp::ZERO, rows, delayed);
+
+        // The fields are private, and a struct is encoded like the tuple of its fields.
+        let (name, flush, partitions) = (&config.members[0].name, FlushState::default(), Vec::<Partition>::new());
+        let fields = (name, &config, provenance, false, at, 0_i64, stamp, flush, prefixes, partitions);
+        let mut bytes = Vec::new();
+        codec::encode_limited::<{ 4 << 20 }, _>(&fields, &mut bytes).expect("it fits");
+        codec::decode_limited::<{ 4 << 20 }, _>(&mut &bytes[..]).expect("the fields of SavedCopies")
+    }
+
+    #[test]
+    fn a_member_whose_state_exceeds_a_page_leaves_an_empty_file() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("snapshot");
+        std::fs::write(&path, "outdated").expect("written");
+
+        let shared = Shared::new(Settings::single_node(NodeName::new("n1").expect("a legal name")));
+        let job = FileJob::new(Clock::start());
+        let deadline = job.clock.mono().after(Duration::from_secs(3600));
+
+        assert_eq!(write_copies(&path, &shared, largest_state(), &job, deadline), None);
+        assert_eq!(std::fs::read(&path).expect("the file stays"), b"");
+    }
 }
