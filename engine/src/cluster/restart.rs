@@ -18,7 +18,7 @@ use memring_protocol::ring::{NodeName, Placement, RingConfig};
 use memring_protocol::version::Slot;
 
 use super::loading::LoadingNodes;
-use super::ring::{Awaited, Founders};
+use super::ring::{Awaited, Founders, check_config};
 use crate::now::Mono;
 
 /// How long a node has to say how it last stopped. After that it counts as having saved nothing.
@@ -103,7 +103,7 @@ impl ClusterRestart {
 
     /// Records a node's answer.
     pub fn on_last_stop(&mut self, from: &NodeName, stop: LastStop) {
-        let is_valid = !matches!(&stop, LastStop::Member { config, .. } if config.check().is_err());
+        let is_valid = !matches!(&stop, LastStop::Member { config, .. } if check_config(config).is_err());
         if let Some(node) = self.present.get_mut(from) {
             node.stop = Some(if is_valid { stop } else { LastStop::Unknown });
             self.settled = None;

@@ -17,6 +17,7 @@ use memring_protocol::ring::{NodeName, Placement, RingConfig};
 use memring_protocol::version::Slot;
 
 use super::quorum::Slots;
+use super::ring::check_config;
 use super::voucher::vouchers_needed;
 
 /// Why none of a node's saved copies can be used.
@@ -138,7 +139,7 @@ fn newest_config<'a>(
     for (name, stop) in stops {
         match stop {
             LastStop::Unknown => {}
-            LastStop::Member { config, .. } if config.ring_id == saved.ring_id && config.check().is_ok() => {
+            LastStop::Member { config, .. } if config.ring_id == saved.ring_id && check_config(config).is_ok() => {
                 if config.epoch > newest.epoch {
                     newest = config;
                 }

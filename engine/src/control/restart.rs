@@ -8,7 +8,7 @@ use memring_protocol::ring::{MemberState, NodeName};
 use super::Control;
 use super::calls::CallKind;
 use crate::cluster::restart::{ClusterRestart, RestartConfig};
-use crate::cluster::ring::{Founders, VisibleNode};
+use crate::cluster::ring::{Founders, VisibleNode, check_config};
 use crate::cluster::runs::{RunObserver, RunReports};
 use crate::effect::Effect;
 use crate::now::Now;
@@ -125,6 +125,13 @@ impl Control {
     }
 
     pub(super) fn on_run_report(&mut self, now: Now, from: &NodeName, report: RunReport, effects: &mut Vec<Effect>) {
+        if let LastStop::Member { config, .. } = &report.stop
+            && let Err(fault) = check_config(config)
+        {
+            // Each user of the config skips it. The rest of the report still counts.
+            self.shared.note_invalid_input(format_args!("the last stop of {from}: {fault}"));
+        }
+
         let stop = report.stop.clone();
         self.runs.on_report(from.clone(), report);
         self.copies.on_last_stop(from, &stop);

@@ -87,6 +87,9 @@ impl Control {
                 RingEffect::Adopted(config) => self.adopt_when_synchronized(now, config),
                 RingEffect::Error(reason) => tracing::error!("{reason}"),
                 RingEffect::Warn(reason) => tracing::warn!("{reason}"),
+                RingEffect::Invalid(from, fault) => {
+                    self.shared.note_invalid_input(format_args!("a message from {from}: {fault}"));
+                }
             }
         }
     }

@@ -3,6 +3,7 @@
 mod disks;
 mod estimate;
 mod events;
+mod invalid_input;
 mod lists;
 mod moves;
 mod node_stats;

@@ -5,6 +5,8 @@
 use memring_protocol::ring::{Epoch, MemberStatus, NodeName, RingConfig, RingMember, Share};
 use memring_protocol::version::{SLOTS_MAX, Slot};
 
+use super::check_config;
+
 /// One change of the ring config. At most one move is in progress at a time.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum RingMove {
@@ -66,7 +68,7 @@ pub(super) fn apply(config: &RingConfig, change: &RingMove, freed: &[Slot]) -> O
         _ => return None,
     }
 
-    next.check().is_ok().then_some(next)
+    check_config(&next).is_ok().then_some(next)
 }
 
 /// Whether `next` is `config` after exactly one move. A voter accepts nothing else.

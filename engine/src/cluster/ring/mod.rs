@@ -8,6 +8,7 @@
 //! bootstrap       a node that is no member searches for a ring, founds one, or requests to join
 //! founders        which nodes become the first members
 //! state           what a node knows of its ring, and how decided configs spread
+//! validity        which configs a node may take from a peer or a file
 //! agreement       who proposes a move and when, and the vote on it
 //! next_move       which move this node proposes next
 //! replica_count   when the number of replicas changes
@@ -31,6 +32,7 @@ mod state;
 mod successor;
 #[cfg(test)]
 mod tests;
+mod validity;
 mod voter_recovery;
 mod wait_reason;
 mod zones;
@@ -52,6 +54,7 @@ pub use self::founders::{Awaited, Founders};
 use self::replica_count::ReplicaCount;
 use self::state::RingState;
 pub use self::successor::inherits_copies;
+pub use self::validity::{ConfigFault, check_config};
 pub use self::wait_reason::WaitReason;
 pub use self::zones::{AwaitedZone, awaited_zones};
 use crate::now::Mono;
@@ -131,6 +134,8 @@ pub enum RingEffect {
     Error(String),
     /// A warning for the log.
     Warn(String),
+    /// This node has sent a config that no correct node sends. Its message was ignored.
+    Invalid(NodeName, ConfigFault),
 }
 
 /// What gossip knows of another node.
@@ -250,6 +255,9 @@ impl RingConsensus {
     pub fn on_message(&mut self, now: Mono, from: &NodeName, message: RingMessage, out: &mut Vec<RingEffect>) {
         if *from == self.own.name {
             return;
+        }
+        if let Err(fault) = validity::check_message(&message) {
+            return out.push(RingEffect::Invalid(from.clone(), fault));
         }
 
         match message {

@@ -171,9 +171,6 @@ impl RingConsensus {
 
     /// Adopts a config if it is newer than this node's, or of a ring to which this node changes.
     pub(super) fn on_config(&mut self, now: Mono, from: &NodeName, config: RingConfig, out: &mut Vec<RingEffect>) {
-        if config.check().is_err() {
-            return;
-        }
         if config.cluster != self.own.cluster {
             return self.on_other_cluster(from, &config.cluster, out);
         }

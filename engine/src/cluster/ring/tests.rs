@@ -188,6 +188,7 @@ impl World {
                 }
                 RingEffect::Error(text) => self.host(node.as_str()).fatal.push(text),
                 RingEffect::Warn(text) => self.host(node.as_str()).warnings.push(text),
+                RingEffect::Invalid(from, fault) => panic!("seed {}: from {from}: {fault}", self.seed),
             }
         }
     }

@@ -28,6 +28,7 @@ use parking_lot::Mutex;
 pub use super::saved_copies::SavedCopies;
 use super::snapshot::{self, DECODED_ITEMS_MAX, ItemHead, PageBuffer, RestoreStats, SnapshotPage};
 use super::stop_record::StopRecord;
+use crate::cluster::ring::check_config;
 use crate::state::{LossCause, Shared};
 use crate::store::{AccessState, ApplyOutcome, ExportBatch, InheritedItem, WitnessState};
 
@@ -249,7 +250,11 @@ impl<'a> SectionLoader<'a> {
     pub fn new(shared: &'a Shared, first: &[u8]) -> Result<Self, LoadError> {
         let body = first.strip_prefix(&[STOP]).ok_or(LoadError::Section)?;
         let saved: SavedCopies = codec::decode_all(body).map_err(|_| LoadError::Section)?;
-        if saved.config.check().is_err() || !saved.partitions.is_sorted() {
+        if let Err(fault) = check_config(&saved.config) {
+            shared.note_invalid_input(format_args!("the saved items: {fault}"));
+            return Err(LoadError::Section);
+        }
+        if !saved.partitions.is_sorted() {
             return Err(LoadError::Section);
         }
         if saved.name != shared.settings().name {
