@@ -7,6 +7,7 @@
 //! docs/metrics.md follow from it. New rows go into the table of `stats memring`.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use litemap::LiteMap;
 use memring_protocol::entry::UnixMillis;
@@ -168,7 +169,8 @@ counters! {
         classes: [ClassCounters; CLASSES as usize],
     } own "memring" {
         /// Inputs that were refused because no correct peer or intact file supplies them.
-        ("invalid_inputs", "memring_invalid_inputs_total") = Summed(|node| node.shared.invalid_inputs());
+        ("invalid_inputs", "memring_invalid_inputs_total")
+            = Summed(|node| node.shared.telemetry.invalid_inputs.load(Ordering::Relaxed));
     } own "" {
         // This table is closed, because collectd reads only 4,096 bytes of plain `stats`.
 
