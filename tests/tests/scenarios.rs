@@ -576,3 +576,38 @@ fn the_first_read_of_an_item_says_so_though_a_replica_has_missed_it() {
         assert!(differed, "reads met replicas that differed");
     });
 }
+
+/// The takeover of a replica that is cut off fails, and leaves it with a ballot that the leader does not know. Its next
+/// set at level one carries that ballot to the leader, without a fence.
+#[test]
+fn an_incr_builds_on_a_set_at_level_one_that_has_a_later_ballot_than_the_leader() {
+    const KEY: &str = "fast:counter";
+
+    let mut has_met_later_ballot = false;
+    for wait_ms in [200, 300, 400] {
+        let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+        let [leader, _, cut_off] = cluster.replicas_of(0, KEY)[..] else { panic!("three replicas") };
+        cluster.set(leader, KEY, "0");
+        assert_eq!(cluster.call(leader, &format!("incr {KEY} 1")), Some(Response::Number(1)));
+        let (counted, _) = cluster.held(leader, KEY).expect("the leader has the counter");
+
+        cluster.isolate(cut_off);
+        cluster.request_line(cut_off, 0, &format!("touch {KEY} 0"));
+        cluster.run_for(seconds(2));
+        cluster.network.heal();
+        cluster.run_for(millis(wait_ms));
+
+        cluster.set(cut_off, KEY, "10");
+        cluster.run_for(millis(10));
+        let (held, _) = cluster.held(leader, KEY).expect("the leader has the counter");
+        if held.ballot > counted.ballot {
+            has_met_later_ballot = true;
+            assert_eq!(
+                cluster.call(leader, &format!("incr {KEY} 1")),
+                Some(Response::Number(11)),
+                "after {wait_ms} ms"
+            );
+        }
+    }
+    assert!(has_met_later_ballot, "the set has never reached the leader with a later ballot");
+}

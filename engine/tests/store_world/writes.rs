@@ -187,6 +187,10 @@ impl World {
 
     /// What the map comes to after a write, and what the counts must have come to.
     fn settle(&mut self, key: u16, before: Before, entry: &Entry, end: End, amends: bool, flow: Flow) {
+        if end == End::Stored {
+            let _ = self.model.promise(partition_of(key), entry.version.ballot);
+        }
+
         let stored = i64::from(end == End::Stored);
         let is_item = item_of(entry).is_some();
         let (items, tombstones) = if is_item { (stored, 0) } else { (0, stored) };

@@ -50,7 +50,7 @@ const HISTORY_START: u64 = 0x6869_7374_6f72_7931;
 struct PartitionSummary {
     /// The XOR of the hashes of all entries, by which replicas compare their copies.
     digest: u64,
-    /// The highest ballot that this replica has accepted.
+    /// The highest ballot that this replica has accepted, from a leader or in the version of an entry.
     promised: Ballot,
 }
 
@@ -215,12 +215,17 @@ impl Index {
         self.invalidations.record(digest);
     }
 
-    /// Adds an entry to its partition's digest and history.
+    /// Adds an entry to its partition's digest and history, and promises its ballot.
+    ///
+    /// A write at level one carries a ballot but no fence. Without this promise, the leader of an earlier term would go
+    /// on, and give the key a version below the one that it has.
     #[inline]
     pub(super) fn on_entry_stored(&mut self, token: Token, version: Version) {
         let local = self.local(token.partition());
         let digest = entry_digest(token.0, version);
-        self.partitions[local].digest ^= digest;
+        let summary = &mut self.partitions[local];
+        summary.digest ^= digest;
+        summary.promised = summary.promised.max(version.ballot);
 
         if let Some(history) = self.histories.get_mut(local) {
             *history = history.wrapping_add(digest);

@@ -5,7 +5,8 @@
 //!
 //! 1. It is in exactly one log, of a queue that suits its kind.
 //! 2. The [`Index`] has its address, and no other for its token. Nor has that token a [`Witness`] record.
-//! 3. Its partition's digest includes its version.
+//! 3. Its partition's digest includes its version, and the promised ballot is not below that version's, unless the
+//!    partition is being cleared.
 //! 4. It holds one reference to its term, to its large value and to its [`Extent`] on disk, as far as it has them.
 
 use std::sync::Arc;

@@ -90,7 +90,8 @@ impl CurrentEntry<'_> {
         record.map_or(AccessInfo::default(), |record| record.seen(self.ctx.now))
     }
 
-    /// Returns the ballot of the newest leader that the key's partition has promised to follow.
+    /// Returns the ballot of the newest leader that the key's partition has promised to follow. No stored version
+    /// has a higher one.
     pub fn promised(&self) -> Ballot {
         self.shard.table.index().promised(self.partition)
     }

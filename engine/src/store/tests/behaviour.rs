@@ -79,6 +79,17 @@ fn a_fence_below_the_promise_is_refused_and_one_above_raises_it() {
 }
 
 #[test]
+fn an_entry_without_a_fence_raises_the_promise_to_its_ballot() {
+    let store = store_of(1 << 20);
+    let (name, mut entry) = (key("a"), item(at(0), b"v"));
+    entry.version.ballot = ballot(7);
+    store.raise_promised(name.partition(), ballot(5));
+
+    assert_eq!(store.apply(at(0), &name, None, &entry), ApplyOutcome::Stored);
+    assert_eq!(store.apply(at(0), &name, Some(ballot(5)), &item(at(1), b"w")), ApplyOutcome::Fenced(ballot(7)));
+}
+
+#[test]
 fn promises_only_rise() {
     let store = store_of(1 << 20);
     let partition = Partition::new(77).expect("a partition");

@@ -169,6 +169,7 @@ impl Model {
     fn put(&mut self, key: &Key, entry: &Entry) {
         self.total_items += u64::from(entry.body != Body::Tombstone);
         self.current.insert(key.clone(), entry.clone());
+        let _ = self.promise(key.partition(), entry.version.ballot);
     }
 
     fn apply(&mut self, now: UnixMillis, key: &Key, fence: Option<Ballot>, entry: &Entry) -> ApplyOutcome {

@@ -91,13 +91,15 @@ impl Leader {
             Some(Reply::Read(results)) => results.into_iter().next(),
             _ => None,
         };
+
+        if let Some(later) = result.as_ref().and_then(known_ballot).filter(|known| *known > ballot) {
+            // This term is over, so the leader of the later term must order the write.
+            ctx.shared.store.raise_promised(write.request.key.partition(), later);
+            write.phase = WritePhase::AwaitTerm;
+            return self.advance(ctx, id);
+        }
+
         match result {
-            Some(ReadResult::Refused(Refusal::Fenced(later))) if later > ballot => {
-                // This term is over, so the leader of the later term must order the write.
-                ctx.shared.store.raise_promised(write.request.key.partition(), later);
-                write.phase = WritePhase::AwaitTerm;
-                return self.advance(ctx, id);
-            }
             Some(ReadResult::Refused(Refusal::Recovering)) => {
                 lookup.incomplete.push(from);
                 lookup.replies.on_failure(from);
@@ -150,6 +152,17 @@ impl Leader {
                 self.writes.set_timer(retry_at, id, ctx);
             }
         }
+    }
+}
+
+/// Returns the highest ballot that a replica's result shows. Up to 0.4.0, a replica can hold a version of a later term
+/// without having promised it, and then answers the lookup instead of refusing it.
+fn known_ballot(result: &ReadResult) -> Option<Ballot> {
+    match result {
+        ReadResult::Refused(Refusal::Fenced(ballot)) => Some(*ballot),
+        ReadResult::Found(Entry { version, .. }, _) | ReadResult::Witness(version) => Some(version.ballot),
+        ReadResult::MaybeEvicted(mark) => Some(mark.ballot),
+        ReadResult::Absent | ReadResult::Digest(_) | ReadResult::Refused(_) | ReadResult::Later => None,
     }
 }
 
