@@ -5,6 +5,7 @@ mod estimate;
 mod events;
 mod invalid_input;
 mod lists;
+mod lookups;
 mod moves;
 mod node_stats;
 mod replicas;

@@ -16,7 +16,7 @@ use crate::replica::accept_replicate;
 use crate::state::members::{Layout, TopologyPeer};
 
 /// A node alone, and the config in which another one is about to take a part of its ring.
-fn with_joiner() -> (SingleNode, RingConfig) {
+pub(super) fn with_joiner() -> (SingleNode, RingConfig) {
     let alone = SingleNode::founded();
     let topology = alone.shared.topology();
     let config = &topology.layout().expect("it has founded").config;
@@ -32,7 +32,7 @@ fn with_joiner() -> (SingleNode, RingConfig) {
     (alone, next)
 }
 
-fn adopt(shared: &Shared, config: RingConfig) {
+pub(super) fn adopt(shared: &Shared, config: RingConfig) {
     let slot = Slot::new(1).expect("legal");
     let (name, address) = (NodeName::new("n2").expect("legal"), ([127, 0, 0, 1], 1).into());
     let topology = shared.topology().with_layout(Arc::new(Layout::of(Arc::new(config))), &shared.settings().name);

@@ -206,6 +206,11 @@ impl Leader {
         let Some(write) = self.writes.get(id) else { return };
         let partition = write.request.key.partition();
 
+        // The node may have left the ring while the write waited.
+        if ctx.topology.me().is_none() {
+            return self.refuse(ctx, id, Refusal::NotReplica);
+        }
+
         // The copy must be complete, and this node must know of recent `flush_all`s, or it would build on flushed data.
         if !ctx.shared.counts_in_quorum(ctx.topology, partition) {
             return self.refuse(ctx, id, Refusal::Recovering);
