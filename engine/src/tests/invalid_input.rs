@@ -4,7 +4,7 @@ use memring_messages::Request;
 use memring_protocol::message::{ControlRequest, RequestId};
 use memring_protocol::ring::{Epoch, MemberStatus, RingConfig, RingMember, Share};
 use memring_protocol::ring_message::RingMessage;
-use memring_protocol::version::Slot;
+use memring_protocol::version::{Slot, Stamp};
 
 use super::*;
 use crate::cluster::quorum::REPLICAS_MAX;
@@ -66,4 +66,16 @@ fn a_config_whose_only_member_leaves_is_refused() {
 #[test]
 fn a_malformed_config_is_counted() {
     assert_config_is_refused(|config| config.vnodes = 0);
+}
+
+#[test]
+fn a_saved_item_whose_stamp_has_no_successor_is_refused() {
+    for (stamp, is_valid) in [(Stamp::at(START.0, Slot::new(0).expect("a legal slot")), true), (Stamp::MAX, false)] {
+        // A key of one byte and an empty value, with this stamp and nothing else.
+        let page = [&[1][..], &[0; 15], &stamp.0.to_le_bytes(), &[0; 16], b"k"].concat();
+        let shared = Shared::new(settings());
+
+        assert_eq!(shared.restore(START, &page, &bytes::Bytes::new()).is_ok(), is_valid);
+        assert_eq!(shared.invalid_inputs(), u64::from(!is_valid));
+    }
 }

@@ -43,7 +43,7 @@ impl Shared {
     pub(crate) fn restore_stubs(&self, now: UnixMillis, stubs: Vec<Stub>) {
         self.lifecycle.note_restored();
 
-        for Stub { key, version, item, at } in stubs {
+        for Stub { key, version, item, at } in stubs.into_iter().filter(|stub| self.accepts_saved(stub.version)) {
             self.clock.observe(version.stamp);
             let Ok(key) = KeyRef::new(&key) else { continue };
             if item.expiry.is_past(now) {

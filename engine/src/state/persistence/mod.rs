@@ -18,6 +18,7 @@ pub mod saved;
 mod saved_copies;
 pub mod snapshot;
 mod stop_record;
+mod versions;
 
 pub use self::losses::LossCause;
 pub(super) use self::losses::Losses;

@@ -22,7 +22,7 @@ use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, ItemMarks,
 use memring_protocol::key::{KeyRef, PARTITIONS, Partition, Token};
 use memring_protocol::popularity::Popularity;
 use memring_protocol::ring::NodeName;
-use memring_protocol::version::{Ballot, EvictionMark, Stamp};
+use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 use parking_lot::Mutex;
 
 pub use super::saved_copies::SavedCopies;
@@ -325,6 +325,9 @@ impl<'a> SectionLoader<'a> {
         let ballot = Ballot(entries.try_get_u64_le().ok()?);
         let mut item = snapshot::take_item(entries, value)?;
         item.entry.version.ballot = ballot;
+        if !self.shared.accepts_saved(item.entry.version) {
+            return None;
+        }
 
         if kind == WITNESS {
             item.key = KeyRef::of_token(item.key.as_bytes(), Token(entries.try_get_u64_le().ok()?)).ok()?;
@@ -402,8 +405,13 @@ impl<'a> SectionLoader<'a> {
 fn restore_marks(shared: &Shared, marks: &[u8]) -> Result<(), LoadError> {
     for mut fields in marks.chunks_exact(MARK_BYTES) {
         let partition = Partition::new(fields.get_u16_le()).ok_or(LoadError::Section)?;
-        shared.store.raise_promised(partition, Ballot(fields.get_u64_le()));
+        let promised = Ballot(fields.get_u64_le());
         let mark = EvictionMark { ballot: Ballot(fields.get_u64_le()), stamp: Stamp(fields.get_u64_le()) };
+        if !shared.accepts_saved(Version { ballot: promised.max(mark.ballot), stamp: mark.stamp }) {
+            return Err(LoadError::Section);
+        }
+
+        shared.store.raise_promised(partition, promised);
         shared.store.raise_eviction_mark(partition, mark);
     }
     Ok(())

@@ -218,7 +218,8 @@ impl Shared {
         let mut restored = RestoreStats::default();
         let mut items = Vec::with_capacity(DECODED_ITEMS_MAX);
         while !page.is_empty() {
-            items.push(take_item(&mut page, value).ok_or(BadPage)?);
+            let item = take_item(&mut page, value).filter(|item| self.accepts_saved(item.entry.version));
+            items.push(item.ok_or(BadPage)?);
             if items.len() == DECODED_ITEMS_MAX || page.is_empty() {
                 restored += self.inherit(now, &mut items);
             }
@@ -232,7 +233,7 @@ impl Shared {
 
         let access = AccessState { accessed_s: now.seconds() as u32, ..AccessState::default() };
         let mut items = Vec::new();
-        for (key, entry) in &page.entries {
+        for (key, entry) in page.entries.iter().filter(|(_, entry)| self.accepts_saved(entry.version)) {
             let version = Version { ballot: Ballot::NONE, stamp: entry.version.stamp };
             // A slice would keep the whole page in memory.
             let entry = EntryRef { version, ..EntryRef::borrowed(entry) };
