@@ -506,10 +506,7 @@ fn what_was_deleted_is_remembered_until_every_replica_knows() {
         // Once all know, nobody remembers.
         cluster.start(awake[0]);
         cluster.await_healthy(&ALL, seconds(90));
-        // Replicas agree up to the latest stamp, so a tombstone that has arrived late stays until some key is written.
-        cluster.run_for(seconds(2 * 60));
-        cluster.set(0, "another", "a");
-        cluster.run_for(seconds(10 * 60));
+        cluster.run_for(seconds(12 * 60));
         assert_eq!(ALL.map(|node| cluster.stat(node, "tombstones")), [Some(0); 3]);
     }
 }

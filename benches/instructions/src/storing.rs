@@ -66,7 +66,9 @@ fn get_with_replicas(others: usize, count: usize, times: usize) {
     let keys = keys(&names);
     for store in &stores[..=others] {
         if others > 0 {
-            Partition::all().for_each(|partition| store.set_settled(partition, Stamp::ZERO));
+            for partition in Partition::all() {
+                store.set_settled(partition, Stamp::ZERO);
+            }
         }
         fill(store, &keys);
     }

@@ -48,7 +48,9 @@ impl Shared {
         // Held until the store has the result: two threads must not report in the wrong order.
         let mut agreements = self.repair.lock_agreements();
         if let Some(settled) = agreements.set_agreed(partition, other, upto) {
-            self.store.set_settled(partition, settled);
+            // Agreements follow the clock, which stands still in an idle cluster.
+            let required = self.store.set_settled(partition, settled);
+            self.clock.observe(required);
         }
     }
 

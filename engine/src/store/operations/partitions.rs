@@ -270,8 +270,10 @@ impl Store {
     /// Records that every replica of the partition has all writes up to this stamp, or newer ones. Entries up to it may
     /// be forgotten once they are old enough or have expired. Without other replicas the stamp is [`Stamp::MAX`], as it
     /// is initially.
-    pub fn set_settled(&self, partition: Partition, settled: Stamp) {
-        self.lock(partition).set_settled(partition, settled, self.shards.len());
+    ///
+    /// Returns the lowest stamp that counts. It is above `settled` if an entry has arrived after that agreement.
+    pub fn set_settled(&self, partition: Partition, settled: Stamp) -> Stamp {
+        self.lock(partition).set_settled(partition, settled, self.shards.len())
     }
 
     /// Discards the settled stamp of a partition that was copied anew, and from then on ignores any below `now`.

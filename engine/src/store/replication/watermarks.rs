@@ -118,15 +118,17 @@ impl WatermarkTable {
         self.get(partition).settled
     }
 
-    /// Records up to which stamp all replicas agree, unless an entry has arrived late since then.
-    pub(crate) fn set_settled(&mut self, partition: Partition, settled: Stamp) {
-        let Some(marks) = self.get_mut(partition) else { return };
+    /// Records up to which stamp all replicas agree, unless an entry has arrived late since then. Returns the lowest
+    /// stamp that an agreement must reach in order to count.
+    pub(crate) fn set_settled(&mut self, partition: Partition, settled: Stamp) -> Stamp {
+        let Some(marks) = self.get_mut(partition) else { return Stamp::ZERO };
         marks.settled = if settled < marks.late_at { Stamp::ZERO } else { settled };
 
         // Once every replica has the dropped tombstones' deletions, their early removal no longer matters.
         if marks.dropped <= settled {
             marks.dropped = Stamp::ZERO;
         }
+        marks.late_at
     }
 
     /// Discards the settled stamp, and ignores agreements from before `now`.

@@ -107,11 +107,11 @@ impl Shard {
 
     /// Sets a partition's settled stamp. The first one below [`Stamp::MAX`] shows that there are other replicas.
     #[inline]
-    pub(crate) fn set_settled(&mut self, partition: Partition, settled: Stamp, shards: usize) {
+    pub(crate) fn set_settled(&mut self, partition: Partition, settled: Stamp, shards: usize) -> Stamp {
         if settled != Stamp::MAX && !self.watermarks.is_replicated() {
             self.begin_replication(shards);
         }
-        self.watermarks.set_settled(partition, settled);
+        self.watermarks.set_settled(partition, settled)
     }
 
     /// Allocates the state that only a store with other replicas needs. `shards` is the store's number of shards.

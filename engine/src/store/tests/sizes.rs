@@ -202,7 +202,9 @@ fn witness_records_last_as_long_as_their_items_do_on_the_keeper() {
         let ranks = ranks.map(|rank| Rank { among_up: rank, among_complete: rank, among_saving: rank }).collect();
         let complete = [version_at(at(0)).stamp.slot()].into();
         store.set_keeper_ranks(KeeperRanks { ranks, keepers: [1].into(), complete, replicas: 2, ..Default::default() });
-        Partition::all().for_each(|partition| store.set_settled(partition, Stamp::ZERO));
+        for partition in Partition::all() {
+            store.set_settled(partition, Stamp::ZERO);
+        }
         store
     });
     for group in 0..3 * GROUPS {

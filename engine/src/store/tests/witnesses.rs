@@ -17,7 +17,9 @@ fn spare_replica() -> Store {
     let ranks = vec![Rank { among_up: 1, among_complete: 1, among_saving: 1 }; PARTITIONS.into()].into();
     let complete = [version_at(at(0)).stamp.slot()].into();
     store.set_keeper_ranks(KeeperRanks { ranks, keepers: [1].into(), complete, replicas: 3, ..Default::default() });
-    Partition::all().for_each(|partition| store.set_settled(partition, Stamp::ZERO));
+    for partition in Partition::all() {
+        store.set_settled(partition, Stamp::ZERO);
+    }
     store
 }
 
