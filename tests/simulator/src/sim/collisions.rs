@@ -79,7 +79,7 @@ fn run_registers(seed: u64) -> SimReport {
         }
     });
 
-    let failed_reads = read_all_keys(&mut cluster, &mut clients);
+    let failed_reads = read_all_keys(&mut cluster, &mut clients, |_, _| false);
 
     let state = FinalState::of(&faults);
     let mut report = clients.check_histories(Memory::Full);

@@ -178,7 +178,7 @@ impl KeyWorkload {
     }
 }
 
-fn name_of(key: usize) -> String {
+pub(super) fn name_of(key: usize) -> String {
     format!("contest-{key}")
 }
 

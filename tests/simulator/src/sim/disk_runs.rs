@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use memring_protocol::level::majority;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
@@ -42,10 +43,8 @@ pub fn run_on_bad_disks(seed: u64) -> SimReport {
         }
     });
 
-    // The final reads must meet their level, and a replica whose disk times out does not count. Other faults remain.
-    let slow_disks = cluster.value_files.iter().filter(|file| file.fault() == Some(DiskFault::Slow));
-    slow_disks.skip(1).for_each(|file| file.set_fault(None));
-    let failed_reads = read_all_keys(&mut cluster, &mut clients);
+    let is_excused = |cluster: &Cluster, key: &str| has_too_many_slow_disks(cluster, state.members[0], key);
+    let failed_reads = read_all_keys(&mut cluster, &mut clients, is_excused);
 
     let mut report = clients.check_histories(Memory::Full);
     report.violations.extend(failed_reads);
@@ -55,6 +54,13 @@ pub fn run_on_bad_disks(seed: u64) -> SimReport {
         coverage.insert(kind, state.members.iter().filter_map(|node| cluster.stat(*node, name)).sum());
     }
     SimReport { coverage, ..report }
+}
+
+/// Whether a quorum read of the key may fail, which is a known gap: a replica whose disk read times out does not count.
+fn has_too_many_slow_disks(cluster: &Cluster, viewer: usize, key: &str) -> bool {
+    let replicas = cluster.replicas_of(viewer, key);
+    let others = replicas.iter().filter(|node| cluster.value_files[**node].fault() != Some(DiskFault::Slow));
+    others.count() < majority(replicas.len())
 }
 
 fn run_moving_to_disk(

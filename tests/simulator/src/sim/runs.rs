@@ -7,12 +7,12 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::cluster::{Cluster, ClusterOptions};
-use super::contention::KeyWorkload;
+use super::contention::{KeyWorkload, name_of};
 use super::faults::{ClientRunner, FaultInjector};
 use super::leases::LeaseWorkload;
 use super::network::Coverage;
 use super::pressure::{MemoryPressure, check_agreement, check_hits, memory_of};
-use super::workload::RegisterWorkload;
+use super::workload::{RegisterWorkload, key_name};
 use crate::check::evictable::Memory;
 use crate::check::key_order::{KeyOutcome, check_keys};
 use crate::check::lease_order::{LeaseOp, LeaseOutcome, check_leases};
@@ -311,7 +311,7 @@ pub(super) fn run_episodes(
 
 /// Runs the final checks: the clients' histories, a read of every key, each node's limits, and the equality of copies.
 pub(super) fn verify(seed: u64, cluster: &mut Cluster, state: &FinalState, clients: &mut MixedClients) -> SimReport {
-    let failed_reads = read_all_keys(cluster, clients);
+    let failed_reads = read_all_keys(cluster, clients, |_, _| false);
 
     let mut report = clients.check_histories(cluster.memory());
     let violations = &mut report.violations;
@@ -328,8 +328,13 @@ pub(super) fn verify(seed: u64, cluster: &mut Cluster, state: &FinalState, clien
     report
 }
 
-/// Ends the load, and reads every key once through every node. Returns a violation for each read that fails.
-pub(super) fn read_all_keys(cluster: &mut Cluster, clients: &mut MixedClients) -> Vec<Violation> {
+/// Ends the load, and reads every key once through every node. Returns a violation for each read that fails, unless
+/// its key `is_excused`.
+pub(super) fn read_all_keys(
+    cluster: &mut Cluster,
+    clients: &mut MixedClients,
+    is_excused: impl Fn(&Cluster, &str) -> bool,
+) -> Vec<Violation> {
     let MixedClients { workload, contention, .. } = clients;
     MemoryPressure::end(cluster);
     workload.finish(cluster);
@@ -340,10 +345,15 @@ pub(super) fn read_all_keys(cluster: &mut Cluster, clients: &mut MixedClients) -
     workload.read_everything(cluster);
     contention.read_everything(cluster);
 
-    let mut violations = unanswered_ops(contention, contention_before, "a stable cluster");
-    let failed = workload.history[before..].iter().filter(|read| read.outcome == RegisterOutcome::ReadFailed);
-    violations.extend(failed.map(|read| Violation(format!("a stable cluster did not answer: {read:?}"))));
-    violations
+    let registers = workload.history[before..].iter().filter(|read| read.outcome == RegisterOutcome::ReadFailed);
+    let registers = registers.map(|read| (key_name(read.key, workload.registers()), read.node));
+    let contended = contention.history[contention_before..].iter().filter(|read| read.outcome == KeyOutcome::InDoubt);
+    let contended = contended.map(|read| (name_of(read.key), read.node));
+
+    let failed = registers.chain(contended).filter(|(key, _)| !is_excused(cluster, key));
+    failed
+        .map(|(key, node)| Violation(format!("a stable cluster did not answer a read of {key} through node {node}")))
+        .collect()
 }
 
 /// A lost frame is a fault until its sender has stopped waiting for the reply. The final reads wait no longer than
