@@ -1,5 +1,8 @@
 //! Checks a history of writes, reads and prefix flushes: no flushed value reappears, and no other write is lost.
 //!
+//! A value must not follow a miss either. The one exception is a known gap: while a flush spreads, a read can miss an
+//! item that a later read still finds.
+//!
 //! Each write stores its own index in the history, and an append adds its index to the value.
 
 use super::evictable::Memory;
@@ -31,6 +34,8 @@ pub struct FlushOp {
     pub succeeded: Option<u64>,
     /// A flush covers no write that begins after this time, whatever its outcome.
     pub covers_until: u64,
+    /// A flush has reached every node by this time, if it has reached any.
+    pub spreads_until: u64,
 }
 
 impl FlushOp {
@@ -69,6 +74,9 @@ pub fn check_flushes(history: &[FlushOp], memory: Memory) -> FlushReport {
             }
         }
         checked.violations.extend(check_appends(history, read, parts));
+        if memory == Memory::Free {
+            checked.violations.extend(check_earlier_misses(history, read, parts, flushes().copied()));
+        }
         let Some(set) = all_sets.iter().rfind(|set| set.key == read.key && set.precedes(read)) else { continue };
         let may_be_flushed = flushes().any(|flush| set.began <= flush.covers_until && flush.began <= answered);
         let must_hit = memory == Memory::Free && !may_be_flushed;
@@ -80,6 +88,26 @@ pub fn check_flushes(history: &[FlushOp], memory: Memory) -> FlushReport {
         checked.hits_after_flush += u64::from(must_hit && flushes().any(|flush| flush.precedes(set)));
     }
     checked
+}
+
+/// Checks that no read has missed the value between its set and this read, unless one of the key's `flushes` was spreading
+/// all the time from that miss to this read.
+fn check_earlier_misses<'a>(
+    history: &[FlushOp],
+    read: &FlushOp,
+    parts: &[usize],
+    flushes: impl Iterator<Item = &'a FlushOp> + Clone,
+) -> Option<Violation> {
+    let set = &history[*parts.first()?];
+    let is_miss = |other: &&FlushOp| matches!(&other.action, FlushAction::Read(parts) if parts.is_empty());
+    let is_between = |miss: &&FlushOp| set.precedes(miss) && miss.precedes(read) && miss.key == read.key;
+    let is_excused = |miss: &FlushOp| {
+        let may_cover = |flush: &&FlushOp| set.began <= flush.covers_until && !miss.precedes(flush);
+        flushes.clone().filter(may_cover).any(|flush| read.began <= flush.spreads_until)
+    };
+
+    let miss = history[parts[0]..].iter().filter(is_miss).filter(is_between).find(|miss| !is_excused(miss))?;
+    Some(Violation(format!("{read:?} saw {set:?} after {miss:?}")))
 }
 
 /// Checks that a value has each append between its set and the read, and none twice.
@@ -108,7 +136,14 @@ mod tests {
     fn violations_with(memory: Memory, operations: &[(FlushAction, &str)]) -> usize {
         let operation = |(began, (action, key)): (u64, &(FlushAction, &str))| {
             let (action, key) = (action.clone(), (*key).to_owned());
-            FlushOp { action, key, began, succeeded: Some(began + 1), covers_until: began + 1 }
+            FlushOp {
+                action,
+                key,
+                began,
+                succeeded: Some(began + 1),
+                covers_until: began + 1,
+                spreads_until: began + 1,
+            }
         };
         check_flushes(&(0..).step_by(10).zip(operations).map(operation).collect::<Vec<_>>(), memory).violations.len()
     }
@@ -124,6 +159,19 @@ mod tests {
         assert_eq!(violations(&[flush("a"), set(), read(&[])]), 1);
         assert_eq!(violations(&[set(), flush("b"), read(&[])]), 1);
         assert_eq!(violations(&[set(), set(), read(&[0])]), 1);
+    }
+
+    #[test]
+    fn a_value_may_follow_a_miss_only_while_a_flush_spreads() {
+        let violations = |spreads_until| {
+            let actions = [FlushAction::Set, FlushAction::Flush, FlushAction::Read(vec![]), FlushAction::Read(vec![0])];
+            let operation = |(began, action): (u64, FlushAction)| {
+                let succeeded = (action != FlushAction::Flush).then_some(began + 1);
+                FlushOp { action, key: "a".to_owned(), began, succeeded, covers_until: began + 1, spreads_until }
+            };
+            check_flushes(&Vec::from_iter((0..).step_by(10).zip(actions).map(operation)), Memory::Free).violations.len()
+        };
+        assert_eq!([29, 30].map(violations), [1, 0]);
     }
 
     #[test]

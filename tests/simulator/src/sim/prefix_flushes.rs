@@ -35,11 +35,17 @@ const PREFIXES: [&str; 5] = ["a:", "a:x:", "a:y:", "b:", "b:x:1"];
 const GROUPS: [&str; 5] = ["a:x:", "a:y:", "b:x:", "b:y:", "ab:"];
 const KEYS_PER_GROUP: usize = 12;
 
+/// How many requests after a flush read one of its keys, so that some meet the flush while it spreads.
+const READS_AFTER_FLUSH: usize = 8;
+
 /// A leader that has missed a failed flush may give later writes lower stamps, by as much as the clocks differ.
 const CLOCKS_APART_US: u64 = 200_000;
 
 /// A flush without an answer has its stamp after this time, even if its node was paused.
 const UNANSWERED_US: u64 = 12_000_000;
+
+/// Nodes that reach each other know the same flushes after this time.
+const SPREADS_WITHIN_US: u64 = 1_000_000;
 
 /// Runs a cluster through the faults that `seed` chooses.
 pub fn flush_prefixes_through_faults(seed: u64) -> SimReport {
@@ -58,6 +64,10 @@ pub(super) fn run_flushes(seed: u64, memory: Memory) -> (SimReport, Vec<FlushOp>
 
     let mut state = FinalState::of(&faults);
     await_end_of_losses(&mut cluster);
+    for operation in clients.history.iter_mut().filter(|operation| operation.succeeded.is_none()) {
+        operation.spreads_until = cluster.now_us() + SPREADS_WITHIN_US;
+    }
+
     let before = clients.history.len();
     clients.read_all(&mut cluster, &state.members);
     let mut violations = check_bounds(&mut cluster, &state.members);
@@ -127,13 +137,23 @@ struct FlushClients {
     /// How often all tables of the cluster have become empty, and the last length of the largest.
     expired: u64,
     longest_table: usize,
+    /// The keys of the next requests, which are reads.
+    planned_reads: Vec<String>,
 }
 
 impl FlushClients {
     fn new(seed: u64, memory: Memory) -> Self {
         let mut random = StdRng::seed_from_u64(seed ^ 0x6173_6b73);
         let flush_probability = [0.003, 0.01, 0.03][random.random_range(0..3)];
-        Self { random, memory, history: Vec::new(), flush_probability, expired: 0, longest_table: 0 }
+        Self {
+            random,
+            memory,
+            history: Vec::new(),
+            flush_probability,
+            expired: 0,
+            longest_table: 0,
+            planned_reads: Vec::new(),
+        }
     }
 
     fn run(&mut self, cluster: &mut Cluster, time: Duration) {
@@ -146,9 +166,8 @@ impl FlushClients {
                 self.drop_a_recent_value(cluster);
             }
             let (kind, key) = match self.random.random_range(0..10) {
-                _ if self.random.random_bool(self.flush_probability) => {
-                    (FlushAction::Flush, PREFIXES[self.random.random_range(0..PREFIXES.len())].to_owned())
-                }
+                _ if let Some(planned) = self.planned_reads.pop() => (FlushAction::Read(Vec::new()), planned),
+                _ if self.random.random_bool(self.flush_probability) => (FlushAction::Flush, self.plan_flush()),
                 0..3 => (FlushAction::Set, key),
                 3..5 => (FlushAction::Append, key),
                 _ => (FlushAction::Read(Vec::new()), key),
@@ -163,6 +182,17 @@ impl FlushClients {
             self.expired += u64::from(longest == 0 && self.longest_table > 0);
             self.longest_table = longest;
         }
+    }
+
+    /// Returns the prefix of a flush, and plans reads of the last key that was set under it.
+    fn plan_flush(&mut self) -> String {
+        let prefix = PREFIXES[self.random.random_range(0..PREFIXES.len())];
+
+        let is_covered = |set: &&FlushOp| set.action == FlushAction::Set && set.key.starts_with(prefix);
+        if let Some(set) = self.history.iter().rfind(is_covered) {
+            self.planned_reads = vec![set.key.clone(); READS_AFTER_FLUSH];
+        }
+        prefix.to_owned()
     }
 
     /// Leaves only a witness record of the last stored key on a random node.
@@ -201,6 +231,7 @@ impl FlushClients {
                 began,
                 succeeded: None,
                 covers_until: began + UNANSWERED_US,
+                spreads_until: u64::MAX,
             });
         }
     }
@@ -214,7 +245,8 @@ impl FlushClients {
             operation.covers_until = now + CLOCKS_APART_US;
             match answer.response {
                 Response::Ok | Response::Stored => {
-                    (operation.succeeded, operation.covers_until) = (Some(now - 1), now - 1)
+                    operation.succeeded = Some(now - 1);
+                    (operation.covers_until, operation.spreads_until) = (now - 1, now - 1);
                 }
                 Response::Values { values, .. } => {
                     let text: String = values.iter().map(|(_, item)| String::from_utf8_lossy(&item.value)).collect();
