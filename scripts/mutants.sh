@@ -964,6 +964,9 @@ mutant mirror_unmet_read_is_absent mirror/caught_up mirror/src/values.rs \
 mutant mirror_ignores_gap mirror/caught_up mirror/src/state/coverage.rs \
   'has_gap |= is_lost;' \
   ''
+mutant mirror_ignores_emptied_target mirror/a_target_that_somebody_empties mirror/src/state/sides.rs \
+  'if is_emptied {' \
+  'if false && is_emptied {'
 mutant mirror_stays_with_old_ring mirror/caught_up mirror/src/monitor.rs \
   'side.cluster(mirror).probe().await' \
   'None::<Notes>'

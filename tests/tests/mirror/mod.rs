@@ -38,6 +38,9 @@ use self::server::Route;
 
 const EPISODES: usize = 2;
 
+/// A seed whose mirror copies values.
+const VALUES_SEED: u64 = 1;
+
 /// So many seeds meet all of `COVERAGE`.
 const MEETS_ALL: u64 = 100;
 const COVERAGE: [&str; 9] =
@@ -68,11 +71,28 @@ fn caught_up_is_true_and_only_a_loss_flushes() {
     assert_coverage("sim mirror", &met, &COVERAGE, count >= MEETS_ALL);
 }
 
+/// Nothing else makes the mirror copy again here, as most episodes do.
+#[test]
+fn a_target_that_somebody_empties_gets_all_values_again() {
+    let report = in_world(VALUES_SEED, async |world| {
+        world.start().await;
+        world.settle().await;
+
+        world.perform(Event::Empty, &world.target).await;
+        world.settle().await;
+    });
+    assert_eq!(report.violations, []);
+}
+
 fn run(seed: u64) -> SimReport {
+    in_world(seed, async |world| world.run().await)
+}
+
+fn in_world(seed: u64, scenario: impl AsyncFnOnce(&Rc<World>)) -> SimReport {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build();
     LocalSet::new().block_on(&runtime.expect("it needs no resources"), async {
         let world = Rc::new(World::new(seed));
-        world.run().await;
+        scenario(&world).await;
         world.report.take()
     })
 }
@@ -113,7 +133,8 @@ impl World {
         }
     }
 
-    async fn run(self: &Rc<Self>) {
+    /// Fills the source, and starts the mirror.
+    async fn start(self: &Rc<Self>) {
         self.source.region().until_healthy().await;
         self.target.region().until_healthy().await;
         sleep(seconds(1)).await;
@@ -121,6 +142,10 @@ impl World {
 
         self.choose_options();
         self.start_mirror().await;
+    }
+
+    async fn run(self: &Rc<Self>) {
+        self.start().await;
         let tasks = [spawn_local(Rc::clone(self).keep_changing()), spawn_local(Rc::clone(self).keep_checking())];
 
         // The first episode meets the copy of the existing items.
