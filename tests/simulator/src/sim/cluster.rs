@@ -1253,7 +1253,14 @@ impl Cluster {
                 }
             }
         }
+        self.assert_input_was_valid(node);
         self.schedule(node);
+    }
+
+    /// Only a fault that damages a file may make a node refuse input as invalid. Peers and clients here are correct.
+    fn assert_input_was_valid(&self, node: usize) {
+        let invalid_inputs = self.shared(node).map_or(0, |shared| shared.invalid_inputs());
+        assert!(invalid_inputs == 0 || self.value_files[node].is_damaged(), "node {node} has refused input as invalid");
     }
 
     fn run_job(&mut self, node: usize, generation: u64, job: RecoveryJob) {

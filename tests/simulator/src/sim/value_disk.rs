@@ -36,6 +36,8 @@ pub struct SimValueFile(Mutex<FileState>);
 struct FileState {
     random: StdRng,
     fault: Option<DiskFault>,
+    /// Whether a write has ever been torn.
+    is_damaged: bool,
     /// The segments that were written. No read or write spans two.
     segments: BTreeMap<u64, Vec<u8>>,
 }
@@ -46,6 +48,7 @@ impl SimValueFile {
         Arc::new(Self(Mutex::new(FileState {
             random: StdRng::seed_from_u64(seed),
             fault: None,
+            is_damaged: false,
             segments: BTreeMap::new(),
         })))
     }
@@ -53,6 +56,11 @@ impl SimValueFile {
     /// The file's fault, if it has one.
     pub fn fault(&self) -> Option<DiskFault> {
         self.0.lock().fault
+    }
+
+    /// Whether a fault has left wrong bytes in the file.
+    pub(super) fn is_damaged(&self) -> bool {
+        self.0.lock().is_damaged
     }
 
     /// Sets or clears the file's fault.
@@ -81,7 +89,11 @@ impl DiskFile for SimValueFile {
         match state.fault {
             Some(DiskFault::Lost) => return Err(ErrorKind::Other.into()),
             Some(DiskFault::Full) if slot > 0 => return Err(ErrorKind::StorageFull.into()),
-            Some(DiskFault::Torn) => bytes.truncate(state.random.random_range(0..2 * bytes.len())),
+            Some(DiskFault::Torn) => {
+                let written = state.random.random_range(0..2 * bytes.len());
+                state.is_damaged |= written < bytes.len();
+                bytes.truncate(written);
+            }
             _ => {}
         }
         let segment = state.segments.entry(slot).or_insert_with(|| vec![0; SEGMENT_BYTES]);
