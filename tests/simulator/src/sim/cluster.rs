@@ -1204,6 +1204,7 @@ impl Cluster {
                         self.release_share(from, operation, &response);
                         self.answers.push(ClientReply { node, operation, response });
                     }
+                    self.deadlines.on_response(self.now_us, &self.connections);
                 }
                 Effect::Send(peer, message) => self.send(from, peer, message),
                 Effect::Answer(link, message) => self.reply(node, link, message),

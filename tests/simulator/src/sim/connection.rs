@@ -17,6 +17,7 @@ use memring_engine::worker::{
 use memring_protocol::binary::{self, BinaryStep, FastRequest, MetaFlagBuffer, parse_fast};
 use memring_protocol::text::{Command, ParseStep, Response, TextLimits, parse, parse_core};
 
+pub(super) use self::unanswered::UnansweredRequest;
 use super::network::Coverage;
 use super::pressure::UNANSWERED;
 use super::trace;
@@ -63,6 +64,8 @@ struct PendingReply {
     parts: Vec<Option<Response>>,
     /// Present if the response must still be translated to the binary protocol.
     binary: Option<BinaryCall>,
+    /// See [`UnansweredRequest::predecessors`].
+    predecessors: Vec<u64>,
 }
 
 /// One iteration of a worker's event loop.
@@ -201,6 +204,9 @@ impl Iteration<'_> {
     pub(super) fn receive_pipelined(&mut self, operation: u64, request: &WorkerRequest<'_>) -> Option<Ticket> {
         self.open(operation);
         let connection = self.connections.opened;
+        if let WorkerRequest::Queued { after: Predecessors::All(earlier), .. } = request {
+            self.current().predecessors = earlier.iter().map(|ticket| ticket.connection).collect();
+        }
 
         let Ok(is_accepted) = self.start_operation(request);
         if !is_accepted {

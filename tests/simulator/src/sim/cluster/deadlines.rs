@@ -1,9 +1,10 @@
 //! Asserts in every run that a node answers each admitted request within the time that docs/consistency.md promises,
-//! unless it exits. The time for which it is paused does not count.
+//! unless it exits. The time for which it is paused does not count, nor the time for which a pipelined request waits for
+//! earlier ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::sim::connection::Connections;
+use crate::sim::connection::{Connections, UnansweredRequest};
 
 const READ_WITHIN_US: u64 = 2_000_000;
 
@@ -21,6 +22,8 @@ pub(super) struct AnswerDeadlines {
     running: BTreeMap<(u64, u64), AdmittedRequest>,
     /// The requests of paused nodes, by their remaining time and connection.
     paused: BTreeMap<(u64, u64), AdmittedRequest>,
+    /// The requests that have not started, each with the connections of those that it waits for.
+    deferred: BTreeMap<u64, (Vec<u64>, AdmittedRequest)>,
     /// The keys that may be stale or leased, which makes a plain `mg` a write.
     leased_keys: BTreeSet<String>,
 }
@@ -58,14 +61,29 @@ impl AnswerDeadlines {
             .insert(operation, TimedCommand { shown: line.chars().take(SHOWN_CHARS_MAX).collect(), within_us });
     }
 
-    /// Starts the deadlines of these connections, each of which comes with its operation number.
-    pub(super) fn on_admitted(&mut self, now_us: u64, node: usize, requests: impl Iterator<Item = (u64, u64)>) {
-        for (connection, operation) in requests {
+    /// Starts the deadlines of these requests, unless they wait for earlier ones.
+    pub(super) fn on_admitted(&mut self, now_us: u64, node: usize, requests: impl Iterator<Item = UnansweredRequest>) {
+        for UnansweredRequest { connection, operation, predecessors } in requests {
             let unknown = || TimedCommand { shown: format!("operation {operation}"), within_us: WRITE_WITHIN_US };
             let command = self.arriving.remove(&operation).unwrap_or_else(unknown);
-            self.running.insert((now_us + command.within_us, connection), AdmittedRequest { node, command });
+
+            let request = AdmittedRequest { node, command };
+            if predecessors.is_empty() {
+                self.running.insert((now_us + request.command.within_us, connection), request);
+            } else {
+                self.deferred.insert(connection, (predecessors, request));
+            }
         }
         self.arriving.clear();
+    }
+
+    /// Starts the deadlines of the requests whose predecessors have all been answered by now.
+    pub(super) fn on_response(&mut self, now_us: u64, connections: &Connections) {
+        let can_start = |predecessors: &[u64]| !predecessors.iter().any(|earlier| connections.is_unanswered(*earlier));
+
+        for (connection, (_, request)) in self.deferred.extract_if(.., |_, (predecessors, _)| can_start(predecessors)) {
+            self.running.insert((now_us + request.command.within_us, connection), request);
+        }
     }
 
     pub(super) fn on_pause(&mut self, now_us: u64, node: usize) {
@@ -83,6 +101,7 @@ impl AnswerDeadlines {
     pub(super) fn on_exit(&mut self, node: usize) {
         self.running.retain(|_, request| request.node != node);
         self.paused.retain(|_, request| request.node != node);
+        self.deferred.retain(|_, (_, request)| request.node != node);
     }
 
     /// Panics if a deadline has passed without an answer.
