@@ -980,6 +980,17 @@ mutant mirror_takes_stop_for_crash mirror/caught_up mirror/src/state/coverage.rs
   'if page.is_last { Phase::Stopped } else { Phase::Running }' \
   'Phase::Running'
 
+# A write at level one carries a ballot, but no fence.
+mutant stored_ballot_not_promised an_incr_builds_on_a_set_at_level_one engine/src/store/records/index.rs \
+  'summary.promised = summary.promised.max(version.ballot);' \
+  ''
+mutant stored_ballot_not_promised_in_seeds sim/no_configuration engine/src/store/records/index.rs \
+  'summary.promised = summary.promised.max(version.ballot);' \
+  ''
+mutant late_tombstone_stays rules/what_was_deleted_is_remembered engine/src/state/copies/status.rs \
+  'self.clock.observe(required);' \
+  ''
+
 # A ring waits for a zone.
 mutant awaited_zone_removed zones/a_ring_waits engine/src/cluster/ring/state.rs \
   'self.own.waits_for_zone && !ring.absent.is_empty()' \

@@ -4,6 +4,7 @@
 use memring_messages::RELEASES;
 use memring_protocol::key::TokenMask;
 use memring_tests::sim::availability::Outage;
+use memring_tests::sim::configurations::{self, run_any_configuration};
 use memring_tests::sim::connection::ENTRY_POINTS;
 use memring_tests::sim::disk_runs::{self, run_on_bad_disks, run_on_disks};
 use memring_tests::sim::duplicate_names::{self, one_name_twice};
@@ -30,6 +31,13 @@ fn no_acknowledged_write_is_lost_and_no_quorum_read_is_stale_under_faults() {
     let met = run_seeds("sim", count, run_faults);
     let faults: &[&str] = if count >= MEETS_ALL { &COVERAGE } else { &[] };
     assert_coverage("sim", &met, &[&ENTRY_POINTS, faults].concat(), count >= SEEDS);
+}
+
+#[test]
+fn no_configuration_aborts_a_node_or_returns_a_value_that_nobody_wrote() {
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
+    let met = run_seeds("sim configurations", count, run_any_configuration);
+    assert_coverage("sim configurations", &met, &configurations::COVERAGE, count >= MEETS_ALL);
 }
 
 #[test]

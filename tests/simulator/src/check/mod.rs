@@ -8,6 +8,7 @@
 //! evictable    the same search for keys that may be evicted
 //! histories    runs that search on each key, and limits the undecided ones
 //! flushes      keys whose prefixes are flushed
+//! provenance   any commands at any level: each value comes from the commands for its key
 //! connection_order  two writes of one connection to different keys
 //! ```
 //!
@@ -20,6 +21,7 @@ pub mod histories;
 pub mod key_order;
 pub mod lease_order;
 pub mod order;
+pub mod provenance;
 pub mod registers;
 
 /// One operation of one client, as recorded in a history.

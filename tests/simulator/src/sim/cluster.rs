@@ -41,6 +41,7 @@ use super::connection::{Connections, Iteration, Protocol};
 use super::data_dir::DataDir;
 use super::disk::SimHintDisk;
 use super::network::{Coverage, Delivery, SimNetwork};
+use super::node_options::NodeOptions;
 use super::pressure::{self, MemoryPressure};
 use super::trace;
 use super::value_disk::{SimValueDisk, SimValueFile};
@@ -255,6 +256,8 @@ pub struct Cluster {
     pub memory_bytes: Vec<usize>,
     /// `--cold-replicas` of the nodes that start from now on.
     pub cold_replicas: Option<u8>,
+    /// Each node's own options, from its next start on. They replace the default levels and `cold_replicas`.
+    pub node_options: Vec<Option<NodeOptions>>,
     /// The load that keeps memory full, if there is one.
     pub(super) pressure: Option<MemoryPressure>,
     /// Each node's share of the ring in hundredths, from when it next joins on.
@@ -320,6 +323,7 @@ impl Cluster {
             memory_bytes: vec![options.memory_limit_bytes; options.nodes],
             capacities: vec![None; options.nodes],
             cold_replicas: None,
+            node_options: vec![None; options.nodes],
             pressure: None,
             weights: vec![100; options.nodes],
             given_replicas: vec![None; options.nodes],
@@ -462,6 +466,9 @@ impl Cluster {
             weight: self.weights[node],
             ..Settings::single_node(self.name(node))
         };
+        if let Some(options) = &self.node_options[node] {
+            options.apply(&mut settings);
+        }
         (self.options.adjust)(&mut settings);
         settings
     }

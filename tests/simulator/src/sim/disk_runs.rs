@@ -36,10 +36,8 @@ pub fn run_on_bad_disks(seed: u64) -> SimReport {
     // No counters: one that is lost counts no further.
     clients.workload = RegisterWorkload::new(12, 0, seed);
     let (mut cluster, state, mut clients) = run_moving_to_disk(seed, 5, clients, |cluster, random| {
-        if random.random_bool(0.05) {
-            let kind = Some(random.random_range(0..2 * FAULTS.len())).filter(|kind| *kind < FAULTS.len());
-            cluster.value_files[random.random_range(0..cluster.size())].set_fault(kind.map(|kind| FAULTS[kind]));
-            kind.inspect(|kind| *coverage.entry(COVERAGE[*kind]).or_default() += 1);
+        if let Some(kind) = inject_disk_fault(cluster, random) {
+            *coverage.entry(kind).or_default() += 1;
         }
     });
 
@@ -61,6 +59,17 @@ fn has_too_many_slow_disks(cluster: &Cluster, viewer: usize, key: &str) -> bool 
     let replicas = cluster.replicas_of(viewer, key);
     let others = replicas.iter().filter(|node| cluster.value_files[**node].fault() != Some(DiskFault::Slow));
     others.count() < majority(replicas.len())
+}
+
+/// Now and then gives a node's disk a fault, or ends its fault. Returns the name of a fault that begins.
+pub(super) fn inject_disk_fault(cluster: &Cluster, random: &mut StdRng) -> Option<&'static str> {
+    if !random.random_bool(0.05) {
+        return None;
+    }
+
+    let kind = Some(random.random_range(0..2 * FAULTS.len())).filter(|kind| *kind < FAULTS.len());
+    cluster.value_files[random.random_range(0..cluster.size())].set_fault(kind.map(|kind| FAULTS[kind]));
+    kind.map(|kind| COVERAGE[kind])
 }
 
 fn run_moving_to_disk(

@@ -2,7 +2,8 @@
 //!
 //! They stay within the cluster's guarantees: fewer than a majority of a key's replicas lose their memory before all
 //! copies are complete again, and no fault lasts until a missing replica is given up. Anything else may overlap: a
-//! partition while a node recovers, a crash while another node is slow, a join on a degraded network.
+//! partition while a node recovers, a crash while another node is slow, a join on a degraded network. A run that
+//! checks no durability can [allow losses](FaultInjector::allowing_losses).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -127,6 +128,8 @@ pub struct FaultInjector {
     members: BTreeSet<usize>,
     /// The number of replicas.
     replicas: usize,
+    /// Whether a node may lose its memory even if the other replicas are no majority.
+    allows_losses: bool,
     active: Vec<ClusterFault>,
     /// Nodes that have lost their memory in this episode.
     emptied: BTreeSet<usize>,
@@ -146,12 +149,18 @@ impl FaultInjector {
         Self {
             members: members.into_iter().collect(),
             replicas,
+            allows_losses: false,
             active: Vec::new(),
             emptied: BTreeSet::new(),
             refounded_at_start,
             log: Vec::new(),
             coverage: Coverage::new(),
         }
+    }
+
+    /// Lets one node at a time lose its memory even with one or two replicas, where that loses acknowledged writes.
+    pub fn allowing_losses(self) -> Self {
+        Self { allows_losses: true, ..self }
     }
 
     /// Returns the nodes that should be members.
@@ -184,7 +193,7 @@ impl FaultInjector {
 
     fn plan(&self, random: &mut StdRng, nodes: usize) -> Vec<(u64, u64, ClusterFault)> {
         let mut victims = Vec::new();
-        while victims.len() < self.replicas - majority(self.replicas) {
+        while victims.len() < self.emptied_max(self.replicas) {
             let node = random.random_range(0..nodes);
             if !victims.contains(&node) {
                 victims.push(node);
@@ -284,8 +293,12 @@ impl FaultInjector {
     /// of this many members. A ring smaller than N has one replica per member.
     fn exceeds_guarantee(&self, also: &[usize], members: usize) -> bool {
         let emptied: BTreeSet<usize> = self.emptied.iter().chain(also).copied().collect();
-        let copies = self.replicas.min(members);
-        emptied.len() > copies - majority(copies)
+        emptied.len() > self.emptied_max(self.replicas.min(members))
+    }
+
+    /// How many nodes may lose their memory in an episode if each key has this many copies.
+    fn emptied_max(&self, copies: usize) -> usize {
+        (copies - majority(copies)).max(usize::from(self.allows_losses))
     }
 
     fn end(&mut self, cluster: &mut Cluster, fault: ClusterFault) {
@@ -358,7 +371,7 @@ impl FaultInjector {
                 cluster.crash(node);
             }
         }
-        for node in members {
+        for node in members.into_iter().filter(|_| !self.allows_losses) {
             let more = refounded(cluster, node) - self.refounded_at_start[node];
             assert_eq!(more, 0, "node {node} gave up copies though {plan:?} is within the promise");
         }

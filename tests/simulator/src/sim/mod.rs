@@ -6,20 +6,25 @@
 //!
 //! ```text
 //! core       cluster (nodes, event queue, virtual time, capacity), network, disk (hints), value_disk, data_dir (snapshots),
-//!            connection (passes requests to workers), wire (encodes requests, decodes replies)
+//!            connection (passes requests to workers), wire (encodes requests, decodes replies), node_options
 //! clients    workload (registers, counters), contention, leases, meta (parses replies), pressure (keeps memory full),
-//!            in_flight (open operations), key_pool (contended keys), pipelined (sends without waiting)
+//!            in_flight (open operations), key_pool (contended keys), pipelined (sends without waiting),
+//!            all_commands (any command at any level), all_commands_clients
 //! steps      steps (commands, waits and questions that scenarios share)
 //! faults     faults (overlapping faults, chosen by seed), runs (the main scenarios and their final checks)
 //! scenarios  events, duplicate_names, neighbours, splits, removals, reconfiguration, planned_stops, prefix_flushes,
-//!            disk_runs, single_copy, planned_operations, collisions, mixed_releases, connection_order, availability
+//!            disk_runs, single_copy, planned_operations, collisions, mixed_releases, connection_order, availability,
+//!            configurations
 //! runners    seeds (checks many seeds), measurements (collects a result from each), trace (logs one seed),
 //!            races (tries the schedules of two commands systematically)
 //! ```
 
+pub mod all_commands;
+mod all_commands_clients;
 pub mod availability;
 pub mod cluster;
 pub mod collisions;
+pub mod configurations;
 pub mod connection;
 pub mod connection_order;
 pub mod contention;
@@ -37,6 +42,7 @@ pub mod meta;
 pub mod mixed_releases;
 pub mod neighbours;
 pub mod network;
+pub mod node_options;
 pub mod pipelined;
 pub mod planned_operations;
 pub mod planned_stops;

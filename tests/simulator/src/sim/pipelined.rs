@@ -7,14 +7,14 @@ use memring_engine::worker::{Pipeline, WorkerRequest};
 use memring_protocol::binary::{self, BinaryResponder, BinaryStep, MetaFlagBuffer, Opcode};
 use memring_protocol::text::{Response, TextLimits};
 
-use super::cluster::Cluster;
+use super::cluster::{ClientReply, Cluster};
 use super::connection::{Iteration, Protocol};
 use super::wire::{self, BinaryCall};
 
 /// The operation number of the first command, above those of the clients that run beside it.
-const FIRST_OPERATION: u64 = 1 << 32;
+pub(super) const FIRST_OPERATION: u64 = 1 << 32;
 
-const LIMITS: TextLimits = TextLimits { item_bytes_max: 1024, get_line_bytes_max: 1024 };
+const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 1024 };
 
 /// One connection to a node that stays up. A cluster can have one at a time.
 pub struct PipelinedClient {
@@ -48,7 +48,7 @@ impl PipelinedClient {
     /// Takes the worker's responses, and starts the commands that have waited for them.
     pub fn advance(&mut self, cluster: &mut Cluster) {
         loop {
-            let answers = cluster.take_answers_to(FIRST_OPERATION..FIRST_OPERATION + self.requests.len() as u64);
+            let answers = self.take_answers(cluster);
             if answers.is_empty() {
                 return;
             }
@@ -71,6 +71,15 @@ impl PipelinedClient {
     /// Returns the worker's responses once all have arrived, including those that a quiet command hides.
     pub fn responses(&self) -> Option<&[Response]> {
         (self.responses.len() == self.requests.len()).then_some(&self.responses)
+    }
+
+    /// Discards the last responses of a node that has exited, so that the next connection does not take them.
+    pub(super) fn close(self, cluster: &mut Cluster) {
+        self.take_answers(cluster);
+    }
+
+    fn take_answers(&self, cluster: &mut Cluster) -> Vec<ClientReply> {
+        cluster.take_answers_to(FIRST_OPERATION..FIRST_OPERATION + self.requests.len() as u64)
     }
 
     fn start_requests(&mut self, cluster: &mut Cluster) {

@@ -147,7 +147,7 @@ impl MemoryPressure {
                 cluster.request_line(node, UNANSWERED, &format!("set {name} 0 0 1\r\nx"));
             }
             let drops_values = cluster.cold_replicas.is_some() && self.random.random_bool(0.6);
-            for node in (0..cluster.size()).filter(|node| self.random.random_bool(0.5) && cluster.is_up(*node)) {
+            for node in (0..cluster.size()).filter(|node| self.random.random_bool(0.5) && can_evict(cluster, *node)) {
                 self.watched.entry(name.clone()).and_modify(|evictions| *evictions += 1);
                 if drops_values { cluster.drop_value(node, &name) } else { cluster.evict(node, &name) }
             }
@@ -160,15 +160,21 @@ impl MemoryPressure {
         cluster.pressure.as_ref().and_then(|pressure| pressure.watched.get(name)).copied().unwrap_or(0)
     }
 
-    fn checked_keys(&self) -> Vec<String> {
-        let fillers = (0..self.fillers).step_by(self.fillers.div_ceil(CHECKED_FILLERS));
-        self.watched.keys().cloned().chain(fillers.map(|filler| format!("filler-{filler}"))).collect()
+    /// Returns the watched keys, and a sample of the working set.
+    pub(super) fn checked_keys(cluster: &Cluster) -> Vec<String> {
+        let Some(pressure) = &cluster.pressure else { return Vec::new() };
+        let fillers = (0..pressure.fillers).step_by(pressure.fillers.div_ceil(CHECKED_FILLERS));
+        pressure.watched.keys().cloned().chain(fillers.map(|filler| format!("filler-{filler}"))).collect()
     }
 }
 
 /// No replica holds an item of which another has a newer version, some time after the last fault.
-pub(super) fn check_agreement(cluster: &mut Cluster, members: &[usize], within: Duration) -> Vec<Violation> {
-    let keys = cluster.pressure.as_ref().map(MemoryPressure::checked_keys).unwrap_or_default();
+pub(super) fn check_agreement(
+    cluster: &mut Cluster,
+    members: &[usize],
+    keys: Vec<String>,
+    within: Duration,
+) -> Vec<Violation> {
     let differs = |cluster: &Cluster, name: &str| {
         let held = copies(cluster, members[0], name);
         held.iter().any(|(version, is_item)| *is_item && held.iter().any(|(other, _)| other > version))
@@ -187,7 +193,7 @@ pub(super) fn check_agreement(cluster: &mut Cluster, members: &[usize], within: 
 /// Checks that in a stable cluster a quorum read, through any node, finds every item whose newest version a majority of
 /// its replicas holds, if one of them has the value. Returns the avoidable misses, and how many reads had to hit.
 pub(super) fn check_hits(cluster: &mut Cluster, members: &[usize]) -> (Vec<Violation>, u64) {
-    let keys = cluster.pressure.as_ref().map(MemoryPressure::checked_keys).unwrap_or_default();
+    let keys = MemoryPressure::checked_keys(cluster);
     let (mut misses, mut reads) = (Vec::new(), 0);
     for (index, name) in keys.iter().filter(|name| !name.starts_with("all:")).enumerate() {
         let replicas = cluster.replicas_of(members[0], name);
@@ -218,6 +224,10 @@ pub(super) fn check_hits(cluster: &mut Cluster, members: &[usize]) -> (Vec<Viola
 /// The versions that a key's replicas hold, and whether each is an item.
 fn copies(cluster: &Cluster, viewer: usize, name: &str) -> Vec<(Version, bool)> {
     cluster.replicas_of(viewer, name).into_iter().filter_map(|node| cluster.held(node, name)).collect()
+}
+
+fn can_evict(cluster: &Cluster, node: usize) -> bool {
+    cluster.is_up(node) && cluster.shared(node).is_some_and(|shared| shared.settings().store.evict)
 }
 
 fn evict(cluster: &Cluster, node: usize, name: &str) {

@@ -34,7 +34,7 @@ const CONVERGES_ON_DISKS_WITHIN: Duration = Duration::from_secs(60);
 
 /// How much longer that takes in a full cache: if a hint is dropped and its holder evicts the value, only the regular comparison of
 /// the other replicas finds the outdated copy.
-const COMPARED_WITHIN: Duration = Duration::from_secs(35);
+pub(super) const COMPARED_WITHIN: Duration = Duration::from_secs(35);
 
 /// A hint memory that a short fault fills.
 const FEW_HINTS_BYTES: usize = 600;
@@ -110,12 +110,12 @@ pub(super) fn random_cluster_of(
 ) -> (Cluster, FaultInjector) {
     // A larger one takes longer to simulate.
     let (nodes, replicas) = [(3, 3), (3, 3), (4, 3), (5, 3), (5, 5)][random.random_range(0..5)];
-    let hint_memory_bytes = if random.random_bool(0.3) { FEW_HINTS_BYTES } else { 1 << 20 };
+    let hint_memory_bytes = random_hint_memory(random);
     // One host may be kept idle to join later.
     let members = nodes - usize::from(nodes > usize::from(replicas) && random.random_bool(0.5));
     // A separate generator, so that a seed runs the same scenario with a disk as without.
     let mut disks = StdRng::seed_from_u64(seed ^ 0x6469_736b);
-    let hint_disk_bytes = if disks.random_bool(0.3) { SMALL_DISK_BYTES } else { 1 << 20 };
+    let hint_disk_bytes = random_hint_disk(&mut disks);
     let mut options = ClusterOptions {
         nodes,
         replicas,
@@ -136,16 +136,34 @@ pub(super) fn random_cluster_of(
     for disk in &mut cluster.disks {
         disk.take_if(|_| disks.random_bool(0.5));
     }
-    for node in 0..members {
+    let members = start_members(&mut cluster, random);
+    let faults = FaultInjector::new(&mut cluster, members, usize::from(replicas));
+    (cluster, faults)
+}
+
+/// Draws `--hint-memory`.
+pub(super) fn random_hint_memory(random: &mut StdRng) -> usize {
+    if random.random_bool(0.3) { FEW_HINTS_BYTES } else { 1 << 20 }
+}
+
+/// Draws `--hint-disk`.
+pub(super) fn random_hint_disk(random: &mut StdRng) -> u64 {
+    if random.random_bool(0.3) { SMALL_DISK_BYTES } else { 1 << 20 }
+}
+
+/// Starts the nodes that `--expect` counts, with clocks that differ, and fills their memory if it is to be full. Returns
+/// those nodes.
+pub(super) fn start_members(cluster: &mut Cluster, random: &mut StdRng) -> Vec<usize> {
+    let members: Vec<usize> = (0..cluster.options().expect.unwrap_or(cluster.size())).collect();
+    for &node in &members {
         cluster.drift_ppm[node] = random.random_range(-DRIFT_PPM_MAX..=DRIFT_PPM_MAX);
         cluster.skew_ms[node] = random.random_range(-50..=50);
         cluster.start(node);
     }
-    let all: Vec<usize> = (0..members).collect();
-    cluster.await_healthy(&all, Duration::from_secs(60));
-    MemoryPressure::begin(&mut cluster);
-    let faults = FaultInjector::new(&mut cluster, all, usize::from(replicas));
-    (cluster, faults)
+
+    cluster.await_healthy(&members, Duration::from_secs(60));
+    MemoryPressure::begin(cluster);
+    members
 }
 
 /// Runs a cluster through a handful of faults chosen by `seed`, under client load.
@@ -317,8 +335,7 @@ pub(super) fn verify(seed: u64, cluster: &mut Cluster, state: &FinalState, clien
     let violations = &mut report.violations;
     violations.extend(failed_reads);
     violations.extend(check_bounds(cluster, &state.members));
-    let within = if cluster.options().value_segments.is_some() { CONVERGES_ON_DISKS_WITHIN } else { CONVERGES_WITHIN };
-    violations.extend(check_convergence(cluster, state, within));
+    violations.extend(check_convergence(cluster, state, convergence_time(cluster)));
     let (avoidable_misses, reads) = check_hits(cluster, &state.members);
     violations.extend(avoidable_misses);
     print_violations(seed, violations, state);
@@ -395,10 +412,16 @@ fn total_coverage(cluster: &mut Cluster, state: &FinalState) -> Coverage {
         .collect()
 }
 
+/// Returns how long after the last fault all copies must be equal, if memory is free.
+pub(super) fn convergence_time(cluster: &Cluster) -> Duration {
+    if cluster.options().value_segments.is_some() { CONVERGES_ON_DISKS_WITHIN } else { CONVERGES_WITHIN }
+}
+
 /// Checks that all replicas hold the same within this time.
-fn check_convergence(cluster: &mut Cluster, state: &FinalState, within: Duration) -> Vec<Violation> {
+pub(super) fn check_convergence(cluster: &mut Cluster, state: &FinalState, within: Duration) -> Vec<Violation> {
     if cluster.memory() == Memory::Full {
-        return check_agreement(cluster, &state.members, within + COMPARED_WITHIN);
+        let keys = MemoryPressure::checked_keys(cluster);
+        return check_agreement(cluster, &state.members, keys, within + COMPARED_WITHIN);
     }
     let differing = |cluster: &Cluster| match state.with_tombstones {
         true => cluster.differing(&state.members),
