@@ -4,6 +4,7 @@
 #   control     the clients of races on memcached: Porcupine (tests/porcupine) must accept one server, and reject three
 #   races       no fault: clients of all nodes change the same few keys, and new keys
 #   locks       locks by add and delete, while one link loses its packets for a second (use --free-memory)
+#   levels      all commands on the same keys at mixed levels, while nodes are cut off in turn: none may exit
 #   failover    kill -9 and SIGSTOP of one node: no set or delete may fail unless its key has several writers
 #   own         six nodes, two copies: WRITES writes on one connection, each read back at once (100000)
 #   kills       kill -9, restart, SIGSTOP, at the default levels, until WRITES writes are acknowledged (100000)
@@ -19,12 +20,12 @@
 #   calm        no fault: how fast the clients are (not by default)
 # FAULT_SEED chooses what happens when; SECONDS_A_FAULT how long each lasts (5). MEMRING_BIN names another program.
 # Memory is full, except in restarts. With --free-memory before the stories it is not, and nothing may be missing; without
-# arguments both run, and races, failover, kills, partitions and relay also run full with --cold-replicas 1.
-# Locks, minority and partitions need root: they make network namespaces, and remove them.
+# arguments both run, and races, levels, failover, kills, partitions and relay also run full with --cold-replicas 1.
+# Locks, levels, minority and partitions need root: they make network namespaces, and remove them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-if [ "$(id -u)" != 0 ] && [[ " ${*:-minority} " =~ \ (locks|minority|partitions)\  ]]; then
-  echo "faults: locks, minority and partitions need root, for network namespaces" >&2
+if [ "$(id -u)" != 0 ] && [[ " ${*:-minority} " =~ \ (locks|levels|minority|partitions)\  ]]; then
+  echo "faults: locks, levels, minority and partitions need root, for network namespaces" >&2
   exit 1
 fi
 scripts/install-tools.sh faults

@@ -163,6 +163,7 @@ run_part_with_binary() {
     release-files) step "make release" scripts/test-release.sh ;;
     short-faults)
       step "short fault run" env WRITES=30000 SECONDS_A_FAULT=3 scripts/faults.sh kills minority
+      step "all commands at mixed levels" env SECONDS_A_FAULT=2 scripts/faults.sh levels
       step "Porcupine on races" scripts/faults.sh control races
       step "Porcupine on locks" scripts/faults.sh --free-memory locks
       ;;

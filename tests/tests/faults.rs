@@ -62,6 +62,12 @@ fn a_lock_on_real_nodes_has_one_holder_while_a_link_loses_packets() {
 }
 
 #[test]
+#[ignore = "real processes in network namespaces, root: scripts/faults.sh"]
+fn no_real_node_exits_under_all_commands_at_mixed_levels() {
+    run_also_with_cold_replicas("levels");
+}
+
+#[test]
 #[ignore = "real processes: scripts/faults.sh"]
 fn uncontended_sets_and_deletes_succeed_while_a_real_node_crashes_or_hangs() {
     run_also_with_cold_replicas("failover");

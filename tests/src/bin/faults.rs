@@ -8,8 +8,8 @@
 //! one by the other, and `witnesses` does so with saved witness records.
 //!
 //! `scripts/faults.sh` describes the scenarios. All but `calm`, `upgrade` and `witnesses` run by default. `locks`,
-//! `minority` and `partitions` need root, and run in a copy of this program that is started in a network namespace.
-//! Exits with 1 if a guarantee was violated.
+//! `levels`, `minority` and `partitions` need root, and run in a copy of this program that is started in a network
+//! namespace. Exits with 1 if a guarantee was violated.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -20,6 +20,7 @@ use memring_tests::real::disks;
 use memring_tests::real::failover;
 use memring_tests::real::kills;
 use memring_tests::real::locks;
+use memring_tests::real::mixed_levels;
 use memring_tests::real::namespaces::{NamespaceGuard, NetNamespaces};
 use memring_tests::real::overload;
 use memring_tests::real::own_writes;
@@ -32,12 +33,13 @@ use memring_tests::real::tls_migration;
 use memring_tests::real::upgrade;
 
 /// The scenarios in the order in which they run, and whether each needs network namespaces.
-const SCENARIOS: [(&str, bool); 19] = [
+const SCENARIOS: [(&str, bool); 20] = [
     ("calm", false),
     ("weak", false),
     ("control", false),
     ("races", false),
     ("locks", true),
+    ("levels", true),
     ("failover", false),
     ("own", false),
     ("kills", false),
@@ -55,7 +57,7 @@ const SCENARIOS: [(&str, bool); 19] = [
 ];
 
 /// The scenarios that run if none is named.
-const BY_DEFAULT: std::ops::Range<usize> = 1..17;
+const BY_DEFAULT: std::ops::Range<usize> = 1..18;
 
 struct FaultArgs {
     options: FaultOptions,
@@ -162,6 +164,7 @@ fn run_scenario(scenario: &str, options: &FaultOptions, namespaces: Option<&NetN
         ("control", _) => races::control(options),
         ("races", _) => races::races(options),
         ("locks", Some(namespaces)) => locks::locks(options, namespaces),
+        ("levels", Some(namespaces)) => mixed_levels::mixed_levels(options, namespaces),
         ("failover", _) => failover::failover(options),
         ("own", _) => own_writes::own_writes(options),
         ("kills", _) => kills::kills(options),

@@ -11,7 +11,7 @@
 //!            transcript (records requests and replies)
 //! checks     history (runs the simulator's checkers), porcupine, copies (compares the replicas)
 //! scenarios  scenarios (the runner and the short ones), kills, minority, upgrade, restarts, disks, own_writes,
-//!            overload, tls_migration, reconfiguration, saved_witnesses, races, locks, failover;
+//!            overload, tls_migration, reconfiguration, saved_witnesses, races, locks, failover, mixed_levels;
 //!            routing and loading test the client library
 //! ```
 
@@ -26,6 +26,7 @@ pub mod kills;
 pub mod loading;
 pub mod locks;
 pub mod minority;
+pub mod mixed_levels;
 pub mod monitor;
 pub mod namespaces;
 pub mod overload;

@@ -91,7 +91,7 @@ impl FaultOptions {
     }
 
     /// Returns the binary that each node runs.
-    fn programs(&self) -> [&str; NODES] {
+    pub(super) fn programs(&self) -> [&str; NODES] {
         std::array::from_fn(|node| match &self.older {
             Some((older, count)) if node < *count => older.as_str(),
             _ => self.binary.as_str(),
