@@ -739,11 +739,11 @@ fn survive(seeds: Range<u64>) {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn forgetful_voters_never_help_to_decide_twice() {
-    let mut decided = 0;
     for seed in 0..150_u64 {
         let nodes = ["n1", "n2", "n3", "n4", "n5"];
         let nodes = &nodes[..if seed.is_multiple_of(2) { 3 } else { 5 }];
         let mut world = founded(seed, nodes, true);
+        let decided_at_start = world.decided.len();
         (world.latency_max, world.loss_percent) = (300 * MS, 15);
         for _ in 0..150 {
             let node = nodes[world.below(nodes.len() as u64) as usize];
@@ -757,7 +757,8 @@ fn forgetful_voters_never_help_to_decide_twice() {
             let pause = world.below(250 * MS);
             world.run(pause);
         }
-        decided += world.decided.len();
+
+        // The world checks each decision, which shows nothing if the faults allow none.
+        assert!(world.decided.len() > decided_at_start, "seed {seed}: no config was decided during the faults");
     }
-    println!("{decided} configs decided by forgetful voters");
 }
