@@ -64,6 +64,8 @@ def routes(observer):
     for path in ("cluster", "drain", "homes?key=greeting", "explain?key=greeting", "explain?key=missing"):
         observer.route(f"GET /api/{path}")
 
+    observer.route("GET /api/notes")
+    observer.route("GET /readyz?serving")
     observer.route("GET /api/node", varying=HISTORY)
     observer.route("GET /api/live?keys=false&since=0", varying=("cluster", *HISTORY))
 
