@@ -222,6 +222,9 @@ bench: bench-production ## bench-production, then the processor time of single c
 bench-production: ## hits, processor time, traffic and p99 of clusters, beside memcached, its proxy and twemproxy (TRACES: recorded ones; OPTIONS: rows, runs, a baseline)
 	scripts/side-by-side.sh production --write docs/performance.md $(OPTIONS)
 
+bench-regressions: ## the production workloads with the default settings, beside the last release; fails on a regression (OPTIONS="--setups cold")
+	scripts/side-by-side.sh production --setups all-copies $(OPTIONS)
+
 bench-memory: ## memring's memory beside memcached's, through the protocol (QUICK=1: smaller figures)
 	scripts/side-by-side.sh memory
 

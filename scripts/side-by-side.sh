@@ -3,6 +3,7 @@
 # with memcached 1.6.45, and with Debian's where that can be had, through the protocol; `memory` with Valkey, too, and `speed` with
 # Redis. Tables go to standard output.
 # `production`, the first step of `make bench`, compares full clusters with memcached, its proxy and twemproxy.
+# It and `speed` fail on a regression since the baseline: the last release, unless --baseline names a binary or `none`.
 # Two rows, the medians of three runs beside another memring, and a rolling restart:
 #   scripts/side-by-side.sh production --traces web,loki
 #   scripts/side-by-side.sh production --runs 3 --baseline ./old-memring
@@ -25,6 +26,10 @@ if [ -z "${MEMRING_BIN:-}" ]; then
   MEMRING_BIN=${CARGO_TARGET_DIR:-target}/dist/memring
 fi
 cargo build --profile dist --locked --quiet --package memring-side-by-side
+if [[ ${1:-} =~ ^(production|speed)$ && " $* " != *" --baseline "* ]]; then
+  baseline=$(scripts/build-baseline.sh)
+  set -- "$@" --baseline "$baseline"
+fi
 if [[ ${1:-} =~ ^(production|speed|hits|overload)$ ]]; then
   scripts/install-tools.sh nutcracker
   proxy=$PWD/.tools/nutcracker/nutcracker

@@ -39,8 +39,13 @@ pub(crate) fn require(name: &str, is_met: bool) -> &'static str {
         return "ok";
     }
 
-    FAILURES.lock().insert(name.to_owned());
+    fail(format!("{name}: missed, and not accepted in benches/known-misses.txt"));
     "MISSED"
+}
+
+/// Records why the run fails. It continues, so that all its results are shown.
+pub(crate) fn fail(reason: String) {
+    FAILURES.lock().insert(reason);
 }
 
 /// Judges by how many points a share is above another. Returns a dash without either of the two.
@@ -50,13 +55,13 @@ pub(crate) fn judge_points(name: &str, share: Option<f64>, other: Option<f64>, b
     format!("{points:+.2} (bar {bar:+.1}) {}", judge(name, points, Bar::AtLeast(bar)))
 }
 
-/// Fails with the figures that are neither within their bars nor accepted.
+/// Fails with all the reasons that were recorded.
 pub(crate) fn outcome() -> Result<()> {
     let failures: Vec<String> = FAILURES.lock().iter().cloned().collect();
     if failures.is_empty() {
         return Ok(());
     }
-    Err(Error::other(format!("missed, and not accepted in benches/known-misses.txt:\n  {}", failures.join("\n  "))))
+    Err(Error::other(format!("failed:\n  {}", failures.join("\n  "))))
 }
 
 impl Bar {
@@ -66,7 +71,7 @@ impl Bar {
     }
 
     /// NaN reaches no bar.
-    fn is_reached_by(self, value: f64) -> bool {
+    pub(crate) fn is_reached_by(self, value: f64) -> bool {
         match self {
             Self::AtMost(limit) => value <= limit,
             Self::AtLeast(limit) => value >= limit,

@@ -121,7 +121,7 @@ pub(crate) struct Comparison<'a> {
 }
 
 impl Comparison<'_> {
-    /// Returns the chosen setups whose programs are there.
+    /// Returns the chosen setups whose programs are there. A baseline follows the setup that it is compared with.
     fn setups(&self) -> Vec<Setup> {
         let is_installed = |setup| match setup {
             Setup::Twemproxy => self.proxy.is_some(),
@@ -131,9 +131,9 @@ impl Comparison<'_> {
         let mut setups = Setup::COLUMNS.to_vec();
         setups.retain(|setup| is_installed(*setup) && self.selection.has_setup(*setup));
 
-        for (setup, baseline) in Setup::BASELINES {
-            if self.baseline.is_some() && setups.contains(&setup) {
-                setups.push(baseline);
+        for (setup, baseline) in Setup::BASELINES.into_iter().filter(|_| self.baseline.is_some()) {
+            if let Some(position) = setups.iter().position(|chosen| *chosen == setup) {
+                setups.insert(position + 1, baseline);
             }
         }
         setups

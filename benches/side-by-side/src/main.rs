@@ -12,6 +12,7 @@
 //! selection       the rows of `hits` to run  bars       misses, and the exit code
 //! overload        thousands of connections   requests   the commands of `applications`
 //! page            docs/performance.md        proxy      twemproxy
+//! regressions     losses since a baseline    goals      ratios to rivals
 //! applications    `hits` of sessions, locks, queues and other keys that nobody refills
 //! drills          `size` and `soak`: a full cluster through faults and planned operations
 //! ```
@@ -24,6 +25,7 @@ mod bars;
 mod clock;
 mod clusters;
 mod drills;
+mod goals;
 mod hits;
 mod items;
 mod memory;
@@ -36,6 +38,7 @@ mod protocols;
 mod proxy;
 mod random;
 mod recorded;
+mod regressions;
 mod report;
 mod requests;
 mod selection;
@@ -66,7 +69,6 @@ const USAGE: &str =
   --production FILE    more rows, as for hits
   --setups LIST        only these beside memcached: twemproxy,memcached-proxy,all-copies,cold
   --runs NUMBER        measures each row so many times, with new clusters, and reports medians [1]
-  --baseline BINARY    another memring, which takes part in the same runs and is compared below the tables
   --memcached-proxy BINARY
                        a column for the proxy of this memcached, which was built with --enable-proxy
   hits also takes
@@ -99,6 +101,7 @@ const USAGE: &str =
   production, hits, overload and speed also take
   --nutcracker BINARY  compares clusters with this twemproxy, too
   production and speed also take
+  --baseline BINARY    another memring, or `none`. It takes part in the same rounds, and a regression fails the run
   --write FILE         also puts the tables of a whole run into this page, between its marks";
 
 /// A tenth of the smallest still holds the largest item several times. The largest is a TiB.
@@ -196,7 +199,7 @@ fn run(args: &Arguments) -> Result<()> {
             let cap_mib = args.megabytes.unwrap_or(soak::CAP_MIB);
             soak::run(&contestants[0], &contestants[1], cap_mib, Duration::from_secs(60 * minutes))
         }
-        ("speed", _) => speed::run(&contestants, &request(args, proxy)),
+        ("speed", _) => speed::run(&contestants, &request(args, proxy, baseline)),
         _ => run_hits(&contestants, &comparison, args),
     }
 }
@@ -230,7 +233,7 @@ fn run_hits(contestants: &[Contestant], comparison: &Comparison, args: &Argument
     applications.and(crash).and(restart).and(production)
 }
 
-fn request(args: &Arguments, proxy: Option<Proxy>) -> speed::Request {
+fn request(args: &Arguments, proxy: Option<Proxy>, baseline: Option<Contestant>) -> speed::Request {
     let plan = if args.is_quick { speed::Plan::QUICK } else { speed::Plan::FULL };
     speed::Request {
         plan: speed::Plan { rounds: args.rounds.unwrap_or(plan.rounds), ..plan },
@@ -238,6 +241,7 @@ fn request(args: &Arguments, proxy: Option<Proxy>) -> speed::Request {
         syscalls_alone: args.syscalls_alone,
         counter: args.counter.clone(),
         proxy,
+        baseline,
         destination: destination(args),
     }
 }
@@ -295,7 +299,9 @@ fn parse_args(mut words: impl Iterator<Item = String>) -> Option<Arguments> {
             "--counter" => args.counter = words.next()?,
             "--nutcracker" => args.nutcracker = words.next()?,
             "--memcached-proxy" if is_production => args.memcached_proxy = words.next()?,
-            "--baseline" if is_production => args.baseline = words.next()?,
+            "--baseline" if is_production || args.what == "speed" => {
+                args.baseline = Some(words.next()?).filter(|binary| binary != "none").unwrap_or_default();
+            }
             "--runs" if is_production => args.runs = Some(words.next()?.parse().ok().filter(|runs| *runs > 0)?),
             "--write" => args.page = words.next()?,
             "--quick" => args.is_quick = true,

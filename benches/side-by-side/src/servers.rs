@@ -43,7 +43,7 @@ impl ServerSettings {
 }
 
 /// A server that is compared: a column of the tables.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Contestant {
     pub(crate) kind: ServerKind,
     /// The name and version that the binary prints.

@@ -53,6 +53,7 @@ const SETTINGS: ServerSettings =
 
 /// Our columns' names where they are not a contestant's.
 const CLUSTER: &str = "memring cluster";
+const BASELINE: &str = "baseline";
 const BY_URING: &str = "with --io auto";
 const THROUGH_ONE_NODE: &str = "clients on one node";
 
@@ -67,6 +68,7 @@ pub(crate) struct Request {
     /// The script that counts instructions; empty if there is none.
     pub(crate) counter: String,
     pub(crate) proxy: Option<Proxy>,
+    pub(crate) baseline: Option<Contestant>,
     pub(crate) destination: Destination,
 }
 
@@ -101,7 +103,7 @@ pub(crate) fn run(contestants: &[Contestant], request: &Request) -> Result<()> {
 /// One table of results.
 struct Section {
     title: &'static str,
-    /// For standard output: all figures and the bars.
+    /// For standard output: all figures, the goals and the regressions.
     details: String,
     /// For the manual, if it shows this section.
     summary: Option<String>,
@@ -129,12 +131,18 @@ fn filled<'a>(targets: Vec<Target>, loads: impl Iterator<Item = &'a Workload>) -
     Ok(targets)
 }
 
+/// Starts the baseline as `start` does, if there is one, and fills it for the rows.
+fn baseline(request: &Request, rows: &[Row], start: impl Fn(&Contestant) -> Result<Target>) -> Result<Option<Target>> {
+    let Some(contestant) = &request.baseline else { return Ok(None) };
+    Ok(filled(vec![start(contestant)?.named(BASELINE)], loads(rows))?.pop())
+}
+
 fn loads(rows: &[Row]) -> impl Iterator<Item = &Workload> {
     rows.iter().map(|row| &row.workload)
 }
 
 fn one_server(contestants: &[Contestant], request: &Request) -> Result<Option<Section>> {
-    let row = |(workload, bar): (Workload, f64)| Row { name: workload.name.to_owned(), workload, bar };
+    let row = |(workload, goal): (Workload, f64)| Row { name: workload.name.to_owned(), workload, goal };
     let rows = request.wanted(SINGLE.map(row).to_vec());
     if rows.is_empty() {
         return Ok(None);
@@ -146,14 +154,15 @@ fn one_server(contestants: &[Contestant], request: &Request) -> Result<Option<Se
     }
     let targets = filled(targets, loads(&rows))?;
     let names: Vec<String> = targets.iter().map(|target| target.name.clone()).collect();
-    let seen = measured(&request.plan, &targets, &rows)?;
+    let baseline = baseline(request, &rows, |memring| Target::alone(memring, &SETTINGS))?;
+    let seen = measured(&request.plan, &targets, baseline.as_ref(), &rows)?;
     Ok(part("One server", &names, &seen))
 }
 
 /// Measures clusters beside a single server: by epoll, by io_uring, and with all clients on one node. Each setup runs
 /// alone, because nodes exchange messages even when idle.
 fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Section>> {
-    let row = |name: &str, workload, bar| Row { name: name.to_owned(), workload, bar };
+    let row = |name: &str, workload, goal| Row { name: name.to_owned(), workload, goal };
     let settings: [(usize, &str, bool, Vec<Row>); 4] = [
         (3, "--read one", false, vec![row("3 nodes: GET 1 KB at one", GET_1K, 1.10)]),
         (
@@ -188,7 +197,8 @@ fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Secti
         }
         let mut targets = filled(targets, loads(&rows))?;
         targets.insert(3, targets[0].through_first().named(THROUGH_ONE_NODE));
-        seen.extend(measured(&request.plan, &targets, &rows)?);
+        let baseline = baseline(request, &rows, |memring| Target::cluster(memring, &SETTINGS, nodes, more))?;
+        seen.extend(measured(&request.plan, &targets, baseline.as_ref(), &rows)?);
     }
     Ok(part("All nodes of a cluster", &names, &seen))
 }
@@ -196,7 +206,7 @@ fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Secti
 /// Measures servers that have filled their memory before the load's items were set. The evicting row comes last, because
 /// it may evict what the others read.
 fn full_cache(contestants: &[Contestant], request: &Request) -> Result<Option<Section>> {
-    let row = |(workload, bar): (Workload, f64)| Row { name: format!("full: {}", workload.name), workload, bar };
+    let row = |(workload, goal): (Workload, f64)| Row { name: format!("full: {}", workload.name), workload, goal };
     let rows = request.wanted([(GET_1K, 1.05), (MIXED_1K, 1.25), (SET_EVICTING, 1.75)].map(row).to_vec());
     if rows.is_empty() {
         return Ok(None);
@@ -208,30 +218,31 @@ fn full_cache(contestants: &[Contestant], request: &Request) -> Result<Option<Se
         Target::cluster(&contestants[0], &settings, 3, "--io auto")?.named(BY_URING),
         Target::alone(&contestants[0], &settings)?.named("one memring"),
     ];
-    for target in &targets {
+    let start = |memring| Ok::<_, Error>(Target::cluster(memring, &settings, 3, "")?.named(BASELINE));
+    let baseline = request.baseline.as_ref().map(start).transpose()?;
+    for target in targets.iter().chain(&baseline) {
         target.overfill(OVERFLOW)?;
         target.fill(GET_1K.items)?;
     }
     let names: Vec<String> = targets.iter().map(|target| target.name.clone()).collect();
-    Ok(part("A full cache", &names, &measured(&request.plan, &targets, &rows)?))
+    Ok(part("A full cache", &names, &measured(&request.plan, &targets, baseline.as_ref(), &rows)?))
 }
 
 /// Two workers beside one, with neither servers nor generator bound to a core.
 fn workers(contestants: &[Contestant], request: &Request) -> Result<Option<Section>> {
-    let row = |workload: Workload| Row { name: format!("two workers: {}", workload.name), workload, bar: 1.10 };
+    let row = |workload: Workload| Row { name: format!("two workers: {}", workload.name), workload, goal: 1.10 };
     let rows = request.wanted([GET_1K, SET_1K].map(row).to_vec());
     if rows.is_empty() {
         return Ok(None);
     }
     let names = ["memring -t 2", "memring -t 1"].map(str::to_owned);
-    let start = |(name, threads): (&String, u32)| {
-        let settings = ServerSettings { threads, cores: Some(BOTH_CORES), ..SETTINGS };
-        Ok(Target::alone(&contestants[0], &settings)?.named(name))
-    };
+    let settings = |threads| ServerSettings { threads, cores: Some(BOTH_CORES), ..SETTINGS };
+    let start = |(name, threads): (&String, u32)| Ok(Target::alone(&contestants[0], &settings(threads))?.named(name));
     let targets = names.iter().zip([2, 1]).map(start).collect::<Result<_>>()?;
     let targets = filled(targets, loads(&rows))?;
+    let baseline = baseline(request, &rows, |memring| Target::alone(memring, &settings(2)))?;
     processes::stay_on(BOTH_CORES)?;
-    let seen = measured(&request.plan, &targets, &rows);
+    let seen = measured(&request.plan, &targets, baseline.as_ref(), &rows);
     processes::stay_on(GENERATOR_CORE)?;
     Ok(part("Two workers", &names, &seen?))
 }

@@ -19,9 +19,9 @@ pub(crate) struct Plan {
 
 impl Plan {
     pub(crate) const FULL: Self =
-        Self { rounds: 7, warm_up: Duration::from_millis(200), measuring: Duration::from_millis(1000) };
+        Self { rounds: 21, warm_up: Duration::from_millis(100), measuring: Duration::from_millis(250) };
     pub(crate) const QUICK: Self =
-        Self { rounds: 3, warm_up: Duration::from_millis(100), measuring: Duration::from_millis(300) };
+        Self { rounds: 8, warm_up: Duration::from_millis(50), measuring: Duration::from_millis(100) };
 }
 
 /// What was seen of one target in one round.
@@ -64,11 +64,15 @@ pub(crate) struct Ratio {
     pub(crate) most: f64,
 }
 
-/// Measures every target in every round, A B C A B C. An error names the target and the workload.
+/// Measures every target in every round. The first two swap places, A B C B A C, so that neither gains by its position.
+/// An error names the target and the workload.
 pub(crate) fn interleaved(plan: &Plan, targets: &[(&Target, &Workload)]) -> Result<Vec<Samples>> {
     let mut all = vec![Samples::new(); targets.len()];
     for round in 0..plan.rounds {
-        for ((target, workload), samples) in targets.iter().zip(&mut all) {
+        let mut order: Vec<_> = targets.iter().zip(&mut all).collect();
+        order.swap(0, round % 2);
+
+        for ((target, workload), samples) in order {
             let failed = |error| Error::other(format!("{}, {}: {error}", workload.name, target.name));
             samples.push(measure(plan, target, workload, round as u64).map_err(failed)?);
         }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Error, Read, Result};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use crate::bars::{Bar, judge};
 use crate::report::Table;
@@ -17,6 +18,9 @@ use crate::speed::workloads::{GET_100, GET_PIPELINE, MULTIGET_1K, SET_100, SET_P
 /// Loads, and how many calls an operation may cost.
 const ROWS: [(Workload, f64); 5] =
     [(GET_100, 2.1), (SET_100, 2.1), (GET_PIPELINE, 0.08), (SET_PIPELINE, 0.08), (MULTIGET_1K, 4.0)];
+
+/// Long enough that the calls which a server makes by the clock hardly show.
+const TRACING_TIME: Duration = Duration::from_secs(1);
 
 /// Calls by their name.
 type Calls = BTreeMap<String, u64>;
@@ -71,7 +75,7 @@ fn traced(plan: &Plan, target: &Target, workload: &Workload) -> Result<(Calls, u
         return Err(Error::other(format!("strace cannot attach: {said}")));
     }
     let before = generator.operations();
-    generator.run(plan.measuring)?;
+    generator.run(TRACING_TIME)?;
     generator.drain()?;
     let operations = generator.operations() - before;
     Command::new("kill").args(["-INT", &strace.id().to_string()]).status()?;

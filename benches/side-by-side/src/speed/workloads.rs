@@ -151,7 +151,7 @@ pub(crate) const META_GET_PIPELINE: Workload = GET_PIPELINE.meta("mg 100 B, pipe
 pub(crate) const META_SET_PIPELINE: Workload = SET_PIPELINE.meta("ms 100 B, pipeline 32");
 pub(crate) const META_MULTIGET: Workload = MULTIGET_1K.meta("quiet mg 100 x 1 KB, mn");
 
-/// A row that compares single servers, and the most that memring's CPU time an operation may be, as a share of memcached's.
+/// A row that compares single servers, and the most that memring's CPU time an operation should be, as a share of memcached's.
 pub(crate) const SINGLE: [(Workload, f64); 16] = [
     (GET_100, 0.78),
     (GET_1K, 0.78),

@@ -4,7 +4,8 @@ use std::io::{Error, Result};
 
 use parking_lot::Mutex;
 
-use super::measure::{Outcome, measure};
+use super::measure::measure;
+use super::outcome::Outcome;
 use super::source::Source;
 use crate::bars::{Bar, judge};
 use crate::clock::Stopwatch;
@@ -82,7 +83,7 @@ fn measure_row(comparison: &Comparison, source: &Source) -> Result<Row> {
     let watch = Stopwatch::start();
     let workload = source.workload(comparison.plan);
     let measured = measure(comparison, &workload, &[Setup::Cold])?;
-    let outcome = |setup| measured.outcome(setup).expect("both setups are measured");
+    let outcome = |setup| measured.outcome(setup).expect("both setups are measured").clone();
 
     Ok(Row {
         name: workload.name.clone(),

@@ -7,8 +7,9 @@ use std::time::Duration;
 use memring_launcher::clock::pause;
 
 use super::client::WorkloadClient;
+use super::outcome::{Outcome, Turn};
 use super::traffic::bytes_at;
-use super::workload::Workload;
+use super::workload::{Workload, part};
 use crate::clusters::clients::Counts;
 use crate::clusters::cluster::Cluster;
 use crate::clusters::{ClusterSize, Comparison, Plan, Setup};
@@ -16,7 +17,10 @@ use crate::servers::slab_bytes;
 use crate::speed::generator::Generator;
 use crate::speed::processes::cpu_seconds;
 
-const ROUNDS: usize = 7;
+const ROUNDS: usize = 15;
+
+/// Enough parts to estimate the noise of the hit ratio after a kill.
+const AFTER_KILL_PARTS: usize = 12;
 
 /// A turn lasts this much longer than its requests, so that it includes the work that follows the replies.
 const SETTLE_TIME: Duration = Duration::from_millis(50);
@@ -29,19 +33,6 @@ pub(super) struct Measured {
     pub(super) outcomes: Vec<(Setup, Outcome)>,
 }
 
-/// The results of one cluster. Costs are those of the calm phase.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Outcome {
-    pub(super) calm: f64,
-    pub(super) after_kill: f64,
-    pub(super) refused_writes: u64,
-    pub(super) cpu_seconds: f64,
-    pub(super) client_bytes: u64,
-    pub(super) internal_bytes: u64,
-    /// Zero for single commands, which are not timed.
-    pub(super) get_p99: Duration,
-}
-
 /// A cluster with its client.
 pub(super) struct Run<'a> {
     pub(super) cluster: Cluster,
@@ -50,13 +41,12 @@ pub(super) struct Run<'a> {
     generator: Option<Generator>,
     setup: Setup,
     workload: &'a Workload,
-    turns: Vec<Counts>,
-    outcome: Outcome,
+    turns: Vec<Turn>,
 }
 
 impl Measured {
-    pub(super) fn outcome(&self, setup: Setup) -> Option<Outcome> {
-        self.outcomes.iter().find(|(measured, _)| *measured == setup).map(|(_, outcome)| *outcome)
+    pub(super) fn outcome(&self, setup: Setup) -> Option<&Outcome> {
+        self.outcomes.iter().find(|(measured, _)| *measured == setup).map(|(_, outcome)| outcome)
     }
 }
 
@@ -77,9 +67,10 @@ pub(super) fn measure(comparison: &Comparison, workload: &Workload, others: &[Se
     })?;
     runs.insert(0, memcached);
 
+    let setups: Vec<Setup> = runs.iter().map(|run| run.setup).collect();
     for round in 0..ROUNDS {
-        for run in &mut runs {
-            run.take_turn(round, comparison.plan).map_err(failure_of(run.setup))?;
+        for index in turn_order(&setups, round) {
+            runs[index].take_turn(round, comparison.plan).map_err(failure_of(setups[index]))?;
         }
     }
 
@@ -108,7 +99,7 @@ impl<'a> Run<'a> {
         let cluster = Cluster::start(comparison, setup, size, &options).map_err(failure_of(setup))?;
 
         let client = WorkloadClient::new(&cluster, workload)?;
-        Ok(Self { cluster, client, generator: None, setup, workload, turns: Vec::new(), outcome: Outcome::default() })
+        Ok(Self { cluster, client, generator: None, setup, workload, turns: Vec::new() })
     }
 
     /// Fails if the workload should fill every node and does not.
@@ -140,22 +131,25 @@ impl<'a> Run<'a> {
     }
 
     fn take_turn(&mut self, round: usize, plan: Plan) -> Result<()> {
-        let Self { cluster, client, generator, workload, turns, outcome, .. } = self;
+        let Self { cluster, client, generator, workload, turns, .. } = self;
         let client_bytes_before = bytes_at(&cluster.client_ports())?;
         let internal_bytes_before = bytes_at(&cluster.internal_ports())?;
         let cpu_seconds_before = cpu_seconds(&cluster.pids())?;
 
-        if let Some(generator) = generator {
+        let counts = if let Some(generator) = generator {
             generator.run_batches((plan.calm / ROUNDS) as u64)?;
+            Counts::default()
         } else {
-            let steps = workload.calm.chunks(workload.calm.len().div_ceil(ROUNDS)).nth(round);
-            turns.push(client.replay(steps.unwrap_or_default())?);
-        }
+            client.replay(part(&workload.calm, round, ROUNDS))?
+        };
         pause(SETTLE_TIME);
 
-        outcome.cpu_seconds += cpu_seconds(&cluster.pids())? - cpu_seconds_before;
-        outcome.client_bytes += bytes_since(client_bytes_before, &cluster.client_ports())?;
-        outcome.internal_bytes += bytes_since(internal_bytes_before, &cluster.internal_ports())?;
+        turns.push(Turn {
+            counts,
+            cpu_seconds: cpu_seconds(&cluster.pids())? - cpu_seconds_before,
+            client_bytes: bytes_since(client_bytes_before, &cluster.client_ports())?,
+            internal_bytes: bytes_since(internal_bytes_before, &cluster.internal_ports())?,
+        });
         Ok(())
     }
 
@@ -165,28 +159,43 @@ impl<'a> Run<'a> {
         }
 
         // The generator would have failed at its first miss.
-        let calm = if self.generator.is_some() { 1.0 } else { self.turns.iter().copied().sum::<Counts>().hit_rate() };
+        let counts: Counts = self.turns.iter().map(|turn| turn.counts).sum();
+        let calm = if self.generator.is_some() { 1.0 } else { counts.hit_rate() };
         let get_p99 = p99(&mut self.client.latencies);
-        let after_kill = self.hit_rate_after_kill()?;
-        Ok(Outcome { calm, after_kill, get_p99, refused_writes: self.client.refused_writes, ..self.outcome })
+
+        let surviving_share = self.kill()?;
+        let replay = |index| self.client.replay(part(&self.workload.after_kill, index, AFTER_KILL_PARTS));
+        let after_kill_parts: Vec<Counts> = (0..AFTER_KILL_PARTS).map(replay).collect::<Result<_>>()?;
+        let after_kill = after_kill_parts.iter().copied().sum::<Counts>().hit_rate() * surviving_share;
+
+        let (turns, refused_writes) = (std::mem::take(&mut self.turns), self.client.refused_writes);
+        Ok(Outcome { calm, after_kill, after_kill_parts, refused_writes, turns, get_p99 })
     }
 
-    fn hit_rate_after_kill(&mut self) -> Result<f64> {
-        let Workload { nodes, after_kill, .. } = self.workload;
-
+    /// Kills a node. Returns the share of the later hits that count, which is less than 1 if the kill is only computed.
+    fn kill(&mut self) -> Result<f64> {
         // With a high skew, a real kill would mostly show which server has the hottest key.
         // The servers are independent, so this is the exact mean of all possible kills.
         if self.setup == Setup::Memcached {
-            let surviving_share = (nodes - 1) as f64 / *nodes as f64;
-            return Ok(self.client.replay(after_kill)?.hit_rate() * surviving_share);
+            return Ok((self.workload.nodes - 1) as f64 / self.workload.nodes as f64);
         }
 
         self.cluster.kill_first()?;
         if self.cluster.proxy.is_none() {
             self.client.disconnect(0);
         }
-        Ok(self.client.replay(after_kill)?.hit_rate())
+        Ok(1.0)
     }
+}
+
+/// Returns the indexes of the setups. A build and its baseline swap places in every other round, because a turn
+/// inherits caches and unfinished work from the one before.
+fn turn_order(setups: &[Setup], round: usize) -> Vec<usize> {
+    let mut order: Vec<usize> = (0..setups.len()).collect();
+    if round % 2 == 1 {
+        (1..setups.len()).filter(|index| setups[*index].is_baseline()).for_each(|index| order.swap(index - 1, index));
+    }
+    order
 }
 
 fn bytes_since(before: u64, ports: &[u16]) -> Result<u64> {
@@ -210,7 +219,13 @@ fn join_all<T>(threads: Vec<ScopedJoinHandle<Result<T>>>) -> Result<Vec<T>> {
 
 #[cfg(test)]
 mod tests {
-    use super::{Duration, p99};
+    use super::{Duration, Setup, p99, turn_order};
+
+    #[test]
+    fn a_build_and_its_baseline_go_first_in_turn() {
+        let setups = [Setup::Memcached, Setup::Cold, Setup::BaselineCold];
+        assert_eq!([0, 1].map(|round| turn_order(&setups, round)), [[0, 1, 2], [0, 2, 1]]);
+    }
 
     #[test]
     fn one_latency_of_a_hundred_is_above_the_p99() {

@@ -1,6 +1,7 @@
 //! The repeated runs of one workload, and their medians.
 
-use super::measure::{Measured, Outcome};
+use super::measure::Measured;
+use super::outcome::Outcome;
 use super::workload::Level;
 use crate::clusters::Setup;
 use crate::speed::rounds::median;
@@ -14,18 +15,19 @@ pub(super) struct Row {
 
 impl Row {
     /// Returns `None` if the setup has not run.
-    pub(super) fn median(&self, setup: Setup, value: impl Fn(Outcome) -> f64) -> Option<f64> {
-        let outcomes: Vec<Outcome> = self.runs.iter().map(|run| run.outcome(setup)).collect::<Option<_>>()?;
+    pub(super) fn median(&self, setup: Setup, value: impl Fn(&Outcome) -> f64) -> Option<f64> {
+        let outcomes: Vec<&Outcome> = self.runs.iter().map(|run| run.outcome(setup)).collect::<Option<_>>()?;
         Some(median(outcomes.into_iter().map(value)))
     }
 
-    /// Compares processor times within each run, because the machine's speed changes between runs.
-    pub(super) fn time_ratios(&self, setup: Setup, other: Setup) -> Option<Vec<f64>> {
-        self.runs.iter().map(|run| Some(run.outcome(setup)?.cpu_seconds / run.outcome(other)?.cpu_seconds)).collect()
-    }
-
+    /// Compares CPU times within each round, because the machine's speed changes from second to second.
     pub(super) fn time_ratio(&self, setup: Setup, other: Setup) -> Option<f64> {
-        Some(median(self.time_ratios(setup, other)?.into_iter()))
+        let mut ratios = Vec::new();
+        for run in &self.runs {
+            let rounds = run.outcome(setup)?.turns.iter().zip(&run.outcome(other)?.turns);
+            ratios.extend(rounds.map(|(ours, theirs)| ours.cpu_seconds / theirs.cpu_seconds));
+        }
+        Some(median(ratios.into_iter()))
     }
 }
 
@@ -38,10 +40,11 @@ pub(super) fn mean_time_ratio(rows: &[Row], level: Option<Level>, setup: Setup, 
 
 #[cfg(test)]
 impl Row {
-    /// Returns a row with the processor times of two setups in each run.
+    /// Returns a row with the processor times of two setups in each run, which all its rounds repeat.
     pub(super) fn of_times(name: &str, level: Level, setups: [Setup; 2], runs: &[[f64; 2]]) -> Self {
         let run = |times: &[f64; 2]| {
-            let outcomes = times.map(|cpu_seconds| Outcome { cpu_seconds, ..Outcome::default() });
+            let turns = |cpu_seconds| vec![super::outcome::Turn { cpu_seconds, ..Default::default() }; 8];
+            let outcomes = times.map(|seconds| Outcome { turns: turns(seconds), ..Outcome::default() });
             Measured { node_mib: 16, outcomes: setups.into_iter().zip(outcomes).collect() }
         };
         Self { name: name.to_owned(), level, runs: runs.iter().map(run).collect() }
@@ -53,7 +56,7 @@ mod tests {
     use super::{Level, Row, Setup};
 
     #[test]
-    fn a_ratio_is_the_median_of_the_ratios_within_runs() {
+    fn a_ratio_is_the_median_of_the_ratios_within_rounds() {
         let runs = [[9.0, 1.0], [4.0, 2.0], [15.0, 5.0]];
         let row = Row::of_times("", Level::One, [Setup::Cold, Setup::Memcached], &runs);
 

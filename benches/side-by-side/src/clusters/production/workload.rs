@@ -128,6 +128,11 @@ impl Operation {
     }
 }
 
+/// Returns one of so many parts of nearly equal length.
+pub(super) fn part(steps: &[Step], index: usize, parts: usize) -> &[Step] {
+    &steps[steps.len() * index / parts..steps.len() * (index + 1) / parts]
+}
+
 fn put_value(out: &mut Vec<u8>, bytes: usize) {
     requests::put_value(out, Value { bytes, seconds: TTL_SECONDS });
 }
