@@ -219,7 +219,7 @@ bench: bench-production ## bench-production, then the processor time of single c
 	scripts/side-by-side.sh speed --write docs/performance.md
 	scripts/latency.py "$${MEMRING_BIN:-$${CARGO_TARGET_DIR:-target}/dist/memring}" .tools/bin/memcached
 
-bench-production: ## hits, processor time, traffic and p99 of clusters, beside memcached, its proxy and twemproxy (TRACES: recorded ones; OPTIONS: rows, runs, a baseline)
+bench-production: ## hit ratio, CPU time, traffic, throughput and latency of clusters with 48 clients, beside memcached, its proxy and twemproxy (TRACES: recorded ones; OPTIONS: rows, runs, a baseline)
 	scripts/side-by-side.sh production --write docs/performance.md $(OPTIONS)
 
 bench-regressions: ## the production workloads with the default settings, beside the last release; fails on a regression (OPTIONS="--setups cold")

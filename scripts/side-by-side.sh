@@ -45,6 +45,8 @@ if [ "${1:-}" = production ] || [ "${1:-}" = hits ]; then
 fi
 if [ "${1:-}" = production ]; then
   scripts/install-tools.sh memcached-proxy
+  # Each of 48 clients has a connection to each of twelve memcached servers.
+  ulimit -n "$(ulimit -Hn)"
   proxy=$PWD/.tools/memcached-proxy/memcached
   if [ -x "$proxy" ]; then set -- "$@" --memcached-proxy "$proxy"; fi
 elif [ "${1:-}" = speed ]; then

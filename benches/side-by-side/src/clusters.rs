@@ -149,7 +149,7 @@ struct ClusterSize {
 }
 
 impl ClusterSize {
-    /// One thread is enough for the one client.
+    /// All servers share one core while they are timed, so one thread is enough.
     fn node_settings(self) -> ServerSettings {
         ServerSettings { threads: 1, ..ServerSettings::of_cap(self.total_mib / self.nodes as u64) }
     }

@@ -54,7 +54,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clock::Stopwatch;
-use clusters::{Comparison, production};
+use clusters::Comparison;
+use clusters::production::{self, costs};
 use drills::{size, soak};
 use page::Destination;
 use proxy::Proxy;
@@ -94,13 +95,13 @@ const USAGE: &str =
   memory and speed also take
   --redis BINARY       a column of Redis, or Valkey, beside the servers
   speed also takes
-  --rounds NUMBER      measures every server so many times in each row
   --only NAME          only rows whose name holds this
   --syscalls           only counts system calls
   --counter SCRIPT     counts instructions by scripts/count-server.py
   production, hits, overload and speed also take
   --nutcracker BINARY  compares clusters with this twemproxy, too
   production and speed also take
+  --rounds NUMBER      measures every server so many times in each row [15 for production, 21 for speed]
   --baseline BINARY    another memring, or `none`. It takes part in the same rounds, and a regression fails the run
   --write FILE         also puts the tables of a whole run into this page, between its marks";
 
@@ -184,8 +185,10 @@ fn run(args: &Arguments) -> Result<()> {
     };
 
     match (args.what.as_str(), args.is_quick) {
-        ("production", _) => {
-            production::costs::run(&comparison, &args.production_files, args.runs.unwrap_or(1), &destination(args))
+        ("production", is_quick) => {
+            let rounds = args.rounds.unwrap_or(if is_quick { costs::QUICK_ROUNDS } else { costs::ROUNDS });
+            let repetitions = costs::Repetitions { runs: args.runs.unwrap_or(1), rounds };
+            costs::run(&comparison, &args.production_files, repetitions, &destination(args))
         }
         ("memory", false) => memory_report::run(&contestants, memory::Plan::FULL),
         ("memory", true) => memory_report::run(&contestants, memory::Plan::QUICK),

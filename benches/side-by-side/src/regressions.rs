@@ -29,6 +29,8 @@ pub(crate) struct Metric {
 pub(crate) enum Scale {
     /// By their ratio. Less is better.
     Cost,
+    /// By their ratio. More is better.
+    Rate,
     /// By their difference. More is better.
     Share,
 }
@@ -73,6 +75,7 @@ impl Metric {
             // Two zeros have no ratio.
             _ if ours == baseline => 0.0,
             Scale::Cost => (ours / baseline).ln(),
+            Scale::Rate => (baseline / ours).ln(),
             Scale::Share => baseline - ours,
         }
     }
@@ -107,6 +110,7 @@ impl fmt::Display for Change {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.metric.scale {
             Scale::Cost => write!(out, "{:.2}", self.loss.exp())?,
+            Scale::Rate => write!(out, "{:.2}", (-self.loss).exp())?,
             Scale::Share => write!(out, "{:+.1}", 0.0 - 100.0 * self.loss)?,
         }
 
@@ -184,6 +188,14 @@ mod tests {
         let cell = |ours| constant(hits, ours, 0.5, 8).expect("there are rounds").judge("a row");
 
         assert_eq!([0.48, 0.5, 0.52].map(cell), ["-2.0 ± 1.0 REGRESSION", "+0.0 ± 1.0", "+2.0 ± 1.0"]);
+    }
+
+    #[test]
+    fn a_lower_rate_is_worse() {
+        let throughput = Metric { name: "throughput", scale: Scale::Rate, margin: 0.05 };
+        let cell = |ours| constant(throughput, ours, 100.0, 8).expect("there are rounds").judge("a row");
+
+        assert_eq!([80.0, 125.0].map(cell), ["0.80 ± 0.05 REGRESSION", "1.25 ± 0.05"]);
     }
 
     #[test]

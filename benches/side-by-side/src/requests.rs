@@ -94,5 +94,5 @@ pub(crate) fn put_value(out: &mut Vec<u8>, value: Value) {
     put_decimal(out, value.bytes as u64);
     out.extend_from_slice(b"\r\n");
 
-    out.extend_from_slice(&b"0".repeat(value.bytes));
+    out.resize(out.len() + value.bytes, b'0');
 }

@@ -34,9 +34,9 @@ use workloads::{
     GET_1K, GET_CHUNK, GET_PIPELINE, Items, MIXED_1K, MULTIGET_1K, OVERFLOW, SET_1K, SET_EVICTING, SINGLE, Workload,
 };
 
-const SERVER_CORE: &str = "0";
+pub(crate) const SERVER_CORE: &str = "0";
 
-const GENERATOR_CORE: &str = "1";
+pub(crate) const GENERATOR_CORE: &str = "1";
 
 /// Where both run when two workers are measured.
 const BOTH_CORES: &str = "0,1";

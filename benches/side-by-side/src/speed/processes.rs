@@ -54,10 +54,29 @@ fn ticks_in(stat: &str) -> Option<u64> {
 
 /// Keeps this thread, and what it starts, on these cores from now on.
 pub(crate) fn stay_on(cores: &str) -> Result<()> {
-    let pid = std::process::id().to_string();
-    let failed = |error| Error::other(format!("taskset: {error}"));
-    let status = Command::new("taskset").args(["-cp", cores, &pid]).stdout(Stdio::null()).status().map_err(failed)?;
-    if status.success() { Ok(()) } else { Err(Error::other(format!("taskset: cannot stay on core {cores}"))) }
+    taskset("-cp", cores, std::process::id())
+}
+
+/// Moves all threads of these processes to these cores.
+pub(crate) fn confine_running(pids: &[u32], cores: &str) -> Result<()> {
+    pids.iter().try_for_each(|pid| taskset("-acp", cores, *pid))
+}
+
+/// Returns the cores on which this process may run, as [`stay_on`] takes them.
+pub(crate) fn allowed_cores() -> Result<String> {
+    let status = std::fs::read_to_string("/proc/self/status")?;
+    let cores = status.lines().find_map(|line| line.strip_prefix("Cpus_allowed_list:"));
+    Ok(cores.ok_or_else(|| Error::other("/proc/self/status lists no cores"))?.trim().to_owned())
+}
+
+fn taskset(options: &str, cores: &str, pid: u32) -> Result<()> {
+    let status = Command::new("taskset").args([options, cores, &pid.to_string()]).stdout(Stdio::null()).status();
+    let status = status.map_err(|error| Error::other(format!("taskset: {error}")))?;
+    if status.success() {
+        Ok(())
+    } else {
+        Err(Error::other(format!("taskset: cannot keep process {pid} on core {cores}")))
+    }
 }
 
 #[cfg(test)]

@@ -14,19 +14,35 @@ struct Check {
     values: fn(&Outcome) -> Vec<f64>,
 }
 
-const CHECKS: [Check; 4] = [
+const CHECKS: [Check; 8] = [
     Check { metric: CPU_TIME, values: |outcome| outcome.each_turn(|turn| turn.cpu_seconds) },
     Check {
         metric: Metric { name: "hit ratio", scale: Scale::Share, margin: 0.01 },
         values: |outcome| outcome.each_turn(Turn::hit_ratio),
     },
     Check {
-        metric: Metric { name: "hit ratio after a crash", scale: Scale::Share, margin: 0.03 },
+        metric: Metric { name: "hits after a crash", scale: Scale::Share, margin: 0.03 },
         values: |outcome| outcome.after_kill_parts.iter().map(|part| part.hit_rate()).collect(),
     },
     Check {
         metric: Metric { name: "peer bytes", scale: Scale::Cost, margin: 0.1 },
-        values: |outcome| outcome.each_turn(|turn| turn.internal_bytes as f64),
+        values: |outcome| outcome.each_turn(|turn| turn.peers.bytes as f64),
+    },
+    Check {
+        metric: Metric { name: "peer messages", scale: Scale::Cost, margin: 0.1 },
+        values: |outcome| outcome.each_turn(|turn| turn.peers.messages as f64),
+    },
+    Check {
+        metric: Metric { name: "throughput", scale: Scale::Rate, margin: 0.05 },
+        values: |outcome| outcome.each_turn(Turn::throughput),
+    },
+    Check {
+        metric: Metric { name: "p50", scale: Scale::Cost, margin: 0.1 },
+        values: |outcome| outcome.each_turn(|turn| turn.latency(50)),
+    },
+    Check {
+        metric: Metric { name: "p99", scale: Scale::Cost, margin: 0.25 },
+        values: |outcome| outcome.each_turn(|turn| turn.latency(99)),
     },
 ];
 

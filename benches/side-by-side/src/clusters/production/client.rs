@@ -24,8 +24,8 @@ pub(super) struct WorkloadClient<'a> {
     turn: usize,
     /// Why the first connection that has failed did so.
     error: Option<Error>,
-    /// How long each step has waited for all its reads.
-    pub(super) latencies: Vec<Duration>,
+    /// How long the last step has waited for its reads, or for its writes if it had no reads.
+    pub(super) latency: Duration,
     /// Reads that got an error, or had no connection. They also count as misses.
     pub(super) failed_reads: u64,
     pub(super) refused_writes: u64,
@@ -43,15 +43,25 @@ struct Batch<'a> {
 
 impl<'a> WorkloadClient<'a> {
     pub(super) fn new(cluster: &Cluster, workload: &'a Workload) -> Result<Self> {
-        let open = |server: &Node| connect(server.socket_address()).map(Some);
+        Self::connected(cluster, workload, |_| true)
+    }
+
+    /// Returns a client that sends all requests to one server. The cluster must not need clients to hash their keys.
+    pub(super) fn of_one_server(cluster: &Cluster, workload: &'a Workload, server: usize) -> Result<Self> {
+        Self::connected(cluster, workload, |index| index == server)
+    }
+
+    fn connected(cluster: &Cluster, workload: &'a Workload, is_used: impl Fn(usize) -> bool) -> Result<Self> {
+        let open =
+            |(index, server): (usize, &Node)| is_used(index).then(|| connect(server.socket_address())).transpose();
         Ok(Self {
             workload,
             routing: cluster.routing(),
             proxy: cluster.proxy.as_ref().map(Node::socket_address),
-            connections: cluster.endpoints().iter().map(open).collect::<Result<_>>()?,
+            connections: cluster.endpoints().iter().enumerate().map(open).collect::<Result<_>>()?,
             turn: 0,
             error: None,
-            latencies: Vec::new(),
+            latency: Duration::ZERO,
             failed_reads: 0,
             refused_writes: 0,
         })
@@ -79,11 +89,15 @@ impl<'a> WorkloadClient<'a> {
     pub(super) fn step(&mut self, step: &[Request]) -> Counts {
         let failed_before = self.failed_reads;
         let mut batches = self.route(step);
+
+        let watch = Stopwatch::start();
         let counts = self.read(&mut batches);
+        let read_time = watch.elapsed();
 
         for (node, batch) in batches.into_iter().enumerate() {
             self.write(node, batch);
         }
+        self.latency = if counts.reads > 0 { read_time } else { watch.elapsed() };
 
         // twemproxy closes the connection of a client whose request it could not forward.
         let has_failed = self.failed_reads > failed_before || self.error.is_some();
@@ -117,7 +131,6 @@ impl<'a> WorkloadClient<'a> {
 
     /// Asks all servers before it waits for any of them, as clients that hash keys do.
     fn read(&mut self, batches: &mut [Batch]) -> Counts {
-        let watch = Stopwatch::start();
         let asked: Vec<_> = batches.iter_mut().enumerate().filter(|(_, batch)| !batch.keys.is_empty()).collect();
         for (node, batch) in &asked {
             self.with_connection(*node, |connection| connection.send_get(&batch.keys));
@@ -134,10 +147,6 @@ impl<'a> WorkloadClient<'a> {
             };
             counts.hits += reads - missed.len() as u64;
             batch.missed = missed.into_iter().map(|at| batch.reads[at]).collect();
-        }
-
-        if counts.reads > 0 {
-            self.latencies.push(watch.elapsed());
         }
         counts
     }

@@ -1,63 +1,48 @@
-//! The first tables of `make bench`: hits, processor time, traffic and latency of each setup, all from the same runs.
+//! `production`: measures each workload on all setups in the same rounds, and reports the results.
 
 use std::io::{Error, Result};
 
 use super::measure::{Measured, measure};
 use super::row::Row;
 use super::source::Source;
+use super::tables::QUANTITIES;
 use super::workload::Workload;
-use super::{baseline, goals};
+use super::{baseline, goals, rounds};
 use crate::clock::Stopwatch;
-use crate::clusters::{Comparison, Setup};
+use crate::clusters::{Comparison, Plan, Setup};
 use crate::page::{self, Destination};
-use crate::report::{Table, percent};
 
-/// What one table shows.
-struct Quantity {
-    title: &'static str,
-    cell: fn(&Row, Setup) -> Option<String>,
+pub(crate) const ROUNDS: usize = 15;
+
+/// The fewest rounds that can show a regression.
+pub(crate) const QUICK_ROUNDS: usize = 8;
+
+/// The calm phase of a [`Plan`] lasts for so many rounds, and is extended for more.
+const ROUNDS_PER_PLAN: usize = 5;
+
+/// How often a workload is measured.
+#[derive(Clone, Copy)]
+pub(crate) struct Repetitions {
+    /// Each run has new clusters.
+    pub(crate) runs: usize,
+    /// In each run.
+    pub(crate) rounds: usize,
 }
 
-const QUANTITIES: [Quantity; 4] = [
-    Quantity {
-        title: "Hits in %: calm / after a crash",
-        cell: |row, setup| {
-            let calm = row.median(setup, |outcome| outcome.calm)?;
-            let after_kill = row.median(setup, |outcome| outcome.after_kill)?;
-            Some(format!("{} / {}", percent(calm), percent(after_kill)))
-        },
-    },
-    Quantity {
-        title: "Processor time of all servers, with memcached = 1",
-        cell: |row, setup| Some(format!("{:.1}", row.time_ratio(setup, Setup::Memcached)?)),
-    },
-    Quantity {
-        title: "Bytes between nodes, for each byte to or from the client",
-        cell: |row, setup| {
-            let ratio = row.median(setup, |outcome| {
-                outcome.total(|turn| turn.internal_bytes as f64) / outcome.total(|turn| turn.client_bytes as f64)
-            })?;
-            Some(format!("{ratio:.2}"))
-        },
-    },
-    Quantity {
-        title: "99th percentile of the time for a get, in ms",
-        cell: |row, setup| {
-            let seconds = row.median(setup, |outcome| outcome.get_p99.as_secs_f64())?;
-            (seconds > 0.0).then(|| format!("{:.2}", 1e3 * seconds))
-        },
-    },
-];
-
 /// Measures the built-in workloads and those of the files. A row that fails does not stop the others.
-pub(crate) fn run(comparison: &Comparison, files: &[String], runs: usize, destination: &Destination) -> Result<()> {
+pub(crate) fn run(
+    comparison: &Comparison,
+    files: &[String],
+    repetitions: Repetitions,
+    destination: &Destination,
+) -> Result<()> {
     let sources = chosen_sources(comparison, files)?;
     let mut rows: Vec<Row> = Vec::new();
     for source in &sources {
         // Once the benchmark is known to fail, repeating more rows would only double its duration.
         let confirms_regressions = !rows.iter().any(baseline::has_regression);
 
-        match measure_row(comparison, source, runs, confirms_regressions) {
+        match measure_row(comparison, source, repetitions, confirms_regressions) {
             Ok(row) => rows.push(row),
             Err(error) => eprintln!("side-by-side: {}: {error}", source.name()),
         }
@@ -69,14 +54,16 @@ pub(crate) fn run(comparison: &Comparison, files: &[String], runs: usize, destin
     println!("{for_page}");
 
     for quantity in &QUANTITIES {
-        let table = table(quantity, &rows);
+        let table = quantity.table(&rows);
         println!("{}\n\n{table}", quantity.title);
         for_page += &format!("\n**{}**\n\n{table:#}", quantity.title);
     }
 
     let has_all_rows = comparison.selection.traces().is_empty() && rows.len() == sources.len();
     goals::report(&rows, has_all_rows).iter().for_each(|line| println!("{line}"));
-    print!("{}", baseline::report(&rows));
+    if let Some(contestant) = comparison.baseline {
+        print!("\nThe baseline is {}, {}.\n{}", contestant.name, contestant.binary(), baseline::report(&rows));
+    }
 
     if rows.len() < sources.len() {
         return Err(Error::other(format!("failed rows: {}", sources.len() - rows.len())));
@@ -101,27 +88,41 @@ fn chosen_sources(comparison: &Comparison, files: &[String]) -> Result<Vec<Sourc
     Ok(sources)
 }
 
-fn measure_row(comparison: &Comparison, source: &Source, runs: usize, confirms_regressions: bool) -> Result<Row> {
-    let workload = source.workload(comparison.plan);
-    let runs = (0..runs).map(|_| measure_once(comparison, &workload)).collect::<Result<_>>()?;
-    let mut row = Row { name: workload.name.clone(), level: workload.replication.level, runs };
+fn measure_row(
+    comparison: &Comparison,
+    source: &Source,
+    repetitions: Repetitions,
+    confirms_regressions: bool,
+) -> Result<Row> {
+    let Repetitions { runs, rounds } = repetitions;
+    let workload = source.workload(Plan { calm: comparison.plan.calm * rounds / ROUNDS_PER_PLAN, ..comparison.plan });
+    let Workload { clients, rate, replication, .. } = *workload;
+
+    let runs = (0..runs).map(|_| measure_once(comparison, &workload, rounds)).collect::<Result<_>>()?;
+    let mut row = Row { name: workload.name.clone(), level: replication.level, clients, rate, runs };
 
     // Among hundreds of checks, one can fail by chance.
     if confirms_regressions && baseline::has_regression(&row) {
         eprintln!("side-by-side: {}: worse than the baseline, so it runs again with new clusters", row.name);
-        row.runs.push(measure_once(comparison, &workload)?);
+        row.runs.push(measure_once(comparison, &workload, rounds)?);
     }
     Ok(row)
 }
 
-fn measure_once(comparison: &Comparison, workload: &Workload) -> Result<Measured> {
+fn measure_once(comparison: &Comparison, workload: &Workload, rounds: usize) -> Result<Measured> {
     let watch = Stopwatch::start();
     let mut others = comparison.setups();
     others.retain(|setup| *setup != Setup::Memcached);
 
     // twemproxy does not know the meta commands.
     others.retain(|setup| *setup != Setup::Twemproxy || !workload.has_meta_commands());
-    let run = measure(comparison, workload, &others)?;
+
+    // Nodes keep all copies of cold items until they are full, so both configurations would do the same.
+    if workload.fits_in_memory && others.contains(&Setup::AllCopies) {
+        others.retain(|setup| !matches!(setup, Setup::Cold | Setup::BaselineCold));
+    }
+
+    let run = measure(comparison, workload, &others, |runs| rounds::run(runs, workload, rounds))?;
 
     let Workload { name, recipe, .. } = workload;
     eprintln!("side-by-side: {name}: {recipe}, -m {}, {:.0} s", run.node_mib, watch.seconds());
@@ -129,30 +130,4 @@ fn measure_once(comparison: &Comparison, workload: &Workload) -> Result<Measured
         eprintln!("side-by-side: {name}: {} has refused {} writes", setup.title(), outcome.refused_writes);
     }
     Ok(run)
-}
-
-fn table(quantity: &Quantity, rows: &[Row]) -> Table {
-    let header = ["workload"].into_iter().chain(Setup::COLUMNS.map(Setup::title));
-    let mut table = Table::new(header.map(str::to_owned).collect());
-
-    for row in rows {
-        let mut cells = vec![row.name.clone()];
-        cells.extend(Setup::COLUMNS.map(|setup| (quantity.cell)(row, setup).unwrap_or_else(|| "-".to_owned())));
-        table.row(cells);
-    }
-    table
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::workload::Level;
-    use super::{QUANTITIES, Row, Setup, table};
-
-    #[test]
-    fn time_is_relative_to_memcached_and_an_absent_setup_has_a_dash() {
-        let row = Row::of_times("loki", Level::One, [Setup::Memcached, Setup::Cold], &[[2.0, 5.0]]);
-
-        let shown = format!("{:#}", table(&QUANTITIES[1], &[row]));
-        assert!(shown.ends_with("| loki | 1.0 | - | - | - | 2.5 |\n"), "{shown}");
-    }
 }

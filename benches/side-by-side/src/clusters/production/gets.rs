@@ -3,8 +3,13 @@
 use std::collections::BTreeMap;
 use std::io::{Error, Result};
 
-use super::workload::{Item, NODE_MIB_MIN, NODES, Operation, Replication, Request, Step, VALUE_BYTES_MAX, Workload};
+use super::workload::{
+    CLIENTS, Item, NODE_MIB_MIN, NODES, Operation, Replication, Request, Step, VALUE_BYTES_MAX, Workload,
+};
 use crate::clusters::Plan;
+
+/// The rate at which latency is measured.
+const STEPS_PER_SECOND: u32 = 500;
 
 /// The first half of the reads warms up, and the last ones follow the kill.
 pub(super) fn parse(name: String, text: &str, plan: Plan) -> Result<Workload> {
@@ -34,7 +39,9 @@ pub(super) fn parse(name: String, text: &str, plan: Plan) -> Result<Workload> {
         replication: Replication::DEFAULT,
         items,
         refill: Operation::Set,
-        single_commands: None,
+        fits_in_memory: false,
+        clients: CLIENTS,
+        rate: STEPS_PER_SECOND,
         warm_up: steps,
         calm,
         after_kill,

@@ -4,7 +4,7 @@ use std::io::{Error, Result};
 
 use parking_lot::Mutex;
 
-use super::measure::measure;
+use super::measure::{Run, measure};
 use super::outcome::Outcome;
 use super::source::Source;
 use crate::bars::{Bar, judge};
@@ -82,7 +82,8 @@ fn measure_all(comparison: &Comparison, sources: &[Source]) -> Vec<Row> {
 fn measure_row(comparison: &Comparison, source: &Source) -> Result<Row> {
     let watch = Stopwatch::start();
     let workload = source.workload(comparison.plan);
-    let measured = measure(comparison, &workload, &[Setup::Cold])?;
+    let measured =
+        measure(comparison, &workload, &[Setup::Cold], |runs| runs.iter_mut().try_for_each(Run::replay_calm_phase))?;
     let outcome = |setup| measured.outcome(setup).expect("both setups are measured").clone();
 
     Ok(Row {

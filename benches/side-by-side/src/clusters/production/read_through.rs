@@ -1,6 +1,6 @@
 //! Generates the workloads of applications that get many values of one size at a time, and set those that they miss.
 
-use super::workload::{Item, Level, Operation, Replication, Request, Step, Workload};
+use super::workload::{CLIENTS, Item, Level, Operation, Replication, Request, Step, Workload};
 use crate::clusters::Plan;
 use crate::random::seeded;
 use crate::zipf::Zipf;
@@ -22,6 +22,8 @@ const LOKI: ReadThrough = ReadThrough {
     value_bytes: 256_000,
     get_keys: 4,
     calm_gets: 1_000,
+    clients: CLIENTS,
+    rate: 100,
     replication: Replication { copies: 2, level: Level::One, has_zones: false },
 };
 
@@ -32,6 +34,8 @@ const MIMIR: ReadThrough = ReadThrough {
     value_bytes: 16_000,
     get_keys: 100,
     calm_gets: 500,
+    clients: CLIENTS,
+    rate: 50,
     replication: Replication { level: Level::One, ..Replication::DEFAULT },
 };
 
@@ -42,15 +46,19 @@ pub(super) const WEB: ReadThrough = ReadThrough {
     value_bytes: 1_000,
     get_keys: 20,
     calm_gets: 5_000,
+    clients: CLIENTS,
+    rate: 500,
     replication: Replication::DEFAULT,
 };
 
-/// With the small values of `WEB`, filling twelve nodes would take minutes.
+/// Nothing is batched for a lone client, so wake-ups dominate its costs.
+const WEB_ONE_CLIENT: ReadThrough = ReadThrough { name: "web-one-client", clients: 1, calm_gets: 1_500, ..WEB };
+
 const ZONES_QUORUM: ReadThrough = ReadThrough {
     name: "zones-quorum",
     nodes: 12,
-    value_bytes: 16_000,
-    calm_gets: 350,
+    calm_gets: 2_000,
+    rate: 200,
     replication: Replication { has_zones: true, ..WEB.replication },
     ..WEB
 };
@@ -59,20 +67,30 @@ const ZONES_ONE: ReadThrough = ReadThrough {
     name: "zones-one",
     nodes: 12,
     node_mib: 16,
-    calm_gets: 84,
+    calm_gets: 500,
+    rate: 30,
     replication: Replication { has_zones: true, ..MIMIR.replication },
     ..MIMIR
 };
 
-pub(super) const ALL: [ReadThrough; 6] =
-    [WEB, MIMIR, LOKI, ReadThrough { name: "loki-six", nodes: 6, node_mib: 64, ..LOKI }, ZONES_QUORUM, ZONES_ONE];
+pub(super) const ALL: [ReadThrough; 7] = [
+    WEB,
+    WEB_ONE_CLIENT,
+    MIMIR,
+    LOKI,
+    ReadThrough { name: "loki-six", nodes: 6, node_mib: 64, ..LOKI },
+    ZONES_QUORUM,
+    ZONES_ONE,
+];
 
 #[derive(Clone, Copy)]
 pub(super) struct ReadThrough {
     pub(super) name: &'static str,
     pub(super) get_keys: usize,
-    /// In a full run.
+    /// With [`Plan::FULL`].
     calm_gets: usize,
+    clients: usize,
+    rate: u32,
     nodes: usize,
     node_mib: u64,
     value_bytes: usize,
@@ -81,7 +99,7 @@ pub(super) struct ReadThrough {
 
 impl ReadThrough {
     pub(super) fn workload(self, plan: Plan) -> Workload {
-        let Self { name, nodes, node_mib, value_bytes, get_keys, calm_gets, replication } = self;
+        let Self { name, nodes, node_mib, value_bytes, get_keys, calm_gets, clients, rate, replication } = self;
         let capacity = self.capacity();
         let item = |rank| Item { key: format!("tenant/{rank:024}"), value_bytes };
 
@@ -103,7 +121,9 @@ impl ReadThrough {
             replication,
             items: (0..OVERSUBSCRIPTION * capacity).map(item).collect(),
             refill: Operation::Set,
-            single_commands: None,
+            fits_in_memory: false,
+            clients,
+            rate,
             warm_up,
             calm: draw(calm_gets * get_keys * plan.calm / Plan::FULL.calm),
             // More requests would refill a cache of few items, and hide the loss.

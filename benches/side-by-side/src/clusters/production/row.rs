@@ -9,6 +9,9 @@ use crate::speed::rounds::median;
 pub(super) struct Row {
     pub(super) name: String,
     pub(super) level: Level,
+    pub(super) clients: usize,
+    /// The requests a second at which latency was measured.
+    pub(super) rate: u32,
     /// There is at least one.
     pub(super) runs: Vec<Measured>,
 }
@@ -43,11 +46,13 @@ impl Row {
     /// Returns a row with the processor times of two setups in each run, which all its rounds repeat.
     pub(super) fn of_times(name: &str, level: Level, setups: [Setup; 2], runs: &[[f64; 2]]) -> Self {
         let run = |times: &[f64; 2]| {
-            let turns = |cpu_seconds| vec![super::outcome::Turn { cpu_seconds, ..Default::default() }; 8];
+            let turns = |cpu_seconds| {
+                vec![super::outcome::Turn { requests: 1000, seconds: 1.0, cpu_seconds, ..Default::default() }; 8]
+            };
             let outcomes = times.map(|seconds| Outcome { turns: turns(seconds), ..Outcome::default() });
             Measured { node_mib: 16, outcomes: setups.into_iter().zip(outcomes).collect() }
         };
-        Self { name: name.to_owned(), level, runs: runs.iter().map(run).collect() }
+        Self { name: name.to_owned(), level, clients: 1, rate: 1, runs: runs.iter().map(run).collect() }
     }
 }
 

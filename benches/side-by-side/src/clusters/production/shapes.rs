@@ -6,7 +6,9 @@
 use std::io::{Error, Result};
 use std::ops::RangeInclusive;
 
-use super::workload::{Item, NODE_MIB_MIN, NODES, Operation, Replication, Request, Step, VALUE_BYTES_MAX, Workload};
+use super::workload::{
+    CLIENTS, Item, NODE_MIB_MIN, NODES, Operation, Replication, Request, Step, VALUE_BYTES_MAX, Workload,
+};
 use crate::clusters::Plan;
 use crate::random::seeded;
 use crate::zipf::Zipf;
@@ -36,13 +38,16 @@ const OVERHEAD_BYTES: usize = 80;
 /// So few that a key rarely misses twice in one step.
 const STEP_REQUESTS: usize = 60;
 
+/// The rate at which latency is measured.
+const STEPS_PER_SECOND: u32 = 200;
+
 /// The fill has no reads, so its steps can be long.
 const FILL_STEP_REQUESTS: usize = 2_000;
 
 /// The hit rate of so many reads has a standard deviation of at most 0.7 points.
 const CALM_READS_MIN: f64 = 5_000.0;
 
-/// Large values take long, so the calm phase ends at this volume if it has enough reads.
+/// Large values take long, so the calm phase ends at this volume if it has enough reads. A longer plan has more.
 const CALM_BYTES_MAX: usize = 256 << 20;
 
 /// The statistics of one cluster.
@@ -94,7 +99,7 @@ impl Shape {
         warm_up.extend(draw(capacity));
 
         let read_share = self.read_share();
-        let affordable = plan.calm.min(CALM_BYTES_MAX / value_bytes);
+        let affordable = plan.calm.min(CALM_BYTES_MAX / value_bytes * plan.calm.div_ceil(Plan::FULL.calm));
         let calm = draw(affordable.max((CALM_READS_MIN / read_share) as usize));
 
         // More requests would refill a cache of few items, and hide the loss.
@@ -110,7 +115,9 @@ impl Shape {
             replication: Replication::DEFAULT,
             items,
             refill,
-            single_commands: None,
+            fits_in_memory: false,
+            clients: CLIENTS,
+            rate: STEPS_PER_SECOND,
             warm_up,
             calm,
             after_kill,

@@ -1,90 +1,112 @@
-//! Workloads in which many connections send one command at a time. All items fit into memory.
+//! Generates workloads in which each request is one get or one set. All items fit into memory.
 
-use std::io::Result;
-use std::net::SocketAddr;
-
-use memring_launcher::Node;
-
-use super::workload::{Item, Level, NODES, Operation, Replication, Request, Workload};
+use super::workload::{CLIENTS, Item, Level, NODES, Operation, Replication, Request, Step, Workload};
 use crate::clusters::Plan;
-use crate::clusters::clients::Routing;
-use crate::clusters::cluster::Cluster;
-use crate::items::put_key;
-use crate::speed::generator::{Generator, Keys};
-use crate::speed::replies::Order;
-use crate::speed::targets::send_all;
-use crate::speed::workloads::{self as speed, GET_1K, Items};
+use crate::random::seeded;
+use crate::zipf::Zipf;
 
-const CONNECTIONS: usize = 48;
+const KEYS: usize = 60_000;
 
-const ITEMS: Items = Items { first: 0, count: 32_000, value_bytes: 224 };
+const VALUE_BYTES: usize = 224;
 
-/// One node could hold all items several times.
+const EXPONENT: f64 = 0.9;
+
+/// One node could hold all items twice.
 const NODE_MIB: u64 = 64;
 
-const WARM_UP_COMMANDS: u64 = 5_000;
+/// The steps that are not timed have many keys.
+const UNTIMED_STEP_KEYS: usize = 100;
 
-/// The gets after the kill are not timed, so they can have many keys.
-const AFTER_KILL_GET_KEYS: usize = 100;
+/// The first read of an item through a node costs more than later ones.
+const WARM_UP_READS: usize = NODES;
 
-pub(super) const ALL: [SingleCommands; 4] = [
-    SingleCommands { name: "gets-quorum", has_sets: false, level: Level::Quorum },
-    SingleCommands { name: "gets-one", has_sets: false, level: Level::One },
-    SingleCommands { name: "mixed-quorum", has_sets: true, level: Level::Quorum },
-    SingleCommands { name: "mixed-one", has_sets: true, level: Level::One },
+const GETS: SingleCommands = SingleCommands {
+    name: "gets-quorum",
+    nodes: NODES,
+    sets_percent: 0,
+    replication: Replication::DEFAULT,
+    calm_commands: 30_000,
+    rate: 5_000,
+};
+
+const AT_ONE: Replication = Replication { level: Level::One, ..Replication::DEFAULT };
+
+const IN_ZONES: Replication = Replication { has_zones: true, ..Replication::DEFAULT };
+
+pub(super) const ALL: [SingleCommands; 6] = [
+    GETS,
+    SingleCommands { name: "gets-one", replication: AT_ONE, ..GETS },
+    SingleCommands { name: "mixed-quorum", sets_percent: 10, ..GETS },
+    SingleCommands { name: "mixed-one", sets_percent: 10, replication: AT_ONE, ..GETS },
+    SingleCommands { name: "sets-quorum", sets_percent: 100, ..GETS },
+    SingleCommands { name: "zones-gets", nodes: 12, replication: IN_ZONES, calm_commands: 15_000, rate: 2_000, ..GETS },
 ];
 
 #[derive(Clone, Copy)]
 pub(super) struct SingleCommands {
     pub(super) name: &'static str,
-    /// Whether every tenth command is a set.
-    has_sets: bool,
-    level: Level,
+    nodes: usize,
+    sets_percent: u64,
+    replication: Replication,
+    /// With [`Plan::FULL`].
+    calm_commands: usize,
+    rate: u32,
 }
 
 impl SingleCommands {
     pub(super) fn workload(self, plan: Plan) -> Workload {
-        let reads: Vec<_> = (0..plan.after_kill).map(|item| Request { operation: Operation::Get, item }).collect();
+        let Self { name, nodes, sets_percent, replication, calm_commands, rate } = self;
+        let item = |rank| Item { key: format!("tenant/{rank:024}"), value_bytes: VALUE_BYTES };
+
+        let mut warm_up = in_order(Operation::Set, KEYS);
+        let reads = in_order(Operation::Get, KEYS).into_iter();
+        warm_up.extend(reads.flat_map(|step| std::iter::repeat_n(step, WARM_UP_READS)));
 
         Workload {
-            name: self.name.to_owned(),
-            recipe: format!("{CONNECTIONS} connections, {} B", ITEMS.value_bytes),
-            nodes: NODES,
+            name: name.to_owned(),
+            recipe: format!("single commands for {VALUE_BYTES} B, {sets_percent} % sets, zipf {EXPONENT}"),
+            nodes,
             node_mib: NODE_MIB,
-            replication: Replication { level: self.level, ..Replication::DEFAULT },
-            items: (0..ITEMS.count).map(item).collect(),
+            replication,
+            items: (0..KEYS).map(item).collect(),
             refill: Operation::Set,
-            single_commands: Some(self),
-            warm_up: Vec::new(),
-            calm: Vec::new(),
-            after_kill: reads.chunks(AFTER_KILL_GET_KEYS).map(Vec::from).collect(),
+            fits_in_memory: true,
+            clients: CLIENTS,
+            rate,
+            warm_up,
+            calm: self.commands().take(calm_commands * plan.calm / Plan::FULL.calm).collect(),
+            after_kill: in_order(Operation::Get, plan.after_kill),
         }
     }
 
-    /// Stores all items, and returns the connections. They treat a miss as an error.
-    pub(super) fn warm_up(self, cluster: &Cluster) -> Result<Generator> {
-        let addresses: Vec<SocketAddr> = cluster.endpoints().iter().map(Node::socket_address).collect();
-        let filling = speed::Workload::filling(ITEMS);
+    fn commands(self) -> impl Iterator<Item = Step> {
+        let ranks = Zipf::new(KEYS as u32, EXPONENT);
+        let mut rng = seeded(0);
 
-        if cluster.routing() == Routing::ByKey {
-            // The generator does not hash keys, so each independent server needs all of them.
-            addresses.iter().try_for_each(|address| send_all(&filling, *address, Order::AsRequested))?;
-        } else {
-            // A fill through one node could make it the leader of all partitions.
-            let filling = speed::Workload { connections: addresses.len(), ..filling };
-            let mut generator = Generator::connect(&filling, &addresses, Order::AsRequested, Keys::in_order(ITEMS))?;
-            generator.run_batches(u64::from(ITEMS.count).div_ceil(filling.batch.operations()))?;
-        }
-
-        let load = speed::Workload { items: ITEMS, connections: CONNECTIONS, is_mixed: self.has_sets, ..GET_1K };
-        let mut generator = Generator::connect(&load, &addresses, Order::AsRequested, Keys::random(ITEMS, 0))?;
-        generator.run_batches(WARM_UP_COMMANDS)?;
-        Ok(generator)
+        std::iter::repeat_with(move || {
+            let operation = if rng.below(100) < self.sets_percent { Operation::Set } else { Operation::Get };
+            vec![Request { operation, item: ranks.rank(rng.unit()) as usize }]
+        })
     }
 }
 
-fn item(number: u32) -> Item {
-    let mut key = Vec::new();
-    put_key(&mut key, number.into());
-    Item { key: String::from_utf8(key).expect("keys are ASCII"), value_bytes: ITEMS.value_bytes }
+fn in_order(operation: Operation, keys: usize) -> Vec<Step> {
+    let requests: Vec<Request> = (0..keys).map(|item| Request { operation, item }).collect();
+    requests.chunks(UNTIMED_STEP_KEYS).map(Vec::from).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{GETS, Operation, SingleCommands};
+
+    #[test]
+    fn sets_have_their_share_of_the_commands() {
+        let sets = |sets_percent| {
+            let commands = SingleCommands { sets_percent, ..GETS }.commands().take(1000);
+            commands.filter(|step| step[0].operation == Operation::Set).count()
+        };
+
+        assert_eq!([sets(0), sets(100)], [0, 1000]);
+        assert!((70..130).contains(&sets(10)));
+    }
 }

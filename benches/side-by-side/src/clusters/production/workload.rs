@@ -1,12 +1,14 @@
 //! The items and requests of one row, and their encoding in memcached's text protocol.
 
-use super::single_commands::SingleCommands;
 use crate::clusters::COPIES;
 use crate::items::put_decimal;
 use crate::requests::{self, Value};
 
 /// The size of the clusters for shapes and traces.
 pub(super) const NODES: usize = 3;
+
+/// Enough clients to keep a cluster busy. They divide evenly among three, six or twelve nodes.
+pub(super) const CLIENTS: usize = 48;
 
 /// A smaller node spends too much of its memory on tables of a fixed size.
 pub(super) const NODE_MIB_MIN: u64 = 16;
@@ -29,8 +31,12 @@ pub(super) struct Workload {
     pub(super) items: Vec<Item>,
     /// The command that follows a miss.
     pub(super) refill: Operation,
-    /// Replaces the steps of the warm-up and of the calm phase. Only such a workload fits into memory.
-    pub(super) single_commands: Option<SingleCommands>,
+    /// Otherwise the warm-up fills each node until it evicts.
+    pub(super) fits_in_memory: bool,
+    /// The concurrent clients that send the calm phase when it is timed.
+    pub(super) clients: usize,
+    /// The steps a second at which latency is measured. They take about a quarter of a core in the slowest setup.
+    pub(super) rate: u32,
     pub(super) warm_up: Vec<Step>,
     pub(super) calm: Vec<Step>,
     pub(super) after_kill: Vec<Step>,
