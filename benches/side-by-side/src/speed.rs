@@ -10,16 +10,16 @@
 //! ```
 
 mod compared;
-pub(crate) mod generator;
+mod generator;
 mod idle;
 mod instructions;
 pub(crate) mod processes;
-pub(crate) mod replies;
+mod replies;
 mod requests;
 pub(crate) mod rounds;
 mod syscalls;
-pub(crate) mod targets;
-pub(crate) mod workloads;
+mod targets;
+mod workloads;
 
 use std::collections::BTreeSet;
 use std::io::{Error, Result};
@@ -30,9 +30,7 @@ use crate::servers::{Contestant, ServerSettings};
 use compared::{MeasuredRow, Row, measured};
 pub(crate) use rounds::Plan;
 use targets::Target;
-use workloads::{
-    GET_1K, GET_CHUNK, GET_PIPELINE, Items, MIXED_1K, MULTIGET_1K, OVERFLOW, SET_1K, SET_EVICTING, SINGLE, Workload,
-};
+use workloads::{GET_1K, GET_CHUNK, GET_PIPELINE, Items, MULTIGET_1K, SET_1K, SINGLE, Workload};
 
 pub(crate) const SERVER_CORE: &str = "0";
 
@@ -43,9 +41,6 @@ const BOTH_CORES: &str = "0,1";
 
 /// Enough memory for all items of all sizes, three times.
 const CAP_MIB: u64 = 1024;
-
-/// The memory of the servers whose cache is full: a quarter of [`OVERFLOW`].
-const FULL_CAP_MIB: u64 = 256;
 
 /// One thread a server, all servers on one core.
 const SETTINGS: ServerSettings =
@@ -79,7 +74,6 @@ pub(crate) fn run(contestants: &[Contestant], request: &Request) -> Result<()> {
     if !request.syscalls_alone {
         parts.extend(one_server(contestants, request)?);
         parts.extend(cluster(contestants, request)?);
-        parts.extend(full_cache(contestants, request)?);
         parts.extend(workers(contestants, request)?);
     }
     parts.extend(syscalls(contestants, request)?);
@@ -160,21 +154,17 @@ fn one_server(contestants: &[Contestant], request: &Request) -> Result<Option<Se
 }
 
 /// Measures clusters beside a single server: by epoll, by io_uring, and with all clients on one node. Each setup runs
-/// alone, because nodes exchange messages even when idle.
+/// alone, because nodes exchange messages even when idle. `production` has the single commands of three nodes.
 fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Section>> {
     let row = |name: &str, workload, goal| Row { name: name.to_owned(), workload, goal };
-    let settings: [(usize, &str, bool, Vec<Row>); 4] = [
-        (3, "--read one", false, vec![row("3 nodes: GET 1 KB at one", GET_1K, 1.10)]),
+    let settings: [(usize, &str, bool, Vec<Row>); 3] = [
         (
             3,
             "--read quorum --write quorum",
             true,
             vec![
-                row("3 nodes: GET 1 KB at quorum", GET_1K, 1.05),
                 row("3 nodes: GET 100 B at quorum, pipeline 32", GET_PIPELINE, 0.90),
                 row("3 nodes: multi-get 100 x 1 KB at quorum", MULTIGET_1K, 0.90),
-                row("3 nodes: 1 KB at quorum, 10 % writes", MIXED_1K, 1.25),
-                row("3 nodes: SET 1 KB at quorum", SET_1K, 1.75),
             ],
         ),
         (6, "--read one", false, vec![row("6 nodes: GET 1 KB at one", GET_1K, 1.5)]),
@@ -201,31 +191,6 @@ fn cluster(contestants: &[Contestant], request: &Request) -> Result<Option<Secti
         seen.extend(measured(&request.plan, &targets, baseline.as_ref(), &rows)?);
     }
     Ok(part("All nodes of a cluster", &names, &seen))
-}
-
-/// Measures servers that have filled their memory before the load's items were set. The evicting row comes last, because
-/// it may evict what the others read.
-fn full_cache(contestants: &[Contestant], request: &Request) -> Result<Option<Section>> {
-    let row = |(workload, goal): (Workload, f64)| Row { name: format!("full: {}", workload.name), workload, goal };
-    let rows = request.wanted([(GET_1K, 1.05), (MIXED_1K, 1.25), (SET_EVICTING, 1.75)].map(row).to_vec());
-    if rows.is_empty() {
-        return Ok(None);
-    }
-    let settings = ServerSettings { cap_mib: FULL_CAP_MIB, ..SETTINGS };
-    let targets = [
-        Target::cluster(&contestants[0], &settings, 3, "")?.named(CLUSTER),
-        Target::alone(&contestants[1], &settings)?,
-        Target::cluster(&contestants[0], &settings, 3, "--io auto")?.named(BY_URING),
-        Target::alone(&contestants[0], &settings)?.named("one memring"),
-    ];
-    let start = |memring| Ok::<_, Error>(Target::cluster(memring, &settings, 3, "")?.named(BASELINE));
-    let baseline = request.baseline.as_ref().map(start).transpose()?;
-    for target in targets.iter().chain(&baseline) {
-        target.overfill(OVERFLOW)?;
-        target.fill(GET_1K.items)?;
-    }
-    let names: Vec<String> = targets.iter().map(|target| target.name.clone()).collect();
-    Ok(part("A full cache", &names, &measured(&request.plan, &targets, baseline.as_ref(), &rows)?))
 }
 
 /// Two workers beside one, with neither servers nor generator bound to a core.

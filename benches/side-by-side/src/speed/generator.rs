@@ -14,8 +14,7 @@ use crate::clock::Stopwatch;
 use crate::random::seeded;
 use crate::speed::replies::{Layout, Order, Progress};
 use crate::speed::requests::Request;
-use crate::speed::workloads::{Command, Items, Workload};
-use crate::zipf::Zipf;
+use crate::speed::workloads::{Items, Workload};
 
 /// Readiness that one call fetches at most.
 const EVENTS_MAX: usize = 256;
@@ -25,17 +24,9 @@ const READ_BYTES: usize = 128 << 10;
 /// A server that answers nobody for so long is given up, with what it has said.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// The exponent of skewed keys, as in YCSB.
-const ZIPF_EXPONENT: f64 = 0.99;
-
-/// In a mixed workload, one of this many batches is a write.
-const BATCHES_PER_WRITE: u64 = 10;
-
 pub(crate) enum Keys {
     /// Any of them, each as likely as the other, from a seed.
     Random { items: Items, rng: SplitMix64 },
-    /// The first ones most often, from a seed.
-    Skewed { items: Items, rng: SplitMix64, zipf: Zipf },
     /// All of them, in their order, then again.
     InOrder { items: Items, next: u32 },
 }
@@ -45,10 +36,6 @@ impl Keys {
         Self::Random { items, rng: seeded(seed) }
     }
 
-    pub(crate) fn skewed(items: Items, seed: u64) -> Self {
-        Self::Skewed { items, rng: seeded(seed), zipf: Zipf::new(items.count, ZIPF_EXPONENT) }
-    }
-
     pub(crate) fn in_order(items: Items) -> Self {
         Self::InOrder { items, next: 0 }
     }
@@ -56,7 +43,6 @@ impl Keys {
     fn draw(&mut self) -> u32 {
         match self {
             Self::Random { items, rng } => items.first + rng.below(u64::from(items.count)) as u32,
-            Self::Skewed { items, rng, zipf } => items.first + zipf.rank(rng.unit()),
             Self::InOrder { items, next } => {
                 let key = items.first + *next;
                 *next = (*next + 1) % items.count;
@@ -84,8 +70,6 @@ struct Connection {
     /// The part of the request that the socket has not accepted yet.
     unsent: Vec<u8>,
     is_active: bool,
-    /// The index of its request among the generator's `kinds`.
-    kind: usize,
 }
 
 pub(crate) struct Generator {
@@ -93,10 +77,8 @@ pub(crate) struct Generator {
     events: Events,
     connections: Vec<Connection>,
     draw: Keys,
-    /// The workload's request with its reply, and then the write of a mixed workload.
-    kinds: Vec<(Request, Layout)>,
-    /// Batches that were sent.
-    started: u64,
+    request: Request,
+    layout: Layout,
     scratch: Vec<u8>,
     operations_each: u64,
     /// Batches whose replies are complete.
@@ -122,19 +104,15 @@ impl Generator {
                 progress: Progress::default(),
                 unsent: Vec::new(),
                 is_active: false,
-                kind: 0,
             });
         }
-        let write = workload.is_mixed.then_some(Workload { command: Command::Set, ..*workload });
-        let kinds =
-            std::iter::once(*workload).chain(write).map(|kind| (Request::new(&kind), Layout::new(&kind, order)));
         Ok(Self {
             poll,
             events: Events::with_capacity(EVENTS_MAX),
             connections,
             draw,
-            kinds: kinds.collect(),
-            started: 0,
+            request: Request::new(workload),
+            layout: Layout::new(workload, order),
             scratch: vec![0; READ_BYTES],
             operations_each: workload.batch.operations(),
             answered: 0,
@@ -233,8 +211,7 @@ impl Generator {
                 let bytes = self.scratch[..read].escape_ascii();
                 return Err(Error::other(format!("a reply that nobody requested: {bytes}")));
             }
-            let (_, layout) = &self.kinds[connection.kind];
-            if layout.take(&mut connection.progress, &mut connection.keys, &self.scratch[..read])? {
+            if self.layout.take(&mut connection.progress, &mut connection.keys, &self.scratch[..read])? {
                 connection.is_active = false;
                 self.answered += 1;
                 if !self.is_draining {
@@ -252,10 +229,7 @@ impl Generator {
         let connection = &mut self.connections[at];
         connection.keys.iter_mut().for_each(|key| *key = self.draw.draw());
         connection.is_active = true;
-        self.started += 1;
-        connection.kind = if self.started.is_multiple_of(BATCHES_PER_WRITE) { self.kinds.len() - 1 } else { 0 };
-        let (request, _) = &mut self.kinds[connection.kind];
-        let bytes = request.of(&connection.keys);
+        let bytes = self.request.of(&connection.keys);
         let sent = sent(&mut connection.stream, bytes)?;
         if sent < bytes.len() {
             connection.unsent.extend_from_slice(&bytes[sent..]);

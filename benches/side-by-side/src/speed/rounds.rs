@@ -81,7 +81,7 @@ pub(crate) fn interleaved(plan: &Plan, targets: &[(&Target, &Workload)]) -> Resu
 }
 
 fn measure(plan: &Plan, target: &Target, workload: &Workload, seed: u64) -> Result<Sample> {
-    let keys = if workload.is_mixed { Keys::skewed(workload.items, seed) } else { Keys::random(workload.items, seed) };
+    let keys = Keys::random(workload.items, seed);
     let mut generator = Generator::connect(workload, &target.addresses, target.order, keys)?;
     generator.run(plan.warm_up)?;
     let own = [std::process::id()];

@@ -92,12 +92,6 @@ impl Target {
         if self.is_redis { workload.of_redis() } else { Some(*workload) }
     }
 
-    /// Sets more items than the memory holds. The target evicts from then on.
-    pub(crate) fn overfill(&self, items: Items) -> Result<()> {
-        send_all(&Workload::filling(items), self.addresses[0], self.order)
-            .map_err(|error| Error::other(format!("{}, overfilling it: {error}", self.name)))
-    }
-
     /// Sets all items of a size, and sees that each address answers them.
     pub(crate) fn fill(&self, items: Items) -> Result<()> {
         let failed = |error| Error::other(format!("{}, filling it: {error}", self.name));
@@ -119,7 +113,7 @@ impl Target {
     }
 }
 
-pub(crate) fn send_all(workload: &Workload, address: SocketAddr, order: Order) -> Result<()> {
+fn send_all(workload: &Workload, address: SocketAddr, order: Order) -> Result<()> {
     let items = workload.items;
     let mut generator = Generator::connect(workload, &[address], order, Keys::in_order(items))?;
     generator.run_batches(u64::from(items.count) / workload.batch.keys() as u64)

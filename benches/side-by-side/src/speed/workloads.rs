@@ -28,8 +28,6 @@ pub(crate) const MEDIUM: Items = Items { first: 1_000_000, count: MANY_KEYS, val
 pub(crate) const LARGE: Items = Items { first: 2_000_000, count: LARGE_KEYS, value_bytes: 10 << 10 };
 /// Like the chunks of a query tier.
 pub(crate) const CHUNKS: Items = Items { first: 3_000_000, count: 400, value_bytes: 256 << 10 };
-/// Four times what a server with a full cache holds, so that most sets evict an item.
-pub(crate) const OVERFLOW: Items = Items { first: 4_000_000, count: 1_000_000, value_bytes: 1 << 10 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Command {
@@ -80,26 +78,16 @@ pub(crate) struct Workload {
     pub(crate) items: Items,
     pub(crate) batch: Batch,
     pub(crate) connections: usize,
-    /// Whether keys follow Zipf's distribution and every tenth request sets its key.
-    pub(crate) is_mixed: bool,
 }
 
 impl Workload {
     const fn single(name: &'static str, command: Command, items: Items) -> Self {
         let (dialect, batch) = (Dialect::Classic, Batch::Pipeline(1));
-        Self { name, command, dialect, items, batch, connections: UNPIPELINED_CONNECTIONS, is_mixed: false }
+        Self { name, command, dialect, items, batch, connections: UNPIPELINED_CONNECTIONS }
     }
 
     const fn batched(name: &'static str, command: Command, items: Items, batch: Batch) -> Self {
-        Self {
-            name,
-            command,
-            dialect: Dialect::Classic,
-            items,
-            batch,
-            connections: BATCHED_CONNECTIONS,
-            is_mixed: false,
-        }
+        Self { name, command, dialect: Dialect::Classic, items, batch, connections: BATCHED_CONNECTIONS }
     }
 
     const fn meta(self, name: &'static str) -> Self {
@@ -130,11 +118,9 @@ pub(crate) const GET_100: Workload = Workload::single("GET 100 B", Command::Get,
 pub(crate) const GET_1K: Workload = Workload::single("GET 1 KB", Command::Get, MEDIUM);
 pub(crate) const GET_10K: Workload = Workload::single("GET 10 KB", Command::Get, LARGE);
 pub(crate) const GET_CHUNK: Workload = Workload::batched("GET 256 KB", Command::Get, CHUNKS, Batch::Pipeline(1));
-pub(crate) const MIXED_1K: Workload = Workload { name: "1 KB, 10 % writes", is_mixed: true, ..GET_1K };
 pub(crate) const SET_100: Workload = Workload::single("SET 100 B", Command::Set, SMALL);
 pub(crate) const SET_1K: Workload = Workload::single("SET 1 KB", Command::Set, MEDIUM);
 pub(crate) const SET_10K: Workload = Workload::single("SET 10 KB", Command::Set, LARGE);
-pub(crate) const SET_EVICTING: Workload = Workload::single("SET 1 KB", Command::Set, OVERFLOW);
 pub(crate) const GET_PIPELINE: Workload =
     Workload::batched("GET 100 B, pipeline 32", Command::Get, SMALL, Batch::Pipeline(PIPELINE));
 pub(crate) const SET_PIPELINE: Workload =
@@ -173,11 +159,11 @@ pub(crate) const SINGLE: [(Workload, f64); 16] = [
 
 #[cfg(test)]
 mod tests {
-    use super::{CHUNKS, FILLING_PIPELINE, LARGE, MEDIUM, OVERFLOW, SINGLE, SMALL};
+    use super::{CHUNKS, FILLING_PIPELINE, LARGE, MEDIUM, SINGLE, SMALL};
 
     #[test]
     fn no_key_belongs_to_two_sizes_and_every_size_is_filled_by_whole_pipelines() {
-        let sizes = [SMALL, MEDIUM, LARGE, CHUNKS, OVERFLOW];
+        let sizes = [SMALL, MEDIUM, LARGE, CHUNKS];
         assert!(sizes.windows(2).all(|pair| pair[0].first + pair[0].count <= pair[1].first));
         assert!(sizes.iter().all(|items| (items.count as usize).is_multiple_of(FILLING_PIPELINE)));
     }
