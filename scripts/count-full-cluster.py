@@ -26,7 +26,7 @@ from pathlib import Path
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests"))
 
 from harness import Node, callgrind, measured_cluster
-from harness.callgrind import Meter, Round, counted_cluster
+from harness.callgrind import Round, counted_cluster
 
 NODES = 3
 OPTIONS = ["-I", "512k", "--cold-replicas", "1", "--unmet", "error"]
@@ -46,6 +46,9 @@ DELETES = 900
 
 # Makes glibc copy and clear with vector instructions. Callgrind would count, slowly, each byte of a `rep movsb` as an instruction.
 GLIBC_TUNABLES = f"glibc.cpu.x86_rep_movsb_threshold={1 << 30}:glibc.cpu.x86_rep_stosb_threshold={1 << 30}"
+
+# Runs the rounds, and returns what each has cost.
+Meter = Callable[[Sequence[Round]], Sequence[float]]
 
 
 def keys(prefix: str, count: int) -> list[bytes]:
@@ -157,14 +160,18 @@ def count_page_faults(nodes: list[Node], rounds: Sequence[Round]) -> list[int]:
     return counts
 
 
+def count_instructions(counter: callgrind.Callgrind, rounds: Sequence[Round]) -> list[float]:
+    return [counts.instructions for counts in counter.count(rounds)]
+
+
 def main(binary: str) -> None:
     with measured_cluster([binary], NODES, [*callgrind.OPTIONS, *OPTIONS, "-m", str(NATIVE_MIB)]) as nodes:
         faults = measure(binary, nodes, NATIVE_MIB, functools.partial(count_page_faults, nodes))
 
     os.environ["GLIBC_TUNABLES"] = GLIBC_TUNABLES
     # The nodes start and fill much faster without counting.
-    with counted_cluster(["--instr-atstart=no", binary], NODES, [*OPTIONS, "-m", str(CALLGRIND_MIB)]) as (nodes, meter):
-        instructions = measure(binary, nodes, CALLGRIND_MIB, meter)
+    with counted_cluster(["--instr-atstart=no", binary], NODES, [*OPTIONS, "-m", str(CALLGRIND_MIB)]) as (nodes, counter):
+        instructions = measure(binary, nodes, CALLGRIND_MIB, functools.partial(count_instructions, counter))
 
     for name, count in instructions.items():
         print(name, round(count), round(100 * faults[name]))

@@ -2,6 +2,7 @@
 # Counts the instructions and allocations of reading one request, of one call of the store, of gets and sets at quorum on
 # three nodes, and of plain requests of a real server, under valgrind's callgrind; fails above the limits. Each case runs TIMES
 # and twice TIMES times; the difference, by TIMES, is the cost of one, so start-up cancels out. In a full cluster it also counts page faults.
+# scripts/count-cluster.py has the cases and limits of four real nodes with their sockets.
 #
 # `scripts/instructions.sh COMMIT` counts that commit's programs instead, to compare with.
 #
@@ -91,10 +92,6 @@ plain_get_max=3600
 plain_set_max=4200
 # So many that what a worker does by the clock, up to 200,000 instructions at a time, hardly shows.
 plain_rounds=20000
-# The same at quorum, in the workers of three real nodes together. Nothing is batched, so each message pays for a loop iteration
-# of its own. The limits are a few percent above the counts, which depend a little on how the nodes are scheduled.
-real_cluster_get_max=25600
-real_cluster_set_max=39000
 # Three full nodes with --cold-replicas 1, as scripts/count-full-cluster.py counts them: the instructions of one request, copies
 # included, and the page faults of 100. Batching and compaction depend on timing, so the limits are about a fifth above the counts.
 declare -A full_cluster_max=([refill]=160000 [delete]=46000 [large_refill]=250000 [forward]=54000)
@@ -229,17 +226,6 @@ time_gets() {
   if [ "$more" -gt "$timing_max" ]; then failed=1; fi
 }
 
-# real_cluster: see scripts/count-cluster.py.
-real_cluster() {
-  local verb count limit
-  scripts/count-cluster.py "$server" >"$counts/cluster"
-  while read -r verb count; do
-    limit=real_cluster_${verb}_max
-    echo "instructions: three real nodes: $verb of 1 KB at quorum $count (limit ${!limit})"
-    if [ "$count" -gt "${!limit}" ]; then failed=1; fi
-  done <"$counts/cluster"
-}
-
 # full_cluster: see scripts/count-full-cluster.py.
 full_cluster() {
   local name count faults limit faults_limit
@@ -303,7 +289,7 @@ time_gets "a real server: get of 1 KB" "$plain_rounds" 1 "$ours"
 a_request memring get 32 "$timing_rounds_of_many"
 time_gets "a real server: one of 32 such gets that come together" "$timing_rounds_of_many" 32 "$request"
 plain set "$plain_set_max"
-real_cluster
+scripts/count-cluster.py "$server" || failed=1
 full_cluster
 if [ "$failed" != 0 ]; then
   echo "instructions: above a limit" >&2

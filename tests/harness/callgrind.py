@@ -1,10 +1,12 @@
-"""A local cluster under callgrind, and the instructions of its worker threads."""
+"""A local cluster under callgrind, and the instructions and allocations of its threads."""
 
 import contextlib
 import re
 import subprocess
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from .cluster import measured_cluster
@@ -14,48 +16,103 @@ from .wait import Failure
 # valgrind does not know io_uring, and makes a node many times slower.
 OPTIONS = ["--io", "epoll", "--request-timeout", "20s"]
 
+INSTRUCTIONS = re.compile(r"^totals: (\d+)", re.MULTILINE)
+# The calls of jemalloc's entry points. A reallocation counts as an allocation.
+ALLOCATIONS = re.compile(r"^cfn=_rjem_(?:malloc|calloc|realloc|mallocx|rallocx)(?:'\d+)?\ncalls=(\d+)", re.MULTILINE)
+
 # Sends some requests.
 Round = Callable[[], None]
-# Runs the rounds, and returns what each has cost.
-Meter = Callable[[Sequence[Round]], list[int]]
+
+
+@dataclass
+class Counts:
+    instructions: float
+    allocations: float
+
+    def divided_by(self, divisor: float) -> "Counts":
+        return Counts(self.instructions / divisor, self.allocations / divisor)
+
+
+class Callgrind:
+    """Counts in nodes that run under callgrind, and write their profiles into `folder`."""
+
+    def __init__(self, nodes: list[Node], folder: Path) -> None:
+        self._nodes = nodes
+        self._folder = folder
+        self._is_instrumented = False
+
+    def count(self, rounds: Sequence[Round]) -> list[Counts]:
+        """Runs the rounds, and returns what each has cost the worker threads."""
+        self._reset()
+        return [self._count_round(send) for send in rounds]
+
+    def count_idle(self, seconds: float, *, all_threads: bool) -> Counts:
+        """Waits, and returns what one second has cost the workers, or all threads."""
+        self._reset()
+        start = time.monotonic()
+        time.sleep(seconds)
+
+        counts = add_up(self._dump()) if all_threads else self._count_workers()
+
+        # The nodes also run while they are asked for their profiles, which takes longer on a busy machine.
+        return counts.divided_by(time.monotonic() - start)
+
+    def _reset(self) -> None:
+        # It then stays on, because switching it off can stop a node for so long that writes fail.
+        if not self._is_instrumented:
+            self._command("instrumentation on")
+            self._is_instrumented = True
+
+        self._command("zero")
+
+    def _count_round(self, send: Round) -> Counts:
+        send()
+        return self._count_workers()
+
+    def _count_workers(self) -> Counts:
+        # A worker is recognised by its clients, and a round may have left a node out.
+        for node in self._nodes:
+            node.client.ask(b"")
+
+        workers = [profile for profile in self._dump() if "memring_server::connection::Client" in profile]
+        if len(workers) != len(self._nodes):
+            raise Failure(f"{len(workers)} threads have served clients, not {len(self._nodes)}")
+
+        counts = add_up(workers)
+        if counts.allocations == 0:
+            raise Failure("no allocation was seen: the allocator's functions have other names")
+        return counts
+
+    def _dump(self) -> list[str]:
+        """Returns the profile of each thread since the last dump or reset."""
+        self._command("dump")
+
+        profiles = []
+        for path in self._folder.glob("counts.*"):
+            profiles.append(path.read_text(errors="replace"))
+            path.unlink()
+        return profiles
+
+    def _command(self, command: str) -> None:
+        calls = [subprocess.Popen(["vgdb", f"--pid={node.pid}", command], stderr=subprocess.DEVNULL) for node in self._nodes]
+        if any(call.wait(60) for call in calls):
+            raise Failure("vgdb cannot reach a node")
 
 
 @contextlib.contextmanager
-def counted_cluster(program: list[str], size: int, options: list[str]) -> Iterator[tuple[list[Node], Meter]]:
+def counted_cluster(program: list[str], size: int, options: list[str]) -> Iterator[tuple[list[Node], Callgrind]]:
     """`program` is the binary, after any more options of callgrind."""
     with tempfile.TemporaryDirectory() as folder:
-        valgrind = ["valgrind", "--tool=callgrind", "--separate-threads=yes", f"--callgrind-out-file={folder}/counts.%p"]
+        valgrind = ["valgrind", "--tool=callgrind", "--separate-threads=yes", "--compress-strings=no"]
+        # valgrind runs one thread at a time. By default a busy one starves the others, and the node seems to have failed.
+        valgrind += ["--fair-sched=yes", f"--callgrind-out-file={folder}/counts.%p"]
+
         with measured_cluster([*valgrind, *program], size, [*OPTIONS, *options]) as nodes:
-            yield nodes, lambda rounds: count_instructions(nodes, Path(folder), rounds)
+            yield nodes, Callgrind(nodes, Path(folder))
 
 
-def send_to_callgrind(nodes: list[Node], command: str) -> None:
-    calls = [subprocess.Popen(["vgdb", f"--pid={node.pid}", command], stderr=subprocess.DEVNULL) for node in nodes]
-    if any(call.wait(60) for call in calls):
-        raise Failure("vgdb cannot reach a node")
+def add_up(profiles: list[str]) -> Counts:
+    def total(pattern: re.Pattern[str]) -> int:
+        return sum(int(count) for profile in profiles for count in pattern.findall(profile))
 
-
-def count_instructions(nodes: list[Node], folder: Path, rounds: Sequence[Round]) -> list[int]:
-    # It then stays on, because switching it off can stop a node for so long that writes fail.
-    send_to_callgrind(nodes, "instrumentation on")
-    send_to_callgrind(nodes, "zero")
-    return [count_round(nodes, folder, send) for send in rounds]
-
-
-def count_round(nodes: list[Node], folder: Path, send: Round) -> int:
-    send()
-
-    # A worker is recognised by its clients, and a round may have left a node out.
-    for node in nodes:
-        node.client.ask(b"")
-    send_to_callgrind(nodes, "dump")
-
-    totals = []
-    for path in folder.glob("counts.*"):
-        profile = path.read_text(errors="replace")
-        path.unlink()
-        if "memring_server::connection::Client" in profile:
-            totals += [int(total) for total in re.findall(r"^totals: (\d+)", profile, re.MULTILINE)]
-    if len(totals) != len(nodes):
-        raise Failure(f"{len(totals)} threads have served clients, not {len(nodes)}")
-    return sum(totals)
+    return Counts(total(INSTRUCTIONS), total(ALLOCATIONS))

@@ -79,15 +79,7 @@ class Cluster:
 
     def wait_until_synced(self) -> None:
         """Waits until each node sees that `nodes` are the whole ring, alive and with complete copies."""
-        expected = {node.name: ("alive", 1) for node in self.nodes}
-
-        def is_synced(node: Node) -> bool:
-            members = node.admin.json("/api/cluster")["members"]
-            return {member["name"]: (member["state"], member["synced"]) for member in members} == expected
-
-        for node in self.nodes:
-            node.wait_until_started()
-            node.wait_until(f"{node.name} sees all copies complete", functools.partial(is_synced, node))
+        wait_until_synced(self.nodes)
 
     def _new_node(self, ports: Ports, join: list[str]) -> Node:
         name = f"n{next(self._numbers)}"
@@ -96,6 +88,19 @@ class Cluster:
             arguments += ["--data-dir", str(self.data / name)]
 
         return Node(name, self.program, arguments, ports, self.host, self.logs, self.wait_seconds)
+
+
+def wait_until_synced(nodes: Sequence[Node]) -> None:
+    """Waits until each node sees that these are the whole ring, alive and with complete copies."""
+    expected = {node.name: ("alive", 1) for node in nodes}
+
+    def is_synced(node: Node) -> bool:
+        members = node.admin.json("/api/cluster")["members"]
+        return {member["name"]: (member["state"], member["synced"]) for member in members} == expected
+
+    for node in nodes:
+        node.wait_until_started()
+        node.wait_until(f"{node.name} sees all copies complete", functools.partial(is_synced, node))
 
 
 @contextlib.contextmanager
