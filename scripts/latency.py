@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Measures p50 and p99 at a fixed rate: one memcached, three nodes at quorum, and three with 0.5 ms between them.
+"""Measures p50 and p99 at a fixed rate, with servers in three zones that are 0.5 ms apart, and a client in the first zone.
 
     scripts/latency.py MEMRING MEMCACHED
 
-It runs in a network namespace of its own. Not every kernel has netem, so a TUN device delays the packets: the nodes
-advertise an address behind it, and each packet comes back with source and destination swapped. Clients are not delayed.
+It runs in a network namespace of its own. Not every kernel has netem, so a TUN device delays the packets: a server in another
+zone is reached by an address behind it, and each packet comes back with source and destination swapped.
 """
 
 import argparse
@@ -28,6 +28,9 @@ from harness import Node, Ports, measured_cluster
 
 DELAY_SECONDS = 0.0005
 LOCAL_ADDRESS, DELAYED_ADDRESS = "192.0.2.1", "192.0.2.2"
+ZONES = ["a", "b", "c"]
+# They divide evenly among the zones.
+CONNECTIONS = 18
 LOADS = {"GET": "1:0", "SET": "0:1"}
 # From linux/if_tun.h.
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
@@ -55,10 +58,11 @@ def reflect(device: int) -> None:
             os.write(device, queue.popleft()[1])
 
 
-def bench(binary: str, nodes: list[Node], options: str) -> dict[str, float]:
+def bench(binary: str, addresses: list[str], options: str) -> dict[str, float]:
     """Returns the percentiles in microseconds, from the time when a request was due."""
-    servers = ",".join(node.address for node in nodes)
-    command = [binary, "bench", "--server", servers, *f"--json --keys 20k --value-size 1000 {options}".split()]
+    servers = ",".join(addresses)
+    command = [binary, "bench", "--server", servers, "--connections", str(CONNECTIONS)]
+    command += f"--json --keys 20k --value-size 1000 {options}".split()
     result = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
     if result["errors_total"] or result["misses"]:
         sys.exit(f"latency: {result['errors_total']} errors and {result['misses']} misses: {result['first_error']}")
@@ -66,16 +70,38 @@ def bench(binary: str, nodes: list[Node], options: str) -> dict[str, float]:
     return percentiles
 
 
-def start_servers(stack: contextlib.ExitStack, memring: str, memcached: str) -> dict[str, list[Node]]:
-    """Returns the servers of each setup."""
+def start_memcached(stack: contextlib.ExitStack, memcached: str, zone: str) -> Node:
     ports = Ports()
-    single = stack.enter_context(Node("memcached", [memcached], f"-l 127.0.0.1 -p {ports.client} -t 1 -u root".split(), ports))
-    single.wait_until_listening()
+    arguments = f"-l 0.0.0.0 -p {ports.client} -t 1 -u root".split()
 
-    setups = {"one memcached": [single]}
-    for name, address in (("three nodes", LOCAL_ADDRESS), ("three nodes, 0.5 ms apart", DELAYED_ADDRESS)):
-        setups[name] = stack.enter_context(measured_cluster([memring], 3, ["-l", "0.0.0.0", "--advertise", address]))
-    return setups
+    server = stack.enter_context(Node(f"memcached-{zone}", [memcached], arguments, ports))
+    server.wait_until_listening()
+    return server
+
+
+def start_memring(stack: contextlib.ExitStack, memring: str, level: str) -> list[Node]:
+    options = f"-l 0.0.0.0 --advertise {DELAYED_ADDRESS} --read {level} --write {level}".split()
+    return stack.enter_context(measured_cluster([memring], len(ZONES), options, ZONES))
+
+
+def addresses_from_first_zone(servers: list[Node]) -> list[str]:
+    local, *remote = servers
+    return [local.address, *(f"{DELAYED_ADDRESS}:{server.ports.client}" for server in remote)]
+
+
+def start_servers(stack: contextlib.ExitStack, memring: str, memcached: str) -> dict[str, list[str]]:
+    """Returns the addresses over which the client spreads its requests in each setup."""
+    memcacheds = addresses_from_first_zone([start_memcached(stack, memcached, zone) for zone in ZONES])
+    at_one = addresses_from_first_zone(start_memring(stack, memring, "one"))
+    at_quorum = addresses_from_first_zone(start_memring(stack, memring, "quorum"))
+
+    return {
+        "memcached in the client's zone": memcacheds[:1],
+        "three memcached servers, one in each zone": memcacheds,
+        "memring at `one`, through the node in the client's zone": at_one[:1],
+        "memring at `quorum`, through that node": at_quorum[:1],
+        "memring at `quorum`, through all nodes": at_quorum,
+    }
 
 
 def main() -> None:
@@ -93,13 +119,13 @@ def main() -> None:
     results = collections.defaultdict(list)
     with contextlib.ExitStack() as stack:
         setups = start_servers(stack, arguments.memring, arguments.memcached)
-        for nodes in setups.values():
-            bench(arguments.memring, nodes, "--fill --rate 100 --warm-up 100ms --duration 1s")
+        for addresses in setups.values():
+            bench(arguments.memring, addresses, "--fill --rate 100 --warm-up 100ms --duration 1s")
         for _ in range(arguments.rounds):
             for load, ratio in LOADS.items():
-                for name, nodes in setups.items():
+                for name, addresses in setups.items():
                     options = f"--ratio {ratio} --rate {arguments.rate} --warm-up 200ms --duration 1s"
-                    results[name, load].append(bench(arguments.memring, nodes, options))
+                    results[name, load].append(bench(arguments.memring, addresses, options))
     columns = [(load, percentile) for load in LOADS for percentile in ("p50", "p99")]
     print("| ms | " + " | ".join(map(" ".join, columns)) + " |\n|---|---|---|---|---|")
     for name in setups:

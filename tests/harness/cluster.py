@@ -104,15 +104,19 @@ def wait_until_synced(nodes: Sequence[Node]) -> None:
 
 
 @contextlib.contextmanager
-def measured_cluster(program: Sequence[str], size: int, options: Sequence[str] = ()) -> Iterator[list[Node]]:
-    """Yields nodes with one worker each, once all take writes."""
+def measured_cluster(program: Sequence[str], size: int, options: Sequence[str] = (), zones: Sequence[str] = ()) -> Iterator[list[Node]]:
+    """Yields nodes with one worker each, once all take writes. `zones` is empty, or has the zone of each node."""
     probes = b"".join(meta_set(b"ready%d" % number, b"") for number in range(PROBE_KEYS))
 
     def takes_writes(node: Node) -> bool:
         return set(node.client.ask(probes).splitlines()) == {b"HD"}
 
     # The names place the keys, and the recorded figures are those of n0, n1 and n2.
-    with Cluster(program, size, ["--threads", "1", *options], first_number=0) as cluster:
+    cluster = Cluster(program, size, ["--threads", "1", *options], first_number=0)
+    for node, zone in zip(cluster.nodes, zones, strict=bool(zones)):
+        node.arguments += ["--zone", zone]
+
+    with cluster:
         for node in cluster.nodes:
             node.wait_until(f"{node.name} takes writes", functools.partial(takes_writes, node))
         yield cluster.nodes
