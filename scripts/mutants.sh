@@ -98,8 +98,8 @@ mutant entries_not_fenced sim engine/src/store/shard/write.rs \
   'return ApplyOutcome::Fenced(promised);' \
   'let _ = promised;'
 mutant outbid_looks_go_on rules/a_deposed_leader_that_has_to_look engine/src/worker/write/lookup.rs \
-  'Some(ReadResult::Refused(Refusal::Fenced(later))) if later > ballot => {' \
-  'Some(ReadResult::Refused(Refusal::Fenced(later))) if later < ballot => {'
+  'ReadResult::Refused(Refusal::Fenced(ballot)) => Some(*ballot),' \
+  'ReadResult::Refused(Refusal::Fenced(_)) => None,'
 mutant confirmations_not_fenced rules/a_deposed_leader engine/src/replica/mod.rs \
   'return Acknowledgement::Fenced(promised);' \
   'return held;'
