@@ -210,7 +210,7 @@ mutant recovering_orders rules/a_recovering_replica_orders engine/src/worker/wri
 mutant recovery_from_one_source one_dead_and_one_restarting engine/src/control/copies/mod.rs \
   '(vouchers_needed(replicas.len()) - usize::from(is_complete)).max(1)' \
   '1'
-mutant recovery_forgets_promises rules/recovery_brings_back engine/src/control/copies/receive.rs \
+mutant recovery_forgets_promises rules/recovery_brings_back_the_promise engine/src/control/copies/receive.rs \
   'self.shared.store.raise_promised(fetched.partition, state.promised);' \
   'let _ = state;'
 

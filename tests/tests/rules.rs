@@ -364,6 +364,34 @@ fn recovery_brings_back_what_was_promised() {
     });
 }
 
+/// A recovered entry raises the promise too, so the later term here writes none.
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn recovery_brings_back_the_promise_of_a_term_without_writes() {
+    for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
+        cluster.set(first, neighbour(key), "a");
+        cluster.run_for(millis(20));
+        let (of_first_term, _) = cluster.held(second, neighbour(key)).expect("all replicas have it");
+
+        // The first attempt may still go to the old leader, and be in doubt.
+        cluster.isolate(first);
+        cluster.run_for(seconds(1));
+        assert!((0..2).any(|_| cluster.call(third, &format!("incr {key} 1")) == Some(Response::NotFound)));
+
+        cluster.crash(second);
+        cluster.network.heal();
+        cluster.start(second);
+        assert!(cluster.run_until(seconds(90), |cluster| cluster.is_synced(second)));
+
+        // A set at level one gets the ballot that its replica has promised.
+        cluster.isolate(second);
+        cluster.run_for(seconds(1));
+        assert!(cluster.meta(second, &format!("ms {key} 1 Lone\r\nb")).is_some());
+        let (written, _) = cluster.held(second, key).expect("it has stored the set");
+        assert!(written.ballot > of_first_term.ballot, "the replica has forgotten the later term");
+    });
+}
+
 #[test]
 fn a_value_that_was_read_is_a_majoritys_before_the_answer() {
     for_keys(&ClusterOptions::without_hints(), |cluster, key, [first, second, third]| {
