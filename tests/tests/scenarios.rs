@@ -611,3 +611,31 @@ fn an_incr_builds_on_a_set_at_level_one_that_has_a_later_ballot_than_the_leader(
     }
     assert!(has_met_later_ballot, "the set has never reached the leader with a later ballot");
 }
+
+#[test]
+fn hints_for_a_full_replica_are_retried_seldom_until_it_has_free_memory() {
+    const KEYS: u64 = 200;
+    const VALUE_BYTES: u64 = 10_000;
+
+    let options = ClusterOptions { adjust: |settings| settings.store.evict = false, ..ClusterOptions::default() };
+    let mut cluster = Cluster::new(options, 1);
+    cluster.memory_bytes = vec![16 << 20, 16 << 20, 2 << 20];
+    cluster.start_all(&ALL);
+    cluster.await_healthy(&ALL, seconds(60));
+
+    let keys = (0..).map(|number| format!("key-{number}")).filter(|key| cluster.replicas_of(0, key)[0] != 2);
+    for key in Vec::from_iter(keys.take(KEYS as usize)) {
+        cluster.set(0, &key, &"x".repeat(VALUE_BYTES as usize));
+    }
+    cluster.run_for(seconds(40));
+    let hints = cluster.sum(&ALL, "hints");
+    assert!(hints > KEYS / 4, "only {hints} writes were refused");
+
+    let before = cluster.sent_bytes();
+    cluster.run_for(seconds(10));
+    let sends_per_hint = (cluster.sent_bytes() - before) / VALUE_BYTES / hints;
+    assert!(sends_per_hint <= 10, "each value was sent {sends_per_hint} times in ten seconds");
+
+    assert!(cluster.shared(2).expect("it runs").set_memory_limit(16 << 20));
+    cluster.await_equal(&ALL, seconds(10));
+}

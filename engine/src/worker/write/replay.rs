@@ -39,6 +39,10 @@ pub(crate) const REPLAY_INTERVAL: Duration = Duration::from_millis(50);
 /// The time between two rounds while all queues are empty.
 const REPLAY_IDLE_INTERVAL: Duration = Duration::from_millis(250);
 
+/// The longest pause between two passes through a queue whose replays are refused. A full replica with `-M` refuses them
+/// until it has room, and each pass sends the values again.
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
+
 /// Hints in flight to one target. With values of 1 KB and answers after 50 ms this allows 40 MB/s.
 const HINTS_IN_FLIGHT: usize = 2048;
 
@@ -70,6 +74,8 @@ enum ReplayEnd {
     Done,
     /// The write stays in the queue for a later round.
     Retry,
+    /// The same, after a replica could not take the write.
+    Refused,
 }
 
 /// How far the replays to a target have got in its queue.
@@ -90,6 +96,24 @@ pub(crate) struct ReplayWindow {
     keys: BTreeSet<Key>,
     /// Limits hints to `--hint-rate`.
     pace: ByteBudget,
+    backoff: Backoff,
+}
+
+/// The pause before the next pass through a queue. It doubles while replays are refused and none succeeds.
+#[derive(Debug, Default)]
+struct Backoff {
+    has_refusal: bool,
+    pause: Duration,
+    until: Mono,
+}
+
+impl Backoff {
+    fn on_end_of_pass(&mut self, now: Mono) {
+        if std::mem::take(&mut self.has_refusal) {
+            self.pause = (2 * self.pause).clamp(REPLAY_INTERVAL, BACKOFF_MAX);
+            self.until = now.after(self.pause);
+        }
+    }
 }
 
 /// A token bucket of bytes. It is negative while the last entry is not paid for.
@@ -155,6 +179,7 @@ impl Replays {
         {
             // Restart at the head of the queue: it holds the replays that failed, and keys added meanwhile.
             window.last_key = None;
+            window.backoff.on_end_of_pass(ctx.mono());
         }
     }
 
@@ -166,7 +191,7 @@ impl Replays {
 
         let in_flight_max = if kind == ReplayKind::Hint { HINTS_IN_FLIGHT } else { REPAIRS_IN_FLIGHT };
         let capacity = in_flight_max.saturating_sub(window.keys.len());
-        if capacity == 0 || self.must_wait(kind, target) {
+        if capacity == 0 || ctx.mono() < window.backoff.until || self.must_wait(kind, target) {
             return QueuePosition::MayHaveMore;
         }
 
@@ -332,6 +357,7 @@ impl Replays {
 
         let end = match result {
             WriteResult::Done(_) if !is_missed => ReplayEnd::Done,
+            WriteResult::Unmet { acknowledged: 1.., .. } => ReplayEnd::Refused,
             _ => ReplayEnd::Retry,
         };
         self.end(ctx, missed, end);
@@ -381,6 +407,7 @@ impl Replays {
             Acknowledgement::Refused(Refusal::Busy | Refusal::NotReplica) if missed.kind == ReplayKind::Repair => {
                 self.end(ctx, &missed, ReplayEnd::Done);
             }
+            Acknowledgement::Refused(Refusal::Busy) => self.end(ctx, &missed, ReplayEnd::Refused),
             Acknowledgement::Refused(_) => self.end(ctx, &missed, ReplayEnd::Retry),
         }
     }
@@ -390,8 +417,13 @@ impl Replays {
         if end == ReplayEnd::Done {
             lock_queue(missed.kind, ctx.shared).settle(missed.target, &missed.key, missed.version);
         }
-        if let Some(window) = self.windows.get_mut(&(missed.kind, missed.target)) {
-            window.keys.remove(&missed.key);
+
+        let Some(window) = self.windows.get_mut(&(missed.kind, missed.target)) else { return };
+        window.keys.remove(&missed.key);
+        match end {
+            ReplayEnd::Done => window.backoff = Backoff::default(),
+            ReplayEnd::Refused => window.backoff.has_refusal = true,
+            ReplayEnd::Retry => {}
         }
     }
 }
