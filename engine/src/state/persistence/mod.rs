@@ -9,6 +9,7 @@
 //! | `saved` | the sections of a member of a larger ring, which add ballots, tombstones and eviction marks |
 //! | `saved_copies` | the first of those sections: what the member knew when it stopped |
 //! | `stop_record` | the page after those sections: when the member last saw the others |
+//! | `versions` | the limit on the stamps and ballots in a file |
 //! | `losses` | why a start has not kept saved items |
 //! | `disks` | items whose values are on disk, and the simulator's access to single items |
 
