@@ -94,7 +94,7 @@ mutant reads_one_short sim engine/src/worker/read/gather.rs \
   'return ReadOp::new(candidates, needed - 1) };'
 
 # Terms not respected.
-mutant entries_not_fenced sim engine/src/store/shard/write.rs \
+mutant entries_not_fenced sim store/src/shard/write.rs \
   'return ApplyOutcome::Fenced(promised);' \
   'let _ = promised;'
 mutant outbid_looks_go_on rules/a_deposed_leader_that_has_to_look engine/src/worker/write/lookup.rs \
@@ -142,10 +142,10 @@ mutant single_copy_is_proof evictions/a_leader_does_not engine/src/cluster/looku
 mutant replicas_hide_their_marks evictions/a_new_leader_does_not engine/src/replica/mod.rs \
   'mark => ReadResult::MaybeEvicted(mark),' \
   '_ => ReadResult::Absent,'
-mutant promises_hide_their_marks evictions/a_new_leader_that_missed engine/src/store/operations/partitions.rs \
+mutant promises_hide_their_marks evictions/a_new_leader_that_missed store/src/operations/partitions.rs \
   ' ^ shard.watermarks().eviction_mark(partition).stamp.0)' \
   ')'
-mutant late_copies_are_stored evictions/a_late_write engine/src/store/shard/write.rs \
+mutant late_copies_are_stored evictions/a_late_write store/src/shard/write.rs \
   'None => self.watermarks.may_have_evicted(' \
   'None => false && self.watermarks.may_have_evicted('
 mutant recovery_needs_no_witness evictions/recovery_does_not engine/src/cluster/voucher.rs \
@@ -176,10 +176,10 @@ mutant witnessed_version_ignored cold_replicas/a_leader_does_not_append engine/s
 mutant leader_trusts_its_witness_record cold_replicas/writes_that_need engine/src/worker/write/certainty.rs \
   ' && !held.is_witness(),' \
   ','
-mutant evicted_witness_leaves_no_mark cold_replicas/a_leader_does_not_append engine/src/store/shard/witness_removal.rs \
+mutant evicted_witness_leaves_no_mark cold_replicas/a_leader_does_not_append store/src/shard/witness_removal.rs \
   'self.watermarks.raise_eviction_mark(token.partition(), EvictionMark::of(version));' \
   'let _ = version;'
-mutant witness_takes_any_value cold_replicas/a_stopping_keeper engine/src/store/shard/witnesses.rs \
+mutant witness_takes_any_value cold_replicas/a_stopping_keeper store/src/shard/witnesses.rs \
   'witness.version == version' \
   'witness.version == version || true'
 mutant popularity_not_reported evictions/what_is_read engine/src/control/popularity.rs \
@@ -371,13 +371,13 @@ mutant only_copy_cancels removals/a_leave_is engine/src/cluster/ring/cancel.rs \
 mutant copies_count_down_themselves rules/an_item_ends engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
   'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { if item.expiry.unix_seconds().is_some() { item.expiry = memring_protocol::entry::Expiry::from_exptime(6, now, memring_protocol::entry::WallOffset(0)); } } let entry = &entry; let applied = match replicate.resend {'
-mutant tombstones_by_age rules/what_was_deleted_is_remembered engine/src/store/shard/removal.rs \
+mutant tombstones_by_age rules/what_was_deleted_is_remembered store/src/shard/removal.rs \
   'age_ms > TOMBSTONE_TTL_MS && self.watermarks.is_settled(tombstone)' \
   'age_ms > TOMBSTONE_TTL_MS'
-mutant tombstones_for_a_moment rules/what_was_deleted_does_not engine/src/store/shard/removal.rs \
+mutant tombstones_for_a_moment rules/what_was_deleted_does_not store/src/shard/removal.rs \
   'age_ms > TOMBSTONE_TTL_MS && self.watermarks.is_settled(tombstone)' \
   'age_ms > 1'
-mutant expired_forgotten rules/what_has_expired engine/src/store/shard/removal.rs \
+mutant expired_forgotten rules/what_has_expired store/src/shard/removal.rs \
   'if !record.is_tombstone() && !is_flushed && !self.watermarks.is_settled(record)' \
   'if false && !is_flushed'
 mutant outdated_copy_kept rules/who_returns engine/src/control/copies/receive.rs \
@@ -430,7 +430,7 @@ mutant orders_out_of_touch flush/a_counter_that_was_flushed_is_not_counted_on_by
 mutant unreachable_not_waited_for flush/a_counter_that_was_flushed engine/src/worker/command/flush.rs \
   'flush.acked.len() == flush.members ||' \
   'true ||'
-mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced engine/src/store/flush/register.rs \
+mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced store/src/flush/register.rs \
   'if identity(other) > identity(mine) {' \
   'if identity(other).is_some() && (mine.pending.is_none() || identity(other) < identity(mine)) {'
 mutant a_majority_of_the_ring_is_enough flush/a_flush_that_misses engine/src/worker/command/flush.rs \
@@ -499,7 +499,7 @@ mutant short_write_ignores_recovery short_writes/a_late_version_does_not_count_a
   ''
 
 # Reads that the invalidation log confirms.
-mutant removal_not_logged sim engine/src/store/records/index.rs \
+mutant removal_not_logged sim store/src/records/index.rs \
   'self.invalidations.record(digest);' \
   ''
 mutant log_not_searched invalidations/a_changed engine/src/worker/read/confirmed.rs \
@@ -681,10 +681,10 @@ mutant failed_add_is_no_use uses/every_kind engine/src/worker/write/apply.rs \
 mutant failed_add_unseen_by_replicas uses/every_kind engine/src/replica/mod.rs \
   'store.record_use(key);' \
   ''
-mutant writes_unseen_by_replicas uses/every_kind engine/src/store/shard/write.rs \
+mutant writes_unseen_by_replicas uses/every_kind store/src/shard/write.rs \
   'self.record_use(current.addr);' \
   'let _ = current;'
-mutant losses_ignored uses/jobs_that engine/src/policy/losses.rs \
+mutant losses_ignored uses/jobs_that store/src/policy/losses.rs \
   'level > threshold' \
   'level < 0'
 mutant served_miss_is_a_loss uses/a_miss_is_no_loss engine/src/worker/read/gather.rs \
@@ -698,19 +698,19 @@ mutant keeper_asks_one_source sim/no_planned_operation engine/src/cluster/recove
 mutant stand_in_fetches_nothing cold_replicas/a_drain_gives_the_values engine/src/control/copies/mod.rs \
   'Some(slot) == me || topology.is_up(slot)' \
   'Some(slot) == me || true'
-mutant restarted_keeper_trusted sim/no_planned_operation engine/src/store/shard/spares.rs \
+mutant restarted_keeper_trusted sim/no_planned_operation store/src/shard/spares.rs \
   'record.stamp() > ranks.restarted_at' \
   '(true || record.stamp() > ranks.restarted_at)'
-mutant disk_not_handed_over cold_replicas/a_stopping_keeper_hands engine/src/store/shard/export.rs \
+mutant disk_not_handed_over cold_replicas/a_stopping_keeper_hands store/src/shard/export.rs \
   'record.is_on_disk_only() ||' \
   'false ||'
-mutant saved_values_stay cold_replicas/values_that_their engine/src/store/replication/ranks.rs \
+mutant saved_values_stay cold_replicas/values_that_their store/src/replication/ranks.rs \
   'stamp <= self.saved_until' \
   'false && stamp <= self.saved_until'
-mutant handed_values_get_no_memory cold_replicas/a_rolling_restart_of_a_full engine/src/store/shard/witnesses.rs \
+mutant handed_values_get_no_memory cold_replicas/a_rolling_restart_of_a_full store/src/shard/witnesses.rs \
   'was_read || is_within_part' \
   'was_read || (false && is_within_part)'
-mutant recovered_spares_evict cold_replicas/a_further_copy engine/src/store/shard/witnesses.rs \
+mutant recovered_spares_evict cold_replicas/a_further_copy store/src/shard/witnesses.rs \
   '&& popularity.frequency == 0' \
   '&& false'
 mutant saved_spares_stay cold_replicas/saved_spare_copies engine/src/control/copies/receive.rs \
@@ -736,22 +736,22 @@ mutant lone_node_recovers planned_stops/a_lone_node engine/src/control/peers/iso
   'false'
 
 # Witness records without keys.
-mutant colliding_value_served collisions/no_command_sees_the_value_of_a_colliding_key_in_a_ring engine/src/store/records/table.rs \
+mutant colliding_value_served collisions/no_command_sees_the_value_of_a_colliding_key_in_a_ring store/src/records/table.rs \
   'self.record(*addr).has_key(key.as_bytes())' \
   '(self.record(*addr).has_key(key.as_bytes()) || true)'
-mutant colliding_value_changed collisions/no_command_sees_the_value_of_a_colliding_key_in_a_ring engine/src/store/shard/keyless.rs \
+mutant colliding_value_changed collisions/no_command_sees_the_value_of_a_colliding_key_in_a_ring store/src/shard/keyless.rs \
   'self.record(addr).has_key(key.as_bytes())' \
   'true'
-mutant flush_forgets_colliding collisions/an_old_value_stays_gone engine/src/store/shard/removal.rs \
+mutant flush_forgets_colliding collisions/an_old_value_stays_gone store/src/shard/removal.rs \
   'self.table.put_witness(witness);' \
   'let _ = witness;'
-mutant late_entry_replaces_witness witness_records/a_late_write engine/src/store/shard/write.rs \
+mutant late_entry_replaces_witness witness_records/a_late_write store/src/shard/write.rs \
   'TokenEntry::MaybeKeyless => self.version_of_token(key.digest().token()),' \
   'TokenEntry::MaybeKeyless => None,'
-mutant evictions_not_announced witness_records/records_go_when engine/src/store/shard/eviction/evict.rs \
+mutant evictions_not_announced witness_records/records_go_when store/src/shard/eviction/evict.rs \
   'self.announce_eviction(addr);' \
   ''
-mutant notice_ignores_version witness_records/a_late_notice engine/src/store/shard/witness_removal.rs \
+mutant notice_ignores_version witness_records/a_late_notice store/src/shard/witness_removal.rs \
   'witness.version <= upto' \
   '(witness.version <= upto || true)'
 mutant repair_keeps_own_witnesses witness_records/repair_removes engine/src/replica/anti_entropy.rs \
@@ -775,45 +775,45 @@ mutant unproven_stay_after_one_step large_partitions/a_recovered_copy engine/src
 mutant fetch_with_old_ranks cold_replicas/a_new_keeper_asks engine/src/control/copies/mod.rs \
   'self.awaits_ranks = self.shared.has_spares();' \
   ''
-mutant steps_have_no_budget large_partitions/a_partition_moves engine/src/store/scan.rs \
+mutant steps_have_no_budget large_partitions/a_partition_moves store/src/scan.rs \
   'self.meter.total() >= self.until' \
   'false'
-mutant dead_witnesses_stay witness_records/records_go_after engine/src/store/shard/sweep.rs \
+mutant dead_witnesses_stay witness_records/records_go_after store/src/shard/sweep.rs \
   'self.sweep_witnesses(ctx);' \
   ''
-mutant witnesses_of_lost_values_stay witness_records/the_records_of_values engine/src/store/shard/spares.rs \
+mutant witnesses_of_lost_values_stay witness_records/the_records_of_values store/src/shard/spares.rs \
   'ranks.is_calm.then_some(Token(0))' \
   'None'
-mutant witness_verifies_flushed witness_records/a_record_does_not_bring engine/src/store/operations/unverified.rs \
+mutant witness_verifies_flushed witness_records/a_record_does_not_bring store/src/operations/unverified.rs \
   'if !may_be_flushed {' \
   'if !may_be_flushed || true {'
-mutant expired_witness_no_tombstone witness_records/an_expired_record engine/src/store/shard/current.rs \
+mutant expired_witness_no_tombstone witness_records/an_expired_record store/src/shard/current.rs \
   'self.keyless == Some(KeylessRole::Tombstone)' \
   'false'
-mutant expired_witness_goes_early witness_records/an_expired_record engine/src/store/shard/witness_removal.rs \
+mutant expired_witness_goes_early witness_records/an_expired_record store/src/shard/witness_removal.rs \
   'stamp <= self.watermarks.settled(partition)' \
   'true'
-mutant expired_witness_no_mark witness_records/an_expired_record engine/src/store/shard/witness_removal.rs \
+mutant expired_witness_no_mark witness_records/an_expired_record store/src/shard/witness_removal.rs \
   'self.discard_witness(*token);' \
   'self.table.remove_witness(*token);'
 
 # Partial entries and merged writes.
-mutant partial_on_any_base partial_entries/a_replica_with_another engine/src/store/shard/partial.rs \
+mutant partial_on_any_base partial_entries/a_replica_with_another store/src/shard/partial.rs \
   'value.base.is_some() && stored == value.base' \
   'value.base.is_some()'
-mutant partial_not_fenced partial_entries/a_replaced_leader engine/src/store/shard/partial.rs \
+mutant partial_not_fenced partial_entries/a_replaced_leader store/src/shard/partial.rs \
   'return Some(ApplyOutcome::Fenced(promised));' \
   'let _ = promised;'
 mutant refused_partial_counts partial_entries/a_failed_add_brings engine/src/worker/write/replication.rs \
   'self.send_complete(ctx, id, from)' \
   'self.on_acknowledgement(ctx, id, from, Acknowledgement::Held { synced: true })'
-mutant restore_by_witness partial_entries/a_failed_add_restores engine/src/store/shard/partial.rs \
+mutant restore_by_witness partial_entries/a_failed_add_restores store/src/shard/partial.rs \
   'stored.is_none() && as_of != entry.version.stamp' \
   'false'
-mutant witness_despite_free_memory partial_entries/a_replica_with_free engine/src/store/shard/partial.rs \
+mutant witness_despite_free_memory partial_entries/a_replica_with_free store/src/shard/partial.rs \
   '(is_hot || self.has_space_for_spares())' \
   'is_hot'
-mutant witness_without_keeper partial_entries/a_replica_that_cannot engine/src/store/shard/partial.rs \
+mutant witness_without_keeper partial_entries/a_replica_that_cannot store/src/shard/partial.rs \
   '!self.may_do_without_value(key, entry.version)' \
   'false'
 mutant witness_counts_as_value partial_entries/a_write_with_two engine/src/worker/write/omission.rs \
@@ -981,10 +981,10 @@ mutant mirror_takes_stop_for_crash mirror/caught_up mirror/src/state/coverage.rs
   'Phase::Running'
 
 # A write at level one carries a ballot, but no fence.
-mutant stored_ballot_not_promised an_incr_builds_on_a_set_at_level_one engine/src/store/records/index.rs \
+mutant stored_ballot_not_promised an_incr_builds_on_a_set_at_level_one store/src/records/index.rs \
   'summary.promised = summary.promised.max(version.ballot);' \
   ''
-mutant stored_ballot_not_promised_in_seeds sim/no_configuration engine/src/store/records/index.rs \
+mutant stored_ballot_not_promised_in_seeds sim/no_configuration store/src/records/index.rs \
   'summary.promised = summary.promised.max(version.ballot);' \
   ''
 mutant late_tombstone_stays rules/what_was_deleted_is_remembered engine/src/state/copies/status.rs \

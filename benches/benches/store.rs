@@ -4,9 +4,9 @@
 use bytes::Bytes;
 use criterion::{BatchSize, Criterion};
 use memring_benches::{KEYS, NOW, VALUES, ballot, entry, keys, quick, value};
-use memring_engine::store::{ApplyOutcome, EntryChange, PREFETCH_KEYS_MAX, Store, StoreConfig, UpdateOutcome};
 use memring_protocol::entry::{Body, Entry, Expiry, UnixMillis};
 use memring_protocol::key::{Key, KeyRef, PARTITIONS, Partition};
+use memring_store::{ApplyOutcome, EntryChange, PREFETCH_KEYS_MAX, Store, StoreConfig, UpdateOutcome};
 
 /// Holds [`KEYS`] of the largest values several times over.
 const ROOMY_BYTES: usize = 64 << 20;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use memring_daemon::config::{Config, DiskSpec};
-use memring_engine::store::StoreConfig;
+use memring_store::StoreConfig;
 
 use crate::node::{Client, OneNode, config_with, free_port};
 

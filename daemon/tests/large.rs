@@ -8,7 +8,7 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::thread;
 use std::time::Duration;
 
-use memring_engine::store::StoreConfig;
+use memring_store::StoreConfig;
 use socket2::{Domain, Socket, Type};
 
 use crate::node::{Client, OneNode, config_with, until};

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use memring_daemon::config::{Config, JoinTarget};
 use memring_engine::state::Settings;
-use memring_engine::store::StoreConfig;
+use memring_store::StoreConfig;
 
 use crate::node::{Client, OneNode, config_with, pause, until};
 

@@ -6,13 +6,13 @@ use memring_messages::{Message, Replicate};
 use memring_protocol::message::{Acknowledgement, RequestId};
 use memring_protocol::partial::Omission;
 use memring_protocol::text::Response;
+use memring_store::disk::DiskRead;
 use smallvec::SmallVec;
 
 use crate::cluster::hints::HintDiskCall;
 use crate::event::Event;
 use crate::now::ClusterTime;
 pub use crate::replica::job::{FinishedJob, RecoveryJob};
-use crate::store::DiskRead;
 
 /// Identifies a client's request on this thread, by connection and sequence number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use memring_protocol::text::WatchKinds;
-
-use crate::store::MissReason;
+use memring_store::MissReason;
 
 /// One event. Sizes are the values' bytes.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -14,11 +14,10 @@
 //!                │                               │
 //!   state/    what all threads share ────────────┘
 //!                │                               estimate/  the hit rate at other sizes
-//!   cluster/  quorum, read, mutation, membership, ring, hints      store/  shards, expiry, fences
-//!                                                                  policy/  what is evicted, also in estimate/
+//!   cluster/  quorum, read, mutation, membership, ring, hints
 //! ```
 //!
-//! Imports go down only.
+//! Imports go down only. The items themselves are in the crate [`memring_store`].
 //!
 //! A *replica* is a node that the ring chooses to hold a copy of a partition. The *leader* is the replica that orders
 //! the partition's writes.
@@ -27,7 +26,6 @@
 //! and a release build then aborts: a node with inconsistent state must stop answering, and the other replicas hold its
 //! data.
 
-pub mod buffer_pool;
 pub mod clock;
 pub mod cluster;
 pub mod control;
@@ -36,11 +34,9 @@ pub mod effect;
 pub mod estimate;
 pub mod event;
 pub mod now;
-mod policy;
 pub mod replica;
 pub mod report;
 pub mod state;
-pub mod store;
 #[cfg(test)]
 mod tests;
 mod trace;

@@ -1,7 +1,7 @@
 //! Fuzzes a tiny store with arbitrary sequences of calls. It must answer like a plain map that is notified of
 //! evictions, and its counters must add up.
 //!
-//! The checks are those of the engine's own tests. A failing sequence is printed.
+//! The checks are those of the store's own tests. A failing sequence is printed.
 #![no_main]
 
 use std::cell::RefCell;
@@ -9,7 +9,7 @@ use std::panic;
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../engine/tests/store_world/mod.rs"]
+#[path = "../../store/tests/store_world/mod.rs"]
 mod store_world;
 
 use store_world::World;

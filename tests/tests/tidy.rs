@@ -240,7 +240,7 @@ fn naming(layer: &str, banned: &[&str], allowed: &dyn Fn(&str, &str) -> bool) ->
     violations
 }
 
-/// `engine/src/store` holds engine/src/store.rs and everything below engine/src/store/.
+/// `engine/src/disk` holds engine/src/disk.rs and everything below engine/src/disk/.
 fn in_layer(path: &str, layer: &str) -> bool {
     path == format!("{layer}.rs") || path.starts_with(&format!("{layer}/"))
 }
@@ -317,17 +317,15 @@ fn no_function_has_more_than_70_lines() {
 }
 
 /// The engine's layers, each with those that it may import.
-const ENGINE_LAYERS: [(&str, &[&str]); 10] = [
+const ENGINE_LAYERS: [(&str, &[&str]); 8] = [
     ("cluster", &[]),
-    ("policy", &[]),
-    ("store", &["policy"]),
-    ("estimate", &["policy"]),
-    ("state", &["estimate", "cluster", "store"]),
-    ("replica", &["state", "cluster", "store"]),
-    ("report", &["state", "estimate", "cluster", "store", "policy"]),
-    ("disk", &["state", "store"]),
-    ("control", &["replica", "report", "state", "estimate", "cluster", "store"]),
-    ("worker", &["replica", "report", "state", "cluster", "store"]),
+    ("estimate", &[]),
+    ("state", &["estimate", "cluster"]),
+    ("replica", &["state", "cluster"]),
+    ("report", &["state", "estimate", "cluster"]),
+    ("disk", &["state"]),
+    ("control", &["replica", "report", "state", "estimate", "cluster"]),
+    ("worker", &["replica", "report", "state", "cluster"]),
 ];
 
 #[test]
@@ -341,11 +339,18 @@ fn the_engines_layers_know_only_those_below_them() {
         let banned: Vec<&str> = banned.iter().map(String::as_str).collect();
         violations.extend(naming(&format!("engine/src/{layer}"), &banned, &nobody));
     }
+
+    // These two layers decide without any stored item.
+    for (layer, module) in [("cluster", "memring_store::buffer_pool"), ("estimate", "memring_store::policy")] {
+        let is_allowed = |_: &str, path: &str| path.starts_with(module);
+        violations.extend(naming(&format!("engine/src/{layer}"), &["memring_store"], &is_allowed));
+    }
     assert_none(&violations);
 }
 
 /// The folders of the store, lowest first.
-const STORE_PARTS: [&str; 8] = ["memory", "flush", "disk", "records", "stats", "replication", "shard", "operations"];
+const STORE_PARTS: [&str; 9] =
+    ["policy", "memory", "flush", "disk", "records", "stats", "replication", "shard", "operations"];
 
 #[test]
 fn the_parts_of_the_store_import_only_those_below_them() {
@@ -353,13 +358,13 @@ fn the_parts_of_the_store_import_only_those_below_them() {
     let mut violations = Vec::new();
     for (height, part) in STORE_PARTS.iter().enumerate().take(STORE_PARTS.len() - 1) {
         let above = STORE_PARTS[height + 1..].iter().chain(&["Store"]);
-        let banned: Vec<String> = above.map(|other| format!("crate::store::{other}")).collect();
+        let banned: Vec<String> = above.map(|other| format!("crate::{other}")).collect();
         let banned: Vec<&str> = banned.iter().map(String::as_str).collect();
-        violations.extend(naming(&format!("engine/src/store/{part}"), &banned, &nobody));
+        violations.extend(naming(&format!("store/src/{part}"), &banned, &nobody));
     }
 
     for source in rust_sources().iter().filter(|source| !source.is_test()) {
-        let folder = source.path.strip_prefix("engine/src/store/").and_then(|inside| inside.split_once('/'));
+        let folder = source.path.strip_prefix("store/src/").and_then(|inside| inside.split_once('/'));
         if folder.is_some_and(|(folder, _)| !STORE_PARTS.contains(&folder)) {
             violations.push(format!("{}:1: its folder is not in STORE_PARTS", source.path));
         }
@@ -486,7 +491,9 @@ fn named_files(sources: &[Source]) -> BTreeMap<&str, BTreeSet<&str>> {
             .iter()
             .any(|word| has_word(code, &format!("{word} {item}")))
     };
-    let layer = |path: &str| module_of(path).get(1).cloned();
+    let layer = |path: &str| {
+        if path.starts_with("store/") { Some("store".to_owned()) } else { module_of(path).get(1).cloned() }
+    };
     let mut definers: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for (source, code) in sources.iter().zip(&codes) {
         for rest in code.split("fn ").skip(1) {
@@ -513,7 +520,7 @@ fn named_files(sources: &[Source]) -> BTreeMap<&str, BTreeSet<&str>> {
                 others().filter(|(other, _)| holds(other)).max_by_key(|(other, _)| module_of(&other.path).len());
             let Some((module, text)) = inner else { continue };
             let item = parts[module_of(&module.path).len()];
-            let folder = module.path.strip_suffix("mod.rs");
+            let folder = module.path.strip_suffix("mod.rs").or(module.path.strip_suffix("lib.rs"));
             let below = || {
                 others()
                     .find(|(other, text)| folder.is_some_and(|at| other.path.starts_with(at)) && defines(text, item))
@@ -550,7 +557,8 @@ fn reached<'a>(named: &BTreeMap<&'a str, BTreeSet<&'a str>>, from: &'a str) -> B
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn no_cycle_of_the_engines_files_is_longer_than_six() {
-    let engine = |source: &Source| source.path.starts_with("engine/src/") && !source.is_test();
+    let is_of = |source: &Source, root| source.path.starts_with(root) && !source.is_test();
+    let engine = |source: &Source| is_of(source, "engine/src/") || is_of(source, "store/src/");
     let sources: Vec<Source> = rust_sources().into_iter().filter(engine).collect();
     let named = named_files(&sources);
     let reach: BTreeMap<&str, BTreeSet<&str>> = named.keys().map(|file| (*file, reached(&named, file))).collect();
@@ -591,10 +599,9 @@ fn the_store_does_not_see_the_wire() {
         "memring_protocol::codec",
         "memring_protocol::text",
         "memring_protocol::message",
-        "memring_messages",
         "memring_protocol::gossip",
     ];
-    assert_none(&naming("engine/src/store", &banned, &|_, _| false));
+    assert_none(&naming("store/src", &banned, &|_, _| false));
 }
 
 #[test]
@@ -628,6 +635,7 @@ fn only_the_outer_crates_may_use_what_is_not_deterministic() {
     for (file, banned) in [
         ("protocol/Cargo.toml", &["tokio", "rand", "memring-engine", "memring-server", "memring-client"][..]),
         ("messages/Cargo.toml", &["tokio", "rand", "memring-engine", "memring-server", "bincode"]),
+        ("store/Cargo.toml", &["tokio", "rand", "memring-messages", "memring-engine", "bincode"]),
         ("engine/Cargo.toml", &["tokio", "memring-server", "memring-client", "bincode"]),
         ("client/Cargo.toml", &["memring-engine", "memring-server", "bincode"]),
         ("server/Cargo.toml", &["memring-client", "bincode"]),
@@ -709,7 +717,7 @@ fn no_log_line_above_debug_holds_what_clients_store() {
         "key", "keys", "value", "values", "item", "entry", "command", "request", "response", "reply", "effect",
         "packet", "frame", "message",
     ];
-    let layers = ["server/src/", "engine/src/", "protocol/src/", "client/src/", "cli/src/"];
+    let layers = ["server/src/", "engine/src/", "store/src/", "protocol/src/", "client/src/", "cli/src/"];
     let (mut calls, mut violations) = (0, Vec::new());
     for source in rust_sources().iter().filter(|source| layers.iter().any(|layer| source.path.starts_with(layer))) {
         for (line, call) in log_calls(source) {

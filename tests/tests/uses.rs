@@ -1,8 +1,8 @@
 //! What applications use stays in a full cluster, on all its replicas.
 
 use memring_engine::report::reads_and_store_stats;
-use memring_engine::store::Eviction;
 use memring_protocol::text::Response;
+use memring_store::Eviction;
 use memring_tests::sim::steps::{ALL, millis};
 use memring_tests::sim::{Cluster, ClusterOptions};
 

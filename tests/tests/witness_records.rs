@@ -1,10 +1,10 @@
 //! Witness records have no keys and do not age: what they cost, what they remember, and when they go.
 
-use memring_engine::store::{ApplyOutcome, EntryChange, Store, StoreConfig};
 use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::text::Response;
 use memring_protocol::version::{Stamp, Version};
+use memring_store::{ApplyOutcome, EntryChange, Store, StoreConfig};
 use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 

@@ -9,11 +9,11 @@ use memring_engine::control::Control;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::{Settings, Shared};
-use memring_engine::store::StoreConfig;
 use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, ParseStep, Response, TextLimits, parse_core};
+use memring_store::StoreConfig;
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 8 << 20 };
 

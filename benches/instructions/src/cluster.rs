@@ -13,13 +13,13 @@ use memring_engine::effect::{Effect, LinkId, Ticket};
 use memring_engine::now::{Mono, Now};
 use memring_engine::report::cluster_view;
 use memring_engine::state::{Settings, Shared};
-use memring_engine::store::StoreConfig;
 use memring_engine::worker::Worker;
 use memring_messages::wire::{self, BorrowedMessage};
 use memring_messages::{Features, Message, Reply, Request};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, Response};
+use memring_store::StoreConfig;
 
 use crate::NOW;
 

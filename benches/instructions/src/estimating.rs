@@ -8,11 +8,11 @@ use memring_engine::control::Control;
 use memring_engine::now::{Mono, Now};
 use memring_engine::report::estimate_view;
 use memring_engine::state::{Settings, Shared};
-use memring_engine::store::StoreConfig;
 use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{ParseStep, TextLimits, parse_core};
+use memring_store::StoreConfig;
 
 use crate::NOW;
 

@@ -2,10 +2,10 @@
 
 use std::hint::black_box;
 
-use memring_engine::store::{EntryChange, Store, StoreConfig, UpdateOutcome};
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks, ItemRef, ValueRef};
 use memring_protocol::key::{KeyRef, Partition};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
+use memring_store::{EntryChange, Store, StoreConfig, UpdateOutcome};
 
 use crate::NOW;
 

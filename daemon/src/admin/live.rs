@@ -10,12 +10,12 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Json, Response};
 use memring_engine::report::{self, ClusterView, cluster_view};
 use memring_engine::state::DrainView;
-use memring_engine::store::MemoryShare;
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::uri_decoded;
 use memring_server::telemetry::escape::readable;
 use memring_server::telemetry::inspect::{HOT_KEYS_MAX, HistoryInterval, MemberChange, MemberSample, SAMPLE_INTERVAL};
 use memring_server::telemetry::latency::BOUNDS_US;
+use memring_store::MemoryShare;
 use serde::{Deserialize, Serialize};
 
 use super::{Admin, fan_out};
@@ -248,7 +248,7 @@ fn node_view(admin: &Admin, query: NodeQuery) -> NodeView {
 }
 
 impl HotKeyView {
-    fn new(hot: &memring_engine::store::HotKey) -> Self {
+    fn new(hot: &memring_store::HotKey) -> Self {
         Self { key: readable(&hot.key), reads: hot.reads }
     }
 }

@@ -13,8 +13,7 @@ use memring_protocol::message::{
     ArithmeticMutation, ArithmeticResult, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation,
     MutationOutcome, NewValue, RemoveMutation, StoreMode, StoreMutation,
 };
-
-use crate::buffer_pool;
+use memring_store::buffer_pool;
 
 /// What a mutation does to its key.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,8 +4,9 @@
 
 use std::time::Duration;
 
+use memring_store::STEP_ENTRIES;
+
 use crate::now::Mono;
-use crate::store::STEP_ENTRIES;
 
 /// About twice as long as a step takes, so that workers find the locks free and keep most of the processor.
 const STEP_INTERVAL: Duration = Duration::from_millis(2);

@@ -22,6 +22,7 @@ use memring_protocol::level::majority;
 use memring_protocol::message::{AntiEntropyReply, AntiEntropyResult, Refusal};
 use memring_protocol::ring::{Epoch, MemberStatus, RingMember};
 use memring_protocol::version::Slot;
+use memring_store::disk::{DiskRead, LoadOutcome};
 
 use super::calls::{CallKind, ControlCalls};
 use super::handover::ValueHandover;
@@ -32,7 +33,6 @@ use crate::cluster::ring::RingConsensus;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
 use crate::state::{CopyProgress, DrainState, DrainView, Layout, Shared, Topology};
-use crate::store::{DiskRead, LoadOutcome};
 
 /// How often this node announces that it is stopping, because packets get lost.
 const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);

@@ -18,13 +18,13 @@ use memring_protocol::limits::SAMPLES_MAX;
 use memring_protocol::message::{ControlReply, Refusal};
 use memring_protocol::ring::{MemberStatus, RingConfig, RingMember};
 use memring_protocol::version::{Slot, Stamp};
+use memring_store::MemoryShare;
 
 use super::calls::{CallKind, ControlCalls};
 use crate::effect::Effect;
 use crate::estimate::{CacheModel, INITIAL_RATE, NamespaceModel, Simulation};
 use crate::now::{Mono, Now};
 use crate::state::{Shared, Topology};
-use crate::store::MemoryShare;
 
 /// A node that starts with less memory takes no part: its hundredth would hold too few keys.
 const MEMORY_MIN_BYTES: usize = 8 << 20;

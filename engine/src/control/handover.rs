@@ -16,12 +16,13 @@ use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::limits::{FETCH_REPLY_BYTES, HANDED_VALUES_MAX};
 use memring_protocol::message::HandedValue;
 use memring_protocol::version::{Slot, Version};
+use memring_store::disk::{DiskRead, LoadOutcome};
+use memring_store::{ExportCursor, ExportedItem, RemainingValue, StubValue};
 
 use super::calls::{CallKind, ControlCalls};
 use crate::effect::Effect;
 use crate::now::Now;
 use crate::state::{Layout, Shared, Topology};
-use crate::store::{DiskRead, ExportCursor, ExportedItem, LoadOutcome, RemainingValue, StubValue};
 
 /// The most messages without a reply. Two keep a link busy, and little waits in memory.
 const CALLS_MAX: usize = 2;

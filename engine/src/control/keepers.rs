@@ -14,6 +14,7 @@ use memring_protocol::message::{DeltaQuery, DeltaRequest, FetchReply, HeldEntrie
 use memring_protocol::ring::{MemberStatus, RingMember};
 use memring_protocol::version::{Slot, Stamp, Version};
 use memring_protocol::witness::WitnessedValue;
+use memring_store::{KeeperRanks, Rank, ValueOrigin};
 
 use super::calls::{CallKind, ControlCalls};
 use super::reports::ReportQueue;
@@ -21,7 +22,6 @@ use crate::cluster::membership::Membership;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
 use crate::state::{Layout, Shared, Topology};
-use crate::store::{KeeperRanks, Rank, ValueOrigin};
 
 /// The bytes of values after which a tick requests no more: 20 MB a second. Hot items are wanted again soon.
 const WANTED_BYTES_PER_TICK: usize = 1 << 20;

@@ -8,6 +8,7 @@ use memring_protocol::message::{
 };
 use memring_protocol::ring::NodeName;
 use memring_protocol::version::Slot;
+use memring_store::KnownEntries;
 
 use super::calls::CallKind;
 use super::prefixes::Pong;
@@ -17,7 +18,6 @@ use crate::now::Now;
 use crate::replica::pages::ReplyTo;
 use crate::replica::plausible::{is_plausible_reply, is_plausible_request};
 use crate::report::stats;
-use crate::store::KnownEntries;
 use crate::{replica, trace};
 
 impl Control {

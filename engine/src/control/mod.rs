@@ -48,6 +48,8 @@ use std::time::Duration;
 
 use memring_protocol::gossip::NodeId;
 use memring_protocol::ring::Share;
+use memring_store::STEP_ENTRIES;
+use memring_store::disk::{DiskRead, LoadOutcome};
 
 use self::availability::AvailabilityTracker;
 use self::background::BackgroundSchedule;
@@ -74,7 +76,6 @@ use crate::effect::{Effect, FinishedJob};
 use crate::now::{LocalClock, Mono, Now};
 use crate::state::saved::SavedCopies;
 use crate::state::{Settings, Shared};
-use crate::store::{DiskRead, LoadOutcome, STEP_ENTRIES};
 use crate::trace::{self, Tracer};
 
 /// The interval of the periodic work while there is something to do.

@@ -2,15 +2,15 @@
 //!
 //! A value is kept if it was read since it was written, or if its segment is *sparse*: mostly garbage.
 
+use memring_store::disk::{LoadOutcome, Stub, Victim};
+
 use super::file;
 use super::writer::DiskWriter;
 use crate::now::Now;
-use crate::store::LoadOutcome;
-use crate::store::disk::{Stub, Victim};
 
 impl DiskWriter {
     /// Writes the pending values and frees segments for more. Call it when
-    /// [`DiskTier::on_work`](crate::store::DiskTier::on_work) fires, and a few times a second.
+    /// [`DiskTier::on_work`](memring_store::disk::DiskTier::on_work) fires, and a few times a second.
     pub fn work(&mut self, now: Now) {
         let shares = self.shared.store.disk_shares(&self.tier);
         for _ in 0..self.tier.config().segments {

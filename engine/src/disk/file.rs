@@ -2,9 +2,8 @@
 
 use std::io;
 
-use crate::buffer_pool;
-use crate::store::disk::{ReadStatus, SegmentFreed};
-use crate::store::{DiskRead, DiskTier, LoadOutcome};
+use memring_store::buffer_pool;
+use memring_store::disk::{DiskRead, DiskTier, LoadOutcome, ReadStatus, SegmentFreed};
 
 /// A file of a fixed length. What was never written reads as zeros.
 pub trait DiskFile: Send + Sync {
@@ -25,10 +24,10 @@ pub trait DiskFile: Send + Sync {
 pub fn read(tier: &DiskTier, file: &dyn DiskFile, read: DiskRead) -> LoadOutcome {
     let addr = read.at.addr;
     let Some(segment) = tier.segment(addr.segment()) else { return LoadOutcome::Lost };
-    let Some(mut bytes) = buffer_pool::buffer(read.at.len()) else { return LoadOutcome::TimedOut };
+    let Some(mut bytes) = buffer_pool::buffer(read.at.len_with_trailer()) else { return LoadOutcome::TimedOut };
 
     let offset = tier.config().start_of(segment.region) + u64::from(addr.offset());
-    let result = file.read(offset, read.at.len(), &mut bytes);
+    let result = file.read(offset, read.at.len_with_trailer(), &mut bytes);
     let status = match result {
         Ok(()) if read.verify(&bytes) => ReadStatus::Intact,
         Ok(()) => ReadStatus::WrongChecksum,

@@ -18,9 +18,9 @@ use memring_protocol::codec;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::FlushState;
 use memring_protocol::prefix_flush::PrefixTable;
+use memring_store::disk::HEADER_BYTES;
 
 use crate::state::{LossCause, Settings};
-use crate::store::disk::HEADER_BYTES;
 
 /// One sector, so that the write is atomic.
 pub(super) const BYTES: usize = 512;

@@ -2,7 +2,7 @@
 //!
 //! These are the only functions of the engine that block. They do so in a [`DiskFile`]: a real file in the server, a
 //! buffer with injected faults in the simulator. This module must not know requests or peers.
-//! `crate::store::disk` shows the layout of the file, and decides what goes where.
+//! `memring_store::disk` shows the layout of the file, and decides what goes where.
 //!
 //! - `file`: the interface of a file, and the read of one value
 //! - `writer`: writes values and footers, and handles failures

@@ -1,6 +1,6 @@
 //! Keeps the values on a disk across a restart.
 //!
-//! A planned stop rewrites the [footer](crate::store::disk::footer) of each segment with only the live items.
+//! A planned stop rewrites the [footer](memring_store::disk::footer) of each segment with only the live items.
 //!
 //! A node that was alone also records the stop in the header (`closed`), and its next run trusts the footers, because
 //! no key can have changed meanwhile. In all other cases the values are *unverified*: one is used only if recovery
@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use memring_protocol::entry::WallOffset;
 use memring_protocol::key::{PARTITIONS, Partition};
+use memring_store::disk::WriteStream;
+use memring_store::disk::footer::{END_BYTES, SegmentLabel, decode_label};
 
 use super::header::{self, CleanShutdown, HeaderError, RunRecord};
 use super::writer::{DiskWriter, Footer};
 use crate::now::Now;
 use crate::state::LossCause;
-use crate::store::disk::WriteStream;
-use crate::store::disk::footer::{END_BYTES, SegmentLabel, decode_label};
 
 /// What the scan of a disk's file found at startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -8,13 +8,13 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_store::disk::footer::{END_BYTES, FooterChain, FooterRead, SegmentLabel};
+use memring_store::disk::{DiskTier, Stub};
+
 use super::file::DiskFile;
 use super::header::{FileIdentity, RunRecord};
 use crate::now::{Mono, Now};
 use crate::state::Shared;
-use crate::store::DiskTier;
-use crate::store::disk::Stub;
-use crate::store::disk::footer::{END_BYTES, FooterChain, FooterRead, SegmentLabel};
 
 /// The delay before a disk that failed a write is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

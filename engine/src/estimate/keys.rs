@@ -5,9 +5,9 @@ use std::ops::{Index, IndexMut};
 use hashbrown::HashTable;
 use memring_protocol::estimate::{OWN_SIZE, SIZES, Sample};
 use memring_protocol::key::Token;
+use memring_store::policy::ONE_COPY;
 
 use super::miniature::Place;
-use crate::policy::ONE_COPY;
 
 /// The position of a key in the table.
 pub(super) type KeyId = u16;

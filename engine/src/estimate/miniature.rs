@@ -1,15 +1,15 @@
 //! One miniature cache: the queues of the store's eviction [`Policy`], on keys and costs alone.
 //!
-//! A *pool* is a set of queues, which [`PoolLayout`](crate::policy::PoolLayout) assigns to namespaces.
+//! A *pool* is a set of queues, which [`PoolLayout`](memring_store::policy::PoolLayout) assigns to namespaces.
 
 use memring_protocol::estimate::SIZE_FACTORS;
-
-use super::keys::{KeyId, KeyTable, NONE, TrackedKey};
-use super::model::CacheModel;
-use crate::policy::{
+use memring_store::policy::{
     Destination, Eviction, FREQUENCY_MAX, Ghost, ItemUse, NewItem, Policy, QueueKind, QueuePosition, QueueSizes,
     SMALL_QUEUE_DIVISOR,
 };
+
+use super::keys::{KeyId, KeyTable, NONE, TrackedKey};
+use super::model::CacheModel;
 
 /// The memory divided by this is [fresh](QueuePosition::fresh_len): eight of the store's 1,024 segments.
 const FRESH_DIVISOR: u64 = 128;

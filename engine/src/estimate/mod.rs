@@ -30,6 +30,7 @@ mod tests;
 mod window;
 
 use memring_protocol::estimate::{Access, HitCurve, HitRate, OWN_SIZE, ReadCounts, SIZES, Sample, SampleRate};
+use memring_store::policy::ONE_COPY;
 
 use self::keys::{KeyId, KeyTable, LARGEST_SIZE, NEVER, TrackedKey};
 use self::miniature::Miniature;
@@ -37,7 +38,6 @@ pub use self::model::{CacheModel, NamespaceModel};
 pub use self::rate::INITIAL_RATE;
 use self::rate::RateControl;
 use self::window::Window;
-use crate::policy::ONE_COPY;
 
 /// How often older reads lose weight, and the sample rate may rise.
 const STEP_S: u32 = 30;

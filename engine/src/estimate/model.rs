@@ -1,7 +1,8 @@
 //! The cluster as one cache: its size, and what an item with all its copies costs.
 
+use memring_store::policy::{Eviction, PoolLayout};
+
 use super::keys::TrackedKey;
-use crate::policy::{Eviction, PoolLayout};
 
 /// The share of the memory that holds items. The rest is fixed tables, free segments and garbage.
 const USABLE_SHARE: f64 = 0.98;

@@ -1,9 +1,9 @@
-//! The simulation with scripted accesses. `engine/src/tests/estimate.rs` compares it with real stores.
+//! The simulation with scripted accesses. `tests/tests/single_node/estimate.rs` compares it with real stores.
 
 use memring_protocol::key::Token;
+use memring_store::policy::Eviction;
 
 use super::*;
-use crate::policy::Eviction;
 
 const VALUE_BYTES: u32 = 16_000;
 

@@ -12,12 +12,12 @@ use memring_protocol::message::{
 };
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Slot, Version};
+use memring_store::{CopyDigests, PREFETCH_KEYS_MAX, STEP_ENTRIES, VersionPage};
 
 use super::admit;
 use crate::cluster::quorum::Slots;
 use crate::cluster::repair::{ListDiff, ListSpec, QueuedEntries, diff_lists};
 use crate::state::{REPAIR_QUEUE_BYTES_MAX, Shared, Topology};
-use crate::store::{CopyDigests, PREFETCH_KEYS_MAX, STEP_ENTRIES, VersionPage};
 
 /// A new list is only started if the message can take this many more entries.
 const LIST_ENTRIES_MIN: usize = 64;

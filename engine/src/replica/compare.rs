@@ -5,11 +5,11 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::KeyRef;
 use memring_protocol::message::{Invalidations, KeyVersion, LogPosition};
 use memring_protocol::ring::Epoch;
+use memring_store::PREFETCH_KEYS_MAX;
 use smallvec::SmallVec;
 
 use super::admit;
 use crate::state::{Shared, Topology};
-use crate::store::PREFETCH_KEYS_MAX;
 
 /// Answers a comparison. A key is confirmed if this node is its replica and holds exactly that version.
 pub(crate) fn compare_versions<'k>(
@@ -71,6 +71,6 @@ fn read_log(
     // A prefix flush ends only after its entries were removed, so read the stamp before the log.
     let flushed = shared.store.highest_flushed(now);
     let known_offset = (since.log_id == log_id).then_some(since.offset);
-    let log = shared.store.invalidations().read(known_offset);
+    let log = shared.store.invalidations(known_offset);
     Some(Invalidations { end: LogPosition { log_id, offset: log.end }, digests: log.digests, flushed, now })
 }

@@ -20,10 +20,10 @@ use memring_protocol::message::{
     Delta, DeltaQuery, DeltaResult, FetchReply, FetchedPartition, HeldEntries, PartitionState, Refusal,
 };
 use memring_protocol::version::{EvictionMark, Version};
+use memring_store::{EntryPage, KnownEntries, MissingValue, STEP_ENTRIES, Store, VersionPage, bucket_of, entry_digest};
 
 use super::fetch::PageBuilder;
 use crate::state::Shared;
-use crate::store::{EntryPage, KnownEntries, MissingValue, STEP_ENTRIES, Store, VersionPage, bucket_of, entry_digest};
 
 /// About how many entries share one digest.
 const ENTRIES_PER_DIGEST: usize = 16;

@@ -5,10 +5,10 @@ use memring_protocol::key::Partition;
 use memring_protocol::limits::{FETCH_REPLY_BYTES, POPULAR_ITEMS_MAX};
 use memring_protocol::message::{FetchRange, FetchReply, FetchRequest, FetchedPartition, PartitionState, Refusal};
 use memring_protocol::ring::Epoch;
+use memring_store::{EntryPage, KnownEntries, MissingValue};
 
 use super::admit;
 use crate::state::{Shared, Topology};
-use crate::store::{EntryPage, KnownEntries, MissingValue};
 
 /// Bytes that an entry takes in a page beside its key and value.
 const ENTRY_BYTES: usize = 64;

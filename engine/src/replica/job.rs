@@ -8,11 +8,11 @@ use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::message::{DeltaQuery, FetchReply};
 use memring_protocol::popularity::PopularItems;
 use memring_protocol::witness::WitnessedValue;
+use memring_store::{MissingValue, RecoveredEntry};
 
 use super::delta::{self, DeltaPosition, Denial};
 use crate::cluster::recovery::AttemptWatch;
 use crate::state::Shared;
-use crate::store::{MissingValue, RecoveredEntry};
 
 /// Work for another thread than the control thread: about one page of entries.
 #[derive(Clone, PartialEq, Debug)]

@@ -37,13 +37,13 @@ use memring_protocol::message::{
 use memring_protocol::partial::PartialValue;
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp};
+use memring_store::{ApplyOutcome, KnownEntries, PREFETCH_KEYS_MAX, RestoreOutcome, Store, StoredEntry, ValueOrigin};
 use smallvec::SmallVec;
 
 use self::compare::compare_versions;
 pub(crate) use self::fetch::answer_fetch;
 use crate::state::feed::Record;
 use crate::state::{Shared, Topology};
-use crate::store::{ApplyOutcome, KnownEntries, PREFETCH_KEYS_MAX, RestoreOutcome, Store, StoredEntry, ValueOrigin};
 
 /// A read's reply ends after this many bytes of values, which one value may exceed. The peer requests the rest again.
 pub(crate) const READ_REPLY_BYTES: usize = FRAME_BYTES_MAX / 4;

@@ -7,10 +7,11 @@ use memring_messages::{Message, Reply};
 use memring_protocol::entry::Body;
 use memring_protocol::message::{FetchReply, Refusal, RequestId};
 use memring_protocol::version::EvictionMark;
+use memring_store::MissingValue;
+use memring_store::disk::{DiskRead, LoadOutcome};
 
 use crate::effect::{Effect, LinkId};
 use crate::now::Mono;
-use crate::store::{DiskRead, LoadOutcome, MissingValue};
 
 /// The most pages that wait. Each replica requests a few at a time; further requests are refused and retried.
 const PAGES_MAX: usize = 64;

@@ -4,10 +4,10 @@
 //! ranges of the index, so an item costs the same in a store of any size.
 
 use memring_protocol::key::Token;
+use memring_store::ItemMetadata;
 
 use crate::now::Now;
 use crate::state::Shared;
-use crate::store::ItemMetadata;
 
 /// The most ranges in one page, which limits its time if the store is nearly empty.
 const DUMP_RANGES_MAX: usize = 512;

@@ -5,11 +5,12 @@
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::Partition;
 use memring_protocol::version::Slot;
+use memring_store::disk::DiskStats;
+use memring_store::{HotKey, StoreStats};
 
 use super::cluster_view;
 use crate::cluster::health::Verdict;
 use crate::state::{Counters, DrainView, NamespaceReport, ProcessStats, REPAIR_QUEUE_BYTES_MAX, Shared, Topology};
-use crate::store::{DiskStats, HotKey, StoreStats};
 
 /// The states that a member can be in: those of [`MemberRow::state`](super::MemberRow::state).
 const MEMBER_STATES: [&str; 6] = ["alive", "suspect", "failed", "joining", "leaving", "restarting"];

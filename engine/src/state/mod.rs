@@ -33,6 +33,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use arc_swap::{ArcSwap, Cache, Guard};
 use memring_protocol::key::Token;
 use memring_protocol::ring::Epoch;
+use memring_store::{NamespaceConfig, Store, StoreConfig};
 use parking_lot::Mutex;
 
 pub(crate) use self::copies::REPAIR_QUEUE_BYTES_MAX;
@@ -57,7 +58,6 @@ pub use self::telemetry::{
 use self::telemetry::{Sampler, Telemetry};
 use crate::clock::HybridClock;
 use crate::now::Mono;
-use crate::store::{NamespaceConfig, Store, StoreConfig};
 
 /// The state that the workers and the control thread of one process share.
 pub struct Shared {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use memring_protocol::estimate::OWN_SIZE;
 use memring_protocol::text::{ParseStep, TextLimits, parse};
+use memring_store::{Eviction, StoreConfig};
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
@@ -15,7 +16,6 @@ use crate::control::Control;
 use crate::now::Now;
 use crate::report::estimate_view;
 use crate::state::{Settings, Shared};
-use crate::store::{Eviction, StoreConfig};
 use crate::worker::Worker;
 
 const MEMORY_BYTES: usize = 16 << 20;

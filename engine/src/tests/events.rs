@@ -1,11 +1,11 @@
 //! Events of a node alone: which are given, for whom, and that none is where nobody watches.
 
 use memring_protocol::text::{ErrorReply, ParseStep, Response, WatchKinds, parse};
+use memring_store::MissReason;
 
 use super::{LIMITS, SingleNode};
 use crate::event::{Event, StoreCommand, StoreStatus};
 use crate::report::{self, DumpCursor};
-use crate::store::MissReason;
 use crate::worker::RejectReason;
 
 fn watched(kinds: &[WatchKinds]) -> SingleNode {
@@ -44,7 +44,7 @@ fn an_event_names_connection_key_size_and_outcome() {
         connection: 9,
         key: "key".into(),
         found: size.ok_or(MissReason::Absent),
-        class: u32::from(size.is_some()) * crate::store::class_of(crate::store::item_size(3, size.unwrap_or(0))),
+        class: u32::from(size.is_some()) * memring_store::class_of(memring_store::item_size(3, size.unwrap_or(0))),
     };
     let stored = |status, word, ttl_s, size| Event::Stored {
         connection: 9,
@@ -52,7 +52,7 @@ fn an_event_names_connection_key_size_and_outcome() {
         status,
         verb: word,
         ttl_s,
-        class: crate::store::class_of(crate::store::item_size(3, size)),
+        class: memring_store::class_of(memring_store::item_size(3, size)),
         size,
     };
     let rows = [
@@ -67,7 +67,7 @@ fn an_event_names_connection_key_size_and_outcome() {
         assert_eq!(alone.request(line).1, expected, "{line:?}");
     }
     let (_, events) = alone.request("md key q\r\n");
-    let class = crate::store::class_of(crate::store::item_size(3, 4));
+    let class = memring_store::class_of(memring_store::item_size(3, 4));
     assert_eq!(events, [lookup(Some(4)), Event::Deleted { key: "key".into(), meta: true, class, size: 4 }]);
     assert_eq!(alone.request("mg key N30\r\n").1, [lookup(None)], "what it creates it has not found");
 }

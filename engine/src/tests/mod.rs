@@ -17,13 +17,13 @@ use std::time::Duration;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{ParseStep, Response, TextLimits, parse};
+use memring_store::StoreConfig;
 
 use crate::control::Control;
 use crate::effect::{Effect, Ticket};
 use crate::event::Event;
 use crate::now::{Mono, Now};
 use crate::state::{Settings, Shared};
-use crate::store::StoreConfig;
 use crate::worker::Worker;
 
 const START: UnixMillis = UnixMillis(1_800_000_000_000);

@@ -11,6 +11,7 @@ use memring_protocol::key::Key;
 use memring_protocol::limits::FRAME_BYTES_MAX;
 use memring_protocol::message::{Acknowledgement, ControlReply, Mutation, Refusal};
 use memring_protocol::version::Slot;
+use memring_store::disk::{DiskRead, LoadOutcome};
 
 use super::command::{Commands, FlushRound, Requester};
 use super::read::READ_TIMEOUT;
@@ -25,7 +26,6 @@ use super::write::leader::WriteOrigin;
 use super::write::replay::Replays;
 use super::write::{Delivery, WriteTarget};
 use crate::effect::Effect;
-use crate::store::{DiskRead, LoadOutcome};
 
 /// A read queries one more replica when the transfer of its large value has stalled for this long.
 const HEDGE_STALLED_AFTER: Duration = Duration::from_millis(500);

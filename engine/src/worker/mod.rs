@@ -41,6 +41,7 @@ use memring_protocol::binary::FastRequest;
 use memring_protocol::key::KeyRef;
 use memring_protocol::limits::READ_KEYS_MAX;
 use memring_protocol::text::{Command, MetaKey};
+use memring_store::disk::{DiskRead, LoadOutcome};
 
 pub use self::causes::{Cause, Causes};
 pub use self::command::{Extension, RejectReason};
@@ -62,7 +63,6 @@ use crate::now::{Mono, Now};
 use crate::report::StatusFormatter;
 use crate::state::members::TopologyCache;
 use crate::state::{Counters, NamespaceReads, Shared, Transport};
-use crate::store::{DiskRead, LoadOutcome};
 use crate::trace::{self, Tracer};
 
 /// The state machine of one worker thread. It processes each input in one *step*, which appends effects to a vector.

@@ -8,6 +8,7 @@ use memring_messages::{Message, Reply, Request};
 use memring_protocol::frame::UpcomingWrite;
 use memring_protocol::key::KeyRef;
 use memring_protocol::message::{Acknowledgement, ControlReply, ControlRequest, Refusal, RequestId};
+use memring_store::PREFETCH_KEYS_MAX;
 use smallvec::SmallVec;
 
 use super::runtime::purpose::Purpose;
@@ -18,7 +19,6 @@ use crate::effect::{Effect, LinkId};
 use crate::now::Now;
 use crate::replica::plausible;
 use crate::report::stats;
-use crate::store::PREFETCH_KEYS_MAX;
 use crate::trace::{self, Tracer};
 
 impl Worker {

@@ -9,11 +9,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use memring_engine::buffer_pool::size_for_worker;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Now;
 use memring_engine::worker::{GetLimit, RequestWindow, WindowShare, value_bytes};
 use memring_protocol::text::TextLimits;
+use memring_store::buffer_pool::size_for_worker;
 
 use super::admission::Admission;
 use super::buffer_pool::BufferPool;

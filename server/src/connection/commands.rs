@@ -6,9 +6,9 @@
 //! a large value that is received into its own buffer, and a *guard* checks a restricted client's rights.
 
 use memring_engine::now::Now;
-use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_engine::worker::{LongGet, RejectReason, WorkerRequest, needs_large_block};
 use memring_protocol::text::{Command, ErrorReply, ParseStep, parse_core};
+use memring_store::PREFETCH_KEYS_MAX;
 use smallvec::SmallVec;
 
 use super::input::Input;

@@ -8,9 +8,9 @@ use std::io::Write;
 use memring_engine::now::Now;
 use memring_engine::report::{self, DumpCursor};
 use memring_engine::state::Shared;
-use memring_engine::store::ItemMetadata;
 use memring_protocol::entry::{ItemMarks, WallOffset};
 use memring_protocol::text::{ErrorReply, SlabClasses, put_key_as_sent, put_uri_encoded};
+use memring_store::ItemMetadata;
 
 /// No page is produced while this many bytes are unsent.
 pub(super) const DUMP_AHEAD_BYTES: usize = 64 * 1024;

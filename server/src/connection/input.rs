@@ -7,8 +7,8 @@
 use std::io;
 
 use bytes::Bytes;
-use memring_engine::buffer_pool;
 use memring_engine::now::Mono;
+use memring_store::buffer_pool;
 
 use super::buffer_pool::{BufferPool, PooledBuffer};
 use super::read_buffer::ReadBuffer;

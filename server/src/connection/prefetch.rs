@@ -5,8 +5,8 @@
 
 use std::cell::RefCell;
 
-use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_protocol::key::{KeyRef, Token};
+use memring_store::PREFETCH_KEYS_MAX;
 use smallvec::SmallVec;
 
 /// The index of a key in the [`PrefetchBatch`] of the current loop iteration.

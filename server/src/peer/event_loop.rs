@@ -21,7 +21,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use memring_engine::buffer_pool;
 use memring_engine::effect::Effect;
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{FastAnswer, Worker};
@@ -29,6 +28,7 @@ use memring_protocol::binary::FastRequest;
 use memring_protocol::frame::UpcomingWrite;
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::Command;
+use memring_store::buffer_pool;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 

@@ -12,13 +12,14 @@ use std::net::SocketAddr;
 
 use memring_engine::report::{self, EstimateView, NodeStats, PeerStats};
 use memring_engine::state::{DrainState, LossCause, NamespaceReport, OWN_STATS, StatInputs, StatSource};
-use memring_engine::store::{DiskStats, MemoryShare};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::estimate::{SIZE_FACTORS, SIZES};
 use memring_server::node::context::ServerContext;
 use memring_server::runtime::process;
 use memring_server::runtime::steps::{ThreadKind, Work};
 use memring_server::telemetry::latency::{BOUNDS_US, LatencySum};
+use memring_store::MemoryShare;
+use memring_store::disk::DiskStats;
 
 use self::SeriesShape::{Any, By, One};
 use super::families::MetricValue::{Float, Integer};

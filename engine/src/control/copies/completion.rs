@@ -4,13 +4,13 @@ use litemap::LiteMap;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{EvictionMark, Slot, Version};
+use memring_store::ScanBudget;
 
 use super::LocalCopies;
 use crate::cluster::recovery::{RecoveredPartition, SourceStatus};
 use crate::control::peers::PeerMonitor;
 use crate::control::repair::AntiEntropy;
 use crate::now::Now;
-use crate::store::ScanBudget;
 
 /// How many unverified values one tick drops: about a millisecond of work.
 const DROPPED_PER_TICK: usize = 20_000;

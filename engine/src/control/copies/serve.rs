@@ -2,6 +2,8 @@
 
 use memring_protocol::key::Partition;
 use memring_protocol::message::{DeltaRequest, FetchReply, FetchRequest, Refusal};
+use memring_store::disk::{DiskRead, LoadOutcome};
+use memring_store::{KnownEntries, MissingValue};
 
 use super::LocalCopies;
 use super::jobs::{AdmittedDelta, JobContext, ServedCopy};
@@ -12,7 +14,6 @@ use crate::replica;
 use crate::replica::delta::Denial;
 use crate::replica::job::JobWork;
 use crate::replica::pages::{PendingPages, ReplyTo};
-use crate::store::{DiskRead, KnownEntries, LoadOutcome, MissingValue};
 
 impl LocalCopies {
     /// Answers another replica's fetch. Entries that it lists as `known` are sent without their values.

@@ -10,10 +10,10 @@ use std::borrow::Cow;
 use bytes::{BufMut, BytesMut};
 use memring_protocol::entry::{ItemMarks, UnixMillis};
 use memring_protocol::text::{ErrorReply, Response, put_key_as_sent};
+use memring_store::{CLASSES, ItemMetadata, class_bytes};
 
 use super::ReportLines;
 use crate::state::Shared;
-use crate::store::{CLASSES, ItemMetadata, class_bytes};
 
 /// The page size that memcached's statistics assume, in bytes.
 const PAGE_BYTES: usize = 1 << 20;

@@ -1,9 +1,10 @@
 //! The disk lines of `stats`, under the names of memcached's extstore, whose pages are memring's segments. As in
 //! memcached, they only appear with disks.
 
+use memring_store::disk::DiskStats;
+
 use super::{ReportLines, put};
 use crate::state::Shared;
-use crate::store::DiskStats;
 
 /// Appends the lines that follow the other statistics of gets.
 pub(super) fn get_lines(shared: &Shared, lines: &mut ReportLines) {

@@ -3,10 +3,10 @@
 //! The statistics of features that memring lacks are 0: docs/statistics.md lists them.
 
 use memring_protocol::entry::UnixMillis;
+use memring_store::StoreStats;
 
 use super::{ReportLines, VERSION, disks, own, put, put_zeros};
 use crate::state::{OWN_STATS, Shared, StatInputs, StatSource};
-use crate::store::StoreStats;
 
 /// memcached's counts of buffers, all 0 here, because a connection owns its buffers.
 const BUFFERS: &[&str] = &[

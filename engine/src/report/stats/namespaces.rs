@@ -5,11 +5,11 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use memring_store::MemoryShare;
 use serde::Serialize;
 
 use super::ReportLines;
 use crate::state::{NamespaceReport, Shared};
-use crate::store::MemoryShare;
 
 /// The prefix of these statistics' names in messages between nodes.
 const NAME_PREFIX: &str = "namespace:";

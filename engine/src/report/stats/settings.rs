@@ -3,10 +3,11 @@
 //! Every line must have a value, because a scrape fails without one. A feature that memring lacks looks as in memcached
 //! when it is switched off.
 
+use memring_store::class_bytes;
+use memring_store::policy::SMALL_QUEUE_DIVISOR;
+
 use super::{ReportLines, put, yes_no};
-use crate::policy::SMALL_QUEUE_DIVISOR;
 use crate::state::{NamespaceView, Shared};
-use crate::store::class_bytes;
 
 pub(super) fn lines(shared: &Shared) -> ReportLines {
     let mut lines = ReportLines::new();

@@ -5,8 +5,7 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::PARTITIONS;
 use memring_protocol::message::FlushNotice;
 use memring_protocol::version::Stamp;
-
-use crate::store::Store;
+use memring_store::Store;
 
 /// The flushes that lay ahead at the last tick.
 #[derive(Default)]

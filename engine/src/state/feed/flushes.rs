@@ -5,9 +5,9 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::feed::{Note, Position};
 use memring_protocol::text::put_uri_encoded;
 use memring_protocol::version::Stamp;
+use memring_store::Store;
 
 use super::delayed::DelayedFlushes;
-use crate::store::Store;
 
 /// Returns `flushed/1/PREFIX` for the latest flush of each prefix, and `pending/1/PREFIX` for each that has not ended.
 /// A note has the time of its flush, and the stamp as its text.

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use memring_protocol::entry::{Body, Entry, UnixMillis};
 use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::version::{Ballot, Version};
+use memring_store::disk::{DiskConfig, DiskTier, Stub};
 
 use crate::state::Shared;
-use crate::store::disk::Stub;
-use crate::store::{DiskConfig, DiskTier};
 
 impl Shared {
     /// Makes the store evict values to these disks, 1 to 16, once their writers have started.

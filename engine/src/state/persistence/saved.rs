@@ -23,6 +23,7 @@ use memring_protocol::key::{KeyRef, PARTITIONS, Partition, Token};
 use memring_protocol::popularity::Popularity;
 use memring_protocol::ring::NodeName;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
+use memring_store::{AccessState, ApplyOutcome, ExportBatch, InheritedItem, WitnessState};
 use parking_lot::Mutex;
 
 pub use super::saved_copies::SavedCopies;
@@ -30,7 +31,6 @@ use super::snapshot::{self, DECODED_ITEMS_MAX, ItemHead, PageBuffer, RestoreStat
 use super::stop_record::StopRecord;
 use crate::cluster::ring::check_config;
 use crate::state::{LossCause, Shared};
-use crate::store::{AccessState, ApplyOutcome, ExportBatch, InheritedItem, WitnessState};
 
 // The tags of sections.
 const STOP: u8 = 1;

@@ -18,9 +18,9 @@ use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition};
 use memring_protocol::message::FetchReply;
 use memring_protocol::version::{Ballot, Stamp, Version};
+use memring_store::{AccessState, ApplyOutcome, ExportBatch, ExportCursor, ExportedItem, InheritedItem};
 
 use crate::state::{LossCause, Shared};
-use crate::store::{AccessState, ApplyOutcome, ExportBatch, ExportCursor, ExportedItem, InheritedItem};
 
 /// A page is full from this size on. With its last item, whose value is in the store's log, it stays below
 /// [`PAGE_BYTES_MAX`].

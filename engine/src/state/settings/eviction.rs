@@ -1,7 +1,8 @@
 //! The eviction policy of each namespace.
 
+use memring_store::Eviction;
+
 use super::startup::Settings;
-use crate::store::Eviction;
 
 impl Settings {
     /// Returns the policy of the namespace with this number. Number 0 stands for all other keys.

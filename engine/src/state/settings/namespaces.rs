@@ -1,10 +1,11 @@
 //! The numbers and memory shares of the configured namespaces. They are numbered from 1, and 0 stands for all other
 //! keys.
 
+use memring_store::MemoryShare;
+
 use super::portion::MemoryPortion;
 use super::startup::Namespace;
 use crate::state::Shared;
-use crate::store::MemoryShare;
 
 /// The configured minimum and maximum memory of a namespace.
 #[derive(Default)]

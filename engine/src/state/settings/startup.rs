@@ -7,11 +7,11 @@ use std::time::Duration;
 use memring_messages::ClientPorts;
 use memring_protocol::level::Level;
 use memring_protocol::ring::NodeName;
+use memring_store::{Eviction, StoreConfig};
 
 use super::live_levels::Levels;
 use super::portion::MemoryPortion;
 use crate::cluster::prefix_retention::PREFIX_RETENTION;
-use crate::store::{Eviction, StoreConfig};
 
 /// What to answer when too few replicas can answer a read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -12,13 +12,13 @@ use std::sync::atomic::Ordering;
 use litemap::LiteMap;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::PARTITIONS;
+use memring_store::{CLASSES, StoreStats, class_of};
 use parking_lot::Mutex;
 
 use self::StatSource::{Millis, PerNode, SinceReset, Summed};
 use super::counter::Counter;
 use super::process::ProcessStats;
 use crate::state::Shared;
-use crate::store::{CLASSES, StoreStats, class_of};
 
 /// The definition of a statistic that memcached does not have.
 pub struct OwnStat {

@@ -1,8 +1,9 @@
 //! Combines a namespace's reads, the store's statistics of it and its memory share.
 
+use memring_store::{MemoryShare, NamespaceStats};
+
 use super::Telemetry;
 use crate::state::Shared;
-use crate::store::{MemoryShare, NamespaceStats};
 
 /// The statistics of one namespace.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -2,12 +2,12 @@
 
 use std::io::ErrorKind;
 
+use memring_store::{Eviction, MemoryShare};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::{CONFIG, File, Run, VALUE_BYTES};
 use crate::state::{Namespace, Settings};
-use crate::store::{Eviction, MemoryShare};
 use crate::tests::settings;
 
 #[test]

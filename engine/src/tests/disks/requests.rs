@@ -3,11 +3,11 @@
 use memring_messages::{Message, ReadRequest, Reply, Request};
 use memring_protocol::message::{FetchRange, FetchRequest, ReadMode, ReadResult, RequestId};
 use memring_protocol::text::Response;
+use memring_store::disk::LoadOutcome;
 
 use super::{Run, key_of};
 use crate::disk;
 use crate::effect::{Effect, LinkId, Ticket};
-use crate::store::LoadOutcome;
 use crate::tests::command_of;
 
 fn filled() -> Run {

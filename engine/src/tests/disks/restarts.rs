@@ -4,12 +4,12 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use memring_protocol::ring::NodeName;
+use memring_store::disk::DiskConfig;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::{CONFIG, File, Run, key_of};
 use crate::state::Settings;
-use crate::store::DiskConfig;
 use crate::tests::{START, settings};
 
 /// Three values to a segment.

@@ -218,8 +218,8 @@ fn no_class_counts_more_cas_than_sets_and_hits_are_counted_by_size() {
         alone.request(format!("{command}\r\n").as_bytes());
     }
     let slabs: BTreeMap<_, _> = alone.lines("stats slabs").into_iter().collect();
-    let small = crate::store::class_of(crate::store::item_size(1, 3));
-    let large = crate::store::class_of(crate::store::item_size(3, 1000));
+    let small = memring_store::class_of(memring_store::item_size(1, 3));
+    let large = memring_store::class_of(memring_store::item_size(3, 1000));
     assert_ne!(small, large);
     for (name, value) in [
         ("get_hits", "2"),

@@ -11,6 +11,7 @@ use memring_protocol::message::ControlRequest;
 use memring_protocol::ring::{MemberState, NodeName};
 use memring_protocol::text::{Command, Crawler, ErrorReply, LineScanner, ParseStep, Response, TextLimits};
 use memring_protocol::version::STAMP_EPOCH_UNIX_MS;
+use memring_store::StoreConfig;
 
 use super::found;
 use crate::control::Control;
@@ -18,7 +19,6 @@ use crate::effect::{Effect, Ticket};
 use crate::now::Now;
 use crate::state::members::TopologyPeer;
 use crate::state::{ProcessStats, Settings, Shared, Topology};
-use crate::store::StoreConfig;
 use crate::worker::{RejectReason, Worker};
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 8 << 20 };

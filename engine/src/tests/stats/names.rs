@@ -70,7 +70,7 @@ fn every_name_of_memcached_is_there_in_its_order_and_form() {
     assert_eq!((GENERAL.split_whitespace().count(), SETTINGS.split_whitespace().count()), (93, 77));
     check(&general, GENERAL, "");
     check(&settings, SETTINGS, "");
-    let class = crate::store::class_of(crate::store::item_size(1, 1));
+    let class = memring_store::class_of(memring_store::item_size(1, 1));
     let items = alone.lines("stats items");
     check(&items, ITEMS, &format!("items:{class}:"));
     assert_eq!(items.len(), ITEMS.split_whitespace().count());

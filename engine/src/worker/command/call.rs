@@ -4,10 +4,10 @@ use memring_protocol::entry::{AccessInfo, Expiry};
 use memring_protocol::level::Level;
 use memring_protocol::message::GetMutation;
 use memring_protocol::text::{EchoFlags, MetaRequest};
+use memring_store::MissReason;
 
 use crate::effect::Ticket;
 use crate::now::Mono;
-use crate::store::MissReason;
 
 /// A meta command that waits for its result, with the flags that its response depends on.
 #[derive(Clone, Debug)]

@@ -4,12 +4,12 @@ use memring_protocol::entry::{Expiry, UnixMillis};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Mutation, MutationOutcome, RemoveMutation, StoreMode, StoreMutation};
 use memring_protocol::text::WatchKinds;
+use memring_store::MissReason;
 
 use super::parent::{RejectReason, Requester, WriteParent};
 use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
 use crate::event::{Event, StoreCommand, StoreStatus};
-use crate::store::MissReason;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::watch::{PriorState, WatchedStore, class};
 use crate::worker::write::{WriteOp, WriteResult};

@@ -16,6 +16,7 @@ use memring_protocol::message::{
 use memring_protocol::text::{
     Direction, EchoFlags, MetaCode, MetaKey, MetaReplyFields, MetaRequest, Response, meta_line,
 };
+use memring_store::MissReason;
 
 use super::call::{MetaCall, MetaKind};
 use super::deferred::KeyOperation;
@@ -24,7 +25,6 @@ use super::{Commands, Requester, step_of};
 use crate::cluster::mutation::counts_as_cas;
 use crate::effect::{Effect, Ticket};
 use crate::state::UnmetPolicy;
-use crate::store::MissReason;
 use crate::worker::read::{KeyRead, KeyReads, READ_TIMEOUT, ReadHit, ReadUnmet, ReplyShape, is_observed};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::tally::ReadKind;

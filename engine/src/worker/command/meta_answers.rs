@@ -117,14 +117,14 @@ pub(super) fn debug_response(now: UnixMillis, key: &Key, fetched: &ItemResult) -
     let mut shown = Vec::with_capacity(KEY_BYTES_MAX);
     put_key_as_sent(key.as_bytes(), item.marks.has(ItemMarks::BINARY_KEY), &mut shown);
 
-    let size = crate::store::item_size(key.len(), item.value.len());
+    let size = memring_store::item_size(key.len(), item.value.len());
     let fields = format!(
         " exp={} la={} cas={} fetch={} cls={} size={size}\r\n",
         ttl(item.expiry, now),
         seen.idle_s,
         item.cas,
         if seen.fetched { "yes" } else { "no" },
-        crate::store::class_of(size),
+        memring_store::class_of(size),
     );
     Response::Text([b"ME ", &shown[..], fields.as_bytes()].concat().into())
 }

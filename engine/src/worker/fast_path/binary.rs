@@ -4,9 +4,9 @@ use bytes::BytesMut;
 use memring_protocol::binary::{FastGet, FastRequest, FastSet};
 use memring_protocol::key::KeyRef;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
+use memring_store::{ItemLookup, ItemView};
 
 use super::{AnswerStatus, BorrowedValue, FastAnswer, FastPath};
-use crate::store::{ItemLookup, ItemView};
 use crate::worker::read::is_only_copy;
 
 impl FastPath<'_> {

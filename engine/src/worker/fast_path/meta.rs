@@ -5,9 +5,9 @@ use memring_protocol::entry::{Expiry, ItemMarks};
 use memring_protocol::key::KeyRef;
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::text::{MetaCode, MetaReplyFields, MetaRequest, Response, VALUE_OVERHEAD, put_meta_line};
+use memring_store::{ItemLookup, ItemView};
 
 use super::{AnswerStatus, BorrowedValue, FastAnswer, FastPath, SetError};
-use crate::store::{ItemLookup, ItemView};
 use crate::worker::command::meta_answers::{involves_lease, ttl};
 use crate::worker::read::is_only_copy;
 

@@ -17,6 +17,7 @@ use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::message::StoreMode;
 use memring_protocol::text::{Command, ErrorReply, Keys, Response, StoreVerb, put_end};
 use memring_protocol::version::{Slot, Stamp, Version};
+use memring_store::{EntryChange, ItemLookup, ItemView, PREFETCH_KEYS_MAX, UpdateOutcome};
 use smallvec::SmallVec;
 
 use super::read::is_only_copy;
@@ -24,7 +25,6 @@ use super::runtime::block::put_block;
 use super::runtime::tally::{CommandCounters, ReadKind};
 use crate::state::feed::Record;
 use crate::state::{Layout, Shared, Topology};
-use crate::store::{self, ItemLookup, ItemView, PREFETCH_KEYS_MAX, UpdateOutcome};
 
 /// What the fast path uses while it answers one batch of commands.
 pub(crate) struct FastPath<'a> {
@@ -336,7 +336,7 @@ impl FastPath<'_> {
             let BorrowedValue { value, flags, expiry } = *new;
             let item =
                 ItemRef { value: ValueRef::Borrowed(value), flags, cas: stamp.0, expiry, marks: ItemMarks::NONE };
-            (store::EntryChange::Write(EntryRef { version, body: BodyRef::Item(item) }), stamp.0)
+            (EntryChange::Write(EntryRef { version, body: BodyRef::Item(item) }), stamp.0)
         });
 
         if !self.shared.is_current(topology) {

@@ -3,10 +3,10 @@
 
 use memring_protocol::key::KeyRef;
 use memring_protocol::version::{Slot, Version};
+use memring_store::{ItemLookup, ItemView};
 
 use super::confirmed::EarliestExpiry;
 use crate::cluster::quorum::Slots;
-use crate::store::{ItemLookup, ItemView};
 use crate::worker::runtime::context::Context;
 
 /// What a read of one key needs besides the local copy. A replica *confirms* a key by saying that it has the same

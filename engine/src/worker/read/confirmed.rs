@@ -15,10 +15,10 @@ use memring_protocol::entry::{Expiry, UnixMillis};
 use memring_protocol::key::Token;
 use memring_protocol::message::{CompareRequest, Invalidations, KeyVersions, LogPosition};
 use memring_protocol::version::{Slot, Stamp, Version};
+use memring_store::entry_digest;
 
 use super::digest_set::DigestSet;
 use crate::now::Mono;
-use crate::store::entry_digest;
 use crate::worker::runtime::context::Context;
 
 /// The sets of all workers take the memory limit divided by this, within that limit: 0.2 %.

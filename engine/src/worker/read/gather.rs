@@ -8,6 +8,7 @@ use memring_protocol::key::Key;
 use memring_protocol::level::Level;
 use memring_protocol::message::{ReadMode, ReadResult};
 use memring_protocol::version::Slot;
+use memring_store::MissReason;
 use smallvec::SmallVec;
 
 use super::ReplyShape;
@@ -20,7 +21,6 @@ use crate::now::{Mono, Now};
 use crate::replica::{self, ReadOptions};
 use crate::state::copies::LastWriter;
 use crate::state::{Counters, Shared, Topology};
-use crate::store::MissReason;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::purpose::KeyReadId;
 

@@ -46,6 +46,7 @@
 
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::Keys;
+use memring_store::PREFETCH_KEYS_MAX;
 
 use super::Reads;
 use super::held_gets::GetRequest;
@@ -53,7 +54,6 @@ use super::rules::{is_observed, is_only_copy};
 use super::values::{fit_one_reply, reads_of};
 use crate::effect::Ticket;
 use crate::replica::prefetch;
-use crate::store::PREFETCH_KEYS_MAX;
 use crate::worker::runtime::context::Context;
 
 /// The path that a get tries after the fast path. It is chosen before any key is hashed, so a shortcut finds out by

@@ -1,10 +1,10 @@
 //! Hashes, places and prefetches many keys of quorum reads together, so that their cache misses overlap.
 
 use memring_protocol::key::KeyRef;
+use memring_store::PREFETCH_KEYS_MAX;
 use smallvec::SmallVec;
 
 use super::confirmation::Confirmation;
-use crate::store::PREFETCH_KEYS_MAX;
 use crate::worker::runtime::context::Context;
 
 /// Only the misses within one shard overlap. This many keys give each of a thread's eight shards about sixteen.

@@ -8,13 +8,13 @@ use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::message::KeyVersions;
 use memring_protocol::version::{Slot, Version};
+use memring_store::ItemView;
 use smallvec::SmallVec;
 
 use super::confirmation::{Confirmation, LocalCopy};
 use super::confirmed::EarliestExpiry;
 use super::gather::KeyRead;
 use crate::cluster::quorum::Slots;
-use crate::store::ItemView;
 use crate::worker::runtime::block::put_block;
 use crate::worker::runtime::context::Context;
 

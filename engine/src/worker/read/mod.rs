@@ -31,6 +31,7 @@ use memring_protocol::level::Level;
 use memring_protocol::message::{MutationOutcome, ReadMode, ReadResult, Refusal};
 use memring_protocol::text::{Response, WatchKinds};
 use memring_protocol::version::Slot;
+use memring_store::PREFETCH_KEYS_MAX;
 
 use self::batches::QueryBatches;
 use self::compare::ComparedGets;
@@ -54,7 +55,6 @@ use crate::effect::{Effect, Ticket};
 use crate::now::Mono;
 use crate::replica::{READ_REPLY_BYTES, ReadOptions, prefetch};
 use crate::state::UnmetPolicy;
-use crate::store::PREFETCH_KEYS_MAX;
 
 /// A read that too few replicas have answered after this time is unmet.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(1500);

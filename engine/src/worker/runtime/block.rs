@@ -3,8 +3,7 @@
 use bytes::{BufMut, BytesMut};
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::{VALUE_OVERHEAD, put_value_line};
-
-use crate::store::ItemView;
+use memring_store::ItemView;
 
 /// Appends the item's line and its value of `value_len` bytes.
 #[inline(always)]

@@ -4,12 +4,12 @@ use bytes::Bytes;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::version::Slot;
+use memring_store::buffer_pool;
 
 use super::calls::Calls;
 use super::loads::{DiskLoads, Waiter};
 use super::tally::CommandCounters;
 use super::timers::Timers;
-use crate::buffer_pool;
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
 use crate::state::{Counters, Shared, Topology};

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use memring_protocol::key::Key;
 use memring_protocol::message::{ReadResult, RequestId};
 use memring_protocol::version::Slot;
+use memring_store::disk::DiskRead;
 
 use super::ops::OpId;
 use super::purpose::{KeyReadId, MissedWrite};
 use crate::effect::{Effect, LinkId};
 use crate::replica::ReadOptions;
-use crate::store::DiskRead;
 
 /// The most waiters on one thread. Further operations proceed as if their disk read had timed out.
 const WAITERS_MAX: usize = 16_384;

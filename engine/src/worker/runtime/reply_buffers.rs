@@ -3,8 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
-
-use crate::buffer_pool;
+use memring_store::buffer_pool;
 
 /// Each multi-get that waits for a replica holds a buffer, and a new buffer costs page faults.
 const KEPT_MAX: usize = 32;

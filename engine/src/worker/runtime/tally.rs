@@ -4,10 +4,10 @@
 //! old item, so it counts the hits by class.
 
 use memring_protocol::message::{ArithmeticStep, Mutation, MutationOutcome};
+use memring_store::item_size;
 
 use crate::cluster::mutation::counts_as_cas;
 use crate::state::{Counters, NamespaceReads, Shared};
-use crate::store::item_size;
 
 /// Which counters the keys of a read raise.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,11 +5,11 @@
 
 use memring_protocol::key::Key;
 use memring_protocol::text::WatchKinds;
+use memring_store::{ItemMetadata, MissReason, class_of, item_size};
 
 use super::context::Context;
 use crate::effect::{Effect, Ticket};
 use crate::event::{Event, StoreCommand, StoreStatus};
-use crate::store::{ItemMetadata, MissReason, class_of, item_size};
 
 /// What watchers see of a storage command.
 #[derive(Clone, Copy)]

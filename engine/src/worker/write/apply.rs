@@ -13,14 +13,14 @@ use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Item, 
 use memring_protocol::key::Key;
 use memring_protocol::message::{Mutation, MutationOutcome, Refusal, StoreMode, StoreMutation};
 use memring_protocol::version::{EvictionMark, Stamp, Version};
+use memring_store::EntryChange::{self, Keep};
+use memring_store::{CurrentEntry, MissKind, UpdateOutcome};
 
 use super::certainty::{Certainty, Findings, LeaderLookup, knows_newest, local_parent};
 use super::lineage_query::FetchedLineage;
 use super::retry::{Resolution, RetriedWrite};
 use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, keeps_value, mutate, with_token};
 use crate::state::copies::Term;
-use crate::store::EntryChange::{self, Keep};
-use crate::store::{CurrentEntry, MissKind, UpdateOutcome};
 use crate::worker::runtime::context::Context;
 
 /// What the leader must do next with a write.

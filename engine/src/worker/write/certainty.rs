@@ -11,11 +11,11 @@ use memring_protocol::key::Key;
 use memring_protocol::message::Mutation;
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
+use memring_store::{CurrentEntry, HeldVersion};
 
 use crate::cluster::lookup::{LeaderCopy, QuorumLookup};
 use crate::cluster::quorum::Slots;
 use crate::state::copies::{EndedChanges, Term};
-use crate::store::{CurrentEntry, HeldVersion};
 use crate::worker::runtime::context::Context;
 
 /// How often a lookup is repeated because of writes in flight. Each takes about as long as such a write.

@@ -8,11 +8,11 @@ use memring_protocol::entry::Entry;
 use memring_protocol::key::Key;
 use memring_protocol::message::{ReadMode, ReadResult, Refusal};
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
+use memring_store::buffer_pool::detach_from_reply;
 
 use super::certainty::LeaderLookup;
 use super::feed::is_logged_by_lookup;
 use super::leader::{Leader, LeaderWrite, WritePhase};
-use crate::buffer_pool::detach_from_reply;
 use crate::cluster::lookup::QuorumLookup;
 use crate::cluster::quorum::{QuorumState, Slots};
 use crate::worker::runtime::context::Context;

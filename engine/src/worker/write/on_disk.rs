@@ -8,12 +8,12 @@ use std::time::Duration;
 use memring_messages::{Lineage, Parent, Replicate, Reply, Request};
 use memring_protocol::message::{Acknowledgement, Mutation, MutationOutcome, Refusal};
 use memring_protocol::version::{Slot, Version};
+use memring_store::ApplyOutcome;
 
 use super::apply::next_stamp;
 use super::leader::{Leader, LeaderWrite, WritePhase};
 use super::replication::TouchVersions;
 use crate::state::copies::Term;
-use crate::store::ApplyOutcome;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;
 use crate::worker::runtime::ops::OpId;

@@ -15,12 +15,12 @@ use memring_protocol::message::{
     ArithmeticResult, ItemResult, Mutation, MutationOutcome, ReadMode, ReadResult, StoreMutation,
 };
 use memring_protocol::version::{Slot, Stamp};
+use memring_store::buffer_pool::detach_from_reply;
+use memring_store::{ItemLookup, ItemView};
 
 use super::apply::apply_stamped;
 use super::{WriteOp, WriteResult, Writes, is_unordered};
-use crate::buffer_pool::detach_from_reply;
 use crate::replica::plausible::is_plausible_stamp;
-use crate::store::{ItemLookup, ItemView};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
 use crate::worker::runtime::purpose::Purpose;

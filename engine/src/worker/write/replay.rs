@@ -21,6 +21,7 @@ use memring_protocol::entry::{Body, Entry};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Acknowledgement, Refusal, Resend};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
+use memring_store::StoredEntry;
 use parking_lot::MutexGuard;
 
 use super::leader::recent_lineage;
@@ -28,7 +29,6 @@ use super::operation::WriteResult;
 use crate::cluster::hints::{Hint, Hints};
 use crate::now::Mono;
 use crate::state::Shared;
-use crate::store::StoredEntry;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::loads::Waiter;
 use crate::worker::runtime::purpose::{MissedWrite, Purpose, ReplayKind};

@@ -4,12 +4,12 @@ use memring_messages::{LineageRecord, Parent, Retry, WriteRequest};
 use memring_protocol::entry::{AccessInfo, Item};
 use memring_protocol::message::{Mutation, MutationOutcome};
 use memring_protocol::version::{Ballot, Stamp};
+use memring_store::CurrentEntry;
 
 use super::lineage_query::FetchedLineage;
 use crate::cluster::lineage::{Ancestor, find_ancestor};
 use crate::cluster::mutation::{is_blind, mutate};
 use crate::cluster::repair::SETTLED_AFTER;
-use crate::store::CurrentEntry;
 use crate::worker::runtime::context::Context;
 
 /// What the leader does with a retry.

@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use memring_engine::now::{Mono, Now};
-use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_messages::wire::{self, BorrowedMessage};
 use memring_messages::{Features, Message, Reply};
 use memring_protocol::frame::{
@@ -22,6 +21,7 @@ use memring_protocol::frame::{
     is_preamble, needs_decoder, upcoming_writes,
 };
 use memring_protocol::message::{ControlReply, Refusal, RequestId};
+use memring_store::PREFETCH_KEYS_MAX;
 use smallvec::SmallVec;
 
 use super::budget::LinkBudget;

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::BytesMut;
-use memring_engine::buffer_pool;
 use memring_protocol::frame::{DecodedFrame, Extension, FrameDecoder, FrameError, SendCredit, ValueBuffers};
 use memring_protocol::message::RequestId;
+use memring_store::buffer_pool;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::budget::LinkBudget;

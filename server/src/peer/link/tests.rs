@@ -12,11 +12,9 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use memring_config::Config;
-use memring_engine::buffer_pool::{buffer, share};
 use memring_engine::effect::{Effect, LinkId, PartialSend};
 use memring_engine::now::{Mono, Now};
 use memring_engine::state::PeerAddresses;
-use memring_engine::store::PREFETCH_KEYS_MAX;
 use memring_launcher::ports::{IN_PROCESS, free_port_in};
 use memring_messages::wire::{decode, encode_for_any_peer as encode};
 use memring_messages::{Message, Replicate, Reply, Request, WriteId, WriteRequest, WriteSource};
@@ -31,6 +29,8 @@ use memring_protocol::message::{
 use memring_protocol::partial::Omission;
 use memring_protocol::ring::{Epoch, NodeName};
 use memring_protocol::version::{Ballot, Version};
+use memring_store::PREFETCH_KEYS_MAX;
+use memring_store::buffer_pool::{buffer, share};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;

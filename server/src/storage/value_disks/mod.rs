@@ -15,7 +15,7 @@ use memring_config::Config;
 use memring_engine::disk::{self, DiskFile, DiskWriter};
 use memring_engine::now::Mono;
 use memring_engine::state::Shared;
-use memring_engine::store::{DiskConfig, DiskRead, DiskTier, LoadOutcome};
+use memring_store::disk::{DiskConfig, DiskRead, DiskTier, LoadOutcome};
 use parking_lot::{Condvar, Mutex};
 
 use self::file::ValueFile;
@@ -67,7 +67,7 @@ impl ValueDisks {
         if config.disks.is_empty() {
             return Ok(None);
         }
-        memring_engine::buffer_pool::share_among_threads();
+        memring_store::buffer_pool::share_among_threads();
         let configs: Vec<_> =
             config.disks.iter().map(|disk| DiskConfig::new(disk.bytes, config.engine.disk_value_bytes_min)).collect();
         // The last one is the control thread's.

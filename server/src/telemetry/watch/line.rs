@@ -6,8 +6,8 @@ use std::fmt::Write;
 
 use bytes::BytesMut;
 use memring_engine::event::{Event, StoreCommand, StoreStatus};
-use memring_engine::store::MissReason;
 use memring_protocol::text::put_uri_encoded;
+use memring_store::MissReason;
 
 use super::CloseReason;
 use crate::net::listener::Endpoint;

@@ -7,9 +7,9 @@ use bytes::{Bytes, BytesMut};
 use memring_config::{BoundAddresses, Config};
 use memring_engine::event::Event;
 use memring_engine::state::Shared;
-use memring_engine::store::MissReason;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::WatchKinds;
+use memring_store::MissReason;
 
 use super::{WATCH_BUFFER_BYTES_MAX, WATCHERS_MAX, WatchHandle, Watchers};
 use crate::runtime::clock::Clock;

@@ -18,7 +18,6 @@ use memring_engine::effect::{Effect, FinishedJob, LinkId, PartialSend, RecoveryJ
 use memring_engine::now::{ClusterTime, LocalClock, Mono, Now};
 use memring_engine::report::{ClusterView, DumpCursor, cluster_view, dump};
 use memring_engine::state::{Admission, Namespace, Settings, Shared, UnmetPolicy};
-use memring_engine::store::{DiskRead, LoadOutcome, STEP_ENTRIES, StoreConfig};
 use memring_engine::worker::Worker;
 use memring_messages::wire::{self, BorrowedMessage, Encoded};
 use memring_messages::{Features, Message, Reply, Request};
@@ -30,6 +29,8 @@ use memring_protocol::message::{ControlReply, ControlRequest, Refusal};
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, Response};
 use memring_protocol::version::{Slot, Version};
+use memring_store::disk::{DiskRead, LoadOutcome};
+use memring_store::{STEP_ENTRIES, StoreConfig};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 

@@ -3,8 +3,8 @@
 use std::num::NonZeroU8;
 
 use memring_engine::state::{Levels, MemoryPortion, Namespace, Settings, UnmetPolicy};
-use memring_engine::store::Eviction;
 use memring_protocol::level::Level;
+use memring_store::Eviction;
 use rand::RngExt;
 use rand::rngs::StdRng;
 

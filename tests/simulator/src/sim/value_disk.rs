@@ -7,7 +7,7 @@ use std::sync::Arc;
 use memring_engine::disk::{self, DiskFile, DiskWriter};
 use memring_engine::now::Now;
 use memring_engine::state::Shared;
-use memring_engine::store::{DiskConfig, DiskRead, DiskTier, LoadOutcome};
+use memring_store::disk::{DiskConfig, DiskRead, DiskTier, LoadOutcome};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

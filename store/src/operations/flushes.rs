@@ -1,0 +1,65 @@
+//! The store's operations on flushes. A flush only changes the register, and its entries are reclaimed later.
+
+use std::sync::Arc;
+
+use memring_protocol::entry::UnixMillis;
+use memring_protocol::flush::FlushState;
+use memring_protocol::key::Key;
+use memring_protocol::prefix_flush::PrefixTable;
+use memring_protocol::version::{EvictionMark, Stamp};
+
+use crate::Store;
+use crate::flush::Prefixes;
+
+impl Store {
+    /// Returns the flush state. A pending or paced flush advances when an access or a sweep finds it due.
+    pub fn flush(&self) -> FlushState {
+        self.flush.state()
+    }
+
+    /// Merges a flush state. The higher *floor*, the stamp up to which all entries are flushed, wins. So does the
+    /// pending (delayed) flush that was requested later. Once a call's `now` reaches the time of that flush, the floor
+    /// rises to the end of that millisecond. To cancel a pending flush as well, an immediate flush passes both its
+    /// floor and a pending flush with that floor as its request stamp and a time in the past. Of two paced flushes,
+    /// which proceed partition by partition, the later one continues, and the floor rises to the other one's stamp.
+    pub fn merge_flush(&self, other: FlushState) {
+        self.flush.merge(other);
+    }
+
+    /// The stamp up to which all keys are flushed.
+    pub fn flushed_upto(&self, now: UnixMillis) -> Stamp {
+        self.flush.floors(now).everywhere
+    }
+
+    /// The stamp above which no key is flushed.
+    pub fn highest_flushed(&self, now: UnixMillis) -> Stamp {
+        self.flush.floors(now).highest
+    }
+
+    /// The flushed prefixes.
+    pub fn prefixes(&self) -> Arc<Prefixes> {
+        self.flush.prefixes()
+    }
+
+    /// Merges a table of prefix flushes.
+    pub fn merge_prefixes(&self, other: &PrefixTable) {
+        self.flush.merge_prefixes(other);
+    }
+
+    /// Merges a new prefix flush. False if the table is full.
+    pub fn add_prefix(&self, flush: &PrefixTable) -> bool {
+        self.flush.add_prefix(flush)
+    }
+
+    /// Whether an entry with this key and stamp is flushed, by a flush of all keys or of a prefix.
+    pub fn is_flushed(&self, now: UnixMillis, key: &Key, stamp: Stamp) -> bool {
+        self.context(now).flushes(&key.into(), stamp)
+    }
+
+    /// Returns a mark that covers every version that an absent key may have had here: what was evicted from its
+    /// partition, and what was flushed.
+    pub fn absence_mark(&self, now: UnixMillis, key: &Key) -> EvictionMark {
+        let flushed = self.flush.floors(now).register.floor_of(key.partition(), key.as_bytes());
+        self.eviction_mark(key.partition()).merge(EvictionMark { stamp: flushed, ..EvictionMark::NONE })
+    }
+}

@@ -1,0 +1,23 @@
+//! The methods of [`Store`](super::Store) beyond the read and the write of one key, by topic.
+//!
+//! They own what spans shards: which shard is locked, in which order and for how long, the cursors of long walks, and
+//! the sums of results. Slow work, such as hashing keys and freeing large values, is done here without a lock.
+//!
+//! They must not know how a record is laid out or which one is evicted, and change a shard only through its methods.
+
+mod bulk;
+mod cold;
+mod export;
+mod flushes;
+mod inspect;
+mod limit;
+mod partitions;
+mod reserved;
+mod sweep;
+mod tiering;
+mod unverified;
+
+pub use self::bulk::{InheritedItem, RecoveredEntry};
+pub use self::export::{ExportBatch, ExportCursor};
+pub use self::partitions::{CopyDigests, VersionPage};
+pub(super) use self::sweep::SweepState;

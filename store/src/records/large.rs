@@ -1,0 +1,132 @@
+//! Values that are too large for the log. They are kept by reference, so they are not copied, and a reply can still
+//! send one after it was replaced.
+//!
+//! A value of at least [`OWN_BYTES`] arrives in an allocation of its own, of nearly exact size (the code that receives
+//! it ensures that). A smaller one may be a slice of a larger buffer, and is copied. The buffer of a removed value
+//! returns to the [pool](crate::buffer_pool), so that a full store needs no new pages.
+
+use bytes::Bytes;
+use memring_protocol::entry::ValueRef;
+use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
+
+use crate::buffer_pool::{PAGE_BYTES, POOLED_BYTES, exact_copy};
+use crate::memory::allocation;
+
+/// From this size on, a value is kept as it was received from a client or, in fragments, from another node.
+const OWN_BYTES: usize = UNFRAGMENTED_BYTES_MAX;
+
+const _: () = assert!(OWN_BYTES >= POOLED_BYTES.end, "a stored value must have no spare capacity");
+
+#[derive(Debug, Default)]
+pub(crate) struct LargeValues {
+    /// By the number that a record stores.
+    values: Vec<Option<Bytes>>,
+    /// The numbers without a value.
+    free: Vec<u32>,
+    /// Values that were removed but not dropped yet: see [`LargeValues::take_freed`].
+    freed: Vec<Bytes>,
+    /// Bytes of the values, rounded to pages.
+    bytes: usize,
+}
+
+impl LargeValues {
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+            + allocation(self.values.capacity() * size_of::<Option<Bytes>>())
+            + allocation(self.free.capacity() * size_of::<u32>())
+    }
+
+    /// Returns the sum of [`LargeValues::weight`] over all values.
+    #[inline]
+    pub(crate) fn weights(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns the most bytes that inserting a value of this length adds to [`LargeValues::bytes`].
+    pub(crate) fn cost(&self, len: usize) -> usize {
+        if !self.free.is_empty() {
+            return cost_of(len);
+        }
+
+        // `values` and `free` may double. 64 bytes cover the allocator's overhead.
+        let entries = self.values.len().max(4) * 2;
+        let entry_bytes = size_of::<Option<Bytes>>() + size_of::<u32>();
+        cost_of(len) + entries * entry_bytes + 64
+    }
+
+    /// Stores a value and returns its number, which is reused after the value is removed.
+    pub(super) fn insert(&mut self, value: ValueRef<'_>) -> u32 {
+        let value = if value.len() < OWN_BYTES { exact_copy(&value) } else { value.to_bytes() };
+        self.bytes += cost_of(value.len());
+
+        if let Some(number) = self.free.pop() {
+            debug_assert!(self.values[number as usize].is_none(), "a free number has no value");
+            self.values[number as usize] = Some(value);
+            return number;
+        }
+
+        self.values.push(Some(value));
+        // Removing never allocates.
+        self.free.reserve(self.values.capacity() - self.free.len());
+        (self.values.len() - 1) as u32
+    }
+
+    pub(super) fn get(&self, number: u32) -> &Bytes {
+        self.values[number as usize].as_ref().expect("a record's value is held as long as the record")
+    }
+
+    /// Returns the values removed since the last call, for the caller to drop after it has released the lock.
+    #[inline]
+    pub(super) fn take_freed(&mut self) -> Option<Vec<Bytes>> {
+        if self.freed.is_empty() { None } else { Some(std::mem::take(&mut self.freed)) }
+    }
+
+    /// Removes a value. Its memory is freed after [`LargeValues::take_freed`], once no reply refers to it.
+    pub(super) fn remove(&mut self, number: u32) {
+        let value = self.values[number as usize].take().expect("a value is removed once");
+        self.bytes -= cost_of(value.len());
+        self.freed.push(value);
+        self.free.push(number);
+        debug_assert_eq!(self.bytes == 0, self.free.len() == self.values.len(), "only stored values are charged");
+    }
+
+    /// Returns the bytes that a value is charged to its queue.
+    pub(crate) fn weight(&self, number: u32) -> usize {
+        cost_of(self.get(number).len())
+    }
+}
+
+fn cost_of(len: usize) -> usize {
+    len.next_multiple_of(PAGE_BYTES) + PAGE_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_values_are_counted_and_shared_and_small_ones_copied() {
+        let mut larges = LargeValues::default();
+        let own = Bytes::from(vec![1; OWN_BYTES]);
+        let part = Bytes::from(vec![2; 4 * OWN_BYTES]).slice(7..70_007);
+        let numbers: Vec<u32> = [&own, &part, &own]
+            .map(|value| {
+                let most = larges.bytes() + larges.cost(value.len());
+                let number = larges.insert(ValueRef::Shared(value));
+                assert!(larges.bytes() <= most);
+                number
+            })
+            .into();
+        assert_eq!((larges.get(numbers[1]), larges.get(numbers[2]).as_ptr()), (&part, own.as_ptr()));
+        assert_ne!(larges.get(numbers[1]).as_ptr(), part.as_ptr());
+        let copied = larges.insert(ValueRef::Borrowed(&own));
+        assert_ne!(larges.get(copied).as_ptr(), own.as_ptr(), "it would hold on to what it is a part of");
+        larges.remove(copied);
+        let full = larges.bytes();
+        larges.remove(numbers[0]);
+        assert_eq!(full - larges.bytes(), OWN_BYTES + PAGE_BYTES);
+        assert_eq!(larges.insert(ValueRef::Shared(&own)), numbers[0]);
+        numbers.into_iter().for_each(|number| larges.remove(number));
+        assert!(larges.bytes() < 1024);
+    }
+}

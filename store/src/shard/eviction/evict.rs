@@ -1,0 +1,330 @@
+//! Takes the oldest record of the queue whose turn it is, and reclaims, reinserts or evicts it.
+
+use memring_protocol::key::KeyRef;
+
+use super::placement::Placement;
+use super::spare_queues::SpareAction;
+use crate::memory::DEFAULT_NAMESPACE;
+use crate::policy::QueueKind;
+use crate::records::{AccessContext, Addr, Queue, Tail, set_frequency};
+use crate::shard::Shard;
+
+/// The most records that one write moves before it evicts the oldest regardless. This bounds the time under the lock.
+const MOVES_MAX: u32 = 256;
+
+/// The cost of examining a record without moving it, in bytes of work.
+const EXAMINE_COST_BYTES: usize = 32;
+
+/// The cost of scanning a block of witness records, in bytes of work.
+const BLOCK_COST_BYTES: usize = 8 << 10;
+
+/// Skipping a byte of garbage is this many times cheaper than copying a live one.
+const GARBAGE_DISCOUNT: usize = 16;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TailStep {
+    Done,
+    /// The oldest record must stay where it is for now.
+    Stuck,
+    Empty,
+}
+
+/// What happens to the oldest record of a queue.
+enum Fate {
+    /// It is dead.
+    Reclaim,
+    Reinsert(Placement),
+    /// It is a spare copy, and becomes a witness record.
+    DropValue,
+    Evict,
+    /// It has earned a move, which a later write will do.
+    Wait,
+}
+
+/// The budget and progress of one attempt to free memory.
+#[derive(Default)]
+pub(super) struct EvictionWork {
+    /// The work done so far, in bytes.
+    pub(super) bytes: usize,
+    /// The limit of `bytes`. Beyond it, the oldest record is evicted instead of moved.
+    pub(super) quota: usize,
+    pub(super) moves: u32,
+    /// The bytes that may still be compacted. They are counted apart, so that no hot item is evicted because of them.
+    pub(super) compaction_left: usize,
+    /// Whether anything was moved or dropped.
+    pub(super) changed: bool,
+    /// Whether tombstones may be dropped even with eviction off, as when the memory is for a new tombstone.
+    pub(super) for_tombstone: bool,
+    /// Whether this is work in advance, which stops instead of evicting when the quota is used up.
+    pub(super) is_in_advance: bool,
+    /// Whether only copies may go that a running replica also has.
+    pub(super) is_lossless: bool,
+    /// Whether a search for needless witness records has found none.
+    pub(super) keeps_witnesses: bool,
+}
+
+impl EvictionWork {
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.bytes > self.quota || self.moves >= MOVES_MAX
+    }
+}
+
+impl Shard {
+    /// Evicts from a pool that is above its maximum, up to twice the size of the write.
+    #[cold]
+    pub(super) fn enforce_pool_maximum(
+        &mut self,
+        ctx: AccessContext,
+        work: &mut EvictionWork,
+        pool: usize,
+        needed: usize,
+    ) {
+        let excess = self.excess_of(pool, needed).min(2 * needed);
+        let target = self.pool_weight(pool).saturating_sub(excess);
+        while self.pool_weight(pool) > target && self.evict_from_pool(ctx, work, pool) == TailStep::Done {}
+    }
+
+    /// Does one step of eviction: items first, then stubs, then tombstones. Returns false if nothing may be dropped.
+    pub(super) fn evict_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+        if self.table.has_disks() && self.has_too_many_stubs() {
+            work.changed = true;
+            return self.evict_oldest_stub(ctx);
+        }
+
+        if self.config.evict {
+            if !self.table.witnesses().is_empty() && self.try_shed_witnesses(ctx, work) {
+                return true;
+            }
+
+            let step = if self.table.has_one_pool() {
+                self.evict_next(ctx, work, 0)
+            } else {
+                self.evict_among_many(ctx, work)
+            };
+            if step != TailStep::Empty {
+                return step == TailStep::Done;
+            }
+        }
+
+        // With eviction off, an item never displaces a tombstone, which keeps a deleted item from returning.
+        work.changed = true;
+        if self.evict_oldest_stub(ctx) {
+            return true;
+        }
+        !work.is_in_advance && (self.config.evict || work.for_tombstone) && self.evict_oldest_tombstone()
+    }
+
+    /// Removes needless witness records before an item goes. After a futile search, the write tries no other.
+    #[cold]
+    fn try_shed_witnesses(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+        if work.keeps_witnesses || self.has_excess_spares() {
+            return false;
+        }
+
+        work.keeps_witnesses = !self.shed_witnesses(ctx);
+        if !work.keeps_witnesses {
+            work.bytes += BLOCK_COST_BYTES;
+        }
+        !work.keeps_witnesses
+    }
+
+    /// Does one step of eviction among the spare copies if they are above their share, or else in a pool.
+    #[cold]
+    fn evict_among_many(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> TailStep {
+        if self.excess_spares().is_none()
+            && let step @ (TailStep::Done | TailStep::Stuck) = self.evict_from_pool(ctx, work, self.victim_pool())
+        {
+            return step;
+        }
+
+        let queue = self.excess_spares().or_else(|| self.any_spares());
+        queue.map_or(TailStep::Empty, |queue| self.step_tail(ctx, work, queue))
+    }
+
+    /// Does one step among the spare copies. Returns false if they are within their share.
+    #[cold]
+    pub(super) fn shed_spare(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
+        self.excess_spares().is_some_and(|queue| self.step_tail(ctx, work, queue) == TailStep::Done)
+    }
+
+    /// Does one step of eviction in one of several pools.
+    #[cold]
+    fn evict_from_pool(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
+        let step = self.evict_next(ctx, work, pool);
+        self.report_pool_usage(pool);
+        step
+    }
+
+    #[inline(always)] // With one pool, the usual case, the queues are constants.
+    fn evict_next(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
+        // If the quota went into moving hot items, evict from the small queue instead of dropping a hot one.
+        let chosen = if work.is_exhausted() { Queue::small(pool) } else { self.next_queue(pool) };
+        match self.step_tail(ctx, work, chosen) {
+            TailStep::Empty => self.evict_from_any(ctx, work, pool),
+            step => step,
+        }
+    }
+
+    /// Does one step in the first queue of a pool that has a segment, which may hold only garbage.
+    #[cold]
+    fn evict_from_any(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
+        let queues = [Queue::small(pool), Queue::main(pool), Queue::light(pool)];
+        let queue = queues.into_iter().find(|queue| self.log(*queue).segments() > 0);
+        queue.map_or(TailStep::Empty, |queue| self.step_tail(ctx, work, queue))
+    }
+
+    fn step_tail(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue) -> TailStep {
+        match self.table.tail(queue) {
+            Tail::Empty => TailStep::Empty,
+            Tail::Garbage(bytes) => {
+                work.bytes += bytes / GARBAGE_DISCOUNT;
+                TailStep::Done
+            }
+            Tail::Live(addr) if self.process_oldest(ctx, work, queue, addr) => TailStep::Done,
+            Tail::Live(_) => TailStep::Stuck,
+        }
+    }
+
+    /// Reclaims, reinserts, promotes or evicts the oldest record of a queue. Returns false if it must stay where it is.
+    fn process_oldest(&mut self, ctx: AccessContext, work: &mut EvictionWork, queue: Queue, addr: Addr) -> bool {
+        let fate = self.fate_of_oldest(ctx, work, queue, addr);
+        work.bytes += EXAMINE_COST_BYTES;
+        if matches!(fate, Fate::Wait) {
+            return false;
+        }
+
+        self.count_advance(queue, addr);
+        work.changed = true;
+        match fate {
+            Fate::Reclaim => {
+                self.counters.count_eviction_reclaim(&self.table, addr);
+                self.reclaim(ctx, addr);
+            }
+            Fate::Reinsert(placement) => self.reinsert(ctx, work, addr, placement),
+            Fate::DropValue => self.drop_spare(addr),
+            Fate::Evict => self.evict(ctx, addr, queue),
+            Fate::Wait => {}
+        }
+        true
+    }
+
+    #[inline(always)]
+    fn fate_of_oldest(&self, ctx: AccessContext, work: &EvictionWork, queue: Queue, addr: Addr) -> Fate {
+        let record = self.record(addr);
+        if ctx.is_dead(record) {
+            return Fate::Reclaim;
+        }
+
+        let mut reinsertion = self.policy_of(queue).reinsertion(queue.kind(), record.frequency()).map(|to| Placement {
+            queue: match to.queue {
+                QueueKind::Main => self.main_queue_for(addr),
+                kind => queue.pool().map_or(queue, |pool| Queue::of(pool, kind)),
+            },
+            frequency: to.frequency,
+        });
+        if self.spares.is_some() {
+            match self.spare_action(addr, reinsertion, work) {
+                SpareAction::Proceed(proceeding) => reinsertion = proceeding,
+                SpareAction::Drop => return Fate::DropValue,
+            }
+        }
+
+        match reinsertion {
+            Some(to) if !work.is_exhausted() && self.table.can_move_to(to.queue, record.len()) => Fate::Reinsert(to),
+            Some(_) if work.is_in_advance => Fate::Wait,
+            _ => Fate::Evict,
+        }
+    }
+
+    pub(super) fn main_queue_for(&self, addr: Addr) -> Queue {
+        Queue::main(if self.table.has_one_pool() { 0 } else { self.pool_of(self.record(addr).key()) })
+    }
+
+    fn reinsert(&mut self, ctx: AccessContext, work: &mut EvictionWork, addr: Addr, to: Placement) {
+        // A long run of copies that have become the last ones would use up the quota, and the next would be evicted
+        // although spare copies follow. So only the number of such moves is limited.
+        let is_last_copy = self.table.queue(addr).is_spare() && !to.queue.is_spare();
+        if !is_last_copy {
+            work.bytes += self.record(addr).len();
+        }
+        work.moves += 1;
+
+        self.counters.count_move(&self.table, addr, to.queue);
+        let moved = self.table.relocate(ctx, addr, to.queue);
+        set_frequency(self.table.bytes_mut(moved), to.frequency);
+    }
+
+    /// Evicts a key's item or witness record as if memory were full.
+    pub(crate) fn evict_key(&mut self, ctx: AccessContext, key: &KeyRef<'_>) {
+        match self.find_live(ctx, key, false) {
+            Some(addr) if self.record(addr).has_value() => self.evict(ctx, addr, self.table.queue(addr)),
+            Some(_) => {}
+            None => self.discard_witness(key.digest().token()),
+        }
+    }
+
+    /// Evicts an item from memory: to a disk if one admits it, and otherwise entirely.
+    fn evict(&mut self, ctx: AccessContext, addr: Addr, queue: Queue) {
+        if let Some(spares) = &mut self.spares {
+            spares.on_eviction(ctx.now);
+        }
+
+        if !self.table.has_disks() || !self.demote(ctx, addr) {
+            self.record_eviction(ctx, addr, queue);
+            self.remove(addr);
+        }
+    }
+
+    /// Records the imminent eviction of a live item: for watchers, the eviction mark, the other replicas, the
+    /// statistics and the ghost queue.
+    #[inline(always)]
+    pub(super) fn record_eviction(&mut self, ctx: AccessContext, addr: Addr, queue: Queue) {
+        if ctx.watches_evictions {
+            let listing = self.table.metadata(addr);
+            self.evictions.record(listing);
+        }
+
+        let record = self.record(addr);
+        let stamp = record.stamp();
+        self.watermarks.raise_evicted_upto(stamp);
+        if self.watermarks.is_replicated() {
+            self.mark_evicted(addr);
+            debug_assert!(
+                self.watermarks.eviction_mark(self.record(addr).partition()).stamp >= stamp,
+                "the mark covers what is evicted"
+            );
+
+            if self.spares.is_some() {
+                self.announce_eviction(addr);
+            }
+        }
+
+        self.counters.count_eviction(&self.table, ctx, addr, queue);
+        self.remember_evicted(addr, queue);
+    }
+
+    /// Drops the oldest tombstone, or skips the garbage before it. Returns false if the queue is empty.
+    fn evict_oldest_tombstone(&mut self) -> bool {
+        match self.table.tail(Queue::TOMBSTONES) {
+            Tail::Empty => return false,
+            Tail::Garbage(_) => {}
+            Tail::Live(addr) => self.drop_tombstone(addr),
+        }
+        true
+    }
+
+    /// Returns the pool to evict from next, when there are several.
+    #[cold]
+    fn victim_pool(&self) -> usize {
+        let Some(namespaces) = self.counters.namespaces() else { return DEFAULT_NAMESPACE };
+        let has_segments = |pool: &usize| self.pool(*pool).iter().any(|log| log.segments() > 0);
+        let pools = (0..self.table.logs().pools()).filter(has_segments);
+        pools.max_by_key(|&pool| namespaces.shares().rank(pool)).unwrap_or(DEFAULT_NAMESPACE)
+    }
+
+    /// Returns the bytes by which a pool would exceed its maximum with `more` bytes added.
+    fn excess_of(&mut self, pool: usize, more: usize) -> usize {
+        self.report_pool_usage(pool);
+        self.counters.namespaces().map_or(0, |namespaces| namespaces.shares().excess(pool, more))
+    }
+}

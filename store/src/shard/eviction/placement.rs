@@ -1,0 +1,97 @@
+//! Chooses the queue that a record enters.
+
+use memring_protocol::key::{KeyRef, Token};
+use memring_protocol::popularity::Popularity;
+
+use crate::policy::{NewItem, ONE_COPY, QueueKind};
+use crate::records::{Addr, Draft, Queue, Witness, item_size};
+use crate::shard::Shard;
+
+/// The queue that a record enters, and the frequency that it starts with.
+pub(in crate::shard) struct Placement {
+    pub(crate) queue: Queue,
+    pub(crate) frequency: u8,
+}
+
+impl Shard {
+    /// Chooses a record's queue. A stored item stays in its queue, and the policy places a new one.
+    pub(in crate::shard) fn queue_for(&mut self, current: Option<Addr>, draft: &mut Draft<'_>) -> Queue {
+        if !draft.layout.has_value() {
+            return if draft.disk.is_some() { Queue::STUBS } else { Queue::TOMBSTONES };
+        }
+        let stored = current.map(|addr| self.table.queue(addr)).filter(|queue| queue.is_small() || queue.is_main());
+        if let Some(queue) = stored {
+            draft.history.frequency =
+                self.policy_of(queue).frequency_after_rewrite(queue.kind(), draft.history.frequency);
+            return queue;
+        }
+
+        // The policy is for the items that this node keeps.
+        if self.is_spare(draft.key.partition(), draft.key.as_bytes()) {
+            self.forgive_miss(draft.key.digest().token());
+            return Queue::SPARE_SMALL;
+        }
+
+        let ghost = self.ghost.take(self.table.index().hash(draft.key.digest().token()));
+        let pool = self.pool_of(draft.key.as_bytes());
+        let item = NewItem { size: draft.layout.head_len + draft.entry.value_len(), copies: ONE_COPY, ghost };
+        let items = self.log(Queue::small(pool)).len() + self.log(Queue::main(pool)).len();
+        let destination = self.policies[pool].admit(item, items, self.budget.share());
+
+        draft.history.frequency = draft.history.frequency.max(destination.frequency);
+        // Without eviction, one more queue would only cost memory.
+        let is_needless = destination.queue == QueueKind::Light && !self.config.evict;
+        if is_needless { Queue::small(pool) } else { Queue::of(pool, destination.queue) }
+    }
+
+    /// Returns the small or the light queue, for a record that is not a new item.
+    fn probation_queue(&self, pool: usize, size: usize) -> Queue {
+        let is_light = self.config.evict && self.policies[pool].is_light(size, self.budget.share());
+        if is_light { Queue::light(pool) } else { Queue::small(pool) }
+    }
+
+    /// Returns the [`Shard::probation_queue`] of a stored record.
+    pub(super) fn probation_queue_of(&self, addr: Addr) -> Queue {
+        self.probation_queue(self.pool_of(self.record(addr).key()), self.size_of_item(addr))
+    }
+
+    /// Places the item that will replace a witness record.
+    #[inline]
+    pub(in crate::shard) fn place_restored(
+        &self,
+        key: &KeyRef<'_>,
+        witness: &Witness,
+        value_len: usize,
+        is_spare: bool,
+    ) -> Placement {
+        let Popularity { frequency, is_promoted } = witness.state.popularity;
+        if is_spare {
+            return Placement { queue: Queue::SPARE_MAIN, frequency: 0 };
+        }
+        if self.is_saved_by_keeper(key.partition(), key.as_bytes(), witness.version.stamp) {
+            return Placement { queue: Queue::SPARE_SMALL, frequency };
+        }
+
+        let pool = self.pool_of(key.as_bytes());
+        let size = item_size(key.len(), value_len);
+        Placement { queue: if is_promoted { Queue::main(pool) } else { self.probation_queue(pool, size) }, frequency }
+    }
+
+    /// Makes the next write of a key enter the queue that its item had in an earlier run.
+    #[inline]
+    pub(in crate::shard) fn prepare_inherited(&mut self, key: &KeyRef<'_>, was_promoted: bool) {
+        if was_promoted {
+            // A key in the ghost queue is inserted into the main queue.
+            self.remember_key(key.digest().token(), true);
+        }
+
+        // A saved light queue arrives in one run, which is no scan.
+        let pool = self.pool_of(key.as_bytes());
+        self.policies[pool].forgive_light_items();
+    }
+
+    /// Returns whether a key was recently evicted, and has not been written since. It is rarely wrong.
+    pub(in crate::shard) fn was_evicted(&self, token: Token) -> bool {
+        self.ghost.contains(self.table.index().hash(token))
+    }
+}

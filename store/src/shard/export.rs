@@ -1,0 +1,183 @@
+//! Exports a shard's entries for the next run of its process, and imports items there with their access history.
+
+use bytes::Bytes;
+use memring_protocol::entry::{Entry, EntryRef, ValueRef};
+use memring_protocol::key::{KeyRef, Partition};
+use memring_protocol::version::Version;
+
+use super::Shard;
+use super::stubs::StubValue;
+use super::write::WriteKind;
+use crate::change::ApplyOutcome;
+use crate::records::{AccessContext, AccessHistory, ItemView, NONE, Record, WitnessState, set_history};
+use crate::replication::{Heat, heat_of};
+use crate::scan::TokenRange;
+
+/// The access history of a stored item, as eviction uses it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct AccessState {
+    /// Whether it is in the main queue.
+    pub promoted: bool,
+    /// Whether a client has read it since it was stored.
+    pub fetched: bool,
+    /// Reads since it was stored or last moved, up to 3.
+    pub frequency: u8,
+    /// When it was last read or stored, in unix seconds.
+    pub accessed_s: u32,
+}
+
+/// An exported item, borrowed under its shard's lock.
+pub struct ExportedItem<'a> {
+    /// Its key.
+    pub key: &'a [u8],
+    /// The partition of its key.
+    pub partition: Partition,
+    /// Its version.
+    pub version: Version,
+    /// Its access history.
+    pub access: AccessState,
+    /// Its value and metadata.
+    pub item: ItemView<'a>,
+}
+
+/// An item that the passes of an export may have missed.
+#[derive(Debug)]
+pub struct RemainingValue {
+    /// Its key.
+    pub key: Bytes,
+    /// Its version.
+    pub version: Version,
+    /// The length of its value.
+    pub value_len: usize,
+    /// Its value, or how to read it.
+    pub value: StubValue,
+}
+
+/// The items that one pass of an export visits.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ExportPass {
+    /// Whether they are in the main queues.
+    pub(crate) promoted: bool,
+    pub(crate) heat: Heat,
+}
+
+impl Shard {
+    /// Returns the segments that a pass visits, oldest first within each queue.
+    pub(crate) fn segments_of(&self, pass: ExportPass) -> Vec<u32> {
+        let mut numbers = Vec::new();
+        for queue in self.table.item_queues().filter(|queue| queue.is_main() == pass.promoted) {
+            let mut number = self.log(queue).newest_segment();
+            while number != NONE {
+                numbers.push(number);
+                number = self.table.segments().get(number).older();
+            }
+        }
+
+        numbers.reverse();
+        numbers
+    }
+
+    /// Visits the live items of a segment that belong to the pass.
+    pub(crate) fn visit_segment(
+        &self,
+        ctx: AccessContext,
+        number: u32,
+        pass: ExportPass,
+        mut visit: impl FnMut(&ExportedItem<'_>),
+    ) {
+        let table = &self.table;
+        // The segment may have been freed or reused since it was listed.
+        if !table.segments().is_mapped(number) || table.segments().get(number).queue().is_main() != pass.promoted {
+            return;
+        }
+
+        self.prefetch_segment(number);
+        for addr in table.addrs_in(number) {
+            let record = table.record(addr);
+            if record.is_removed() || !record.is_item() || ctx.is_dead(record) || heat_of(table, addr) != pass.heat {
+                continue;
+            }
+            if self.is_clearing(record.partition()) {
+                continue;
+            }
+
+            let AccessHistory { fetched, frequency, accessed_s } = record.history();
+            visit(&ExportedItem {
+                key: record.key(),
+                partition: record.partition(),
+                version: table.version(addr),
+                access: AccessState { promoted: pass.promoted, fetched, frequency, accessed_s },
+                item: ItemView::new(table, addr, ctx.now),
+            });
+        }
+    }
+
+    /// Returns a range's live items that are on disk, or were used since the second `began_s` and so may have
+    /// changed their queue or heat.
+    pub(crate) fn remaining_values(&self, ctx: AccessContext, range: TokenRange, began_s: u32) -> Vec<RemainingValue> {
+        let is_remaining = |record: Record<'_>| {
+            record.is_on_disk_only() || (record.has_value() && record.history().accessed_s >= began_s)
+        };
+        let addrs = self.table.members_where(range, |record| is_remaining(record) && !ctx.is_dead(record));
+
+        let remaining = |addr| {
+            let record = self.record(addr);
+            RemainingValue {
+                key: Bytes::copy_from_slice(record.key()),
+                version: self.version(addr),
+                value_len: self.table.value_len(record),
+                value: self.locate_value(addr).unwrap_or_else(|| StubValue::Pending(self.table.value(addr))),
+            }
+        };
+        addrs.into_iter().map(remaining).collect()
+    }
+
+    /// Reclaims a partition's dead entries, and then visits those that have no value in memory.
+    pub(crate) fn visit_valueless(
+        &mut self,
+        ctx: AccessContext,
+        partition: Partition,
+        mut visit: impl FnMut(KeyRef<'_>, &Entry, Option<WitnessState>),
+    ) {
+        let range = TokenRange::of(partition);
+        let addrs = self.live_members(ctx, range);
+        for addr in addrs.into_iter().filter(|addr| !self.record(*addr).has_value()) {
+            visit(self.record(addr).key_ref(), &self.table.entry_with(addr, Bytes::new()), None);
+        }
+
+        for witness in self.live_witnesses(ctx, range) {
+            let entry = witness.entry_with(ValueRef::Borrowed(&[])).to_entry();
+            visit(self.placeholder_key(&witness), &entry, Some(witness.state));
+        }
+    }
+
+    /// Stores an item that an earlier run exported, unless the key has an entry already.
+    pub(crate) fn inherit(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        entry: &EntryRef<'_>,
+        access: AccessState,
+    ) -> ApplyOutcome {
+        // The disk's scan may have restored this item as a stub without its value. Prefer the full item.
+        if self.table.has_disks()
+            && let Some(stub) = self.stub_of(ctx, key)
+            && self.version(stub.addr) <= entry.version
+        {
+            self.remove(stub.addr);
+        }
+        if self.version_of_token(key.digest().token()).is_some() || ctx.flushes(key, entry.version.stamp) {
+            return ApplyOutcome::Superseded;
+        }
+
+        let AccessState { promoted, fetched, frequency, accessed_s } = access;
+        self.prepare_inherited(key, promoted);
+        let addr = match self.put(ctx, key, None, entry, WriteKind::Inherit) {
+            Ok(addr) => addr,
+            Err(error) => return error.into(),
+        };
+
+        set_history(self.table.bytes_mut(addr), AccessHistory { fetched, frequency, accessed_s });
+        ApplyOutcome::Stored
+    }
+}

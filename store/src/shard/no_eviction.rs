@@ -1,0 +1,122 @@
+//! Admits writes when eviction is off (`-M`), so that a full shard can still change and delete its items.
+//!
+//! A changed item may be written a second time before the first record becomes garbage, and a touch adds a few bytes.
+//! So a *reserve* of the memory is closed to writes that add data. Garbage counts as free, because compaction can
+//! always recover it, and the reserve bounds what that costs.
+
+use memring_protocol::entry::BodyRef;
+
+use super::Shard;
+use super::compaction::SEARCHED_SEGMENTS_MAX;
+use super::eviction::SpaceRequest;
+use super::reserve::RESERVE_DIVISOR;
+use super::write::WriteKind;
+use crate::records::{AccessContext, Addr, Draft, Queue};
+
+/// The bytes that a write scans for dead records before it is refused.
+const SEARCH_BYTES_MAX: usize = 1 << 20;
+
+/// The digits of the largest counter. A counter that gains a digit is not new data to its client.
+const NUMBER_BYTES_MAX: usize = 20;
+
+/// How much of the reserve a write may use.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Claim {
+    /// None: a client adds data.
+    Nothing,
+    /// Half: a counter grows, or another replica has added data. Replicas are never equally full, and this one must
+    /// not refuse first.
+    Half,
+    /// All: the items of an earlier run must fit again.
+    Any,
+    /// All, and most of the segments that other writes leave free: the write frees as much as it takes.
+    Exchange,
+}
+
+impl Shard {
+    /// Decides what a write that replaces `current` may claim.
+    #[cold]
+    pub(super) fn set_claim(
+        &self,
+        ctx: AccessContext,
+        need: &mut SpaceRequest,
+        current: Option<Addr>,
+        draft: &Draft<'_>,
+        kind: WriteKind,
+    ) {
+        let replaced = current.map(|addr| self.record(addr)).filter(|old| old.has_value() && !ctx.is_dead(*old));
+        let adds_no_data = match draft.entry.body {
+            BodyRef::Tombstone => true,
+            BodyRef::Item(_) => replaced.is_some_and(|old| draft.entry.value_len() <= self.table.value_len(old)),
+        };
+
+        need.claim = match kind {
+            _ if adds_no_data => Claim::Exchange,
+            WriteKind::Replace if replaced.is_some() && draft.entry.value_len() <= NUMBER_BYTES_MAX => Claim::Half,
+            WriteKind::Replace => Claim::Nothing,
+            WriteKind::Replicate => Claim::Half,
+            WriteKind::Inherit | WriteKind::Amend => Claim::Any,
+        };
+
+        // Without eviction a live item stays until this write, which frees its large value under the same lock.
+        if let Some(number) = replaced.and_then(|old| old.large()) {
+            need.large = need.large.saturating_sub(self.table.larges().weight(number));
+        }
+    }
+
+    /// Returns `None` if a write would use more of the reserve than it may. Otherwise returns whether dead records had
+    /// to be reclaimed for it. `extra` is what it needs outside the log.
+    #[cold]
+    pub(super) fn admit_without_eviction(
+        &mut self,
+        ctx: AccessContext,
+        need: &SpaceRequest,
+        extra: usize,
+    ) -> Option<bool> {
+        if self.leaves_reserve(need, extra) {
+            return Some(false);
+        }
+
+        let mut scanned = 0;
+        for _ in 0..SEARCHED_SEGMENTS_MAX.min(self.table.segments().end() as usize) {
+            let number = self.next_to_search();
+            if !self.holds_items(number) || !self.may_hold_dead(ctx, number) {
+                continue;
+            }
+
+            self.reclaim_dead_in(ctx, number);
+            if self.leaves_reserve(need, extra) {
+                return Some(true);
+            }
+
+            scanned += self.table.segments().size();
+            if scanned >= SEARCH_BYTES_MAX {
+                break;
+            }
+        }
+        None
+    }
+
+    /// Returns the segments that a write must leave free. With eviction they would be `usual`.
+    pub(super) fn segments_to_leave(&self, need: &SpaceRequest, usual: usize) -> usize {
+        // Compaction may need a free segment to pay for an expiry histogram.
+        if need.claim == Claim::Exchange {
+            return 1;
+        }
+
+        // One more for the first tombstone, so that a shard can delete even if an earlier run has filled the reserve.
+        usual + usize::from(self.log(Queue::TOMBSTONES).segments() == 0)
+    }
+
+    fn leaves_reserve(&self, need: &SpaceRequest, extra: usize) -> bool {
+        let closed = match need.claim {
+            Claim::Nothing => self.headroom(),
+            Claim::Half => self.headroom() - self.budget.share() / RESERVE_DIVISOR / 2,
+            Claim::Any | Claim::Exchange => return true,
+        };
+
+        let held = self.used() - self.table.segments().free() * self.table.segments().size();
+        let heads_and_tails: usize = self.table.logs().all().map(|log| log.slack(self.table.segments())).sum();
+        held + extra + need.len + closed <= self.budget.bytes() + self.garbage() + heads_and_tails
+    }
+}

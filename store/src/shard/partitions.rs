@@ -1,0 +1,162 @@
+//! What replication reads and changes of a partition: its promise, versions and watermarks, and its items' popularity.
+
+use memring_protocol::key::{Key, KeyRef, PARTITIONS, Partition, Token};
+use memring_protocol::limits::BUCKETS;
+use memring_protocol::popularity::{PopularItems, Popularity};
+use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
+
+use super::Shard;
+use crate::records::{AccessContext, Addr, Witness};
+use crate::replication::{PopularityReports, popularity_of, raise_popularity};
+use crate::scan::TokenRange;
+
+impl Shard {
+    /// Raises a partition's promised ballot, or fails with the higher one that it has promised.
+    #[inline]
+    pub(crate) fn promise(&mut self, partition: Partition, ballot: Ballot) -> Result<(), Ballot> {
+        self.table.promise(partition, ballot)
+    }
+
+    /// Forgets a partition's promised ballot, and makes [`Shard::clear_next`] remove its entries.
+    pub(crate) fn begin_clearing(&mut self, partition: Partition) {
+        self.table.forget_promise(partition);
+        if self.table.index().digest(partition) == 0 {
+            return self.finish_clearing(partition);
+        }
+
+        self.clearing.insert(partition, partition.first_token());
+    }
+
+    /// Removes the next range of a partition that is being cleared. Returns whether any is left.
+    pub(crate) fn clear_next(&mut self, partition: Partition) -> bool {
+        let Some(first) = self.clearing.get(&partition) else { return false };
+        let range = self.table.index().range_from(*first);
+
+        for addr in self.table.members(range) {
+            self.remove(addr);
+        }
+        for witness in self.witnesses_in(range) {
+            self.table.remove_witness(witness.token);
+        }
+
+        let Some(next) = range.next() else {
+            self.finish_clearing(partition);
+            return false;
+        };
+        self.clearing.insert(partition, next);
+        true
+    }
+
+    fn finish_clearing(&mut self, partition: Partition) {
+        self.clearing.remove(&partition);
+        self.watermarks.clear_eviction_mark(partition);
+    }
+
+    /// Reclaims a range's dead entries, and lists the others in no order.
+    pub(crate) fn live_versions(&mut self, ctx: AccessContext, range: TokenRange) -> Vec<(Token, Version)> {
+        let addrs = self.live_members(ctx, range);
+        let witnesses = self.live_witnesses(ctx, range);
+        self.versions_of(&addrs, &witnesses)
+    }
+
+    fn versions_of(&self, addrs: &[Addr], witnesses: &[Witness]) -> Vec<(Token, Version)> {
+        let records = addrs.iter().map(|&addr| (self.record(addr).token(), self.version(addr)));
+        records.chain(witnesses.iter().map(|witness| (witness.token, witness.version))).collect()
+    }
+
+    /// Returns key and version of the records with these tokens.
+    pub(crate) fn keys_of(&self, tokens: &[Token]) -> Vec<(Key, Version)> {
+        let addrs = tokens.iter().filter_map(|token| self.table.find_token(*token));
+        addrs.map(|addr| (self.record(addr).key_ref().to_key(), self.version(addr))).collect()
+    }
+
+    /// Returns a stamp that covers what was evicted from a partition, also in a store that keeps no eviction marks.
+    pub(crate) fn highest_evicted(&self, partition: Partition) -> Stamp {
+        let marks = &self.watermarks;
+        if marks.is_replicated() { marks.eviction_mark(partition).stamp } else { marks.evicted_upto() }
+    }
+
+    #[inline]
+    pub(crate) fn raise_eviction_mark(&mut self, partition: Partition, mark: EvictionMark) {
+        self.watermarks.raise_eviction_mark(partition, mark);
+    }
+
+    /// Evicts the entries of a range that `is_current` rejects. Returns how many were items or witness records.
+    pub(crate) fn evict_unless(&mut self, range: TokenRange, is_current: &dyn Fn(Token, Version) -> bool) -> u64 {
+        let mut dropped = 0;
+        for (token, version) in self.versions_of(&self.table.members(range), &self.witnesses_in(range)) {
+            if !is_current(token, version) {
+                dropped += u64::from(self.table.find_token(token).is_none_or(|addr| self.record(addr).is_item()));
+                self.discard_token(token);
+            }
+        }
+        dropped
+    }
+
+    /// Evicts the entry with this token if `should_evict` accepts its version. `version` then counts as evicted too.
+    pub(crate) fn evict_if(&mut self, token: Token, version: Version, should_evict: &dyn Fn(Version) -> bool) {
+        if self.version_of_token(token).is_some_and(should_evict) {
+            self.discard_token(token);
+            self.watermarks.raise_eviction_mark(token.partition(), EvictionMark::of(version));
+        }
+    }
+
+    /// Sets a partition's settled stamp. The first one below [`Stamp::MAX`] shows that there are other replicas.
+    #[inline]
+    pub(crate) fn set_settled(&mut self, partition: Partition, settled: Stamp, shards: usize) -> Stamp {
+        if settled != Stamp::MAX && !self.watermarks.is_replicated() {
+            self.begin_replication(shards);
+        }
+        self.watermarks.set_settled(partition, settled)
+    }
+
+    /// Allocates the state that only a store with other replicas needs. `shards` is the store's number of shards.
+    fn begin_replication(&mut self, shards: usize) {
+        debug_assert!(!self.watermarks.is_replicated(), "a second call would lose the marks and count memory twice");
+
+        self.watermarks.begin_replication();
+        self.reports = PopularityReports::new(self.budget.share(), shards);
+        self.fixed_bytes += self.reports.bytes();
+        self.table.begin_histories();
+    }
+
+    #[inline]
+    pub(crate) fn reset_settled(&mut self, partition: Partition, now: Stamp) {
+        self.watermarks.reset_settled(partition, now);
+    }
+
+    /// Adds the items that were read since the last call.
+    #[inline]
+    pub(crate) fn drain_popular(&mut self, popular: &mut PopularItems) {
+        self.reports.drain_into(popular);
+    }
+
+    #[inline]
+    pub(crate) fn raise_popularity(&mut self, token: Token, popularity: Popularity) {
+        let Some(addr) = self.table.find_token(token) else {
+            if !self.on_witness_read(token, Some(popularity)) {
+                self.forgive_miss(token);
+            }
+            return;
+        };
+
+        raise_popularity(&mut self.table, addr, popularity);
+    }
+
+    /// Takes back a miss of this shard, or else tells the other replicas, one of which has missed.
+    pub(crate) fn report_served(&mut self, token: Token) {
+        if !self.forgive_miss(token) {
+            self.reports.report_served(token);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn popularity(&self, key: &KeyRef<'_>) -> Popularity {
+        self.find(key).map(|addr| popularity_of(&self.table, addr)).unwrap_or_default()
+    }
+}
+
+/// Returns a token's bucket within its partition: the bits that follow those of the partition.
+pub fn bucket_of(token: Token) -> usize {
+    (token.0 >> (u64::BITS - PARTITIONS.trailing_zeros() - BUCKETS.trailing_zeros())) as usize % BUCKETS
+}

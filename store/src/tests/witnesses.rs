@@ -1,0 +1,77 @@
+//! Tests of a replica that is no keeper, and hears no eviction notices.
+
+use bytes::Bytes;
+use memring_protocol::entry::Expiry;
+use memring_protocol::flush::FlushState;
+use memring_protocol::key::{PARTITIONS, Partition};
+use memring_protocol::prefix_flush::PrefixTable;
+use memring_protocol::version::Stamp;
+
+use super::{at, item, item_of, key, store_of, version_at};
+use crate::{ApplyOutcome, KeeperRanks, Rank, RestoreOutcome, Store, ValueOrigin};
+
+const MEMORY: usize = 4 << 20;
+
+fn spare_replica() -> Store {
+    let store = store_of(MEMORY);
+    let ranks = vec![Rank { among_up: 1, among_complete: 1, among_saving: 1 }; PARTITIONS.into()].into();
+    let complete = [version_at(at(0)).stamp.slot()].into();
+    store.set_keeper_ranks(KeeperRanks { ranks, keepers: [1].into(), complete, replicas: 3, ..Default::default() });
+    for partition in Partition::all() {
+        store.set_settled(partition, Stamp::ZERO);
+    }
+    store
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn records_stay_within_the_limit_and_the_oldest_go_under_a_mark() {
+    const WRITES: u64 = 400_000;
+
+    let store = spare_replica();
+    for number in 0..WRITES {
+        assert_eq!(
+            store.apply(at(number), &key(&number.to_string()), None, &item(at(number), b"v")),
+            ApplyOutcome::Stored
+        );
+        assert!(store.stats().used_bytes <= MEMORY as u64);
+    }
+
+    let is_held = |number: u64| store.version(at(WRITES), &key(&number.to_string()), false).is_some();
+    let is_covered =
+        |number: u64| store.eviction_mark(key(&number.to_string()).partition()).covers(version_at(at(number)));
+    assert!((0..1000).all(|number| !is_held(number) && is_covered(number)));
+    assert!((WRITES - 1000..WRITES).all(is_held));
+
+    store.merge_flush(FlushState { floor: version_at(at(WRITES)).stamp, ..FlushState::default() });
+    for _ in 0..2000 {
+        store.maintain(at(WRITES), MEMORY);
+    }
+    assert_eq!(store.stats().witness_bytes, 0);
+}
+
+#[test]
+fn an_item_that_was_a_witness_record_leaves_a_mark_when_it_expires() {
+    let store = spare_replica();
+    let key = key("key");
+    let version = version_at(at(0));
+    store.apply(at(0), &key, None, &item_of(version, b"v", Expiry::at_millis(at(9).0)));
+    store.drop_value(at(0), &key);
+    store.set_settled(key.partition(), version.stamp);
+
+    let restored = store.restore_value(at(1), &key, version, &Bytes::from_static(b"v"), ValueOrigin::Fetched);
+    assert_eq!(restored, RestoreOutcome::Stored);
+    assert_eq!(store.peek(at(9), &key), None);
+    assert!(store.eviction_mark(key.partition()).covers(version));
+}
+
+#[test]
+fn an_entry_that_arrives_after_the_flush_of_its_prefix_leaves_its_version() {
+    let store = spare_replica();
+    let key = key("user:1");
+    store.merge_prefixes(&PrefixTable::single(b"user:", version_at(at(1)).stamp));
+
+    assert_eq!(store.apply(at(2), &key, None, &item(at(0), b"v")), ApplyOutcome::Superseded);
+    assert_eq!(store.version(at(2), &key, false), None);
+    assert_eq!(store.stats().witnesses, 1);
+}
