@@ -118,7 +118,7 @@ mutant always_whole sim engine/src/worker/write/takeover.rs \
   'takeover.digests_match &= digest == takeover.digest;' \
   'let _ = digest;'
 mutant looks_without_promise rules/a_replica_that_is_looked_at engine/src/replica/mod.rs \
-  'shared.store.raise_promised(key.partition(), ballot);' \
+  'shared.store.replication().raise_promised(key.partition(), ballot);' \
   'let _ = ballot;'
 
 # A leader that takes "evicted here" for "does not exist".
@@ -211,7 +211,7 @@ mutant recovery_from_one_source one_dead_and_one_restarting engine/src/control/c
   '(vouchers_needed(replicas.len()) - usize::from(is_complete)).max(1)' \
   '1'
 mutant recovery_forgets_promises rules/recovery_brings_back_the_promise engine/src/control/copies/receive.rs \
-  'self.shared.store.raise_promised(fetched.partition, state.promised);' \
+  'self.shared.store.replication().raise_promised(fetched.partition, state.promised);' \
   'let _ = state;'
 
 # Repairs left out.
@@ -437,8 +437,8 @@ mutant a_majority_of_the_ring_is_enough flush/a_flush_that_misses engine/src/wor
   'if is_on_each_majority(layout, &acked) {' \
   'if is_on_each_majority(layout, &acked) || acked.len() >= needed {'
 mutant flushed_replica_is_witness rules/a_replica_that_has_flushed engine/src/replica/mod.rs \
-  'shared.store.absence_mark(now, key)' \
-  'shared.store.eviction_mark(key.partition())'
+  'shared.store.replication().absence_mark(now, key)' \
+  'shared.store.replication().eviction_mark(key.partition())'
 mutant prefixes_not_compared prefix_flush/a_leader_that_was_cut_off engine/src/control/prefixes.rs \
   'Some(digest) if digest == own.digest() =>' \
   'Some(digest) if digest == own.digest() || digest != 0 =>'

@@ -182,7 +182,7 @@ fn sweeps(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("store/sweep");
     let (store, value) = (filled(1 << 10), value(100));
     group.bench_function("1000 items of 1 KB, nothing ended", |bencher| {
-        bencher.iter(|| store.sweep(NOW, SWEEP_ENTRIES))
+        bencher.iter(|| store.maintenance().sweep(NOW, SWEEP_ENTRIES))
     });
     let (keys, store) = (keys(KEYS), store_of(ROOMY_BYTES));
     let later = UnixMillis(NOW.0 + 60_000);
@@ -199,7 +199,7 @@ fn sweeps(criterion: &mut Criterion) {
             |()| {
                 let mut left = KEYS;
                 while left > 0 {
-                    left -= store.sweep(later, SWEEP_ENTRIES);
+                    left -= store.maintenance().sweep(later, SWEEP_ENTRIES);
                 }
             },
             BatchSize::PerIteration,
@@ -218,7 +218,7 @@ fn pages(criterion: &mut Criterion) {
     criterion.bench_function("store/page/a partition of 12 items of 100 B", |bencher| {
         bencher.iter(|| {
             let partition = Partition::new(round.next().expect("it goes round")).expect("it is below them all");
-            store.page(NOW, partition, 0, 1 << 20)
+            store.replication().page(NOW, partition, 0, 1 << 20)
         });
     });
 }

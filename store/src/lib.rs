@@ -6,19 +6,24 @@
 //! # Interface
 //!
 //! A [`Store`] maps each key to an [`Entry`]: an item or a tombstone, with a [`Version`] that only rises. It may evict
-//! any entry, and never returns an older one in its place. A cache on one machine needs only the first three rows.
+//! any entry, and never returns an older one in its place. Its own methods are those of any cache:
 //!
 //! | purpose | start with |
 //! |---|---|
 //! | read a key | [`Store::get`], or [`Store::lookup`] without a copy |
 //! | write a key | [`Store::update`] to read and modify it, [`Store::apply`] for a version that was given elsewhere |
-//! | flush, and reclaim memory | [`Store::merge_flush`], [`Store::maintain`], [`Store::set_limit`] |
+//! | flush; limit the memory | [`Store::merge_flush`]; [`Store::set_limit`] |
 //! | report | [`Store::stats`], [`Store::list`], [`Store::explain`] |
-//! | survive a restart | [`Store::export`], [`Store::inherit`] |
-//! | compare and copy a [`Partition`], one of the fixed ranges of keys | [`Store::digest`], [`Store::page`] |
-//! | refuse the writes of a replaced writer | [`Store::promise`] |
-//! | drop values that another store keeps | [`Store::set_keeper_ranks`], [`Store::restore_value`] |
-//! | keep values on disk | [`Store::use_disks`], and [`disk`] for the threads that do the I/O |
+//!
+//! Each further topic has a type that borrows the store:
+//!
+//! | type | purpose |
+//! |---|---|
+//! | [`Maintenance`] | reclaim expired and flushed entries in short steps |
+//! | [`Restarts`] | export the items, and import them in the next run of the process |
+//! | [`DiskValues`] | keep values on disk; [`disk`] has what the threads for the I/O need |
+//! | [`Replication`] | compare and copy a [`Partition`], one of the fixed ranges of keys, and fence its writers |
+//! | [`SpareCopies`] | drop the values that another store keeps |
 //!
 //! Two modules are useful without a store: [`policy`] decides what is evicted, and [`buffer_pool`] reuses the buffers of
 //! large values.
@@ -47,7 +52,7 @@
 //! Each folder imports only those below it:
 //!
 //! ```text
-//! operations/    the methods of `Store` beyond those of this file: they choose shards and lock them
+//! operations/    the interface beyond this file: it chooses shards and locks them
 //! shard/         all that happens under one shard's lock; shard/eviction/ carries out what the policy decides
 //! replication/   what a shard knows for other replicas: watermarks, popularity, keepers
 //! stats/         counters, size classes and hot keys
@@ -97,8 +102,10 @@ pub use self::hash::entry_digest;
 pub use self::memory::MemoryShare;
 use self::memory::{MemoryAccount, NamespaceShares};
 use self::operations::SweepState;
-pub use self::operations::{CopyDigests, ExportBatch, ExportCursor, VersionPage};
-pub use self::operations::{InheritedItem, RecoveredEntry};
+pub use self::operations::{
+    CopyDigests, DiskValues, ExportBatch, ExportCursor, InheritedItem, Maintenance, RecoveredEntry, Replication,
+    Restarts, SpareCopies, VersionPage,
+};
 pub use self::policy::Eviction;
 pub use self::records::WitnessState;
 use self::records::{AccessContext, EvictionWatch, InvalidationLog};
@@ -366,7 +373,7 @@ impl Store {
     ///
     /// `fence` is the sender's ballot. The entry is refused if the partition has *promised* a higher ballot, which
     /// means that a newer leader exists. Otherwise the promise is raised to the fence, even if the entry is superseded.
-    /// Without a fence the version alone decides. An entry at or below the [eviction mark](Store::eviction_mark) counts
+    /// Without a fence the version alone decides. An entry at or below the [eviction mark](Replication::eviction_mark) counts
     /// as superseded if its key is absent, because a newer version may have been evicted.
     pub fn apply<'a>(
         &self,
@@ -443,13 +450,6 @@ impl Store {
             self.unlock(ctx, partition, shard);
         }
         (outcome, result)
-    }
-
-    /// Returns the [digests](entry_digest) of the entries that have left the store since an offset of an earlier call.
-    /// The store logs them only while somebody keeps calling.
-    #[inline]
-    pub fn invalidations(&self, since: Option<u64>) -> LogExcerpt {
-        self.invalidations.read(since)
     }
 
     /// Prefetches what lookups of the first [`PREFETCH_KEYS_MAX`] of these keys will read. Locks each shard once.

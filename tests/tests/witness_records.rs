@@ -91,10 +91,10 @@ fn entry(stamp: u64) -> Entry {
 fn store_with_record() -> (Store, Key) {
     let store = Store::new(StoreConfig::new(4 << 20, 1024));
     let key = Key::copy_from(b"key").expect("a key");
-    store.set_settled(key.partition(), Stamp::ZERO);
+    store.replication().set_settled(key.partition(), Stamp::ZERO);
 
     assert_eq!(store.apply(UnixMillis(0), &key, None, &entry(2)), ApplyOutcome::Stored);
-    store.drop_value(UnixMillis(0), &key);
+    store.spare_copies().drop_value(UnixMillis(0), &key);
     (store, key)
 }
 
@@ -106,14 +106,14 @@ fn an_expired_record_is_a_tombstone_until_it_is_settled_and_then_leaves_a_mark()
     assert_eq!(store.peek(UnixMillis(999), &key), None);
     assert_eq!(store.peek(UnixMillis(1000), &key).as_ref(), Some(&tombstone));
 
-    store.maintain(later, usize::MAX);
+    store.maintenance().maintain(later, usize::MAX);
     let (_, for_leader) = store.update(later, &key, |held| (EntryChange::Keep, held.entry()));
     assert_eq!(for_leader, Some(tombstone));
 
-    store.set_settled(key.partition(), Stamp(2));
-    store.maintain(later, usize::MAX);
+    store.replication().set_settled(key.partition(), Stamp(2));
+    store.maintenance().maintain(later, usize::MAX);
     assert_eq!(store.stats().witnesses, 0);
-    assert!(store.eviction_mark(key.partition()).covers(entry(2).version));
+    assert!(store.replication().eviction_mark(key.partition()).covers(entry(2).version));
 }
 
 #[test]

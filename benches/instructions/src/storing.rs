@@ -67,7 +67,7 @@ fn get_with_replicas(others: usize, count: usize, times: usize) {
     for store in &stores[..=others] {
         if others > 0 {
             for partition in Partition::all() {
-                store.set_settled(partition, Stamp::ZERO);
+                store.replication().set_settled(partition, Stamp::ZERO);
             }
         }
         fill(store, &keys);
@@ -78,7 +78,7 @@ fn get_with_replicas(others: usize, count: usize, times: usize) {
         read(&stores[0], key, &mut reply);
         if number % REPORT_EVERY == 0 {
             for (token, popularity) in stores[0].take_popular() {
-                stores[1..=others].iter().for_each(|store| store.raise_popularity(token, popularity));
+                stores[1..=others].iter().for_each(|store| store.replication().raise_popularity(token, popularity));
             }
         }
     }

@@ -339,7 +339,7 @@ fn seconds(now: Now) -> u32 {
 fn cache_model(shared: &Shared, config: &RingConfig) -> CacheModel {
     let settings = shared.settings();
     let limit = shared.memory_limit_bytes() as u64;
-    let own_bytes = limit + shared.store.disk_stats().map_or(0, |disks| disks.capacity_bytes);
+    let own_bytes = limit + shared.store.disk_values().disk_stats().map_or(0, |disks| disks.capacity_bytes);
 
     let holders = || config.members.iter().filter(|member| member.standing != MemberStatus::Joining);
     let replicas = usize::from(config.replicas).min(holders().count()).max(1) as u8;

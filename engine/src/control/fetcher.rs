@@ -157,7 +157,7 @@ impl Fetcher {
 
     fn awaits_disk(&mut self, now: Mono) -> bool {
         let since = self.disk_behind_since.unwrap_or(now);
-        self.disk_behind_since = self.shared.store.is_disk_behind().then_some(since);
+        self.disk_behind_since = self.shared.store.disk_values().is_disk_behind().then_some(since);
         self.disk_behind_since.is_some() && now.since(since) < DISK_WAIT_MAX
     }
 
@@ -186,11 +186,13 @@ impl Fetcher {
         cursors.retain(|(partition, _)| saved.is_candidate(*partition) == is_saved);
         let attempts = cursors.iter().map(|(partition, _)| (*partition, recovery.attempt(*partition))).collect();
 
-        let has_unverified = |(partition, _): &(Partition, u64)| !store.unverified(*partition, Token(0), 1).is_empty();
+        let has_unverified =
+            |(partition, _): &(Partition, u64)| !store.disk_values().unverified(*partition, Token(0), 1).is_empty();
         let source_lacks_deltas = self.source_lacks(to, Features::DELTAS);
         // A delta request cannot name unverified values. Those of a saved copy were verified when it was loaded.
         if source_lacks_deltas || (!is_saved && cursors.iter().any(has_unverified)) {
-            let range = |(partition, cursor)| FetchRange { partition, digest: store.digest(partition), cursor };
+            let range =
+                |(partition, cursor)| FetchRange { partition, digest: store.replication().digest(partition), cursor };
             let ranges: Vec<FetchRange> = cursors.into_iter().map(range).collect();
             let (request, known) = self.refetch_or_plain(now, to, FetchRequest { epoch, ranges: ranges.clone() });
             return (FetchPlan::Ready(request), PendingFetch { attempts, ranges, known, ..PendingFetch::default() });
@@ -220,8 +222,9 @@ impl Fetcher {
             let first = Token(range.cursor);
             let capacity = KNOWN_ENTRIES_MAX - known.len();
             // One more than fits shows where the list ends.
-            let mut held = store.versions(now.cluster, range.partition, u64::MAX, first, capacity + 1).entries;
-            held.extend(store.unverified(range.partition, first, capacity + 1));
+            let mut held =
+                store.replication().versions(now.cluster, range.partition, u64::MAX, first, capacity + 1).entries;
+            held.extend(store.disk_values().unverified(range.partition, first, capacity + 1));
             held.sort_unstable();
 
             until = held.get(capacity).map(|(token, _)| token.0);

@@ -172,7 +172,7 @@ impl ValueHandover {
         let Phase::Memory(cursor) = &mut self.phase else { return };
 
         let mut bytes = 0;
-        for _ in successors.shared.store.step_budget().limit(0..READS_PER_STEP) {
+        for _ in successors.shared.store.maintenance().step_budget().limit(0..READS_PER_STEP) {
             let collect = |exported: &ExportedItem<'_>| {
                 let Some(to) = successors.of(exported.partition, exported.key) else { return };
                 let key = Bytes::copy_from_slice(exported.key);
@@ -181,7 +181,7 @@ impl ValueHandover {
                 self.ready.push(OutgoingValue { to, key, version: exported.version, value });
             };
 
-            if !successors.shared.store.export(now.cluster, cursor, collect) {
+            if !successors.shared.store.restarts().export(now.cluster, cursor, collect) {
                 self.phase = Phase::Partitions { searched: Token(0), next: Some(Token(0)) };
                 return;
             }
@@ -198,7 +198,7 @@ impl ValueHandover {
         let began_s = self.began_s.unwrap_or_default();
 
         let mut bytes = 0;
-        let mut searches = store.step_budget().limit(0..READS_PER_STEP);
+        let mut searches = store.maintenance().step_budget().limit(0..READS_PER_STEP);
         while bytes < FETCH_REPLY_BYTES && self.reads.len() < DISK_READS_MAX {
             if let Some(RemainingValue { key, version, value_len, value }) = self.remaining.pop() {
                 let Some(to) = successors.of(searched.partition(), &key) else { continue };
@@ -217,7 +217,7 @@ impl ValueHandover {
             }
 
             searched = first;
-            (self.remaining, next) = store.remaining_values(now.cluster, first, began_s);
+            (self.remaining, next) = store.spare_copies().remaining_values(now.cluster, first, began_s);
         }
         self.phase = Phase::Partitions { searched, next };
     }

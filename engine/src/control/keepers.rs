@@ -108,10 +108,10 @@ impl Keepers {
         }
         if self.search_at.is_some_and(|at| at <= now.mono) {
             self.search_at = None;
-            shared.store.search_for_spares();
+            shared.store.spare_copies().search_for_spares();
         }
 
-        let left = shared.store.gather_spares(now.cluster);
+        let left = shared.store.spare_copies().gather_spares(now.cluster);
         match left {
             Some(left) => self.has_left_spares |= left > 0,
             None if self.has_left_spares => {
@@ -203,7 +203,7 @@ fn publish_ranks(shared: &Shared, layout: &Layout, me: Slot, others: &OtherMembe
         among_saving: rank_among(layout, partition, me, &with_saving),
     };
 
-    shared.store.set_keeper_ranks(KeeperRanks {
+    shared.store.spare_copies().set_keeper_ranks(KeeperRanks {
         ranks: Partition::all().map(rank).collect(),
         keepers: shared.keepers.by_namespace().into(),
         complete: others.complete.as_slice().into(),
@@ -230,7 +230,7 @@ fn rank_among(layout: &Layout, partition: Partition, me: Slot, members: &[Slot])
 
 /// Reads from other replicas the values that the store wants back. Those beyond this tick's limits are forgotten.
 fn request_wanted(now: Now, shared: &Shared, topology: &Topology, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
-    let wanted = shared.store.take_wanted();
+    let wanted = shared.store.spare_copies().take_wanted();
     let Some(layout) = topology.layout() else { return };
     if wanted.is_empty() || calls.count(|kind| matches!(kind, CallKind::Wanted)) >= WANTED_CALLS_MAX {
         return;
@@ -285,7 +285,13 @@ pub(super) fn on_values(now: Now, shared: &Shared, mut page: FetchReply) {
         if let Body::Item(item) = &entry.body
             && WitnessedValue::find(&page.witnesses, key, entry).is_none()
         {
-            shared.store.restore_value(now.cluster, key, entry.version, &item.value, ValueOrigin::Fetched);
+            shared.store.spare_copies().restore_value(
+                now.cluster,
+                key,
+                entry.version,
+                &item.value,
+                ValueOrigin::Fetched,
+            );
         }
     }
 }
@@ -297,7 +303,7 @@ pub(super) fn report_evictions(shared: &Shared, queue: &mut ReportQueue) -> bool
     let Some(me) = topology.me() else { return false };
 
     let mut by_replica = LiteMap::<Slot, Vec<(u64, Version)>>::new();
-    for (token, version) in shared.store.take_eviction_notices() {
+    for (token, version) in shared.store.spare_copies().take_eviction_notices() {
         // A partition that has moved away can still have items here, but another node is their keeper now.
         let replicas = layout.all_replicas(token.partition());
         if !replicas.contains(&me) {

@@ -167,7 +167,7 @@ impl LeaderTransfer {
 
         let mut announcements = LiteMap::<Slot, Proposals>::new();
         for &(partition, ballot) in proposals {
-            if ballot.holder() != Some(me) || self.shared.store.promised(partition) != ballot {
+            if ballot.holder() != Some(me) || self.shared.store.replication().promised(partition) != ballot {
                 continue;
             }
             for replica in layout.replicas(partition).iter().filter(|slot| **slot != me) {
@@ -194,10 +194,10 @@ impl LeaderTransfer {
 
             match promise {
                 PromiseReply::Promised { .. } => {
-                    self.shared.store.raise_promised(partition, ballot);
+                    self.shared.store.replication().raise_promised(partition, ballot);
                     self.shared.telemetry.counters.control.leader_transfers.increment();
                 }
-                PromiseReply::Rejected(higher) => self.shared.store.raise_promised(partition, higher),
+                PromiseReply::Rejected(higher) => self.shared.store.replication().raise_promised(partition, higher),
                 PromiseReply::Refused(_) => self.leadership.on_failed_transfer(now.mono, successor),
             }
             self.shared.roles.end_takeover(partition);
@@ -268,7 +268,7 @@ impl LeaderTransfer {
 
     fn begin_transfer(&mut self, now: Mono, partition: Partition, replicas: &[Slot], me: Slot, successor: Slot) {
         let Shared { roles, store, repair, .. } = &*self.shared;
-        let promised = store.promised(partition);
+        let promised = store.replication().promised(partition);
         if promised.holder() != Some(me) || !roles.is_synced(partition) {
             return;
         }
@@ -284,7 +284,7 @@ impl LeaderTransfer {
         let fence = promised.above(0, me);
         roles.begin_transfer(partition);
         roles.end_term(partition, promised);
-        store.raise_promised(partition, fence);
+        store.replication().raise_promised(partition, fence);
 
         // With the very next round, a late proposal cannot end a term that has begun since.
         let ballot = fence.above(0, successor);

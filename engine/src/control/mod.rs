@@ -379,14 +379,16 @@ impl Control {
             has_more |= self.copies.complete_some(now, &mut self.repair);
             has_more |= self.keepers.gather_spares(now, &self.shared);
             has_more |= self.departure.resume_handover(now, &self.shared, &mut self.calls, effects);
-            has_more |= store.reclaim_prefixes(now.cluster, STEP_ENTRIES);
-            has_more |= store.split_index();
+            has_more |= store.maintenance().reclaim_prefixes(now.cluster, STEP_ENTRIES);
+            has_more |= store.maintenance().split_index();
             has_more
         });
 
         // Items expire only on cluster time: a wrong local clock would expire those that were restored from disk.
         let may_expire = self.time.is_synchronized() && self.shared.crawler.is_enabled();
-        self.background.run_expiry(now.mono, || if may_expire { store.maintain(now.cluster, STEP_ENTRIES) } else { 0 });
+        self.background.run_expiry(now.mono, || {
+            if may_expire { store.maintenance().maintain(now.cluster, STEP_ENTRIES) } else { 0 }
+        });
     }
 
     fn sync_time(&mut self, now: Now, effects: &mut Vec<Effect>) {

@@ -12,7 +12,7 @@ use crate::state::Shared;
 
 /// Queues at most one message for each replica. Returns whether there was anything to report.
 pub(super) fn report(shared: &Shared, queue: &mut ReportQueue) -> bool {
-    let popular = shared.store.take_popular();
+    let popular = shared.store.replication().take_popular();
     let topology = Arc::clone(&shared.topology());
     let Some(layout) = topology.layout() else { return false };
     if popular.is_empty() {

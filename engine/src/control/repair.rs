@@ -92,7 +92,7 @@ impl AntiEntropy {
         }
 
         // A reply prompts its pair's next query, so a busy pair does not use up the budget here.
-        for slot in self.shared.store.step_budget().limit(usable) {
+        for slot in self.shared.store.maintenance().step_budget().limit(usable) {
             self.send_query(now, slot, calls, effects);
         }
         self.shared.repair.set_pending_partitions(self.scheduler.pending());
@@ -107,7 +107,7 @@ impl AntiEntropy {
             let all = layout.all_replicas(partition);
             let others = all.iter().copied().filter(|slot| me.is_some_and(|me| *slot != me && all.contains(&me)));
             let settled = agreements.set_replicas(partition, others);
-            self.shared.store.set_settled(partition, settled);
+            self.shared.store.replication().set_settled(partition, settled);
 
             let replicas = layout.replicas(partition);
             let Some(me) = me.filter(|me| replicas.contains(me)) else { continue };
@@ -144,8 +144,8 @@ impl AntiEntropy {
                 (AntiEntropyQuery::Digests(queries.clone()), PendingQuery::Digests(queries))
             }
             RepairQuery::Buckets(partitions) => {
-                let scan = |partition| (partition, shared.store.bucket_digests(now.cluster, partition));
-                let mine: Vec<_> = shared.store.step_budget().limit(partitions).map(scan).collect();
+                let scan = |partition| (partition, shared.store.replication().bucket_digests(now.cluster, partition));
+                let mine: Vec<_> = shared.store.maintenance().step_budget().limit(partitions).map(scan).collect();
                 let partitions = mine.iter().map(|(partition, _)| *partition).collect();
                 (AntiEntropyQuery::Buckets(partitions), PendingQuery::Buckets(mine))
             }
@@ -193,7 +193,7 @@ impl AntiEntropy {
                     let history = results.next_if(|(next, _)| next.kind == DigestKind::History);
                     let history = history.and_then(|(_, history)| history.ok()).filter(|_| has_histories);
 
-                    let mine = store.digests(partition);
+                    let mine = store.replication().digests(partition);
                     let offset = history.map(|history| mine.history.wrapping_sub(history.digest));
                     pair.on_digest(now.mono, partition, mine.contents, theirs, offset);
                     counters.partitions_compared.add(theirs.is_ok().into());

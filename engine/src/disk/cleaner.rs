@@ -12,7 +12,7 @@ impl DiskWriter {
     /// Writes the pending values and frees segments for more. Call it when
     /// [`DiskTier::on_work`](memring_store::disk::DiskTier::on_work) fires, and a few times a second.
     pub fn work(&mut self, now: Now) {
-        let shares = self.shared.store.disk_shares(&self.tier);
+        let shares = self.shared.store.disk_values().disk_shares(&self.tier);
         for _ in 0..self.tier.config().segments {
             // Do not clean a disk that fails writes: its values may still be readable.
             if !self.flush(now) {
@@ -53,7 +53,7 @@ impl DiskWriter {
         stubs.sort_by_key(|stub| stub.at.value_len);
 
         for stub in &stubs {
-            let Some(was_read) = self.shared.store.was_read(now.cluster, stub) else { continue };
+            let Some(was_read) = self.shared.store.disk_values().was_read(now.cluster, stub) else { continue };
 
             let is_worth_keeping = was_read || victim.is_sparse;
             let bytes = stub.key.len() as u64 + u64::from(stub.at.value_len);
@@ -65,7 +65,7 @@ impl DiskWriter {
                 budget -= bytes;
                 value = Some(read);
             }
-            self.shared.store.move_value(now.cluster, stub, value);
+            self.shared.store.disk_values().move_value(now.cluster, stub, value);
 
             if self.tier.has_work() {
                 self.flush(now);

@@ -111,7 +111,7 @@ impl DiskWriter {
             self.restore_region(now, next.region, closed, &mut scan);
         }
 
-        self.shared.store.sort_unverified();
+        self.shared.store.disk_values().sort_unverified();
         self.tier.count_damaged(scan.damaged);
         self.tier.use_free_regions();
         Some(scan)
@@ -146,11 +146,11 @@ impl DiskWriter {
                 scan.unclosed += u64::from(!stubs.is_empty());
                 stubs.clear();
             }
-            None => stubs.truncate(store.unverified_max(&self.tier) - scan.count),
+            None => stubs.truncate(store.disk_values().unverified_max(&self.tier) - scan.count),
         }
         let Some(first) = stubs.first() else { return self.erase_footer(region) };
 
-        let stream = WriteStream { pool: store.pool_of(&first.key), promoted: label.promoted };
+        let stream = WriteStream { pool: store.disk_values().pool_of(&first.key), promoted: label.promoted };
         let now_s = now.cluster.seconds() as u32;
         let is_registered = self.tier.inherit(label.segment, region, stream, now_s);
         if !is_registered {
@@ -160,7 +160,7 @@ impl DiskWriter {
         scan.count += stubs.len();
         match closed {
             Some(_) => self.shared.restore_stubs(now.cluster, stubs),
-            None => store.add_unverified(&stubs, self.shared.has_spares()),
+            None => store.disk_values().add_unverified(&stubs, self.shared.has_spares()),
         }
     }
 
@@ -196,7 +196,7 @@ impl DiskWriter {
                 return;
             }
 
-            self.shared.store.write_out(now.cluster, &self.tier, partition);
+            self.shared.store.disk_values().write_out(now.cluster, &self.tier, partition);
             if self.tier.has_work() {
                 self.work(now);
             }
@@ -244,7 +244,8 @@ impl DiskWriter {
         let segment = self.tier.segment(number).expect("only the writer removes segments");
         let written = self.read_footer(segment.region).stubs;
         let own = written.iter().filter(|stub| stub.at.addr.segment() == number);
-        let mut stubs: Vec<_> = own.filter_map(|stub| self.shared.store.current_stub(now.cluster, stub)).collect();
+        let mut stubs: Vec<_> =
+            own.filter_map(|stub| self.shared.store.disk_values().current_stub(now.cluster, stub)).collect();
         if stubs.is_empty() {
             self.erase_footer(segment.region);
             return Ok(());

@@ -72,7 +72,7 @@ impl DiskWriter {
                 self.fail(now, &error);
                 // Moving without a value evicts the item.
                 for stub in stubs {
-                    self.shared.store.move_value(now.cluster, stub, None);
+                    self.shared.store.disk_values().move_value(now.cluster, stub, None);
                 }
             }
             self.tier.complete(stubs);
@@ -150,7 +150,7 @@ impl DiskWriter {
         stubs: &[Stub],
     ) -> io::Result<FooterChain> {
         let block = chain.write(label, stubs);
-        self.write(self.offset_from_end(region, chain.len() + END_BYTES), &[&block])?;
+        self.write(self.offset_from_end(region, chain.blocks_len() + END_BYTES), &[&block])?;
         Ok(chain)
     }
 

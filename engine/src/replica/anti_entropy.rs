@@ -38,10 +38,11 @@ pub(crate) fn answer(
 
     let sender = Sender { slot: request.sender, epoch: request.epoch };
     let check = |partition: Partition| check_comparable(shared, topology, sender, partition);
-    let bucket_digests = |partition| check(partition).map(|()| shared.store.bucket_digests(now, partition).to_vec());
+    let bucket_digests =
+        |partition| check(partition).map(|()| shared.store.replication().bucket_digests(now, partition).to_vec());
 
     // A reply may cover only the first partitions of a query. The sender then repeats the others.
-    let budget = shared.store.step_budget();
+    let budget = shared.store.maintenance().step_budget();
     let result = match request.query {
         AntiEntropyQuery::Digests(queries) => AntiEntropyResult::Digests(digests(shared, topology, sender, &queries)),
         AntiEntropyQuery::Buckets(partitions) => {
@@ -79,7 +80,7 @@ fn follow_eviction_notices(shared: &Shared, now: UnixMillis, notices: &[(u64, Ve
 
         // A copy that recovers must not raise its eviction mark, or it would refuse what it has yet to fetch.
         for (token, version) in batch.filter(|(token, _)| shared.roles.is_synced(token.partition())) {
-            shared.store.on_eviction_notice(now, token, version);
+            shared.store.spare_copies().on_eviction_notice(now, token, version);
         }
     }
 }
@@ -132,7 +133,7 @@ fn digest(
 
     // Read the id first. If the copy is rebuilt in between, the reply has the old id, and the sender retries.
     let copy_id = shared.roles.copy_id(partition);
-    Ok((shared.store.digests(partition), copy_id))
+    Ok((shared.store.replication().digests(partition), copy_id))
 }
 
 /// Compares the sender's list with the local entries in its range, and queues those that the sender lacks.
@@ -149,7 +150,13 @@ fn compare_list(
         return Err(Refusal::Busy);
     }
 
-    let mine = shared.store.versions_in(now, partition, list.buckets, Token(list.first)..=Token(list.last), usize::MAX);
+    let mine = shared.store.replication().versions_in(
+        now,
+        partition,
+        list.buckets,
+        Token(list.first)..=Token(list.last),
+        usize::MAX,
+    );
     let covered: Vec<(u64, Version)> = mine.entries.into_iter().map(|(token, version)| (token.0, version)).collect();
     let found = diff_lists(list, &covered, mine.evicted);
     repeat_eviction_notices(shared, topology, now, sender.slot, partition, &found);
@@ -179,11 +186,11 @@ fn repeat_eviction_notices(
     let keeper = layout.replicas(partition).first().copied();
     if keeper == Some(sender) {
         for (token, version) in &found.gone_there {
-            shared.store.on_eviction_notice(now, Token(*token), *version);
+            shared.store.spare_copies().on_eviction_notice(now, Token(*token), *version);
         }
     } else if keeper == topology.me() {
         for (token, version) in &found.gone_here {
-            shared.store.announce_absence(Token(*token), *version);
+            shared.store.spare_copies().announce_absence(Token(*token), *version);
         }
     }
 }
@@ -204,13 +211,15 @@ pub(crate) fn lists(shared: &Shared, now: UnixMillis, wanted: &[ListSpec]) -> (V
     let mut sent = Vec::new();
     let mut budget = LISTED_ENTRIES_MAX;
 
-    for ListSpec { partition, buckets, first, agreed, upto, all } in shared.store.step_budget().limit(wanted).copied() {
+    for ListSpec { partition, buckets, first, agreed, upto, all } in
+        shared.store.maintenance().step_budget().limit(wanted).copied()
+    {
         if budget < LIST_ENTRIES_MIN {
             break;
         }
 
         let VersionPage { entries, next, evicted } =
-            shared.store.versions(now, partition, buckets, Token(first), budget.min(STEP_ENTRIES));
+            shared.store.replication().versions(now, partition, buckets, Token(first), budget.min(STEP_ENTRIES));
         let entries: Vec<_> = entries.into_iter().map(|(token, version)| (token.0, version)).collect();
         budget = budget.saturating_sub(entries.len());
 
@@ -243,12 +252,12 @@ pub(crate) fn queue_repairs(
     let others: Slots = others.filter(|slot| shared.is_usable(topology, *slot)).collect();
 
     let tokens: Vec<Token> = tokens.iter().copied().map(Token).collect();
-    let found = shared.store.keys_of(partition, &tokens);
+    let found = shared.store.replication().keys_of(partition, &tokens);
 
     // A witness record cannot be sent without its key. But if its value is lost, nothing else ends an older one.
     queued.announced = (tokens.len() - found.len()) as u32;
     if queued.announced > 0 {
-        tokens.iter().for_each(|token| shared.store.announce_outdated(*token));
+        tokens.iter().for_each(|token| shared.store.spare_copies().announce_outdated(*token));
     }
 
     let mut repairs = shared.repair.lock_queue();

@@ -71,6 +71,6 @@ fn read_log(
     // A prefix flush ends only after its entries were removed, so read the stamp before the log.
     let flushed = shared.store.highest_flushed(now);
     let known_offset = (since.log_id == log_id).then_some(since.offset);
-    let log = shared.store.invalidations(known_offset);
+    let log = shared.store.replication().invalidations(known_offset);
     Some(Invalidations { end: LogPosition { log_id, offset: log.end }, digests: log.digests, flushed, now })
 }

@@ -58,13 +58,16 @@ pub(crate) fn build_queries(
     let mut listed = Vec::new();
     let mut budget = FINGERPRINTS_MAX;
 
-    for DeltaPosition { partition, cursor, differing } in store.step_budget().limit(positions) {
+    for DeltaPosition { partition, cursor, differing } in store.maintenance().step_budget().limit(positions) {
         if budget < BUCKETS {
             break;
         }
 
         // A copy that is empty (digest 0) and has evicted nothing simply requests everything.
-        if cursor == 0 && store.digest(partition) == 0 && store.eviction_mark(partition) == EvictionMark::NONE {
+        if cursor == 0
+            && store.replication().digest(partition) == 0
+            && store.replication().eviction_mark(partition) == EvictionMark::NONE
+        {
             queries.push((partition, DeltaQuery::All));
             listed.push(Vec::new());
             continue;
@@ -72,10 +75,10 @@ pub(crate) fn build_queries(
 
         let buckets = differing.unwrap_or(u64::MAX);
         let VersionPage { entries: mut held, next, .. } =
-            store.versions(now, partition, buckets, Token(cursor), STEP_ENTRIES);
+            store.replication().versions(now, partition, buckets, Token(cursor), STEP_ENTRIES);
 
         // A keeper needs the values of its witness records, so it claims neither to hold nor to have evicted them.
-        let lacking = store.lacking_values(&held);
+        let lacking = store.spare_copies().lacking_values(&held);
         held.retain(|(token, _)| lacking.binary_search(token).is_err());
 
         let query = if differing.is_none() && cursor == 0 && next.is_none() && !held.is_empty() {
@@ -90,7 +93,7 @@ pub(crate) fn build_queries(
             budget -= held.len();
             let fingerprints = held.iter().map(|(token, version)| entry_digest(token.0, *version)).collect();
             let EvictionMark { ballot, stamp } =
-                if lacking.is_empty() { store.eviction_mark(partition) } else { EvictionMark::NONE };
+                if lacking.is_empty() { store.replication().eviction_mark(partition) } else { EvictionMark::NONE };
             let evicted = Version { ballot, stamp };
             DeltaQuery::Entries(HeldEntries { equal_buckets: !buckets, first: cursor, until, fingerprints, evicted })
         };
@@ -123,7 +126,7 @@ pub(crate) fn answer(
     verdicts: &[Result<(), Denial>],
 ) -> (FetchReply, Vec<MissingValue>) {
     let mut builder = DeltaReplyBuilder::default();
-    for ((partition, query), verdict) in shared.store.step_budget().limit(queries).zip(verdicts) {
+    for ((partition, query), verdict) in shared.store.maintenance().step_budget().limit(queries).zip(verdicts) {
         match *verdict {
             Ok(()) => builder.serve(shared, now, *partition, query),
             Err(denial) => builder.deny(*partition, denial),
@@ -168,10 +171,10 @@ impl DeltaReplyBuilder {
         shared.roles.note_consultation(partition);
 
         // Read the promise first: later writes under this ballot also go to the requesting replica.
-        let promised = store.promised(partition);
-        let dropped = store.dropped(partition);
+        let promised = store.replication().promised(partition);
+        let dropped = store.replication().dropped(partition);
 
-        let is_empty = store.digest(partition) == 0;
+        let is_empty = store.replication().digest(partition) == 0;
         let step = match query {
             _ if is_empty => {
                 StepResult { cursor: None, result: DeltaResult::Compared { shared: Vec::new(), withheld: Vec::new() } }
@@ -182,7 +185,7 @@ impl DeltaReplyBuilder {
         };
 
         // Read the mark last, so that it includes all evictions during the scan.
-        let eviction_mark = store.eviction_mark(partition);
+        let eviction_mark = store.replication().eviction_mark(partition);
         let state = PartitionState { promised, digest: 0, dropped, eviction_mark };
         self.partitions.push(FetchedPartition { partition, state: Ok(state), cursor: step.cursor });
         self.results.push(step.result);
@@ -191,11 +194,12 @@ impl DeltaReplyBuilder {
     /// Step 1: finds the buckets that differ. If there are any, step 2 follows from token 0.
     fn compare_buckets(&mut self, store: &Store, now: UnixMillis, partition: Partition, theirs: &[u64]) -> StepResult {
         // The usual case after the first source needs no scan.
-        if theirs.iter().fold(0, |all, digest| all ^ digest) == store.digest(partition) {
+        if theirs.iter().fold(0, |all, digest| all ^ digest) == store.replication().digest(partition) {
             return StepResult { cursor: None, result: DeltaResult::Differing(0) };
         }
 
-        let VersionPage { entries: held, next, .. } = store.versions(now, partition, u64::MAX, Token(0), STEP_ENTRIES);
+        let VersionPage { entries: held, next, .. } =
+            store.replication().versions(now, partition, u64::MAX, Token(0), STEP_ENTRIES);
         if next.is_some() {
             return StepResult { cursor: Some(0), result: DeltaResult::Differing(u64::MAX) };
         }
@@ -214,7 +218,7 @@ impl DeltaReplyBuilder {
         let filter = RefCell::new(EntryFilter::new(held, WITHHELD_MAX - self.withheld));
         let omits = |token: Token, version: Version| filter.borrow_mut().omits(token, version);
         let known = KnownEntries { versions: &[], until: held.until, omits: Some(&omits) };
-        let part = store.page_with_disk_reads(now, partition, held.first, self.page.bytes_left(), known);
+        let part = store.replication().page_with_disk_reads(now, partition, held.first, self.page.bytes_left(), known);
 
         let EntryFilter { shared, withheld, .. } = filter.into_inner();
         self.withheld += withheld.len();

@@ -60,7 +60,7 @@ pub(crate) fn answer_fetch(
 
     let mut page = PageBuilder::default();
     let mut partitions = Vec::new();
-    for range in shared.store.step_budget().limit(&fetch.ranges) {
+    for range in shared.store.maintenance().step_budget().limit(&fetch.ranges) {
         let fetched = match check_fetchable(shared, topology, fetch.epoch, range.partition) {
             Ok(()) => fetch_partition(shared, now, range, known, &mut page),
             Err(refusal) => FetchedPartition { partition: range.partition, state: Err(refusal), cursor: None },
@@ -96,20 +96,21 @@ fn fetch_partition(
     shared.roles.note_consultation(partition);
 
     // Read the promise before the digest: a later write under this ballot also goes to the replica that fetches.
-    let promised = shared.store.promised(partition);
-    let digest = shared.store.digest(partition);
+    let promised = shared.store.replication().promised(partition);
+    let digest = shared.store.replication().digest(partition);
     // The highest stamp of a tombstone that was dropped early, for lack of memory.
-    let dropped = shared.store.dropped(partition);
+    let dropped = shared.store.replication().dropped(partition);
 
     let mut cursor = None;
     // Equal digests at the start of a partition mean equal copies, so no entries need to be sent.
     if range.cursor != 0 || range.digest != digest {
-        let part = shared.store.page_with_disk_reads(now, partition, range.cursor, page.bytes_left(), known);
+        let part =
+            shared.store.replication().page_with_disk_reads(now, partition, range.cursor, page.bytes_left(), known);
         cursor = part.next;
         page.append(part);
     }
 
     // Read the mark after the entries, so that it includes all evictions during the scan.
-    let eviction_mark = shared.store.eviction_mark(partition);
+    let eviction_mark = shared.store.replication().eviction_mark(partition);
     FetchedPartition { partition, state: Ok(PartitionState { promised, digest, dropped, eviction_mark }), cursor }
 }

@@ -63,7 +63,7 @@ impl RecoveryJob {
 impl JobWork {
     /// Whether it touches no entry, as in a new cluster.
     pub(crate) fn is_trivial(&self, shared: &Shared) -> bool {
-        let is_empty = |partition| shared.store.digest(partition) == 0;
+        let is_empty = |partition| shared.store.replication().digest(partition) == 0;
         match self {
             Self::Describe(positions) => positions.iter().all(|position| is_empty(position.partition)),
             Self::Build { queries, verdicts } => {
@@ -103,7 +103,7 @@ impl FetchedEntries {
             let Some((_, attempt)) = self.attempts.iter().find(|(watched, _)| *watched == partition) else { continue };
 
             let recovered: Vec<_> = entries.iter().map(|(key, entry)| self.recovered(key, entry)).collect();
-            shared.store.apply_recovered(now, &recovered, || attempt.is_current());
+            shared.store.replication().apply_recovered(now, &recovered, || attempt.is_current());
         }
     }
 

@@ -88,8 +88,9 @@ fn take_values(shared: &Shared, now: UnixMillis, values: &[HandedValue]) -> Cont
     // Members are set up alike, so if this one saves its items at a stop, the sender does too.
     let origin = if shared.settings().keeps_items { ValueOrigin::Lent } else { ValueOrigin::HandedOver };
 
-    let restore =
-        |handed: &HandedValue| shared.store.restore_value(now, &handed.key, handed.version, &handed.value, origin);
+    let restore = |handed: &HandedValue| {
+        shared.store.spare_copies().restore_value(now, &handed.key, handed.version, &handed.value, origin)
+    };
     let outcomes: Vec<RestoreOutcome> = values.iter().map(restore).collect();
 
     let is_full = outcomes.contains(&RestoreOutcome::NoSpace) && !outcomes.contains(&RestoreOutcome::Stored);
@@ -120,7 +121,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
             for batch in items.chunks(PREFETCH_KEYS_MAX) {
                 shared.store.prefetch_tokens::<PREFETCH_KEYS_MAX>(batch.iter().map(|(token, _)| *token));
                 for &(token, popularity) in batch {
-                    shared.store.raise_popularity(token, popularity);
+                    shared.store.replication().raise_popularity(token, popularity);
                 }
             }
             Some(Reply::Control(ControlReply::Done))
@@ -229,11 +230,11 @@ pub(crate) fn read_key(
 
     // A leader's lookup is fenced like its writes.
     if let ReadMode::Lookup(ballot) = options.mode {
-        let promised = shared.store.promised(key.partition());
+        let promised = shared.store.replication().promised(key.partition());
         if promised > ballot {
             return ReadResult::Refused(Refusal::Fenced(promised));
         }
-        shared.store.raise_promised(key.partition(), ballot);
+        shared.store.replication().raise_promised(key.partition(), ballot);
         shared.roles.note_consultation(key.partition());
     }
 
@@ -244,7 +245,7 @@ pub(crate) fn read_key(
             StoredEntry::Absent if options.mode == ReadMode::Value => ReadResult::Absent,
             // A leader's lookup must know whether the key may have been evicted or flushed here. Read the mark after
             // the key, so that it includes a removal in between.
-            StoredEntry::Absent => match shared.store.absence_mark(now, key) {
+            StoredEntry::Absent => match shared.store.replication().absence_mark(now, key) {
                 EvictionMark::NONE => ReadResult::Absent,
                 mark => ReadResult::MaybeEvicted(mark),
             },
@@ -283,11 +284,11 @@ pub(crate) fn accept_replicate(
         log_in_feed(shared, now, replicate);
 
         let Some(fence) = replicate.fence else { return held };
-        let promised = shared.store.promised(partition);
+        let promised = shared.store.replication().promised(partition);
         if promised > fence {
             return Acknowledgement::Fenced(promised);
         }
-        shared.store.raise_promised(partition, fence);
+        shared.store.replication().raise_promised(partition, fence);
         return held;
     };
 
@@ -375,11 +376,11 @@ fn apply_resent(
         Resend::Restore(newest_at) => store.apply_as_of(now, key, fence, entry, begin_restore(store, key, newest_at)),
         Resend::Replay(popularity) => {
             let applied = if store.has_disks() {
-                store.apply_cold(now, &key.to_key(), fence, &entry.to_entry())
+                store.disk_values().apply_cold(now, &key.to_key(), fence, &entry.to_entry())
             } else {
                 store.apply(now, key, fence, *entry)
             };
-            store.raise_popularity(key.digest().token(), popularity);
+            store.replication().raise_popularity(key.digest().token(), popularity);
             applied
         }
     }
@@ -401,7 +402,7 @@ fn touch(
     let held = Acknowledgement::Held { synced: shared.counts_in_quorum(topology, key.partition()) };
 
     note_version(shared, key.into(), to.stamp, lineage);
-    let touched = shared.store.touch(now, key, *from, *to, *expiry);
+    let touched = shared.store.disk_values().touch(now, key, *from, *to, *expiry);
     let kind = if expiry.is_past(now) { ChangeKind::Delete } else { ChangeKind::Write };
     shared.feed.log(now, &Record::of_key(kind, key.as_bytes()));
 
@@ -442,7 +443,7 @@ fn promise(shared: &Shared, topology: &Topology, epoch: Epoch, partition: Partit
         return PromiseReply::Refused(refusal);
     }
 
-    match shared.store.promise(partition, ballot) {
+    match shared.store.replication().promise(partition, ballot) {
         Ok(digest) => {
             let synced = shared.counts_in_quorum(topology, partition);
             PromiseReply::Promised { synced, digest, stamp: shared.clock.latest() }

@@ -30,7 +30,7 @@ pub fn dump(
     let mut listings = Vec::new();
     let mut first = Token(from.token);
 
-    for _ in shared.store.step_budget().limit(0..DUMP_RANGES_MAX) {
+    for _ in shared.store.maintenance().step_budget().limit(0..DUMP_RANGES_MAX) {
         let (items, next) = shared.store.list(now.cluster, first);
         listings.extend(items);
 

@@ -134,7 +134,7 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
         namespaces: shared.namespace_reports(total),
         counters,
         store: shared.store.stats(),
-        disks: shared.store.disk_stats(),
+        disks: shared.store.disk_values().disk_stats(),
         process: **shared.telemetry.process(),
         hints: hint_stats(shared, now),
         repairs,

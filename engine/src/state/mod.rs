@@ -197,9 +197,9 @@ impl Shared {
         Topology::epoch_of(self.topology_version.load(Ordering::Acquire))
     }
 
-    /// See [`Store::scanned_entries`].
+    /// See [`Maintenance::scanned_entries`].
     pub fn scanned_entries(&self) -> u64 {
-        self.store.scanned_entries()
+        self.store.maintenance().scanned_entries()
     }
 
     /// Whether `lru_crawler` has not been switched off.

@@ -94,7 +94,7 @@ fn a_lookup_that_finds_a_version_of_a_later_term_ends_the_leaders_term() {
         let later = lookup.ballot.above(0, peer());
 
         assert!(!lookup.answer(result_of(version_of(later))));
-        assert_eq!(lookup.leader.shared.store.promised(lookup.key.partition()), later);
+        assert_eq!(lookup.leader.shared.store.replication().promised(lookup.key.partition()), later);
     }
 }
 

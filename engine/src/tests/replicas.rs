@@ -15,7 +15,7 @@ fn a_replicate_is_kept_if_its_fence_holds_and_its_stamp_can_be_true() {
     let mut alone = SingleNode::founded();
     let key = Key::copy_from(b"key").expect("legal");
     let slot = Slot::new(0).expect("legal");
-    let promised = alone.shared.store.promised(key.partition());
+    let promised = alone.shared.store.replication().promised(key.partition());
     let held = Acknowledgement::Held { synced: true };
     let refused = Acknowledgement::Refused(Refusal::Busy);
     let term = promised.above(0, slot);

@@ -85,7 +85,7 @@ impl Dispatcher {
 
         if let LoadOutcome::Value(value) = loaded
             && waiters.iter().all(|waiter| self.is_background_load(ctx, waiter))
-            && let Some(found) = ctx.shared.store.entry_from_disk(ctx.cluster_time(), &key, read, value)
+            && let Some(found) = ctx.shared.store.disk_values().entry_from_disk(ctx.cluster_time(), &key, read, value)
         {
             for waiter in waiters {
                 self.resume(ctx, waiter, &key, Some(&found));
@@ -98,7 +98,7 @@ impl Dispatcher {
             && !waiters.iter().any(|waiter| matches!(waiter, Waiter::LeaderWrite(_)));
         if !stays_on_disk {
             let value = if let LoadOutcome::Value(value) = loaded { Some(value) } else { None };
-            ctx.shared.store.load_value(ctx.cluster_time(), &key, read, value);
+            ctx.shared.store.disk_values().load_value(ctx.cluster_time(), &key, read, value);
         }
 
         for waiter in waiters {

@@ -66,7 +66,8 @@ fn answer_with_disks(ctx: &mut Context<'_>, link: LinkId, id: RequestId, request
 fn keys_in_one_reply(ctx: &Context<'_>, keys: &[Key]) -> usize {
     let mut bytes = 0;
     for (index, key) in keys.iter().enumerate() {
-        let value_len = ctx.shared.store.version_on_disk(ctx.cluster_time(), key).map_or(0, |(_, len)| len);
+        let value_len =
+            ctx.shared.store.disk_values().version_on_disk(ctx.cluster_time(), key).map_or(0, |(_, len)| len);
         if bytes >= READ_REPLY_BYTES {
             return index;
         }

@@ -4,12 +4,11 @@
 //! which takes the lock once and waits for all its misses together.
 
 use memring_protocol::entry::{Entry, EntryRef, UnixMillis};
-use memring_protocol::key::{Key, KeyRef, Partition, Token};
+use memring_protocol::key::{Key, KeyRef, Token};
 use memring_protocol::popularity::Popularity;
 
 use crate::Store;
-use crate::change::ApplyOutcome;
-use crate::records::{AccessContext, PREFETCH_KEYS_MAX, WitnessState};
+use crate::records::{AccessContext, PREFETCH_KEYS_MAX};
 use crate::shard::{AccessState, Shard};
 
 /// A group ends after this many bytes of values, so that clients wait for its lock only for some microseconds.
@@ -37,70 +36,13 @@ pub struct RecoveredEntry<'a> {
     pub witnessed_len: Option<usize>,
 }
 
-trait BulkEntry {
+pub(super) trait BulkEntry {
     fn token(&self) -> Token;
     fn value_len(&self) -> usize;
 }
 
 impl Store {
-    /// Sizes the empty index for `entries` entries, which are spread evenly over these sorted partitions. A table that
-    /// grows later must read each of its records again.
-    pub fn reserve_index(&self, partitions: &[Partition], entries: usize) {
-        let mut by_shard = partitions.to_vec();
-        by_shard.sort_by_key(|partition| self.shard_of(*partition));
-
-        for own in by_shard.chunk_by(|one, other| self.shard_of(*one) == self.shard_of(*other)) {
-            self.lock(own[0]).reserve_index(own, entries / partitions.len());
-        }
-    }
-
-    /// Like [`Store::inherit`] for each item in turn. Returns those that were not stored, with the reason.
-    pub fn inherit_all<'i, 'a>(
-        &self,
-        now: UnixMillis,
-        items: &'i [InheritedItem<'a>],
-    ) -> Vec<(&'i InheritedItem<'a>, ApplyOutcome)> {
-        let mut refused = Vec::new();
-        self.in_groups(now, items, |shard, ctx, item| {
-            let applied = shard.inherit(ctx, &item.key, &item.entry, item.access);
-            if applied != ApplyOutcome::Stored {
-                refused.push((item, applied));
-            }
-        });
-        refused
-    }
-
-    /// Like [`Store::apply_cold`] for each entry in turn. A spare copy may lose its value.
-    ///
-    /// `is_wanted` runs under the shard's lock. So if a thread makes it false and then clears the partition, no entry
-    /// stays behind.
-    pub fn apply_recovered(&self, now: UnixMillis, entries: &[RecoveredEntry<'_>], is_wanted: impl Fn() -> bool) {
-        self.in_groups(now, entries, |shard, ctx, recovered| {
-            if !is_wanted() {
-                return;
-            }
-
-            let key = KeyRef::from(recovered.key);
-            let popularity = recovered.popularity.unwrap_or_default();
-            if let Some(value_len) = recovered.witnessed_len {
-                shard.apply_witness(ctx, &key, &recovered.entry.into(), WitnessState { value_len, popularity });
-                return;
-            }
-
-            shard.apply_recovered(ctx, &key, recovered.entry, popularity);
-            // Raise the popularity now, because storing the rest of the page may evict the item.
-            if recovered.popularity.is_some() {
-                shard.restore_popularity(&key, popularity);
-            }
-        });
-    }
-
-    /// Whether many more values would be lost now, because a disk has yet to write the last ones.
-    pub fn is_disk_behind(&self) -> bool {
-        self.disks.get().is_some_and(|disks| disks.tiers().iter().any(|tier| tier.is_behind()))
-    }
-
-    fn in_groups<'e, E: BulkEntry>(
+    pub(super) fn in_groups<'e, E: BulkEntry>(
         &self,
         now: UnixMillis,
         mut entries: &'e [E],

@@ -7,6 +7,7 @@
 use memring_protocol::entry::{Entry, EntryRef, UnixMillis};
 use memring_protocol::key::{KeyRef, Partition};
 
+use super::bulk::InheritedItem;
 use crate::Store;
 use crate::change::ApplyOutcome;
 use crate::records::WitnessState;
@@ -44,27 +45,42 @@ pub struct ExportBatch {
     segments: Vec<u32>,
 }
 
+/// The export and import of a store's items. [`Store::restarts`] returns it.
+#[derive(Clone, Copy)]
+pub struct Restarts<'a> {
+    store: &'a Store,
+}
+
 impl Store {
+    /// Returns the operations that carry items over to the next run of the process.
+    #[inline(always)]
+    pub fn restarts(&self) -> Restarts<'_> {
+        Restarts { store: self }
+    }
+}
+
+impl Restarts<'_> {
     /// Visits the live items of the next segment in queue order, newest segments first. Returns false when there are no
     /// more.
-    pub fn export(&self, now: UnixMillis, cursor: &mut ExportCursor, visit: impl FnMut(&ExportedItem<'_>)) -> bool {
+    pub fn export(self, now: UnixMillis, cursor: &mut ExportCursor, visit: impl FnMut(&ExportedItem<'_>)) -> bool {
         let Some(batch) = self.next_export_batch(cursor, 0) else { return false };
         self.export_batch(now, &batch, visit);
         true
     }
 
     /// Takes the newest remaining segments of the next shard: as many as fit into `bytes`, or one.
-    pub fn next_export_batch(&self, cursor: &mut ExportCursor, bytes: usize) -> Option<ExportBatch> {
+    pub fn next_export_batch(self, cursor: &mut ExportCursor, bytes: usize) -> Option<ExportBatch> {
         while cursor.remaining.iter().all(Vec::is_empty) {
             let pass = *PASSES.get(cursor.begun)?;
-            cursor.remaining = self.shards.iter().map(|shard| shard.lock().segments_of(pass)).collect();
-            cursor.segment_bytes = self.shards.iter().map(|shard| shard.lock().table().segments().size()).collect();
+            cursor.remaining = self.store.shards.iter().map(|shard| shard.lock().segments_of(pass)).collect();
+            cursor.segment_bytes =
+                self.store.shards.iter().map(|shard| shard.lock().table().segments().size()).collect();
             cursor.begun += 1;
             cursor.shard = 0;
         }
 
         let shard = cursor.shard;
-        cursor.shard = (shard + 1) % self.shards.len();
+        cursor.shard = (shard + 1) % self.store.shards.len();
 
         let count = (bytes / cursor.segment_bytes[shard]).max(1);
         let remaining = &mut cursor.remaining[shard];
@@ -73,32 +89,58 @@ impl Store {
     }
 
     /// Visits the live items of a batch, the oldest first.
-    pub fn export_batch(&self, now: UnixMillis, batch: &ExportBatch, mut visit: impl FnMut(&ExportedItem<'_>)) {
+    pub fn export_batch(self, now: UnixMillis, batch: &ExportBatch, mut visit: impl FnMut(&ExportedItem<'_>)) {
         for &number in &batch.segments {
-            self.shards[batch.shard].lock().visit_segment(self.context(now), number, batch.pass, &mut visit);
+            self.store.shards[batch.shard].lock().visit_segment(
+                self.store.context(now),
+                number,
+                batch.pass,
+                &mut visit,
+            );
         }
     }
 
     /// Visits a partition's tombstones, witness records, and items whose values are only on disk. An expired item that
     /// another replica may have missed appears as a tombstone.
     pub fn export_valueless(
-        &self,
+        self,
         now: UnixMillis,
         partition: Partition,
         visit: impl FnMut(KeyRef<'_>, &Entry, Option<WitnessState>),
     ) {
-        let ctx = self.context(now);
-        self.lock(partition).visit_valueless(ctx, partition, visit);
+        let ctx = self.store.context(now);
+        self.store.lock(partition).visit_valueless(ctx, partition, visit);
     }
 
     /// Stores an item that an earlier run exported, unless the key has a newer entry.
-    pub fn inherit(
-        &self,
+    pub fn inherit(self, now: UnixMillis, key: &KeyRef<'_>, entry: &EntryRef<'_>, access: AccessState) -> ApplyOutcome {
+        self.store.with_shard(now, key.partition(), |shard, ctx| shard.inherit(ctx, key, entry, access))
+    }
+
+    /// Sizes the empty index for `entries` entries, which are spread evenly over these sorted partitions. A table that
+    /// grows later must read each of its records again.
+    pub fn reserve_index(self, partitions: &[Partition], entries: usize) {
+        let mut by_shard = partitions.to_vec();
+        by_shard.sort_by_key(|partition| self.store.shard_of(*partition));
+
+        for own in by_shard.chunk_by(|one, other| self.store.shard_of(*one) == self.store.shard_of(*other)) {
+            self.store.lock(own[0]).reserve_index(own, entries / partitions.len());
+        }
+    }
+
+    /// Like [`Restarts::inherit`] for each item in turn. Returns those that were not stored, with the reason.
+    pub fn inherit_all<'i, 'a>(
+        self,
         now: UnixMillis,
-        key: &KeyRef<'_>,
-        entry: &EntryRef<'_>,
-        access: AccessState,
-    ) -> ApplyOutcome {
-        self.with_shard(now, key.partition(), |shard, ctx| shard.inherit(ctx, key, entry, access))
+        items: &'i [InheritedItem<'a>],
+    ) -> Vec<(&'i InheritedItem<'a>, ApplyOutcome)> {
+        let mut refused = Vec::new();
+        self.store.in_groups(now, items, |shard, ctx, item| {
+            let applied = shard.inherit(ctx, &item.key, &item.entry, item.access);
+            if applied != ApplyOutcome::Stored {
+                refused.push((item, applied));
+            }
+        });
+        refused
     }
 }

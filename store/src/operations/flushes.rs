@@ -6,7 +6,7 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::FlushState;
 use memring_protocol::key::Key;
 use memring_protocol::prefix_flush::PrefixTable;
-use memring_protocol::version::{EvictionMark, Stamp};
+use memring_protocol::version::Stamp;
 
 use crate::Store;
 use crate::flush::Prefixes;
@@ -54,12 +54,5 @@ impl Store {
     /// Whether an entry with this key and stamp is flushed, by a flush of all keys or of a prefix.
     pub fn is_flushed(&self, now: UnixMillis, key: &Key, stamp: Stamp) -> bool {
         self.context(now).flushes(&key.into(), stamp)
-    }
-
-    /// Returns a mark that covers every version that an absent key may have had here: what was evicted from its
-    /// partition, and what was flushed.
-    pub fn absence_mark(&self, now: UnixMillis, key: &Key) -> EvictionMark {
-        let flushed = self.flush.floors(now).register.floor_of(key.partition(), key.as_bytes());
-        self.eviction_mark(key.partition()).merge(EvictionMark { stamp: flushed, ..EvictionMark::NONE })
     }
 }

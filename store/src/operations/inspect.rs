@@ -69,7 +69,7 @@ impl Store {
         }
 
         if self.shares.is_none()
-            && let Some(disks) = self.disk_stats()
+            && let Some(disks) = self.disk_values().disk_stats()
         {
             sums[DEFAULT_NAMESPACE].disk_bytes = disks.live_bytes;
         }

@@ -1,4 +1,5 @@
-//! The methods of [`Store`](super::Store) beyond the read and the write of one key, by topic.
+//! What callers can do with a [`Store`](super::Store) beyond the read and the write of one key. A topic that few
+//! callers need has a type of its own, which borrows the store.
 //!
 //! They own what spans shards: which shard is locked, in which order and for how long, the cursors of long walks, and
 //! the sums of results. Slow work, such as hashing keys and freeing large values, is done here without a lock.
@@ -12,12 +13,14 @@ mod flushes;
 mod inspect;
 mod limit;
 mod partitions;
-mod reserved;
 mod sweep;
 mod tiering;
 mod unverified;
 
 pub use self::bulk::{InheritedItem, RecoveredEntry};
-pub use self::export::{ExportBatch, ExportCursor};
-pub use self::partitions::{CopyDigests, VersionPage};
+pub use self::cold::SpareCopies;
+pub use self::export::{ExportBatch, ExportCursor, Restarts};
+pub use self::partitions::{CopyDigests, Replication, VersionPage};
+pub use self::sweep::Maintenance;
 pub(super) use self::sweep::SweepState;
+pub use self::tiering::DiskValues;

@@ -15,8 +15,10 @@ use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 use memring_protocol::witness::WitnessedValue;
 
+use super::bulk::RecoveredEntry;
 use crate::Store;
 use crate::hash::entry_digest;
+use crate::records::{LogExcerpt, WitnessState};
 use crate::replication::Heat;
 use crate::scan::{STEP_ENTRIES, TokenRange};
 use crate::shard::{EntryPage, KnownEntries, PageRequest, bucket_of};
@@ -36,45 +38,59 @@ pub struct VersionPage {
 /// What replicas compare of a partition before they scan it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CopyDigests {
-    /// See [`Store::digest`].
+    /// See [`Replication::digest`].
     pub contents: u64,
     /// The sum of the hashes of all entries that the copy has ever stored. Eviction and expiry do not change it, so the
     /// histories of two replicas keep their difference for as long as both store the same writes.
     pub history: u64,
 }
 
+/// What replicas compare, copy and promise. [`Store::replication`] returns it.
+#[derive(Clone, Copy)]
+pub struct Replication<'a> {
+    store: &'a Store,
+}
+
 impl Store {
+    /// Returns the operations that compare and copy partitions, and fence their writers.
+    #[inline(always)]
+    pub fn replication(&self) -> Replication<'_> {
+        Replication { store: self }
+    }
+}
+
+impl Replication<'_> {
     /// Promises a ballot, so that lower ones are refused from now on. Returns a digest of the partition's current
     /// entries and eviction mark, also if this ballot was promised before (a duplicate message). Fails with the higher
     /// ballot if one was promised.
-    pub fn promise(&self, partition: Partition, ballot: Ballot) -> Result<u64, Ballot> {
-        let mut shard = self.lock(partition);
+    pub fn promise(self, partition: Partition, ballot: Ballot) -> Result<u64, Ballot> {
+        let mut shard = self.store.lock(partition);
         shard.promise(partition, ballot)?;
         // The mark is mixed in, because a missing key may mean "evicted" in one copy and "never written" in another.
         Ok(shard.table().index().digest(partition) ^ shard.watermarks().eviction_mark(partition).stamp.0)
     }
 
     /// The highest ballot that a partition has promised; [`Ballot::NONE`] if none.
-    pub fn promised(&self, partition: Partition) -> Ballot {
-        self.lock(partition).table().index().promised(partition)
+    pub fn promised(self, partition: Partition) -> Ballot {
+        self.store.lock(partition).table().index().promised(partition)
     }
 
     /// Raises a partition's promised ballot, unless a higher one is promised already.
-    pub fn raise_promised(&self, partition: Partition, ballot: Ballot) {
+    pub fn raise_promised(self, partition: Partition, ballot: Ballot) {
         // This fails only if a higher ballot is promised already, which is as good.
-        let _ = self.lock(partition).promise(partition, ballot);
+        let _ = self.store.lock(partition).promise(partition, ballot);
     }
 
     /// Returns the XOR of a hash of key and version over all of a partition's entries, including tombstones and dead
-    /// ones. It is equal on nodes with equal contents, and 0 if there are none. [`Store::page`] reclaims the dead
+    /// ones. It is equal on nodes with equal contents, and 0 if there are none. [`Replication::page`] reclaims the dead
     /// entries.
-    pub fn digest(&self, partition: Partition) -> u64 {
-        self.lock(partition).table().index().digest(partition)
+    pub fn digest(self, partition: Partition) -> u64 {
+        self.store.lock(partition).table().index().digest(partition)
     }
 
     /// Returns a partition's digest together with its history.
-    pub fn digests(&self, partition: Partition) -> CopyDigests {
-        let shard = self.lock(partition);
+    pub fn digests(self, partition: Partition) -> CopyDigests {
+        let shard = self.store.lock(partition);
         let index = shard.table().index();
         CopyDigests { contents: index.digest(partition), history: index.history(partition) }
     }
@@ -83,7 +99,7 @@ impl Store {
     /// or `None` at the end. The page ends once keys and values, plus 32 bytes per entry, exceed `limit_bytes`, or
     /// after scanning about [`STEP_ENTRIES`].
     pub fn page(
-        &self,
+        self,
         now: UnixMillis,
         partition: Partition,
         cursor: u64,
@@ -99,9 +115,9 @@ impl Store {
         (entries, next)
     }
 
-    /// Like [`Store::page`], but includes witness records and stubs, with empty values.
+    /// Like [`Replication::page`], but includes witness records and stubs, with empty values.
     pub fn page_with_disk_reads(
-        &self,
+        self,
         now: UnixMillis,
         partition: Partition,
         cursor: u64,
@@ -111,10 +127,10 @@ impl Store {
         self.read_page(now, &PageRequest { partition, heat: None, cursor, limit_bytes, known })
     }
 
-    /// Like [`Store::page`], for entries of one heat, so that a copy can begin with the most read. The pages of all
-    /// heats make up the partition, unless a read changes an entry's heat meanwhile.
+    /// Like [`Replication::page`], for entries of one heat, so that a copy can begin with the most read. The pages of
+    /// all heats make up the partition, unless a read changes an entry's heat meanwhile.
     pub fn page_of_heat(
-        &self,
+        self,
         now: UnixMillis,
         partition: Partition,
         heat: Heat,
@@ -126,52 +142,52 @@ impl Store {
         (entries, next)
     }
 
-    fn read_page(&self, now: UnixMillis, request: &PageRequest<'_>) -> EntryPage {
-        let ctx = self.context(now);
-        self.lock(request.partition).read_page(ctx, request)
+    fn read_page(self, now: UnixMillis, request: &PageRequest<'_>) -> EntryPage {
+        let ctx = self.store.context(now);
+        self.store.lock(request.partition).read_page(ctx, request)
     }
 
     /// Returns the leader whose ballot the partition has promised, or `None` if nothing was evicted from the partition.
-    pub fn leader_after_eviction(&self, partition: Partition) -> Option<Slot> {
-        let shard = self.lock(partition);
+    pub fn leader_after_eviction(self, partition: Partition) -> Option<Slot> {
+        let shard = self.store.lock(partition);
         let leader = shard.table().index().promised(partition).holder();
         leader.filter(|_| shard.watermarks().eviction_mark(partition) != EvictionMark::NONE)
     }
 
     /// Evicts the entries that `is_current` rejects, in one range from the token `first` on. Returns how many items and
     /// witness records it has dropped, and the token at which the partition continues.
-    pub fn evict_unless(&self, first: Token, is_current: &dyn Fn(Token, Version) -> bool) -> (u64, Option<Token>) {
-        let mut shard = self.lock(first.partition());
+    pub fn evict_unless(self, first: Token, is_current: &dyn Fn(Token, Version) -> bool) -> (u64, Option<Token>) {
+        let mut shard = self.store.lock(first.partition());
         let range = shard.table().index().range_from(first);
         (shard.evict_unless(range, is_current), range.next())
     }
 
     /// Removes a partition's entries, promised ballot and eviction mark, however long that takes.
-    pub fn clear_partition(&self, partition: Partition) {
+    pub fn clear_partition(self, partition: Partition) {
         self.begin_clearing(partition);
         while self.clear_next(partition) {}
     }
 
-    /// Forgets a partition's promised ballot. Returns whether it has entries, which [`Store::clear_next`] must remove.
-    /// They are neither listed nor saved any more, but lookups still find them.
-    pub fn begin_clearing(&self, partition: Partition) -> bool {
-        let mut shard = self.lock(partition);
+    /// Forgets a partition's promised ballot. Returns whether it has entries, which [`Replication::clear_next`] must
+    /// remove. They are neither listed nor saved any more, but lookups still find them.
+    pub fn begin_clearing(self, partition: Partition) -> bool {
+        let mut shard = self.store.lock(partition);
         shard.begin_clearing(partition);
         shard.is_clearing(partition)
     }
 
     /// Removes one range of those entries, and with the last one the eviction mark. Returns whether any is left.
-    pub fn clear_next(&self, partition: Partition) -> bool {
-        let mut shard = self.lock(partition);
+    pub fn clear_next(self, partition: Partition) -> bool {
+        let mut shard = self.store.lock(partition);
         let has_more = shard.clear_next(partition);
 
-        self.unlock_after_scan(shard);
+        self.store.unlock_after_scan(shard);
         has_more
     }
 
-    /// Whether [`Store::clear_next`] has yet to remove entries of the partition.
-    pub fn is_clearing(&self, partition: Partition) -> bool {
-        self.lock(partition).is_clearing(partition)
+    /// Whether [`Replication::clear_next`] has yet to remove entries of the partition.
+    pub fn is_clearing(self, partition: Partition) -> bool {
+        self.store.lock(partition).is_clearing(partition)
     }
 
     /// Returns the digest of each of a partition's [`BUCKETS`]. The six bits of a token that follow the partition's
@@ -179,7 +195,7 @@ impl Store {
     ///
     /// If the partition is too large for one step, each bucket gets the digest of the whole. So they all differ from
     /// another replica's if any does.
-    pub fn bucket_digests(&self, now: UnixMillis, partition: Partition) -> [u64; BUCKETS] {
+    pub fn bucket_digests(self, now: UnixMillis, partition: Partition) -> [u64; BUCKETS] {
         let page = self.versions(now, partition, u64::MAX, Token(0), STEP_ENTRIES);
         if page.next.is_some() {
             return [self.digest(partition); BUCKETS];
@@ -195,7 +211,7 @@ impl Store {
     /// Lists token and version of the live entries in some buckets of a partition (one bit for each), in token order
     /// from `first` on, and reclaims the dead ones. Scans about `entries_max`, and lists at most as many, or one.
     pub fn versions(
-        &self,
+        self,
         now: UnixMillis,
         partition: Partition,
         buckets: u64,
@@ -205,20 +221,20 @@ impl Store {
         self.versions_in(now, partition, buckets, first..=Token(u64::MAX), entries_max)
     }
 
-    /// Like [`Store::versions`], up to a last token.
+    /// Like [`Replication::versions`], up to a last token.
     pub fn versions_in(
-        &self,
+        self,
         now: UnixMillis,
         partition: Partition,
         buckets: u64,
         tokens: RangeInclusive<Token>,
         entries_max: usize,
     ) -> VersionPage {
-        let ctx = self.context(now);
-        let budget = self.meter.budget(entries_max);
+        let ctx = self.store.context(now);
+        let budget = self.store.meter.budget(entries_max);
         let mut entries = Vec::new();
 
-        let mut shard = self.lock(partition);
+        let mut shard = self.store.lock(partition);
         let mut next =
             TokenRange::start_in(partition, *tokens.start()).filter(|first| buckets != 0 && tokens.contains(first));
         while let Some(first) = next {
@@ -243,25 +259,25 @@ impl Store {
     }
 
     /// Returns key and version of a partition's entries with these tokens, except for witness records.
-    pub fn keys_of(&self, partition: Partition, tokens: &[Token]) -> Vec<(Key, Version)> {
+    pub fn keys_of(self, partition: Partition, tokens: &[Token]) -> Vec<(Key, Version)> {
         let own: Vec<Token> = tokens.iter().copied().filter(|token| token.partition() == partition).collect();
-        self.lock(partition).keys_of(&own)
+        self.store.lock(partition).keys_of(&own)
     }
 
     /// Returns a partition's eviction mark. It is empty if the store has never had another replica.
-    pub fn eviction_mark(&self, partition: Partition) -> EvictionMark {
-        self.lock(partition).watermarks().eviction_mark(partition)
+    pub fn eviction_mark(self, partition: Partition) -> EvictionMark {
+        self.store.lock(partition).watermarks().eviction_mark(partition)
     }
 
     /// Raises a partition's eviction mark, so that absent keys below `mark` count as evicted.
-    pub fn raise_eviction_mark(&self, partition: Partition, mark: EvictionMark) {
-        self.lock(partition).raise_eviction_mark(partition, mark);
+    pub fn raise_eviction_mark(self, partition: Partition, mark: EvictionMark) {
+        self.store.lock(partition).raise_eviction_mark(partition, mark);
     }
 
     /// Evicts the entry with this token if `should_evict` accepts its version. Another replica's `version` then counts
     /// as evicted too.
-    pub fn evict_if(&self, token: Token, version: Version, should_evict: &dyn Fn(Version) -> bool) {
-        self.lock(token.partition()).evict_if(token, version, should_evict);
+    pub fn evict_if(self, token: Token, version: Version, should_evict: &dyn Fn(Version) -> bool) {
+        self.store.lock(token.partition()).evict_if(token, version, should_evict);
     }
 
     /// Records that every replica of the partition has all writes up to this stamp, or newer ones. Entries up to it may
@@ -269,44 +285,84 @@ impl Store {
     /// is initially.
     ///
     /// Returns the lowest stamp that counts. It is above `settled` if an entry has arrived after that agreement.
-    pub fn set_settled(&self, partition: Partition, settled: Stamp) -> Stamp {
-        self.lock(partition).set_settled(partition, settled, self.shards.len())
+    pub fn set_settled(self, partition: Partition, settled: Stamp) -> Stamp {
+        self.store.lock(partition).set_settled(partition, settled, self.store.shards.len())
     }
 
     /// Discards the settled stamp of a partition that was copied anew, and from then on ignores any below `now`.
-    pub fn reset_settled(&self, partition: Partition, now: Stamp) {
-        self.lock(partition).reset_settled(partition, now);
+    pub fn reset_settled(self, partition: Partition, now: Stamp) {
+        self.store.lock(partition).reset_settled(partition, now);
     }
 
     /// Returns the highest stamp of a tombstone that was dropped for lack of memory before all replicas were known to
     /// have it, or [`Stamp::ZERO`]. A replica that was down then may still hold the deleted item.
-    pub fn dropped(&self, partition: Partition) -> Stamp {
-        self.lock(partition).watermarks().dropped(partition)
+    pub fn dropped(self, partition: Partition) -> Stamp {
+        self.store.lock(partition).watermarks().dropped(partition)
     }
 
     /// Returns the items read since the last call: at most [`memring_protocol::limits::POPULAR_ITEMS_MAX`].
-    pub fn take_popular(&self) -> PopularItems {
+    pub fn take_popular(self) -> PopularItems {
         let mut popular = Vec::new();
-        for shard in &self.shards {
+        for shard in &self.store.shards {
             shard.lock().drain_popular(&mut popular);
         }
         popular
     }
 
     /// Makes an item at least as popular as it is on another replica. Clients see no trace of it.
-    pub fn raise_popularity(&self, token: Token, popularity: Popularity) {
-        self.lock(token.partition()).raise_popularity(token, popularity);
+    pub fn raise_popularity(self, token: Token, popularity: Popularity) {
+        self.store.lock(token.partition()).raise_popularity(token, popularity);
     }
 
     /// Records that one replica has served a read that another had missed, so that eviction does not count a loss.
     #[cold]
-    pub fn report_served(&self, token: Token) {
-        self.lock(token.partition()).report_served(token);
+    pub fn report_served(self, token: Token) {
+        self.store.lock(token.partition()).report_served(token);
     }
 
     /// Returns an item's popularity on this node.
-    pub fn popularity<'k>(&self, key: impl Into<KeyRef<'k>>) -> Popularity {
+    pub fn popularity<'k>(self, key: impl Into<KeyRef<'k>>) -> Popularity {
         let key = key.into();
-        self.lock(key.partition()).popularity(&key)
+        self.store.lock(key.partition()).popularity(&key)
+    }
+
+    /// Like [`DiskValues::apply_cold`](crate::DiskValues::apply_cold) for each entry in turn. A spare copy may lose its
+    /// value.
+    ///
+    /// `is_wanted` runs under the shard's lock. So if a thread makes it false and then clears the partition, no entry
+    /// stays behind.
+    pub fn apply_recovered(self, now: UnixMillis, entries: &[RecoveredEntry<'_>], is_wanted: impl Fn() -> bool) {
+        self.store.in_groups(now, entries, |shard, ctx, recovered| {
+            if !is_wanted() {
+                return;
+            }
+
+            let key = KeyRef::from(recovered.key);
+            let popularity = recovered.popularity.unwrap_or_default();
+            if let Some(value_len) = recovered.witnessed_len {
+                shard.apply_witness(ctx, &key, &recovered.entry.into(), WitnessState { value_len, popularity });
+                return;
+            }
+
+            shard.apply_recovered(ctx, &key, recovered.entry, popularity);
+            // Raise the popularity now, because storing the rest of the page may evict the item.
+            if recovered.popularity.is_some() {
+                shard.restore_popularity(&key, popularity);
+            }
+        });
+    }
+
+    /// Returns a mark that covers every version that an absent key may have had here: what was evicted from its
+    /// partition, and what was flushed.
+    pub fn absence_mark(self, now: UnixMillis, key: &Key) -> EvictionMark {
+        let flushed = self.store.flush.floors(now).register.floor_of(key.partition(), key.as_bytes());
+        self.eviction_mark(key.partition()).merge(EvictionMark { stamp: flushed, ..EvictionMark::NONE })
+    }
+
+    /// Returns the [digests](entry_digest) of the entries that have left the store since an offset of an earlier call.
+    /// The store logs them only while somebody keeps calling.
+    #[inline]
+    pub fn invalidations(self, since: Option<u64>) -> LogExcerpt {
+        self.store.invalidations.read(since)
     }
 }

@@ -44,29 +44,43 @@ impl SweepState {
     }
 }
 
+/// The background work of a store. [`Store::maintenance`] returns it.
+#[derive(Clone, Copy)]
+pub struct Maintenance<'a> {
+    store: &'a Store,
+}
+
 impl Store {
+    /// Returns the operations that reclaim memory in the background.
+    #[inline(always)]
+    pub fn maintenance(&self) -> Maintenance<'_> {
+        Maintenance { store: self }
+    }
+}
+
+impl Maintenance<'_> {
     /// Reclaims expired and flushed entries, and tombstones older than
     /// [`TOMBSTONE_TTL_MS`](crate::TOMBSTONE_TTL_MS). Examines up to `entries_max` segments and records from
     /// where the last call stopped, one lap at most, and returns how many entries it removed.
-    pub fn sweep(&self, now: UnixMillis, entries_max: usize) -> usize {
-        let ctx = self.context(now);
+    pub fn sweep(self, now: UnixMillis, entries_max: usize) -> usize {
+        let ctx = self.store.context(now);
         let mut left = entries_max;
         let mut removed = 0;
-        let first = self.sweeps.sweep_from.load(Ordering::Relaxed);
+        let first = self.store.sweeps.sweep_from.load(Ordering::Relaxed);
 
         // One lap, and then the first shard again for the part before its cursor.
-        for step in 0..=self.shards.len() {
-            let at = (first + step) % self.shards.len();
-            let swept = self.shards[at].lock().sweep(ctx, left);
+        for step in 0..=self.store.shards.len() {
+            let at = (first + step) % self.store.shards.len();
+            let swept = self.store.shards[at].lock().sweep(ctx, left);
             left -= swept.examined;
             removed += swept.removed;
 
-            if swept.finished && at + 1 == self.shards.len() {
-                self.sweeps.laps.fetch_add(1, Ordering::Relaxed);
+            if swept.finished && at + 1 == self.store.shards.len() {
+                self.store.sweeps.laps.fetch_add(1, Ordering::Relaxed);
             }
             if left == 0 {
                 let next = if swept.finished { at + 1 } else { at };
-                self.sweeps.sweep_from.store(next % self.shards.len(), Ordering::Relaxed);
+                self.store.sweeps.sweep_from.store(next % self.store.shards.len(), Ordering::Relaxed);
                 break;
             }
         }
@@ -75,69 +89,72 @@ impl Store {
 
     /// Scans about `entries_max` entries in the segments that are known to hold many dead ones, and compacts queues with
     /// too much garbage. No shard is locked for longer than a millisecond. Returns how many entries it removed.
-    pub fn maintain(&self, now: UnixMillis, entries_max: usize) -> usize {
-        let budget = self.meter.budget(entries_max);
-        let ctx = self.context(now);
-        let first = self.sweeps.maintain_from.load(Ordering::Relaxed);
+    pub fn maintain(self, now: UnixMillis, entries_max: usize) -> usize {
+        let budget = self.store.meter.budget(entries_max);
+        let ctx = self.store.context(now);
+        let first = self.store.sweeps.maintain_from.load(Ordering::Relaxed);
         let mut segments = 0;
         let mut removed = 0;
-        let had_memory_shortage = self.account.take_shortage();
+        let had_memory_shortage = self.store.account.take_shortage();
 
-        for step in 0..self.shards.len() {
-            let at = (first + step) % self.shards.len();
-            self.sweeps.maintain_from.store(at, Ordering::Relaxed);
+        for step in 0..self.store.shards.len() {
+            let at = (first + step) % self.store.shards.len();
+            self.store.sweeps.maintain_from.store(at, Ordering::Relaxed);
             if (step > 0 && budget.is_spent()) || segments >= MAINTAIN_SEGMENTS_MAX {
                 break;
             }
 
-            let mut shard = self.shards[at].lock();
+            let mut shard = self.store.shards[at].lock();
             let progress = shard.maintain(ctx, MAINTAIN_SEGMENTS_MAX - segments, &budget);
             // A large value found too little memory, so each shard returns the budget that it does not use.
             if had_memory_shortage {
                 shard.release_unused();
             }
-            self.unlock_after_scan(shard);
+            self.store.unlock_after_scan(shard);
 
             segments += progress.segments;
             removed += progress.removed;
-            if progress.finished && at + 1 == self.shards.len() {
-                self.sweeps.laps.fetch_add(1, Ordering::Relaxed);
+            if progress.finished && at + 1 == self.store.shards.len() {
+                self.store.sweeps.laps.fetch_add(1, Ordering::Relaxed);
             }
         }
 
-        if self.account.debt() > 0 {
-            self.repay_debt(ctx, None);
+        if self.store.account.debt() > 0 {
+            self.store.repay_debt(ctx, None);
         }
         removed
     }
 
     /// Reclaims the entries of flushed prefixes, searching about `entries_max` entries. Returns whether more is to be
     /// searched. Only one thread may call it.
-    pub fn reclaim_prefixes(&self, now: UnixMillis, entries_max: usize) -> bool {
-        if !self.flush.is_reclaiming() {
+    pub fn reclaim_prefixes(self, now: UnixMillis, entries_max: usize) -> bool {
+        if !self.store.flush.is_reclaiming() {
             return false;
         }
 
         // The index tables of all shards are numbered in a row, as if each shard had as many as the one with most.
-        let per_shard = self.shards.iter().map(|shard| shard.lock().table().index().table_count()).fold(1, usize::max);
-        let tables = self.shards.len() * per_shard;
+        let per_shard =
+            self.store.shards.iter().map(|shard| shard.lock().table().index().table_count()).fold(1, usize::max);
+        let tables = self.store.shards.len() * per_shard;
 
         let mut searched = 0;
         while searched < entries_max {
-            let Some(table) = self.flush.next_table(tables as u64).map(|table| table as usize) else { return false };
-            let ctx = self.context(now);
-            let mut shard = self.shards[table / per_shard].lock();
+            let Some(table) = self.store.flush.next_table(tables as u64).map(|table| table as usize) else {
+                return false;
+            };
+            let ctx = self.store.context(now);
+            let mut shard = self.store.shards[table / per_shard].lock();
             searched += shard.reclaim_flushed_in(ctx, table % per_shard, per_shard) + TABLE_COST_ENTRIES;
 
-            self.unlock_after_scan(shard);
+            self.store.unlock_after_scan(shard);
         }
         true
     }
 
     /// Does one step of splitting the index tables of shards in which they are crowded. Returns whether more is left.
-    pub fn split_index(&self) -> bool {
+    pub fn split_index(self) -> bool {
         let budget = self.step_budget();
-        for shard in &self.shards {
+        for shard in &self.store.shards {
             while shard.lock().split_index() {
                 if budget.is_spent() {
                     return true;
@@ -147,31 +164,32 @@ impl Store {
         false
     }
 
-    /// Whether [`Store::split_index`] has work.
-    pub fn is_splitting_index(&self) -> bool {
-        self.shards
+    /// Whether [`Maintenance::split_index`] has work.
+    pub fn is_splitting_index(self) -> bool {
+        self.store
+            .shards
             .iter()
             .map(|shard| shard.lock())
             .any(|shard| shard.table().index().must_split(shard.budget().share()))
     }
 
     /// Returns the budget for one step of a loop that scans the store.
-    pub fn step_budget(&self) -> ScanBudget {
-        self.meter.budget(STEP_ENTRIES)
+    pub fn step_budget(self) -> ScanBudget {
+        self.store.meter.budget(STEP_ENTRIES)
     }
 
     /// Returns how many entries have been scanned: for expiry, compaction, repair, recovery and listings.
-    pub fn scanned_entries(&self) -> u64 {
-        self.meter.total()
+    pub fn scanned_entries(self) -> u64 {
+        self.store.meter.total()
     }
 
     /// Returns how many passes over the entire store sweeps have completed.
-    pub fn laps(&self) -> u64 {
-        self.sweeps.laps.load(Ordering::Relaxed)
+    pub fn laps(self) -> u64 {
+        self.store.sweeps.laps.load(Ordering::Relaxed)
     }
 
     /// Returns the most segments and records that a complete sweep examines.
-    pub fn sweep_len(&self) -> usize {
-        self.shards.iter().map(|shard| shard.lock().sweep_len()).sum()
+    pub fn sweep_len(self) -> usize {
+        self.store.shards.iter().map(|shard| shard.lock().sweep_len()).sum()
     }
 }

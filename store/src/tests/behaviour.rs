@@ -68,12 +68,12 @@ fn a_tombstone_hides_an_item_and_an_item_a_tombstone() {
 fn a_fence_below_the_promise_is_refused_and_one_above_raises_it() {
     let store = store_of(1 << 20);
     let (name, partition) = (key("a"), key("a").partition());
-    assert_eq!(store.promise(partition, ballot(5)), Ok(0));
+    assert_eq!(store.replication().promise(partition, ballot(5)), Ok(0));
     assert_eq!(store.apply(at(0), &name, Some(ballot(4)), &item(at(0), b"v")), ApplyOutcome::Fenced(ballot(5)));
     assert_eq!(store.peek(at(0), &name), None);
     assert_eq!(store.apply(at(0), &name, None, &item(at(0), b"v")), ApplyOutcome::Stored, "by version alone");
     assert_eq!(store.apply(at(0), &name, Some(ballot(7)), &item(at(0), b"v")), ApplyOutcome::Superseded);
-    assert_eq!(store.promised(partition), ballot(7), "also by an entry that is superseded");
+    assert_eq!(store.replication().promised(partition), ballot(7), "also by an entry that is superseded");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn an_entry_without_a_fence_raises_the_promise_to_its_ballot() {
     let store = store_of(1 << 20);
     let (name, mut entry) = (key("a"), item(at(0), b"v"));
     entry.version.ballot = ballot(7);
-    store.raise_promised(name.partition(), ballot(5));
+    store.replication().raise_promised(name.partition(), ballot(5));
 
     assert_eq!(store.apply(at(0), &name, None, &entry), ApplyOutcome::Stored);
     assert_eq!(store.apply(at(0), &name, Some(ballot(5)), &item(at(1), b"w")), ApplyOutcome::Fenced(ballot(7)));
@@ -91,15 +91,15 @@ fn an_entry_without_a_fence_raises_the_promise_to_its_ballot() {
 fn promises_only_rise() {
     let store = store_of(1 << 20);
     let partition = Partition::new(77).expect("a partition");
-    assert_eq!(store.promised(partition), Ballot::NONE);
-    assert_eq!(store.promise(partition, ballot(3)), Ok(0));
-    assert_eq!(store.promise(partition, ballot(3)), Ok(0), "a duplicate of the message");
-    assert_eq!(store.promise(partition, ballot(2)), Err(ballot(3)));
-    store.raise_promised(partition, ballot(1));
-    assert_eq!(store.promised(partition), ballot(3));
-    store.raise_promised(partition, ballot(9));
-    assert_eq!(store.promised(partition), ballot(9));
-    assert_eq!(store.promised(Partition::new(78).expect("a partition")), Ballot::NONE);
+    assert_eq!(store.replication().promised(partition), Ballot::NONE);
+    assert_eq!(store.replication().promise(partition, ballot(3)), Ok(0));
+    assert_eq!(store.replication().promise(partition, ballot(3)), Ok(0), "a duplicate of the message");
+    assert_eq!(store.replication().promise(partition, ballot(2)), Err(ballot(3)));
+    store.replication().raise_promised(partition, ballot(1));
+    assert_eq!(store.replication().promised(partition), ballot(3));
+    store.replication().raise_promised(partition, ballot(9));
+    assert_eq!(store.replication().promised(partition), ballot(9));
+    assert_eq!(store.replication().promised(Partition::new(78).expect("a partition")), Ballot::NONE);
 }
 
 #[test]
@@ -107,8 +107,8 @@ fn a_promise_returns_the_digest_of_that_moment() {
     let store = store_of(1 << 20);
     let name = key("a");
     store.apply(at(0), &name, None, &item(at(0), b"v"));
-    let digest = store.promise(name.partition(), ballot(1)).expect("the first promise");
-    assert!(digest != 0 && digest == store.digest(name.partition()));
+    let digest = store.replication().promise(name.partition(), ballot(1)).expect("the first promise");
+    assert!(digest != 0 && digest == store.replication().digest(name.partition()));
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn an_expired_item_is_absent_but_its_version_is_held_until_reclaimed() {
 fn an_update_sees_what_is_held_and_puts_what_it_decides() {
     let store = store_of(1 << 20);
     let name = key("a");
-    store.raise_promised(name.partition(), ballot(6));
+    store.replication().raise_promised(name.partition(), ballot(6));
     let (updated, seen) = store.update(at(0), &name, |current| {
         (EntryChange::Put(item(at(0), b"1")), (current.entry(), current.version(), current.promised()))
     });
@@ -180,7 +180,7 @@ fn pages_cover_a_partition_once_in_the_order_of_digests() {
     for limit in [0, 100, 300, usize::MAX] {
         let (mut seen, mut cursor) = (Vec::new(), 0);
         loop {
-            let (entries, next) = store.page(at(0), partition, cursor, limit);
+            let (entries, next) = store.replication().page(at(0), partition, cursor, limit);
             assert!(!entries.is_empty() && entries.len() <= limit / 82 + 1);
             seen.extend(entries.into_iter().map(|(name, _)| name));
             match next {
@@ -190,7 +190,10 @@ fn pages_cover_a_partition_once_in_the_order_of_digests() {
         }
         assert_eq!(seen, names, "limit {limit}");
     }
-    assert_eq!(store.page(at(0), Partition::new(partition.number() ^ 1).expect("valid"), 0, 1), (Vec::new(), None));
+    assert_eq!(
+        store.replication().page(at(0), Partition::new(partition.number() ^ 1).expect("valid"), 0, 1),
+        (Vec::new(), None)
+    );
 }
 
 #[test]
@@ -200,9 +203,12 @@ fn clearing_a_partition_forgets_its_entries_and_its_ballot_only() {
     for name in [&mine, &other] {
         store.apply(at(0), name, Some(ballot(1)), &item(at(0), b"v"));
     }
-    store.clear_partition(mine.partition());
-    assert_eq!((store.peek(at(0), &mine), store.promised(mine.partition())), (None, Ballot::NONE));
-    assert_eq!((store.peek(at(0), &other).is_some(), store.promised(other.partition())), (true, ballot(1)));
+    store.replication().clear_partition(mine.partition());
+    assert_eq!((store.peek(at(0), &mine), store.replication().promised(mine.partition())), (None, Ballot::NONE));
+    assert_eq!(
+        (store.peek(at(0), &other).is_some(), store.replication().promised(other.partition())),
+        (true, ballot(1))
+    );
     check_sound(&store, at(0));
 }
 
@@ -374,10 +380,10 @@ fn a_sweep_reclaims_a_bit_at_a_time_and_goes_on_where_it_stopped() {
             let expiry = if n % 2 == 0 { Expiry::at(second) } else { Expiry::NEVER };
             store.apply(at(0), &key(&n.to_string()), None, &item_of(version_at(at(0)), b"v", expiry));
         }
-        assert_eq!(store.sweep(at(4), 10_000), 0);
+        assert_eq!(store.maintenance().sweep(at(4), 10_000), 0);
         let mut removed = 0;
         for _ in 0..30 {
-            let swept = store.sweep(at(5), 40);
+            let swept = store.maintenance().sweep(at(5), 40);
             assert!(swept <= 40);
             removed += swept;
         }
@@ -391,9 +397,9 @@ fn a_sweep_drops_tombstones_after_their_ttl() {
     let store = store_of(1 << 20);
     store.apply(at(0), &key("a"), None, &tombstone(at(0)));
     let last = UnixMillis(at(0).0 + TOMBSTONE_TTL_MS);
-    assert_eq!((store.sweep(last, 10), store.stats().tombstones), (0, 1));
-    assert_eq!((store.sweep(UnixMillis(last.0 + 1), 10), store.stats().tombstones), (1, 0));
-    assert_eq!(store.digest(key("a").partition()), 0);
+    assert_eq!((store.maintenance().sweep(last, 10), store.stats().tombstones), (0, 1));
+    assert_eq!((store.maintenance().sweep(UnixMillis(last.0 + 1), 10), store.stats().tombstones), (1, 0));
+    assert_eq!(store.replication().digest(key("a").partition()), 0);
 }
 
 #[test]

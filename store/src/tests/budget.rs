@@ -78,10 +78,10 @@ fn what_was_deleted_frees_memory_for_any_shard() {
     for number in 0..30_000 {
         store.apply(at(number), &key(&format!("small-{number}")), None, &item(at(number), &[b'v'; 1500]));
     }
-    Partition::all().for_each(|partition| store.clear_partition(partition));
+    Partition::all().for_each(|partition| store.replication().clear_partition(partition));
     for number in 30_000..30_018 {
         // As the server does, many times a second.
-        store.maintain(at(number as u64), MIB);
+        store.maintenance().maintain(at(number as u64), MIB);
         assert_eq!(put(&store, &block, number, 3 * MIB), ApplyOutcome::Stored);
     }
     assert_eq!((store.stats().evictions, store.stats().curr_items), (0, 18), "{:?}", store.stats());

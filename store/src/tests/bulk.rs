@@ -11,7 +11,7 @@ fn entries(count: usize) -> Vec<(Key, Entry)> {
 }
 
 fn digests(store: &Store) -> Vec<u64> {
-    Partition::all().map(|partition| store.digest(partition)).collect()
+    Partition::all().map(|partition| store.replication().digest(partition)).collect()
 }
 
 #[test]
@@ -25,10 +25,10 @@ fn items_are_inherited_as_if_one_by_one_in_a_full_store_and_across_shards() {
     for memory_bytes in [1 << 20, 64 << 20] {
         let [single, bulk] = [memory_bytes; 2].map(store_of);
         for item in &items {
-            single.inherit(at(0), &item.key, &item.entry, access);
+            single.restarts().inherit(at(0), &item.key, &item.entry, access);
         }
 
-        let refused = bulk.inherit_all(at(0), &items);
+        let refused = bulk.restarts().inherit_all(at(0), &items);
         assert!(matches!(refused[..], [(twice, ApplyOutcome::Superseded)] if twice.key.as_bytes() == b"k3999"));
         assert!(digests(&bulk) == digests(&single));
         check_sound(&bulk, at(0));
@@ -42,10 +42,10 @@ fn the_index_is_reserved_only_within_the_memory_limit() {
     let index_bytes = || store.shards.iter().map(|shard| shard.lock().table().index().bytes()).sum::<usize>();
     let empty_bytes = index_bytes();
 
-    store.reserve_index(&partitions, 100_000_000);
+    store.restarts().reserve_index(&partitions, 100_000_000);
     assert_eq!(index_bytes(), empty_bytes);
 
-    store.reserve_index(&partitions, 100_000);
+    store.restarts().reserve_index(&partitions, 100_000);
     assert!((400_000..1_200_000).contains(&(index_bytes() - empty_bytes)));
     check_sound(&store, at(0));
 }
@@ -59,9 +59,9 @@ fn recovered_entries_are_stored_only_while_they_are_wanted() {
         .map(|(key, entry)| RecoveredEntry { key, entry, popularity: None, witnessed_len: None })
         .collect();
 
-    store.apply_recovered(at(0), &recovered, || false);
+    store.replication().apply_recovered(at(0), &recovered, || false);
     assert_eq!(store.stats().curr_items, 0);
 
-    store.apply_recovered(at(0), &recovered, || true);
+    store.replication().apply_recovered(at(0), &recovered, || true);
     assert!(entries.iter().all(|(key, entry)| store.peek(at(0), key).as_ref() == Some(entry)));
 }

@@ -126,7 +126,7 @@ fn items_that_expire_after_they_were_moved_are_still_found() {
     write(&store, at(1), "new", 0..items / 2, 1000);
     assert!(store.stats().moved_bytes > 0);
 
-    assert_eq!(store.sweep(at(51), usize::MAX), (0..items).filter(|number| number % 40 == 1).count());
+    assert_eq!(store.maintenance().sweep(at(51), usize::MAX), (0..items).filter(|number| number % 40 == 1).count());
 }
 
 #[test]

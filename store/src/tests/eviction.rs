@@ -75,7 +75,7 @@ fn a_key_that_comes_back_after_it_left_the_main_queue_is_kept_longer_still() {
     let press = |name: &str, count: usize| {
         let (entry, access) = (item(at(0), &[b's'; 100]), AccessState { promoted: true, ..AccessState::default() });
         for n in 0..count {
-            store.inherit(at(0), &(&key(&format!("{name}-main-{n}"))).into(), &(&entry).into(), access);
+            store.restarts().inherit(at(0), &(&key(&format!("{name}-main-{n}"))).into(), &(&entry).into(), access);
         }
         scan(&store, name, count);
     };
@@ -251,11 +251,11 @@ fn promises_of_all_partitions_need_no_memory() {
     let store = store_of(1);
     let before = store.stats().used_bytes;
     for partition in Partition::all() {
-        store.raise_promised(partition, Ballot(9 << 10));
+        store.replication().raise_promised(partition, Ballot(9 << 10));
     }
     assert_eq!(store.stats().used_bytes, before);
     assert!(before < 400 << 10, "{before}");
-    assert_eq!(store.sweep(UnixMillis(0), 1000), 0);
+    assert_eq!(store.maintenance().sweep(UnixMillis(0), 1000), 0);
 }
 
 /// Returns the hits, in percent of the last third of the reads, if each new item is followed by three reads of items

@@ -13,7 +13,7 @@ type Shown = (Bytes, Stamp, AccessState, Bytes);
 
 fn export(store: &Store, now: UnixMillis) -> Vec<Shown> {
     let (mut cursor, mut shown) = (ExportCursor::default(), Vec::new());
-    while store.export(now, &mut cursor, |exported| {
+    while store.restarts().export(now, &mut cursor, |exported| {
         let value = exported.item.to_item().value;
         shown.push((Bytes::copy_from_slice(exported.key), exported.version.stamp, exported.access, value));
     }) {}
@@ -26,7 +26,7 @@ fn inherit(store: &Store, now: UnixMillis, shown: &[Shown]) {
         let mut version = version_at(now);
         version.stamp = *stamp;
         let key = Key::new(name.clone()).expect("a key");
-        store.inherit(now, &(&key).into(), &(&item_of(version, value, Expiry::NEVER)).into(), *reads);
+        store.restarts().inherit(now, &(&key).into(), &(&item_of(version, value, Expiry::NEVER)).into(), *reads);
     }
 }
 

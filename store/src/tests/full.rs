@@ -109,8 +109,10 @@ impl World {
                 self.floor = self.floor.max(Stamp::end_of(self.now.0 - age_ms));
                 self.store.merge_flush(FlushState { floor: self.floor, ..FlushState::default() });
             }
-            Call::Sweep { entries_max } => assert!(self.store.sweep(self.now, *entries_max) <= *entries_max),
-            Call::Clear(number) => self.store.clear_partition(Self::name(*number).partition()),
+            Call::Sweep { entries_max } => {
+                assert!(self.store.maintenance().sweep(self.now, *entries_max) <= *entries_max)
+            }
+            Call::Clear(number) => self.store.replication().clear_partition(Self::name(*number).partition()),
             Call::Advance { ms } => self.now.0 += ms,
         }
     }

@@ -31,10 +31,10 @@ fn crowded_tables_are_split_in_steps_between_which_every_item_is_found() {
     let mut items = 70_000;
     let store = crowded(items);
 
-    let mut scanned = store.scanned_entries();
-    while store.split_index() {
-        assert!(store.scanned_entries() - scanned < 3 * STEP_ENTRIES as u64);
-        scanned = store.scanned_entries();
+    let mut scanned = store.maintenance().scanned_entries();
+    while store.maintenance().split_index() {
+        assert!(store.maintenance().scanned_entries() - scanned < 3 * STEP_ENTRIES as u64);
+        scanned = store.maintenance().scanned_entries();
 
         store.apply(at(1), &name(items), None, &item(at(1), b"v"));
         items += 1;
@@ -50,8 +50,8 @@ fn the_search_for_a_flushed_prefix_misses_nothing_while_tables_are_split() {
     let store = crowded(70_000);
     store.merge_prefixes(&PrefixTable::single(b"1:", version_at(at(2)).stamp));
 
-    while store.reclaim_prefixes(at(3), 1) {
-        store.split_index();
+    while store.maintenance().reclaim_prefixes(at(3), 1) {
+        store.maintenance().split_index();
     }
     assert_eq!(store.stats().curr_items, 35_000);
 }

@@ -52,7 +52,7 @@ fn a_limit_below_what_cannot_go_is_refused_and_changes_nothing() {
 fn a_store_that_may_drop_nothing_and_is_fuller_than_its_new_limit_says_that_it_is_done() {
     let store = Store::new(StoreConfig { evict: false, ..config_of(16 << 20) });
     fill(&store, 0, 9000);
-    Partition::all().for_each(|partition| store.clear_partition(partition));
+    Partition::all().for_each(|partition| store.replication().clear_partition(partition));
     assert!(store.set_limit(4 << 20), "nothing is held");
     // Until the limit is carried out, writes keep to what is used.
     fill(&store, 10_000, 8000);

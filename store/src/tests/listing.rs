@@ -82,13 +82,13 @@ fn the_pages_of_all_heats_and_the_digests_of_all_buckets_are_the_partition() {
         store.apply(at(0), key, None, &item(at(0), &[b'v'; 100]));
         (0..n % 4).for_each(|_| assert!(store.get(at(0), key).is_some()));
     }
-    let pages = Heat::ALL.map(|heat| store.page_of_heat(at(0), partition, heat, 0, usize::MAX).0);
+    let pages = Heat::ALL.map(|heat| store.replication().page_of_heat(at(0), partition, heat, 0, usize::MAX).0);
     assert_eq!(pages.each_ref().map(Vec::len), [20, 10, 10]);
     let mut all = pages.concat();
     all.sort_by(|a, b| a.0.cmp(&b.0));
-    assert_eq!(all, store.page(at(0), partition, 0, usize::MAX).0);
-    let digests = store.bucket_digests(at(0), partition);
-    assert_eq!(digests.iter().fold(0, |sum, digest| sum ^ digest), store.digest(partition));
+    assert_eq!(all, store.replication().page(at(0), partition, 0, usize::MAX).0);
+    let digests = store.replication().bucket_digests(at(0), partition);
+    assert_eq!(digests.iter().fold(0, |sum, digest| sum ^ digest), store.replication().digest(partition));
     assert!(digests.iter().filter(|&&digest| digest != 0).count() > 20);
 }
 

@@ -91,7 +91,7 @@ fn page_all(store: &Store, now: UnixMillis) -> Vec<(Key, Entry)> {
     for partition in Partition::all() {
         let mut cursor = 0;
         loop {
-            let (entries, next) = store.page(now, partition, cursor, 100);
+            let (entries, next) = store.replication().page(now, partition, cursor, 100);
             all.extend(entries);
             match next {
                 Some(next) => cursor = next,
@@ -108,7 +108,7 @@ fn check_sound(store: &Store, now: UnixMillis) {
     let stats = store.stats();
     assert!(stats.used_bytes <= stats.limit_maxbytes, "{stats:?}");
     let items = current.iter().filter(|(_, entry)| matches!(entry.body, Body::Item(_))).count();
-    let versions = |partition| store.versions(now, partition, u64::MAX, Token(0), usize::MAX).entries;
+    let versions = |partition| store.replication().versions(now, partition, u64::MAX, Token(0), usize::MAX).entries;
     let all: Vec<_> = Partition::all().flat_map(versions).collect();
     assert_eq!(
         (stats.curr_items + stats.tombstones, stats.tombstones),
@@ -124,6 +124,6 @@ fn check_sound(store: &Store, now: UnixMillis) {
         digests[token.partition().index()] ^= super::hash::entry_digest(token.0, *version);
     }
     for partition in Partition::all() {
-        assert_eq!(store.digest(partition), digests[partition.index()], "{partition:?}");
+        assert_eq!(store.replication().digest(partition), digests[partition.index()], "{partition:?}");
     }
 }

@@ -229,16 +229,16 @@ fn step(store: &Store, model: &mut Model, now: &mut UnixMillis, call: &Call) -> 
         Call::Promise { key, round, raise } => {
             let partition = key_of(*key).partition();
             if *raise {
-                store.raise_promised(partition, ballot(*round));
+                store.replication().raise_promised(partition, ballot(*round));
                 let _ = model.promise(partition, ballot(*round));
             } else {
-                let expected = model.promise(partition, ballot(*round)).map(|()| store.digest(partition));
-                prop_assert_eq!(store.promise(partition, ballot(*round)), expected);
+                let expected = model.promise(partition, ballot(*round)).map(|()| store.replication().digest(partition));
+                prop_assert_eq!(store.replication().promise(partition, ballot(*round)), expected);
             }
         }
         Call::Clear(key) => {
             let partition = key_of(*key).partition();
-            store.clear_partition(partition);
+            store.replication().clear_partition(partition);
             model.current.retain(|key, _| key.partition() != partition);
             model.promised.remove(&partition);
         }
@@ -288,12 +288,12 @@ fn step_at(store: &Store, model: &mut Model, now: UnixMillis, call: &Call) -> Re
             prop_assert_eq!(applied, model.apply(now, key_of(key), fence, &entry));
         }
         Call::Update { key, what } => step_update(store, model, now, key_of(key), what.as_ref())?,
-        Call::Sweep => prop_assert_eq!(store.sweep(now, usize::MAX), model.sweep(now)),
+        Call::Sweep => prop_assert_eq!(store.maintenance().sweep(now, usize::MAX), model.sweep(now)),
         Call::Page { key, limit } => {
             let partition = key_of(key).partition();
             let (mut paged, mut cursor) = (Vec::new(), Some(0));
             while let Some(from) = cursor {
-                let (entries, next) = store.page(now, partition, from, *limit);
+                let (entries, next) = store.replication().page(now, partition, from, *limit);
                 paged.extend(entries);
                 cursor = next;
             }

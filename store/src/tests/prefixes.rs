@@ -32,7 +32,7 @@ fn a_flushed_prefix_is_gone_at_once_and_takes_only_later_writes() {
 #[test]
 fn snapshots_and_pages_have_no_item_of_a_flushed_prefix() {
     let (store, mut cursor, mut keys) = (flushed(), ExportCursor::default(), Vec::new());
-    while store.export(at(3), &mut cursor, |exported| keys.push(exported.key.to_vec())) {}
+    while store.restarts().export(at(3), &mut cursor, |exported| keys.push(exported.key.to_vec())) {}
     keys.extend(page_all(&store, at(3)).iter().map(|(key, _)| key.as_bytes().to_vec()));
     assert!(keys.len() == 2 * KEYS && keys.iter().all(|key| key.starts_with(b"b:")));
 }
@@ -40,9 +40,9 @@ fn snapshots_and_pages_have_no_item_of_a_flushed_prefix() {
 #[test]
 fn the_memory_of_a_flushed_prefix_is_reclaimed_in_steps() {
     let store = flushed();
-    assert!(store.reclaim_prefixes(at(3), 100));
+    assert!(store.maintenance().reclaim_prefixes(at(3), 100));
     assert!(store.stats().curr_items > KEYS as u64);
-    while store.reclaim_prefixes(at(3), 100) {}
+    while store.maintenance().reclaim_prefixes(at(3), 100) {}
     assert_eq!(store.stats().curr_items, KEYS as u64);
     check_sound(&store, at(3));
 }
@@ -54,9 +54,9 @@ fn a_flush_that_has_ended_applies_until_the_store_holds_none_of_its_items() {
     assert!(store.prefixes().table().is_empty());
     while store.stats().curr_items > KEYS as u64 {
         assert!(store.is_flushed(at(3), &key("a:1"), old));
-        store.reclaim_prefixes(at(3), 100);
+        store.maintenance().reclaim_prefixes(at(3), 100);
     }
-    assert!(!store.reclaim_prefixes(at(3), usize::MAX));
+    assert!(!store.maintenance().reclaim_prefixes(at(3), usize::MAX));
     assert!(!store.is_flushed(at(3), &key("a:1"), old));
     assert!(store.flush.floors(at(3)).highest < old, "reads take the short way again");
 }

@@ -90,7 +90,7 @@ fn a_reader_of_two_writers_never_goes_back_while_a_sweep_passes() {
         assert!(swept[..2] == [0, 0] && swept[2] <= 1, "{swept:?}");
         read(&store, at(6), &key("a"), &mut last);
         assert_eq!(last, Some(numbered(at(6), 4).version), "the newest of all");
-        store.sweep(at(6), 10);
+        store.maintenance().sweep(at(6), 10);
         let stats = store.stats();
         assert_eq!((stats.curr_items, stats.reclaimed, stats.expired_unfetched), (1, 1, 1), "{stats:?}");
         assert!((2..=5).contains(&stats.total_items) && stats.get_misses == 2, "{stats:?}");

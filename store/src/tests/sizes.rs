@@ -201,9 +201,15 @@ fn witness_records_last_as_long_as_their_items_do_on_the_keeper() {
         let ranks = Partition::all().map(|partition| u8::from(partition.index() % 2 == parity));
         let ranks = ranks.map(|rank| Rank { among_up: rank, among_complete: rank, among_saving: rank }).collect();
         let complete = [version_at(at(0)).stamp.slot()].into();
-        store.set_keeper_ranks(KeeperRanks { ranks, keepers: [1].into(), complete, replicas: 2, ..Default::default() });
+        store.spare_copies().set_keeper_ranks(KeeperRanks {
+            ranks,
+            keepers: [1].into(),
+            complete,
+            replicas: 2,
+            ..Default::default()
+        });
         for partition in Partition::all() {
-            store.set_settled(partition, Stamp::ZERO);
+            store.replication().set_settled(partition, Stamp::ZERO);
         }
         store
     });
@@ -218,12 +224,15 @@ fn witness_records_last_as_long_as_their_items_do_on_the_keeper() {
         }
 
         for (keeper, other) in stores.iter().zip(stores.iter().rev()) {
-            for (token, version) in keeper.take_eviction_notices() {
-                other.on_eviction_notice(now, token, version);
+            for (token, version) in keeper.spare_copies().take_eviction_notices() {
+                other.spare_copies().on_eviction_notice(now, token, version);
             }
         }
     }
-    assert!(Partition::all().all(|partition| stores[0].digest(partition) == stores[1].digest(partition)));
+    assert!(
+        Partition::all()
+            .all(|partition| stores[0].replication().digest(partition) == stores[1].replication().digest(partition))
+    );
     for store in &stores {
         let has_record = |name: &str, number: usize| {
             let key = key(&format!("{name}-{number}"));
@@ -241,10 +250,13 @@ fn tiny_items_keep_their_place_over_a_restart() {
     let (old, new) = (Store::new(config()), Store::new(config()));
     write_groups(&old, 0..2 * GROUPS);
     let (mut cursor, mut saved) = (ExportCursor::default(), Vec::new());
-    while old.export(at(0), &mut cursor, |item| saved.push((item.key.to_vec(), item.item.to_item(), item.access))) {}
+    while old
+        .restarts()
+        .export(at(0), &mut cursor, |item| saved.push((item.key.to_vec(), item.item.to_item(), item.access)))
+    {}
     for (name, old_item, access) in saved.into_iter().rev() {
         let (key, entry) = (key(str::from_utf8(&name).expect("text")), item(at(0), &old_item.value));
-        new.inherit(at(0), &(&key).into(), &(&entry).into(), access);
+        new.restarts().inherit(at(0), &(&key).into(), &(&entry).into(), access);
     }
     read_all(&new, "later", 0..MEMORY / LARGE, LARGE);
     assert_eq!(held(&new, "tiny", 0..2 * GROUPS * TINY_PER_GROUP), 100);

@@ -57,13 +57,13 @@ fn threads_that_fill_sweep_and_read_leave_a_sound_store() {
         }
         scope.spawn(|| {
             for n in 0..ROUNDS {
-                store.sweep(at(n), 100);
+                store.maintenance().sweep(at(n), 100);
                 store.stats();
             }
         });
         scope.spawn(|| {
             for partition in Partition::all() {
-                let (entries, _) = store.page(at(0), partition, 0, 100_000);
+                let (entries, _) = store.replication().page(at(0), partition, 0, 100_000);
                 assert!(
                     entries
                         .iter()

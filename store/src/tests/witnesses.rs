@@ -16,9 +16,15 @@ fn spare_replica() -> Store {
     let store = store_of(MEMORY);
     let ranks = vec![Rank { among_up: 1, among_complete: 1, among_saving: 1 }; PARTITIONS.into()].into();
     let complete = [version_at(at(0)).stamp.slot()].into();
-    store.set_keeper_ranks(KeeperRanks { ranks, keepers: [1].into(), complete, replicas: 3, ..Default::default() });
+    store.spare_copies().set_keeper_ranks(KeeperRanks {
+        ranks,
+        keepers: [1].into(),
+        complete,
+        replicas: 3,
+        ..Default::default()
+    });
     for partition in Partition::all() {
-        store.set_settled(partition, Stamp::ZERO);
+        store.replication().set_settled(partition, Stamp::ZERO);
     }
     store
 }
@@ -38,14 +44,15 @@ fn records_stay_within_the_limit_and_the_oldest_go_under_a_mark() {
     }
 
     let is_held = |number: u64| store.version(at(WRITES), &key(&number.to_string()), false).is_some();
-    let is_covered =
-        |number: u64| store.eviction_mark(key(&number.to_string()).partition()).covers(version_at(at(number)));
+    let is_covered = |number: u64| {
+        store.replication().eviction_mark(key(&number.to_string()).partition()).covers(version_at(at(number)))
+    };
     assert!((0..1000).all(|number| !is_held(number) && is_covered(number)));
     assert!((WRITES - 1000..WRITES).all(is_held));
 
     store.merge_flush(FlushState { floor: version_at(at(WRITES)).stamp, ..FlushState::default() });
     for _ in 0..2000 {
-        store.maintain(at(WRITES), MEMORY);
+        store.maintenance().maintain(at(WRITES), MEMORY);
     }
     assert_eq!(store.stats().witness_bytes, 0);
 }
@@ -56,13 +63,14 @@ fn an_item_that_was_a_witness_record_leaves_a_mark_when_it_expires() {
     let key = key("key");
     let version = version_at(at(0));
     store.apply(at(0), &key, None, &item_of(version, b"v", Expiry::at_millis(at(9).0)));
-    store.drop_value(at(0), &key);
-    store.set_settled(key.partition(), version.stamp);
+    store.spare_copies().drop_value(at(0), &key);
+    store.replication().set_settled(key.partition(), version.stamp);
 
-    let restored = store.restore_value(at(1), &key, version, &Bytes::from_static(b"v"), ValueOrigin::Fetched);
+    let restored =
+        store.spare_copies().restore_value(at(1), &key, version, &Bytes::from_static(b"v"), ValueOrigin::Fetched);
     assert_eq!(restored, RestoreOutcome::Stored);
     assert_eq!(store.peek(at(9), &key), None);
-    assert!(store.eviction_mark(key.partition()).covers(version));
+    assert!(store.replication().eviction_mark(key.partition()).covers(version));
 }
 
 #[test]

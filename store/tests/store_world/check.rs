@@ -92,7 +92,7 @@ impl World {
         let now = self.now;
         let (mut paged, mut cursor) = (Vec::new(), Some(0));
         while let Some(from) = cursor {
-            let (entries, next) = self.read_call(|store| store.page(now, partition, from, limit_bytes));
+            let (entries, next) = self.read_call(|store| store.replication().page(now, partition, from, limit_bytes));
             let bytes = entries.iter().map(|(key, entry)| key.len() + entry.value_len() + PAGE_ENTRY_BYTES);
             let but_last: usize = bytes.rev().skip(1).sum();
             assert!(but_last <= limit_bytes, "a page of {limit_bytes} goes on after {but_last}");
@@ -109,7 +109,7 @@ impl World {
         let expected: Vec<(u16, &Entry)> = live.map(|(key, record)| (key, &record.entry)).collect();
         assert_eq!(got, expected, "pages of {partition:?}");
         let digest = paged.iter().fold(0, |digest, (key, entry)| digest ^ share(key, entry.version));
-        assert_eq!(self.store.digest(partition), digest, "digest of {partition:?}");
+        assert_eq!(self.store.replication().digest(partition), digest, "digest of {partition:?}");
         paged
     }
 
@@ -175,7 +175,7 @@ impl World {
 fn share(key: &Key, version: Version) -> u64 {
     let (value, flags) = (bytes::Bytes::new(), 0);
     let item = Item { value, flags, cas: version.stamp.0, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
-    MIRROR.clear_partition(key.partition());
+    MIRROR.replication().clear_partition(key.partition());
     MIRROR.apply(UnixMillis(0), key, None, &Entry { version, body: Body::Item(item) });
-    MIRROR.digest(key.partition())
+    MIRROR.replication().digest(key.partition())
 }

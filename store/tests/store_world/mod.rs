@@ -233,21 +233,29 @@ impl World {
         let (partition, ballot) = (partition_of(key), ballot(round));
         let promised = self.model.promise(partition, ballot);
         if raise {
-            self.store.raise_promised(partition, ballot);
+            self.store.replication().raise_promised(partition, ballot);
         } else {
-            let expected = promised.map(|()| self.store.digest(partition));
-            assert_eq!(self.store.promise(partition, ballot), expected, "promise for key {key}");
+            let expected = promised.map(|()| self.store.replication().digest(partition));
+            assert_eq!(self.store.replication().promise(partition, ballot), expected, "promise for key {key}");
         }
-        assert_eq!(self.store.promised(partition), self.model.promised(partition), "promised for key {key}");
+        assert_eq!(
+            self.store.replication().promised(partition),
+            self.model.promised(partition),
+            "promised for key {key}"
+        );
     }
 
     fn clear(&mut self, key: u16) {
         let partition = partition_of(key);
-        let ((), flow) = self.call(None, |store| store.clear_partition(partition));
+        let ((), flow) = self.call(None, |store| store.replication().clear_partition(partition));
         assert!(flow.items <= 0 && flow.evicted == 0 && flow.reclaimed == 0 && flow.total == 0, "clearing: {flow:?}");
         self.gone -= flow.items;
         self.model.clear(partition);
-        assert_eq!((self.store.digest(partition), self.store.promised(partition)), (0, Ballot::NONE), "cleared");
+        assert_eq!(
+            (self.store.replication().digest(partition), self.store.replication().promised(partition)),
+            (0, Ballot::NONE),
+            "cleared"
+        );
     }
 
     fn merge_flush(&mut self, state: FlushState) {
@@ -257,7 +265,7 @@ impl World {
 
     fn sweep(&mut self, entries_max: usize) {
         let now = self.now;
-        let (removed, flow) = self.call(None, |store| store.sweep(now, entries_max));
+        let (removed, flow) = self.call(None, |store| store.maintenance().sweep(now, entries_max));
         assert!(removed <= entries_max, "a sweep of {entries_max} removed {removed}");
         assert_eq!(removed as i64, -flow.items - flow.tombstones, "what a sweep says it removed: {flow:?}");
         let quiet = flow.items == -flow.reclaimed && flow.evicted == 0 && flow.total == 0;

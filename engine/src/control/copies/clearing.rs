@@ -16,7 +16,7 @@ impl LocalCopies {
         debug_assert!(!self.shared.roles.is_synced(partition), "a copy that counts in quorums is never emptied");
 
         self.shared.roles.set_unverified(partition, false);
-        if self.shared.store.begin_clearing(partition) {
+        if self.shared.store.replication().begin_clearing(partition) {
             self.recovery.suspend(partition);
         }
     }
@@ -24,10 +24,10 @@ impl LocalCopies {
     /// Does one step. Returns whether more is left.
     pub(in crate::control) fn clear_some(&mut self) -> bool {
         let store = &self.shared.store;
-        for _ in store.step_budget().limit(0..RANGES_PER_STEP) {
+        for _ in store.maintenance().step_budget().limit(0..RANGES_PER_STEP) {
             let Some(partition) = self.recovery.first_suspended() else { return false };
 
-            if !store.clear_next(partition) {
+            if !store.replication().clear_next(partition) {
                 self.recovery.resume(partition);
                 self.changed.push(partition);
             }

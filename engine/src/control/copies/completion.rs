@@ -68,7 +68,7 @@ impl LocalCopies {
         }
 
         let single_copies = self.saved.knows_single_copies();
-        let budget = self.shared.store.step_budget();
+        let budget = self.shared.store.maintenance().step_budget();
         while let Some(&partition) = self.fetched.front() {
             // Its recovery may have restarted since it was found.
             if let Some(recovered) = self.recovery.recovered(partition, single_copies, status_in(&self.last_statuses)) {
@@ -98,12 +98,12 @@ impl LocalCopies {
         }
 
         // The mark comes first, so that no unproven entry can arrive in a range that is checked already.
-        self.shared.store.raise_eviction_mark(partition, mark);
+        self.shared.store.replication().raise_eviction_mark(partition, mark);
 
         let is_proven = |token: Token, version: Version| vouchers.proves(token, version);
         let mut first = recovered.unchecked_from;
         loop {
-            let (dropped, next) = self.shared.store.evict_unless(first, &is_proven);
+            let (dropped, next) = self.shared.store.replication().evict_unless(first, &is_proven);
             self.shared.telemetry.counters.control.unproven_dropped.add(dropped);
 
             let Some(next) = next else { return true };
@@ -133,7 +133,7 @@ impl LocalCopies {
         repair.on_copy_rebuilt(partition);
         let latest = self.shared.clock.latest();
         self.shared.roles.set_copied(partition, latest.0);
-        self.shared.store.reset_settled(partition, latest);
+        self.shared.store.replication().reset_settled(partition, latest);
         self.debug_assert_state(partition);
 
         // A new ring (epoch 1) re-founds every partition without a source. That loses nothing, so it is not counted.
@@ -145,7 +145,10 @@ impl LocalCopies {
     /// Drops the unverified values on disk that no source will name any more. Runs at each tick.
     pub(in crate::control) fn drop_unverified(&self) {
         if self.shared.topology().me().is_some() {
-            self.shared.store.drop_unverified(DROPPED_PER_TICK, |partition| self.recovery.is_pending(partition));
+            self.shared
+                .store
+                .disk_values()
+                .drop_unverified(DROPPED_PER_TICK, |partition| self.recovery.is_pending(partition));
         }
     }
 }

@@ -343,10 +343,10 @@ impl LocalCopies {
         let replicas = topology.layout().map_or(1, |layout| layout.replicas(partition).len());
         self.recovery.restart(partition, vouchers_to_copy(replicas));
 
-        let promised = self.shared.store.promised(partition);
+        let promised = self.shared.store.replication().promised(partition);
         self.begin_clearing(partition);
         if self.is_owned(partition) {
-            self.shared.store.raise_promised(partition, promised);
+            self.shared.store.replication().raise_promised(partition, promised);
         }
         self.states[partition.index()].was_synced = false;
         self.saved.forget(partition);
@@ -413,7 +413,9 @@ mod tests {
         while control.copies.is_recovering() {
             now.mono = control.next_deadline().expect("it is not halted");
             control.on_timer(now, &mut Vec::new());
-            assert!(Partition::all().all(|one| !shared.roles.is_synced(one) || shared.store.digest(one) == 0));
+            assert!(
+                Partition::all().all(|one| !shared.roles.is_synced(one) || shared.store.replication().digest(one) == 0)
+            );
 
             steps += 1;
             assert!(steps < 1000, "clearing does not end");

@@ -28,7 +28,7 @@ impl LocalCopies {
         }
 
         // The entries of a page are neighbours, and would fill one table faster than it is split.
-        if self.shared.store.is_splitting_index() {
+        if self.shared.store.maintenance().is_splitting_index() {
             return;
         }
 
@@ -101,7 +101,7 @@ impl LocalCopies {
             if let Ok(state) = fetched.state
                 && self.is_owned(fetched.partition)
             {
-                self.shared.store.raise_promised(fetched.partition, state.promised);
+                self.shared.store.replication().raise_promised(fetched.partition, state.promised);
             }
         }
     }
@@ -115,7 +115,7 @@ impl LocalCopies {
         for (key, entry) in page.entries.iter().filter(|(key, _)| self.is_owned(key.partition())) {
             if WitnessedValue::find(&page.witnesses, key, entry).is_some() {
                 self.shared.clock.observe(entry.version.stamp);
-                self.shared.store.restore_witnessed(now.cluster, key.digest().token(), entry);
+                self.shared.store.disk_values().restore_witnessed(now.cluster, key.digest().token(), entry);
             }
         }
     }
@@ -139,7 +139,7 @@ impl LocalCopies {
     /// time. If this copy has changed since, the partition is fetched again.
     fn tokens_held_by_source(&self, now: Now, page: &mut FetchReply, ranges: &[FetchRange]) -> Vec<Token> {
         let mut tokens: Vec<Token> = page.entries.iter().map(|(key, _)| key.digest().token()).collect();
-        let budget = self.shared.store.step_budget();
+        let budget = self.shared.store.maintenance().step_budget();
         for (fetched, range) in page.partitions.iter_mut().zip(ranges) {
             let partition = fetched.partition;
             let Ok(state) = fetched.state else { continue };
@@ -155,8 +155,13 @@ impl LocalCopies {
                 continue;
             }
 
-            let held = self.shared.store.versions(now.cluster, partition, u64::MAX, Token(0), usize::MAX).entries;
-            if self.shared.store.digest(partition) == state.digest {
+            let held = self
+                .shared
+                .store
+                .replication()
+                .versions(now.cluster, partition, u64::MAX, Token(0), usize::MAX)
+                .entries;
+            if self.shared.store.replication().digest(partition) == state.digest {
                 tokens.extend(held.into_iter().map(|(token, _)| token));
             } else {
                 fetched.state = Err(Refusal::Busy);
@@ -197,7 +202,7 @@ impl LocalCopies {
                 DeltaResult::Compared { withheld, .. } => {
                     for (token, version) in withheld.iter().map(|(token, version)| (Token(*token), *version)) {
                         self.evict_if_contested(token, version);
-                        self.shared.store.evict_if(token, version, &|held| held < version);
+                        self.shared.store.replication().evict_if(token, version, &|held| held < version);
                         tokens.push(token);
                     }
                 }
@@ -224,7 +229,7 @@ impl LocalCopies {
 
         let topology = self.shared.topology();
         if topology.layout().is_some_and(|layout| layout.replicas(partition).first() == Some(&source)) {
-            self.shared.store.mark_tokens_held_elsewhere(partition, shared);
+            self.shared.store.spare_copies().mark_tokens_held_elsewhere(partition, shared);
         }
     }
 
@@ -235,7 +240,7 @@ impl LocalCopies {
         if self.saved.knows_single_copies() && self.saved.is_candidate(token.partition()) {
             let is_contested =
                 |held: Version| held.stamp != other.stamp && (held < other) != (held.stamp < other.stamp);
-            self.shared.store.evict_if(token, other, &is_contested);
+            self.shared.store.replication().evict_if(token, other, &is_contested);
         }
     }
 
@@ -253,7 +258,7 @@ impl LocalCopies {
         for (key, entry) in valueless.filter(|(key, _)| self.is_owned(key.partition())) {
             self.shared.clock.observe(entry.version.stamp);
             let is_held = store.version(now.cluster, &key, false) >= Some(entry.version);
-            if is_held || store.restore_unverified(now.cluster, &key, &entry) {
+            if is_held || store.disk_values().restore_unverified(now.cluster, &key, &entry) {
                 continue;
             }
 

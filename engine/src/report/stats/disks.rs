@@ -8,7 +8,9 @@ use crate::state::Shared;
 
 /// Appends the lines that follow the other statistics of gets.
 pub(super) fn get_lines(shared: &Shared, lines: &mut ReportLines) {
-    let Some(DiskStats { reads, moved, late_reads, failed_reads, damaged, .. }) = shared.store.disk_stats() else {
+    let Some(DiskStats { reads, moved, late_reads, failed_reads, damaged, .. }) =
+        shared.store.disk_values().disk_stats()
+    else {
         return;
     };
 
@@ -21,7 +23,7 @@ pub(super) fn get_lines(shared: &Shared, lines: &mut ReportLines) {
 }
 
 pub(super) fn lines(shared: &Shared, lines: &mut ReportLines) {
-    let Some(disks) = shared.store.disk_stats() else { return };
+    let Some(disks) = shared.store.disk_values().disk_stats() else { return };
 
     for (name, count) in [
         ("extstore_compact_lost", 0),

@@ -187,7 +187,7 @@ fn background_work_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "slabs_moved", 0);
 
     put(lines, "lru_crawler_running", u8::from(shared.crawler.is_crawling()));
-    put(lines, "lru_crawler_starts", shared.store.laps() + shared.crawler.crawls());
+    put(lines, "lru_crawler_starts", shared.store.maintenance().laps() + shared.crawler.crawls());
     put_zeros(lines, THREADS);
 }
 

@@ -32,7 +32,7 @@ impl Shared {
     /// to be current even if it is the last one, while two other replicas that lack the key would agree on a miss.
     #[cold]
     pub(crate) fn preferred_leader(&self, topology: &Topology, partition: Partition) -> Option<Slot> {
-        let leader = self.store.leader_after_eviction(partition)?;
+        let leader = self.store.replication().leader_after_eviction(partition)?;
         (self.is_usable(topology, leader) && !self.is_slow(topology, leader)).then_some(leader)
     }
 
@@ -52,7 +52,7 @@ impl Shared {
         let keepers = ahead.filter(|slot| self.is_usable(topology, *slot)).take(count);
 
         if keepers.filter(|slot| has_stored(*slot)).count() == count {
-            self.store.mark_held_elsewhere(&key.into(), version);
+            self.store.spare_copies().mark_held_elsewhere(&key.into(), version);
         }
     }
 }

@@ -22,7 +22,7 @@ impl Shared {
 
     /// Whether a partition's highest ballot is this node's, and the next write will begin a term.
     pub fn awaits_term(&self, partition: Partition) -> bool {
-        let promised = self.store.promised(partition);
+        let promised = self.store.replication().promised(partition);
         let is_holder = promised.holder().is_some_and(|holder| Some(holder) == self.topology().me());
 
         is_holder && self.roles.term(partition).is_none_or(|term| term.ballot != promised)
@@ -39,7 +39,7 @@ impl Shared {
         let topology = self.topology();
         let layout = topology.layout()?;
         let me = topology.me()?;
-        layout.replicas(partition).contains(&me).then(|| self.store.digest(partition))
+        layout.replicas(partition).contains(&me).then(|| self.store.replication().digest(partition))
     }
 
     /// Records that another replica has all of this node's entries of a partition up to a stamp. Tombstones below the
@@ -49,7 +49,7 @@ impl Shared {
         let mut agreements = self.repair.lock_agreements();
         if let Some(settled) = agreements.set_agreed(partition, other, upto) {
             // Agreements follow the clock, which stands still in an idle cluster.
-            let required = self.store.set_settled(partition, settled);
+            let required = self.store.replication().set_settled(partition, settled);
             self.clock.observe(required);
         }
     }

@@ -12,12 +12,12 @@ use crate::state::Shared;
 impl Shared {
     /// Makes the store evict values to these disks, 1 to 16, once their writers have started.
     pub fn use_disks(&self, configs: &[DiskConfig]) -> Vec<Arc<DiskTier>> {
-        self.store.use_disks(configs)
+        self.store.disk_values().use_disks(configs)
     }
 
     /// Moves the values in memory to disk, as far as the disks take them: simulated nodes hold too little to evict.
     pub fn move_to_disk(&self, now: UnixMillis) {
-        self.store.demote_all(now);
+        self.store.disk_values().demote_all(now);
     }
 
     /// Evicts one item, to a disk if one takes it: the simulator chooses which replicas lose a key.
@@ -27,7 +27,7 @@ impl Shared {
 
     /// Replaces one item by a witness record: the simulator chooses which replicas lose a value.
     pub fn drop_value(&self, now: UnixMillis, key: &Key) {
-        self.store.drop_value(now, key);
+        self.store.spare_copies().drop_value(now, key);
     }
 
     /// The version that this node holds of a key, and whether it is an item with its value: the simulator compares
@@ -50,7 +50,7 @@ impl Shared {
             }
 
             let entry = Entry { version: Version { ballot: Ballot::NONE, ..version }, body: Body::Item(item) };
-            self.store.restore_stub(now, &key, &entry, at);
+            self.store.disk_values().restore_stub(now, &key, &entry, at);
         }
     }
 }

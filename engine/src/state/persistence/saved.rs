@@ -119,7 +119,7 @@ impl<'a> SectionWriter<'a> {
 
     /// Encodes the items of one of the [`Shared::snapshot_batches`].
     pub fn put_items(&self, batch: &ExportBatch, sections: &mut PageBuffer) {
-        self.shared.store.export_batch(self.saved.at, batch, |exported| {
+        self.shared.store.restarts().export_batch(self.saved.at, batch, |exported| {
             if self.is_saved[exported.partition.index()] {
                 let head = ItemHead::of(exported, WallOffset(0));
                 sections.put_item(exported, |section| put_head(section, ITEM, exported.version.ballot, &head));
@@ -136,7 +136,7 @@ impl<'a> SectionWriter<'a> {
     pub fn put_valueless(&self, partitions: &[Partition], sections: &mut PageBuffer) {
         for &partition in partitions {
             let put = |key: KeyRef<'_>, entry: &Entry, witness| put_valueless(sections.open(), key, entry, witness);
-            self.shared.store.export_valueless(self.saved.at, partition, put);
+            self.shared.store.restarts().export_valueless(self.saved.at, partition, put);
         }
     }
 
@@ -146,9 +146,9 @@ impl<'a> SectionWriter<'a> {
         bytes.put_u8(MARKS);
 
         for &partition in &self.saved.partitions {
-            let mark = self.shared.store.eviction_mark(partition);
+            let mark = self.shared.store.replication().eviction_mark(partition);
             bytes.put_u16_le(partition.number());
-            bytes.put_u64_le(self.shared.store.promised(partition).0);
+            bytes.put_u64_le(self.shared.store.replication().promised(partition).0);
             bytes.put_u64_le(mark.ballot.0);
             bytes.put_u64_le(mark.stamp.0);
         }
@@ -263,7 +263,7 @@ impl<'a> SectionLoader<'a> {
 
         // No write is known to be on all replicas yet, so the store keeps tombstones and marks evictions.
         for &partition in &saved.partitions {
-            shared.store.set_settled(partition, Stamp::ZERO);
+            shared.store.replication().set_settled(partition, Stamp::ZERO);
         }
 
         Ok(Self {
@@ -309,7 +309,7 @@ impl<'a> SectionLoader<'a> {
             }
 
             if items.len() == DECODED_ITEMS_MAX || entries.is_empty() {
-                for (refused, outcome) in self.shared.store.inherit_all(self.saved.at, &items) {
+                for (refused, outcome) in self.shared.store.restarts().inherit_all(self.saved.at, &items) {
                     self.mark_evicted(refused);
                     restored.too_large += u64::from(outcome == ApplyOutcome::TooLarge);
                 }
@@ -344,21 +344,21 @@ impl<'a> SectionLoader<'a> {
             TOMBSTONE => Some(store.apply(now, *key, None, EntryRef { body: BodyRef::Tombstone, ..*entry })),
             ON_DISK => Some(self.load_stub(key, entry)),
             WITNESS | KEYED_WITNESS if entry.value_len() == 0 => {
-                Some(store.apply_witness(now, key, entry, witness_from_reads(*access)))
+                Some(store.spare_copies().apply_witness(now, key, entry, witness_from_reads(*access)))
             }
             _ => None,
         }
     }
 
     fn mark_evicted(&self, item: &InheritedItem<'_>) {
-        self.shared.store.raise_eviction_mark(item.key.partition(), EvictionMark::of(item.entry.version));
+        self.shared.store.replication().raise_eviction_mark(item.key.partition(), EvictionMark::of(item.entry.version));
     }
 
     fn load_stub(&self, key: &KeyRef<'_>, entry: &EntryRef<'_>) -> ApplyOutcome {
         let store = &self.shared.store;
         let now = self.saved.at;
 
-        let is_found = store.restore_unverified(now, &key.to_key(), &entry.to_entry());
+        let is_found = store.disk_values().restore_unverified(now, &key.to_key(), &entry.to_entry());
         self.on_disk.fetch_add(1, Ordering::Relaxed);
         self.lost_on_disk.fetch_add(u64::from(!is_found), Ordering::Relaxed);
 
@@ -375,7 +375,7 @@ impl<'a> SectionLoader<'a> {
     pub fn finish(mut self, is_complete: bool) -> Result<(), LoadError> {
         if let Err(error) = self.check_and_restore_marks(is_complete) {
             for partition in Partition::all() {
-                self.shared.store.clear_partition(partition);
+                self.shared.store.replication().clear_partition(partition);
             }
             return Err(error);
         }
@@ -411,8 +411,8 @@ fn restore_marks(shared: &Shared, marks: &[u8]) -> Result<(), LoadError> {
             return Err(LoadError::Section);
         }
 
-        shared.store.raise_promised(partition, promised);
-        shared.store.raise_eviction_mark(partition, mark);
+        shared.store.replication().raise_promised(partition, promised);
+        shared.store.replication().raise_eviction_mark(partition, mark);
     }
     Ok(())
 }

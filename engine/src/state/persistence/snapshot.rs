@@ -148,7 +148,7 @@ impl Shared {
     /// The number of items held in memory, with expired ones that are not removed yet.
     pub fn items_held(&self) -> u64 {
         let all = self.store.stats().curr_items;
-        let on_disk = self.store.disk_stats().map_or(0, |disks| disks.items);
+        let on_disk = self.store.disk_values().disk_stats().map_or(0, |disks| disks.items);
         all.saturating_sub(on_disk)
     }
 
@@ -181,13 +181,13 @@ impl Shared {
     /// Divides the items into batches, beginning with those that would be evicted last.
     pub fn snapshot_batches(&self) -> impl Iterator<Item = ExportBatch> + Send {
         let mut cursor = ExportCursor::default();
-        std::iter::from_fn(move || self.store.next_export_batch(&mut cursor, BATCH_BYTES))
+        std::iter::from_fn(move || self.store.restarts().next_export_batch(&mut cursor, BATCH_BYTES))
     }
 
     /// Encodes the live items of a batch. Several threads may call this at once.
     pub fn encode_batch(&self, now: UnixMillis, batch: &ExportBatch, pages: &mut PageBuffer) {
         let ahead = self.wall_ahead();
-        self.store.export_batch(now, batch, |exported| {
+        self.store.restarts().export_batch(now, batch, |exported| {
             pages.put_item(exported, |page| {
                 ItemHead::of(exported, ahead).put(&mut page.bytes);
                 page.items += 1;
@@ -200,7 +200,7 @@ impl Shared {
         // The memory limit may be lower than it was.
         let item_bytes = (bytes / items.max(1)).max(FIXED_BYTES as u64);
         let fitting = bytes.min(self.settings().store.memory_limit_bytes as u64) / item_bytes;
-        self.store.reserve_index(partitions, fitting.min(items) as usize);
+        self.store.restarts().reserve_index(partitions, fitting.min(items) as usize);
     }
 
     /// Restores the flushes that the last run has kept. Call it before restoring items.
@@ -279,7 +279,7 @@ impl Shared {
         items.retain(|item| !matches!(&item.entry.body, BodyRef::Item(item) if item.expiry.is_past(now)));
         let mut restored = RestoreStats { items: count, expired: count - items.len() as u64, too_large: 0 };
 
-        for (_, outcome) in self.store.inherit_all(now, items) {
+        for (_, outcome) in self.store.restarts().inherit_all(now, items) {
             restored.expired += u64::from(outcome == ApplyOutcome::Superseded);
             restored.too_large += u64::from(outcome == ApplyOutcome::TooLarge);
         }

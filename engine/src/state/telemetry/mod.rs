@@ -87,7 +87,8 @@ impl Shared {
     /// Returns how many items may have their only copy here, or `None` unless some keys have one keeper.
     pub fn only_copies(&self) -> Option<u64> {
         let has_single_keepers = self.keepers.by_namespace().contains(&1);
-        has_single_keepers.then(|| self.store.stats().curr_items.saturating_sub(self.store.spare_count()))
+        has_single_keepers
+            .then(|| self.store.stats().curr_items.saturating_sub(self.store.spare_copies().spare_count()))
     }
 
     /// Publishes the server's statistics of the process, for `stats`.

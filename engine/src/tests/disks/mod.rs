@@ -132,9 +132,14 @@ impl Run {
 
     fn get(&mut self, key: &str) -> Option<Bytes> {
         let (store, now, key) = (&self.alone.shared.store, self.alone.now.cluster, key_of(key));
-        if let Some(read) = store.required_read(now, &key) {
+        if let Some(read) = store.disk_values().required_read(now, &key) {
             let loaded = disk::read(&self.tier, &*self.file, read);
-            store.load_value(now, &key, read, if let LoadOutcome::Value(value) = &loaded { Some(value) } else { None });
+            store.disk_values().load_value(
+                now,
+                &key,
+                read,
+                if let LoadOutcome::Value(value) = &loaded { Some(value) } else { None },
+            );
         }
         let item = store.get(now, &key);
         self.writer.work(self.alone.now);
@@ -153,7 +158,7 @@ impl Run {
     fn stats(&self) -> DiskStats {
         let memory = self.alone.shared.store.stats();
         assert!(memory.used_bytes <= memory.limit_maxbytes, "{memory:?}");
-        self.alone.shared.store.disk_stats().expect("there is a disk")
+        self.alone.shared.store.disk_values().disk_stats().expect("there is a disk")
     }
 
     fn wait(&mut self, seconds: u64) {

@@ -73,11 +73,11 @@ fn a_late_value_is_a_miss_for_a_read_and_evicted_for_a_write() {
 fn a_value_that_was_overwritten_while_it_was_read_stays_so() {
     let mut run = filled();
     let (now, key) = (run.alone.now.cluster, key_of("k1"));
-    let read = run.alone.shared.store.required_read(now, &key).expect("it is on disk");
+    let read = run.alone.shared.store.disk_values().required_read(now, &key).expect("it is on disk");
     let LoadOutcome::Value(old) = disk::read(&run.tier, &*run.file, read) else { panic!("it is lost") };
     run.request(&format!("set k1 0 0 600\r\n{}", "n".repeat(600)));
     run.fill("more", 0..500);
-    run.alone.shared.store.load_value(now, &key, read, Some(&old));
+    run.alone.shared.store.disk_values().load_value(now, &key, read, Some(&old));
     assert_eq!(run.get("k1"), Some("n".repeat(600).into()));
 }
 

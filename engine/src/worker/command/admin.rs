@@ -57,7 +57,7 @@ impl Commands {
             Crawler::Crawl => {
                 // If a crawl is already running, it serves this request too.
                 if crawler.start_crawl() {
-                    let entries_left = ctx.shared.store.sweep_len();
+                    let entries_left = ctx.shared.store.maintenance().sweep_len();
                     self.start_task(ctx, StoreTask::Crawl { entries_left });
                 }
                 Response::Ok
@@ -81,7 +81,7 @@ impl Commands {
         let done = match task {
             StoreTask::Crawl { entries_left } => {
                 let step = CRAWL_STEP.min(*entries_left);
-                ctx.shared.store.sweep(now, step);
+                ctx.shared.store.maintenance().sweep(now, step);
                 *entries_left -= step;
 
                 let done = *entries_left == 0 || !ctx.shared.crawler.is_enabled();

@@ -232,7 +232,7 @@ impl<'a> KeyReader<'a> {
 
         let item = entry.into_live_item(self.now.cluster)?;
         if op.has_missed() && self.is_access {
-            self.shared.store.report_served(key.digest().token());
+            self.shared.store.replication().report_served(key.digest().token());
         }
         Some((item, access))
     }

@@ -186,7 +186,7 @@ impl<M> Reads<M> {
 
             // A key whose value is on this node's disk begins later, in `on_loaded`.
             if load_budget > 0
-                && let Some(disk_read) = shared.store.required_read(ctx.now.cluster, &read.key)
+                && let Some(disk_read) = shared.store.disk_values().required_read(ctx.now.cluster, &read.key)
                 && ctx.loads.start(disk_read, &read.key, Waiter::Read(read_id), ctx.effects)
             {
                 read.state = KeyReadState::Loading;

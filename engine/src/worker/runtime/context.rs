@@ -56,7 +56,7 @@ impl<'a> Context<'a> {
 
     #[cold]
     fn load_from_disk(&mut self, key: &Key, waiter: Waiter) -> bool {
-        let Some(read) = self.shared.store.required_read(self.now.cluster, key) else { return false };
+        let Some(read) = self.shared.store.disk_values().required_read(self.now.cluster, key) else { return false };
         self.loads.start(read, key, waiter, self.effects)
     }
 

@@ -102,7 +102,7 @@ impl LeaderLookup {
     pub(super) fn can_learn_more(&self, ctx: &Context<'_>, key: &Key) -> bool {
         let store = &ctx.shared.store;
         let held = store.held_version(ctx.cluster_time(), key, false);
-        let own = self.own_copy(ctx, key, held, store.eviction_mark(key.partition()));
+        let own = self.own_copy(ctx, key, held, store.replication().eviction_mark(key.partition()));
 
         self.replies.is_waiting() && !self.replies.proves_newest(own)
     }

@@ -452,7 +452,7 @@ fn is_last_resort(ctx: &Context<'_>, request: &WriteRequest) -> bool {
 
 /// Returns the holder of the highest ballot that this node has promised, if that is another replica and usable.
 pub(super) fn other_leader(ctx: &Context<'_>, partition: Partition) -> Option<Slot> {
-    let holder = ctx.shared.store.promised(partition).holder()?;
+    let holder = ctx.shared.store.replication().promised(partition).holder()?;
     let is_other_replica = Some(holder) != ctx.topology.me() && ctx.current_replicas(partition).contains(&holder);
 
     (is_other_replica && ctx.shared.is_usable(ctx.topology, holder)).then_some(holder)

@@ -94,7 +94,7 @@ impl Leader {
 
         if let Some(later) = result.as_ref().and_then(known_ballot).filter(|known| *known > ballot) {
             // This term is over, so the leader of the later term must order the write.
-            ctx.shared.store.raise_promised(write.request.key.partition(), later);
+            ctx.shared.store.replication().raise_promised(write.request.key.partition(), later);
             write.phase = WritePhase::AwaitTerm;
             return self.advance(ctx, id);
         }

@@ -100,5 +100,5 @@ fn expects_spares_dropped(ctx: &Context<'_>, request: &WriteRequest) -> bool {
     let replicas = ctx.current_replicas(request.key.partition()).iter().copied();
     let others = replicas.filter(|slot| Some(*slot) != ctx.topology.me() && ctx.topology.is_up(*slot));
 
-    ctx.shared.store.expects_spares_dropped(ctx.cluster_time(), &request.key, others)
+    ctx.shared.store.spare_copies().expects_spares_dropped(ctx.cluster_time(), &request.key, others)
 }

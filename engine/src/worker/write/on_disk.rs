@@ -101,7 +101,7 @@ fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<TouchVers
     let shared = ctx.shared;
     let now = ctx.cluster_time();
 
-    let (from, value_len) = shared.store.version_on_disk(now, &request.key)?;
+    let (from, value_len) = shared.store.disk_values().version_on_disk(now, &request.key)?;
     let found_elsewhere = write.lookup.as_deref().and_then(|lookup| lookup.replies.newest());
     if found_elsewhere.is_some_and(|found| found.version > from) {
         return None;
@@ -110,7 +110,7 @@ fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<TouchVers
     let lineage = Lineage { write: request.id, parent: Parent::Exactly(from.stamp) };
     let to = Version { ballot: term.ballot, stamp: next_stamp(ctx, request, from.stamp, Some(lineage)) };
     shared.roles.begin_change(&request.key);
-    if shared.store.touch(now, &request.key, from, to, expiry) != Some(ApplyOutcome::Stored) {
+    if shared.store.disk_values().touch(now, &request.key, from, to, expiry) != Some(ApplyOutcome::Stored) {
         shared.roles.end_change(&request.key);
         return None;
     }

@@ -31,7 +31,7 @@ impl PendingPreVote {
     pub(super) fn start(ctx: &mut Context<'_>, id: OpId, partition: Partition) -> Option<Self> {
         let me = ctx.topology.me()?;
         let replicas = ctx.current_replicas(partition);
-        let vote = PreVote { partition, candidate: me, promised: ctx.shared.store.promised(partition) };
+        let vote = PreVote { partition, candidate: me, promised: ctx.shared.store.replication().promised(partition) };
 
         let mut waiting = Slots::new();
         let mut needed = majority(replicas.len()) - 1;
@@ -66,7 +66,7 @@ impl PendingPreVote {
 /// Whether another replica may lead the partition. It may have taken over while this node was away, so the ballot that
 /// this node has promised does not tell.
 pub(super) fn may_have_leader(ctx: &Context<'_>, partition: Partition) -> bool {
-    let holder = ctx.shared.store.promised(partition).holder();
+    let holder = ctx.shared.store.replication().promised(partition).holder();
     holder != ctx.topology.me() || ctx.shared.roles.term(partition).is_none()
 }
 
@@ -74,7 +74,7 @@ pub(super) fn may_have_leader(ctx: &Context<'_>, partition: Partition) -> bool {
 pub(super) fn heard_leader(ctx: &Context<'_>, partition: Partition) -> Option<Slot> {
     let Context { shared, topology, .. } = *ctx;
     let replicas = ctx.current_replicas(partition);
-    let leader = shared.store.promised(partition).holder().filter(|holder| replicas.contains(holder))?;
+    let leader = shared.store.replication().promised(partition).holder().filter(|holder| replicas.contains(holder))?;
 
     let is_heard = if Some(leader) == topology.me() {
         shared.counts_in_quorum(topology, partition)
@@ -89,7 +89,7 @@ pub(super) fn heard_leader(ctx: &Context<'_>, partition: Partition) -> Option<Sl
 
 /// Answers another replica's pre-vote.
 pub(crate) fn answer_pre_vote(ctx: &mut Context<'_>, link: LinkId, id: RequestId, vote: PreVote) {
-    let is_current = ctx.shared.store.promised(vote.partition) >= vote.promised;
+    let is_current = ctx.shared.store.replication().promised(vote.partition) >= vote.promised;
     let hears_leader = is_current && heard_leader(ctx, vote.partition).is_some_and(|leader| leader != vote.candidate);
 
     ctx.effects.push(Effect::Answer(link, Message::Reply(id, Reply::PreVote(hears_leader))));

@@ -216,7 +216,7 @@ impl Replays {
 
             // A value on disk is replayed when it has been read.
             let missed = MissedWrite { kind, target, key, version, inherited };
-            if let Some((_, bytes)) = ctx.shared.store.version_on_disk(ctx.cluster_time(), &missed.key)
+            if let Some((_, bytes)) = ctx.shared.store.disk_values().version_on_disk(ctx.cluster_time(), &missed.key)
                 && ctx.load(&missed.key, Waiter::Replay(missed.clone()))
             {
                 loading_bytes += bytes;
@@ -253,7 +253,7 @@ impl Replays {
         }
 
         let held = match ctx.shared.store.read_in_memory(ctx.cluster_time(), &missed.key, false) {
-            _ if ctx.shared.store.is_clearing(partition) => None,
+            _ if ctx.shared.store.replication().is_clearing(partition) => None,
             StoredEntry::Found(entry, _) => Some(entry),
             StoredEntry::Absent => None,
             // The leader finds the value on another replica, or else removes the key from all of them.
@@ -267,7 +267,7 @@ impl Replays {
         let bytes = missed.key.len() + held.as_ref().map_or(0, Entry::value_len);
         self.windows.entry((missed.kind, missed.target)).or_default().pace.bytes -= bytes as i64;
 
-        let promised = ctx.shared.store.promised(partition);
+        let promised = ctx.shared.store.replication().promised(partition);
         match held {
             Some(entry) if entry.version >= missed.version => self.replay_entry(ctx, missed, entry, promised),
             // In all other cases the missed entry is gone here, so a repair has nothing to send.
@@ -307,7 +307,7 @@ impl Replays {
 
         let value_bytes = entry.value_len();
         let key = missed.key.clone();
-        let resend = Some(Resend::Replay(ctx.shared.store.popularity(&key)));
+        let resend = Some(Resend::Replay(ctx.shared.store.replication().popularity(&key)));
         let lineage = recent_lineage(ctx, &key, entry.version.stamp);
         let request =
             Replicate { resend, lineage, ..Replicate::new(ctx.topology.epoch(), Some(fence), key, Some(entry)) };
@@ -387,7 +387,9 @@ impl Replays {
 
         match ack {
             // An offer was accepted, so the read repair follows. The later leader may be the target itself.
-            Acknowledgement::Held { .. } if ctx.shared.store.promised(partition) > missed.version.ballot => {
+            Acknowledgement::Held { .. }
+                if ctx.shared.store.replication().promised(partition) > missed.version.ballot =>
+            {
                 self.request_read_repair(missed);
             }
             Acknowledgement::Held { .. } => {
@@ -397,7 +399,7 @@ impl Replays {
                 self.end(ctx, &missed, ReplayEnd::Done);
             }
             Acknowledgement::Fenced(ballot) => {
-                ctx.shared.store.raise_promised(partition, ballot);
+                ctx.shared.store.replication().raise_promised(partition, ballot);
                 match ctx.shared.store.peek(ctx.cluster_time(), &missed.key) {
                     Some(entry) if entry.version == missed.version => self.offer(ctx, missed, entry, ballot),
                     _ => self.request_read_repair(missed),

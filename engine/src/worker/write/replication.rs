@@ -217,7 +217,7 @@ impl Replication {
                 self.keep_lineage(ctx, &request.key);
                 self.step_down_without_majority(ctx, partition);
 
-                let holder = ctx.shared.store.promised(partition).holder();
+                let holder = ctx.shared.store.replication().promised(partition).holder();
                 let new_leader = holder.filter(|slot| Some(*slot) != ctx.topology.me());
                 Some(self.failure_reply(&request.mutation, new_leader))
             }
@@ -589,7 +589,7 @@ impl Leader {
                 // Raising the promised ballot ends this node's term: its own store refuses the old ballot from now on.
                 replication.quorum.no(from);
                 replication.fenced = true;
-                ctx.shared.store.raise_promised(partition, ballot);
+                ctx.shared.store.replication().raise_promised(partition, ballot);
             }
         }
 

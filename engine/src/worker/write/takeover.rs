@@ -62,7 +62,7 @@ impl Leader {
 
         // Obey the request only once: if another node takes over later, redirect there instead of competing.
         let is_requested = std::mem::take(&mut write.request.takeover);
-        let promised = ctx.shared.store.promised(partition);
+        let promised = ctx.shared.store.replication().promised(partition);
         if write.challenged != Some(promised) {
             if let Some(leader) = other_leader(ctx, partition)
                 && !is_requested
@@ -181,8 +181,8 @@ impl Leader {
         let round = round_at(ctx.cluster_time()).min(upto.round());
         // Promise locally first. This fails only if another thread has promised a higher ballot in between.
         let (ballot, digest) = loop {
-            let ballot = ctx.shared.store.promised(partition).max(above).above(round, me);
-            if let Ok(digest) = ctx.shared.store.promise(partition, ballot) {
+            let ballot = ctx.shared.store.replication().promised(partition).max(above).above(round, me);
+            if let Ok(digest) = ctx.shared.store.replication().promise(partition, ballot) {
                 break (ballot, digest);
             }
         };
@@ -237,7 +237,7 @@ impl Leader {
                 takeover.quorum.yes_if_synced(from, synced);
             }
             Some(PromiseReply::Rejected(higher)) => {
-                ctx.shared.store.raise_promised(partition, higher);
+                ctx.shared.store.replication().raise_promised(partition, higher);
                 takeover.quorum.no(from);
             }
             Some(PromiseReply::Refused(_)) | None => takeover.quorum.no(from),
@@ -250,7 +250,7 @@ impl Leader {
     fn check_takeover(&mut self, ctx: &mut Context<'_>, partition: Partition) {
         let Some(takeover) = self.takeovers.get(&partition) else { return };
 
-        let is_outbid = ctx.shared.store.promised(partition) != takeover.ballot;
+        let is_outbid = ctx.shared.store.replication().promised(partition) != takeover.ballot;
         if is_outbid {
             return self.end_takeover(ctx, partition, backoff(ctx));
         }

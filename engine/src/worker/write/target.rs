@@ -37,7 +37,7 @@ fn likely_leader<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> Option<Destination
 
     let is_replica = ctx.topology.me().is_some_and(|me| replicas.contains(&me));
     let holder = if is_replica {
-        ctx.shared.store.promised(partition).holder()
+        ctx.shared.store.replication().promised(partition).holder()
     } else {
         ctx.shared.roles.writer(partition).map(|writer| writer.slot)
     };
