@@ -779,11 +779,11 @@ mutant steps_have_no_budget large_partitions/a_partition_moves store/src/scan.rs
   'self.meter.total() >= self.until' \
   'false'
 mutant dead_witnesses_stay witness_records/records_go_after store/src/shard/sweep.rs \
-  'self.sweep_witnesses(ctx);' \
+  'self.witness_remover().sweep(ctx);' \
   ''
 mutant witnesses_of_lost_values_stay witness_records/the_records_of_values store/src/shard/spares.rs \
-  'ranks.is_calm.then_some(Token(0))' \
-  'None'
+  'search_lost_values(ranks.is_calm)' \
+  'search_lost_values(false)'
 mutant witness_verifies_flushed witness_records/a_record_does_not_bring store/src/operations/unverified.rs \
   'if !may_be_flushed {' \
   'if !may_be_flushed || true {'
@@ -794,7 +794,7 @@ mutant expired_witness_goes_early witness_records/an_expired_record store/src/sh
   'stamp <= self.watermarks.settled(partition)' \
   'true'
 mutant expired_witness_no_mark witness_records/an_expired_record store/src/shard/witness_removal.rs \
-  'self.discard_witness(*token);' \
+  'self.discard(*token);' \
   'self.table.remove_witness(*token);'
 
 # Partial entries and merged writes.

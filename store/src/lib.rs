@@ -42,11 +42,10 @@
 //!        │    ├─ segments  equal blocks of memory, each in one log or free
 //!        │    ├─ witnesses entries without key and value, in packed blocks
 //!        │    └─ larges    values too large for a log
-//!        ├─ budget      the memory that it may use
+//!        ├─ memory      its budget, and what it keeps free
 //!        ├─ counters    statistics
 //!        ├─ watermarks  eviction marks and settled stamps of its partitions
-//!        ├─ policies    what each pool has learned about eviction
-//!        └─ ghost       fingerprints of evicted keys
+//!        └─ policies    what each pool has learned about eviction, and fingerprints of evicted keys
 //! ```
 //!
 //! Each folder imports only those below it:
@@ -252,8 +251,9 @@ impl Store {
     #[inline]
     fn unlock(&self, ctx: AccessContext, partition: Partition, mut shard: MutexGuard<'_, Shard>) {
         self.watch.flag(shard.evictions());
-        let freed = shard.take_freed();
-        let has_debt = shard.take_debt();
+        let (memory, table) = shard.memory_mut();
+        let freed = memory.take_freed(table);
+        let has_debt = memory.take_debt();
         drop(shard);
 
         drop(freed);
@@ -265,7 +265,8 @@ impl Store {
     /// Unlocks a shard after background work, and only then drops the large values that it has removed.
     fn unlock_after_scan(&self, mut shard: MutexGuard<'_, Shard>) {
         self.watch.flag(shard.evictions());
-        let freed = shard.take_freed();
+        let (memory, table) = shard.memory_mut();
+        let freed = memory.take_freed(table);
         drop(shard);
 
         for value in freed.into_iter().flatten() {

@@ -30,15 +30,17 @@ impl Store {
         let mut minimum = 0;
         for shard in &self.shards {
             let shard = shard.lock();
-            minimum += shard.min_bytes();
-            if !shard.can_fit(share) || minimum > limit_bytes {
+            minimum += shard.memory().min_bytes(shard.table());
+            if !shard.memory().can_fit(shard.table(), share) || minimum > limit_bytes {
                 return false;
             }
         }
 
         self.account.set_limit(limit_bytes);
         for shard in &self.shards {
-            shard.lock().set_share(share);
+            let mut shard = shard.lock();
+            let (memory, table) = shard.memory_mut();
+            memory.set_share(table, share);
         }
         true
     }
@@ -62,7 +64,7 @@ impl Store {
             }
 
             let mut shard = shard.lock();
-            let budget = shard.budget().share().max(shard.budget().bytes().saturating_sub(excess));
+            let budget = shard.memory().share().max(shard.memory().budget().bytes().saturating_sub(excess));
             fits &= shard.shrink_towards(ctx, budget, records_max);
             self.unlock_after_scan(shard);
         }
@@ -124,7 +126,7 @@ impl Store {
         let mut budgets = Vec::with_capacity(self.shards.len());
         for (at, shard) in self.shards.iter().enumerate() {
             // The debtor counts as empty here, so that it is spared until the others can give no more.
-            let budget = if Some(at) == debtor { 0 } else { shard.lock().budget().bytes() };
+            let budget = if Some(at) == debtor { 0 } else { shard.lock().memory().budget().bytes() };
             budgets.push((budget, at));
         }
         budgets.sort_unstable_by(|a, b| b.cmp(a));
@@ -145,7 +147,7 @@ impl Store {
         }
 
         let mut shard = self.shards[at].lock();
-        let budget = budget.max(shard.budget().bytes().saturating_sub(debt));
+        let budget = budget.max(shard.memory().budget().bytes().saturating_sub(debt));
         let fits = shard.shrink_towards(ctx, budget, SHRINK_STEP_RECORDS);
         self.unlock_after_scan(shard);
         !fits
@@ -158,10 +160,11 @@ impl Store {
         // The first partitions lie in one shard each.
         for partition in Partition::all().take(shards) {
             self.with_shard(now, partition, |shard, ctx| {
-                shard.charge_external(old_bytes.div_ceil(shards), new_bytes.div_ceil(shards));
+                let (memory, table) = shard.memory_mut();
+                memory.charge_external(table, old_bytes.div_ceil(shards), new_bytes.div_ceil(shards));
 
                 // The budget falls short only if the whole store is full.
-                let budget = shard.budget().bytes();
+                let budget = shard.memory().budget().bytes();
                 if shard.used() > budget {
                     shard.shrink_towards(ctx, budget, usize::MAX);
                 }

@@ -170,7 +170,7 @@ impl Maintenance<'_> {
             .shards
             .iter()
             .map(|shard| shard.lock())
-            .any(|shard| shard.table().index().must_split(shard.budget().share()))
+            .any(|shard| shard.table().index().must_split(shard.memory().share()))
     }
 
     /// Returns the budget for one step of a loop that scans the store.

@@ -45,7 +45,7 @@ impl DiskValues<'_> {
         }
 
         let ctx = self.store.context(now);
-        self.store.lock(key.partition()).version_on_disk(ctx, &key.into())
+        self.store.lock(key.partition()).stubs().version(ctx, &key.into())
     }
 
     /// Returns a key's entry with the value that was read for it, without loading that into the store. Returns `None`
@@ -58,7 +58,7 @@ impl DiskValues<'_> {
         value: &Bytes,
     ) -> Option<(Entry, AccessInfo)> {
         let ctx = self.store.context(now);
-        self.store.lock(key.partition()).entry_from_disk(ctx, &key.into(), read.at, value)
+        self.store.lock(key.partition()).stubs().entry_from_disk(ctx, &key.into(), read.at, value)
     }
 
     /// Loads the result of a disk read into memory, unless the key has a newer value. If the read failed, evicts the
@@ -100,7 +100,7 @@ impl DiskValues<'_> {
         for tier in self.store.disks.get()?.tiers() {
             sum += tier.stats();
         }
-        sum.items = self.store.shards.iter().map(|shard| shard.lock().log(Queue::STUBS).len() as u64).sum();
+        sum.items = self.store.shards.iter().map(|shard| shard.lock().table().log(Queue::STUBS).len() as u64).sum();
         Some(sum)
     }
 
@@ -136,13 +136,13 @@ impl DiskValues<'_> {
     pub fn current_stub(self, now: UnixMillis, stub: &Stub) -> Option<Stub> {
         let ctx = self.store.context(now);
         let key = KeyRef::new(&stub.key).ok()?;
-        self.store.lock(key.partition()).current_stub(ctx, &key, stub)
+        self.store.lock(key.partition()).stubs().current(ctx, &key, stub)
     }
 
     /// Returns whether a value was read since it was written to disk, or `None` if no stub refers to it.
     pub fn was_read(self, now: UnixMillis, stub: &Stub) -> Option<bool> {
         let key = KeyRef::new(&stub.key).ok()?;
-        self.store.with_shard(now, key.partition(), |shard, ctx| shard.was_read(ctx, &key, stub.at))
+        self.store.with_shard(now, key.partition(), |shard, ctx| shard.stubs().was_read(ctx, &key, stub.at))
     }
 
     /// Rewrites a value whose segment is being cleaned. Without the value, or without free space, its item is evicted.

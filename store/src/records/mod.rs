@@ -10,6 +10,7 @@
 //! - `index`, `addr_table`, `invalidations`: from a key to its record; the entries that have left the store
 //! - `large`, `terms`: the values and ballots that a record refers to by number
 //! - `witnesses/`: the entries that have neither key nor value
+//! - `prefetch`: loads records before a scan or a copy
 //! - `context`: whether a record is expired or flushed
 //! - `view`, `metadata`, `size_class`, `watch`: what readers, dumps and watchers see of an item
 
@@ -22,6 +23,7 @@ mod large;
 mod layout;
 mod log;
 mod metadata;
+mod prefetch;
 mod queue;
 mod record;
 mod segments;
@@ -39,6 +41,7 @@ pub use self::invalidations::LogExcerpt;
 pub(super) use self::layout::{RecordLayout, ValueSize};
 pub(super) use self::log::{Log, Run, Tail};
 pub use self::metadata::{ItemMetadata, MissReason};
+pub(super) use self::prefetch::{prefetch_records, prefetch_segment};
 pub(super) use self::queue::Queue;
 pub(super) use self::record::{
     AccessHistory, FIXED_BYTES, Record, second_of, set_disk, set_frequency, set_held_elsewhere, set_history,

@@ -31,7 +31,7 @@ use super::terms::TermTable;
 use super::witnesses::{Witness, WitnessTable};
 use crate::buffer_pool;
 use crate::disk::{Disks, Extent};
-use crate::scan::TokenRange;
+use crate::scan::{ScanMeter, TokenRange};
 
 /// The usual number of keys that are prefetched together, which fit into the first-level cache.
 pub const PREFETCH_KEYS_MAX: usize = 32;
@@ -120,6 +120,44 @@ impl RecordTable {
 
     pub(crate) fn logs(&self) -> &Logs {
         &self.logs
+    }
+
+    #[inline(always)]
+    pub(crate) fn log(&self, queue: Queue) -> &Log {
+        &self.logs[queue]
+    }
+
+    /// Returns the small, the main and the light queue of a pool.
+    #[inline(always)]
+    pub(crate) fn pool(&self, pool: usize) -> [&Log; 3] {
+        [self.log(Queue::small(pool)), self.log(Queue::main(pool)), self.log(Queue::light(pool))]
+    }
+
+    pub(crate) fn pool_weight(&self, pool: usize) -> usize {
+        self.pool(pool).iter().map(|log| log.weight()).sum()
+    }
+
+    /// Returns the bytes of removed records in the queues of items.
+    #[inline(always)]
+    pub(crate) fn garbage(&self) -> usize {
+        self.logs.sum_of_items(Log::garbage)
+    }
+
+    /// Whether a segment is in a small or a main queue.
+    pub(crate) fn holds_items(&self, number: u32) -> bool {
+        let queue = self.segments.get(number).queue();
+        self.segments.is_in_use(number) && (queue.is_small() || queue.is_main())
+    }
+
+    /// Returns the bytes of a record with its value, wherever that is.
+    #[inline(always)]
+    pub(crate) fn size_with_value(&self, addr: Addr) -> usize {
+        let record = self.record(addr);
+        record.head_len() + self.value_len(record)
+    }
+
+    pub(crate) fn meter(&self) -> &ScanMeter {
+        self.index.meter()
     }
 
     pub(crate) fn index(&self) -> &Index {

@@ -5,13 +5,12 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use memring_protocol::entry::{Expiry, Item, ItemRef, UnixMillis};
+use memring_protocol::entry::{Expiry, UnixMillis};
 use memring_protocol::key::Partition;
 
 use super::Shard;
-use crate::disk::{DiskAddr, DiskTier, Disks, Extent, Stub, WriteReason, WriteStream};
-use crate::records::{AccessContext, Addr, Queue, STUB_HEAD_BYTES_MAX, Tail, Valueless, item_of, second_of};
+use crate::disk::{DiskAddr, DiskTier, Disks, Extent, WriteReason, WriteStream};
+use crate::records::{AccessContext, Addr, Queue, STUB_HEAD_BYTES_MAX, Tail, Valueless, second_of};
 use crate::scan::TokenRange;
 
 /// Stubs may take a shard's memory divided by this.
@@ -34,7 +33,7 @@ impl Shard {
     pub(super) fn demote(&mut self, ctx: AccessContext, addr: Addr) -> bool {
         debug_assert!(self.record(addr).has_value(), "only a value in memory moves to disk");
 
-        if !self.has_space_in(Queue::STUBS, STUB_HEAD_BYTES_MAX) {
+        if !self.memory.has_space_in(&mut self.table, Queue::STUBS, STUB_HEAD_BYTES_MAX) {
             return false;
         }
         let Some(at) = self.write_to_disk(ctx, addr) else { return false };
@@ -47,7 +46,8 @@ impl Shard {
 
     pub(crate) fn demote_all(&mut self, ctx: AccessContext) {
         let queues = self.table.item_queues();
-        let addrs: Vec<Addr> = queues.flat_map(|queue| self.log(queue).oldest_first(self.table.segments())).collect();
+        let addrs: Vec<Addr> =
+            queues.flat_map(|queue| self.table.log(queue).oldest_first(self.table.segments())).collect();
 
         for addr in addrs {
             let record = self.record(addr);
@@ -91,7 +91,12 @@ impl Shard {
         }
 
         let unassigned = Extent { addr: DiskAddr(0), value_len: value_len as u32 };
-        tier.append(stream, self.stub(addr, unassigned, self.table.value(addr)), WriteReason::Evicted, now_s)
+        tier.append(
+            stream,
+            self.stubs().describe(addr, unassigned, self.table.value(addr)),
+            WriteReason::Evicted,
+            now_s,
+        )
     }
 
     /// Returns the group of values with which this one shares disk segments: by namespace, and by whether it was read.
@@ -103,24 +108,16 @@ impl Shard {
         }
     }
 
-    /// Describes an item for a disk.
-    pub(super) fn stub(&self, addr: Addr, at: Extent, value: Bytes) -> Stub {
-        let record = self.record(addr);
-        let ItemRef { flags, cas, expiry, marks, .. } = item_of(record);
-        let item = Item { value, flags, cas, expiry, marks };
-        Stub { key: Bytes::copy_from_slice(record.key()), version: self.version(addr), item, at }
-    }
-
     /// Moves a few stubs from the tail of their queue to its head, while it has too much garbage.
     pub(super) fn compact_stubs(&mut self, ctx: AccessContext) {
         for _ in 0..STUB_MOVES_MAX {
-            let log = self.log(Queue::STUBS);
+            let log = self.table.log(Queue::STUBS);
             if log.garbage() <= log.live() / STUB_GARBAGE_DIVISOR {
                 return;
             }
 
             if let Tail::Live(addr) = self.table.tail(Queue::STUBS) {
-                if !self.has_space_in(Queue::STUBS, STUB_HEAD_BYTES_MAX) {
+                if !self.memory.has_space_in(&mut self.table, Queue::STUBS, STUB_HEAD_BYTES_MAX) {
                     return;
                 }
                 self.table.relocate(ctx, addr, Queue::STUBS);

@@ -1,17 +1,27 @@
 //! Exports a shard's entries for the next run of its process, and imports items there with their access history.
 
+use std::hint::black_box;
+
 use bytes::Bytes;
 use memring_protocol::entry::{Entry, EntryRef, ValueRef};
-use memring_protocol::key::{KeyRef, Partition};
+use memring_protocol::key::{KeyRef, Partition, Token};
 use memring_protocol::version::Version;
 
 use super::Shard;
-use super::stubs::StubValue;
+use super::stub_reader::StubValue;
 use super::write::WriteKind;
 use crate::change::ApplyOutcome;
-use crate::records::{AccessContext, AccessHistory, ItemView, NONE, Record, WitnessState, set_history};
+use crate::records::{
+    AccessContext, AccessHistory, ItemView, NONE, Record, WitnessState, prefetch_segment, set_history,
+};
 use crate::replication::{Heat, heat_of};
 use crate::scan::TokenRange;
+
+/// The most bytes of the index for an entry: an address and a control byte, in a table that has just doubled.
+const INDEX_ENTRY_BYTES_MAX: usize = 12;
+
+/// Tables for fewer entries of a partition stay in the processor's cache, where growing them costs little.
+const RESERVED_ENTRIES_MIN: usize = 8;
 
 /// The access history of a stored item, as eviction uses it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -66,7 +76,7 @@ impl Shard {
     pub(crate) fn segments_of(&self, pass: ExportPass) -> Vec<u32> {
         let mut numbers = Vec::new();
         for queue in self.table.item_queues().filter(|queue| queue.is_main() == pass.promoted) {
-            let mut number = self.log(queue).newest_segment();
+            let mut number = self.table.log(queue).newest_segment();
             while number != NONE {
                 numbers.push(number);
                 number = self.table.segments().get(number).older();
@@ -91,7 +101,7 @@ impl Shard {
             return;
         }
 
-        self.prefetch_segment(number);
+        prefetch_segment(table.segments().get(number));
         for addr in table.addrs_in(number) {
             let record = table.record(addr);
             if record.is_removed() || !record.is_item() || ctx.is_dead(record) || heat_of(table, addr) != pass.heat {
@@ -126,7 +136,7 @@ impl Shard {
                 key: Bytes::copy_from_slice(record.key()),
                 version: self.version(addr),
                 value_len: self.table.value_len(record),
-                value: self.locate_value(addr).unwrap_or_else(|| StubValue::Pending(self.table.value(addr))),
+                value: self.stubs().locate_value(addr).unwrap_or_else(|| StubValue::Pending(self.table.value(addr))),
             }
         };
         addrs.into_iter().map(remaining).collect()
@@ -145,7 +155,7 @@ impl Shard {
             visit(self.record(addr).key_ref(), &self.table.entry_with(addr, Bytes::new()), None);
         }
 
-        for witness in self.live_witnesses(ctx, range) {
+        for witness in self.witness_remover().live_in(ctx, range) {
             let entry = witness.entry_with(ValueRef::Borrowed(&[])).to_entry();
             visit(self.placeholder_key(&witness), &entry, Some(witness.state));
         }
@@ -161,7 +171,7 @@ impl Shard {
     ) -> ApplyOutcome {
         // The disk's scan may have restored this item as a stub without its value. Prefer the full item.
         if self.table.has_disks()
-            && let Some(stub) = self.stub_of(ctx, key)
+            && let Some(stub) = self.stubs().find(ctx, key)
             && self.version(stub.addr) <= entry.version
         {
             self.remove(stub.addr);
@@ -179,5 +189,22 @@ impl Shard {
 
         set_history(self.table.bytes_mut(addr), AccessHistory { fetched, frequency, accessed_s });
         ApplyOutcome::Stored
+    }
+
+    /// Sizes the empty tables of these sorted partitions, if the budget allows it.
+    pub(crate) fn reserve_index(&mut self, partitions: &[Partition], entries_each: usize) {
+        // The factor of two covers the rounding of allocations.
+        let bytes_max = 2 * partitions.len() * entries_each * INDEX_ENTRY_BYTES_MAX;
+        if entries_each >= RESERVED_ENTRIES_MIN && self.memory.try_reserve(&self.table, bytes_max) {
+            self.table.reserve_index(partitions, entries_each);
+        }
+    }
+
+    /// Loads the memory that insertions of these tokens will use: see `RecordTable::prefetch`.
+    pub(crate) fn prefetch_insertions(&self, tokens: impl Iterator<Item = Token> + Clone) {
+        let index = self.table.index();
+        black_box(tokens.clone().fold(0, |sum, token| sum ^ self.policies.ghost().prefetch(index.hash(token))));
+        black_box(self.table.prefetch(tokens.clone()));
+        black_box(tokens.fold(0, |sum, token| sum ^ index.prefetch_slot(token)));
     }
 }

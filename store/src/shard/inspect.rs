@@ -62,7 +62,7 @@ impl Shard {
         let mut listed = Vec::new();
         for queue in self.table.item_queues() {
             let mut examined = 0;
-            let mut number = self.log(queue).newest_segment();
+            let mut number = self.table.log(queue).newest_segment();
             while number != NONE && examined < examined_max && listed.len() < items_max {
                 let mut of_segment = self.table.addrs_in(number);
                 examined += of_segment.len();
@@ -80,7 +80,7 @@ impl Shard {
     pub(crate) fn explain(&self, ctx: AccessContext, key: &Key) -> KeyReport {
         let token = key.digest().token();
         let remembered = self.removals.find(token);
-        let was_evicted = self.was_evicted(token);
+        let was_evicted = self.policies.was_evicted(&self.table, token);
         let Some(addr) = self.find(&key.into()) else {
             if let Some(KeylessEntry { version, role }) = self.keyless_entry(ctx, &key.into()) {
                 let is_witness = role == KeylessRole::Witness;

@@ -7,9 +7,9 @@
 use memring_protocol::entry::BodyRef;
 
 use super::Shard;
-use super::compaction::SEARCHED_SEGMENTS_MAX;
-use super::eviction::SpaceRequest;
-use super::reserve::RESERVE_DIVISOR;
+use super::compactor::SEARCHED_SEGMENTS_MAX;
+use super::memory::{Claim, SpaceRequest};
+use super::sweep::may_hold_dead;
 use super::write::WriteKind;
 use crate::records::{AccessContext, Addr, Draft, Queue};
 
@@ -18,20 +18,6 @@ const SEARCH_BYTES_MAX: usize = 1 << 20;
 
 /// The digits of the largest counter. A counter that gains a digit is not new data to its client.
 const NUMBER_BYTES_MAX: usize = 20;
-
-/// How much of the reserve a write may use.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Claim {
-    /// None: a client adds data.
-    Nothing,
-    /// Half: a counter grows, or another replica has added data. Replicas are never equally full, and this one must
-    /// not refuse first.
-    Half,
-    /// All: the items of an earlier run must fit again.
-    Any,
-    /// All, and most of the segments that other writes leave free: the write frees as much as it takes.
-    Exchange,
-}
 
 impl Shard {
     /// Decides what a write that replaces `current` may claim.
@@ -73,19 +59,19 @@ impl Shard {
         need: &SpaceRequest,
         extra: usize,
     ) -> Option<bool> {
-        if self.leaves_reserve(need, extra) {
+        if self.memory.leaves_reserve(&self.table, need, extra) {
             return Some(false);
         }
 
         let mut scanned = 0;
         for _ in 0..SEARCHED_SEGMENTS_MAX.min(self.table.segments().end() as usize) {
-            let number = self.next_to_search();
-            if !self.holds_items(number) || !self.may_hold_dead(ctx, number) {
+            let number = self.compactor.next_to_search(&self.table);
+            if !self.table.holds_items(number) || !may_hold_dead(&self.table, ctx, number) {
                 continue;
             }
 
             self.reclaim_dead_in(ctx, number);
-            if self.leaves_reserve(need, extra) {
+            if self.memory.leaves_reserve(&self.table, need, extra) {
                 return Some(true);
             }
 
@@ -105,18 +91,6 @@ impl Shard {
         }
 
         // One more for the first tombstone, so that a shard can delete even if an earlier run has filled the reserve.
-        usual + usize::from(self.log(Queue::TOMBSTONES).segments() == 0)
-    }
-
-    fn leaves_reserve(&self, need: &SpaceRequest, extra: usize) -> bool {
-        let closed = match need.claim {
-            Claim::Nothing => self.headroom(),
-            Claim::Half => self.headroom() - self.budget.share() / RESERVE_DIVISOR / 2,
-            Claim::Any | Claim::Exchange => return true,
-        };
-
-        let held = self.used() - self.table.segments().free() * self.table.segments().size();
-        let heads_and_tails: usize = self.table.logs().all().map(|log| log.slack(self.table.segments())).sum();
-        held + extra + need.len + closed <= self.budget.bytes() + self.garbage() + heads_and_tails
+        usual + usize::from(self.table.log(Queue::TOMBSTONES).segments() == 0)
     }
 }

@@ -8,10 +8,9 @@ use memring_protocol::version::Version;
 use memring_protocol::witness::WitnessedValue;
 
 use super::Shard;
-use super::bulk::prefetch_records;
-use super::stubs::StubValue;
+use super::stub_reader::StubValue;
 use crate::disk::DiskRead;
-use crate::records::{AccessContext, Addr, Witness};
+use crate::records::{AccessContext, Addr, RecordTable, Witness, prefetch_records};
 use crate::replication::{Heat, heat_of, popularity_of};
 use crate::scan::{STEP_ENTRIES, TokenRange};
 
@@ -71,34 +70,40 @@ enum Candidate {
     Witness(Box<Witness>),
 }
 
+/// A page that is being filled.
+struct PageBuilder<'a> {
+    page: EntryPage,
+    known: KnownEntries<'a>,
+}
+
 impl Shard {
     /// Returns one page of a partition's live entries, and reclaims the dead ones between them.
     pub(crate) fn read_page(&mut self, ctx: AccessContext, request: &PageRequest<'_>) -> EntryPage {
         let PageRequest { partition, cursor, limit_bytes, known, .. } = *request;
         let until = known.until.filter(|until| *until > cursor && Token(*until).partition() == partition);
-        let mut page = EntryPage::default();
+        let mut builder = PageBuilder { page: EntryPage::default(), known };
 
         // A replica fetches the value of a witness record as the page of one token, which needs no scan.
         if until.is_some_and(|until| until - cursor == 1) && Token(cursor).partition() == partition {
             if let Some((token, candidate)) = self.candidate_of(ctx, Token(cursor)) {
-                self.add_candidate(token, candidate, known, &mut page);
+                builder.add_candidate(self, token, candidate);
             }
-            return EntryPage { next: until, ..page };
+            return EntryPage { next: until, ..builder.page };
         }
 
-        let budget = self.meter().budget(STEP_ENTRIES);
+        let budget = self.table.meter().budget(STEP_ENTRIES);
         let mut bytes = 0;
         let mut next = TokenRange::start_in(partition, Token(cursor));
         while let Some(first) = next {
             let range = self.table.index().range_from(first);
             let candidates = self.page_candidates(ctx, range, request.heat);
-            self.prefetch_candidates(&candidates, limit_bytes.saturating_sub(bytes));
+            prefetch_candidates(&self.table, &candidates, limit_bytes.saturating_sub(bytes));
 
             for (token, candidate) in candidates {
                 if bytes > limit_bytes || until.is_some_and(|until| token.0 >= until) {
-                    return EntryPage { next: Some(token.0), ..page };
+                    return EntryPage { next: Some(token.0), ..builder.page };
                 }
-                bytes += self.add_candidate(token, candidate, known, &mut page);
+                bytes += builder.add_candidate(self, token, candidate);
             }
 
             next = range.next();
@@ -106,7 +111,7 @@ impl Shard {
                 break;
             }
         }
-        EntryPage { next: next.map(|token| token.0), ..page }
+        EntryPage { next: next.map(|token| token.0), ..builder.page }
     }
 
     /// Returns the live entries of a range that have this heat, in the order of their tokens.
@@ -118,38 +123,13 @@ impl Shard {
     ) -> Vec<(Token, Candidate)> {
         let mut addrs = self.live_members(ctx, range);
         addrs.retain(|addr| heat.is_none_or(|heat| heat_of(&self.table, *addr) == heat));
-        let witnesses = if heat.is_none() { self.live_witnesses(ctx, range) } else { Vec::new() };
+        let witnesses = if heat.is_none() { self.witness_remover().live_in(ctx, range) } else { Vec::new() };
 
         let records = addrs.into_iter().map(|addr| (self.record(addr).token(), Candidate::Record(addr)));
         let witnesses = witnesses.into_iter().map(|witness| (witness.token, Candidate::Witness(Box::new(witness))));
         let mut candidates: Vec<_> = records.chain(witnesses).collect();
         candidates.sort_unstable_by_key(|(token, _)| *token);
         candidates
-    }
-
-    /// Adds an entry unless the request omits it. Returns the bytes that it counts in the page.
-    fn add_candidate(
-        &self,
-        token: Token,
-        candidate: Candidate,
-        known: KnownEntries<'_>,
-        page: &mut EntryPage,
-    ) -> usize {
-        let (version, popularity) = match &candidate {
-            Candidate::Record(addr) => (self.version(*addr), popularity_of(&self.table, *addr)),
-            Candidate::Witness(witness) => (witness.version, witness.state.popularity),
-        };
-        if known.omits.is_some_and(|omits| omits(token, version)) {
-            return 0;
-        }
-
-        if popularity != Popularity::default() {
-            page.popular.push((token, popularity));
-        }
-        match candidate {
-            Candidate::Record(addr) => self.add_record(addr, known, page),
-            Candidate::Witness(witness) => self.add_witness(&witness, page),
-        }
     }
 
     fn candidate_of(&mut self, ctx: AccessContext, token: Token) -> Option<(Token, Candidate)> {
@@ -160,44 +140,68 @@ impl Shard {
         let witness = || self.table.witnesses().get(token).map(Box::new).map(Candidate::Witness);
         Some((token, addr.map(Candidate::Record).or_else(witness)?))
     }
+}
+
+impl PageBuilder<'_> {
+    /// Adds an entry unless the request omits it. Returns the bytes that it counts in the page.
+    fn add_candidate(&mut self, shard: &Shard, token: Token, candidate: Candidate) -> usize {
+        let (version, popularity) = match &candidate {
+            Candidate::Record(addr) => (shard.version(*addr), popularity_of(&shard.table, *addr)),
+            Candidate::Witness(witness) => (witness.version, witness.state.popularity),
+        };
+        if self.known.omits.is_some_and(|omits| omits(token, version)) {
+            return 0;
+        }
+
+        if popularity != Popularity::default() {
+            self.page.popular.push((token, popularity));
+        }
+        match candidate {
+            Candidate::Record(addr) => self.add_record(shard, addr),
+            Candidate::Witness(witness) => self.add_witness(shard, &witness),
+        }
+    }
 
     /// Returns the bytes that the record counts in the page.
-    fn add_record(&self, addr: Addr, known: KnownEntries<'_>, page: &mut EntryPage) -> usize {
-        let record = self.record(addr);
-        let is_known = known.versions.binary_search(&(record.token().0, self.version(addr))).is_ok();
-        let entry = if is_known { self.table.entry_with(addr, Bytes::new()) } else { self.entry_for_page(addr, page) };
-        page.entries.push((record.key_ref().to_key(), entry));
+    fn add_record(&mut self, shard: &Shard, addr: Addr) -> usize {
+        let record = shard.record(addr);
+        let is_known = self.known.versions.binary_search(&(record.token().0, shard.version(addr))).is_ok();
+        let entry =
+            if is_known { shard.table.entry_with(addr, Bytes::new()) } else { self.entry_for_page(shard, addr) };
+        self.page.entries.push((record.key_ref().to_key(), entry));
 
-        let value_len = if is_known { 0 } else { self.table.value_len(record) };
+        let value_len = if is_known { 0 } else { shard.table.value_len(record) };
         PAGE_ENTRY_BYTES + record.key_len() + value_len
     }
 
-    fn prefetch_candidates(&self, candidates: &[(Token, Candidate)], bytes: usize) {
-        let records = candidates.iter().filter_map(|(_, candidate)| match candidate {
-            Candidate::Record(addr) => Some(self.record(*addr)),
-            Candidate::Witness(_) => None,
-        });
-        prefetch_records(records, bytes);
-    }
-
     /// Returns the bytes that the witness record counts in the page. Its token and its mark take as much as an entry.
-    fn add_witness(&self, witness: &Witness, page: &mut EntryPage) -> usize {
-        let key = self.placeholder_key(witness);
-        page.witnesses.push(WitnessedValue { token: witness.token.0, value_len: witness.state.value_len as u32 });
-        page.entries.push((key.to_key(), witness.entry_with(ValueRef::Borrowed(&[])).to_entry()));
+    fn add_witness(&mut self, shard: &Shard, witness: &Witness) -> usize {
+        let key = shard.placeholder_key(witness);
+        self.page.witnesses.push(WitnessedValue { token: witness.token.0, value_len: witness.state.value_len as u32 });
+        self.page.entries.push((key.to_key(), witness.entry_with(ValueRef::Borrowed(&[])).to_entry()));
         2 * PAGE_ENTRY_BYTES + key.len()
     }
 
-    /// Returns the page's next entry. If its value is not in memory, leaves that empty and notes in `page` where it is.
+    /// Returns the page's next entry. If its value is not in memory, leaves that empty and notes in the page where it
+    /// is.
     #[inline]
-    fn entry_for_page(&self, addr: Addr, page: &mut EntryPage) -> Entry {
-        match self.locate_value(addr) {
-            None => self.table.entry(addr),
-            Some(StubValue::Pending(value)) => self.table.entry_with(addr, value),
+    fn entry_for_page(&mut self, shard: &Shard, addr: Addr) -> Entry {
+        match shard.stubs().locate_value(addr) {
+            None => shard.table.entry(addr),
+            Some(StubValue::Pending(value)) => shard.table.entry_with(addr, value),
             Some(StubValue::OnDisk(read)) => {
-                page.disk_reads.push(MissingValue { entry: page.entries.len(), read });
-                self.table.entry_with(addr, Bytes::new())
+                self.page.disk_reads.push(MissingValue { entry: self.page.entries.len(), read });
+                shard.table.entry_with(addr, Bytes::new())
             }
         }
     }
+}
+
+/// Loads the first `bytes` bytes of the records that are about to be copied.
+fn prefetch_candidates(table: &RecordTable, candidates: &[(Token, Candidate)], bytes: usize) {
+    let records = candidates.iter().filter_map(|(_, candidate)| match candidate {
+        Candidate::Record(addr) => Some(table.record(*addr)),
+        Candidate::Witness(_) => None,
+    });
+    prefetch_records(records, bytes);
 }

@@ -62,7 +62,7 @@ impl Shard {
             return None;
         }
 
-        self.forgive_miss(token);
+        self.policies.forgive_miss(&self.table, token);
         let popularity = self.table.witnesses().get(token).map(|old| old.state.popularity).unwrap_or_default();
         Some(self.apply_witness(ctx, key, entry, WitnessState { value_len: value.full_len(), popularity }))
     }
@@ -127,9 +127,9 @@ impl Shard {
     }
 
     fn has_space_for_spares(&self) -> bool {
-        let unclaimed = self.budget.share().saturating_sub(self.budget.bytes());
-        let free = (self.slack(0) + unclaimed).saturating_sub(self.headroom());
+        let unclaimed = self.memory.share().saturating_sub(self.memory.budget().bytes());
+        let free = (self.memory.slack(&self.table, 0) + unclaimed).saturating_sub(self.memory.headroom(&self.table));
 
-        free + self.log(Queue::SPARE_SMALL).weight() > self.budget.share() / SPACE_DIVISOR
+        free + self.table.log(Queue::SPARE_SMALL).weight() > self.memory.share() / SPACE_DIVISOR
     }
 }

@@ -6,6 +6,7 @@ use memring_protocol::popularity::{PopularItems, Popularity};
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 
 use super::Shard;
+use super::witness_removal::witnesses_in;
 use crate::records::{AccessContext, Addr, Witness};
 use crate::replication::{PopularityReports, popularity_of, raise_popularity};
 use crate::scan::TokenRange;
@@ -35,7 +36,7 @@ impl Shard {
         for addr in self.table.members(range) {
             self.remove(addr);
         }
-        for witness in self.witnesses_in(range) {
+        for witness in witnesses_in(&self.table, range) {
             self.table.remove_witness(witness.token);
         }
 
@@ -55,7 +56,7 @@ impl Shard {
     /// Reclaims a range's dead entries, and lists the others in no order.
     pub(crate) fn live_versions(&mut self, ctx: AccessContext, range: TokenRange) -> Vec<(Token, Version)> {
         let addrs = self.live_members(ctx, range);
-        let witnesses = self.live_witnesses(ctx, range);
+        let witnesses = self.witness_remover().live_in(ctx, range);
         self.versions_of(&addrs, &witnesses)
     }
 
@@ -84,7 +85,7 @@ impl Shard {
     /// Evicts the entries of a range that `is_current` rejects. Returns how many were items or witness records.
     pub(crate) fn evict_unless(&mut self, range: TokenRange, is_current: &dyn Fn(Token, Version) -> bool) -> u64 {
         let mut dropped = 0;
-        for (token, version) in self.versions_of(&self.table.members(range), &self.witnesses_in(range)) {
+        for (token, version) in self.versions_of(&self.table.members(range), &witnesses_in(&self.table, range)) {
             if !is_current(token, version) {
                 dropped += u64::from(self.table.find_token(token).is_none_or(|addr| self.record(addr).is_item()));
                 self.discard_token(token);
@@ -115,8 +116,9 @@ impl Shard {
         debug_assert!(!self.watermarks.is_replicated(), "a second call would lose the marks and count memory twice");
 
         self.watermarks.begin_replication();
-        self.reports = PopularityReports::new(self.budget.share(), shards);
-        self.fixed_bytes += self.reports.bytes();
+        self.reports = PopularityReports::new(self.memory.share(), shards);
+        self.memory.resize_fixed(0, self.reports.bytes());
+        self.recount_resizable();
         self.table.begin_histories();
     }
 
@@ -135,7 +137,7 @@ impl Shard {
     pub(crate) fn raise_popularity(&mut self, token: Token, popularity: Popularity) {
         let Some(addr) = self.table.find_token(token) else {
             if !self.on_witness_read(token, Some(popularity)) {
-                self.forgive_miss(token);
+                self.policies.forgive_miss(&self.table, token);
             }
             return;
         };
@@ -145,7 +147,7 @@ impl Shard {
 
     /// Takes back a miss of this shard, or else tells the other replicas, one of which has missed.
     pub(crate) fn report_served(&mut self, token: Token) {
-        if !self.forgive_miss(token) {
+        if !self.policies.forgive_miss(&self.table, token) {
             self.reports.report_served(token);
         }
     }
@@ -153,6 +155,16 @@ impl Shard {
     #[inline]
     pub(crate) fn popularity(&self, key: &KeyRef<'_>) -> Popularity {
         self.find(key).map(|addr| popularity_of(&self.table, addr)).unwrap_or_default()
+    }
+
+    /// Gives a recovered item the popularity that it had at its source. Items in use arrive first, so under LRU they
+    /// would otherwise be the first to go.
+    pub(crate) fn restore_popularity(&mut self, key: &KeyRef<'_>, popularity: Popularity) {
+        self.raise_popularity(key.digest().token(), popularity);
+
+        if let Some(addr) = self.find(key) {
+            self.policies.extend_lifetime(&mut self.table, addr);
+        }
     }
 }
 

@@ -6,14 +6,13 @@ use memring_protocol::key::KeyRef;
 
 use super::Shard;
 use crate::memory::DEFAULT_NAMESPACE;
-use crate::policy::Policy;
-use crate::records::{Log, Queue, Witness};
+use crate::records::Witness;
 use crate::stats::ShardNamespaces;
 
 impl Shard {
     pub(crate) fn set_namespaces(&mut self, namespaces: ShardNamespaces) {
         debug_assert!(self.counters.namespaces().is_none(), "the memory of the namespaces is counted once");
-        self.fixed_bytes += namespaces.bytes();
+        self.memory.resize_fixed(0, namespaces.bytes());
         self.counters.set_namespaces(namespaces);
         self.grow_pools(DEFAULT_NAMESPACE);
     }
@@ -23,17 +22,16 @@ impl Shard {
         let Some(namespaces) = self.counters.namespaces_mut() else { return };
         let layout = namespaces.layout().with_share(last_with_share);
 
-        self.fixed_bytes -= namespaces.bytes() + self.table.logs().bytes();
+        let old_bytes = namespaces.bytes() + self.table.logs().bytes() + self.policies.fixed_bytes();
+
         namespaces.set_layout(layout);
         if layout.pools() > self.table.logs().pools() {
             self.table.grow_pools(layout.pools());
         }
-        self.fixed_bytes += namespaces.bytes() + self.table.logs().bytes();
+        self.policies.grow(&namespaces.shares().evictions()[..layout.pools()]);
 
-        let added = &namespaces.shares().evictions()[self.policies.len()..layout.pools()];
-        self.policies.reserve_exact(added.len());
-        self.policies.extend(added.iter().copied().map(Policy::new));
-        self.fixed_bytes += added.len() * size_of::<Policy>();
+        let new_bytes = namespaces.bytes() + self.table.logs().bytes() + self.policies.fixed_bytes();
+        self.memory.resize_fixed(old_bytes, new_bytes);
     }
 
     pub(super) fn namespace_of(&self, key: &[u8]) -> usize {
@@ -58,18 +56,9 @@ impl Shard {
         self.counters.namespaces().map_or(DEFAULT_NAMESPACE, |namespaces| namespaces.pool_of(key))
     }
 
-    #[inline(always)]
-    pub(super) fn pool(&self, pool: usize) -> [&Log; 3] {
-        [self.log(Queue::small(pool)), self.log(Queue::main(pool)), self.log(Queue::light(pool))]
-    }
-
-    pub(super) fn pool_weight(&self, pool: usize) -> usize {
-        self.pool(pool).iter().map(|log| log.weight()).sum()
-    }
-
     /// Publishes what a pool takes here, because a namespace's minimum and maximum span all shards.
     pub(super) fn report_pool_usage(&mut self, pool: usize) {
-        let weight = self.pool_weight(pool);
+        let weight = self.table.pool_weight(pool);
         if let Some(namespaces) = self.counters.namespaces_mut() {
             namespaces.report_pool(pool, weight);
         }

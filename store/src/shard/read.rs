@@ -207,7 +207,7 @@ impl Shard {
     /// Gives a record what one use earns it, and returns whether that is anything.
     #[inline(always)]
     fn raise_frequency(&mut self, at: Position, frequency: u8, is_first_read: bool) -> bool {
-        let raised = self.learn_from_use(at, frequency, is_first_read);
+        let raised = self.policies.learn_from_use(&self.table, at, frequency, is_first_read);
         self.table.segment_mut(at.number).set_frequency(at.offset, raised);
         raised > frequency
     }
@@ -219,5 +219,12 @@ impl Shard {
         if self.reports.is_on() {
             self.reports.report_read(&mut self.table, addr);
         }
+    }
+
+    /// Tells the policy that a client has not found a key, which has no record.
+    #[inline(never)]
+    pub(super) fn learn_from_miss(&mut self, key: &KeyRef<'_>, kind: MissKind) {
+        let pool = self.pool_of(key.as_bytes());
+        self.policies.learn_from_miss(&self.table, pool, key.digest().token(), kind);
     }
 }

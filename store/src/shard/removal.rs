@@ -79,7 +79,7 @@ impl Shard {
             let witness = Witness::expired(record.token(), self.version(addr));
             self.remove(addr);
             self.table.put_witness(witness);
-            self.unmap_excess();
+            self.memory.unmap_excess(&mut self.table);
         } else if self.spares.as_ref().is_some_and(|spares| spares.has_restored()) {
             self.discard(addr);
         } else {
@@ -113,7 +113,7 @@ impl Shard {
     pub(super) fn discard_token(&mut self, token: Token) {
         match self.table.find_token(token) {
             Some(addr) => self.discard(addr),
-            None => self.discard_witness(token),
+            None => self.witness_remover().discard(token),
         }
     }
 
@@ -136,7 +136,7 @@ impl Shard {
     }
 
     pub(super) fn remove(&mut self, addr: Addr) {
-        self.release_touch_reserve(addr);
+        self.memory.release_touch_reserve(&self.table, addr);
         self.counters.count_remove(&self.table, addr);
         self.table.remove(addr);
     }
@@ -145,10 +145,10 @@ impl Shard {
     pub(super) fn strip_value(&mut self, ctx: AccessContext, addr: Addr, to: Valueless<'_>) -> Addr {
         debug_assert!(!self.record(addr).is_tombstone(), "a tombstone has nothing to strip");
 
-        self.release_touch_reserve(addr);
+        self.memory.release_touch_reserve(&self.table, addr);
         self.counters.count_remove(&self.table, addr);
         let stripped = self.table.strip_value(ctx, addr, to);
-        self.take_touch_reserve(stripped);
+        self.memory.take_touch_reserve(&self.table, stripped);
         self.counters.count_insert(&self.table, stripped);
         stripped
     }
@@ -158,7 +158,7 @@ impl Shard {
     fn replace_by_tombstone(&mut self, ctx: AccessContext, addr: Addr) -> Option<Addr> {
         // Assume the longest head, in which the ballot is inline.
         let len_max = FIXED_BYTES + size_of::<Ballot>() + self.record(addr).key_len();
-        if !self.has_space_in(Queue::TOMBSTONES, len_max) {
+        if !self.memory.has_space_in(&mut self.table, Queue::TOMBSTONES, len_max) {
             self.drop_tombstone(addr);
             return None;
         }
@@ -177,9 +177,9 @@ impl Shard {
 
     #[inline]
     fn has_tombstones_above_cap(&self) -> bool {
-        let log = self.log(Queue::TOMBSTONES);
+        let log = self.table.log(Queue::TOMBSTONES);
         let segment_bytes = self.table.segments().size();
-        let cap_bytes = (self.budget.share() / TOMBSTONES_DIVISOR).max(2 * segment_bytes);
+        let cap_bytes = (self.memory.share() / TOMBSTONES_DIVISOR).max(2 * segment_bytes);
         log.segments() * segment_bytes > cap_bytes && log.len() > 1
     }
 
@@ -190,7 +190,7 @@ impl Shard {
                 return;
             }
 
-            let log = self.log(Queue::TOMBSTONES);
+            let log = self.table.log(Queue::TOMBSTONES);
             let is_mostly_garbage = log.garbage() > log.live();
 
             match self.table.tail(Queue::TOMBSTONES) {

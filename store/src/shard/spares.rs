@@ -25,7 +25,7 @@ pub(super) const HOT_SPARES_DIVISOR: usize = 20;
 
 impl Shard {
     pub(crate) fn set_keeper_ranks(&mut self, ranks: Arc<KeeperRanks>, shards: usize) {
-        self.witness_sweep.lost_from = ranks.is_calm.then_some(Token(0));
+        self.witness_sweep.search_lost_values(ranks.is_calm);
         if let Some(spares) = &mut self.spares {
             let weight = |queue| self.table.logs()[queue].weight();
             spares.set_ranks(ranks, weight(Queue::SPARE_SMALL) + weight(Queue::SPARE_MAIN));
@@ -33,12 +33,12 @@ impl Shard {
         }
 
         // The first call allocates the queues of spare copies.
-        self.fixed_bytes -= self.table.logs().bytes();
+        let old_bytes = self.table.logs().bytes();
         self.table.grow_pools(1);
-        self.fixed_bytes += self.table.logs().bytes() + allocation(size_of_val(&*ranks.ranks)) / shards;
 
-        let spares = Spares::new(ranks, self.budget.share(), shards);
-        self.fixed_bytes += spares.bytes();
+        let ranks_bytes = allocation(size_of_val(&*ranks.ranks)) / shards;
+        let spares = Spares::new(ranks, self.memory.share(), shards);
+        self.memory.resize_fixed(old_bytes, self.table.logs().bytes() + ranks_bytes + spares.bytes());
         self.spares = Some(Box::new(spares));
     }
 
@@ -71,15 +71,15 @@ impl Shard {
         let popularity = reported.filter(|reported| *reported != Popularity::default()).unwrap_or(raised);
 
         self.table.set_witness_popularity(witness, popularity);
-        self.unmap_excess();
+        self.memory.unmap_excess(&mut self.table);
         witness.state.popularity = popularity;
 
         let is_keeper = self.is_keeper_of(&witness);
 
         // Evictions keep a full queue a little below its share.
-        let hot_bytes = self.spares.as_ref().map_or(0, |_| self.log(Queue::SPARE_MAIN).weight());
+        let hot_bytes = self.spares.as_ref().map_or(0, |_| self.table.log(Queue::SPARE_MAIN).weight());
         let would_displace =
-            hot_bytes + hot_bytes / 8 + witness.state.value_len > self.budget.share() / HOT_SPARES_DIVISOR;
+            hot_bytes + hot_bytes / 8 + witness.state.value_len > self.memory.share() / HOT_SPARES_DIVISOR;
 
         if let Some(spares) = &mut self.spares {
             spares.on_witness_read(&witness, is_keeper, would_displace);

@@ -4,97 +4,35 @@
 //! wait for a disk. An item whose value cannot be read is evicted.
 
 use bytes::Bytes;
-use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, ValueRef};
+use memring_protocol::entry::{Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemRef, ValueRef};
 use memring_protocol::key::KeyRef;
 use memring_protocol::version::{Ballot, Version};
 
 use super::Shard;
 use super::demotion::is_worth_writing;
+use super::stub_reader::LiveStub;
 use super::write::WriteKind;
 use crate::change::ApplyOutcome;
 use crate::disk::{DiskAddr, DiskRead, Extent, Stub, ValueLocation, WriteReason, WriteStream};
 use crate::records::{AccessContext, Addr, Witness, item_of, second_of, set_disk, set_frequency};
 
-/// Where a live item's stub is in memory, and its value on disk.
-#[derive(Clone, Copy)]
-pub(super) struct LiveStub {
-    pub(super) addr: Addr,
-    at: Extent,
-}
-
-/// How to get the value of a stub.
-#[derive(Debug)]
-pub enum StubValue {
-    /// It still waits in memory to be written.
-    Pending(Bytes),
-    /// This read fetches it, or fails if it is lost.
-    OnDisk(DiskRead),
-}
-
 impl Shard {
-    pub(super) fn stub_of(&self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<LiveStub> {
-        let addr = self.find(key)?;
-        let record = self.record(addr);
-        let at = record.disk().filter(|_| record.is_on_disk_only() && !ctx.is_dead(record))?;
-        Some(LiveStub { addr, at })
-    }
-
-    /// Returns the address of a key's live stub, if that still refers to the value at `at`.
-    #[inline]
-    fn stub_with(&self, ctx: AccessContext, key: &KeyRef<'_>, at: Extent) -> Option<Addr> {
-        let stub = self.stub_of(ctx, key)?;
-        (stub.at == at).then_some(stub.addr)
-    }
-
-    /// Returns the version and the value length of a live item whose value is only on disk.
-    #[inline]
-    pub(crate) fn version_on_disk(&self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<(Version, usize)> {
-        let LiveStub { addr, at } = self.stub_of(ctx, key)?;
-        Some((self.version(addr), at.value_len as usize))
-    }
-
-    /// Returns `None` if the record is no stub.
-    pub(super) fn locate_value(&self, addr: Addr) -> Option<StubValue> {
-        let at = self.record(addr).disk().filter(|_| self.record(addr).is_on_disk_only())?;
-        Some(match self.table.disks().tier_at(at).find(at, None) {
-            ValueLocation::Pending(value) => StubValue::Pending(value),
-            ValueLocation::Written | ValueLocation::Lost => StubValue::OnDisk(self.read_of(addr, at)),
-        })
-    }
-
     /// Returns the disk read that a key's value needs. A value that is not written yet is loaded at once instead.
     #[inline]
     pub(crate) fn required_read(&mut self, ctx: AccessContext, key: &KeyRef<'_>) -> Option<DiskRead> {
-        let LiveStub { addr, at } = self.stub_of(ctx, key)?;
+        let LiveStub { addr, at } = self.stubs().find(ctx, key)?;
         match self.table.disks().tier_at(at).find(at, Some(second_of(ctx.now))) {
-            ValueLocation::Written => return Some(self.read_of(addr, at)),
+            ValueLocation::Written => return Some(self.stubs().read_of(addr, at)),
             ValueLocation::Pending(value) => self.load_value(ctx, key, addr, at, &value),
             ValueLocation::Lost => self.drop_stub(ctx, addr),
         }
         None
     }
 
-    fn read_of(&self, addr: Addr, at: Extent) -> DiskRead {
-        DiskRead::new(at, self.record(addr).key(), item_of(self.record(addr)).cas)
-    }
-
-    /// Returns a key's entry with the value that was read from `at`, unless the key has another value by now.
-    #[inline]
-    pub(crate) fn entry_from_disk(
-        &self,
-        ctx: AccessContext,
-        key: &KeyRef<'_>,
-        at: Extent,
-        value: &Bytes,
-    ) -> Option<(Entry, AccessInfo)> {
-        let addr = self.stub_with(ctx, key, at)?;
-        Some((self.table.entry_with(addr, value.clone()), self.record(addr).seen(ctx.now)))
-    }
-
     /// Loads the value that was read from `at`, or evicts its item if the read failed.
     #[inline]
     pub(crate) fn finish_disk_read(&mut self, ctx: AccessContext, key: &KeyRef<'_>, at: Extent, value: Option<&Bytes>) {
-        let Some(addr) = self.stub_with(ctx, key, at) else { return };
+        let Some(addr) = self.stubs().find_with(ctx, key, at) else { return };
         match value {
             Some(value) => self.load_value(ctx, key, addr, at, value),
             None => self.drop_stub(ctx, addr),
@@ -110,7 +48,7 @@ impl Shard {
 
         // If the value does not fit, evict the stub. Otherwise the request would repeat the read forever.
         if !self.put_on_disk(ctx, key, Some(addr), &entry, at)
-            && let Some(LiveStub { addr, .. }) = self.stub_of(ctx, key)
+            && let Some(LiveStub { addr, .. }) = self.stubs().find(ctx, key)
         {
             self.drop_stub(ctx, addr);
         }
@@ -164,7 +102,7 @@ impl Shard {
             self.table.disks().tier_at(at).release(at);
         }
 
-        self.unmap_excess();
+        self.memory.unmap_excess(&mut self.table);
         is_stored
     }
 
@@ -285,29 +223,15 @@ impl Shard {
         })
     }
 
-    /// Returns the current stub of the live item whose value `stub` describes.
-    pub(crate) fn current_stub(&self, ctx: AccessContext, key: &KeyRef<'_>, stub: &Stub) -> Option<Stub> {
-        let addr = self.find(key)?;
-        let record = self.record(addr);
-        let is_same_value =
-            record.disk() == Some(stub.at) || (record.has_value() && self.version(addr) == stub.version);
-        (is_same_value && !ctx.is_dead(record)).then(|| self.stub(addr, stub.at, Bytes::new()))
-    }
-
-    /// Returns whether the value at `at` was read since it was written, or `None` if no stub refers to it.
-    pub(crate) fn was_read(&self, ctx: AccessContext, key: &KeyRef<'_>, at: Extent) -> Option<bool> {
-        let addr = self.stub_with(ctx, key, at)?;
-        Some(self.record(addr).frequency() > 0)
-    }
-
     /// Writes the value at `from` to its disk again. Without the value, or without free space, its item is evicted.
     pub(crate) fn move_value(&mut self, ctx: AccessContext, key: &KeyRef<'_>, from: Extent, value: Option<Bytes>) {
-        let Some(addr) = self.stub_with(ctx, key, from) else { return };
+        let Some(addr) = self.stubs().find_with(ctx, key, from) else { return };
         let tier = self.table.disks().tier_at(from);
         let stream = self.stream_of(addr);
 
         if let Some(value) = value
-            && let Some(to) = tier.append(stream, self.stub(addr, from, value), WriteReason::Moved, second_of(ctx.now))
+            && let Some(to) =
+                tier.append(stream, self.stubs().describe(addr, from, value), WriteReason::Moved, second_of(ctx.now))
         {
             set_disk(self.table.bytes_mut(addr), to.addr);
             set_frequency(self.table.bytes_mut(addr), 0);

@@ -8,8 +8,8 @@
 
 use std::hint::black_box;
 
-use super::{Shard, SweepCursor};
-use crate::records::{AccessContext, Addr, PREFETCH_KEYS_MAX, Queue, second_of};
+use super::{MaintenanceCursor, Shard, SweepCursor};
+use crate::records::{AccessContext, Addr, PREFETCH_KEYS_MAX, Queue, RecordTable, second_of};
 use crate::scan::ScanBudget;
 use crate::stats::SweepOutcome;
 
@@ -52,7 +52,7 @@ impl Shard {
             if offset == 0 && is_in_use {
                 swept.examined += 1;
             }
-            if is_in_use && (offset > 0 || self.may_hold_dead(ctx, number)) {
+            if is_in_use && (offset > 0 || may_hold_dead(&self.table, ctx, number)) {
                 let is_from_start = offset == 0;
                 let left = examined_max - swept.examined;
                 let reached_end = self.scan_segment(ctx, number, &mut offset, left, &mut swept);
@@ -68,7 +68,7 @@ impl Shard {
             offset = 0;
         }
 
-        self.meter().add(swept.examined);
+        self.table.meter().add(swept.examined);
         swept.finished = number >= self.table.segments().end();
         self.sweep_from = if swept.finished {
             SweepCursor::default()
@@ -93,13 +93,13 @@ impl Shard {
     ) -> MaintainProgress {
         let end = self.table.segments().end();
         let size = self.table.segments().size();
-        let from = self.next_to_maintain(ctx).map_or(end, |number| number.min(end));
+        let from = self.maintain_from.resume(ctx).map_or(end, |number| number.min(end));
 
         let mut bytes = 0;
         let mut removed = 0;
         let mut number = from;
         while number < end && ((number - from) as usize) < segments_max && bytes < SCAN_BYTES_MAX {
-            if self.is_worth_scanning(ctx, number) {
+            if is_worth_scanning(&self.table, ctx, number) {
                 removed += self.reclaim_dead_in(ctx, number);
                 bytes += size;
             }
@@ -110,10 +110,10 @@ impl Shard {
             }
         }
         let finished = number == end;
-        self.maintain_from = if finished { 0 } else { number };
+        self.maintain_from.segment = if finished { 0 } else { number };
         if bytes > 0 {
             // Compaction can move dead records into segments that this pass has left behind.
-            self.maintained_at = None;
+            self.maintain_from.began_at = None;
         }
 
         self.drop_old_tombstones(ctx);
@@ -122,25 +122,13 @@ impl Shard {
         self.compact_stubs(ctx);
 
         let witnesses = self.table.witnesses().len();
-        self.sweep_witnesses(ctx);
+        self.witness_remover().sweep(ctx);
         removed += witnesses - self.table.witnesses().len();
 
         self.report_usage();
         self.hot.age_if_due(second_of(ctx.now));
 
         MaintainProgress { segments: (number - from) as usize, removed, finished }
-    }
-
-    /// Returns the segment at which maintenance goes on. Segments become due only with a new second or a flush, so a
-    /// further pass waits for one of these.
-    fn next_to_maintain(&mut self, ctx: AccessContext) -> Option<u32> {
-        if self.maintain_from > 0 {
-            return Some(self.maintain_from);
-        }
-
-        let now = (second_of(ctx.now), ctx.floors.everywhere);
-        let last = self.maintained_at.replace(now);
-        (last != Some(now)).then_some(0)
     }
 
     /// Reclaims all dead records of a segment, and returns how many there were.
@@ -173,29 +161,6 @@ impl Shard {
         is_dead
     }
 
-    /// Whether a record in this segment could be dead, or a tombstone too old.
-    pub(super) fn may_hold_dead(&self, ctx: AccessContext, number: u32) -> bool {
-        let segment = self.table.segments().get(number);
-        let next = segment.expiries().and_then(|expiries| expiries.next());
-        let has_expired = next.is_some_and(|second| second <= second_of(ctx.now));
-        // While a paced or prefix flush is in progress, any record up to its stamp may be dead.
-        has_expired || segment.needs_scan_for(ctx.floors.highest) || segment.queue() == Queue::TOMBSTONES
-    }
-
-    fn is_worth_scanning(&self, ctx: AccessContext, number: u32) -> bool {
-        let segment = self.table.segments().get(number);
-        let bytes_min = self.table.segments().size() / EXPIRED_DIVISOR;
-        let now_s = second_of(ctx.now);
-
-        // A record that expires within this second may still be live.
-        let expired_s = now_s.saturating_sub(1);
-        let expiries = segment.expiries();
-        let is_due = expiries
-            .is_some_and(|expiries| expiries.due(expired_s) as usize >= bytes_min || expiries.needs_rebuild(now_s));
-
-        self.table.segments().is_in_use(number) && (segment.needs_scan_for(ctx.floors.everywhere) || is_due)
-    }
-
     /// Reclaims the dead records of a segment from `offset` on, examining at most `left`. Returns true at the segment's
     /// end. Otherwise `offset` is where to resume.
     fn scan_segment(
@@ -225,7 +190,7 @@ impl Shard {
     }
 
     fn finish_scan(&mut self, ctx: AccessContext, number: u32) {
-        self.discount_dead_in(ctx, number);
+        self.compactor.discount_dead_in(&self.table, ctx, number);
         self.table.segment_mut(number).finish_scan(ctx.floors.everywhere, second_of(ctx.now));
     }
 
@@ -242,4 +207,41 @@ impl Shard {
         }
         searched
     }
+}
+
+impl MaintenanceCursor {
+    /// Returns the segment at which maintenance goes on. Segments become due only with a new second or a flush, so a
+    /// further pass waits for one of these.
+    fn resume(&mut self, ctx: AccessContext) -> Option<u32> {
+        if self.segment > 0 {
+            return Some(self.segment);
+        }
+
+        let now = (second_of(ctx.now), ctx.floors.everywhere);
+        let last = self.began_at.replace(now);
+        (last != Some(now)).then_some(0)
+    }
+}
+
+/// Whether a record in this segment could be dead, or a tombstone too old.
+pub(super) fn may_hold_dead(table: &RecordTable, ctx: AccessContext, number: u32) -> bool {
+    let segment = table.segments().get(number);
+    let next = segment.expiries().and_then(|expiries| expiries.next());
+    let has_expired = next.is_some_and(|second| second <= second_of(ctx.now));
+    // While a paced or prefix flush is in progress, any record up to its stamp may be dead.
+    has_expired || segment.needs_scan_for(ctx.floors.highest) || segment.queue() == Queue::TOMBSTONES
+}
+
+fn is_worth_scanning(table: &RecordTable, ctx: AccessContext, number: u32) -> bool {
+    let segment = table.segments().get(number);
+    let bytes_min = table.segments().size() / EXPIRED_DIVISOR;
+    let now_s = second_of(ctx.now);
+
+    // A record that expires within this second may still be live.
+    let expired_s = now_s.saturating_sub(1);
+    let expiries = segment.expiries();
+    let is_due =
+        expiries.is_some_and(|expiries| expiries.due(expired_s) as usize >= bytes_min || expiries.needs_rebuild(now_s));
+
+    table.segments().is_in_use(number) && (segment.needs_scan_for(ctx.floors.everywhere) || is_due)
 }

@@ -11,8 +11,9 @@ use memring_protocol::popularity::Popularity;
 use memring_protocol::version::{EvictionMark, Version};
 
 use super::Shard;
-use super::eviction::{Placement, SpaceRequest};
-use super::no_eviction::Claim;
+use super::eviction::Placement;
+use super::memory::{Claim, SpaceRequest};
+use super::witness_removal::witnesses_in;
 use super::write::WriteKind;
 use crate::change::ApplyOutcome;
 use crate::records::{
@@ -81,7 +82,7 @@ impl Shard {
             self.remove(older);
         }
         self.table.put_witness(witness);
-        self.unmap_excess();
+        self.memory.unmap_excess(&mut self.table);
         ApplyOutcome::Stored
     }
 
@@ -165,7 +166,10 @@ impl Shard {
             ValueOrigin::Lent => false,
             ValueOrigin::HandedOver => {
                 let was_read = witness.state.popularity != Popularity::default();
-                let memory = self.budget.share().saturating_sub(self.overhead() + self.headroom());
+                let memory = self
+                    .memory
+                    .share()
+                    .saturating_sub(self.memory.overhead(&self.table) + self.memory.headroom(&self.table));
                 let is_within_part = self.spares.as_mut().is_none_or(|spares| spares.count_handed(bytes, memory));
                 was_read || is_within_part
             }
@@ -204,7 +208,7 @@ impl Shard {
             self.mark_held_elsewhere(witness.token, Some(witness.version));
         }
 
-        self.unmap_excess();
+        self.memory.unmap_excess(&mut self.table);
         is_stored
     }
 
@@ -228,13 +232,13 @@ impl Shard {
         match self.table.find_token(token) {
             Some(addr) if self.record(addr).is_item() && self.version(addr) < version => self.discard(addr),
             Some(_) => {}
-            None => self.evict_witness(token, version),
+            None => self.witness_remover().evict(token, version),
         }
     }
 
     /// Returns the sorted tokens of a range's witness records for which this node is a keeper.
     pub(crate) fn lacking_values(&self, range: TokenRange) -> Vec<Token> {
-        let witnesses = self.witnesses_in(range).into_iter();
+        let witnesses = witnesses_in(&self.table, range).into_iter();
         witnesses.filter(|witness| self.is_keeper_of(witness)).map(|witness| witness.token).collect()
     }
 
@@ -244,7 +248,7 @@ impl Shard {
             && self.record(addr).has_value()
         {
             self.drop_spare(addr);
-            self.unmap_excess();
+            self.memory.unmap_excess(&mut self.table);
         }
     }
 
@@ -281,7 +285,7 @@ impl Shard {
             }
         }
 
-        self.unmap_excess();
+        self.memory.unmap_excess(&mut self.table);
         Some(staying)
     }
 }

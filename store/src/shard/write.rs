@@ -8,9 +8,8 @@ use memring_protocol::key::KeyRef;
 use memring_protocol::version::{Ballot, Stamp, Version};
 
 use super::Shard;
-use super::eviction::SpaceRequest;
 use super::keyless::TokenEntry;
-use super::no_eviction::Claim;
+use super::memory::{Claim, SpaceRequest};
 use crate::change::ApplyOutcome;
 use crate::disk::Extent;
 use crate::records::{
@@ -162,17 +161,17 @@ impl Shard {
             && let Some(addr) = self.overwrite(ctx, key, current, entry, kind)
         {
             if is_touch {
-                self.extend_lifetime(addr);
+                self.policies.extend_lifetime(&mut self.table, addr);
             }
             return Ok(addr);
         }
 
         let addr = self.append(ctx, key, current.map(|current| current.addr), entry, kind, None)?;
         if is_touch {
-            self.extend_lifetime(addr);
+            self.policies.extend_lifetime(&mut self.table, addr);
         }
         self.cap_tombstones(ctx);
-        self.unmap_excess();
+        self.memory.unmap_excess(&mut self.table);
         Ok(addr)
     }
 
@@ -207,7 +206,7 @@ impl Shard {
         if !is_log_only || !fits || version.ballot != entry.version.ballot {
             return None;
         }
-        if layout.expires() && !self.can_track_expiry(number) {
+        if layout.expires() && !self.memory.can_track_expiry(&self.table, number) {
             return None;
         }
 
@@ -219,9 +218,9 @@ impl Shard {
             bytes: (record.head_len() + record.value_len()) as u64,
             small: u64::from(queue.is_small()),
         };
-        self.release_touch_reserve(addr);
+        self.memory.release_touch_reserve(&self.table, addr);
         self.table.overwrite(addr, queue, version, &draft, &item.value);
-        self.take_touch_reserve(addr);
+        self.memory.take_touch_reserve(&self.table, addr);
         debug_assert_eq!(self.version(addr), entry.version, "the reused term stands for the new ballot");
 
         let after =
@@ -296,7 +295,10 @@ impl Shard {
             self.set_claim(ctx, &mut need, current, draft, kind);
         }
         let has_changed_records = self.reserve_space(ctx, &need)?;
-        debug_assert!(self.used() + need.large + need.extra <= self.budget.bytes(), "the budget covers the write");
+        debug_assert!(
+            self.memory.used(&self.table) + need.large + need.extra <= self.memory.budget().bytes(),
+            "the budget covers the write"
+        );
 
         // Freeing memory may have moved or evicted this key's record.
         let was_stored = current.is_some();
@@ -307,13 +309,13 @@ impl Shard {
 
         if let Some(current) = current {
             debug_assert!(self.version(current) <= draft.entry.version, "no record replaces a newer one");
-            self.release_touch_reserve(current);
+            self.memory.release_touch_reserve(&self.table, current);
             self.counters.count_remove(&self.table, current);
         }
         let addr = self.table.append(ctx, queue, current, draft);
         debug_assert_eq!(self.version(addr), draft.entry.version, "a record has the version of its entry");
         self.counters.count_insert(&self.table, addr);
-        self.take_touch_reserve(addr);
+        self.memory.take_touch_reserve(&self.table, addr);
         self.schedule_reclaim(ctx, addr, draft);
         Some(addr)
     }
@@ -323,7 +325,7 @@ impl Shard {
     fn schedule_reclaim(&mut self, ctx: AccessContext, addr: Addr, draft: &Draft<'_>) {
         if draft.layout.expires() {
             self.table.track_expiry(addr, second_of(ctx.now));
-            self.unmap_excess();
+            self.memory.unmap_excess(&mut self.table);
         }
 
         if ctx.flushes(draft.key, draft.entry.version.stamp) {
@@ -337,7 +339,7 @@ impl Shard {
     pub(super) fn refuse(&mut self, draft: &Draft<'_>) -> WriteError {
         self.table.release_term(draft.term);
         // Return the budget that was claimed for it.
-        self.trim_budget();
+        self.memory.trim_budget(&self.table);
 
         let is_item = matches!(draft.entry.body, BodyRef::Item(_));
         self.counters.count_out_of_memory(is_item.then(|| item_size(draft.key.len(), draft.entry.value_len())));

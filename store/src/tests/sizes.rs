@@ -59,7 +59,7 @@ fn write_groups(store: &Store, groups: Range<usize>) {
 }
 
 fn light_bytes(store: &Store) -> usize {
-    store.shards.iter().map(|shard| shard.lock().log(Queue::light(0)).weight()).sum()
+    store.shards.iter().map(|shard| shard.lock().table().log(Queue::light(0)).weight()).sum()
 }
 
 /// Returns the hits of requests and of bytes in %, for skewed reads of groups that take twice the memory.
@@ -183,7 +183,7 @@ fn a_namespace_with_a_share_compares_only_its_own_sizes() {
     let store = store_with_prefixes(config(), ["tiny"]);
     store.set_shares(&[MemoryShare { max: MEMORY / 16, ..MemoryShare::NONE }]);
     write_groups(&store, 0..2 * GROUPS);
-    assert!(store.shards.iter().all(|shard| shard.lock().log(Queue::light(1)).segments() == 0));
+    assert!(store.shards.iter().all(|shard| shard.lock().table().log(Queue::light(1)).segments() == 0));
 
     let store = store_with_prefixes(config(), ["other"]);
     store.set_shares(&[MemoryShare { min: MEMORY / 2, ..MemoryShare::NONE }]);

@@ -80,8 +80,8 @@ impl Shard {
         needed: usize,
     ) {
         let excess = self.excess_of(pool, needed).min(2 * needed);
-        let target = self.pool_weight(pool).saturating_sub(excess);
-        while self.pool_weight(pool) > target && self.evict_from_pool(ctx, work, pool) == TailStep::Done {}
+        let target = self.table.pool_weight(pool).saturating_sub(excess);
+        while self.table.pool_weight(pool) > target && self.evict_from_pool(ctx, work, pool) == TailStep::Done {}
     }
 
     /// Does one step of eviction: items first, then stubs, then tombstones. Returns false if nothing may be dropped.
@@ -158,7 +158,11 @@ impl Shard {
     #[inline(always)] // With one pool, the usual case, the queues are constants.
     fn evict_next(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
         // If the quota went into moving hot items, evict from the small queue instead of dropping a hot one.
-        let chosen = if work.is_exhausted() { Queue::small(pool) } else { self.next_queue(pool) };
+        let chosen = if work.is_exhausted() {
+            Queue::small(pool)
+        } else {
+            self.policies.next_queue(&self.table, self.memory.budget(), pool)
+        };
         match self.step_tail(ctx, work, chosen) {
             TailStep::Empty => self.evict_from_any(ctx, work, pool),
             step => step,
@@ -169,7 +173,7 @@ impl Shard {
     #[cold]
     fn evict_from_any(&mut self, ctx: AccessContext, work: &mut EvictionWork, pool: usize) -> TailStep {
         let queues = [Queue::small(pool), Queue::main(pool), Queue::light(pool)];
-        let queue = queues.into_iter().find(|queue| self.log(*queue).segments() > 0);
+        let queue = queues.into_iter().find(|queue| self.table.log(*queue).segments() > 0);
         queue.map_or(TailStep::Empty, |queue| self.step_tail(ctx, work, queue))
     }
 
@@ -193,7 +197,7 @@ impl Shard {
             return false;
         }
 
-        self.count_advance(queue, addr);
+        self.policies.count_advance(&self.table, self.memory.budget(), queue, addr);
         work.changed = true;
         match fate {
             Fate::Reclaim => {
@@ -215,13 +219,14 @@ impl Shard {
             return Fate::Reclaim;
         }
 
-        let mut reinsertion = self.policy_of(queue).reinsertion(queue.kind(), record.frequency()).map(|to| Placement {
-            queue: match to.queue {
-                QueueKind::Main => self.main_queue_for(addr),
-                kind => queue.pool().map_or(queue, |pool| Queue::of(pool, kind)),
-            },
-            frequency: to.frequency,
-        });
+        let mut reinsertion =
+            self.policies.of_queue(queue).reinsertion(queue.kind(), record.frequency()).map(|to| Placement {
+                queue: match to.queue {
+                    QueueKind::Main => self.main_queue_for(addr),
+                    kind => queue.pool().map_or(queue, |pool| Queue::of(pool, kind)),
+                },
+                frequency: to.frequency,
+            });
         if self.spares.is_some() {
             match self.spare_action(addr, reinsertion, work) {
                 SpareAction::Proceed(proceeding) => reinsertion = proceeding,
@@ -259,7 +264,7 @@ impl Shard {
         match self.find_live(ctx, key, false) {
             Some(addr) if self.record(addr).has_value() => self.evict(ctx, addr, self.table.queue(addr)),
             Some(_) => {}
-            None => self.discard_witness(key.digest().token()),
+            None => self.witness_remover().discard(key.digest().token()),
         }
     }
 
@@ -300,7 +305,7 @@ impl Shard {
         }
 
         self.counters.count_eviction(&self.table, ctx, addr, queue);
-        self.remember_evicted(addr, queue);
+        self.policies.remember_evicted(&self.table, addr, queue);
     }
 
     /// Drops the oldest tombstone, or skips the garbage before it. Returns false if the queue is empty.
@@ -317,7 +322,7 @@ impl Shard {
     #[cold]
     fn victim_pool(&self) -> usize {
         let Some(namespaces) = self.counters.namespaces() else { return DEFAULT_NAMESPACE };
-        let has_segments = |pool: &usize| self.pool(*pool).iter().any(|log| log.segments() > 0);
+        let has_segments = |pool: &usize| self.table.pool(*pool).iter().any(|log| log.segments() > 0);
         let pools = (0..self.table.logs().pools()).filter(has_segments);
         pools.max_by_key(|&pool| namespaces.shares().rank(pool)).unwrap_or(DEFAULT_NAMESPACE)
     }

@@ -3,25 +3,23 @@
 //! It owns the ghost queue, the limits on one write's work, and what the policy does not know: spare copies, witness
 //! records, stubs and the shares of pools. It must not know other shards, locks, or which version of a key wins.
 //!
-//! The rest of the store sees only these methods of [`Shard`](super::Shard):
+//! The rest of the store sees only [`PoolPolicies`], and these methods of [`Shard`](super::Shard):
 //!
 //! | purpose | methods |
 //! |---|---|
-//! | free memory | `reserve_space` for a [`SpaceRequest`], `shrink_towards` a budget |
-//! | evict a given item | `evict_key`, `drop_stub`, `drop_spare`; `was_evicted` to ask later |
+//! | free memory | `reserve_space` for a `SpaceRequest`, `shrink_towards` a budget |
+//! | evict a given item | `evict_key`, `drop_stub`, `drop_spare` |
 //! | place an entry | `queue_for`, after `prepare_inherited` for an item of an earlier run |
 //! | place the item of a witness record | `place_restored` |
 //! | move a spare copy | `requeue_spare` |
-//! | learn from clients | `learn_from_use`, `learn_from_miss`, `forgive_miss` |
 
 mod evict;
 mod ghost;
 mod placement;
-mod pool_policy;
+mod policies;
 mod space;
 mod spare_queues;
 mod valueless;
 
-pub(super) use self::ghost::GhostQueue;
 pub(super) use self::placement::Placement;
-pub(super) use self::space::SpaceRequest;
+pub(super) use self::policies::PoolPolicies;

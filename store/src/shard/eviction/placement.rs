@@ -1,9 +1,9 @@
 //! Chooses the queue that a record enters.
 
-use memring_protocol::key::{KeyRef, Token};
+use memring_protocol::key::KeyRef;
 use memring_protocol::popularity::Popularity;
 
-use crate::policy::{NewItem, ONE_COPY, QueueKind};
+use crate::policy::QueueKind;
 use crate::records::{Addr, Draft, Queue, Witness, item_size};
 use crate::shard::Shard;
 
@@ -22,21 +22,19 @@ impl Shard {
         let stored = current.map(|addr| self.table.queue(addr)).filter(|queue| queue.is_small() || queue.is_main());
         if let Some(queue) = stored {
             draft.history.frequency =
-                self.policy_of(queue).frequency_after_rewrite(queue.kind(), draft.history.frequency);
+                self.policies.of_queue(queue).frequency_after_rewrite(queue.kind(), draft.history.frequency);
             return queue;
         }
 
         // The policy is for the items that this node keeps.
         if self.is_spare(draft.key.partition(), draft.key.as_bytes()) {
-            self.forgive_miss(draft.key.digest().token());
+            self.policies.forgive_miss(&self.table, draft.key.digest().token());
             return Queue::SPARE_SMALL;
         }
 
-        let ghost = self.ghost.take(self.table.index().hash(draft.key.digest().token()));
         let pool = self.pool_of(draft.key.as_bytes());
-        let item = NewItem { size: draft.layout.head_len + draft.entry.value_len(), copies: ONE_COPY, ghost };
-        let items = self.log(Queue::small(pool)).len() + self.log(Queue::main(pool)).len();
-        let destination = self.policies[pool].admit(item, items, self.budget.share());
+        let size = draft.layout.head_len + draft.entry.value_len();
+        let destination = self.policies.admit(&self.table, pool, draft.key.digest().token(), size, self.memory.share());
 
         draft.history.frequency = draft.history.frequency.max(destination.frequency);
         // Without eviction, one more queue would only cost memory.
@@ -46,13 +44,13 @@ impl Shard {
 
     /// Returns the small or the light queue, for a record that is not a new item.
     fn probation_queue(&self, pool: usize, size: usize) -> Queue {
-        let is_light = self.config.evict && self.policies[pool].is_light(size, self.budget.share());
+        let is_light = self.config.evict && self.policies.all()[pool].is_light(size, self.memory.share());
         if is_light { Queue::light(pool) } else { Queue::small(pool) }
     }
 
     /// Returns the [`Shard::probation_queue`] of a stored record.
     pub(super) fn probation_queue_of(&self, addr: Addr) -> Queue {
-        self.probation_queue(self.pool_of(self.record(addr).key()), self.size_of_item(addr))
+        self.probation_queue(self.pool_of(self.record(addr).key()), self.table.size_with_value(addr))
     }
 
     /// Places the item that will replace a witness record.
@@ -82,16 +80,11 @@ impl Shard {
     pub(in crate::shard) fn prepare_inherited(&mut self, key: &KeyRef<'_>, was_promoted: bool) {
         if was_promoted {
             // A key in the ghost queue is inserted into the main queue.
-            self.remember_key(key.digest().token(), true);
+            self.policies.remember_key(&self.table, key.digest().token(), true);
         }
 
         // A saved light queue arrives in one run, which is no scan.
         let pool = self.pool_of(key.as_bytes());
-        self.policies[pool].forgive_light_items();
-    }
-
-    /// Returns whether a key was recently evicted, and has not been written since. It is rarely wrong.
-    pub(in crate::shard) fn was_evicted(&self, token: Token) -> bool {
-        self.ghost.contains(self.table.index().hash(token))
+        self.policies.forgive_light_items(pool);
     }
 }

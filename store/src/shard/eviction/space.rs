@@ -7,11 +7,11 @@
 //! `config.evict` is false under `-M`, where a write that does not fit fails: see `no_eviction`.
 
 use super::evict::EvictionWork;
+use super::policies::ghost_items;
 use crate::records::{AccessContext, Queue};
 use crate::shard::Shard;
-use crate::shard::compaction::CompactionEffort;
-use crate::shard::memory::{SLACK_SEGMENTS, STEP_SEGMENTS};
-use crate::shard::no_eviction::Claim;
+use crate::shard::compactor::{CompactionEffort, is_compaction_due};
+use crate::shard::memory::{SLACK_SEGMENTS, SpaceRequest};
 
 /// Bytes that a write may move per byte that it stores: once in advance, and once more before it evicts the oldest
 /// record regardless.
@@ -41,35 +41,25 @@ const NO_EVICTION_COST_MAX: usize = 64;
 /// expired or is flushed than the shard has estimated.
 const COMPACTION_FACTOR_MAX: usize = 64;
 
-/// The memory that a write needs.
-pub(in crate::shard) struct SpaceRequest {
-    pub(crate) queue: Queue,
-    /// Bytes of the record's head, which must be contiguous.
-    pub(crate) head_len: usize,
-    /// Bytes in the log.
-    pub(crate) len: usize,
-    /// Bytes of a large value, outside the log.
-    pub(crate) large: usize,
-    /// Bytes by which the index and the expiry histograms may grow.
-    pub(crate) extra: usize,
-    pub(in crate::shard) claim: Claim,
-}
-
 impl Shard {
     /// Frees memory for a write, and some more in advance. Returns whether any record was moved or removed, or `None`
     /// if the write cannot fit.
     #[inline(always)] // Witness records call it too, and the compiler would then stop inlining it into each write.
     pub(in crate::shard) fn reserve_space(&mut self, ctx: AccessContext, need: &SpaceRequest) -> Option<bool> {
-        self.largest = self.largest.max(need.len);
+        self.memory.note_record_len(need.len);
         let outside_log = need.extra + need.large;
-        let items = self.ghost_items() + 1;
-        let extra = outside_log + self.ghost.growth_bytes(items);
-        self.grow_budget_for(need, extra);
+        let items = ghost_items(&self.table) + 1;
+        let extra = outside_log + self.policies.ghost().growth_bytes(items);
+        self.memory.grow_budget_for(&self.table, need, extra);
 
         // Do not evict everything for a write that can never fit.
         let segment_bytes = self.table.segments().size();
-        if self.fixed_bytes + outside_log + need.len + RESERVE_SEGMENTS * self.unit() + segment_bytes
-            > self.budget.bytes()
+        if self.memory.fixed_bytes()
+            + outside_log
+            + need.len
+            + RESERVE_SEGMENTS * self.memory.unit(&self.table)
+            + segment_bytes
+            > self.memory.budget().bytes()
         {
             return None;
         }
@@ -77,7 +67,7 @@ impl Shard {
         let quota = WORK_FACTOR * need.len + WORK_BYTES_MIN;
         let for_tombstone = need.queue == Queue::TOMBSTONES;
         let mut work = EvictionWork { quota, compaction_left: quota, for_tombstone, ..EvictionWork::default() };
-        let mut reserve = RESERVE_SEGMENTS * self.unit().div_ceil(segment_bytes);
+        let mut reserve = RESERVE_SEGMENTS * self.memory.unit(&self.table).div_ceil(segment_bytes);
         if !self.config.evict {
             work.changed = self.admit_without_eviction(ctx, need, extra)?;
             reserve = self.segments_to_leave(need, reserve);
@@ -99,9 +89,9 @@ impl Shard {
             self.enforce_pool_maximum(ctx, &mut work, pool, need.len + need.large);
         }
 
-        while !self.provide_segments(need, reserve, extra) {
+        while !self.memory.provide_segments(&mut self.table, need, reserve, extra) {
             if !self.free_step(ctx, &mut work) {
-                self.unmap_excess();
+                self.memory.unmap_excess(&mut self.table);
                 return None;
             }
         }
@@ -121,9 +111,9 @@ impl Shard {
         };
 
         let mut searches_left = SEARCHED_SEGMENTS_MAX;
-        while !self.has_free_memory_for(len) {
+        while !self.memory.has_free_memory_for(&self.table, len) {
             if self.shed_spare(ctx, &mut work) {
-                self.unmap_excess();
+                self.memory.unmap_excess(&mut self.table);
                 continue;
             }
 
@@ -133,8 +123,8 @@ impl Shard {
                 continue;
             }
 
-            let Some(cost_max) = self.compaction_cost_max(ctx) else { return false };
-            let search_max = if Self::is_compaction_due(cost_max) { usize::MAX } else { len.div_ceil(STEP_COST_BYTES) };
+            let Some(cost_max) = self.compactor.cost_max(&self.table, ctx, self.memory.share()) else { return false };
+            let search_max = if is_compaction_due(cost_max) { usize::MAX } else { len.div_ceil(STEP_COST_BYTES) };
             if !self.try_compact(ctx, &mut work, CompactionEffort { cost_max, search_max }) {
                 return false;
             }
@@ -150,9 +140,9 @@ impl Shard {
         let mut can_continue = true;
         let mut records = 0;
 
-        while can_continue && records < records_max && self.used() > budget {
+        while can_continue && records < records_max && self.memory.used(&self.table) > budget {
             records += 1;
-            self.fit_ghost(self.ghost_items());
+            self.fit_ghost(ghost_items(&self.table));
             if self.table.segments().free() > RESERVE_SEGMENTS {
                 self.table.unmap();
                 continue;
@@ -169,47 +159,30 @@ impl Shard {
         }
 
         // Until the next call, writes cannot grow the shard beyond its current use.
-        self.lower_budget(budget);
-        self.budget.bytes() <= budget || !can_continue
-    }
-
-    /// Allocates or deallocates free segments. Returns whether the write has its segments and `reserve` more, and the
-    /// budget has `extra` bytes left.
-    #[inline(always)]
-    fn provide_segments(&mut self, need: &SpaceRequest, reserve: usize, extra: usize) -> bool {
-        let needed = self.log(need.queue).segments_for(self.table.segments(), need.head_len, need.len) + reserve;
-
-        // If the allocation fails, continue with the segments that exist.
-        while self.table.segments().free() < needed
-            && self.used() + extra + self.table.segments().cost_of_next() <= self.budget.bytes()
-            && self.table.map()
-        {}
-
-        // Keep the reserve: without it, a large write could move no record, and would evict hot ones instead.
-        let mut is_over_budget = self.used() + extra > self.budget.bytes();
-        while is_over_budget && self.table.segments().free() > needed && self.table.unmap() {
-            is_over_budget = self.used() + extra > self.budget.bytes();
-        }
-
-        self.table.segments().free() >= needed && !is_over_budget
+        self.memory.lower_budget(&self.table, budget);
+        self.memory.budget().bytes() <= budget || !can_continue
     }
 
     /// Does one step towards restoring the slack. Returns false if there is enough, or if no step is possible.
     #[inline(always)]
     fn work_in_advance(&mut self, ctx: AccessContext, work: &mut EvictionWork, extra: usize) -> bool {
-        let slack = self.slack(extra);
-        let unit = self.unit();
+        let slack = self.memory.slack(&self.table, extra);
+        let unit = self.memory.unit(&self.table);
         if slack >= SLACK_SEGMENTS * unit {
             return false;
         }
 
-        let cost_max = if self.config.evict { self.compaction_cost_max(ctx) } else { Some(NO_EVICTION_COST_MAX) };
+        let cost_max = if self.config.evict {
+            self.compactor.cost_max(&self.table, ctx, self.memory.share())
+        } else {
+            Some(NO_EVICTION_COST_MAX)
+        };
         if let Some(cost_max) = cost_max {
             let effort = CompactionEffort { cost_max, search_max: work.quota / STEP_COST_BYTES };
             if self.try_compact(ctx, work, effort) {
                 return true;
             }
-            if !self.config.evict || Self::is_compaction_due(cost_max) {
+            if !self.config.evict || is_compaction_due(cost_max) {
                 return false;
             }
         }
@@ -219,8 +192,12 @@ impl Shard {
 
     /// Does one step towards freeing memory that is needed now. Returns false if nothing may be dropped.
     fn free_step(&mut self, ctx: AccessContext, work: &mut EvictionWork) -> bool {
-        let cost_max = if self.config.evict { self.compaction_cost_max(ctx) } else { Some(usize::MAX) };
-        if let Some(cost_max) = cost_max.filter(|cost_max| Self::is_compaction_due(*cost_max))
+        let cost_max = if self.config.evict {
+            self.compactor.cost_max(&self.table, ctx, self.memory.share())
+        } else {
+            Some(usize::MAX)
+        };
+        if let Some(cost_max) = cost_max.filter(|cost_max| is_compaction_due(*cost_max))
             && self.try_compact(ctx, work, CompactionEffort { cost_max, search_max: usize::MAX })
         {
             return true;
@@ -244,45 +221,13 @@ impl Shard {
 
     /// Returns the most bytes that a write of `len` bytes compacts for the memory that it needs now.
     fn compaction_limit(&self, len: usize) -> usize {
-        if self.config.evict { COMPACTION_FACTOR_MAX * (len + self.unit()) } else { usize::MAX }
+        if self.config.evict { COMPACTION_FACTOR_MAX * (len + self.memory.unit(&self.table)) } else { usize::MAX }
     }
 
-    /// Grows the budget, as far as possible, to cover a write, `extra` bytes outside the log, and the headroom.
-    #[inline]
-    fn grow_budget_for(&mut self, need: &SpaceRequest, extra: usize) {
-        // A full store of small values already has its share, and stops at this check.
-        if self.budget.bytes() < self.budget.share() + self.table.larges().weights() + need.large {
-            let needed = self.used() + extra + need.len + self.headroom();
-            if needed > self.budget.bytes() {
-                self.claim_budget(needed, need);
-            }
-        }
-    }
-
-    /// Grows the budget towards `needed` bytes. If the memory account has too little, overdraws it by what the shard is
-    /// entitled to. Other shards then shrink to repay that debt.
-    #[cold]
-    fn claim_budget(&mut self, needed: usize, need: &SpaceRequest) {
-        let needed = needed + STEP_SEGMENTS * self.table.segments().size();
-        let target = needed.min(self.budget.share() + self.table.larges().weights() + need.large);
-        self.budget.grow_to(target);
-        if !self.config.evict || self.budget.bytes() >= target {
-            return;
-        }
-
-        let minimum = self.overhead() + need.extra + need.large + need.len + self.headroom();
-        let limit = self.budget.account().limit_bytes();
-
-        // Claim only the equal share if this is the only shard, or if the write would take over half of the memory.
-        let entitled = if self.budget.share() == limit || minimum > limit / 2 {
-            self.budget.share()
-        } else if need.large > 0 && self.budget.account().flag_shortage() {
-            // The first large value that finds the account empty may overdraw it, so other shards return unused budget.
-            target
-        } else {
-            // A large value is stored even if the share has become smaller than it.
-            self.budget.share().max(minimum)
-        };
-        self.budget.overdraw_to(target.min(entitled));
+    /// Does one step of resizing the ghost queue for so many items.
+    #[inline(always)]
+    fn fit_ghost(&mut self, items: usize) {
+        self.policies.fit_ghost(items);
+        self.recount_resizable();
     }
 }

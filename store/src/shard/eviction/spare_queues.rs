@@ -24,7 +24,9 @@ impl Shard {
     #[inline]
     pub(in crate::shard) fn requeue_spare(&mut self, ctx: AccessContext, addr: Addr) {
         let len = self.record(addr).len();
-        if self.has_free_memory_for(len) && self.has_space_in(Queue::SPARE_SMALL, len) {
+        if self.memory.has_free_memory_for(&self.table, len)
+            && self.memory.has_space_in(&mut self.table, Queue::SPARE_SMALL, len)
+        {
             self.counters.count_remove(&self.table, addr);
             let moved = self.table.relocate(ctx, addr, Queue::SPARE_SMALL);
             self.counters.count_insert(&self.table, moved);
@@ -40,14 +42,14 @@ impl Shard {
 
     /// Returns a queue of spare copies that is above its share of the memory.
     pub(super) fn excess_spares(&self) -> Option<Queue> {
-        let is_above = |queue, divisor| self.log(queue).weight() > self.budget.share() / divisor;
+        let is_above = |queue, divisor| self.table.log(queue).weight() > self.memory.share() / divisor;
         let shares = [(Queue::SPARE_SMALL, SMALL_DIVISOR), (Queue::SPARE_MAIN, HOT_SPARES_DIVISOR)];
         shares.into_iter().find(|(queue, divisor)| is_above(*queue, *divisor)).map(|(queue, _)| queue)
     }
 
     /// Returns a queue of spare copies that takes any memory.
     pub(super) fn any_spares(&self) -> Option<Queue> {
-        [Queue::SPARE_SMALL, Queue::SPARE_MAIN].into_iter().find(|queue| self.log(*queue).segments() > 0)
+        [Queue::SPARE_SMALL, Queue::SPARE_MAIN].into_iter().find(|queue| self.table.log(*queue).segments() > 0)
     }
 
     /// Decides on the oldest record of a queue. `ordinary` is what would happen to it if it were no spare copy.

@@ -23,7 +23,7 @@ impl Shard {
         let namespace = self.namespace_of(record.key());
         let witness = Witness::new(record.token(), self.version(addr), item_of(record), namespace, state);
 
-        self.release_touch_reserve(addr);
+        self.memory.release_touch_reserve(&self.table, addr);
         self.counters.count_remove(&self.table, addr);
         self.table.replace_by_witness(addr, witness);
         self.counters.count_dropped_spare();
@@ -40,8 +40,8 @@ impl Shard {
     }
 
     pub(super) fn has_too_many_stubs(&self) -> bool {
-        let stub_bytes = self.log(Queue::STUBS).segments() * self.table.segments().size();
-        stub_bytes + self.table.witnesses().bytes() > self.budget.share() / STUBS_DIVISOR
+        let stub_bytes = self.table.log(Queue::STUBS).segments() * self.table.segments().size();
+        stub_bytes + self.table.witnesses().bytes() > self.memory.share() / STUBS_DIVISOR
     }
 
     /// Evicts the oldest stub, or skips the garbage before it. Stubs of a namespace below its minimum are reinserted
@@ -49,18 +49,18 @@ impl Shard {
     #[cold]
     pub(super) fn evict_oldest_stub(&mut self, ctx: AccessContext) -> bool {
         if self.has_too_many_witnesses() {
-            return self.evict_oldest_witnesses();
+            return self.witness_remover().evict_oldest();
         }
 
         let mut moves = 0;
         loop {
             let addr = match self.table.tail(Queue::STUBS) {
-                Tail::Empty => return self.config.evict && self.evict_oldest_witnesses(),
+                Tail::Empty => return self.config.evict && self.witness_remover().evict_oldest(),
                 Tail::Garbage(_) => return true,
                 Tail::Live(addr) => addr,
             };
             let is_spared = moves < STUB_MOVES_MAX && self.is_below_minimum(self.record(addr).key());
-            if !is_spared || !self.has_space_in(Queue::STUBS, STUB_HEAD_BYTES_MAX) {
+            if !is_spared || !self.memory.has_space_in(&mut self.table, Queue::STUBS, STUB_HEAD_BYTES_MAX) {
                 self.drop_stub(ctx, addr);
                 return true;
             }
@@ -75,6 +75,6 @@ impl Shard {
         let Some(namespaces) = self.counters.namespaces() else { return false };
         let (namespace, all) = (namespaces.shares().namespace_of(key), self.table.keys());
         namespaces.stats()[namespace].items
-            < namespaces.shares().of(namespace).scaled(self.budget.account().limit_bytes(), all).min as u64
+            < namespaces.shares().of(namespace).scaled(self.memory.budget().account().limit_bytes(), all).min as u64
     }
 }
