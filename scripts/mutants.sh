@@ -387,7 +387,7 @@ mutant sleeper_counts rules/who_returns engine/src/control/peers/isolation.rs \
   'alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after' \
   'false && alone >= FLUSH_SYNC_TTL'
 mutant flush_not_told rules/what_was_flushed engine/src/control/peers/mod.rs \
-  'self.shared.merge_flush(status.flush);' \
+  'self.shared.flushes().merge(status.flush);' \
   ''
 mutant forgotten_hint_agrees evictions/a_hint_of_an_evicted engine/src/worker/write/replay.rs \
   'version.stamp.0.saturating_sub(1)' \
@@ -422,10 +422,10 @@ mutant stamps_from_the_wall_clock rules/writes_of_one_millisecond engine/src/clo
 
 # Flushes: what they reach, and what must not come back.
 mutant flush_not_told_in_pings flush/a_flush_spreads engine/src/control/peers/mod.rs \
-  'self.shared.merge_flush(status.flush);' \
+  'self.shared.flushes().merge(status.flush);' \
   'self.shared.clock.observe(status.flush.floor);'
 mutant orders_out_of_touch flush/a_counter_that_was_flushed_is_not_counted_on_by_a_leader engine/src/worker/write/leader.rs \
-  'if !ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {' \
+  'if !ctx.shared.flush_sync.is_synced(ctx.mono(), ctx.topology, partition) {' \
   'if false {'
 mutant unreachable_not_waited_for flush/a_counter_that_was_flushed engine/src/worker/command/flush.rs \
   'flush.acked.len() == flush.members ||' \
@@ -443,8 +443,8 @@ mutant prefixes_not_compared prefix_flush/a_leader_that_was_cut_off engine/src/c
   'Some(digest) if digest == own.digest() =>' \
   'Some(digest) if digest == own.digest() || digest != 0 =>'
 mutant prefixes_not_in_pages flush/a_counter_that_was_flushed_is_not_counted_on_by_a_leader engine/src/worker/write/flush_sync.rs \
-  'ctx.shared.merge_flushes_of(&page);' \
-  'ctx.shared.merge_flush(page.flush);'
+  'ctx.shared.flushes().merge_page(&page);' \
+  'ctx.shared.flushes().merge(page.flush);'
 mutant prefix_ends_without_absent_node prefix_flush/a_prefix_flush_ends_only engine/src/cluster/prefix_retention.rs \
   'if compared.is_none_or(|compared| compared <= batch.begins) {' \
   'if compared.is_none() || now <= batch.begins {'
@@ -576,7 +576,7 @@ mutant fast_set_on_copy_that_slept entry_points/a_node_that_was_removed engine/s
   '&& self.shared.counts_in_quorum(topology, partition);' \
   '&& true;'
 mutant fast_set_ignores_new_ring entry_points/a_worker_that_is_preempted engine/src/worker/fast_path/mod.rs \
-  'if !self.shared.is_current(topology) {' \
+  'if !self.shared.topologies.is_current(topology) {' \
   'if false {'
 mutant fast_set_ignores_move sim/the_only_copy engine/src/worker/fast_path/mod.rs \
   'layout.replicas(partition) == [me] && layout.next_replicas(partition).is_none()' \
@@ -773,7 +773,7 @@ mutant unproven_stay_after_one_step large_partitions/a_recovered_copy engine/src
   '!self.drop_unproven(&recovered, &budget)' \
   '(!self.drop_unproven(&recovered, &budget) && false)'
 mutant fetch_with_old_ranks cold_replicas/a_new_keeper_asks engine/src/control/copies/mod.rs \
-  'self.awaits_ranks = self.shared.has_spares();' \
+  'self.awaits_ranks = self.shared.keepers.has_spares();' \
   ''
 mutant steps_have_no_budget large_partitions/a_partition_moves store/src/scan.rs \
   'self.meter.total() >= self.until' \

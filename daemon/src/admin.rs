@@ -223,7 +223,7 @@ fn readiness(admin: &Admin) -> Result<(), String> {
     health::has_items(admin.restore_progress.percent())?;
 
     let is_stopping = admin.stopping.load(Ordering::Relaxed);
-    health::ready(is_stopping, admin.shared.drain_view().state, admin.shared.is_ready())
+    health::ready(is_stopping, admin.shared.lifecycle.drain_view().state, admin.shared.is_ready())
 }
 
 async fn startupz(State(admin): State<Arc<Admin>>, RawQuery(query): RawQuery) -> Response {
@@ -234,7 +234,7 @@ async fn startupz(State(admin): State<Arc<Admin>>, RawQuery(query): RawQuery) ->
     }
 
     let waiting = admin.join_problems.waiting(&admin.shared);
-    let has_ring = admin.shared.waiting().is_none_or(|waiting| waiting.knows_ring);
+    let has_ring = admin.shared.cluster.waiting().is_none_or(|waiting| waiting.knows_ring);
     let started = || health::started(admin.clock.mono(), admin.shared.is_settled(), has_ring, waiting);
     probe_response(health::has_items(admin.restore_progress.percent()).and_then(|()| started()))
 }
@@ -269,7 +269,8 @@ pub(crate) fn status_text(join_problems: Arc<JoinProblems>, context: Arc<ServerC
         context.resources.publish_stats(shared);
         let recent = context.recent.growth(&stat_lines(shared, context.resources.clock.now().cluster, ""));
         let status = StatusView { cluster, ..status };
-        serde_json::to_string(&StatusJson { status, recent, saved_item_losses: shared.loss_messages() }).ok()
+        serde_json::to_string(&StatusJson { status, recent, saved_item_losses: shared.losses.first_descriptions() })
+            .ok()
     })
 }
 

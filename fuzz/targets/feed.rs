@@ -42,10 +42,10 @@ fn check(bytes: &[u8]) {
     }
 
     // A note that was read as damaged would get the later time, and replace the original.
-    if NODE.import_notes(UnixMillis(0), bytes)
-        && let Some(file) = NODE.export_notes()
+    if NODE.feed.import_notes(UnixMillis(0), bytes)
+        && let Some(file) = NODE.feed.export_notes()
     {
-        assert!(NODE.import_notes(UnixMillis(u64::MAX), file.as_bytes()));
-        assert_eq!(NODE.export_notes(), Some(file));
+        assert!(NODE.feed.import_notes(UnixMillis(u64::MAX), file.as_bytes()));
+        assert_eq!(NODE.feed.export_notes(), Some(file));
     }
 }

@@ -379,7 +379,7 @@ fn a_cluster_whose_time_is_seconds_off_the_wall_clock_keeps_its_items_and_prolon
 }
 
 fn losses(cluster: &Cluster, cause: LossCause) -> [u64; 3] {
-    ALL.map(|node| cluster.shared(node).unwrap().loss_count(cause))
+    ALL.map(|node| cluster.shared(node).unwrap().losses.count(cause))
 }
 
 /// Restarts a node on another machine, and returns the file that stays on the first.

@@ -40,7 +40,7 @@ fn stats(cluster: &mut Cluster, name: &str) -> [u64; 3] {
 }
 
 fn pending(cluster: &Cluster, node: usize) -> usize {
-    cluster.shared(node).expect("it runs").pending_prefixes().map_or(0, |table| table.len())
+    cluster.shared(node).expect("it runs").flushes().pending_prefixes().map_or(0, |table| table.len())
 }
 
 #[test]
@@ -240,9 +240,9 @@ fn an_exported_table_applies_on_the_node_that_imports_it() {
     first.run_for(Duration::from_micros((second.now_us() + 1_000_000).saturating_sub(first.now_us())));
     assert_eq!(flush(&mut first, 0, "a:"), Ok(()));
     let (bytes, importer) =
-        (first.shared(0).expect("it runs").export_prefix_flushes(), second.shared(0).expect("it runs"));
-    assert!(importer.import_prefix_flushes(&bytes[1..]).is_err());
-    assert_eq!(importer.import_prefix_flushes(&bytes), Ok(()));
+        (first.shared(0).expect("it runs").flushes().export_prefixes(), second.shared(0).expect("it runs"));
+    assert!(importer.flushes().import_prefixes(&bytes[1..]).is_err());
+    assert_eq!(importer.flushes().import_prefixes(&bytes), Ok(()));
     second.run_for(seconds(1));
     assert_eq!((found(&mut second, 1, "a:"), found(&mut second, 1, "b:")), (0, KEYS));
 }

@@ -158,11 +158,11 @@ fn a_drained_node_loses_nothing_forwards_clients_and_joins_anew() {
             fill(&mut cluster);
             let (node, rest) = ((seed % 3) as usize, [(seed as usize + 1) % 3, (seed as usize + 2) % 3]);
             cluster.drain(node);
-            let state = |cluster: &Cluster| cluster.shared(node).map(|shared| shared.drain_view().state);
+            let state = |cluster: &Cluster| cluster.shared(node).map(|shared| shared.lifecycle.drain_view().state);
             assert_eq!(state(&cluster), Some(DrainState::Draining));
             let mut load = Load::new();
             load.run(&mut cluster, &ALL, |cluster| state(cluster) == Some(DrainState::Drained), seconds(30));
-            let view = cluster.shared(node).expect("it runs on").drain_view();
+            let view = cluster.shared(node).expect("it runs on").lifecycle.drain_view();
             assert!(view.partitions_total > 1000 && view.partitions_left == 0, "{view:?}");
             whole(&mut cluster, &rest);
             assert_eq!((load.reads_missed, load.writes_failed), (0, 0), "N={replicas}");

@@ -206,7 +206,8 @@ fn a_record_does_not_bring_a_flushed_value_back_from_the_disk_of_a_crashed_keepe
     cluster.move_to_disk(2);
 
     assert_eq!(cluster.call(0, "flush_prefix item-"), Some(Response::Ok));
-    let has_ended = |cluster: &Cluster, node| cluster.shared(node).expect("it runs").pending_prefixes().is_none();
+    let has_ended =
+        |cluster: &Cluster, node| cluster.shared(node).expect("it runs").flushes().pending_prefixes().is_none();
     assert!(cluster.run_until(seconds(30), |cluster| ALL.into_iter().all(|node| has_ended(cluster, node))));
 
     let later: Vec<String> = (0..30).map(|number| format!("later-{number}")).collect();

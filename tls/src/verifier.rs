@@ -23,7 +23,7 @@ pub fn verify_chain(
 
     let (certificate, intermediates) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
     let usage = if host.is_some() { CertificateUsage::Server } else { CertificateUsage::Client };
-    let leaf = store.disk_values().verify(certificate, intermediates, usage, now)?;
+    let leaf = store.verify(certificate, intermediates, usage, now)?;
 
     if let Some(host) = host {
         leaf.verify_name(&server_name(host)?)?;

@@ -77,12 +77,12 @@ fn get_with_replicas(others: usize, count: usize, times: usize) {
         reply.clear();
         read(&stores[0], key, &mut reply);
         if number % REPORT_EVERY == 0 {
-            for (token, popularity) in stores[0].take_popular() {
+            for (token, popularity) in stores[0].replication().take_popular() {
                 stores[1..=others].iter().for_each(|store| store.replication().raise_popularity(token, popularity));
             }
         }
     }
-    assert!(stores[others].popularity(keys[0]).frequency > 0, "the read has reached every replica");
+    assert!(stores[others].replication().popularity(keys[0]).frequency > 0, "the read has reached every replica");
 }
 
 /// Writes of held keys with values as long as before.

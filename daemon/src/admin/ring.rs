@@ -43,27 +43,28 @@ pub(super) async fn drain(State(admin): State<Arc<Admin>>, Query(DrainQuery { fo
     if let Some(refusal) = refusal {
         return refuse_drain(&admin, refusal);
     }
-    if admin.shared.drain_view().state == DrainState::None {
+    if admin.shared.lifecycle.drain_view().state == DrainState::None {
         tracing::info!("draining, as requested on the admin port");
         admin.control.call(|control, now, effects| control.drain(now, effects)).await;
     }
-    (StatusCode::ACCEPTED, Json(admin.shared.drain_view())).into_response()
+    (StatusCode::ACCEPTED, Json(admin.shared.lifecycle.drain_view())).into_response()
 }
 
 pub(super) async fn drain_progress(State(admin): State<Arc<Admin>>) -> Response {
-    Json(admin.shared.drain_view()).into_response()
+    Json(admin.shared.lifecycle.drain_view()).into_response()
 }
 
 pub(super) async fn cancel_drain(State(admin): State<Arc<Admin>>) -> Response {
     match admin.control.call(|control, now, effects| control.cancel_drain(now, effects)).await {
-        Some(Ok(())) => (StatusCode::ACCEPTED, Json(admin.shared.drain_view())).into_response(),
+        Some(Ok(())) => (StatusCode::ACCEPTED, Json(admin.shared.lifecycle.drain_view())).into_response(),
         Some(Err(refusal)) => refuse_drain(&admin, refusal.to_owned()),
         None => refuse_drain(&admin, "the node is starting or stopping".to_owned()),
     }
 }
 
 fn refuse_drain(admin: &Admin, refusal: String) -> Response {
-    (StatusCode::CONFLICT, Json(DrainView { error: Some(refusal), ..admin.shared.drain_view() })).into_response()
+    (StatusCode::CONFLICT, Json(DrainView { error: Some(refusal), ..admin.shared.lifecycle.drain_view() }))
+        .into_response()
 }
 
 /// `POST` starts a removal, and `GET` is a dry run.

@@ -83,19 +83,21 @@ impl Admin {
             return Some(waiting);
         }
 
-        Some(match self.shared.drain_view().state {
+        Some(match self.shared.lifecycle.drain_view().state {
             DrainState::Draining => "draining".to_owned(),
             DrainState::Drained => "drained".to_owned(),
             DrainState::None if self.shared.topology().me().is_none() => "no ring yet".to_owned(),
             DrainState::None if self.shared.is_synced() => "waiting for the ring to complete its change".to_owned(),
-            DrainState::None => format!("fetching copies: {:.1} %", f32::from(self.shared.synced_permille()) / 10.0),
+            DrainState::None => {
+                format!("fetching copies: {:.1} %", f32::from(self.shared.cluster.synced_permille()) / 10.0)
+            }
         })
     }
 
     /// How long the options make this node wait for nodes that are absent.
     fn intended_wait(&self) -> Duration {
         let settings = self.shared.settings();
-        match self.shared.waiting() {
+        match self.shared.cluster.waiting() {
             Some(waiting) if !waiting.knows_ring && settings.keeps_items => settings.start_wait,
             _ => settings.refound_after,
         }

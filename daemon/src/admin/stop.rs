@@ -25,7 +25,7 @@ struct SafeToStopResponse<'a> {
 
 /// Answers 200 or 503, so that `curl -f` can wait for it.
 pub(super) async fn safe_to_stop(State(admin): State<Arc<Admin>>) -> Response {
-    let (name, availability) = (&admin.shared.settings().name, admin.shared.availability());
+    let (name, availability) = (&admin.shared.settings().name, admin.shared.cluster.availability());
     // A node outside of the ring holds nothing.
     let safe = admin.shared.topology().me().is_none() || availability.safe_to_stop.contains(name);
     let reason = availability.stop_blocker.as_deref().filter(|_| !safe);

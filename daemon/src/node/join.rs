@@ -83,7 +83,7 @@ impl JoinProblems {
 
     /// Why this node is in no ring, and what can be done about it; `None` if it is in one, or wants none.
     pub(crate) fn waiting(&self, shared: &Shared) -> Option<String> {
-        let waiting = shared.waiting()?;
+        let waiting = shared.cluster.waiting()?;
         let mut clauses = vec![waiting.to_string()];
         clauses.extend_from_slice(&self.texts.lock());
         Some(format!("no ring yet: {}", clauses.join("; ")))
@@ -148,7 +148,7 @@ impl Joiner {
         loop {
             self.update_engine(&targets);
             tokio::time::sleep(ANSWER_TIME).await;
-            if self.shared.waiting().is_some() {
+            if self.shared.cluster.waiting().is_some() {
                 self.diagnose(&targets).await;
             }
             // Look the names up again after the short interval while searching, and otherwise after the long one.
@@ -194,7 +194,7 @@ impl Joiner {
     async fn resolve(&self, index: usize) -> ResolvedTarget {
         let target = self.targets[index].clone();
         let addresses = self.resolvers[index].resolve().await.map_err(|error| error.to_string());
-        if let (Err(error), None) = (&addresses, self.shared.waiting()) {
+        if let (Err(error), None) = (&addresses, self.shared.cluster.waiting()) {
             tracing::warn!(%target, %error, "cannot resolve the name of a node to join");
         }
         ResolvedTarget { target, addresses }
@@ -219,7 +219,7 @@ impl Joiner {
     fn is_searching(&self) -> bool {
         let mut is_split = false;
         self.thread.call(|control, _now, _fx| is_split = control.is_split());
-        is_split || self.shared.waiting().is_some() || cluster_view(&self.shared).members.len() <= 1
+        is_split || self.shared.cluster.waiting().is_some() || cluster_view(&self.shared).members.len() <= 1
     }
 
     /// Probes the targets, and logs why no node is found there.
@@ -300,7 +300,7 @@ impl Joiner {
 
     /// Whether gossip from that node arrives. It is always true once this node is in a ring.
     fn is_known(&self, node: &NodeName) -> bool {
-        self.shared.waiting().is_none_or(|waiting| waiting.present.contains(node))
+        self.shared.cluster.waiting().is_none_or(|waiting| waiting.present.contains(node))
     }
 
     fn interpret(&self, at: &str, result: ProbeResult) -> Diagnosis {

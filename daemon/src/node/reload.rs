@@ -74,7 +74,7 @@ impl Reloader {
     }
 
     fn apply_memory_limit(&mut self, requested: usize, is_default: bool, report: &mut ReloadReport) {
-        let current = self.context.shared.memory_limit_bytes();
+        let current = self.context.shared.store.limit_bytes();
         if requested == self.memory_limit_bytes || requested == current {
             self.memory_limit_bytes = requested;
             return;
@@ -120,7 +120,7 @@ impl Reloader {
     /// Applies all levels or none, because read and write levels are chosen to fit each other.
     fn apply_levels(&self, requested: Levels, report: &mut ReloadReport) {
         let shared = &self.context.shared;
-        let current = shared.levels();
+        let current = shared.levels.current();
         let changes = level_changes(&current, &requested);
         let replicas = shared.topology().layout().map_or(self.started.engine.replicas, |layout| layout.config.replicas);
         // A level is how many copies a request waits for. Refuse only a new one that exceeds the replica count.
@@ -150,7 +150,7 @@ impl Reloader {
             "it needs a restart",
         );
         let (shared, changes) = (&self.context.shared, share_changes(&self.shares, &known));
-        match config::check_shares(&known, shared.memory_limit_bytes(), self.started.engine.store.evict) {
+        match config::check_shares(&known, shared.store.limit_bytes(), self.started.engine.store.evict) {
             Ok(()) => {
                 shared.reload_shares(&known);
                 self.shares = known;

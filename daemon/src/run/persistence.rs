@@ -134,7 +134,7 @@ impl Process {
             Some(file) if dir.is_new() && !in_data_dir.path().exists() => return Some(file),
             Some(file) => {
                 let message = format!("ignoring and deleting {}: --data-dir takes precedence", file.path().display());
-                self.shared.report_loss(LossCause::Outdated, message);
+                self.shared.losses.report(LossCause::Outdated, message);
                 file.discard();
             }
             None => {}

@@ -23,7 +23,7 @@ const FILE_BYTES_MAX: u64 = 256 * 1024;
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn save(shared: &Shared, snapshot: &SnapshotFile) {
-    let Some(text) = shared.export_notes() else { return };
+    let Some(text) = shared.feed.export_notes() else { return };
     let path = with_suffix(snapshot.path(), NOTES_SUFFIX);
 
     let write = move |path: PathBuf| {
@@ -47,7 +47,7 @@ pub(super) async fn restore(shared: &Shared, now: UnixMillis, snapshot: &Snapsho
     };
 
     let why = match on_other_thread(&path, take).await {
-        Ok(bytes) if shared.import_notes(now, &bytes) => return,
+        Ok(bytes) if shared.feed.import_notes(now, &bytes) => return,
         Ok(_) => "its format is unknown".to_owned(),
         Err(error) if error.kind() == ErrorKind::NotFound => return,
         Err(error) => error.to_string(),

@@ -62,7 +62,7 @@ impl Process {
     /// the previous node is still recovering would leave partitions with one copy or none.
     async fn until_copies_are_safe(&self, control: &Rc<ControlLoop>, stop_wait: StopWait) {
         control.call(|control, now, fx| control.depart(now, stop_wait, fx));
-        while !self.shared.may_stop() {
+        while !self.shared.lifecycle.may_stop() {
             tokio::time::sleep(STOP_WAIT_POLL).await;
         }
     }

@@ -77,7 +77,8 @@ struct Service {
 impl Service {
     fn next_notification(&mut self) -> Notification {
         if self.admin.stopping.load(Ordering::Relaxed) {
-            let status = if self.admin.shared.may_stop() { "stopping" } else { "stopping: waiting for other nodes" };
+            let status =
+                if self.admin.shared.lifecycle.may_stop() { "stopping" } else { "stopping: waiting for other nodes" };
             return Notification { state: ServiceState::Stopping, status: status.to_owned() };
         }
 
@@ -107,7 +108,9 @@ impl Service {
 
     /// Whether there is no ring because too few nodes run. Whoever starts the next host may be waiting for this one.
     fn awaits_other_hosts(&mut self) -> bool {
-        let Some(waiting) = self.admin.shared.waiting().filter(|waiting| !waiting.knows_ring) else { return false };
+        let Some(waiting) = self.admin.shared.cluster.waiting().filter(|waiting| !waiting.knows_ring) else {
+            return false;
+        };
 
         let now = self.admin.clock.mono();
         let searched = now.since(*self.searching_since.get_or_insert(now));

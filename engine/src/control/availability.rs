@@ -68,7 +68,7 @@ impl AvailabilityTracker {
 
     /// Returns a failed member to greet now, each in turn, while some keys lack a quorum.
     pub(super) fn next_greeting(&mut self, now: Mono, shared: &Shared) -> Option<SocketAddr> {
-        if now < self.greet_at || shared.availability().level != Severity::Down {
+        if now < self.greet_at || shared.cluster.availability().level != Severity::Down {
             return None;
         }
         self.greet_at = now.after(GREET_EVERY);
@@ -85,7 +85,7 @@ impl AvailabilityTracker {
         let topology = Arc::clone(&shared.topology());
         let Some(layout) = topology.layout() else {
             if self.inputs.take().is_some() {
-                shared.set_availability(Availability::default());
+                shared.cluster.set_availability(Availability::default());
             }
             return;
         };
@@ -106,20 +106,26 @@ impl AvailabilityTracker {
             self.due_at = self.due_at.min(now.after(UPDATE_EVERY));
         }
 
-        let level = shared.write_level(&topology, b"");
+        let level = shared.levels.write_level(&topology, b"");
         let inputs = Some(Inputs { ring: config.ring_id, epoch: config.epoch, write_level: level });
         let replicas = &|partition| layout.replicas(partition);
         let links = &shared.peers.links.load_full();
-        let ring =
-            RingSnapshot { config, replicas, presence: &presence, links, level, has_spares: shared.has_spares() };
-        let have_links_changed = ring.faulty_links() != shared.availability().faulty_links;
+        let ring = RingSnapshot {
+            config,
+            replicas,
+            presence: &presence,
+            links,
+            level,
+            has_spares: shared.keepers.has_spares(),
+        };
+        let have_links_changed = ring.faulty_links() != shared.cluster.availability().faulty_links;
         if inputs != self.inputs || presence != self.presence || have_links_changed {
-            shared.set_availability(ring.availability());
+            shared.cluster.set_availability(ring.availability());
             self.inputs = inputs;
             self.presence = presence;
         }
 
-        let availability = shared.availability();
+        let availability = shared.cluster.availability();
         for member in config.members.iter().filter(|member| Some(member.slot) != topology.me()) {
             self.log_change(member, known.get(&member.name), &availability);
         }
@@ -156,12 +162,12 @@ impl AvailabilityTracker {
 /// Classifies a member by gossip's `view` of it. `is_new` means that gossip may not have discovered it yet.
 fn presence(shared: &Shared, ring: &Layout, member: &RingMember, view: Option<&MemberView>, is_new: bool) -> Presence {
     let is_me = member.name == shared.settings().name;
-    let is_synced = if is_me { shared.is_synced() } else { shared.has_synced(member, ring) };
+    let is_synced = if is_me { shared.is_synced() } else { shared.cluster.has_synced(member, ring) };
 
     match view.map(|view| view.state) {
         Some(MemberState::Restarting) => Presence::Stopped,
         Some(MemberState::Failed) => Presence::Down,
-        Some(MemberState::Suspect) if shared.is_down(&shared.topology(), member.slot) => Presence::Down,
+        Some(MemberState::Suspect) if shared.peers.is_down(&shared.topology(), member.slot) => Presence::Down,
         None if !is_me && !is_new => Presence::Down,
         _ if view.is_some_and(|view| view.is_stopping) => Presence::Stopping,
         _ if member.standing == MemberStatus::Leaving => Presence::Stopping,

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use memring_messages::Reply;
-use memring_protocol::entry::UnixMillis;
+use memring_protocol::entry::{UnixMillis, WallOffset};
 use memring_protocol::message::{ControlReply, NodeStatus};
 use memring_protocol::ring::{MemberState, NodeName, RingConfig};
 
@@ -261,13 +261,12 @@ impl TimeSync {
         let Some(OwnClocks { wall_base, time }) = self.own else { return };
         let base = time.base(now.mono);
 
-        let before = shared.wall_ahead().0;
+        let before = shared.wall_clock.ahead().0;
         let agreed = self.measure_wall_ahead(now, shared);
         let ahead = agreed.filter(|ahead| ahead.abs_diff(before) > FOLLOW_ABOVE_MS).unwrap_or(before);
-        shared.cluster.set_wall_ahead_ms(ahead);
 
         let offset = (base as i64).saturating_add(ahead).saturating_sub(wall_base as i64);
-        shared.cluster.set_clock_offset_ms(offset);
+        shared.wall_clock.set(WallOffset(ahead), offset);
 
         let is_off = offset.unsigned_abs() > SKEW_MAX_MS;
         if is_off && !self.has_warned {

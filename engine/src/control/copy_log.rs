@@ -70,10 +70,9 @@ impl CopyLog {
         let dropped = std::mem::take(&mut self.dropped);
         if dropped > 0 {
             let reason = "the other replicas could not prove that they are current";
-            shared.report_loss(
-                LossCause::Unconfirmed,
-                format!("dropped the saved items of {dropped} partitions: {reason}"),
-            );
+            shared
+                .losses
+                .report(LossCause::Unconfirmed, format!("dropped the saved items of {dropped} partitions: {reason}"));
         }
     }
 

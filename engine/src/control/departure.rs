@@ -295,7 +295,7 @@ impl Departure {
         self.copies.set_epoch(layout.config.epoch);
         self.copies.retain(|slot| plan.topology.is_up(slot));
         for slot in &plan.others.outlasting {
-            let holds_all = layout.config.member(*slot).is_some_and(|member| shared.has_synced(member, layout));
+            let holds_all = layout.config.member(*slot).is_some_and(|member| shared.cluster.has_synced(member, layout));
             self.copies.set_all_complete(*slot, holds_all);
         }
 
@@ -370,7 +370,7 @@ impl Departure {
 
         let Self { partitions_total, partitions_left, .. } = *self;
         let view = DrainView { state, partitions_total, partitions_left, error: None };
-        shared.note_departure(view, self.may_stop);
+        shared.lifecycle.note_departure(view, self.may_stop);
     }
 
     /// Classifies the other members. One that stopped before this departure began is not stopping with this node.
@@ -393,7 +393,7 @@ impl Departure {
         let mut has_failed = false;
         let other_members = layout.config.members.iter().filter(|member| member.slot != me);
         for RingMember { name, slot, standing: status, .. } in other_members {
-            if shared.is_down(topology, *slot) {
+            if shared.peers.is_down(topology, *slot) {
                 if !topology.has_stopped(*slot) {
                     has_failed = true;
                 } else if self.seen_up.contains(slot) {
@@ -433,7 +433,7 @@ impl Departure {
     ) {
         let Some(me) = topology.me() else { return };
         for (slot, partitions) in self.copies.next_queries(now.mono, requirements) {
-            let Some(peer) = topology.peer(slot).filter(|_| shared.is_usable(topology, slot)) else {
+            let Some(peer) = topology.peer(slot).filter(|_| shared.peers.is_usable(topology, slot)) else {
                 self.copies.on_lost(now.mono, slot);
                 continue;
             };
@@ -484,7 +484,7 @@ impl Departure {
 /// level needs both members, a node that keeps its items can stay.
 fn leaves_ring_of_two(shared: &Shared, layout: &Layout, me: Slot) -> bool {
     let voters: Vec<Slot> = layout.config.voters().map(|voter| voter.slot).collect();
-    let can_stay = || shared.settings().keeps_items && shared.needs_only_one_copy(&shared.topology());
+    let can_stay = || shared.settings().keeps_items && shared.levels.needs_only_one_copy(&shared.topology());
     voters.len() == 2 && voters.contains(&me) && shared.settings().joining && !can_stay()
 }
 
@@ -507,7 +507,7 @@ fn requirements(
             let others: Slots = replicas.iter().copied().filter(|slot| outlasting.contains(slot)).collect();
             let is_held = shared.roles.is_synced(partition);
             let requirement = CopyRequirement::for_stop(partition, replicas.len(), links.best_connected(others));
-            return is_held.then(|| if shared.has_spares() { requirement.of_all() } else { requirement });
+            return is_held.then(|| if shared.keepers.has_spares() { requirement.of_all() } else { requirement });
         }
 
         match layout.next_replicas(partition) {

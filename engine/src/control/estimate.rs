@@ -99,7 +99,7 @@ impl Estimator {
 
         let topology = Arc::clone(&self.shared.topology());
         let is_due = now.mono >= self.next_interval;
-        if self.limit_bytes != self.shared.memory_limit_bytes() {
+        if self.limit_bytes != self.shared.store.limit_bytes() {
             self.follow_memory_limit(now);
         }
 
@@ -180,7 +180,7 @@ impl Estimator {
     /// The table of keys has a fixed size, so the simulation starts again under another limit.
     fn follow_memory_limit(&mut self, now: Now) {
         let is_first = self.limit_bytes == 0;
-        self.limit_bytes = self.shared.memory_limit_bytes();
+        self.limit_bytes = self.shared.store.limit_bytes();
         self.simulating = None;
 
         let rate = if self.renewed_at.is_some() { self.shared.sampler.estimate().rate } else { INITIAL_RATE };
@@ -338,7 +338,7 @@ fn seconds(now: Now) -> u32 {
 /// weights.
 fn cache_model(shared: &Shared, config: &RingConfig) -> CacheModel {
     let settings = shared.settings();
-    let limit = shared.memory_limit_bytes() as u64;
+    let limit = shared.store.limit_bytes() as u64;
     let own_bytes = limit + shared.store.disk_values().disk_stats().map_or(0, |disks| disks.capacity_bytes);
 
     let holders = || config.members.iter().filter(|member| member.standing != MemberStatus::Joining);

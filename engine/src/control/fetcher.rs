@@ -107,7 +107,7 @@ impl Fetcher {
 
         let topology = Arc::clone(&self.shared.topology());
         let members = topology.layout().into_iter().flat_map(|layout| &layout.config.members);
-        let is_source = |slot: &Slot| Some(*slot) != topology.me() && self.shared.is_usable(&topology, *slot);
+        let is_source = |slot: &Slot| Some(*slot) != topology.me() && self.shared.peers.is_usable(&topology, *slot);
         let sources: Vec<Slot> = members.map(|member| member.slot).filter(is_source).collect();
 
         let mut deltas = Vec::new();

@@ -111,7 +111,7 @@ impl ValueHandover {
         effects: &mut Vec<Effect>,
     ) -> bool {
         let Some(layout) = topology.layout() else { return true };
-        if !shared.has_spares() || staying.is_subset(&self.refusing) {
+        if !shared.keepers.has_spares() || staying.is_subset(&self.refusing) {
             return true;
         }
 

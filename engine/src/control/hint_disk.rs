@@ -40,7 +40,9 @@ impl Control {
             // A node with incomplete copies cannot replay yet, and one that stops no longer can.
             Some(config) if self.shared.is_synced() && !self.saves_hints => {
                 let slots = config.members.iter().map(|member| member.slot);
-                slots.filter(|slot| Some(*slot) != topology.me() && self.shared.is_usable(&topology, *slot)).collect()
+                slots
+                    .filter(|slot| Some(*slot) != topology.me() && self.shared.peers.is_usable(&topology, *slot))
+                    .collect()
             }
             _ => BTreeSet::new(),
         };

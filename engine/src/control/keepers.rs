@@ -81,7 +81,7 @@ impl Keepers {
         calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
     ) {
-        if !shared.has_spares() {
+        if !shared.keepers.has_spares() {
             return;
         }
 
@@ -158,9 +158,10 @@ impl Keepers {
                 self.restarted_at = shared.clock.latest();
             }
 
-            if shared.has_synced_lately(member, layout) || were_complete.get(&member.slot) == Some(&generation) {
+            if shared.cluster.has_synced_lately(member, layout) || were_complete.get(&member.slot) == Some(&generation)
+            {
                 self.were_complete.insert(member.slot, generation);
-                if shared.is_usable(topology, member.slot) {
+                if shared.peers.is_usable(topology, member.slot) {
                     others.complete.push(member.slot);
                 }
             }
@@ -240,7 +241,7 @@ fn request_wanted(now: Now, shared: &Shared, topology: &Topology, calls: &mut Co
     let mut bytes = 0;
     for (token, value_len) in wanted {
         let usable =
-            layout.replicas(token.partition()).iter().copied().filter(|slot| shared.is_usable(topology, *slot));
+            layout.replicas(token.partition()).iter().copied().filter(|slot| shared.peers.is_usable(topology, *slot));
         // If this node is the first replica itself, any of the others may have the value.
         let sources = if usable.clone().next() == topology.me() { usize::MAX } else { 1 };
         for source in usable.filter(|slot| Some(*slot) != topology.me()).take(sources) {
@@ -315,7 +316,7 @@ pub(super) fn report_evictions(shared: &Shared, queue: &mut ReportQueue) -> bool
         }
     }
 
-    for (replica, notices) in by_replica.iter().filter(|(slot, _)| shared.is_usable(&topology, **slot)) {
+    for (replica, notices) in by_replica.iter().filter(|(slot, _)| shared.peers.is_usable(&topology, **slot)) {
         let Some(peer) = topology.peer(*replica) else { continue };
         for notices in notices.chunks(LISTED_ENTRIES_MAX) {
             let query = AntiEntropyQuery::EvictionNotices(notices.to_vec());

@@ -132,7 +132,7 @@ impl LeaderTransfer {
         let topology = Arc::clone(&self.shared.topology());
         let waited = now.mono.since(self.batch_began);
         self.batch.retain(|partition, transfer| {
-            let goes_on = waited < TRANSFER_TIMEOUT && self.shared.is_usable(&topology, transfer.successor);
+            let goes_on = waited < TRANSFER_TIMEOUT && self.shared.peers.is_usable(&topology, transfer.successor);
             if !goes_on {
                 self.shared.roles.end_takeover(*partition);
                 self.leadership.on_failed_transfer(now.mono, transfer.successor);
@@ -142,7 +142,8 @@ impl LeaderTransfer {
 
         // Short writes and those at level one are answered before any other replica has them.
         self.receivers.retain(|slot| {
-            self.shared.is_usable(&topology, *slot) && !self.shared.peers.has_received_writes(*slot, self.batch_began)
+            self.shared.peers.is_usable(&topology, *slot)
+                && !self.shared.peers.has_received_writes(*slot, self.batch_began)
         });
         if !self.receivers.is_empty() {
             return;
@@ -176,7 +177,7 @@ impl LeaderTransfer {
         }
 
         for (replica, proposals) in
-            announcements.into_iter().filter(|(slot, _)| self.shared.can_answer(&topology, *slot))
+            announcements.into_iter().filter(|(slot, _)| self.shared.peers.can_answer(&topology, *slot))
         {
             send_prepare(now, &topology, replica, proposals, CallKind::Notification, calls, effects);
         }
@@ -213,11 +214,12 @@ impl LeaderTransfer {
 
         let condition_of = |member: &RingMember| {
             let report = links.report(member.slot).cloned().unwrap_or_default();
-            let is_healthy = shared.is_usable(topology, member.slot) && !shared.is_slow(topology, member.slot);
+            let is_healthy =
+                shared.peers.is_usable(topology, member.slot) && !shared.peers.is_slow(topology, member.slot);
             let is_willing = !report.declines_to_lead && !stopping.contains(&member.name);
 
             let is_fit = Some(member.slot) == topology.me()
-                || (is_healthy && is_willing && shared.has_synced_lately(member, layout));
+                || (is_healthy && is_willing && shared.cluster.has_synced_lately(member, layout));
             (member.slot, Condition { is_fit, unreachable: report.unreachable, finds_me_slow: report.is_receiver_slow })
         };
         let has_changed = self.leadership.update(now, members.iter().map(condition_of).collect());
@@ -226,7 +228,7 @@ impl LeaderTransfer {
         let inputs = PassInputs {
             epoch: topology.epoch(),
             terms_begun: shared.roles.terms_begun(),
-            reachable_members: members.iter().filter(|member| shared.is_reachable(topology, member.slot)).count(),
+            reachable_members: members.iter().filter(|member| shared.peers.is_reachable(topology, member.slot)).count(),
         };
         if std::mem::take(&mut self.has_postponed) || has_changed || inputs != self.last_inputs {
             self.last_inputs = inputs;
@@ -251,7 +253,7 @@ impl LeaderTransfer {
                 continue;
             }
 
-            if self.shared.lacks_majority(topology, run[0], &[]) {
+            if self.shared.peers.lacks_majority(topology, run[0], &[]) {
                 run.iter().for_each(|partition| self.step_down(*partition));
             } else if let Some(successor) = self.leadership.successor(me, replicas) {
                 run.iter().for_each(|partition| self.begin_transfer(now, *partition, replicas, me, successor));

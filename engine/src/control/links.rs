@@ -129,7 +129,7 @@ impl LinkExchange {
         own.lossy.clear();
         peers.retain(|slot, exchange| {
             let is_same = topology.peer(*slot).is_some_and(|peer| peer.address == exchange.address);
-            is_same && shared.is_reachable(topology, *slot)
+            is_same && shared.peers.is_reachable(topology, *slot)
         });
 
         let members = topology.layout().into_iter().flat_map(|layout| &layout.config.members);
@@ -139,7 +139,7 @@ impl LinkExchange {
                 continue;
             };
 
-            if !shared.is_reachable(topology, slot) {
+            if !shared.peers.is_reachable(topology, slot) {
                 if !down_at.contains_key(&slot) {
                     own.unreachable.push(slot);
                 }
@@ -167,7 +167,7 @@ impl LinkExchange {
         for (&slot, exchange) in self.peers.iter() {
             let report = self.report_for(topology, slot);
             if exchange.is_due(now.mono, &report, delay)
-                && self.shared.can_answer(topology, slot)
+                && self.shared.peers.can_answer(topology, slot)
                 && self.shared.features.supports(topology, slot, Features::PARTIAL_FAILURES) == Some(true)
             {
                 due.push((slot, report));
@@ -185,7 +185,7 @@ impl LinkExchange {
     }
 
     fn report_for(&self, topology: &Topology, receiver: Slot) -> LinkReport {
-        LinkReport { is_receiver_slow: self.shared.is_slow(topology, receiver), ..self.own.clone() }
+        LinkReport { is_receiver_slow: self.shared.peers.is_slow(topology, receiver), ..self.own.clone() }
     }
 }
 

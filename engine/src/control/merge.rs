@@ -117,7 +117,7 @@ impl Control {
         let own_ms = self.latest_ms(now);
         let latest_ms = other_ms.clamp(own_ms, own_ms.saturating_add(AHEAD_MAX_MS));
         let floor = Stamp::end_of(latest_ms.saturating_add(FLUSH_MARGIN.as_millis() as u64));
-        self.shared.merge_flush(FlushState { floor, ..FlushState::default() });
+        self.shared.flushes().merge(FlushState { floor, ..FlushState::default() });
     }
 
     /// Forgets everything that refers to the slots, epochs or items of this ring.

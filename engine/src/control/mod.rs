@@ -310,7 +310,7 @@ impl Control {
         self.last_tick = Some(now.mono);
 
         // This comes first, because `now` is outdated once this tick has adopted the cluster's time.
-        self.shared.maintain_feed(now.cluster);
+        self.shared.feed.maintain(now.cluster, &self.shared.topology(), &self.shared.store);
 
         self.sync_time(now, effects);
         self.watch_rings(now);
@@ -364,7 +364,8 @@ impl Control {
 
     /// Tells the other replicas what was evicted and read here. Returns whether there was anything new.
     fn send_reports(&mut self, now: Now, effects: &mut Vec<Effect>) -> bool {
-        let has_evicted = self.shared.has_spares() && keepers::report_evictions(&self.shared, &mut self.reports);
+        let has_evicted =
+            self.shared.keepers.has_spares() && keepers::report_evictions(&self.shared, &mut self.reports);
         let has_read = popularity::report(&self.shared, &mut self.reports);
 
         let is_pinged = |peer| self.peers.last_ping(peer) == Some(now.mono);

@@ -58,7 +58,7 @@ impl Control {
             return Err(RemovalError::NoRing);
         }
 
-        let is_down = |slot: Slot| self.shared.is_down(&topology, slot);
+        let is_down = |slot: Slot| self.shared.peers.is_down(&topology, slot);
         let has_failed = |name: &NodeName| {
             self.membership.members().any(|member| member.id.name == *name && member.state != MemberState::Alive)
         };
@@ -98,7 +98,7 @@ impl Control {
             quorum,
             partitions_lost: losses.lost,
             partitions_at_risk: losses.at_risk,
-            partitions_without_keeper: self.shared.has_spares().then_some(losses.without_keeper),
+            partitions_without_keeper: self.shared.keepers.has_spares().then_some(losses.without_keeper),
         })
     }
 
@@ -131,8 +131,8 @@ impl Control {
         Ok(plan)
     }
 
-    /// Begins a planned stop. The node serves until [`Shared::may_stop`](crate::state::Shared::may_stop), at most for
-    /// `wait`. A node with the only copies leaves the ring, and joins again at its next start.
+    /// Begins a planned stop. The node serves until [`Lifecycle::may_stop`](crate::state::Lifecycle::may_stop), at most
+    /// for `wait`. A node with the only copies leaves the ring, and joins again at its next start.
     pub fn depart(&mut self, now: Now, wait: StopWait, effects: &mut Vec<Effect>) {
         self.departure.begin_stop(now, wait);
         self.consensus.want_replicas(None);

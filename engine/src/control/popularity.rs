@@ -40,7 +40,7 @@ pub(super) fn report(shared: &Shared, queue: &mut ReportQueue) -> bool {
 
     for (slot, items) in reports {
         if let Some(peer) = topology.peer(slot)
-            && shared.is_usable(&topology, slot)
+            && shared.peers.is_usable(&topology, slot)
         {
             queue.push(peer.address, Request::Popular(items));
         }

@@ -45,7 +45,7 @@ impl PrefixSync {
         if let Some(ended) = self.retention.on_tick(now.mono, newest, in_sync_at, shared.settings().prefix_retention) {
             tracing::debug!(stamp = ended.0, "prefix flushes have ended");
             // Merging this empty table removes the rows up to the stamp. Exchanges carry the removal to the others.
-            shared.merge_prefixes(&PrefixTable::ended_at(ended));
+            shared.flushes().merge_prefixes(&PrefixTable::ended_at(ended));
         }
     }
 
@@ -93,7 +93,7 @@ impl PrefixSync {
         match status.prefix_digest {
             Some(digest) if digest == own.digest() => self.record_in_sync(shared, peer, sent),
             Some(_) => {
-                let request = shared.prefix_request((**own.table()).clone());
+                let request = shared.flushes().prefix_request((**own.table()).clone());
                 calls.send(now, peer, CallKind::Prefixes { sent: now.mono }, request, effects);
             }
             // A node without prefix flushes has none to send.
@@ -106,7 +106,7 @@ impl PrefixSync {
     }
 
     pub(super) fn on_reply(&mut self, shared: &Shared, peer: SocketAddr, sent: Mono, reply: &PrefixReply) {
-        shared.merge_prefix_reply(reply);
+        shared.flushes().merge_prefix_reply(reply);
         self.record_in_sync(shared, peer, sent);
     }
 }

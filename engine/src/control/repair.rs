@@ -75,7 +75,7 @@ impl AntiEntropy {
         self.mark_partitions_of_failed(&topology);
 
         let usable: BTreeSet<Slot> =
-            self.scheduler.peers().into_iter().filter(|slot| self.shared.is_usable(&topology, *slot)).collect();
+            self.scheduler.peers().into_iter().filter(|slot| self.shared.peers.is_usable(&topology, *slot)).collect();
         for slot in &usable {
             // A replica that was unusable at the last tick may have missed any write.
             if !self.comparable.contains(slot)
@@ -86,7 +86,7 @@ impl AntiEntropy {
         }
         self.comparable = usable.clone();
 
-        if self.shared.has_spares() {
+        if self.shared.keepers.has_spares() {
             let stats = self.shared.store.stats();
             self.scheduler.set_audited_entries(stats.curr_items + stats.witnesses);
         }
@@ -282,14 +282,14 @@ impl AntiEntropy {
         let Some(layout) = topology.layout() else { return };
         let Some(me) = topology.me() else { return };
 
-        for slot in self.to_notify_on_return.extract_if(.., |slot| self.shared.is_usable(&topology, *slot)) {
+        for slot in self.to_notify_on_return.extract_if(.., |slot| self.shared.peers.is_usable(&topology, *slot)) {
             let is_shared =
                 |partition: &Partition| [slot, me].iter().all(|replica| layout.replicas(*partition).contains(replica));
             to_notify.insert(slot, Partition::all().filter(is_shared).collect());
         }
 
         for (slot, partitions) in to_notify {
-            let Some(peer) = topology.peer(slot).filter(|_| self.shared.is_usable(&topology, slot)) else {
+            let Some(peer) = topology.peer(slot).filter(|_| self.shared.peers.is_usable(&topology, slot)) else {
                 // Notify it later: a process that was only frozen does not know that it has missed anything.
                 if layout.config.member(slot).is_some() {
                     self.to_notify_on_return.insert(slot);

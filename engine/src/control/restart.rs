@@ -41,14 +41,14 @@ impl KnownRuns {
     }
 
     pub(super) fn answer(&self, shared: &Shared, query: &RunQuery) -> RunReport {
-        let seen_since = self.observer.seen_before(shared.wall_ahead(), query);
+        let seen_since = self.observer.seen_before(shared.wall_clock.ahead(), query);
         RunReport { seen_since: seen_since.filter(|_| shared.topology().layout().is_some()), ..self.own.clone() }
     }
 
     /// What to save at a stop. A run without a ring has seen nothing new.
     pub(super) fn to_saved(&self, shared: &Shared) -> Option<SeenMembers> {
         match shared.topology().layout() {
-            Some(_) => self.observer.seen_members(shared.wall_ahead()),
+            Some(_) => self.observer.seen_members(shared.wall_clock.ahead()),
             None => self.own.seen_before.clone(),
         }
     }
@@ -129,7 +129,7 @@ impl Control {
             && let Err(fault) = check_config(config)
         {
             // Each user of the config skips it. The rest of the report still counts.
-            self.shared.note_invalid_input(format_args!("the last stop of {from}: {fault}"));
+            self.shared.telemetry.note_invalid_input(format_args!("the last stop of {from}: {fault}"));
         }
 
         let stop = report.stop.clone();

@@ -88,7 +88,7 @@ impl Control {
                 RingEffect::Error(reason) => tracing::error!("{reason}"),
                 RingEffect::Warn(reason) => tracing::warn!("{reason}"),
                 RingEffect::Invalid(from, fault) => {
-                    self.shared.note_invalid_input(format_args!("a message from {from}: {fault}"));
+                    self.shared.telemetry.note_invalid_input(format_args!("a message from {from}: {fault}"));
                 }
             }
         }
@@ -125,7 +125,7 @@ impl Control {
             self.shared.flush_sync.forget();
         }
         // Items that this node saved while it was a ring of one are valid only if it is still alone.
-        if self.shared.must_drop_restored(me.is_some() && layout.config.members.len() == 1) {
+        if self.shared.persistence().must_drop_restored(me.is_some() && layout.config.members.len() == 1) {
             Partition::all().for_each(|partition| self.copies.begin_clearing(partition));
         }
         self.peers.publish_flush_sync(&topology);
@@ -151,7 +151,7 @@ impl Control {
         let change = ring_log::describe(old.as_deref(), config, &self.shared.settings().name);
         tracing::info!(epoch = config.epoch.0, members = config.members.len(), ring = %config.ring_id, "{change}");
 
-        for level in self.shared.levels_above(config.replicas) {
+        for level in self.shared.levels.current().above(config.replicas) {
             tracing::error!(
                 "{level}: this ring has only {} copies of each key, so such requests always fail",
                 config.replicas
@@ -217,10 +217,10 @@ impl Control {
     /// Publishes what this node waits for while it is not a member of a ring. Runs at each tick.
     pub(super) fn publish_wait_reason(&self, now: Now) {
         if self.shared.topology().me().is_some() {
-            return self.shared.set_waiting(None);
+            return self.shared.cluster.set_waiting(None);
         }
 
-        let Some(mut waiting) = self.consensus.waiting(now.mono) else { return self.shared.set_waiting(None) };
+        let Some(mut waiting) = self.consensus.waiting(now.mono) else { return self.shared.cluster.set_waiting(None) };
         if let Some(skew) = self.time.skew_reason(now) {
             waiting.reason = "the nodes' clocks differ too much".to_owned();
             waiting.details = format!(": {skew}");
@@ -237,6 +237,6 @@ impl Control {
         }
 
         waiting.present.extend(self.membership.foreign_nodes().map(|foreign| foreign.name.clone()));
-        self.shared.set_waiting(Some(waiting));
+        self.shared.cluster.set_waiting(Some(waiting));
     }
 }

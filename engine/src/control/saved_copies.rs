@@ -106,7 +106,7 @@ impl SavedCopyTracker {
             // Another ring inherits saved copies only if this node is one of its first members, and no move has ended
             // since. The first move begins at once if other nodes wait to join.
             return self.drop_all(SavedCopyError::OtherRing);
-        } else if shared.wall_ahead().0.min(0).saturating_sub(saved.wall_ahead_ms) > TIME_BEHIND_MAX_MS {
+        } else if shared.wall_clock.ahead().0.min(0).saturating_sub(saved.wall_ahead_ms) > TIME_BEHIND_MAX_MS {
             return self.drop_all(SavedCopyError::ClockSetBack);
         }
 

@@ -118,7 +118,7 @@ fn targets(shared: &Shared) -> Targets {
         Some(member.slot) != topology.me()
             && topology.is_up(member.slot)
             && matches!(member.standing, MemberStatus::Active | MemberStatus::ChangingReplicas(_))
-            && shared.has_synced(member, layout)
+            && shared.cluster.has_synced(member, layout)
     };
     let process = |member: &RingMember| Some((member.slot, shared.cluster.ping_report(&member.name)?.generation));
     layout.config.members.iter().filter(takes_clients).filter_map(process).collect()

@@ -55,7 +55,7 @@ impl DiskWriter {
         }
 
         if let Some(delayed) = &last_run.delayed {
-            self.shared.merge_prefixes(delayed);
+            self.shared.flushes().merge_prefixes(delayed);
         }
 
         let Some(scan) = self.read_footers(now, last_run.closed, keep_going) else {
@@ -73,11 +73,11 @@ impl DiskWriter {
 
         if damaged > 0 {
             let message = format!("{damaged} segments of {name} are damaged or not this node's; their values are lost");
-            self.shared.report_loss(LossCause::Damaged, message);
+            self.shared.losses.report(LossCause::Damaged, message);
         }
         if unclosed > 0 {
             let message = format!("the last stop did not close {unclosed} segments of {name}; their values are lost");
-            self.shared.report_loss(LossCause::Unsaved, message);
+            self.shared.losses.report(LossCause::Unsaved, message);
         }
     }
 
@@ -96,8 +96,8 @@ impl DiskWriter {
         used.sort_unstable();
         match closed {
             Some(closed) => {
-                self.shared.note_stopped_alone(closed.at);
-                self.shared.restore_flush(closed.flush);
+                self.shared.lifecycle.note_stopped_alone(closed.at);
+                self.shared.persistence().restore_flush(closed.flush);
             }
             None => used.reverse(),
         }
@@ -159,8 +159,8 @@ impl DiskWriter {
 
         scan.count += stubs.len();
         match closed {
-            Some(_) => self.shared.restore_stubs(now.cluster, stubs),
-            None => store.disk_values().add_unverified(&stubs, self.shared.has_spares()),
+            Some(_) => self.shared.persistence().restore_stubs(now.cluster, stubs),
+            None => store.disk_values().add_unverified(&stubs, self.shared.keepers.has_spares()),
         }
     }
 
@@ -179,7 +179,7 @@ impl DiskWriter {
             Err(reason) => reason,
         };
 
-        self.shared.report_loss(reason.cause(), format!("not trusting {}: {reason}", self.file.name()));
+        self.shared.losses.report(reason.cause(), format!("not trusting {}: {reason}", self.file.name()));
         RunRecord::NONE
     }
 
@@ -210,7 +210,7 @@ impl DiskWriter {
 
         // A node that has handed off its partitions, or has not recovered them yet, will need values that are not in
         // its store.
-        let stopped_alone_at = self.shared.stop_time_if_alone(now.cluster);
+        let stopped_alone_at = self.shared.persistence().stop_time_if_alone(now.cluster);
         let is_complete = self.shared.topology().me().is_some() && self.shared.is_synced();
         if !is_complete && !self.shared.lifecycle.has_restored() {
             return Ok(0);
@@ -219,9 +219,9 @@ impl DiskWriter {
         // The run's id must not be 0, which means "not closed".
         let run = self.shared.settings().seed | 1;
         // Times are saved by the wall clock, with which the next run begins.
-        let ahead = self.shared.wall_ahead();
+        let ahead = self.shared.wall_clock.ahead();
         if let Some(at) = stopped_alone_at {
-            let closed = CleanShutdown { run, at, flush: self.shared.flush_state() };
+            let closed = CleanShutdown { run, at, flush: self.shared.persistence().flush_state() };
 
             // A prefix flush that has happened needs no record, because the footers leave its items out.
             let delayed = self.shared.store.prefixes().table().only_delayed().map_times(|at| ahead.to_wall(at));

@@ -179,7 +179,7 @@ fn repeat_eviction_notices(
     found: &ListDiff,
 ) {
     let Some(layout) = topology.layout() else { return };
-    if !shared.has_spares() || layout.next_replicas(partition).is_some() {
+    if !shared.keepers.has_spares() || layout.next_replicas(partition).is_some() {
         return;
     }
 
@@ -249,7 +249,7 @@ pub(crate) fn queue_repairs(
 
     let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
     let others = replicas.iter().copied().filter(|slot| Some(*slot) != topology.me() && *slot != target);
-    let others: Slots = others.filter(|slot| shared.is_usable(topology, *slot)).collect();
+    let others: Slots = others.filter(|slot| shared.peers.is_usable(topology, *slot)).collect();
 
     let tokens: Vec<Token> = tokens.iter().copied().map(Token).collect();
     let found = shared.store.replication().keys_of(partition, &tokens);

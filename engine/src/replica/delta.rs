@@ -235,7 +235,7 @@ impl DeltaReplyBuilder {
 
         let EntryPage { entries, disk_reads, popular, witnesses, .. } = page.finish();
         let delta = Some(Box::new(Delta { results, acknowledges_single_copies: false }));
-        let prefixes = shared.prefixes_for_page();
+        let prefixes = shared.flushes().prefixes_for_page();
         let flush = shared.store.flush();
         (FetchReply { partitions, entries, flush, popular, witnesses, prefixes, delta }, disk_reads)
     }

@@ -55,7 +55,7 @@ pub(crate) fn answer_fetch(
     fetch: &FetchRequest,
     known: KnownEntries<'_>,
 ) -> (FetchReply, Vec<MissingValue>) {
-    let prefixes = shared.prefixes_for_page();
+    let prefixes = shared.flushes().prefixes_for_page();
     let flush = shared.store.flush();
 
     let mut page = PageBuilder::default();

@@ -140,7 +140,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
             has_witnesses.then(|| Reply::Control(take_values(shared, now, &values)))
         }
         Request::Explain(key) => Some(Reply::Explain(Box::new(shared.key_report(topology, now, &key)))),
-        Request::Prefixes(request) => Some(Reply::Prefixes(shared.answer_prefix_request(&request))),
+        Request::Prefixes(request) => Some(Reply::Prefixes(shared.flushes().answer_prefix_request(&request))),
         Request::AntiEntropy(request) => Some(Reply::AntiEntropy(anti_entropy::answer(shared, topology, now, request))),
         Request::Control(ControlRequest::Prepare { epoch, proposals }) => {
             Some(promise_all(shared, topology, epoch, &proposals))
@@ -149,7 +149,7 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
             Some(Reply::Control(ControlReply::FlushStamp(shared.clock.latest())))
         }
         Request::Control(ControlRequest::FlushCommit(flush)) => {
-            shared.merge_flush(flush);
+            shared.flushes().merge(flush);
             Some(Reply::Control(ControlReply::Done))
         }
         Request::Write(_)
@@ -417,8 +417,8 @@ fn touch(
 fn acknowledge(shared: &Shared, topology: &Topology, applied: ApplyOutcome, held: Acknowledgement) -> Acknowledgement {
     match applied {
         // The ring has changed meanwhile. A new replica may have copied the partition before the entry was stored.
-        ApplyOutcome::Stored | ApplyOutcome::Superseded if !shared.is_current(topology) => {
-            Acknowledgement::Refused(Refusal::Epoch(shared.epoch()))
+        ApplyOutcome::Stored | ApplyOutcome::Superseded if !shared.topologies.is_current(topology) => {
+            Acknowledgement::Refused(Refusal::Epoch(shared.topologies.epoch()))
         }
         ApplyOutcome::Stored | ApplyOutcome::Superseded => held,
         ApplyOutcome::Fenced(ballot) => Acknowledgement::Fenced(ballot),

@@ -22,7 +22,7 @@ pub fn feed_page(shared: &Shared, now: UnixMillis, request: &PageRequest, is_tls
     }
 
     let topology = shared.topology();
-    let layout = topology.layout().ok_or_else(|| Response::ServerError(shared.no_ring_text()))?;
+    let layout = topology.layout().ok_or_else(|| Response::ServerError(shared.cluster.no_ring_text()))?;
     let ring = layout.config.ring_id;
     if request.ring.is_some_and(|wanted| wanted != ring) {
         return Err(Response::ServerError(format!("this node is in another ring, {ring}")).into());
@@ -62,7 +62,7 @@ pub fn feed_response(page: &Page) -> Response {
 
 pub(crate) fn feed_notes(shared: &Shared, now: UnixMillis) -> Response {
     let topology = shared.topology();
-    let Some(layout) = topology.layout() else { return Response::ServerError(shared.no_ring_text()) };
+    let Some(layout) = topology.layout() else { return Response::ServerError(shared.cluster.no_ring_text()) };
 
     let mut list = shared.feed.notes();
     list.extend(flush_notes(&shared.store, now));
@@ -77,10 +77,10 @@ fn concerns(change: &Change, prefix: &[u8]) -> bool {
 
 /// Whether the configured levels let one replica acknowledge a write of a key with one of these prefixes.
 fn allows_single_copies(shared: &Shared, topology: &Topology, prefixes: &[Bytes]) -> bool {
-    let levels = shared.levels();
+    let levels = shared.levels.current();
     let has_level_one = |prefix: &Bytes| {
         let namespaced = levels.namespaces.iter().filter_map(|namespace| intersection(&namespace.prefix, prefix));
-        namespaced.chain([&prefix[..]]).any(|key| shared.write_level(topology, key).is_one())
+        namespaced.chain([&prefix[..]]).any(|key| shared.levels.write_level(topology, key).is_one())
     };
     levels.sloppy || prefixes.iter().any(has_level_one)
 }

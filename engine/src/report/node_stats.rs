@@ -127,7 +127,7 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
     let total = (counters.get_hits.value(), counters.get_misses.value());
     let other_rings = shared.cluster.other_ring_count();
     let partitions = partition_counts(shared, &topology);
-    let availability = topology.me().map(|_| shared.availability());
+    let availability = topology.me().map(|_| shared.cluster.availability());
     let repairs = repair_stats(shared);
 
     NodeStats {
@@ -145,7 +145,7 @@ pub fn node_stats(shared: &Shared, now: UnixMillis) -> NodeStats {
         partitions_without_quorum: availability.map_or(0, |availability| availability.partitions_without_quorum),
         members: member_counts(shared),
         partitions,
-        drain: shared.drain_view(),
+        drain: shared.lifecycle.drain_view(),
         is_ready: shared.is_ready(),
         peers: all_peer_stats(shared, &topology),
     }
@@ -215,6 +215,6 @@ fn peer_stats(shared: &Shared, topology: &Topology, name: String, slot: Slot) ->
     };
 
     let sums = shared.peers.latency_sums(slot);
-    let is_slow = shared.is_slow(topology, slot);
+    let is_slow = shared.peers.is_slow(topology, slot);
     PeerStats { name, address, breaker, is_slow, replies: sums.count, replies_took_us: sums.took_us }
 }

@@ -24,7 +24,7 @@ pub fn check_serving(shared: &Shared) -> Result<(), String> {
 
     let members = &layout.config.members;
     // A lone survivor cannot have a member declared failed, so a suspect counts too.
-    let can_answer = |slot: Slot| shared.can_answer(&topology, slot) && !shared.is_down(&topology, slot);
+    let can_answer = |slot: Slot| shared.peers.can_answer(&topology, slot) && !shared.peers.is_down(&topology, slot);
     let unreachable = members.iter().filter(|member| !can_answer(member.slot)).count();
     if unreachable < UNREACHABLE_MIN {
         return Ok(());
@@ -43,10 +43,10 @@ pub fn check_serving(shared: &Shared) -> Result<(), String> {
 
 /// Returns the replicas that reads and writes need in the namespace that needs the fewest.
 fn replicas_needed(shared: &Shared, topology: &Topology, replicas: usize) -> usize {
-    let levels = shared.levels();
+    let levels = shared.levels.current();
     let needed_for = |key: &[u8]| {
-        let to_read = shared.read_level(topology, key).needed(replicas);
-        let to_write = if levels.sloppy { 1 } else { shared.write_level(topology, key).needed(replicas) };
+        let to_read = shared.levels.read_level(topology, key).needed(replicas);
+        let to_write = if levels.sloppy { 1 } else { shared.levels.write_level(topology, key).needed(replicas) };
         to_read.max(to_write)
     };
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 /// The crawler's switches, shared by all threads. It is enabled by default.
 #[derive(Debug, Default)]
-pub(crate) struct CrawlerState {
+pub struct CrawlerState {
     is_disabled: AtomicBool,
     is_crawling: AtomicBool,
     /// The number of crawls since the last `stats reset`.
@@ -13,7 +13,8 @@ pub(crate) struct CrawlerState {
 }
 
 impl CrawlerState {
-    pub(crate) fn is_enabled(&self) -> bool {
+    /// Whether `lru_crawler` has not been switched off.
+    pub fn is_enabled(&self) -> bool {
         !self.is_disabled.load(Relaxed)
     }
 

@@ -12,8 +12,9 @@
 //! | `crawler.rs` | the switches of `lru_crawler` |
 //! | `wall_clock.rs` | the conversion between cluster time and the times of clients |
 //!
-//! A query that needs several parts is a method of [`Shared`], in the folder of its subject. Nothing here sends a
-//! message or knows of a request in progress: that is the job of the workers and the control thread.
+//! Each part has the methods that need only its own state. One that needs several parts is a method of [`Shared`], in
+//! the folder of its subject, or of a view such as [`Persistence`]. Nothing here sends a message or
+//! knows of a request in progress: that is the job of the workers and the control thread.
 //!
 //! Each part has its own locks or atomics. A thread holds at most one of these locks at a time.
 
@@ -28,66 +29,78 @@ pub(crate) mod telemetry;
 mod wall_clock;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
-use arc_swap::{ArcSwap, Cache, Guard};
+use arc_swap::Guard;
 use memring_protocol::key::Token;
-use memring_protocol::ring::Epoch;
 use memring_store::{NamespaceConfig, Store, StoreConfig};
 use parking_lot::Mutex;
 
 pub(crate) use self::copies::REPAIR_QUEUE_BYTES_MAX;
 use self::copies::{LineageLog, PartitionDemand, PartitionRoles, RepairState};
-use self::crawler::CrawlerState;
-use self::feed::Feed;
+pub use self::crawler::CrawlerState;
+pub use self::feed::Feed;
 use self::flush::FlushSync;
+pub use self::flush::Flushes;
 pub(crate) use self::members::PingReport;
-pub use self::members::{Admission, CopyProgress, DrainState, DrainView, Layout, LinkPermit, PeerAddresses, Topology};
-use self::members::{ClusterState, Heartbeat, Lifecycle, PeerFeatures, PeerHealth, TopologyCache};
-pub use self::persistence::{LossCause, saved, snapshot};
+pub use self::members::{
+    Admission, ClusterState, CopyProgress, DrainState, DrainView, Layout, Lifecycle, LinkPermit, PeerAddresses,
+    Topology,
+};
+use self::members::{Heartbeat, PeerFeatures, PeerHealth, Topologies};
+pub use self::persistence::{LossCause, Losses, Persistence, saved, snapshot};
 pub(crate) use self::settings::Transport;
 pub use self::settings::{
-    ClientPorts, Levels, LevelsView, MemcachedCompatSettings, MemoryPortion, Namespace, NamespaceView, Settings,
-    TlsSettings, UnmetPolicy,
+    ClientPorts, Levels, LevelsView, LiveLevels, MemcachedCompatSettings, MemoryPortion, Namespace, NamespaceView,
+    Settings, TlsSettings, UnmetPolicy,
 };
-use self::settings::{KeeperCounts, LiveLevels, ShareConfig};
+use self::settings::{KeeperCounts, ShareConfig};
 pub(crate) use self::telemetry::NamespaceReads;
+use self::telemetry::Sampler;
 pub use self::telemetry::{
-    Counter, Counters, NamespaceReport, OWN_STATS, OwnStat, ProcessStats, StatInputs, StatSource,
+    Counter, Counters, NamespaceReport, OWN_STATS, OwnStat, ProcessStats, StatInputs, StatSource, Telemetry,
 };
-use self::telemetry::{Sampler, Telemetry};
+pub use self::wall_clock::WallClock;
 use crate::clock::HybridClock;
-use crate::now::Mono;
 
 /// The state that the workers and the control thread of one process share.
 pub struct Shared {
     settings: Settings,
+    /// The items.
+    pub store: Store,
+    /// The source of stamps.
+    pub clock: HybridClock,
+    /// The clock in which clients give times.
+    pub wall_clock: WallClock,
+    /// The consistency levels.
+    pub levels: LiveLevels,
+    /// What is known about the cluster besides the topology.
+    pub cluster: ClusterState,
+    /// The start and the end of this process.
+    pub lifecycle: Lifecycle,
+    /// Why saved items were not kept.
+    pub losses: Losses,
+    /// The changes that mirrors read.
+    pub feed: Feed,
+    /// The switches of `lru_crawler`.
+    pub crawler: CrawlerState,
+    /// Counters and notes for reports.
+    pub telemetry: Telemetry,
     /// A random number that peers may learn, unlike the seed from which it is derived.
     pub(crate) process_nonce: u64,
-    pub(crate) levels: LiveLevels,
     pub(crate) keepers: KeeperCounts,
-    pub(crate) store: Store,
-    pub(crate) clock: HybridClock,
     pub(crate) roles: PartitionRoles,
     pub(crate) lineage: LineageLog,
     pub(crate) flush_sync: FlushSync,
-    pub(crate) feed: Feed,
     pub(crate) demand: PartitionDemand,
     pub(crate) sampler: Sampler,
-    topology: Arc<ArcSwap<Topology>>,
-    /// The version of the current topology, which [`Shared::is_current`] compares with a thread's cached one.
-    topology_version: AtomicU64,
-    /// Each namespace's configured memory share, as last loaded.
-    shares: Mutex<Vec<ShareConfig>>,
-    addresses: Arc<PeerAddresses>,
-    heartbeat: Heartbeat,
+    pub(crate) topologies: Topologies,
+    pub(crate) heartbeat: Heartbeat,
     pub(crate) peers: PeerHealth,
     pub(crate) features: PeerFeatures,
     pub(crate) repair: RepairState,
-    pub(crate) cluster: ClusterState,
-    pub(crate) lifecycle: Lifecycle,
-    pub(crate) crawler: CrawlerState,
-    pub(crate) telemetry: Telemetry,
+    /// Each namespace's configured memory share, as last loaded.
+    shares: Mutex<Vec<ShareConfig>>,
+    addresses: Arc<PeerAddresses>,
 }
 
 impl Shared {
@@ -121,8 +134,9 @@ impl Shared {
             lifecycle: Lifecycle::default(),
             crawler: CrawlerState::default(),
             telemetry: Telemetry::new(settings.namespaces.len()),
-            topology: Arc::default(),
-            topology_version: AtomicU64::new(0),
+            topologies: Topologies::default(),
+            wall_clock: WallClock::default(),
+            losses: Losses::default(),
             addresses: Arc::default(),
             heartbeat: Heartbeat::new(),
             peers: PeerHealth::default(),
@@ -146,64 +160,24 @@ impl Shared {
 
     /// Returns the current topology.
     pub fn topology(&self) -> Guard<Arc<Topology>> {
-        self.topology.load()
-    }
-
-    /// Returns a cache through which one thread reads the topology cheaply.
-    pub(crate) fn follow_topology(&self) -> TopologyCache {
-        Cache::new(Arc::clone(&self.topology))
+        self.topologies.load()
     }
 
     pub(crate) fn set_topology(&self, topology: Topology) {
         if let Some(layout) = topology.layout() {
             self.feed.enter_ring(layout.config.ring_id);
         }
-
-        // Store the version first. Once the topology is visible, a new replica may copy from this node. A write that
-        // misses that copy must then find in `is_current` that its topology is outdated.
-        self.topology_version.store(topology.version(), Ordering::Release);
-        self.topology.store(Arc::new(topology));
+        self.topologies.publish(topology);
     }
 
-    /// Whether this process has run recently. Check this before using a topology.
+    /// Returns the operations that merge and exchange flushes.
     #[inline]
-    pub(crate) fn has_run_recently(&self, now: Mono) -> bool {
-        self.heartbeat.is_recent(now)
+    pub fn flushes(&self) -> Flushes<'_> {
+        Flushes { shared: self }
     }
 
-    /// Records that the control thread runs. `has_others` is whether this node has peers.
-    pub(crate) fn note_running(&self, now: Mono, has_others: bool) {
-        if has_others { self.heartbeat.renew(now) } else { self.heartbeat.disable() }
-    }
-
-    /// Marks the topology as that of a process that was paused. Any thread may call this while the control thread
-    /// builds a new topology, which keeps the mark.
-    #[cold]
-    pub(crate) fn note_pause(&self) {
-        if !self.topology().was_paused() {
-            self.topology.rcu(|topology| topology.with_paused(true));
-        }
-    }
-
-    /// Whether this topology still has the right replicas, and the same processes behind them. Check this after storing
-    /// an entry: if a new replica has copied the partition before that, the entry must be sent to it with the new
-    /// topology. The shard's lock orders the two.
-    #[inline]
-    pub(crate) fn is_current(&self, topology: &Topology) -> bool {
-        self.topology_version.load(Ordering::Acquire) == topology.version()
-    }
-
-    pub(crate) fn epoch(&self) -> Epoch {
-        Topology::epoch_of(self.topology_version.load(Ordering::Acquire))
-    }
-
-    /// See [`Maintenance::scanned_entries`].
-    pub fn scanned_entries(&self) -> u64 {
-        self.store.maintenance().scanned_entries()
-    }
-
-    /// Whether `lru_crawler` has not been switched off.
-    pub fn is_crawler_enabled(&self) -> bool {
-        self.crawler.is_enabled()
+    /// Returns the operations that save and restore items.
+    pub fn persistence(&self) -> Persistence<'_> {
+        Persistence { shared: self }
     }
 }

@@ -27,7 +27,7 @@ fn assert_config_is_refused(spoil: impl FnOnce(&mut RingConfig)) {
     assert!(matches!(alone.request("get k\r\n").0, Response::Values { .. } | Response::Blocks(_)));
     assert_eq!(alone.request("delete k\r\n").0, Response::Deleted);
     assert_eq!(alone.shared.topology().epoch(), before.epoch);
-    assert_eq!(alone.shared.invalid_inputs(), 1);
+    assert_eq!(alone.shared.telemetry.invalid_inputs(), 1);
 }
 
 /// Adds members until the ring has one more than a quorum can count.
@@ -75,7 +75,7 @@ fn a_saved_item_whose_stamp_has_no_successor_is_refused() {
         let page = [&[1][..], &[0; 15], &stamp.0.to_le_bytes(), &[0; 16], b"k"].concat();
         let shared = Shared::new(settings());
 
-        assert_eq!(shared.restore(START, &page, &bytes::Bytes::new()).is_ok(), is_valid);
-        assert_eq!(shared.invalid_inputs(), u64::from(!is_valid));
+        assert_eq!(shared.persistence().restore(START, &page, &bytes::Bytes::new()).is_ok(), is_valid);
+        assert_eq!(shared.telemetry.invalid_inputs(), u64::from(!is_valid));
     }
 }

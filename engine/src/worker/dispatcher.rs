@@ -141,7 +141,7 @@ impl Dispatcher {
 
         // If a peer has become silent or has failed since it was called, its calls are retried elsewhere.
         for (slot, peer) in ctx.calls.overdue(ctx.now.mono) {
-            if ctx.shared.may_query(ctx.topology, slot) {
+            if ctx.shared.peers.may_query(ctx.topology, slot) {
                 continue;
             }
             for call in ctx.calls.take_reroutable(peer) {

@@ -25,9 +25,13 @@ impl Worker {
             },
         };
 
-        let topology = self.topology.get_or_insert_with(|| self.shared.follow_topology()).load();
+        let topology = self.topology.get_or_insert_with(|| self.shared.topologies.follow()).load();
         command.keys().map_first(|key| {
-            if writes { self.shared.write_level(topology, key) } else { self.shared.read_level(topology, key) }
+            if writes {
+                self.shared.levels.write_level(topology, key)
+            } else {
+                self.shared.levels.read_level(topology, key)
+            }
         })
     }
 }

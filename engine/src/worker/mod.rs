@@ -119,13 +119,13 @@ impl Worker {
         effects: &mut Vec<Effect>,
         step: impl FnOnce(&mut Dispatcher, &mut Context<'_>),
     ) {
-        if !self.shared.has_run_recently(now.mono) {
-            self.shared.note_pause();
+        if !self.shared.heartbeat.is_recent(now.mono) {
+            self.shared.topologies.note_pause();
         }
 
         let earlier_effects = effects.len();
         let Self { shared, counters, namespace_reads, topology, number, timers, calls, loads, dispatcher } = self;
-        let topology = topology.get_or_insert_with(|| shared.follow_topology()).load();
+        let topology = topology.get_or_insert_with(|| shared.topologies.follow()).load();
         let tally = CommandCounters { shared, counters, namespace_reads };
         let worker = *number;
         let mut ctx = Context { now, topology, shared, worker, counters, tally, timers, calls, loads, effects, frame };
@@ -362,12 +362,12 @@ impl Worker {
         if is_observed(&self.shared) || trace::is_on() {
             return None;
         }
-        if !self.shared.has_run_recently(now.mono) {
-            self.shared.note_pause();
+        if !self.shared.heartbeat.is_recent(now.mono) {
+            self.shared.topologies.note_pause();
         }
 
         let Self { shared, counters, namespace_reads, topology: view, .. } = self;
-        let topology = view.get_or_insert_with(|| shared.follow_topology()).load();
+        let topology = view.get_or_insert_with(|| shared.topologies.follow()).load();
         let tally = CommandCounters { shared, counters, namespace_reads };
         let fast_path = FastPath { topology, shared, tally, now: now.cluster, reply_bytes_max };
         is_available(shared, topology).then_some(fast_path)
@@ -380,7 +380,7 @@ impl Worker {
 
     /// Whether the fast path can answer any command with the current topology and levels.
     pub fn has_fast_path(&mut self) -> bool {
-        let view = self.topology.get_or_insert_with(|| self.shared.follow_topology());
+        let view = self.topology.get_or_insert_with(|| self.shared.topologies.follow());
         is_available(&self.shared, view.load())
     }
 

@@ -140,7 +140,7 @@ impl Worker {
 
         let before = effects.len();
         let acknowledgement = if is_plausible_replicate(now.cluster, replicate) {
-            let view = self.topology.get_or_insert_with(|| self.shared.follow_topology());
+            let view = self.topology.get_or_insert_with(|| self.shared.topologies.follow());
             match partial {
                 None => accept_replicate(&self.shared, view.load(), now.cluster, replicate),
                 Some(value) => accept_partial(&self.shared, view.load(), now.cluster, replicate, value),
@@ -153,7 +153,7 @@ impl Worker {
         if trace::is_on() {
             self.tracer().effects(&effects[before..]);
         }
-        if self.shared.watched().has(WatchKinds::EVICTIONS) {
+        if self.shared.telemetry.watched().has(WatchKinds::EVICTIONS) {
             self.run_step(now, effects, |_, _| {}); // an empty step reports the evictions that this write caused
         }
     }
@@ -167,7 +167,7 @@ impl Worker {
         compare: &CompareRequestRef<'_>,
         effects: &mut Vec<Effect>,
     ) {
-        let view = self.topology.get_or_insert_with(|| self.shared.follow_topology());
+        let view = self.topology.get_or_insert_with(|| self.shared.topologies.follow());
         let CompareRequestRef { epoch, is_access, since, .. } = *compare;
         let reply =
             compare_versions(&self.shared, view.load(), now.cluster, epoch, is_access, since, compare.versions());

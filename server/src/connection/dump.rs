@@ -41,7 +41,7 @@ impl Dump {
 
     /// Returns the lines of the next page, and whether it is the last one.
     pub(super) fn next_page(&mut self, now: Now, shared: &Shared) -> (Vec<u8>, bool) {
-        let (mut page, wall_offset) = (Vec::new(), shared.wall_ahead());
+        let (mut page, wall_offset) = (Vec::new(), shared.wall_clock.ahead());
         let (listings, next) = report::dump(shared, now, self.cursor, DUMP_PAGE_ITEMS);
         for listing in listings.iter().filter(|listing| self.classes.has(listing.class())) {
             self.format.put(listing, wall_offset, &mut page);

@@ -230,7 +230,7 @@ impl Connection {
     fn start_dump(&mut self, format: DumpFormat, classes: Option<SlabClasses>) -> Result<(), Stall> {
         let shared = &self.thread.handler.context.shared;
         let refusal = match classes {
-            _ if !shared.is_crawler_enabled() => ErrorReply::CrawlerDisabled,
+            _ if !shared.crawler.is_enabled() => ErrorReply::CrawlerDisabled,
             _ if !shared.settings().dump_enabled => format.disabled_error(),
             _ if self.pipelined => format.pipelined_error(),
             _ if !self.mailbox.replies.borrow().is_idle() => return Err(Stall::InFlight),

@@ -44,7 +44,7 @@ impl Resources {
     /// Publishes the current process statistics to the engine. It is called before `stats` is answered, so that they
     /// are fresh.
     pub fn publish_stats(&self, shared: &Shared) {
-        shared.set_process_stats(self.gather(shared.wall_ahead()));
+        shared.telemetry.set_process_stats(self.gather(shared.wall_clock.ahead()));
     }
 
     pub async fn publish_stats_periodically(&self, shared: &Shared) {

@@ -26,7 +26,7 @@ pub fn watch(file: &SnapshotFile, context: &Weak<ServerContext>) {
         let shared = &context.shared;
 
         let is_used = file.takes_items(shared);
-        let needed = if is_used { shared.snapshot_bytes() } else { 0 };
+        let needed = if is_used { shared.persistence().snapshot_bytes() } else { 0 };
         let missing = needed.saturating_sub(available);
         context.resources.snapshot_missing_bytes.store(missing, Ordering::Relaxed);
 

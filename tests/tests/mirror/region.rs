@@ -185,7 +185,9 @@ impl Region {
         let mut cluster = self.cluster();
         cluster.start(node);
         if let Some(notes) = self.hosts[node].saved_notes.take() {
-            assert!(cluster.shared(node).expect("it runs").import_notes(cluster.cluster_time(node), notes.as_bytes()));
+            assert!(
+                cluster.shared(node).expect("it runs").feed.import_notes(cluster.cluster_time(node), notes.as_bytes())
+            );
         }
     }
 
@@ -199,7 +201,7 @@ impl Region {
     pub(super) async fn stop(&self, node: usize) {
         self.cluster()
             .operate(node, |control, now, effects| control.depart(now, StopWait::Total(seconds(20)), effects));
-        until("a safe stop", || self.cluster().shared(node).is_some_and(|shared| shared.may_stop())).await;
+        until("a safe stop", || self.cluster().shared(node).is_some_and(|shared| shared.lifecycle.may_stop())).await;
         self.cluster().stop(node);
         sleep(millis(100)).await;
 
@@ -210,7 +212,7 @@ impl Region {
             sleep(millis(10)).await;
         }
 
-        let notes = self.cluster().shared(node).and_then(|shared| shared.export_notes());
+        let notes = self.cluster().shared(node).and_then(|shared| shared.feed.export_notes());
         host.saved_notes.set(notes.filter(|_| self.shape.get().has_data_dir));
         self.has_lost_notes.update(|has| has || !self.shape.get().has_data_dir);
         self.cluster().shut_down(node);

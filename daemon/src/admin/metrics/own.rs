@@ -72,7 +72,7 @@ const ALWAYS: &[Metric] = &[
     Metric("memring_ready", "1 if the node is in a ring and is not stopping.", One(|s| s.node.is_ready.into())),
     Metric("memring_saved_item_losses_total", "Losses of saved items at this start, by cause. Each is an error in the log.",
         Any(&["cause"], |s| LossCause::LABELS.map(|(cause, label)| {
-            (vec![label.to_owned()], Integer(s.context.shared.loss_count(cause)))
+            (vec![label.to_owned()], Integer(s.context.shared.losses.count(cause)))
         }).into())),
     Metric("memring_log_lines_suppressed_total", "Log lines suppressed because one call site logged too many.",
         One(|_| log::suppressed_lines())),

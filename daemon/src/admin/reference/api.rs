@@ -19,7 +19,7 @@ const SOURCES: [&str; 17] = [
     "engine/src/report/estimate.rs",
     "engine/src/report/explain/mod.rs",
     "engine/src/report/view.rs",
-    "engine/src/state/members/drain.rs",
+    "engine/src/state/members/lifecycle.rs",
     "engine/src/state/settings/levels.rs",
     "daemon/src/admin/explain.rs",
     "daemon/src/admin/live.rs",

@@ -182,7 +182,7 @@ impl LocalCopies {
 
         self.fetched.clear();
         self.must_check_all = true;
-        self.awaits_ranks = self.shared.has_spares();
+        self.awaits_ranks = self.shared.keepers.has_spares();
     }
 
     pub(super) fn on_ranks_published(&mut self) {
@@ -291,7 +291,7 @@ impl LocalCopies {
         };
         self.recovery.require_vouchers(partition, vouchers);
 
-        if self.shared.has_spares() {
+        if self.shared.keepers.has_spares() {
             self.recovery.require_values(partition);
         }
         if let Some(quorum) = self.saved.quorum(partition) {

@@ -52,7 +52,7 @@ impl LocalCopies {
             provenance: Provenance { ring: layout.config.ring_id, complete_since, counted_until },
             single_copies: self.acknowledges_single_copies(),
             at: now.cluster,
-            wall_ahead_ms: self.shared.wall_ahead().0,
+            wall_ahead_ms: self.shared.wall_clock.ahead().0,
             latest: self.shared.clock.latest(),
             flush: self.shared.store.flush(),
             prefixes: (**self.shared.store.prefixes().table()).clone(),
@@ -118,8 +118,8 @@ impl LocalCopies {
         let dropped: Vec<Partition> = match verdict {
             SavedCopyVerdict::Keep(saved) => {
                 // Saved flushes apply only now: they must not reach another ring, and delayed ones need cluster time.
-                self.shared.merge_flush(saved.flush);
-                self.shared.merge_prefixes(&saved.prefixes);
+                self.shared.flushes().merge(saved.flush);
+                self.shared.flushes().merge_prefixes(&saved.prefixes);
 
                 let mut unused = saved.partitions;
                 unused.retain(|partition| !self.saved.is_candidate(*partition));
@@ -152,7 +152,8 @@ impl LocalCopies {
             SavedCopyError::ClockSetBack => LossCause::Clock,
         };
         self.shared
-            .report_loss(cause, format!("dropping the saved items of {} partitions: {reason}", partitions.len()));
+            .losses
+            .report(cause, format!("dropping the saved items of {} partitions: {reason}", partitions.len()));
     }
 
     /// Empties a copy if it is a candidate.
@@ -166,6 +167,7 @@ impl LocalCopies {
 
     /// Whether this node's settings allow single copies, or did so before a stop whose saved copies are undecided.
     pub(super) fn acknowledges_single_copies(&self) -> bool {
-        self.shared.has_allowed_single_copies() || (self.saved.has_candidates() && self.saved.knows_single_copies())
+        self.shared.levels.has_allowed_single_copies(&self.shared.topology())
+            || (self.saved.has_candidates() && self.saved.knows_single_copies())
     }
 }

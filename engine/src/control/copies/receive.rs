@@ -56,7 +56,7 @@ impl LocalCopies {
         effects: &mut Vec<Effect>,
     ) {
         // Apply the source's flushes first, so that flushed entries are not stored.
-        self.shared.merge_flushes_of(&page);
+        self.shared.flushes().merge_page(&page);
 
         let bytes: usize = page.entries.iter().map(|(key, entry)| key.len() + entry.value_len()).sum();
         self.fetcher.on_page(bytes);
@@ -223,7 +223,7 @@ impl LocalCopies {
     /// Lets the store drop the saved spare copies that their keeper holds too. They would otherwise displace last copies
     /// until repair has compared the partition.
     fn release_saved_spares(&self, source: Slot, partition: Partition, shared: &[Token]) {
-        if !self.shared.has_spares() || !self.saved.is_candidate(partition) {
+        if !self.shared.keepers.has_spares() || !self.saved.is_candidate(partition) {
             return;
         }
 

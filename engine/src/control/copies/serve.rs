@@ -127,8 +127,11 @@ mod tests {
         shared.store.apply(now.cluster, &key, None, &Entry { version, body: Body::Tombstone });
 
         let mut effects = Vec::new();
-        let request =
-            DeltaRequest { epoch: shared.epoch(), saved: None, queries: vec![(key.partition(), DeltaQuery::All)] };
+        let request = DeltaRequest {
+            epoch: shared.topologies.epoch(),
+            saved: None,
+            queries: vec![(key.partition(), DeltaQuery::All)],
+        };
         let to = ReplyTo { link: LinkId(1), id: RequestId(1) };
         control.copies.send_delta(now, to, request, &mut control.calls, &mut effects);
         let Some(Effect::Recover(job)) = effects.pop() else { panic!("the control thread builds no page") };

@@ -45,8 +45,8 @@ impl PeerMonitor {
     /// copies do not count until a majority of the ring has answered it. If too few answer within [`RESUME_TIMEOUT`],
     /// the pause ends anyway, and the node is treated like any that is cut off.
     pub(in crate::control) fn check_pause(&mut self, now: Now) {
-        if !self.shared.has_run_recently(now.mono) {
-            self.shared.note_pause();
+        if !self.shared.heartbeat.is_recent(now.mono) {
+            self.shared.topologies.note_pause();
         }
 
         let topology = Arc::clone(&self.shared.topology());
@@ -61,7 +61,7 @@ impl PeerMonitor {
         }
 
         let has_peers = ring_members(&topology).len() > 1;
-        self.shared.note_running(now.mono, has_peers);
+        self.shared.heartbeat.note_running(now.mono, has_peers);
     }
 
     fn has_recent_majority(&self, now: Now) -> bool {
@@ -137,7 +137,7 @@ impl PeerMonitor {
 
     fn source_status(&self, now: Now, slot: Slot) -> SourceStatus {
         let topology = self.shared.topology();
-        if self.shared.is_usable(&topology, slot) {
+        if self.shared.peers.is_usable(&topology, slot) {
             return SourceStatus::Reachable;
         }
 

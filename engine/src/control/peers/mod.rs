@@ -186,7 +186,7 @@ impl PeerMonitor {
                 peer,
                 last_ping: self.last_ping(peer),
                 // This node may be asked in a pre-vote whether it hears a member that another cannot reach.
-                is_used: (links.is_cut_off_from_any(slot) && self.shared.is_usable(topology, slot))
+                is_used: (links.is_cut_off_from_any(slot) && self.shared.peers.is_usable(topology, slot))
                     || self.shared.peers.used_at(slot).is_some_and(|at| now.mono.since(at) < USED_FOR),
                 is_doubted: self.is_awaited(peer) || self.shared.peers.is_at_least(peer, Verdict::Unstable),
                 is_urgent: !self.is_up_to_date(peer) || !is_fresh(),
@@ -243,7 +243,7 @@ impl PeerMonitor {
 
         // Without the cluster's time this node cannot schedule a flush.
         if time.is_synchronized() {
-            self.shared.merge_flush(status.flush);
+            self.shared.flushes().merge(status.flush);
         }
     }
 

@@ -71,7 +71,7 @@ pub fn explain(
     key: &Key,
     mut answers: Vec<(String, MemberAnswer)>,
 ) -> Result<Explanation, String> {
-    let layout = topology.layout().ok_or_else(|| shared.no_ring_text())?;
+    let layout = topology.layout().ok_or_else(|| shared.cluster.no_ring_text())?;
     let own_report = shared.key_report(topology, now, key);
     answers.push((shared.settings().name.to_string(), MemberAnswer::Report(own_report)));
 
@@ -87,7 +87,7 @@ pub fn explain(
     let evidence = Evidence {
         replicas: &replicas,
         answers: &answers,
-        needed: shared.read_level(topology, key.as_bytes()).needed(replicas.len()),
+        needed: shared.levels.read_level(topology, key.as_bytes()).needed(replicas.len()),
         item_bytes_max: shared.settings().store.item_bytes_max,
         now,
     };

@@ -126,7 +126,7 @@ fn dump_response(shared: &Shared, listed: Vec<ItemMetadata>) -> Response {
     for item in listed {
         key.clear();
         put_key_as_sent(&item.key, item.marks.has(ItemMarks::BINARY_KEY), &mut key);
-        let expiry_s = item.expiry.on_wall(shared.wall_ahead()).unix_seconds().unwrap_or(0);
+        let expiry_s = item.expiry.on_wall(shared.wall_clock.ahead()).unix_seconds().unwrap_or(0);
         let rest = format!(" [{} b; {expiry_s} s]\r\n", item.value_bytes);
         if out.len() + key.len() + rest.len() > DUMP_BYTES_MAX {
             break;

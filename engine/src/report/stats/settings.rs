@@ -151,7 +151,7 @@ fn memring_lines(shared: &Shared, lines: &mut ReportLines) {
     put(lines, "eviction", settings.eviction_of(0));
     put(lines, "wait_for_zone", yes_no(settings.waits_for_zone));
 
-    let levels = shared.levels_view(&topology);
+    let levels = shared.levels.view(&topology);
     put(lines, "read_level", levels.read);
     put(lines, "write_level", levels.write);
     // `unmet`: what a read answers if too few replicas do. `sloppy`: whether hints for absent replicas count as copies.

@@ -9,13 +9,7 @@ use memring_protocol::version::{Slot, Version};
 use crate::state::{Shared, Topology};
 
 impl Shared {
-    /// Whether some copies may be spare: whether any namespace has a number of cold replicas.
-    #[inline]
-    pub(crate) fn has_spares(&self) -> bool {
-        !self.keepers.by_namespace().is_empty()
-    }
-
-    /// Returns how many replicas keep this key when it is cold. Call it only if [`Shared::has_spares`].
+    /// Returns how many replicas keep this key when it is cold. Call it only if some copies may be spare.
     pub(crate) fn keeper_count(&self, key: &[u8]) -> usize {
         self.keepers.by_namespace()[self.store.namespace_of(key)].into()
     }
@@ -24,7 +18,7 @@ impl Shared {
     pub(crate) fn first_other_keeper(&self, topology: &Topology, key: KeyRef<'_>) -> Option<Slot> {
         let replicas = topology.layout()?.replicas(key.partition());
         let mut others = replicas.iter().copied().filter(|slot| Some(*slot) != topology.me());
-        let first = others.find(|slot| self.is_usable(topology, *slot))?;
+        let first = others.find(|slot| self.peers.is_usable(topology, *slot))?;
         (self.keeper_count(key.as_bytes()) < replicas.len()).then_some(first)
     }
 
@@ -33,7 +27,7 @@ impl Shared {
     #[cold]
     pub(crate) fn preferred_leader(&self, topology: &Topology, partition: Partition) -> Option<Slot> {
         let leader = self.store.replication().leader_after_eviction(partition)?;
-        (self.is_usable(topology, leader) && !self.is_slow(topology, leader)).then_some(leader)
+        (self.peers.is_usable(topology, leader) && !self.peers.is_slow(topology, leader)).then_some(leader)
     }
 
     /// Lets the store drop this node's spare copy of a write that it has made, if all keepers have stored that write.
@@ -49,7 +43,7 @@ impl Shared {
         // If too few usable replicas come before this node, it is a keeper itself, and the count is not reached.
         let ahead = layout.replicas(key.partition()).iter().copied().take_while(|slot| Some(*slot) != topology.me());
         let count = self.keeper_count(key.as_bytes());
-        let keepers = ahead.filter(|slot| self.is_usable(topology, *slot)).take(count);
+        let keepers = ahead.filter(|slot| self.peers.is_usable(topology, *slot)).take(count);
 
         if keepers.filter(|slot| has_stored(*slot)).count() == count {
             self.store.spare_copies().mark_held_elsewhere(&key.into(), version);

@@ -28,11 +28,6 @@ impl Shared {
         is_holder && self.roles.term(partition).is_none_or(|term| term.ballot != promised)
     }
 
-    /// Makes this node's next stamps later than `stamp`. The simulator needs that where its time stands still.
-    pub fn observe(&self, stamp: Stamp) {
-        self.clock.observe(stamp);
-    }
-
     /// The digest of this node's copy of a partition, by keys and versions; `None` if this node is not a replica.
     /// Complete copies with the same entries have the same digest.
     pub fn digest(&self, partition: Partition) -> Option<u64> {

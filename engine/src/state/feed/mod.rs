@@ -28,6 +28,7 @@ use memring_protocol::feed::{ChangeKind, Members, Note, PageRequest, Position, T
 use memring_protocol::message::FlushNotice;
 use memring_protocol::ring::{RingConfig, RingId};
 use memring_protocol::version::Stamp;
+use memring_store::Store;
 use parking_lot::Mutex;
 
 use self::delayed::DelayedFlushes;
@@ -36,7 +37,7 @@ use self::history::MemberHistory;
 pub(crate) use self::log::Record;
 use self::log::{Excerpt, Log};
 use self::notes::NoteTable;
-use crate::state::Shared;
+use crate::state::Topology;
 
 /// How long a topic is logged after its last read.
 const SUBSCRIBED_FOR: Duration = Duration::from_secs(60 * 60);
@@ -49,7 +50,8 @@ const LOG_BYTES_MAX: usize = 256 * 1024 * 1024;
 /// The most bytes of a log in one page, which a worker formats in about a millisecond.
 const PAGE_BYTES_MAX: usize = 512 * 1024;
 
-pub(crate) struct Feed {
+/// The logs of changes, the subscriptions to them, and the notes of mirrors.
+pub struct Feed {
     /// A bit for each topic with a subscription. It changes only under the lock.
     topics: AtomicU8,
     log_bytes_max: usize,
@@ -226,6 +228,20 @@ impl Feed {
             state.restart();
         }
     }
+
+    /// Does the feed's periodic work. The control thread calls it at each tick.
+    pub(crate) fn maintain(&self, now: UnixMillis, topology: &Topology, store: &Store) {
+        let Some(layout) = topology.layout() else { return };
+
+        self.on_tick(Position::at(now.0), &layout.config);
+        if !self.is_on() {
+            return;
+        }
+
+        self.log_due_flushes(now);
+        let ahead = DelayedFlushes::of(store, now);
+        self.state.lock().delayed = ahead;
+    }
 }
 
 impl FeedState {
@@ -243,23 +259,6 @@ impl FeedState {
         self.logs = [None, None];
         self.history = None;
         self.delayed = DelayedFlushes::default();
-    }
-}
-
-impl Shared {
-    /// Does the feed's periodic work. The control thread calls it at each tick.
-    pub(crate) fn maintain_feed(&self, now: UnixMillis) {
-        let topology = self.topology();
-        let Some(layout) = topology.layout() else { return };
-
-        self.feed.on_tick(Position::at(now.0), &layout.config);
-        if !self.feed.is_on() {
-            return;
-        }
-
-        self.feed.log_due_flushes(now);
-        let ahead = DelayedFlushes::of(&self.store, now);
-        self.feed.state.lock().delayed = ahead;
     }
 }
 

@@ -12,25 +12,25 @@ use std::fmt::Write as _;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::feed::{Note, Position};
 
+use super::Feed;
 use super::notes::KEPT_FOR;
-use crate::state::Shared;
 
 const HEAD: &str = "memring snapshot notes 1\n";
 
 const DAMAGED_TEXT: &str = "damaged";
 
-impl Shared {
+impl Feed {
     /// Returns the notes of the feed as the text of a file, if there are any.
     pub fn export_notes(&self) -> Option<String> {
-        let notes = self.feed.notes();
+        let notes = self.notes();
         (!notes.is_empty()).then(|| encode(&notes))
     }
 
-    /// Merges what [`Shared::export_notes`] has written. Returns false if the bytes have another format.
+    /// Merges what [`Feed::export_notes`] has written. Returns false if the bytes have another format.
     pub fn import_notes(&self, now: UnixMillis, bytes: &[u8]) -> bool {
         let Some(notes) = decode(Position::at(now.0), bytes) else { return false };
 
-        let mut state = self.feed.state.lock();
+        let mut state = self.state.lock();
         for note in notes {
             state.notes.merge(note);
         }

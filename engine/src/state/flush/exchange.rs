@@ -10,27 +10,28 @@ use memring_protocol::prefix_flush::{PrefixTable, PrefixTableError};
 
 use crate::state::Shared;
 
-impl Shared {
-    /// The flushes that this node knows, in cluster time.
-    pub fn flush(&self) -> FlushState {
-        self.store.flush()
-    }
+/// Merges and exchanges a node's flushes. [`Shared::flushes`] returns it.
+#[derive(Clone, Copy)]
+pub struct Flushes<'a> {
+    pub(in crate::state) shared: &'a Shared,
+}
 
+impl Flushes<'_> {
     /// Merges another node's flush state. Later stamps of this node are above its flushes.
-    pub(crate) fn merge_flush(&self, flush: FlushState) {
-        self.clock.observe(flush.latest());
-        self.store.merge_flush(flush);
+    pub(crate) fn merge(&self, flush: FlushState) {
+        self.shared.clock.observe(flush.latest());
+        self.shared.store.merge_flush(flush);
     }
 
     /// The table of prefix flushes as versioned bytes, for a file. Its times are the wall clock's, which the next run
     /// begins with.
-    pub fn export_prefix_flushes(&self) -> Vec<u8> {
-        let ahead = self.wall_ahead();
-        self.store.prefixes().table().map_times(|at| ahead.to_wall(at)).export()
+    pub fn export_prefixes(&self) -> Vec<u8> {
+        let ahead = self.shared.wall_clock.ahead();
+        self.shared.store.prefixes().table().map_times(|at| ahead.to_wall(at)).export()
     }
 
-    /// Merges a table that [`Shared::export_prefix_flushes`] has written.
-    pub fn import_prefix_flushes(&self, bytes: &[u8]) -> Result<(), PrefixTableError> {
+    /// Merges a table that [`Flushes::export_prefixes`] has written.
+    pub fn import_prefixes(&self, bytes: &[u8]) -> Result<(), PrefixTableError> {
         let table = PrefixTable::import(bytes)?;
         self.merge_prefixes(&table);
         Ok(())
@@ -38,48 +39,48 @@ impl Shared {
 
     /// Merges prefix flushes. Later stamps of this node are above them.
     pub(crate) fn merge_prefixes(&self, table: &PrefixTable) {
-        self.clock.observe(table.latest());
-        self.store.merge_prefixes(table);
+        self.shared.clock.observe(table.latest());
+        self.shared.store.merge_prefixes(table);
     }
 
     /// Builds a request that gives a peer these flushes, and returns the peer's table if it differs from this node's.
     pub(crate) fn prefix_request(&self, table: PrefixTable) -> Request {
-        Request::Prefixes(Box::new(PrefixRequest { table, digest: self.store.prefixes().digest() }))
+        Request::Prefixes(Box::new(PrefixRequest { table, digest: self.shared.store.prefixes().digest() }))
     }
 
     pub(crate) fn answer_prefix_request(&self, request: &PrefixRequest) -> Box<PrefixReply> {
         self.merge_prefixes(&request.table);
 
-        let own = self.store.prefixes();
+        let own = self.shared.store.prefixes();
         let table = if own.digest() == request.digest { PrefixTable::default() } else { (**own.table()).clone() };
-        let support = self.features.of_members(&self.topology(), Features::PREFIX_FLUSHES);
+        let support = self.shared.features.of_members(&self.shared.topology(), Features::PREFIX_FLUSHES);
 
         // The flush state is read after the table, so that it covers what the table has dropped for it.
-        let flush = self.store.flush();
-        let latest = self.clock.latest();
+        let flush = self.shared.store.flush();
+        let latest = self.shared.clock.latest();
         Box::new(PrefixReply { table, flush, latest, support })
     }
 
     pub(crate) fn merge_prefix_reply(&self, reply: &PrefixReply) {
-        self.merge_flush(reply.flush);
+        self.merge(reply.flush);
         self.merge_prefixes(&reply.table);
     }
 
     /// The table of prefix flushes, if a prefix is pending.
     pub fn pending_prefixes(&self) -> Option<Arc<PrefixTable>> {
-        let table = Arc::clone(self.store.prefixes().table());
+        let table = Arc::clone(self.shared.store.prefixes().table());
         (!table.is_empty()).then_some(table)
     }
 
     /// The table for a page of entries. Its reader must also know how far flushes have ended, to judge witness records.
     pub(crate) fn prefixes_for_page(&self) -> Option<Arc<PrefixTable>> {
-        let table = Arc::clone(self.store.prefixes().table());
+        let table = Arc::clone(self.shared.store.prefixes().table());
         (*table != PrefixTable::default()).then_some(table)
     }
 
     /// Merges the flushes that come with a page of another replica's entries.
-    pub(crate) fn merge_flushes_of(&self, page: &FetchReply) {
-        self.merge_flush(page.flush);
+    pub(crate) fn merge_page(&self, page: &FetchReply) {
+        self.merge(page.flush);
         if let Some(table) = &page.prefixes {
             self.merge_prefixes(table);
         }

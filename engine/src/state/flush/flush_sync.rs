@@ -16,7 +16,7 @@ use memring_protocol::level::majority;
 use memring_protocol::version::{SLOTS_MAX, Slot};
 
 use crate::now::Mono;
-use crate::state::{Shared, Topology};
+use crate::state::Topology;
 
 /// How long a member's flush state stays fresh, from when it was queried. Nine pings in a row to a member in use may
 /// get lost.
@@ -58,23 +58,21 @@ impl FlushSync {
     pub(crate) fn is_fresh(&self, now: Mono, slot: Slot) -> bool {
         now.0 <= self.each[slot.index()].load(Ordering::Relaxed)
     }
-}
 
-impl Shared {
     /// Whether this node has a fresh flush state from a majority of the partition's replicas. It must be a replica
     /// itself.
     #[inline]
-    pub(crate) fn is_flush_synced(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
-        now.0 <= self.flush_sync.all.load(Ordering::Relaxed) || self.is_majority_flush_synced(now, topology, partition)
+    pub(crate) fn is_synced(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
+        now.0 <= self.all.load(Ordering::Relaxed) || self.is_majority_synced(now, topology, partition)
     }
 
     #[cold]
-    fn is_majority_flush_synced(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
+    fn is_majority_synced(&self, now: Mono, topology: &Topology, partition: Partition) -> bool {
         let Some(layout) = topology.layout() else { return false };
         let me = topology.me();
 
         let replicas = layout.replicas(partition);
-        let fresh = replicas.iter().filter(|replica| Some(**replica) == me || self.flush_sync.is_fresh(now, **replica));
+        let fresh = replicas.iter().filter(|replica| Some(**replica) == me || self.is_fresh(now, **replica));
         fresh.count() >= majority(replicas.len())
     }
 }

@@ -10,5 +10,6 @@
 mod exchange;
 mod flush_sync;
 
+pub use self::exchange::Flushes;
 pub(crate) use self::flush_sync::FLUSH_SYNC_TTL;
 pub(super) use self::flush_sync::FlushSync;

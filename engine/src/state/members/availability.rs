@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use memring_protocol::ring::{MemberStatus, RingMember};
 
+use super::cluster_state::ClusterState;
 use crate::cluster::availability::Availability;
 use crate::cluster::ring::WaitReason;
 use crate::state::{Layout, Shared, Topology};
@@ -11,64 +12,40 @@ use crate::state::{Layout, Shared, Topology};
 /// The `synced_permille` of a node whose copies are all complete.
 pub(super) const ALL_SYNCED: u16 = 1000;
 
-impl Shared {
+impl ClusterState {
     /// What the ring can do with the members that are up.
     pub fn availability(&self) -> Arc<Availability> {
-        self.cluster.availability.load_full()
+        self.availability.load_full()
     }
 
     pub(crate) fn set_availability(&self, availability: Availability) {
-        self.cluster.availability.store(Arc::new(availability));
-    }
-
-    /// Whether clients may use this node: it has a topology and is not leaving.
-    pub fn is_ready(&self) -> bool {
-        self.topology().me().is_some() && !self.lifecycle.is_stopping()
-    }
-
-    /// The part of this node's copies that are complete, in thousandths.
-    pub fn synced_permille(&self) -> u16 {
-        self.cluster.synced_permille()
-    }
-
-    /// Whether all copies of this node are complete.
-    pub fn is_synced(&self) -> bool {
-        self.topology().me().is_some() && self.cluster.synced_permille() == ALL_SYNCED
-    }
-
-    /// Whether this node is a full member of the ring (neither joining nor leaving) and all its copies are complete.
-    pub fn is_settled(&self) -> bool {
-        let topology = self.topology();
-        let Some(layout) = topology.layout() else { return false };
-        let Some(member) = topology.me().and_then(|me| layout.config.member(me)) else { return false };
-
-        matches!(member.standing, MemberStatus::Active | MemberStatus::ChangingReplicas(_)) && self.is_synced()
+        self.availability.store(Arc::new(availability));
     }
 
     /// Whether another member has reported complete copies for this ring config.
     pub(crate) fn has_synced(&self, member: &RingMember, layout: &Layout) -> bool {
-        let report = self.cluster.ping_report(&member.name);
+        let report = self.ping_report(&member.name);
         report.is_some_and(|report| report.synced_permille == ALL_SYNCED && report.epoch == layout.config.epoch)
     }
 
-    /// Like [`Shared::has_synced`], or for the config before. A move ends as soon as its last member has complete copies,
-    /// so that member's report is already one config old when it arrives.
+    /// Like [`ClusterState::has_synced`], or for the config before. A move ends as soon as its last member has complete
+    /// copies, so that member's report is already one config old when it arrives.
     pub(crate) fn has_synced_lately(&self, member: &RingMember, layout: &Layout) -> bool {
         let configs_back = if member.standing == MemberStatus::Joining { 0 } else { 1 };
         let epochs = layout.config.epoch.0.saturating_sub(configs_back)..=layout.config.epoch.0;
 
-        let report = self.cluster.ping_report(&member.name);
+        let report = self.ping_report(&member.name);
         report.is_some_and(|report| report.synced_permille == ALL_SYNCED && epochs.contains(&report.epoch.0))
     }
 
     /// What this node waits for while it has no ring and wants one.
     pub fn waiting(&self) -> Option<Arc<WaitReason>> {
-        self.cluster.waiting.load_full()
+        self.waiting.load_full()
     }
 
     pub(crate) fn set_waiting(&self, waiting: Option<WaitReason>) {
-        if self.cluster.waiting.load().as_deref() != waiting.as_ref() {
-            self.cluster.waiting.store(waiting.map(Arc::new));
+        if self.waiting.load().as_deref() != waiting.as_ref() {
+            self.waiting.store(waiting.map(Arc::new));
         }
     }
 
@@ -91,5 +68,32 @@ impl Shared {
             Some(waiting) => format!("no ring yet: {}", waiting.reason),
             None => "no ring yet".to_owned(),
         }
+    }
+}
+
+impl Shared {
+    /// Whether clients may use this node: it has a topology and is not leaving.
+    pub fn is_ready(&self) -> bool {
+        self.topology().me().is_some() && !self.lifecycle.is_stopping()
+    }
+
+    /// Whether all copies of this node are complete.
+    pub fn is_synced(&self) -> bool {
+        self.topology().me().is_some() && self.cluster.synced_permille() == ALL_SYNCED
+    }
+
+    /// Whether this node is a full member of the ring (neither joining nor leaving) and all its copies are complete.
+    pub fn is_settled(&self) -> bool {
+        let topology = self.topology();
+        let Some(layout) = topology.layout() else { return false };
+        let Some(member) = topology.me().and_then(|me| layout.config.member(me)) else { return false };
+
+        matches!(member.standing, MemberStatus::Active | MemberStatus::ChangingReplicas(_)) && self.is_synced()
+    }
+
+    /// Whether this node is the only member of its ring. Then nobody changes data while its process is down.
+    pub fn is_only_member(&self) -> bool {
+        let topology = self.topology();
+        topology.me().is_some() && topology.layout().is_some_and(|layout| layout.config.members.len() == 1)
     }
 }

@@ -1,6 +1,6 @@
 //! What this node knows about the cluster besides the topology.
 
-use std::sync::atomic::{AtomicI64, AtomicU16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use memring_messages::{ClientPorts, ListVersion};
@@ -10,16 +10,15 @@ use memring_protocol::ring::{Epoch, NodeName};
 use parking_lot::Mutex;
 
 use super::SharedMap;
-use super::list_version::AdvertisedList;
 use crate::cluster::availability::Availability;
 use crate::cluster::forecast::Forecast;
 use crate::cluster::membership::OtherRing;
 use crate::cluster::ring::WaitReason;
 use crate::now::Mono;
 
-/// Any thread may read this, and the control thread writes nearly all of it.
+/// What this node knows about the cluster. Any thread may read it, and the control thread writes nearly all of it.
 #[derive(Default)]
-pub(crate) struct ClusterState {
+pub struct ClusterState {
     /// By node name.
     ping_reports: SharedMap<String, PingReport>,
     /// The part of this node's copies that are complete, in thousandths.
@@ -32,10 +31,6 @@ pub(crate) struct ClusterState {
     pub(super) availability: ArcSwap<Availability>,
     pub(super) waiting: ArcSwapOption<WaitReason>,
     other_rings: Mutex<Vec<OtherRing>>,
-    /// How far the clients' wall clock is ahead of cluster time: see `wall_clock`.
-    wall_ahead_ms: AtomicI64,
-    /// How far the clients' wall clock is ahead of this node's own.
-    clock_offset_ms: AtomicI64,
 }
 
 /// What a node has reported about itself in its last ping.
@@ -53,6 +48,14 @@ pub(crate) struct PingReport {
     /// Whether this process has sent its statistics, which hold `client_ports` unless it runs an earlier release.
     pub(crate) has_sent_stats: bool,
     pub(crate) client_ports: Option<ClientPorts>,
+}
+
+/// The version of the last node list that this node advertised to clients: see `config get cluster`.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct AdvertisedList {
+    pub(crate) list: ListVersion,
+    /// When all other nodes last answered a query for their versions.
+    pub(crate) queried_at: Mono,
 }
 
 impl ClusterState {
@@ -112,7 +115,8 @@ impl ClusterState {
         self.forecast.lock().record(now.0 / 1000, copies as u64);
     }
 
-    pub(crate) fn synced_permille(&self) -> u16 {
+    /// Returns the part of this node's copies that are complete, in thousandths.
+    pub fn synced_permille(&self) -> u16 {
         self.synced_permille.load(Ordering::Relaxed)
     }
 
@@ -163,22 +167,5 @@ impl ClusterState {
             }
         }
         *known = rings;
-    }
-
-    #[inline]
-    pub(in crate::state) fn wall_ahead_ms(&self) -> i64 {
-        self.wall_ahead_ms.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_wall_ahead_ms(&self, ahead_ms: i64) {
-        self.wall_ahead_ms.store(ahead_ms, Ordering::Relaxed);
-    }
-
-    pub(in crate::state) fn clock_offset_ms(&self) -> i64 {
-        self.clock_offset_ms.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn set_clock_offset_ms(&self, offset_ms: i64) {
-        self.clock_offset_ms.store(offset_ms, Ordering::Relaxed);
     }
 }

@@ -1,30 +1,14 @@
-//! Whether this node may leave the ring, and whether its process may end. Leaving changes the ring config, which needs
-//! a majority of the members that vote on it.
+//! Whether this node may leave the ring. That changes the ring config, which needs a majority of its voters.
 
 use memring_protocol::level::majority;
 
-use super::drain::{DrainState, DrainView};
-use super::lifecycle::DepartureProgress;
+use super::lifecycle::DrainState;
 use crate::state::Shared;
 
 /// The most members that a refusal names: it is one line of the text protocol.
 const NAMED_MAX: usize = 3;
 
 impl Shared {
-    /// Returns this node's progress in leaving the ring.
-    pub fn drain_view(&self) -> DrainView {
-        self.lifecycle.departure.lock().view.clone()
-    }
-
-    /// Whether a node that must stop may end now: see [`Control::depart`](crate::control::Control::depart).
-    pub fn may_stop(&self) -> bool {
-        self.lifecycle.departure.lock().may_stop
-    }
-
-    pub(crate) fn note_departure(&self, view: DrainView, may_stop: bool) {
-        *self.lifecycle.departure.lock() = DepartureProgress { view, may_stop };
-    }
-
     /// Why this node should not leave the ring now, unless that is forced; `None` if it may.
     pub fn drain_refusal(&self) -> Option<String> {
         self.drain_obstacle().or_else(|| self.quorum_lost_by_drain())
@@ -36,11 +20,11 @@ impl Shared {
         let me = topology.me()?;
 
         let others = || layout.config.voters().filter(|member| member.slot != me);
-        let down = others().filter(|member| self.is_down(&topology, member.slot));
+        let down = others().filter(|member| self.peers.is_down(&topology, member.slot));
         let down: Vec<&str> = down.map(|member| member.name.as_str()).collect();
         let members = others().count();
         let up = members - down.len();
-        if self.drain_view().state != DrainState::None || up >= majority(members) {
+        if self.lifecycle.drain_view().state != DrainState::None || up >= majority(members) {
             return None;
         }
 
@@ -55,7 +39,7 @@ impl Shared {
     /// Why this node cannot leave the ring now, not even by force; `None` if it can.
     pub fn drain_obstacle(&self) -> Option<String> {
         let topology = self.topology();
-        if self.drain_view().state != DrainState::None {
+        if self.lifecycle.drain_view().state != DrainState::None {
             return None;
         }
 
@@ -68,7 +52,7 @@ impl Shared {
         }
 
         let voters: Vec<_> = layout.config.voters().map(|member| member.slot).collect();
-        let reachable = voters.iter().filter(|slot| self.is_usable(&topology, **slot)).count();
+        let reachable = voters.iter().filter(|slot| self.peers.is_usable(&topology, **slot)).count();
         if reachable < majority(voters.len()) {
             return Some(format!(
                 "{reachable} of {} members can be reached: only a majority changes the ring",

@@ -16,7 +16,7 @@ const PAUSE_THRESHOLD: Duration = Duration::from_secs(2);
 /// The value of `running_until` for a process without peers, which never counts as paused.
 const ALWAYS: u64 = u64::MAX;
 
-pub(in crate::state) struct Heartbeat {
+pub(crate) struct Heartbeat {
     /// Until when this process is known not to have been paused, on the monotonic clock.
     running_until: AtomicU64,
 }
@@ -26,17 +26,15 @@ impl Heartbeat {
         Self { running_until: AtomicU64::new(ALWAYS) }
     }
 
+    /// Whether this process has run recently. Check this before using a topology.
     #[inline]
-    pub(in crate::state) fn is_recent(&self, now: Mono) -> bool {
+    pub(crate) fn is_recent(&self, now: Mono) -> bool {
         now.0 <= self.running_until.load(Ordering::Relaxed)
     }
 
-    pub(in crate::state) fn renew(&self, now: Mono) {
-        self.running_until.store(now.after(PAUSE_THRESHOLD).0, Ordering::Relaxed);
-    }
-
-    /// Lets no pause count until the next renewal.
-    pub(in crate::state) fn disable(&self) {
-        self.running_until.store(ALWAYS, Ordering::Relaxed);
+    /// Records that the control thread runs. Without peers, no pause counts until the next call.
+    pub(crate) fn note_running(&self, now: Mono, has_peers: bool) {
+        let until = if has_peers { now.after(PAUSE_THRESHOLD).0 } else { ALWAYS };
+        self.running_until.store(until, Ordering::Relaxed);
     }
 }

@@ -6,12 +6,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use memring_messages::SeenMembers;
 use memring_protocol::entry::UnixMillis;
 use parking_lot::Mutex;
+use serde::Serialize;
 
-use super::drain::DrainView;
-use crate::state::persistence::{Losses, SavedCopies};
+use crate::state::persistence::SavedCopies;
 
+/// What this process has from its last run, and how far it is with leaving or stopping.
 #[derive(Default)]
-pub(crate) struct Lifecycle {
+pub struct Lifecycle {
     /// Whether the store has items of the process's last run.
     restored: AtomicBool,
     /// What the last run knew of the copies that it saved, until the control thread starts.
@@ -19,18 +20,44 @@ pub(crate) struct Lifecycle {
     seen_members: Mutex<Option<SeenMembers>>,
     /// When the last run stopped, by the wall clock, if it was alone.
     stopped_alone_at: OnceLock<UnixMillis>,
-    pub(in crate::state) losses: Losses,
     /// A client has requested a drain, and the control thread has not started it yet.
     drain_requested: AtomicBool,
-    pub(super) departure: Mutex<DepartureProgress>,
+    departure: Mutex<DepartureProgress>,
     stopping: AtomicBool,
 }
 
 /// What the control thread has last published about this node's drain or stop.
 #[derive(Default)]
-pub(super) struct DepartureProgress {
-    pub(super) view: DrainView,
-    pub(super) may_stop: bool,
+struct DepartureProgress {
+    view: DrainView,
+    may_stop: bool,
+}
+
+/// A node's progress in leaving the ring (a *drain*): the JSON of `/api/drain`.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct DrainView {
+    /// Whether it leaves.
+    pub state: DrainState,
+    /// How many partitions it had to hand over.
+    pub partitions_total: usize,
+    /// How many of them their new replicas do not have completely.
+    pub partitions_left: usize,
+    /// Why the node cannot leave.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// Whether a node leaves the ring.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum DrainState {
+    /// It stays.
+    #[default]
+    None,
+    /// It is leaving: its share is on its way to the others.
+    Draining,
+    /// It has left: it holds no data and forwards clients.
+    Drained,
 }
 
 impl Lifecycle {
@@ -63,7 +90,8 @@ impl Lifecycle {
         self.seen_members.lock().take()
     }
 
-    pub(in crate::state) fn note_stopped_alone(&self, at: UnixMillis) {
+    /// Records when the ring's only member saved the items that are about to be restored, by the wall clock.
+    pub fn note_stopped_alone(&self, at: UnixMillis) {
         self.stopped_alone_at.get_or_init(|| at);
     }
 
@@ -92,5 +120,19 @@ impl Lifecycle {
     #[inline]
     pub(super) fn is_stopping(&self) -> bool {
         self.stopping.load(Ordering::Relaxed)
+    }
+
+    /// Returns this node's progress in leaving the ring.
+    pub fn drain_view(&self) -> DrainView {
+        self.departure.lock().view.clone()
+    }
+
+    /// Whether a node that must stop may end now: see [`Control::depart`](crate::control::Control::depart).
+    pub fn may_stop(&self) -> bool {
+        self.departure.lock().may_stop
+    }
+
+    pub(crate) fn note_departure(&self, view: DrainView, may_stop: bool) {
+        *self.departure.lock() = DepartureProgress { view, may_stop };
     }
 }

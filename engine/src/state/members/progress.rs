@@ -34,7 +34,7 @@ impl CopyProgress {
 
         for member in &layout.config.members {
             if Some(member.slot) == topology.me() {
-                has_advanced |= self.record(member.slot, shared.synced_permille());
+                has_advanced |= self.record(member.slot, shared.cluster.synced_permille());
             } else if let Some(report) = shared.cluster.ping_report(&member.name)
                 && report.epoch == self.epoch
             {

@@ -6,14 +6,14 @@ use memring_protocol::key::Partition;
 use memring_protocol::ring::MemberState;
 use memring_protocol::version::Slot;
 
+use super::peers::PeerHealth;
 use super::topology::Topology;
 use crate::cluster::health::Verdict;
 use crate::cluster::quorum::{Quorum, QuorumState};
 use crate::now::Mono;
-use crate::state::Shared;
 use crate::state::copies::LastWriter;
 
-impl Shared {
+impl PeerHealth {
     /// Whether a member is a first choice for requests: gossip has it as up, and this node does not avoid it.
     pub(crate) fn is_usable(&self, topology: &Topology, slot: Slot) -> bool {
         if Some(slot) == topology.me() {
@@ -42,7 +42,7 @@ impl Shared {
     /// Whether gossip has a member as failed, or this node as silent.
     pub(crate) fn is_silent(&self, topology: &Topology, slot: Slot) -> bool {
         let Some(peer) = topology.peer(slot) else { return false };
-        peer.state == MemberState::Failed || self.peers.is_at_least(peer.address, Verdict::Silent)
+        peer.state == MemberState::Failed || self.is_at_least(peer.address, Verdict::Silent)
     }
 
     /// Whether a member is down, as far as an operator is concerned. Gossip declares a suspect failed only when others
@@ -63,7 +63,7 @@ impl Shared {
     pub(crate) fn has_outage(&self, topology: &Topology, partition: Partition) -> bool {
         let Some(layout) = topology.layout() else { return false };
         let replicas = layout.all_replicas(partition);
-        let links = self.peers.links.load();
+        let links = self.links.load();
 
         let is_cut = |from: Slot| replicas.iter().any(|to| !links.reaches(from, *to));
         replicas.iter().any(|slot| !self.is_reachable(topology, *slot) || is_cut(*slot))
@@ -87,13 +87,12 @@ impl Shared {
     }
 
     pub(crate) fn is_slow(&self, topology: &Topology, slot: Slot) -> bool {
-        !self.peers.none_is_slow()
-            && topology.peer(slot).is_some_and(|peer| self.peers.verdict(peer.address) == Verdict::Slow)
+        !self.none_is_slow() && topology.peer(slot).is_some_and(|peer| self.verdict(peer.address) == Verdict::Slow)
     }
 
     #[inline]
     fn is_judged(&self, topology: &Topology, slot: Slot, at_least: Verdict) -> bool {
-        topology.peer(slot).is_some_and(|peer| self.peers.is_at_least(peer.address, at_least))
+        topology.peer(slot).is_some_and(|peer| self.is_at_least(peer.address, at_least))
     }
 
     /// Whether to read a partition from the replica that takes its writes. While other replicas may lack its last

@@ -6,7 +6,6 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use arc_swap::{ArcSwap, Cache};
 use memring_protocol::key::Partition;
 use memring_protocol::ring::{Epoch, MemberState, MemberStatus, NodeName, Placement, RingConfig, RingMember};
 use memring_protocol::version::Slot;
@@ -85,10 +84,6 @@ impl Layout {
             && self.next_replicas(partition) == other.next_replicas(partition)
     }
 }
-
-/// A thread's cached topology, which follows the shared one. While nothing changes, an access costs one load and does
-/// not touch the shared reference count.
-pub(crate) type TopologyCache = Cache<Arc<ArcSwap<Topology>>, Arc<Topology>>;
 
 /// A node's current view of the cluster. A change of liveness alone makes a new one cheaply.
 #[derive(Clone, Debug, Default)]

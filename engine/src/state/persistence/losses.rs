@@ -48,7 +48,7 @@ impl LossCause {
 
 /// The losses of this process, by cause.
 #[derive(Default)]
-pub(crate) struct Losses(Mutex<BTreeMap<LossCause, LossRecord>>);
+pub struct Losses(Mutex<BTreeMap<LossCause, LossRecord>>);
 
 struct LossRecord {
     count: u64,
@@ -56,16 +56,21 @@ struct LossRecord {
 }
 
 impl Losses {
-    pub(super) fn add(&self, cause: LossCause, description: impl Display) {
+    /// Logs an error about lost items, and keeps it for the metrics and `memring doctor`. It must name no key.
+    pub fn report(&self, cause: LossCause, description: impl Display) {
+        tracing::error!("{description}");
+
         let first = || LossRecord { count: 0, first_description: description.to_string() };
         self.0.lock().entry(cause).or_insert_with(first).count += 1;
     }
 
-    pub(super) fn count(&self, cause: LossCause) -> u64 {
+    /// How many losses with this cause were reported.
+    pub fn count(&self, cause: LossCause) -> u64 {
         self.0.lock().get(&cause).map_or(0, |record| record.count)
     }
 
-    pub(super) fn first_descriptions(&self) -> Vec<String> {
+    /// The first report of each cause.
+    pub fn first_descriptions(&self) -> Vec<String> {
         self.0.lock().values().map(|record| record.first_description.clone()).collect()
     }
 }

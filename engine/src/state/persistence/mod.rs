@@ -9,19 +9,42 @@
 //! | `saved` | the sections of a member of a larger ring, which add ballots, tombstones and eviction marks |
 //! | `saved_copies` | the first of those sections: what the member knew when it stopped |
 //! | `stop_record` | the page after those sections: when the member last saw the others |
-//! | `versions` | the limit on the stamps and ballots in a file |
 //! | `losses` | why a start has not kept saved items |
-//! | `disks` | items whose values are on disk, and the simulator's access to single items |
 
-mod disks;
 mod losses;
 pub mod saved;
 mod saved_copies;
 pub mod snapshot;
 mod stop_record;
-mod versions;
 
-pub use self::losses::LossCause;
-pub(super) use self::losses::Losses;
+use memring_protocol::version::Version;
+
+pub use self::losses::{LossCause, Losses};
 pub(super) use self::saved_copies::SavedCopies;
 pub(crate) use self::stop_record::StopRecord;
+use super::Shared;
+
+/// The highest stamp or ballot in a file. Each write of a key needs a higher stamp, and each term a higher ballot.
+/// Stamps reach this limit in the year 2163, and ballots much later. The limit for peers, a day ahead of this node's
+/// clock, does not suit a file, which must also open after the clock was set back.
+const NUMBER_MAX: u64 = u64::MAX - (1 << 56);
+
+/// Saves and restores a node's items. [`Shared::persistence`] returns it.
+#[derive(Clone, Copy)]
+pub struct Persistence<'a> {
+    pub(super) shared: &'a Shared,
+}
+
+impl Persistence<'_> {
+    /// Returns whether a version from a file is usable. One that is not counts as invalid input.
+    #[inline]
+    fn accepts_saved(&self, version: Version) -> bool {
+        let is_usable = version.stamp.0 <= NUMBER_MAX && version.ballot.0 <= NUMBER_MAX;
+        if !is_usable {
+            self.shared
+                .telemetry
+                .note_invalid_input(format_args!("a file has a version that no clock gives: {version:?}"));
+        }
+        is_usable
+    }
+}

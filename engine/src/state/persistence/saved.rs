@@ -26,6 +26,7 @@ use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 use memring_store::{AccessState, ApplyOutcome, ExportBatch, InheritedItem, WitnessState};
 use parking_lot::Mutex;
 
+use super::Persistence;
 pub use super::saved_copies::SavedCopies;
 use super::snapshot::{self, DECODED_ITEMS_MAX, ItemHead, PageBuffer, RestoreStats, SnapshotPage};
 use super::stop_record::StopRecord;
@@ -117,7 +118,7 @@ impl<'a> SectionWriter<'a> {
         codec::encode(self.saved, bytes).expect("the caller has checked the size");
     }
 
-    /// Encodes the items of one of the [`Shared::snapshot_batches`].
+    /// Encodes the items of one of the [`Persistence::snapshot_batches`].
     pub fn put_items(&self, batch: &ExportBatch, sections: &mut PageBuffer) {
         self.shared.store.restarts().export_batch(self.saved.at, batch, |exported| {
             if self.is_saved[exported.partition.index()] {
@@ -159,7 +160,7 @@ impl<'a> SectionWriter<'a> {
         );
     }
 
-    /// The page for [`Shared::load_stop_record`], which follows the end of the sections.
+    /// The page for [`Persistence::load_stop_record`], which follows the end of the sections.
     pub fn stop_record(&self) -> SnapshotPage {
         SnapshotPage { bytes: self.saved.record.encode(), ..SnapshotPage::default() }
     }
@@ -217,16 +218,16 @@ fn witness_from_reads(reads: AccessState) -> WitnessState {
     WitnessState { value_len: reads.accessed_s as usize, popularity }
 }
 
-impl Shared {
+impl Persistence<'_> {
     /// Loads a stop record. Its evidence counts even if the rest of the snapshot turns out to be damaged.
     pub fn load_stop_record(&self, page: &[u8]) -> Result<(), LoadError> {
         let StopRecord { seen, unsaved_partitions } = StopRecord::decode(page).ok_or(LoadError::Section)?;
 
         if unsaved_partitions > 0 {
             let message = format!("the last stop did not save {unsaved_partitions} partitions; its log says why");
-            self.report_loss(LossCause::Unsaved, message);
+            self.shared.losses.report(LossCause::Unsaved, message);
         }
-        self.lifecycle.set_seen_members(seen);
+        self.shared.lifecycle.set_seen_members(seen);
         Ok(())
     }
 }
@@ -251,7 +252,7 @@ impl<'a> SectionLoader<'a> {
         let body = first.strip_prefix(&[STOP]).ok_or(LoadError::Section)?;
         let saved: SavedCopies = codec::decode_all(body).map_err(|_| LoadError::Section)?;
         if let Err(fault) = check_config(&saved.config) {
-            shared.note_invalid_input(format_args!("the saved items: {fault}"));
+            shared.telemetry.note_invalid_input(format_args!("the saved items: {fault}"));
             return Err(LoadError::Section);
         }
         if !saved.partitions.is_sorted() {
@@ -325,7 +326,7 @@ impl<'a> SectionLoader<'a> {
         let ballot = Ballot(entries.try_get_u64_le().ok()?);
         let mut item = snapshot::take_item(entries, value)?;
         item.entry.version.ballot = ballot;
-        if !self.shared.accepts_saved(item.entry.version) {
+        if !self.shared.persistence().accepts_saved(item.entry.version) {
             return None;
         }
 
@@ -407,7 +408,7 @@ fn restore_marks(shared: &Shared, marks: &[u8]) -> Result<(), LoadError> {
         let partition = Partition::new(fields.get_u16_le()).ok_or(LoadError::Section)?;
         let promised = Ballot(fields.get_u64_le());
         let mark = EvictionMark { ballot: Ballot(fields.get_u64_le()), stamp: Stamp(fields.get_u64_le()) };
-        if !shared.accepts_saved(Version { ballot: promised.max(mark.ballot), stamp: mark.stamp }) {
+        if !shared.persistence().accepts_saved(Version { ballot: promised.max(mark.ballot), stamp: mark.stamp }) {
             return Err(LoadError::Section);
         }
 

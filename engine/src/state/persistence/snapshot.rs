@@ -10,17 +10,19 @@
 //!       flags u32, last access u32 (unix seconds), stamp u64, cas token u64, expiry u64 (unix ms; 0: never), key, value
 //! ```
 
-use std::fmt::Display;
-
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks, ItemRef, UnixMillis, ValueRef, WallOffset};
+use memring_protocol::entry::{
+    Body, BodyRef, Entry, EntryRef, Expiry, ItemMarks, ItemRef, UnixMillis, ValueRef, WallOffset,
+};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition};
 use memring_protocol::message::FetchReply;
 use memring_protocol::version::{Ballot, Stamp, Version};
+use memring_store::disk::Stub;
 use memring_store::{AccessState, ApplyOutcome, ExportBatch, ExportCursor, ExportedItem, InheritedItem};
 
-use crate::state::{LossCause, Shared};
+use super::Persistence;
+use crate::state::LossCause;
 
 /// A page is full from this size on. With its last item, whose value is in the store's log, it stays below
 /// [`PAGE_BYTES_MAX`].
@@ -124,37 +126,26 @@ pub struct RestoreStats {
 #[error("it holds something else than items")]
 pub struct BadPage;
 
-impl Shared {
-    /// Whether this node is the only member of its ring. Then nobody changes data while its process is down.
-    pub fn is_only_member(&self) -> bool {
-        let topology = self.topology();
-        topology.me().is_some() && topology.layout().is_some_and(|layout| layout.config.members.len() == 1)
-    }
-
-    /// Records when the ring's only member saved the items that are about to be restored, by the wall clock.
-    pub fn note_stopped_alone(&self, at: UnixMillis) {
-        self.lifecycle.note_stopped_alone(at);
-    }
-
+impl Persistence<'_> {
     /// The wall-clock time with which a stop saves the items as those of a ring's only member, or `None` if they are not.
     /// Restored items that have not met a ring yet keep the time that they had.
     pub fn stop_time_if_alone(&self, now: UnixMillis) -> Option<UnixMillis> {
-        if self.is_only_member() {
-            return Some(self.wall_ahead().to_wall(now));
+        if self.shared.is_only_member() {
+            return Some(self.shared.wall_clock.ahead().to_wall(now));
         }
-        self.lifecycle.stopped_alone_at().filter(|_| self.lifecycle.has_restored())
+        self.shared.lifecycle.stopped_alone_at().filter(|_| self.shared.lifecycle.has_restored())
     }
 
     /// The number of items held in memory, with expired ones that are not removed yet.
     pub fn items_held(&self) -> u64 {
-        let all = self.store.stats().curr_items;
-        let on_disk = self.store.disk_values().disk_stats().map_or(0, |disks| disks.items);
+        let all = self.shared.store.stats().curr_items;
+        let on_disk = self.shared.store.disk_values().disk_stats().map_or(0, |disks| disks.items);
         all.saturating_sub(on_disk)
     }
 
     /// The number of items held, including those whose values are on disk.
     pub fn keys_held(&self) -> u64 {
-        self.store.stats().curr_items
+        self.shared.store.stats().curr_items
     }
 
     /// About how many bytes a snapshot of the present items would take.
@@ -162,14 +153,14 @@ impl Shared {
         /// A saved witness record is not packed.
         const WITNESS_BYTES: u64 = 56;
 
-        let stats = self.store.stats();
+        let stats = self.shared.store.stats();
         stats.bytes + stats.witnesses * WITNESS_BYTES
     }
 
     /// The flushes that the node knows, by the wall clock.
     pub fn flush_state(&self) -> FlushState {
-        let ahead = self.wall_ahead();
-        let flush = self.store.flush();
+        let ahead = self.shared.wall_clock.ahead();
+        let flush = self.shared.store.flush();
 
         FlushState {
             pending: flush.pending.map(|(stamp, at)| (stamp, ahead.to_wall(at))),
@@ -179,15 +170,15 @@ impl Shared {
     }
 
     /// Divides the items into batches, beginning with those that would be evicted last.
-    pub fn snapshot_batches(&self) -> impl Iterator<Item = ExportBatch> + Send {
+    pub fn snapshot_batches(self) -> impl Iterator<Item = ExportBatch> + Send {
         let mut cursor = ExportCursor::default();
-        std::iter::from_fn(move || self.store.restarts().next_export_batch(&mut cursor, BATCH_BYTES))
+        std::iter::from_fn(move || self.shared.store.restarts().next_export_batch(&mut cursor, BATCH_BYTES))
     }
 
     /// Encodes the live items of a batch. Several threads may call this at once.
     pub fn encode_batch(&self, now: UnixMillis, batch: &ExportBatch, pages: &mut PageBuffer) {
-        let ahead = self.wall_ahead();
-        self.store.restarts().export_batch(now, batch, |exported| {
+        let ahead = self.shared.wall_clock.ahead();
+        self.shared.store.restarts().export_batch(now, batch, |exported| {
             pages.put_item(exported, |page| {
                 ItemHead::of(exported, ahead).put(&mut page.bytes);
                 page.items += 1;
@@ -199,21 +190,21 @@ impl Shared {
     pub fn prepare_restore(&self, partitions: &[Partition], items: u64, bytes: u64) {
         // The memory limit may be lower than it was.
         let item_bytes = (bytes / items.max(1)).max(FIXED_BYTES as u64);
-        let fitting = bytes.min(self.settings().store.memory_limit_bytes as u64) / item_bytes;
-        self.store.restarts().reserve_index(partitions, fitting.min(items) as usize);
+        let fitting = bytes.min(self.shared.settings().store.memory_limit_bytes as u64) / item_bytes;
+        self.shared.store.restarts().reserve_index(partitions, fitting.min(items) as usize);
     }
 
     /// Restores the flushes that the last run has kept. Call it before restoring items.
     pub fn restore_flush(&self, flush: FlushState) {
-        self.merge_flush(flush);
+        self.shared.flushes().merge(flush);
     }
 
     /// Restores the items of a page. This happens before there is a ring, so nothing has been ordered yet. Stamps,
     /// which are cas tokens, stay the same. Ballots belong to another ring and are dropped. Items that are restored
     /// later are evicted later.
     pub fn restore<'a>(&self, now: UnixMillis, mut page: &'a [u8], value: &'a Bytes) -> Result<RestoreStats, BadPage> {
-        debug_assert!(self.topology().layout().is_none(), "a ring has been found already");
-        self.lifecycle.note_restored();
+        debug_assert!(self.shared.topology().layout().is_none(), "a ring has been found already");
+        self.shared.lifecycle.note_restored();
 
         let mut restored = RestoreStats::default();
         let mut items = Vec::with_capacity(DECODED_ITEMS_MAX);
@@ -229,7 +220,7 @@ impl Shared {
 
     /// Does the same for a page of the first snapshot version, which does not say how items were read.
     pub fn restore_entries(&self, now: UnixMillis, page: &FetchReply) -> RestoreStats {
-        self.merge_flush(page.flush);
+        self.shared.flushes().merge(page.flush);
 
         let access = AccessState { accessed_s: now.seconds() as u32, ..AccessState::default() };
         let mut items = Vec::new();
@@ -242,49 +233,49 @@ impl Shared {
         self.inherit(now, &mut items)
     }
 
-    /// Logs an error about lost items, and keeps it for the metrics and `memring doctor`. It must name no key.
-    pub fn report_loss(&self, cause: LossCause, description: impl Display) {
-        tracing::error!("{description}");
-        self.lifecycle.losses.add(cause, description);
-    }
-
-    /// How many losses with this cause were reported.
-    pub fn loss_count(&self, cause: LossCause) -> u64 {
-        self.lifecycle.losses.count(cause)
-    }
-
-    /// The first report of each cause.
-    pub fn loss_messages(&self) -> Vec<String> {
-        self.lifecycle.losses.first_descriptions()
-    }
-
     /// At its first ring config a node without other members keeps the restored items. Otherwise it must drop them,
     /// because the others have answered meanwhile.
     pub(crate) fn must_drop_restored(&self, is_alone: bool) -> bool {
-        let has_restored = self.lifecycle.take_restored();
+        let has_restored = self.shared.lifecycle.take_restored();
         if !has_restored || is_alone {
             return false;
         }
 
         let message = "dropping the items kept from the last run: the ring has other members with newer data";
-        self.report_loss(LossCause::RingChanged, message);
+        self.shared.losses.report(LossCause::RingChanged, message);
         true
     }
 
     /// Stores the items of the last run that have not expired, and empties the list.
     fn inherit(&self, now: UnixMillis, items: &mut Vec<InheritedItem<'_>>) -> RestoreStats {
-        self.clock.observe(items.iter().map(|item| item.entry.version.stamp).max().unwrap_or(Stamp::ZERO));
+        self.shared.clock.observe(items.iter().map(|item| item.entry.version.stamp).max().unwrap_or(Stamp::ZERO));
 
         let count = items.len() as u64;
         items.retain(|item| !matches!(&item.entry.body, BodyRef::Item(item) if item.expiry.is_past(now)));
         let mut restored = RestoreStats { items: count, expired: count - items.len() as u64, too_large: 0 };
 
-        for (_, outcome) in self.store.restarts().inherit_all(now, items) {
+        for (_, outcome) in self.shared.store.restarts().inherit_all(now, items) {
             restored.expired += u64::from(outcome == ApplyOutcome::Superseded);
             restored.too_large += u64::from(outcome == ApplyOutcome::TooLarge);
         }
         items.clear();
         restored
+    }
+
+    /// As [`Persistence::restore`], for items whose values are on disk.
+    pub(crate) fn restore_stubs(&self, now: UnixMillis, stubs: Vec<Stub>) {
+        self.shared.lifecycle.note_restored();
+
+        for Stub { key, version, item, at } in stubs.into_iter().filter(|stub| self.accepts_saved(stub.version)) {
+            self.shared.clock.observe(version.stamp);
+            let Ok(key) = KeyRef::new(&key) else { continue };
+            if item.expiry.is_past(now) {
+                continue;
+            }
+
+            let entry = Entry { version: Version { ballot: Ballot::NONE, ..version }, body: Body::Item(item) };
+            self.shared.store.disk_values().restore_stub(now, &key, &entry, at);
+        }
     }
 }
 

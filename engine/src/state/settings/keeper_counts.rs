@@ -27,4 +27,10 @@ impl KeeperCounts {
     pub(crate) fn is_gained(&self, from: usize, to: usize) -> bool {
         self.0.iter().any(|count| (to + 1..=from).contains(&usize::from(*count)))
     }
+
+    /// Whether some copies may be spare: whether any namespace has a number of cold replicas.
+    #[inline]
+    pub(crate) fn has_spares(&self) -> bool {
+        !self.0.is_empty()
+    }
 }

@@ -4,7 +4,6 @@
 //! *sloppy* quorums, hints may stand in for the copies of replicas that are down. An empty key stands for all keys
 //! without a namespace.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use memring_protocol::key::{Key, KeyRef};
@@ -13,7 +12,7 @@ use memring_protocol::message::Mutation;
 use memring_protocol::version::Slot;
 use serde::Serialize;
 
-use super::live_levels::Levels;
+use super::live_levels::{Levels, LiveLevels};
 use super::startup::UnmetPolicy;
 use crate::cluster::mutation::is_unordered_at_one;
 use crate::cluster::read::staying_answers_needed;
@@ -45,85 +44,35 @@ pub struct NamespaceView {
     pub write: String,
 }
 
-impl Shared {
-    /// The configured levels in force.
-    pub fn levels(&self) -> Arc<Levels> {
-        self.levels.current()
-    }
-
-    /// Replaces the levels for the requests that start from now on.
-    pub fn set_levels(&self, levels: Levels) {
-        self.levels.allowed_single_copies.store(self.has_allowed_single_copies(), Ordering::Relaxed);
-        self.levels.replace(levels);
-    }
-
+impl LiveLevels {
     /// Whether the levels let one replica acknowledge a write, or did so before a reload.
-    pub(crate) fn has_allowed_single_copies(&self) -> bool {
-        let levels = self.levels();
-        let topology = self.topology();
+    pub(crate) fn has_allowed_single_copies(&self, topology: &Topology) -> bool {
+        let levels = self.current();
 
         let allows =
-            levels.sloppy || key_of_each_namespace(&levels).any(|key| self.write_level(&topology, key).is_one());
-        allows || self.levels.allowed_single_copies.load(Ordering::Relaxed)
+            levels.sloppy || key_of_each_namespace(&levels).any(|key| self.write_level(topology, key).is_one());
+        allows || self.allowed_single_copies.load(Ordering::Relaxed)
     }
 
     #[inline(always)]
     pub(crate) fn read_level(&self, topology: &Topology, key: &[u8]) -> Level {
-        self.levels.read(key).unwrap_or_else(|| default_level(topology))
-    }
-
-    /// Whether the local copy alone can answer a read: it is complete, and enough both now and after the ring change
-    /// under way, if any. Other nodes may have finished that change already, and then no longer send their writes to a
-    /// departing replica.
-    #[inline(always)]
-    pub(crate) fn can_read_locally(&self, topology: &Topology, key: KeyRef<'_>, level: Option<Level>) -> bool {
-        let Some(layout) = topology.layout() else { return false };
-        let Some(me) = topology.me() else { return false };
-
-        let partition = key.partition();
-        let replicas = layout.replicas(partition);
-        let level = level.unwrap_or_else(|| self.read_level(topology, key.as_bytes()));
-        let is_enough_in =
-            |next: &[Slot]| next.contains(&me) && staying_answers_needed(level, replicas.len(), next.len()) == 1;
-
-        level.needed(replicas.len()) == 1
-            && replicas.contains(&me)
-            && layout.next_replicas(partition).is_none_or(is_enough_in)
-            && self.counts_in_quorum(topology, partition)
+        self.read(key).unwrap_or_else(|| default_level(topology))
     }
 
     #[inline(always)]
     pub(crate) fn write_level(&self, topology: &Topology, key: &[u8]) -> Level {
-        self.levels.write(key).unwrap_or_else(|| default_level(topology))
-    }
-
-    /// Returns how many copies a write waits for. More than there are replicas means that the level can never be met.
-    /// With sloppy quorums and too few usable replicas, one copy is enough for a plain set or delete, which does not
-    /// depend on the old item, and the other replicas get hints.
-    pub(crate) fn copies_needed(&self, topology: &Topology, key: &Key, level: Level, mutation: &Mutation) -> usize {
-        let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(key.partition()));
-        // `Confirm` is a read repair. It changes nothing, so the write level does not apply to it.
-        let needed = if *mutation == Mutation::Confirm { 1 } else { level.needed(replicas.len()) };
-
-        let can_be_sloppy = self.levels.is_sloppy() && needed > 1 && needed <= replicas.len();
-        if !can_be_sloppy || !is_unordered_at_one(mutation) {
-            return needed;
-        }
-
-        let usable = replicas.iter().filter(|slot| self.is_usable(topology, **slot)).count();
-        let lacks_replicas = usable < needed.max(majority(replicas.len()));
-        if lacks_replicas { 1 } else { needed }
+        self.write(key).unwrap_or_else(|| default_level(topology))
     }
 
     /// Whether all reads and writes are at level one, unless a request specifies more.
     pub(crate) fn needs_only_one_copy(&self, topology: &Topology) -> bool {
-        let levels = self.levels();
+        let levels = self.current();
         let is_at_one = |key| self.read_level(topology, key).is_one() && self.write_level(topology, key).is_one();
         key_of_each_namespace(&levels).all(is_at_one)
     }
 
-    pub(crate) fn levels_view(&self, topology: &Topology) -> LevelsView {
-        let levels = self.levels();
+    pub(crate) fn view(&self, topology: &Topology) -> LevelsView {
+        let levels = self.current();
         let namespaces = levels.namespaces.iter().map(|namespace| NamespaceView {
             prefix: namespace.prefix.escape_ascii().to_string(),
             read: self.read_level(topology, &namespace.prefix).to_string(),
@@ -141,11 +90,52 @@ impl Shared {
             namespaces: namespaces.collect(),
         }
     }
+}
 
-    /// The node's levels that need more than `replicas` copies, in words. At the start they were checked against the
-    /// node's own `--replicas`, but the ring may have fewer.
-    pub(crate) fn levels_above(&self, replicas: u8) -> Vec<String> {
-        self.levels().above(replicas)
+impl Shared {
+    /// Replaces the levels for the requests that start from now on.
+    pub fn set_levels(&self, levels: Levels) {
+        let has_allowed = self.levels.has_allowed_single_copies(&self.topology());
+        self.levels.allowed_single_copies.store(has_allowed, Ordering::Relaxed);
+        self.levels.replace(levels);
+    }
+
+    /// Whether the local copy alone can answer a read: it is complete, and enough both now and after the ring change
+    /// under way, if any. Other nodes may have finished that change already, and then no longer send their writes to a
+    /// departing replica.
+    #[inline(always)]
+    pub(crate) fn can_read_locally(&self, topology: &Topology, key: KeyRef<'_>, level: Option<Level>) -> bool {
+        let Some(layout) = topology.layout() else { return false };
+        let Some(me) = topology.me() else { return false };
+
+        let partition = key.partition();
+        let replicas = layout.replicas(partition);
+        let level = level.unwrap_or_else(|| self.levels.read_level(topology, key.as_bytes()));
+        let is_enough_in =
+            |next: &[Slot]| next.contains(&me) && staying_answers_needed(level, replicas.len(), next.len()) == 1;
+
+        level.needed(replicas.len()) == 1
+            && replicas.contains(&me)
+            && layout.next_replicas(partition).is_none_or(is_enough_in)
+            && self.counts_in_quorum(topology, partition)
+    }
+
+    /// Returns how many copies a write waits for. More than there are replicas means that the level can never be met.
+    /// With sloppy quorums and too few usable replicas, one copy is enough for a plain set or delete, which does not
+    /// depend on the old item, and the other replicas get hints.
+    pub(crate) fn copies_needed(&self, topology: &Topology, key: &Key, level: Level, mutation: &Mutation) -> usize {
+        let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(key.partition()));
+        // `Confirm` is a read repair. It changes nothing, so the write level does not apply to it.
+        let needed = if *mutation == Mutation::Confirm { 1 } else { level.needed(replicas.len()) };
+
+        let can_be_sloppy = self.levels.is_sloppy() && needed > 1 && needed <= replicas.len();
+        if !can_be_sloppy || !is_unordered_at_one(mutation) {
+            return needed;
+        }
+
+        let usable = replicas.iter().filter(|slot| self.peers.is_usable(topology, **slot)).count();
+        let lacks_replicas = usable < needed.max(majority(replicas.len()));
+        if lacks_replicas { 1 } else { needed }
     }
 }
 
@@ -164,6 +154,8 @@ fn default_level(topology: &Topology) -> Level {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use memring_protocol::ring::NodeName;
 
     use super::*;
@@ -199,7 +191,7 @@ mod tests {
             (b"a:bc", "2", "all"),
             (b"\xff\tx", "2", "5"),
         ] {
-            let levels = (shared.read_level(&topology, key), shared.write_level(&topology, key));
+            let levels = (shared.levels.read_level(&topology, key), shared.levels.write_level(&topology, key));
             assert_eq!((levels.0.to_string(), levels.1.to_string()), (read.to_owned(), write.to_owned()), "{key:?}");
         }
     }
@@ -207,8 +199,8 @@ mod tests {
     #[test]
     fn what_a_ring_can_never_meet_is_named() {
         let shared = shared();
-        assert_eq!(shared.levels_above(5), [""; 0]);
-        assert_eq!(shared.levels_above(4), ["--write 5"]);
-        assert_eq!(shared.levels_above(1), ["--read 2", "--write 5", "namespace \"a\": write = 4"]);
+        assert_eq!(shared.levels.current().above(5), [""; 0]);
+        assert_eq!(shared.levels.current().above(4), ["--write 5"]);
+        assert_eq!(shared.levels.current().above(1), ["--read 2", "--write 5", "namespace \"a\": write = 4"]);
     }
 }

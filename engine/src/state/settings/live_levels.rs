@@ -44,7 +44,7 @@ impl Levels {
 
 /// [`Levels`] that all threads share.
 #[derive(Debug)]
-pub(crate) struct LiveLevels {
+pub struct LiveLevels {
     read: AtomicLevel,
     write: AtomicLevel,
     fails_unmet_reads: AtomicBool,
@@ -90,7 +90,8 @@ impl LiveLevels {
         self.is_sloppy.store(levels.sloppy, Ordering::Relaxed);
     }
 
-    pub(super) fn current(&self) -> Arc<Levels> {
+    /// Returns the configured levels in force.
+    pub fn current(&self) -> Arc<Levels> {
         self.current.load_full()
     }
 

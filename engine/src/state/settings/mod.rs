@@ -7,9 +7,7 @@
 //! | `startup` | all settings, as the node was started with them |
 //! | `live_levels` | the configured levels, which a reload can replace |
 //! | `levels` | the level of a key, and how many copies that takes in the current ring |
-//! | `memory_limit` | changes of the memory limit |
-//! | `namespaces`, `portion` | the numbers and memory shares of namespaces; a share in bytes or percent |
-//! | `transport` | whether a client uses TLS |
+//! | `memory`, `portion` | changes of the memory limit and the shares of namespaces; a share in bytes or percent |
 //! | `keeper_counts` | how many replicas keep a cold item |
 //! | `eviction` | the eviction policy of each namespace |
 
@@ -17,19 +15,16 @@ mod eviction;
 mod keeper_counts;
 mod levels;
 mod live_levels;
-mod memory_limit;
-mod namespaces;
+mod memory;
 mod portion;
 mod startup;
-mod transport;
 
 pub use memring_messages::ClientPorts;
 
 pub(super) use self::keeper_counts::KeeperCounts;
 pub use self::levels::{LevelsView, NamespaceView};
-pub use self::live_levels::Levels;
-pub(super) use self::live_levels::LiveLevels;
-pub(super) use self::namespaces::ShareConfig;
+pub use self::live_levels::{Levels, LiveLevels};
+pub(super) use self::memory::ShareConfig;
 pub use self::portion::MemoryPortion;
+pub(crate) use self::startup::Transport;
 pub use self::startup::{MemcachedCompatSettings, Namespace, Settings, TlsSettings, UnmetPolicy};
-pub(crate) use self::transport::Transport;

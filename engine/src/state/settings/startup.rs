@@ -52,6 +52,13 @@ pub struct MemcachedCompatSettings {
     pub protocol: &'static str,
 }
 
+/// How a client is connected. It decides the ports that discovery gives the client.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Transport {
+    Plain,
+    Tls,
+}
+
 impl Default for MemcachedCompatSettings {
     fn default() -> Self {
         Self { cas_enabled: true, backlog: 1024, protocol: "auto-negotiate" }

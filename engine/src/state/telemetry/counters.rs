@@ -176,7 +176,7 @@ counters! {
 
         /// Cluster time minus the node's own clock.
         ("clock_offset_ms", "memring_clock_offset_seconds")
-            = Millis(|node| node.shared.cluster.clock_offset_ms());
+            = Millis(|node| node.shared.wall_clock.machine_lag_ms());
         /// Ring config version. 0 means no ring.
         ("ring_epoch", "memring_ring_epoch") = PerNode(|node| node.shared.topology().epoch().0);
         /// Memory that the limit covers.
@@ -261,7 +261,7 @@ counters! {
         /// Compared partitions that differed.
         ("partitions_differing", "memring_partitions_differing_total") counted in partitions_differing;
         /// Entries that expiry, compaction, repair, recovery and listings have scanned.
-        (_, "memring_scanned_entries_total") = PerNode(|node| node.shared.scanned_entries());
+        (_, "memring_scanned_entries_total") = PerNode(|node| node.shared.store.maintenance().scanned_entries());
         /// Items and witness records dropped because the replicas could not prove their value to be the newest.
         (_, "memring_unproven_dropped_total") counted in unproven_dropped;
         /// Saved copies of partitions that were dropped because too few replicas could confirm them.
@@ -311,10 +311,10 @@ counters! {
         /// Bytes of requests that have not arrived completely.
         ("unfinished_request_bytes", _) = Summed(|node| node.shared.telemetry.process().unfinished_request_bytes);
         /// Partitions that the last paced flush has flushed.
-        ("flush_over_partitions", _) = PerNode(|node| node.shared.flush().paced_partitions(node.now).into());
+        ("flush_over_partitions", _) = PerNode(|node| node.shared.store.flush().paced_partitions(node.now).into());
         /// Partitions that a paced flush still has to flush.
         ("flush_over_left", _) = PerNode(|node| {
-            let flush = node.shared.flush();
+            let flush = node.shared.store.flush();
             flush.running(node.now).map_or(0, |_| PARTITIONS - flush.paced_partitions(node.now)).into()
         });
         /// Pending prefix flushes.

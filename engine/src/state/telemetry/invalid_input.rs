@@ -7,22 +7,22 @@
 use std::fmt;
 use std::sync::atomic::Ordering;
 
-use crate::state::Shared;
+use super::Telemetry;
 
-impl Shared {
+impl Telemetry {
     /// Records that input has failed a check and was refused. Any thread may call this.
     ///
     /// `what` names the input and its fault, without keys or values. The log limits the rate of the warning, as it does
     /// for every line.
     #[cold]
     pub fn note_invalid_input(&self, what: impl fmt::Display) {
-        self.telemetry.invalid_inputs.fetch_add(1, Ordering::Relaxed);
+        self.invalid_inputs.fetch_add(1, Ordering::Relaxed);
         log_refusal(&what);
     }
 
     /// How often this run has refused invalid input.
     pub fn invalid_inputs(&self) -> u64 {
-        self.telemetry.invalid_inputs.load(Ordering::Relaxed)
+        self.invalid_inputs.load(Ordering::Relaxed)
     }
 }
 

@@ -9,9 +9,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Key, Token};
-use memring_protocol::key_report::{KeyEvent, KeyEventKind};
+use memring_protocol::key_report::{KeyEvent, KeyEventKind, KeyReport};
 use memring_protocol::version::Stamp;
 use parking_lot::Mutex;
+
+use crate::state::{Shared, Topology};
 
 /// Failures that are kept of each kind, in 16 KiB.
 const KEPT_MAX: usize = 1024;
@@ -84,6 +86,29 @@ impl RecentKeys {
 
     fn find(&self, key: &Key) -> Option<UnixMillis> {
         self.0.lock().iter().find(|(token, _)| *token == key.digest().token()).map(|(_, at)| *at)
+    }
+}
+
+impl Shared {
+    /// What this node knows about a key. It changes nothing.
+    #[cold]
+    pub fn key_report(&self, topology: &Topology, now: UnixMillis, key: &Key) -> KeyReport {
+        let report = self.store.explain(now, key);
+
+        // The store cannot distinguish a client's delete from a tombstone that this node has made as the leader.
+        let removal = report.removal.map(|event| match event.kind {
+            KeyEventKind::Deleted if self.telemetry.dropped_keys.contains(key, event.at_ms) => {
+                KeyEvent { kind: KeyEventKind::Dropped, ..event }
+            }
+            _ => event,
+        });
+
+        KeyReport {
+            removal,
+            failed_write: self.telemetry.failed_writes.latest(key),
+            is_synced: self.counts_in_quorum(topology, key.partition()),
+            ..report
+        }
     }
 }
 

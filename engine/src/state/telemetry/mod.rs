@@ -11,13 +11,12 @@
 //! | `details` | commands by key prefix, for `stats detail` |
 //! | `invalid_input` | the count and the warning of input that was refused as invalid |
 //! | `process` | what the server reports about the process |
-//! | `key_reports`, `explain` | failed writes and dropped keys; this node's report on one key |
+//! | `key_reports` | failed writes and dropped keys; this node's report on one key |
 //! | `sampling`, `sampler` | turns accesses into samples; buffers them for the control thread |
 
 mod counter;
 mod counters;
 mod details;
-mod explain;
 mod invalid_input;
 mod key_reports;
 mod namespace_reads;
@@ -47,7 +46,7 @@ use super::Shared;
 
 /// What is recorded for `stats`, metrics, `explain` and `watch`.
 #[derive(Default)]
-pub(crate) struct Telemetry {
+pub struct Telemetry {
     pub(crate) counters: CounterSets,
     pub(crate) namespace_reads: NamespaceSets,
     process: ArcSwap<ProcessStats>,
@@ -81,6 +80,17 @@ impl Telemetry {
     pub(crate) fn reset_process_stats(&self) {
         self.process_at_reset.store(self.process.load_full());
     }
+
+    /// Publishes the server's statistics of the process, for `stats`.
+    pub fn set_process_stats(&self, stats: ProcessStats) {
+        self.process.store(Arc::new(stats));
+    }
+
+    /// Which kinds of events are wanted.
+    #[inline]
+    pub fn watched(&self) -> WatchKinds {
+        WatchKinds::from_bits(self.watched.load(Ordering::Relaxed))
+    }
 }
 
 impl Shared {
@@ -89,11 +99,6 @@ impl Shared {
         let has_single_keepers = self.keepers.by_namespace().contains(&1);
         has_single_keepers
             .then(|| self.store.stats().curr_items.saturating_sub(self.store.spare_copies().spare_count()))
-    }
-
-    /// Publishes the server's statistics of the process, for `stats`.
-    pub fn set_process_stats(&self, stats: ProcessStats) {
-        self.telemetry.process.store(Arc::new(stats));
     }
 
     /// Logs the first value that is too large, because memcached's limit is higher.
@@ -111,11 +116,5 @@ impl Shared {
     pub fn set_watched(&self, kinds: WatchKinds) {
         self.telemetry.watched.store(kinds.bits(), Ordering::Relaxed);
         self.store.watch_evictions(kinds.has(WatchKinds::EVICTIONS));
-    }
-
-    /// Which kinds of events are wanted.
-    #[inline]
-    pub fn watched(&self) -> WatchKinds {
-        WatchKinds::from_bits(self.telemetry.watched.load(Ordering::Relaxed))
     }
 }

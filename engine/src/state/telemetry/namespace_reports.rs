@@ -43,7 +43,8 @@ impl Shared {
         };
 
         // If two have the same prefix, one of them gets all keys.
-        let is_used = |number: &usize| *number == 0 || self.namespace_number(&namespaces[number - 1].prefix) == *number;
+        let is_used =
+            |number: &usize| *number == 0 || self.store.namespace_of(&namespaces[number - 1].prefix) == *number;
         (0..=namespaces.len()).filter(is_used).map(report).collect()
     }
 }

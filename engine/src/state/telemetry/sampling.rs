@@ -56,7 +56,7 @@ impl Shared {
     #[cold]
     fn sample(&self, token: Token, key: &[u8], access: Access, value_len: usize, expiry: Expiry) {
         let expiry_s = expiry.unix_millis().and_then(|ms| u32::try_from(ms.div_ceil(1000)).ok()).unwrap_or(u32::MAX);
-        let namespace = self.namespace_number(key) as u16;
+        let namespace = self.store.namespace_of(key) as u16;
         let key_len = key.len() as u8;
         self.sampler.push(Sample { token, access, namespace, key_len, value_len: value_len as u32, expiry_s });
     }

@@ -98,7 +98,8 @@ impl Run {
         // Each run has a seed of its own, as each process has.
         thread_local!(static RUNS: AtomicU64 = const { AtomicU64::new(0) });
         let shared = Shared::new(Settings { seed: RUNS.with(|runs| runs.fetch_add(2, Ordering::Relaxed)), ..settings });
-        let (tier, now) = (shared.use_disks(&[config]).remove(0), Now { mono: Mono(0), cluster: START });
+        let (tier, now) =
+            (shared.store.disk_values().use_disks(&[config]).remove(0), Now { mono: Mono(0), cluster: START });
         let mut writer = DiskWriter::new(Arc::clone(&shared), Arc::clone(&tier), file.clone());
         let found = writer.open(now, |_, _| true).expect("nobody calls it off");
         let alone = SingleNode { node: Worker::new(Arc::clone(&shared), 0), shared, now, requests: 0 };

@@ -240,10 +240,10 @@ fn no_class_counts_more_cas_than_sets_and_hits_are_counted_by_size() {
 #[test]
 fn invalid_input_is_counted_in_a_group_and_survives_a_reset() {
     let mut alone = Alone::new();
-    alone.shared.note_invalid_input("a test");
+    alone.shared.telemetry.note_invalid_input("a test");
     alone.request(b"stats reset\r\n");
 
-    assert_eq!(alone.shared.invalid_inputs(), 1);
+    assert_eq!(alone.shared.telemetry.invalid_inputs(), 1);
     assert!(alone.lines("stats memring").contains(&("invalid_inputs".to_owned(), "1".to_owned())));
     assert!(!alone.counts().contains_key("invalid_inputs"));
 }

@@ -121,13 +121,21 @@ fn answer_of(ticket: Ticket, effects: &[Effect]) -> String {
 #[test]
 fn a_reset_zeroes_what_was_counted_and_keeps_what_is_held() {
     let mut alone = Alone::new();
-    alone.shared.set_process_stats(ProcessStats { bytes_read: 70, total_connections: 3, ..ProcessStats::default() });
+    alone.shared.telemetry.set_process_stats(ProcessStats {
+        bytes_read: 70,
+        total_connections: 3,
+        ..ProcessStats::default()
+    });
     for command in ["set a:k 0 0 1\r\n1", "get a:k b:k", "incr a:k 1", "touch a:k 0", "flush_all 1000", "me a:k"] {
         alone.request(format!("{command}\r\n").as_bytes());
     }
     let before = alone.counts();
     assert_eq!(alone.request(b"stats reset\r\n"), "RESET\r\n");
-    alone.shared.set_process_stats(ProcessStats { bytes_read: 77, total_connections: 4, ..ProcessStats::default() });
+    alone.shared.telemetry.set_process_stats(ProcessStats {
+        bytes_read: 77,
+        total_connections: 4,
+        ..ProcessStats::default()
+    });
     let after = alone.counts();
     let kept = ["bytes", "curr_items", "limit_maxbytes", "hash_bytes", "used_bytes", "ring_epoch", "pointer_size"];
     for (name, count) in &after {

@@ -111,7 +111,7 @@ pub(super) fn request_drain(ctx: &Context<'_>) -> Response {
     }
 
     // The control thread begins at its next tick.
-    if ctx.shared.drain_view().state == DrainState::None {
+    if ctx.shared.lifecycle.drain_view().state == DrainState::None {
         ctx.shared.lifecycle.request_drain();
     }
     Response::Ok

@@ -137,7 +137,7 @@ impl Commands {
         }
 
         let namespaces = stats::namespaces::rows(&sum.counts);
-        let view = StatusView { cluster, namespaces, drain: ctx.shared.drain_view() };
+        let view = StatusView { cluster, namespaces, drain: ctx.shared.lifecycle.drain_view() };
         let text = self.status_formatter.as_ref().and_then(|write| write(ctx.shared, view));
         text.map_or(Response::Failed(ErrorReply::Unknown), |text| config_text("status", &text))
     }

@@ -16,7 +16,7 @@ use crate::worker::write::{WriteOp, WriteResult};
 
 /// Emits the events for a finished write. A write in doubt emits none.
 pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &WriteOp<WriteParent>, end: &WriteResult) {
-    if ctx.shared.watched() == WatchKinds::NONE {
+    if ctx.shared.telemetry.watched() == WatchKinds::NONE {
         return;
     }
     let Some(ticket) = write.parent.requester.ticket() else { return };
@@ -84,7 +84,7 @@ fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &WriteOp<WritePare
         ctx.emit_store(ticket, key, emptied);
     }
 
-    if !invalidate.stale && ctx.shared.watched().has(WatchKinds::DELETIONS) {
+    if !invalidate.stale && ctx.shared.telemetry.watched().has(WatchKinds::DELETIONS) {
         let size = if empties { Some(0) } else { before.size() };
         let deleted = Event::Deleted {
             key: key.to_bytes(),
@@ -98,7 +98,7 @@ fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &WriteOp<WritePare
 
 /// Emits the event for a storage command whose value was discarded.
 pub(crate) fn emit_rejected(ctx: &mut Context<'_>, ticket: Ticket, key: Key, reason: RejectReason, verb: StoreCommand) {
-    if !ctx.shared.watched().has(WatchKinds::MUTATIONS) {
+    if !ctx.shared.telemetry.watched().has(WatchKinds::MUTATIONS) {
         return;
     }
 

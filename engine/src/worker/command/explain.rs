@@ -43,7 +43,7 @@ impl ExplainOps {
         let topology = ctx.topology;
         let mut waiting = Vec::new();
         for member in topology.layout().iter().flat_map(|layout| &layout.config.members) {
-            let is_queried = Some(member.slot) != topology.me() && ctx.shared.is_reachable(topology, member.slot);
+            let is_queried = Some(member.slot) != topology.me() && ctx.shared.peers.is_reachable(topology, member.slot);
             if is_queried && ctx.call(member.slot, Purpose::Explain(id), Request::Explain(key.clone())) {
                 waiting.push((member.slot, member.name.to_string()));
             }

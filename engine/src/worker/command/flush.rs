@@ -93,7 +93,7 @@ impl Commands {
         sender: FlushSender,
     ) {
         let (Some(layout), Some(me)) = (ctx.topology.layout(), ctx.topology.me()) else {
-            return ctx.effects.push(Effect::Respond(ticket, Response::Unmet(ctx.shared.no_ring_text())));
+            return ctx.effects.push(Effect::Respond(ticket, Response::Unmet(ctx.shared.cluster.no_ring_text())));
         };
 
         let is_paced = matches!(schedule, FlushSchedule::Over(_));
@@ -112,7 +112,7 @@ impl Commands {
         let mut support = SupportCheck::default();
         let probe = if matches!(schedule, FlushSchedule::Prefix(..)) {
             support.on_report(&ctx.shared.features.of_members(ctx.topology, Features::PREFIX_FLUSHES));
-            ctx.shared.prefix_request(PrefixTable::default())
+            ctx.shared.flushes().prefix_request(PrefixTable::default())
         } else {
             Request::Control(ControlRequest::FlushProbe)
         };
@@ -162,7 +162,7 @@ impl Commands {
                 flush.acked.push(from);
             }
             Some(Reply::Prefixes(reply)) if round == FlushRound::Probe => {
-                ctx.shared.merge_prefix_reply(&reply);
+                ctx.shared.flushes().merge_prefix_reply(&reply);
                 flush.support.on_report(&reply.support);
                 flush.highest = flush.highest.max(reply.latest);
                 flush.acked.push(from);
@@ -321,11 +321,11 @@ fn commit(shared: &Shared, now: UnixMillis, schedule: FlushSchedule, stamp: Stam
             if !shared.store.add_prefix(&flush) {
                 return None;
             }
-            return Some(shared.prefix_request(flush));
+            return Some(shared.flushes().prefix_request(flush));
         }
     };
 
-    shared.merge_flush(flush);
+    shared.flushes().merge(flush);
     Some(Request::Control(ControlRequest::FlushCommit(shared.store.flush())))
 }
 

@@ -11,7 +11,7 @@ pub(super) fn reachable_others(ctx: &Context<'_>) -> Slots {
     let topology = ctx.topology;
     let Some(layout) = topology.layout() else { return Slots::new() };
     let members = layout.config.members.iter().map(|member| member.slot);
-    members.filter(|slot| Some(*slot) != topology.me() && ctx.shared.is_reachable(topology, *slot)).collect()
+    members.filter(|slot| Some(*slot) != topology.me() && ctx.shared.peers.is_reachable(topology, *slot)).collect()
 }
 
 /// Records the client ports in a member's statistics.

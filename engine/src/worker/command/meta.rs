@@ -32,7 +32,7 @@ use crate::worker::write::{WriteResult, WriteTarget, deadline_after_wait};
 
 #[inline]
 pub(super) fn meta_get(ctx: &Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) -> KeyOperation {
-    let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
+    let to_expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time());
     let call = MetaCall::new(ticket, MetaKind::Get, request, to_expiry);
     let target = WriteTarget::at(request.key().to_key(), request.level());
 
@@ -73,7 +73,7 @@ pub(super) fn meta_set(
 ) -> KeyOperation {
     let target = WriteTarget::at(request.key().to_key(), request.level());
     ctx.tally.count_store(target.key.len(), value.len());
-    let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
+    let to_expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time());
     let call = MetaCall::new(ticket, MetaKind::Set { value_len: value.len() }, request, to_expiry);
 
     let concatenates = matches!(mode, StoreMode::Append | StoreMode::Prepend);
@@ -100,7 +100,7 @@ pub(super) fn meta_set(
 
 #[inline]
 pub(super) fn meta_delete(ctx: &Context<'_>, ticket: Ticket, request: &MetaRequest<'_>) -> KeyOperation {
-    let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
+    let to_expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time());
 
     // With `I` the item is marked stale, and with `x` its value is emptied. Neither removes it.
     let keeps_item = request.invalidates() || request.empties();
@@ -126,7 +126,7 @@ pub(super) fn meta_arithmetic(
     request: &MetaRequest<'_>,
     direction: Direction,
 ) -> KeyOperation {
-    let to_expiry = ctx.shared.exptimes(ctx.cluster_time());
+    let to_expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time());
     let new_expiry = request.exptime().map(to_expiry);
     let created = |exptime| created_expiry(request, to_expiry(exptime), new_expiry);
     let arithmetic = ArithmeticMutation {
@@ -262,7 +262,7 @@ impl Commands {
         if !is_read {
             ctx.counters.writes_unmet.increment();
         }
-        let text = ctx.shared.unmet_text(ctx.topology, copies);
+        let text = ctx.shared.cluster.unmet_text(ctx.topology, copies);
         ctx.effects.push(Effect::Respond(call.ticket, Response::Unmet(text)));
     }
 
@@ -311,11 +311,11 @@ fn begins_with_read(ctx: &Context<'_>, target: &WriteTarget) -> bool {
     let key = &target.key;
 
     let is_replica = topology.me().is_some_and(|me| ctx.current_replicas(key.partition()).contains(&me));
-    if is_replica && !shared.has_spares() && shared.store.value_len(key.into()) == 0 {
+    if is_replica && !shared.keepers.has_spares() && shared.store.value_len(key.into()) == 0 {
         return false;
     }
 
-    let level = target.level.unwrap_or_else(|| shared.write_level(topology, key.as_bytes()));
+    let level = target.level.unwrap_or_else(|| shared.levels.write_level(topology, key.as_bytes()));
     level == Level::Quorum || (level.is_one() && target.level.is_none())
 }
 

@@ -260,7 +260,7 @@ impl Commands {
             Command::Get { keys, with_cas } => self.reads.start_get(ctx, ticket, keys, *with_cas),
             Command::GetAndTouch { exptime, keys, with_cas } => {
                 let wants_value = true;
-                let expiry = ctx.shared.exptimes(ctx.cluster_time())(*exptime);
+                let expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time())(*exptime);
                 self.start_touching_reads(ctx, ticket, keys, expiry, *with_cas, wants_value);
             }
             Command::MetaGet(request)
@@ -335,7 +335,7 @@ impl Commands {
 
     /// Flushes all keys, or those with a prefix, now or at `exptime`.
     fn flush_at(&mut self, ctx: &mut Context<'_>, ticket: Ticket, prefix: Option<&[u8]>, exptime: Option<i64>) {
-        let at = exptime.and_then(|exptime| ctx.shared.flush_moment(exptime, ctx.cluster_time()));
+        let at = exptime.and_then(|exptime| ctx.shared.wall_clock.flush_moment(exptime, ctx.cluster_time()));
         let schedule = match prefix {
             Some(prefix) => FlushSchedule::Prefix(Bytes::copy_from_slice(prefix), at),
             None => at.map_or(FlushSchedule::Now, FlushSchedule::At),
@@ -356,7 +356,7 @@ impl Commands {
     pub(crate) fn start_binary_touch(&mut self, ctx: &mut Context<'_>, ticket: Ticket, command: &Command<'_>) {
         let Command::GetAndTouch { exptime, keys, with_cas } = command else { unreachable!("a touch parses as gats") };
 
-        let expiry = ctx.shared.exptimes(ctx.cluster_time())(*exptime);
+        let expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time())(*exptime);
         let wants_value = is_observed(ctx.shared);
         self.start_touching_reads(ctx, ticket, keys, expiry, *with_cas, wants_value);
     }
@@ -419,7 +419,7 @@ impl Commands {
 /// Counts a command with one key, and returns its operation. Returns `None` for any other command.
 #[inline(always)]
 fn key_operation(ctx: &Context<'_>, ticket: Ticket, command: &Command<'_>) -> Option<KeyOperation> {
-    let expiry = ctx.shared.exptimes(ctx.cluster_time());
+    let expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time());
     let write = |key, mutation| KeyOperation::Write {
         target: WriteTarget::of(key),
         mutation,
@@ -514,7 +514,7 @@ fn answer_write(ctx: &mut Context<'_>, ticket: Ticket, mutation: &Mutation, end:
         }
         WriteResult::Unmet { acknowledged, needed } => {
             ctx.counters.writes_unmet.increment();
-            Response::Unmet(ctx.shared.unmet_text(ctx.topology, Some((acknowledged, needed))))
+            Response::Unmet(ctx.shared.cluster.unmet_text(ctx.topology, Some((acknowledged, needed))))
         }
     };
     ctx.effects.push(Effect::Respond(ticket, response));

@@ -101,7 +101,7 @@ enum SetError {
 #[inline(always)]
 pub(crate) fn is_available(shared: &Shared, topology: &Topology) -> bool {
     let Some(replicas) = topology.layout().map(|layout| layout.replica_count()) else { return false };
-    replicas == 1 || shared.levels.has_namespaces() || shared.read_level(topology, b"").needed(replicas) == 1
+    replicas == 1 || shared.levels.has_namespaces() || shared.levels.read_level(topology, b"").needed(replicas) == 1
 }
 
 impl FastPath<'_> {
@@ -167,7 +167,7 @@ impl FastPath<'_> {
             (Command::Get { keys, with_cas }, _) => self.get(keys, key, *with_cas, out),
             (Command::MetaGet(request), Some(key)) => self.meta_get(request, key, out),
             (Command::Store { flags, exptime, value, .. }, Some(key)) => {
-                let expiry = self.shared.exptimes(self.now)(*exptime);
+                let expiry = self.shared.wall_clock.exptimes(self.now)(*exptime);
                 self.set(key, &BorrowedValue { value, flags: *flags, expiry }, out)
             }
             (Command::MetaSet { request, value, .. }, Some(key)) => self.meta_set(request, key, value, out),
@@ -182,7 +182,7 @@ impl FastPath<'_> {
     /// Answers a get. `sole` is its key with the hash, if it has exactly one key.
     fn get(&self, keys: &Keys<'_>, sole: Option<KeyRef<'_>>, with_cas: bool, out: &mut BytesMut) -> Option<FastAnswer> {
         let start = out.len();
-        let level = self.shared.read_level(self.topology, keys.iter().next().unwrap_or_default());
+        let level = self.shared.levels.read_level(self.topology, keys.iter().next().unwrap_or_default());
         // Without namespaces (`namespace_reads` is then empty), all keys have the level of the first.
         let has_one_level = sole.is_some() || self.tally.namespace_reads.is_empty();
         let mut get = PartialGet {
@@ -282,7 +282,7 @@ impl FastPath<'_> {
         };
 
         if !self.tally.namespace_reads.is_empty() {
-            let namespace = self.shared.namespace_number(key.as_bytes());
+            let namespace = self.shared.store.namespace_of(key.as_bytes());
             get.namespace_hits.push(NamespaceHit { namespace, is_hit: value_len.is_some() });
         }
         Some(AnsweredKey { value_len })
@@ -301,7 +301,7 @@ impl FastPath<'_> {
     }
 
     fn set(&self, key: KeyRef<'_>, new: &BorrowedValue<'_>, out: &mut BytesMut) -> Option<FastAnswer> {
-        let level = self.shared.write_level(self.topology, key.as_bytes());
+        let level = self.shared.levels.write_level(self.topology, key.as_bytes());
         match self.store_value(key, level, new) {
             Ok(_) => Response::Stored.encode(out),
             Err(SetError::Declined) => return None,
@@ -339,7 +339,7 @@ impl FastPath<'_> {
             (EntryChange::Write(EntryRef { version, body: BodyRef::Item(item) }), stamp.0)
         });
 
-        if !self.shared.is_current(topology) {
+        if !self.shared.topologies.is_current(topology) {
             // The ring has changed, and a new replica may lack this set. The general path repeats and replicates it.
             return Err(SetError::Declined);
         }

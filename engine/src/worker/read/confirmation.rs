@@ -60,7 +60,7 @@ impl<'a> Confirmation<'a> {
         let layout = topology.layout()?;
         let me = topology.me()?;
         let replicas = layout.replicas(partition);
-        let needed = ctx.shared.read_level(topology, key.as_bytes()).needed(replicas.len());
+        let needed = ctx.shared.levels.read_level(topology, key.as_bytes()).needed(replicas.len());
 
         let is_comparable = needed > 1
             && replicas.contains(&me)
@@ -102,10 +102,11 @@ impl<'a> Confirmation<'a> {
     fn add_best(&self, ctx: &Context<'_>, chosen: &mut Slots) -> Option<()> {
         let Context { shared, topology, .. } = *ctx;
         while chosen.len() < self.others {
-            let is_free = |slot: &Slot| *slot != self.me && !chosen.contains(slot) && shared.is_usable(topology, *slot);
+            let is_free =
+                |slot: &Slot| *slot != self.me && !chosen.contains(slot) && shared.peers.is_usable(topology, *slot);
             // Always preferring the next member spreads the load, and lets one replica's confirmations be reused.
             let distance = |slot: &Slot| slot.number().wrapping_sub(self.me.number());
-            let cost = |slot: &Slot| (shared.is_slow(topology, *slot), topology.is_far(*slot), distance(slot));
+            let cost = |slot: &Slot| (shared.peers.is_slow(topology, *slot), topology.is_far(*slot), distance(slot));
 
             let best = self.replicas.iter().copied().filter(is_free).min_by_key(cost)?;
             chosen.push(best);
@@ -124,6 +125,6 @@ impl<'a> Confirmation<'a> {
             return Some(leader);
         }
 
-        if shared.has_spares() { shared.first_other_keeper(topology, key) } else { None }
+        if shared.keepers.has_spares() { shared.first_other_keeper(topology, key) } else { None }
     }
 }

@@ -138,7 +138,7 @@ impl<'a> KeyReader<'a> {
         let partition = read.key.partition();
         let replicas = layout.map_or(&[][..], |layout| layout.replicas(partition));
         let names_level = level.is_some();
-        let level = level.unwrap_or_else(|| shared.read_level(topology, read.key.as_bytes()));
+        let level = level.unwrap_or_else(|| shared.levels.read_level(topology, read.key.as_bytes()));
         let needed = level.needed(replicas.len());
 
         // If this node's copy is enough, a hit is final. A miss is final only if there is no other replica.
@@ -164,7 +164,8 @@ impl<'a> KeyReader<'a> {
 
         // If one copy is enough, prefer the replica that took the last write, so that clients read what they wrote.
         // The same goes for a lease request, which reads a majority although its key is written at level one.
-        let follows_writer = needed == 1 || (names_level && shared.write_level(topology, read.key.as_bytes()).is_one());
+        let follows_writer =
+            needed == 1 || (names_level && shared.levels.write_level(topology, read.key.as_bytes()).is_one());
         let writer = if follows_writer { shared.roles.writer(partition) } else { None };
         if writer.is_some_and(|writer| writer.is_ahead(now.mono)) {
             // Another replica may answer sooner, but may lack the last write.
@@ -272,7 +273,7 @@ impl<'a> KeyReader<'a> {
 
         if op.has_missed() && !op.lacks_holder() {
             op.stop_waiting();
-        } else if op.hedge_target().is_some_and(|slot| self.shared.is_usable(self.topology, slot)) {
+        } else if op.hedge_target().is_some_and(|slot| self.shared.peers.is_usable(self.topology, slot)) {
             if !hedging.spend() {
                 counters.hedges_refused.increment();
                 read.hedge_at = self.now.mono.after(HEDGE_AFTER_MAX);
@@ -298,13 +299,13 @@ impl<'a> KeyReader<'a> {
         writer: Option<LastWriter>,
     ) -> ReadOp {
         let mut candidates = self.candidates(replicas);
-        if self.shared.has_spares()
+        if self.shared.keepers.has_spares()
             && let Some(keeper) = self.shared.first_other_keeper(self.topology, key.into())
         {
             self.prefer_keeper(&mut candidates, key, keeper);
         }
         if let Some(writer) = writer
-            && self.shared.prefers_writer(self.topology, writer, self.now.mono)
+            && self.shared.peers.prefers_writer(self.topology, writer, self.now.mono)
         {
             self.move_forward(&mut candidates, writer.slot);
         }
@@ -312,7 +313,7 @@ impl<'a> KeyReader<'a> {
         let needed = level.needed(replicas.len());
         let Some(next) = next else { return ReadOp::new(candidates, needed) };
 
-        candidates.sort_by_key(|slot| (!self.shared.is_usable(self.topology, *slot), !next.contains(slot)));
+        candidates.sort_by_key(|slot| (!self.shared.peers.is_usable(self.topology, *slot), !next.contains(slot)));
         let staying_needed = staying_answers_needed(level, replicas.len(), next.len());
         let op = ReadOp::new(candidates, needed).during_move(next, staying_needed);
 
@@ -352,19 +353,19 @@ impl<'a> KeyReader<'a> {
         }
 
         let topology = self.topology;
-        let all_usable = candidates.iter().all(|slot| self.shared.is_usable(topology, *slot));
+        let all_usable = candidates.iter().all(|slot| self.shared.peers.is_usable(topology, *slot));
         if topology.has_far() || !all_usable || !self.shared.peers.none_is_slow() {
             candidates.sort_by_key(|slot| {
                 let is_me = Some(*slot) == topology.me();
-                let usable = self.shared.is_usable(topology, *slot);
-                let slow = self.shared.is_slow(topology, *slot);
+                let usable = self.shared.peers.is_usable(topology, *slot);
+                let slow = self.shared.peers.is_slow(topology, *slot);
                 // `false` sorts first. A `far` replica is in another zone.
                 (!is_me, !usable, !topology.is_up(*slot), slow, topology.is_far(*slot))
             });
         }
 
         if !all_usable {
-            candidates.retain(|slot| !self.shared.is_silent(topology, *slot));
+            candidates.retain(|slot| !self.shared.peers.is_silent(topology, *slot));
         }
         candidates
     }

@@ -231,7 +231,7 @@ impl<M> Reads<M> {
         level: Option<Level>,
         is_access: bool,
     ) -> Gather<M> {
-        let watched = ctx.shared.watched().has(WatchKinds::FETCHERS);
+        let watched = ctx.shared.telemetry.watched().has(WatchKinds::FETCHERS);
         let watched_reads = if watched { &reads[..] } else { &[] };
         let miss_reasons = watched_reads.iter().map(|read| ctx.miss_reason(&read.key)).collect();
 
@@ -434,5 +434,5 @@ impl<M> Reads<M> {
 #[inline]
 fn unmet_error(ctx: &Context<'_>, is_unmet: bool) -> Option<Response> {
     let is_error = is_unmet && ctx.shared.levels.unmet() == UnmetPolicy::Error;
-    is_error.then(|| Response::Unmet(ctx.shared.unmet_text(ctx.topology, None)))
+    is_error.then(|| Response::Unmet(ctx.shared.cluster.unmet_text(ctx.topology, None)))
 }

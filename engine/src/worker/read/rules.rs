@@ -13,7 +13,7 @@ pub(super) const REPLY_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Whether a client watches requests or counts them by prefix. The shortcuts do not report to such a client.
 #[inline(always)]
 pub(crate) fn is_observed(shared: &Shared) -> bool {
-    shared.watched() != WatchKinds::NONE || shared.telemetry.details.is_on()
+    shared.telemetry.watched() != WatchKinds::NONE || shared.telemetry.details.is_on()
 }
 
 /// Whether no other replica has a copy of the partition. If so, a key that is missing here exists nowhere.

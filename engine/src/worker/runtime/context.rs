@@ -45,7 +45,7 @@ impl<'a> Context<'a> {
     /// Whether a replica gets writes at once, and not as hints.
     #[inline]
     pub(crate) fn accepts_writes(&self, slot: Slot) -> bool {
-        self.shared.is_usable(self.topology, slot) && !self.calls.is_lagging(slot)
+        self.shared.peers.is_usable(self.topology, slot) && !self.calls.is_lagging(slot)
     }
 
     /// Starts to read a key's value if it is only on disk. Returns false if it is in memory or absent, or if too many

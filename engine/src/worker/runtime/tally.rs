@@ -143,7 +143,7 @@ impl CommandCounters<'_> {
     #[inline]
     pub(crate) fn count_in_namespace(self, key: &[u8], is_hit: bool) {
         if !self.namespace_reads.is_empty() {
-            self.namespace_reads.count(self.shared.namespace_number(key), is_hit);
+            self.namespace_reads.count(self.shared.store.namespace_of(key), is_hit);
         }
     }
 }

@@ -53,7 +53,7 @@ impl PriorState {
 impl Context<'_> {
     /// Emits the event for a client's lookup of a key. `found` is the size of the value, or why there is none.
     pub(crate) fn emit_fetch(&mut self, ticket: Ticket, key: &Key, found: Result<usize, MissReason>) {
-        if self.shared.watched().has(WatchKinds::FETCHERS) {
+        if self.shared.telemetry.watched().has(WatchKinds::FETCHERS) {
             let class = found.map_or(0, |size| class(key, size));
             let connection = ticket.connection;
             let key = key.to_bytes();
@@ -63,7 +63,7 @@ impl Context<'_> {
 
     /// Returns why a read would find nothing. Call it before the read, which removes a dead item.
     pub(crate) fn miss_reason(&self, key: &Key) -> MissReason {
-        if !self.shared.watched().has(WatchKinds::FETCHERS) {
+        if !self.shared.telemetry.watched().has(WatchKinds::FETCHERS) {
             return MissReason::Absent;
         }
         self.shared.store.listing(self.cluster_time(), key).err().unwrap_or_default()
@@ -71,7 +71,7 @@ impl Context<'_> {
 
     /// What this node holds of a key before a client's write.
     pub(crate) fn prior_state(&self, key: &Key) -> PriorState {
-        let watched = self.shared.watched();
+        let watched = self.shared.telemetry.watched();
         let kinds = [WatchKinds::FETCHERS, WatchKinds::MUTATIONS, WatchKinds::DELETIONS];
         if watched == WatchKinds::NONE || !kinds.iter().any(|kind| watched.has(*kind)) {
             return PriorState::Unknown;
@@ -90,7 +90,7 @@ impl Context<'_> {
 
     /// Emits the evictions since the last step of any thread.
     pub(crate) fn emit_evictions(&mut self) {
-        if !self.shared.watched().has(WatchKinds::EVICTIONS) {
+        if !self.shared.telemetry.watched().has(WatchKinds::EVICTIONS) {
             return;
         }
 
@@ -120,7 +120,7 @@ impl Context<'_> {
     }
 
     pub(crate) fn emit_store(&mut self, ticket: Ticket, key: &Key, store: WatchedStore) {
-        if self.shared.watched().has(WatchKinds::MUTATIONS) {
+        if self.shared.telemetry.watched().has(WatchKinds::MUTATIONS) {
             let WatchedStore { status, verb, size, ttl_s } = store;
             let connection = ticket.connection;
             let class = class(key, size);

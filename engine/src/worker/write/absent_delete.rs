@@ -79,5 +79,5 @@ fn remaining_replicas<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> Slots {
     let replicas = ctx.current_replicas(write.key.partition()).iter().copied();
 
     let unasked = replicas.filter(|slot| !answered.contains(slot) && !write.tried.contains(slot));
-    unasked.filter(|slot| ctx.shared.is_usable(ctx.topology, *slot)).collect()
+    unasked.filter(|slot| ctx.shared.peers.is_usable(ctx.topology, *slot)).collect()
 }

@@ -59,7 +59,8 @@ impl Leader {
         self.flush_sync.queries.retain(|query| now.since(query.sent_at) < QUERY_RETRY_AFTER);
 
         for &replica in ctx.current_replicas(partition) {
-            if self.flush_sync.is_fresh_or_queried(ctx, replica) || !ctx.shared.can_answer(ctx.topology, replica) {
+            if self.flush_sync.is_fresh_or_queried(ctx, replica) || !ctx.shared.peers.can_answer(ctx.topology, replica)
+            {
                 continue;
             }
 
@@ -80,7 +81,7 @@ impl Leader {
     pub(crate) fn on_flush_state(&mut self, ctx: &mut Context<'_>, from: Slot, sent: Mono, reply: Option<Reply>) {
         self.flush_sync.queries.retain(|query| query.replica != from);
         if let Some(Reply::Fetch(page)) = reply {
-            ctx.shared.merge_flushes_of(&page);
+            ctx.shared.flushes().merge_page(&page);
             ctx.shared.flush_sync.note(from, sent);
         }
 
@@ -94,7 +95,7 @@ impl Leader {
             let Some(write) = self.writes.get_mut(id) else { continue };
             let partition = write.request.key.partition();
 
-            if ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {
+            if ctx.shared.flush_sync.is_synced(ctx.mono(), ctx.topology, partition) {
                 write.phase = WritePhase::AwaitTerm;
                 self.advance(ctx, id);
             } else if self.can_sync_flushes(ctx, partition) {
@@ -107,7 +108,7 @@ impl Leader {
 
     /// Checks a waiting write again: a ping may have refreshed the flush state, or a reply may be lost.
     pub(super) fn on_flush_sync_timer(&mut self, ctx: &mut Context<'_>, partition: Partition, id: OpId) {
-        if ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {
+        if ctx.shared.flush_sync.is_synced(ctx.mono(), ctx.topology, partition) {
             self.resume_flush_synced(ctx);
         } else {
             self.await_flush_state(ctx, partition, id);

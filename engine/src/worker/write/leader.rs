@@ -215,7 +215,7 @@ impl Leader {
         if !ctx.shared.counts_in_quorum(ctx.topology, partition) {
             return self.refuse(ctx, id, Refusal::Recovering);
         }
-        if !ctx.shared.is_flush_synced(ctx.mono(), ctx.topology, partition) {
+        if !ctx.shared.flush_sync.is_synced(ctx.mono(), ctx.topology, partition) {
             return self.await_flush_state(ctx, partition, id);
         }
 
@@ -358,8 +358,8 @@ impl Leader {
 
         // Level one answers before replicating, unless the partition is moving away from its only replica, or has just
         // done so. Then the new replica must hold the write first.
-        let answers_now =
-            !is_only_copy || (layout.next_replicas(partition).is_none() && ctx.shared.is_current(ctx.topology));
+        let answers_now = !is_only_copy
+            || (layout.next_replicas(partition).is_none() && ctx.shared.topologies.is_current(ctx.topology));
         if answers_now || entry.is_none() {
             if is_only_copy {
                 ctx.shared.roles.end_change(&write.request.key);
@@ -447,7 +447,7 @@ fn is_last_resort(ctx: &Context<'_>, request: &WriteRequest) -> bool {
     let partition = request.key.partition();
     needs_no_term(request)
         && ctx.shared.serves_unverified(ctx.topology, partition)
-        && ctx.shared.has_outage(ctx.topology, partition)
+        && ctx.shared.peers.has_outage(ctx.topology, partition)
 }
 
 /// Returns the holder of the highest ballot that this node has promised, if that is another replica and usable.
@@ -455,7 +455,7 @@ pub(super) fn other_leader(ctx: &Context<'_>, partition: Partition) -> Option<Sl
     let holder = ctx.shared.store.replication().promised(partition).holder()?;
     let is_other_replica = Some(holder) != ctx.topology.me() && ctx.current_replicas(partition).contains(&holder);
 
-    (is_other_replica && ctx.shared.is_usable(ctx.topology, holder)).then_some(holder)
+    (is_other_replica && ctx.shared.peers.is_usable(ctx.topology, holder)).then_some(holder)
 }
 
 /// Returns the lineage of a version that is sent again, if a retry may still ask for it.

@@ -20,7 +20,7 @@ impl FetchedLineage {
 
         let mut pending = 0;
         for &slot in ctx.current_replicas(request.key.partition()) {
-            let can_answer = Some(slot) != ctx.topology.me() && ctx.shared.can_answer(ctx.topology, slot);
+            let can_answer = Some(slot) != ctx.topology.me() && ctx.shared.peers.can_answer(ctx.topology, slot);
             pending += usize::from(can_answer && ctx.call(slot, Purpose::Lineage(id), Request::Lineage(query)));
         }
         Self { records: Vec::new(), pending }

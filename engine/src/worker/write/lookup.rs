@@ -62,7 +62,7 @@ impl Leader {
                 keys: vec![key.clone()],
             });
             let is_sent =
-                ctx.shared.can_answer(ctx.topology, slot) && ctx.call(slot, Purpose::Lookup(id, ballot), request);
+                ctx.shared.peers.can_answer(ctx.topology, slot) && ctx.call(slot, Purpose::Lookup(id, ballot), request);
             if !is_sent {
                 self.on_lookup_reply(ctx, id, ballot, slot, None);
             }
@@ -142,7 +142,7 @@ impl Leader {
                 self.advance(ctx, id);
             }
             QuorumState::Impossible => {
-                if ctx.shared.lacks_majority(ctx.topology, write.request.key.partition(), &lookup.incomplete) {
+                if ctx.shared.peers.lacks_majority(ctx.topology, write.request.key.partition(), &lookup.incomplete) {
                     return self.refuse(ctx, id, Refusal::Recovering);
                 }
 

@@ -146,7 +146,7 @@ impl<P> Writes<P> {
     ) {
         let WriteTarget { key, level, source, wants_value } = target;
         let replicas = ctx.current_replicas(key.partition()).len();
-        let level = level.unwrap_or_else(|| ctx.shared.write_level(ctx.topology, key.as_bytes()));
+        let level = level.unwrap_or_else(|| ctx.shared.levels.write_level(ctx.topology, key.as_bytes()));
         let copies = ctx.shared.copies_needed(ctx.topology, &key, level, &mutation);
         let deadline = deadline.unwrap_or_else(|| ctx.mono().after(WRITE_TIMEOUT + extra_timeout(&mutation)));
 
@@ -190,7 +190,7 @@ impl<P> Writes<P> {
     /// unless that cannot help.
     fn attempt(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(write) = self.writes.get_mut(id) else { return };
-        if ctx.mono() >= write.deadline || ctx.shared.is_partition_silent(ctx.topology, write.key.partition()) {
+        if ctx.mono() >= write.deadline || ctx.shared.peers.is_partition_silent(ctx.topology, write.key.partition()) {
             return self.give_up(ctx, id);
         }
 
@@ -345,7 +345,7 @@ impl<P> Writes<P> {
         ctx.shared.roles.set_writer(write.key.partition(), holder);
         write.sent_to = None;
 
-        if ctx.shared.is_usable(ctx.topology, holder) && !write.tried.contains(&holder) {
+        if ctx.shared.peers.is_usable(ctx.topology, holder) && !write.tried.contains(&holder) {
             write.takeover = false;
             write.redirect = Some(holder);
         } else {
@@ -416,7 +416,7 @@ impl<P> Writes<P> {
 
         write.takeover = true;
         write.sent_to = None;
-        write.has_transient_failure |= ctx.shared.is_reachable(ctx.topology, from);
+        write.has_transient_failure |= ctx.shared.peers.is_reachable(ctx.topology, from);
         write.tried.push(from);
         self.attempt(ctx, id);
     }
@@ -433,7 +433,7 @@ impl<P> Writes<P> {
             return self.give_up(ctx, id);
         }
 
-        let is_silent = Some(slot) != ctx.topology.me() && !ctx.shared.is_usable(ctx.topology, slot);
+        let is_silent = Some(slot) != ctx.topology.me() && !ctx.shared.peers.is_usable(ctx.topology, slot);
         if is_silent && is_retried(&write.mutation) {
             let attempt = WriteAttempt { write: id, number: write.attempt };
             return self.on_lost(ctx, attempt, slot, Delivery::MayHaveArrived);

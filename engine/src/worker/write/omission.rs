@@ -82,7 +82,7 @@ pub(super) fn trim_result(ctx: &Context<'_>, request: &WriteRequest, found: &mut
 fn allowed_witnesses(ctx: &Context<'_>, request: &WriteRequest, copies: usize) -> Slots {
     let partition = request.key.partition();
     let is_stable = ctx.topology.layout().is_some_and(|layout| layout.next_replicas(partition).is_none());
-    if !ctx.shared.has_spares() || !is_stable {
+    if !ctx.shared.keepers.has_spares() || !is_stable {
         return Slots::new();
     }
 

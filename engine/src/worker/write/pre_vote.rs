@@ -36,7 +36,7 @@ impl PendingPreVote {
         let mut waiting = Slots::new();
         let mut needed = majority(replicas.len()) - 1;
         for &slot in replicas.iter().filter(|slot| **slot != me) {
-            if !ctx.shared.can_answer(ctx.topology, slot) {
+            if !ctx.shared.peers.can_answer(ctx.topology, slot) {
                 continue;
             }
 
@@ -79,7 +79,7 @@ pub(super) fn heard_leader(ctx: &Context<'_>, partition: Partition) -> Option<Sl
     let is_heard = if Some(leader) == topology.me() {
         shared.counts_in_quorum(topology, partition)
     } else {
-        shared.is_usable(topology, leader) && shared.peers.is_heard(topology.peer(leader)?.address, ctx.mono())
+        shared.peers.is_usable(topology, leader) && shared.peers.is_heard(topology.peer(leader)?.address, ctx.mono())
     };
 
     let links = shared.peers.links.load();

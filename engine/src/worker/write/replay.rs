@@ -169,7 +169,7 @@ impl Replays {
             lock_queue(kind, ctx.shared).forget(target);
             return;
         }
-        if !ctx.shared.is_usable(ctx.topology, target) {
+        if !ctx.shared.peers.is_usable(ctx.topology, target) {
             return;
         }
 
@@ -330,7 +330,7 @@ impl Replays {
     fn offer(&mut self, ctx: &mut Context<'_>, missed: MissedWrite, entry: Entry, promised: Ballot) {
         debug_assert_eq!(entry.version, missed.version, "the read repair is judged by the version that was offered");
 
-        let holder = promised.holder().filter(|slot| ctx.shared.is_usable(ctx.topology, *slot));
+        let holder = promised.holder().filter(|slot| ctx.shared.peers.is_usable(ctx.topology, *slot));
         match holder {
             Some(slot) if Some(slot) != ctx.topology.me() => self.send_missed(ctx, missed, entry, slot, promised),
             // This replica holds the entry, so any leader finds it: this node, or one whose lookup comes here.
@@ -376,7 +376,7 @@ impl Replays {
         let window = self.windows.get(&(kind, target));
         let is_half_free = window
             .is_some_and(|window| window.bytes < REPLAY_BYTES_IN_FLIGHT / 2 && window.keys.len() < HINTS_IN_FLIGHT / 2);
-        if kind == ReplayKind::Hint && is_answered && is_half_free && ctx.shared.is_usable(ctx.topology, target) {
+        if kind == ReplayKind::Hint && is_answered && is_half_free && ctx.shared.peers.is_usable(ctx.topology, target) {
             self.replay_to(ctx, kind, target);
         }
     }

@@ -241,7 +241,7 @@ impl Replication {
     #[cold]
     fn step_down_without_majority(&self, ctx: &Context<'_>, partition: Partition) {
         if let Some(ballot) = self.fence
-            && ctx.shared.lacks_majority(ctx.topology, partition, &self.quorum.incomplete())
+            && ctx.shared.peers.lacks_majority(ctx.topology, partition, &self.quorum.incomplete())
         {
             ctx.shared.roles.end_term(partition, ballot);
         }
@@ -359,7 +359,7 @@ impl Leader {
         let Some(write) = self.writes.get_mut(id) else { return };
 
         // A short write needs a stable ring.
-        replication.outdated = !ctx.shared.is_current(ctx.topology);
+        replication.outdated = !ctx.shared.topologies.is_current(ctx.topology);
         if replication.outdated {
             replication.stored_by = None;
         }
@@ -374,7 +374,7 @@ impl Leader {
         }
 
         let mut replicas = replication.quorum.replicas();
-        let may_omit_value = replication.base().is_some() || ctx.shared.has_spares();
+        let may_omit_value = replication.base().is_some() || ctx.shared.keepers.has_spares();
         let is_touch = matches!(replication.payload, Payload::Touched(_));
         let mut replicate = replication.build_replicate(ctx, &write.request);
         if ctx.shared.feed.is_on() {
@@ -410,7 +410,7 @@ impl Leader {
         let key = write.request.key.clone();
         let touch = Box::new(TouchRequest { epoch: ctx.topology.epoch(), key, from, to, expiry });
         for &slot in replicas.iter().filter(|slot| Some(**slot) != ctx.topology.me()) {
-            let can_answer = ctx.shared.can_answer(ctx.topology, slot);
+            let can_answer = ctx.shared.peers.can_answer(ctx.topology, slot);
             if !can_answer || !ctx.call(slot, Purpose::Touch(id), Request::Touch(touch.clone(), Some(lineage))) {
                 self.on_replicate_lost(ctx, id, slot);
             }
@@ -527,7 +527,7 @@ impl Leader {
         receivers: &mut Receivers,
     ) {
         let (may_answer, lost): (Slots, Slots) =
-            avoided.into_iter().partition(|slot| ctx.shared.can_answer(ctx.topology, *slot));
+            avoided.into_iter().partition(|slot| ctx.shared.peers.can_answer(ctx.topology, *slot));
 
         // These vote first, because they decide whether the quorum needs the others.
         for slot in lost {
@@ -570,7 +570,7 @@ impl Leader {
         match ack {
             Acknowledgement::Held { synced } => {
                 replication.quorum.yes_if_synced(from, synced);
-                if ctx.shared.has_spares()
+                if ctx.shared.keepers.has_spares()
                     && let Some(version) = replication.version()
                 {
                     let has_stored = |slot| replication.quorum.is_held_by(slot) && !replication.may_lack_value(slot);
@@ -719,7 +719,7 @@ fn accepted_offer(ctx: &Context<'_>, request: &WriteRequest) -> Option<Slot> {
     // A leader whose copy is spare must learn when the keepers really hold the entry.
     let is_keeper =
         |slot| replicas.iter().take(ctx.shared.keeper_count(request.key.as_bytes())).any(|one| *one == slot);
-    let needs_acknowledgement = ctx.shared.has_spares() && is_keeper(coordinator) && !is_keeper(me);
+    let needs_acknowledgement = ctx.shared.keepers.has_spares() && is_keeper(coordinator) && !is_keeper(me);
 
     (is_enough && is_stable && are_replicas && !needs_acknowledgement).then_some(coordinator)
 }

@@ -203,7 +203,7 @@ impl Leader {
     fn request_promises(&mut self, ctx: &mut Context<'_>, partition: Partition, ballot: Ballot, replicas: &[Slot]) {
         for &slot in replicas {
             let prepare = ControlRequest::Prepare { epoch: ctx.topology.epoch(), proposals: vec![(partition, ballot)] };
-            let is_sent = ctx.shared.can_answer(ctx.topology, slot)
+            let is_sent = ctx.shared.peers.can_answer(ctx.topology, slot)
                 && ctx.call(slot, Purpose::Prepare(partition, ballot), Request::Control(prepare));
             if !is_sent {
                 self.on_promise(ctx, partition, ballot, slot, None);
@@ -264,7 +264,7 @@ impl Leader {
                 self.end_takeover(ctx, partition, Duration::ZERO);
             }
             QuorumState::Impossible
-                if ctx.shared.lacks_majority(ctx.topology, partition, &takeover.quorum.incomplete()) =>
+                if ctx.shared.peers.lacks_majority(ctx.topology, partition, &takeover.quorum.incomplete()) =>
             {
                 self.abandon_takeover(ctx, partition)
             }

@@ -23,7 +23,7 @@ pub(super) struct Destination {
 #[inline]
 pub(super) fn choose_destination<P>(ctx: &Context<'_>, write: &mut WriteOp<P>) -> Option<Destination> {
     if let Some(slot) = write.redirect.take()
-        && ctx.shared.is_usable(ctx.topology, slot)
+        && ctx.shared.peers.is_usable(ctx.topology, slot)
     {
         return Some(Destination { slot, must_take_over: false });
     }
@@ -33,7 +33,7 @@ pub(super) fn choose_destination<P>(ctx: &Context<'_>, write: &mut WriteOp<P>) -
 fn likely_leader<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> Option<Destination> {
     let partition = write.key.partition();
     let replicas = ctx.topology.layout()?.replicas(partition);
-    let usable = |slot: Slot| ctx.shared.is_usable(ctx.topology, slot) && !write.tried.contains(&slot);
+    let usable = |slot: Slot| ctx.shared.peers.is_usable(ctx.topology, slot) && !write.tried.contains(&slot);
 
     let is_replica = ctx.topology.me().is_some_and(|me| replicas.contains(&me));
     let holder = if is_replica {
@@ -44,7 +44,7 @@ fn likely_leader<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> Option<Destination
     let holder = holder.filter(|slot| replicas.contains(slot));
 
     // A slow leader transfers its partitions, which only their replicas learn. One of them redirects the write.
-    let is_slow = |slot: Slot| ctx.shared.is_slow(ctx.topology, slot);
+    let is_slow = |slot: Slot| ctx.shared.peers.is_slow(ctx.topology, slot);
     if !is_replica
         && holder.is_some_and(|slot| is_slow(slot) && usable(slot))
         && let Some(slot) = replicas.iter().copied().find(|slot| usable(*slot) && !is_slow(*slot))
@@ -62,7 +62,7 @@ fn likely_leader<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> Option<Destination
 
     // Without a usable leader, take the first usable replica, avoided ones last, or else any that may still answer.
     let first_usable = replicas.iter().copied().filter(|slot| usable(*slot)).min_by_key(is_avoided);
-    let may_query = |slot: &Slot| ctx.shared.may_query(ctx.topology, *slot) && !write.tried.contains(slot);
+    let may_query = |slot: &Slot| ctx.shared.peers.may_query(ctx.topology, *slot) && !write.tried.contains(slot);
     let slot = first_usable.or_else(|| replicas.iter().copied().find(may_query))?;
 
     Some(Destination { slot, must_take_over: holder.is_some_and(|holder| holder != slot) })
@@ -72,11 +72,11 @@ fn likely_leader<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> Option<Destination
 #[cold]
 pub(super) fn has_no_destination<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
     let partition = write.key.partition();
-    let is_ruled_out = |slot: &Slot| write.tried.contains(slot) || !ctx.shared.is_reachable(ctx.topology, *slot);
+    let is_ruled_out = |slot: &Slot| write.tried.contains(slot) || !ctx.shared.peers.is_reachable(ctx.topology, *slot);
 
     !write.has_transient_failure
         && ctx.current_replicas(partition).iter().all(is_ruled_out)
-        && ctx.shared.has_outage(ctx.topology, partition)
+        && ctx.shared.peers.has_outage(ctx.topology, partition)
 }
 
 /// Whether so many replicas are out of reach that no retry can meet the write's level.

@@ -84,7 +84,7 @@ impl SnapshotRejection {
     }
 
     pub(super) fn report(&self, shared: &Shared, path: &Path) {
-        shared.report_loss(self.cause(), format!("ignoring and deleting {}: {self}", path.display()));
+        shared.losses.report(self.cause(), format!("ignoring and deleting {}: {self}", path.display()));
     }
 }
 

@@ -157,7 +157,9 @@ impl SnapshotFile {
         }
         // Without `saved`, only a node that is alone may save. With a disk file, its values are written there instead.
         let is_in_data_dir = matches!(self.location, SnapshotLocation::InDataDir { .. });
-        let Some(stopped_at) = shared.stop_time_if_alone(runner.clock.now().cluster).filter(|_| is_in_data_dir) else {
+        let Some(stopped_at) =
+            shared.persistence().stop_time_if_alone(runner.clock.now().cluster).filter(|_| is_in_data_dir)
+        else {
             runner.save(move |_| drop(std::fs::remove_file(path))).await;
             return SnapshotContent::Nothing;
         };

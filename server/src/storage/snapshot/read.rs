@@ -174,7 +174,7 @@ impl<'a> SnapshotReader<'a> {
 
         let (member_loader, mut order) = if head.is_of_member() {
             if let Some(record) = &index.last_page {
-                shared.load_stop_record(&read(record)?)?;
+                shared.persistence().load_stop_record(&read(record)?)?;
             }
 
             // A member's first page describes its state at the stop. The loader needs it before any items.
@@ -187,12 +187,15 @@ impl<'a> SnapshotReader<'a> {
                 if settings.joining {
                     return Err(SnapshotRejection::PendingFlush);
                 }
-                shared.import_prefix_flushes(&read(table)?).map_err(|why| SnapshotRejection::Page(why.to_string()))?;
+                shared
+                    .flushes()
+                    .import_prefixes(&read(table)?)
+                    .map_err(|why| SnapshotRejection::Page(why.to_string()))?;
             }
             if !settings.joining {
-                shared.restore_flush(head.flush);
+                shared.persistence().restore_flush(head.flush);
             }
-            shared.note_stopped_alone(head.written_at);
+            shared.lifecycle.note_stopped_alone(head.written_at);
             (None, index.fitting(settings.store.memory_limit_bytes))
         };
         if settings.store.evict {
@@ -201,7 +204,11 @@ impl<'a> SnapshotReader<'a> {
 
         if let Some(items) = index.items {
             let all: Vec<_> = Partition::all().collect();
-            shared.prepare_restore(member_loader.as_ref().map_or(&all, SectionLoader::partitions), items, length);
+            shared.persistence().prepare_restore(
+                member_loader.as_ref().map_or(&all, SectionLoader::partitions),
+                items,
+                length,
+            );
         }
         tracing::info!("restoring items from {} ({length} bytes)", path.display());
         Ok((head, index, member_loader, order))
@@ -232,7 +239,7 @@ impl<'a> SnapshotReader<'a> {
         }
         let bytes = read_page(&self.file, page, buffer)?;
         if self.head.version == 1 {
-            return Ok(self.shared.restore_entries(self.now, &decode_v1_page(&mut bytes.into())?));
+            return Ok(self.shared.persistence().restore_entries(self.now, &decode_v1_page(&mut bytes.into())?));
         }
         self.restore(bytes, &Bytes::new())
     }
@@ -240,7 +247,7 @@ impl<'a> SnapshotReader<'a> {
     fn restore(&self, page: &[u8], value: &Bytes) -> Result<RestoreStats, String> {
         match &self.member_loader {
             Some(member_loader) => member_loader.load(page, value).map_err(|why| why.to_string()),
-            None => self.shared.restore(self.now, page, value).map_err(|why| why.to_string()),
+            None => self.shared.persistence().restore(self.now, page, value).map_err(|why| why.to_string()),
         }
     }
 
@@ -283,14 +290,14 @@ impl<'a> SnapshotReader<'a> {
             return;
         }
         let RestoreTally { restored, lost, .. } = self.tally.into_inner();
-        let (item_count, took) = (self.shared.items_held(), self.job.elapsed().as_millis());
+        let (item_count, took) = (self.shared.persistence().items_held(), self.job.elapsed().as_millis());
         if let Some(member_loader) = self.member_loader {
-            let item_count = self.shared.keys_held();
+            let item_count = self.shared.persistence().keys_held();
             return match (member_loader.finish(lost.is_none()), lost) {
                 (Ok(()), _) if restored.too_large > 0 => {
                     let message =
                         format!("restored {item_count} items; {} are larger than --max-item-size", restored.too_large);
-                    self.shared.report_loss(LossCause::Limits, message);
+                    self.shared.losses.report(LossCause::Limits, message);
                 }
                 (Ok(()), _) => tracing::info!(
                     "restored {item_count} items in {took} ms; they count once they are compared with the other nodes"
@@ -324,7 +331,7 @@ impl<'a> SnapshotReader<'a> {
             None => LossCause::Limits,
         };
         let message = format!("restored {item_count}{of_total} items in {took} ms{expired}: {}", reasons.join("; "));
-        self.shared.report_loss(cause, message);
+        self.shared.losses.report(cause, message);
     }
 }
 

@@ -26,14 +26,16 @@ const RETRY_MARGIN: f64 = 0.9;
 
 /// Writes the items of a ring's only member, until the job is cancelled or the deadline passes.
 pub(super) fn write_items(path: &Path, shared: &Shared, stopped_at: UnixMillis, job: &FileJob, deadline: Mono) {
-    let (now, held) = (job.clock.now().cluster, shared.items_held());
-    let header = SnapshotHeader::new(&shared.settings().cluster, stopped_at, held, shared.flush_state());
+    let (now, held) = (job.clock.now().cluster, shared.persistence().items_held());
+    let header = SnapshotHeader::new(&shared.settings().cluster, stopped_at, held, shared.persistence().flush_state());
     let prefix_flushes = delayed_prefix_flushes(shared);
 
     let mut in_time = |_| if job.clock.mono() > deadline { Err(OutOfTime) } else { Ok(()) };
     let written = PageAppender::create(path, header, job, &mut in_time).and_then(|mut file| {
-        let batches = shared.snapshot_batches();
-        file.append_batches(thread_count(shared), batches, |batch, pages| shared.encode_batch(now, &batch, pages));
+        let batches = shared.persistence().snapshot_batches();
+        file.append_batches(thread_count(shared), batches, |batch, pages| {
+            shared.persistence().encode_batch(now, &batch, pages)
+        });
         file.finish(prefix_flushes.as_ref())
     });
 
@@ -55,8 +57,8 @@ pub(super) fn write_items(path: &Path, shared: &Shared, stopped_at: UnixMillis, 
 /// The table of prefix flushes, if a delayed one must still happen after the restart. One that has already happened
 /// needs no record, because its items are not written.
 fn delayed_prefix_flushes(shared: &Shared) -> Option<SnapshotPage> {
-    shared.pending_prefixes()?.next_due()?;
-    Some(SnapshotPage { bytes: shared.export_prefix_flushes()[..].into(), ..SnapshotPage::default() })
+    shared.flushes().pending_prefixes()?.next_due()?;
+    Some(SnapshotPage { bytes: shared.flushes().export_prefixes()[..].into(), ..SnapshotPage::default() })
 }
 
 /// Writes the items of a member of a larger ring, and returns the id of the file.
@@ -76,7 +78,7 @@ pub(super) fn write_copies(
     }
 
     let written_at = saved.stopped_at();
-    let held = shared.keys_held();
+    let held = shared.persistence().keys_held();
     let mut expected = held;
     let mut shortage: Option<String> = None;
 
@@ -132,7 +134,9 @@ fn write_sections(mut file: PageAppender<'_>, shared: &Shared, saved: &SavedCopi
     let threads = thread_count(shared);
 
     file.append(|sections| writer.put_stop(sections));
-    file.append_batches(threads, shared.snapshot_batches(), |batch, sections| writer.put_items(&batch, sections));
+    file.append_batches(threads, shared.persistence().snapshot_batches(), |batch, sections| {
+        writer.put_items(&batch, sections)
+    });
     file.append_batches(threads, writer.partition_batches(), |batch, sections| writer.put_valueless(batch, sections));
     file.append(|sections| writer.put_marks(sections));
     file.finish(Some(&writer.stop_record()))

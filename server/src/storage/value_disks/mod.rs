@@ -73,7 +73,7 @@ impl ValueDisks {
         // The last one is the control thread's.
         let inboxes = (0..=shared.settings().workers).map(|_| ReadInbox::default()).collect();
         let mut all = Self { disks: Vec::new(), inboxes, clock };
-        for (number, tier) in shared.use_disks(&configs).into_iter().enumerate() {
+        for (number, tier) in shared.store.disk_values().use_disks(&configs).into_iter().enumerate() {
             let file =
                 ValueFile::open(&config.disks[number].path, configs[number].file_bytes(), config.disks_may_fail)?;
             let added = all.add(shared, tier, Arc::new(file), config.disk_threads);

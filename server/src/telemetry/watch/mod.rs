@@ -89,13 +89,13 @@ impl Watchers {
     }
 
     pub(crate) fn publish_opened(&self, connection: u64, from: &Endpoint) {
-        if self.shared.watched().has(WatchKinds::CONNEVENTS) {
+        if self.shared.telemetry.watched().has(WatchKinds::CONNEVENTS) {
             self.put_line(WatchKinds::CONNEVENTS, |line| line::put_opened(connection, from, line));
         }
     }
 
     pub(crate) fn publish_closed(&self, connection: u64, from: &Endpoint, reason: CloseReason) {
-        if self.shared.watched().has(WatchKinds::CONNEVENTS) {
+        if self.shared.telemetry.watched().has(WatchKinds::CONNEVENTS) {
             self.put_line(WatchKinds::CONNEVENTS, |line| line::put_closed(connection, from, reason, line));
         }
     }

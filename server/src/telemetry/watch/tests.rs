@@ -50,13 +50,13 @@ fn drain(watching: &WatchHandle) -> String {
 #[test]
 fn only_watched_events_are_created_and_each_watcher_gets_its_kinds() {
     let (shared, watchers) = watchers();
-    assert_eq!(shared.watched(), WatchKinds::NONE);
+    assert_eq!(shared.telemetry.watched(), WatchKinds::NONE);
     let fetchers = watchers.register(WatchKinds::FETCHERS, Waker::noop().clone()).expect("below the limit");
     let evictions = watchers
         .register(WatchKinds::EVICTIONS.with(WatchKinds::DELETIONS), Waker::noop().clone())
         .expect("below the limit");
     let all = WatchKinds::FETCHERS.with(WatchKinds::EVICTIONS).with(WatchKinds::DELETIONS);
-    assert_eq!(shared.watched(), all);
+    assert_eq!(shared.telemetry.watched(), all);
     watchers.publish(&lookup(b"a b"));
     watchers.publish(&Event::EvictionsMissed(5));
     let deleted = Event::Deleted { key: Bytes::from_static(b"k"), meta: true, class: 2, size: 3 };
@@ -71,9 +71,9 @@ fn only_watched_events_are_created_and_each_watcher_gets_its_kinds() {
     assert!(lines.starts_with("OK\r\nskipped=5\nts="), "{lines}");
     assert!(lines.ends_with(" gid=4 type=deleted key=k cmd=md clsid=2 size=3\n"), "{lines}");
     drop(evictions);
-    assert_eq!(shared.watched(), WatchKinds::FETCHERS);
+    assert_eq!(shared.telemetry.watched(), WatchKinds::FETCHERS);
     drop(fetchers);
-    assert_eq!(shared.watched(), WatchKinds::NONE);
+    assert_eq!(shared.telemetry.watched(), WatchKinds::NONE);
 }
 
 #[test]

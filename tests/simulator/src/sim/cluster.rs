@@ -486,7 +486,7 @@ impl Cluster {
     pub fn move_to_disk(&mut self, node: usize) {
         let now = self.node_now(node);
         if let Some(SimProcess { shared, values: Some(disk), .. }) = &mut self.hosts[node].running {
-            shared.move_to_disk(now.cluster);
+            shared.store.disk_values().demote_all(now.cluster);
             disk.write(now);
         }
     }
@@ -595,7 +595,7 @@ impl Cluster {
         if self.hosts[node].generation != generation || !self.is_running(node) {
             return;
         }
-        if !self.shared(node).is_some_and(|shared| shared.may_stop()) {
+        if !self.shared(node).is_some_and(|shared| shared.lifecycle.may_stop()) {
             return self.push(STOP_POLL_US, SimEvent::Depart { node, generation });
         }
         self.stop(node);
@@ -1181,13 +1181,13 @@ impl Cluster {
         let Some(running) = host.running.as_mut().filter(|_| host.generation == thread.generation) else { return };
 
         let mut effects = Vec::new();
-        let scanned_before = running.shared.scanned_entries();
+        let scanned_before = running.shared.store.maintenance().scanned_entries();
         match thread.thread {
             CONTROL => action(ThreadMachine::Control(&mut running.control), now, &mut effects),
             worker => action(ThreadMachine::Worker(&mut running.workers[worker]), now, &mut effects),
         }
 
-        let scanned = running.shared.scanned_entries() - scanned_before;
+        let scanned = running.shared.store.maintenance().scanned_entries() - scanned_before;
         assert!(scanned <= STEP_ENTRIES_MAX, "node {} has scanned {scanned} entries in one step", thread.node);
         self.perform(thread.node, thread.thread, effects);
     }
@@ -1268,7 +1268,7 @@ impl Cluster {
 
     /// Only a fault that damages a file may make a node refuse input as invalid. Peers and clients here are correct.
     fn assert_input_was_valid(&self, node: usize) {
-        let invalid_inputs = self.shared(node).map_or(0, |shared| shared.invalid_inputs());
+        let invalid_inputs = self.shared(node).map_or(0, |shared| shared.telemetry.invalid_inputs());
         assert!(invalid_inputs == 0 || self.value_files[node].is_damaged(), "node {node} has refused input as invalid");
     }
 
@@ -1276,9 +1276,9 @@ impl Cluster {
         let host = &self.hosts[node];
         let Some(running) = host.running.as_ref().filter(|_| host.generation == generation) else { return };
 
-        let scanned_before = running.shared.scanned_entries();
+        let scanned_before = running.shared.store.maintenance().scanned_entries();
         let job = job.run(&running.shared, self.node_now(node).cluster);
-        let scanned = running.shared.scanned_entries() - scanned_before;
+        let scanned = running.shared.store.maintenance().scanned_entries() - scanned_before;
         assert!(scanned <= STEP_ENTRIES_MAX, "node {node} has scanned {scanned} entries in one job");
 
         self.push_job_step(SimEvent::JobDone { node, generation, job });

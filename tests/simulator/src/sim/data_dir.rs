@@ -26,7 +26,7 @@ impl DataDir {
         let writer = SectionWriter::new(shared, &saved);
 
         self.append(|sections| writer.put_stop(sections));
-        for batch in shared.snapshot_batches() {
+        for batch in shared.persistence().snapshot_batches() {
             self.append(|sections| writer.put_items(&batch, sections));
         }
         for partitions in writer.partition_batches() {
@@ -47,7 +47,7 @@ impl DataDir {
         let sections = std::mem::take(&mut self.sections);
         let Some((first, others)) = sections.split_first() else { return };
         if let Some(record) = self.stop_record.take() {
-            shared.load_stop_record(&record.bytes).expect("the node has written it");
+            shared.persistence().load_stop_record(&record.bytes).expect("the node has written it");
         }
 
         let loading = SectionLoader::new(shared, &first.bytes).expect("the node has written it");
@@ -56,7 +56,7 @@ impl DataDir {
         }
         // A file of values that has lost too much makes the node start empty.
         if let Err(error) = loading.finish(true) {
-            shared.report_loss(error.cause(), error);
+            shared.losses.report(error.cause(), error);
         }
     }
 }

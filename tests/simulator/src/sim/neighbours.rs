@@ -206,7 +206,7 @@ impl NeighbourRun {
                 .violations
                 .push(Violation(format!("{} of cluster {side} is in ring {}", view.node, view.ring_id)));
         }
-        if side == 0 && shared.flush().floor != Stamp::ZERO {
+        if side == 0 && shared.store.flush().floor != Stamp::ZERO {
             self.report.violations.push(Violation(format!("{} has taken the other cluster's flush", view.node)));
         }
         if view.other_rings.iter().any(|ring| ring.ring_id == self.rings[1 - side]) {

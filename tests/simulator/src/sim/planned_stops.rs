@@ -288,7 +288,10 @@ impl PlannedStopRun {
     }
 
     fn has_named_loss(&self, nodes: &[usize]) -> bool {
-        nodes.iter().filter_map(|node| self.cluster.shared(*node)).any(|shared| !shared.loss_messages().is_empty())
+        nodes
+            .iter()
+            .filter_map(|node| self.cluster.shared(*node))
+            .any(|shared| !shared.losses.first_descriptions().is_empty())
     }
 
     fn check_time(&mut self) {

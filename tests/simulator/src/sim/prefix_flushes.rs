@@ -125,7 +125,7 @@ fn start(random: &mut StdRng, seed: u64) -> Cluster {
 }
 
 fn pending(cluster: &Cluster, node: usize) -> usize {
-    cluster.shared(node).map_or(0, |shared| shared.pending_prefixes().map_or(0, |table| table.len()))
+    cluster.shared(node).map_or(0, |shared| shared.flushes().pending_prefixes().map_or(0, |table| table.len()))
 }
 
 struct FlushClients {

@@ -105,8 +105,8 @@ fn until_admitted(run: &mut EventRun) {
     let can_write = |cluster: &Cluster, node: usize| {
         let shared = cluster.shared(node).expect("a member runs");
         // A quorum of two replicas needs the stopped one.
-        let has_quorum = shared.availability().level != Severity::Down || cluster.options().replicas == 2;
-        shared.is_settled() && has_quorum && shared.availability().has_majority
+        let has_quorum = shared.cluster.availability().level != Severity::Down || cluster.options().replicas == 2;
+        shared.is_settled() && has_quorum && shared.cluster.availability().has_majority
     };
     until(run, "a quorum", |cluster| members.iter().all(|node| can_write(cluster, *node)));
 }

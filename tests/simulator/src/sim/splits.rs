@@ -273,7 +273,7 @@ impl SplitRun {
                     .push(Violation(format!("node {node} serves write {index} of key {key} after write {later}")));
             }
         }
-        let is_flushed = self.cluster.shared(0).is_some_and(|shared| shared.flush().floor != Stamp::ZERO);
+        let is_flushed = self.cluster.shared(0).is_some_and(|shared| shared.store.flush().floor != Stamp::ZERO);
         if self.others == OtherRingLoad::Nothing && (is_flushed || (hits == 0 && self.cluster.memory() == Memory::Free))
         {
             self.violations.push(Violation("a ring without writes has emptied the other".to_owned()));

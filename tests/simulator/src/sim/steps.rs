@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use memring_protocol::entry::Body;
 use memring_protocol::key::Key;
 use memring_protocol::text::Response;
 use memring_protocol::version::Version;
@@ -114,7 +115,8 @@ impl Cluster {
     #[track_caller]
     pub fn await_exit(&mut self, nodes: &[usize], within: Duration) {
         let have_exited = self.run_until(within, |cluster| nodes.iter().all(|node| !cluster.is_running(*node)));
-        let drains = || Vec::from_iter(nodes.iter().map(|node| self.shared(*node).map(|shared| shared.drain_view())));
+        let drains =
+            || Vec::from_iter(nodes.iter().map(|node| self.shared(*node).map(|shared| shared.lifecycle.drain_view())));
         assert!(have_exited, "nodes {nodes:?} have not exited after {within:?}: {:?}", drains());
     }
 
@@ -143,7 +145,13 @@ impl Cluster {
 
     /// Returns the version of a key that a running node holds, and whether it is an item with its value.
     pub fn held(&self, node: usize, key: &str) -> Option<(Version, bool)> {
-        self.shared(node)?.held(self.cluster_time(node), &key_of(key))
+        let store = &self.shared(node)?.store;
+        let now = self.cluster_time(node);
+        let key = key_of(key);
+
+        let is_tombstone = store.peek(now, &key).is_some_and(|entry| entry.body == Body::Tombstone);
+        let held = store.held_version(now, &key, false);
+        held.map(|held| (held.version, !is_tombstone && !held.is_witness))
     }
 
     /// Whether a node holds an item of this key. Panics if it does not run.
@@ -154,11 +162,11 @@ impl Cluster {
 
     /// Replaces a running node's item by a witness record.
     pub fn drop_value(&self, node: usize, key: &str) {
-        self.shared(node).expect("it runs").drop_value(self.cluster_time(node), &key_of(key));
+        self.shared(node).expect("it runs").store.spare_copies().drop_value(self.cluster_time(node), &key_of(key));
     }
 
     /// Evicts a key on a running node.
     pub fn evict(&self, node: usize, key: &str) {
-        self.shared(node).expect("it runs").evict(self.cluster_time(node), &key_of(key));
+        self.shared(node).expect("it runs").store.evict(self.cluster_time(node), &key_of(key));
     }
 }

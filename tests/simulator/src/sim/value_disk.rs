@@ -122,7 +122,7 @@ impl SimValueDisk {
             ttl_min_s: 0,
             waiting_bytes_max: 4 << 20,
         };
-        let tier = shared.use_disks(&[config]).remove(0);
+        let tier = shared.store.disk_values().use_disks(&[config]).remove(0);
         let mut writer = DiskWriter::new(Arc::clone(shared), Arc::clone(&tier), file.clone());
         writer.open(now, |_, _| true);
         Self { file: Arc::clone(file), tier, writer }

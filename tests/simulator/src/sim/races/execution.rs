@@ -124,7 +124,7 @@ impl Execution {
             for node in self.nodes {
                 cluster.evict(node, other_key);
                 // No time passes, so the node without a copy would date its writes before the evicted item.
-                cluster.shared(node).expect("it runs").observe(evicted.stamp);
+                cluster.shared(node).expect("it runs").clock.observe(evicted.stamp);
             }
         }
     }

@@ -1,11 +1,14 @@
-//! The numbers and memory shares of the configured namespaces. They are numbered from 1, and 0 stands for all other
-//! keys.
+//! Changes the memory limit and the shares of namespaces while the node serves.
 
+use memring_protocol::entry::UnixMillis;
 use memring_store::MemoryShare;
 
 use super::portion::MemoryPortion;
 use super::startup::Namespace;
 use crate::state::Shared;
+
+/// Records that one step drops from each shard: a fraction of a millisecond with 16 shards.
+const SHRINK_STEP_RECORDS: usize = 32;
 
 /// The configured minimum and maximum memory of a namespace.
 #[derive(Default)]
@@ -28,10 +31,6 @@ impl ShareConfig {
 }
 
 impl Shared {
-    pub(crate) fn namespace_number(&self, key: &[u8]) -> usize {
-        self.store.namespace_of(key)
-    }
-
     /// Replaces the shares of the namespaces that the node was started with. Those that `configs` lacks lose their
     /// share. Other prefixes are ignored, because the store has not counted their items.
     pub fn reload_shares(&self, configs: &[Namespace]) {
@@ -46,7 +45,7 @@ impl Shared {
     }
 
     /// Converts the shares to bytes under the current memory limit, and passes them to the store.
-    pub(super) fn apply_shares(&self) {
+    fn apply_shares(&self) {
         self.store.set_shares(&self.shares());
     }
 
@@ -54,5 +53,20 @@ impl Shared {
     pub(crate) fn shares(&self) -> Vec<MemoryShare> {
         let limit_bytes = self.store.limit_bytes();
         self.shares.lock().iter().map(|share| share.in_bytes(limit_bytes)).collect()
+    }
+
+    /// Sets the memory limit, and scales the shares that are percentages of it. Returns false, and changes nothing, if
+    /// the store cannot shrink so far. After lowering the limit, call [`Shared::shrink`] until it returns true.
+    pub fn set_memory_limit(&self, bytes: usize) -> bool {
+        let is_set = self.store.set_limit(bytes);
+        if is_set {
+            self.apply_shares();
+        }
+        is_set
+    }
+
+    /// Evicts a few items if the store exceeds its limit. Returns whether it fits now.
+    pub fn shrink(&self, now: UnixMillis) -> bool {
+        self.store.shrink_to_limit(now, SHRINK_STEP_RECORDS)
     }
 }
