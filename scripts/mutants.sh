@@ -163,10 +163,10 @@ mutant contested_write_kept planned_stops/a_sloppy_write engine/src/control/copi
 mutant saved_copy_trusts_a_remade_one planned_stops/a_saved_copy_is_dropped engine/src/control/saved_copies.rs \
   'return if is_rebuilt {' \
   'return if false && is_rebuilt {'
-mutant isolated_copy_confirms_nothing planned_stops/a_node_that_outlasts engine/src/control/saved_copies.rs \
+mutant isolated_copy_confirms_nothing planned_stops/a_node_that_outlasts engine/src/control/copy_history.rs \
   'self.isolated.get(&partition)' \
   'self.isolated.get(&partition).filter(|_| false)'
-mutant isolated_copy_hides_its_rebuild planned_stops/an_isolated_replica engine/src/control/saved_copies.rs \
+mutant isolated_copy_hides_its_rebuild planned_stops/an_isolated_replica engine/src/control/copy_history.rs \
   'let complete_since = self.complete_since(partition);' \
   'let complete_since = UnixMillis(0);'
 # Witness records.

@@ -96,7 +96,7 @@ impl Fetcher {
         calls: &mut ControlCalls,
         effects: &mut Vec<Effect>,
     ) -> Vec<(PlannedDelta, Vec<DeltaPosition>)> {
-        if recovery.is_empty() || saved.is_querying() {
+        if recovery.is_empty() || saved.is_inquiring() {
             return Vec::new();
         }
 
@@ -182,8 +182,8 @@ impl Fetcher {
         let epoch = self.shared.topology().epoch();
 
         // A delta request states once whether its copies were saved at a planned stop, so it cannot mix the two sorts.
-        let is_saved = cursors.first().is_some_and(|(partition, _)| saved.is_candidate(*partition));
-        cursors.retain(|(partition, _)| saved.is_candidate(*partition) == is_saved);
+        let is_saved = cursors.first().is_some_and(|(partition, _)| saved.is_verifying(*partition));
+        cursors.retain(|(partition, _)| saved.is_verifying(*partition) == is_saved);
         let attempts = cursors.iter().map(|(partition, _)| (*partition, recovery.attempt(*partition))).collect();
 
         let has_unverified =

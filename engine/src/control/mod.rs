@@ -18,6 +18,7 @@ mod background;
 mod calls;
 mod clocks;
 mod copies;
+mod copy_history;
 mod copy_log;
 mod departure;
 mod estimate;

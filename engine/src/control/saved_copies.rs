@@ -1,28 +1,23 @@
 //! Tracks the copies that a member saved at a planned stop, from its next start until each counts or is dropped.
 //!
-//! A *saved copy* has missed the writes since the stop, so no client sees its items until it is synced:
+//! A saved copy has missed the writes since the stop, so no client sees its items until it is synced:
 //!
-//! 1. The first ring config and an [`Inquiry`] give the *verdict*: unless they are outdated, saved copies of partitions
-//!    that this node still holds are *candidates*.
-//! 2. Recovery compares a candidate with the other replicas, saved or running. It counts once it has its
-//!    [`SavedCopyQuorum`]: copies that together hold every acknowledged write. Otherwise it is emptied and refetched.
+//! ```text
+//! Loaded ──► Inquiring ──► Verifying ──► each copy counts, or is emptied and fetched again
+//!    └───────────┴─────────────┴───────► Absent: all are dropped
+//! ```
 //!
-//! A copy's [`Provenance`] says until when the others cannot have given it up as lost. If another copy was rebuilt
-//! after that, it may lack the tombstones of items that the saved copy would bring back.
-//!
-//! A node that was long without a majority must recover its own copies too. These *isolated* copies are as good as if
-//! it had saved them when it lost the majority, so they have a provenance and count in the quorum of a saved copy.
-//!
-//! While a replica has a candidate, it answers ordinary fetches with "busy" (retry) instead of "recovering". So no
-//! other replica starts the partition empty, and no item returns after a client has seen a miss.
+//! While it verifies a saved copy, a replica answers ordinary fetches with "busy" (retry) instead of "recovering". So
+//! no other replica starts the partition empty, and no item returns after a client has seen a miss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use memring_protocol::entry::UnixMillis;
-use memring_protocol::key::{PARTITIONS, Partition};
+use memring_protocol::key::Partition;
 use memring_protocol::message::{LastStop, Provenance, Refusal};
-use memring_protocol::ring::{Epoch, NodeName, RingId};
+use memring_protocol::ring::{Epoch, NodeName, RingConfig, RingId};
 
+use super::copy_history::{CopyHistory, check_periods_overlap};
 use super::inquiry::Inquiry;
 use crate::cluster::runs::RunReports;
 use crate::cluster::saved_copies::{SavedCopyError, SavedCopyQuorum, SavedPlacement};
@@ -34,200 +29,229 @@ use crate::state::{Layout, Shared};
 /// If a new ring's time is further behind the old ring's, saved items would expire too late.
 const TIME_BEHIND_MAX_MS: i64 = 1000;
 
-pub(super) enum SavedCopyVerdict {
-    /// Clear the partitions that are no candidates, and apply what was saved beside the items.
+/// What the caller must do with the saved copies in the store.
+pub(super) enum SavedCopyAction {
+    /// Clear the partitions that are not [being verified](SavedCopyTracker::is_verifying), and apply the saved flushes.
     Keep(Box<SavedCopies>),
     /// Clear these partitions.
     Drop(Vec<Partition>, SavedCopyError),
 }
 
+/// Decides which saved copies may count again, and which copies may confirm those of other replicas.
 pub(super) struct SavedCopyTracker {
-    /// The saved copies, until there is a verdict.
-    undecided: Option<Box<SavedCopies>>,
-    query: Option<Inquiry>,
-    first_config: Option<(RingId, Epoch)>,
+    state: State,
+    /// That of the saved copies, if the last run has left any.
     provenance: Option<Provenance>,
-    candidates: BTreeMap<Partition, SavedCopyQuorum>,
-    /// The copies that were synced before a long isolation, until each is synced again or emptied.
-    isolated: BTreeMap<Partition, Provenance>,
+    history: CopyHistory,
     /// Whether a member is known to have acknowledged *single copies*: writes that only one replica held.
     single_copies: bool,
-    /// By partition: since when the copy has been complete without a break.
-    complete_since: Vec<UnixMillis>,
+}
+
+enum State {
+    /// The last run has saved no copies, or all are dropped.
+    Absent,
+    /// This run has had no ring yet.
+    Loaded(Box<SavedCopies>),
+    /// The other nodes are asked whether the copies are outdated. Recovery waits for their answers.
+    Inquiring { first_config: ConfigId, saved: Box<SavedCopies>, inquiry: Inquiry },
+    /// Recovery compares each of these copies with its quorum: replicas that together hold every acknowledged write.
+    Verifying { first_config: ConfigId, quorums: BTreeMap<Partition, SavedCopyQuorum> },
+}
+
+#[derive(Clone, Copy)]
+struct ConfigId {
+    ring: RingId,
+    epoch: Epoch,
 }
 
 impl SavedCopyTracker {
     pub(super) fn new(saved: Option<SavedCopies>) -> Self {
         Self {
-            query: None,
-            first_config: None,
             provenance: saved.as_ref().map(|saved| saved.provenance),
-            candidates: BTreeMap::new(),
-            isolated: BTreeMap::new(),
+            history: CopyHistory::new(),
             single_copies: saved.as_ref().is_some_and(|saved| saved.single_copies),
-            complete_since: vec![UnixMillis(0); usize::from(PARTITIONS)],
-            undecided: saved.map(Box::new),
+            state: saved.map_or(State::Absent, |saved| State::Loaded(Box::new(saved))),
         }
-    }
-
-    /// The saved copies as they were loaded, while this run has had no ring.
-    pub(super) fn unused(&self) -> Option<&SavedCopies> {
-        self.undecided.as_deref().filter(|_| self.first_config.is_none())
-    }
-
-    /// How many saved copies have met a ring, and neither count nor are dropped yet.
-    pub(super) fn unconfirmed(&self) -> usize {
-        let undecided = self.undecided.as_ref().filter(|_| self.is_querying());
-        self.candidates.len() + undecided.map_or(0, |saved| saved.partitions.len())
     }
 
     /// Checks a ring config against the saved copies. Call it before the node uses the config.
-    pub(super) fn on_config(&mut self, layout: &Layout, shared: &Shared) -> Option<SavedCopyVerdict> {
-        let me = &shared.settings().name;
+    pub(super) fn on_config(&mut self, layout: &Layout, shared: &Shared) -> Option<SavedCopyAction> {
         let config = &*layout.config;
-        if let Some((ring, epoch)) = self.first_config {
-            // A later config. The candidates' quorums allow for one change of the ring (one epoch), and no more.
-            if ring != config.ring_id {
-                return self.drop_all(SavedCopyError::OtherRing);
+        let checked = match &self.state {
+            State::Absent => Ok(()),
+            State::Loaded(saved) => check_first_config(saved, config, shared),
+            State::Inquiring { first_config, .. } | State::Verifying { first_config, .. } => {
+                first_config.check_successor(config)
             }
-            if config.epoch.0 > epoch.0 + 1 {
-                return self.drop_all(SavedCopyError::Moved);
-            }
-            return None;
+        };
+        if let Err(reason) = checked {
+            return self.drop_all(reason);
         }
 
-        self.first_config = Some((config.ring_id, config.epoch));
-        let saved = self.undecided.as_ref()?;
-        if saved.config.ring_id == config.ring_id {
-            if saved.partitions.is_empty() || config.member_named(me).is_none() {
-                return self.decide(SavedPlacement::in_same_ring(&saved.config, config), layout, me);
+        match self.take_state() {
+            State::Loaded(saved) => self.meet_ring(saved, layout, shared),
+            unchanged => {
+                self.state = unchanged;
+                None
             }
-        } else if config.epoch > Epoch(2) || config.voters().all(|voter| voter.name != *me) {
-            // Another ring inherits saved copies only if this node is one of its first members, and no move has ended
-            // since. The first move begins at once if other nodes wait to join.
-            return self.drop_all(SavedCopyError::OtherRing);
-        } else if shared.wall_clock.ahead().0.min(0).saturating_sub(saved.wall_ahead_ms) > TIME_BEHIND_MAX_MS {
-            return self.drop_all(SavedCopyError::ClockSetBack);
+        }
+    }
+
+    /// Begins the inquiry, unless this node has nothing to lose in its own ring.
+    fn meet_ring(&mut self, saved: Box<SavedCopies>, layout: &Layout, shared: &Shared) -> Option<SavedCopyAction> {
+        let config = &*layout.config;
+        let first_config = ConfigId { ring: config.ring_id, epoch: config.epoch };
+
+        let has_no_copy = saved.partitions.is_empty() || config.member_named(&saved.name).is_none();
+        if has_no_copy && saved.config.ring_id == config.ring_id {
+            let placement = SavedPlacement::in_same_ring(&saved.config, config);
+            return self.begin_verifying(first_config, saved, placement, layout);
         }
 
-        self.query = Some(Inquiry::new(&layout.config, saved, shared.settings().start_wait));
+        let inquiry = Inquiry::new(&layout.config, &saved, shared.settings().start_wait);
+        self.state = State::Inquiring { first_config, saved, inquiry };
         None
     }
 
-    /// Whether the verdict waits for other nodes. Recovery must wait too.
-    pub(super) fn is_querying(&self) -> bool {
-        self.query.is_some()
-    }
-
+    /// Returns the nodes that the inquiry asks now.
     pub(super) fn next_queries(&mut self, now: Mono, alive: &[NodeName]) -> BTreeSet<NodeName> {
-        self.query.as_mut().map(|query| query.next_queries(now, alive)).unwrap_or_default()
+        let State::Inquiring { inquiry, .. } = &mut self.state else { return BTreeSet::new() };
+        inquiry.next_queries(now, alive)
     }
 
     pub(super) fn on_last_stop(&mut self, from: &NodeName, stop: &LastStop) {
-        if self.query.as_mut().is_some_and(|query| query.on_answer(from)) {
+        if let State::Inquiring { inquiry, .. } = &mut self.state
+            && inquiry.on_answer(from)
+        {
             self.single_copies |= matches!(stop, LastStop::Member { acknowledged_single_copies: true, .. });
         }
     }
 
-    /// The verdict, once the inquiry is over.
-    pub(super) fn next_verdict(
+    /// Ends the inquiry if it has an outcome.
+    pub(super) fn next_action(
         &mut self,
         now: Now,
         layout: &Layout,
         reports: &RunReports,
         alive: &[NodeName],
-    ) -> Option<SavedCopyVerdict> {
-        let saved = self.undecided.as_ref()?;
-        let outcome = self.query.as_ref()?.outcome(now, saved, &layout.config, reports, alive)?;
-
-        let me = saved.name.clone();
-        self.query = None;
-        self.decide(outcome, layout, &me)
+    ) -> Option<SavedCopyAction> {
+        match self.take_state() {
+            State::Inquiring { first_config, saved, inquiry }
+                if let Some(placement) = inquiry.outcome(now, &saved, &layout.config, reports, alive) =>
+            {
+                self.begin_verifying(first_config, saved, placement, layout)
+            }
+            unchanged => {
+                self.state = unchanged;
+                None
+            }
+        }
     }
 
-    /// Makes candidates of the saved copies that this node still holds, and that can get a quorum.
-    fn decide(
+    /// Keeps the saved copies that this node still holds, and that can get a quorum.
+    fn begin_verifying(
         &mut self,
+        first_config: ConfigId,
+        saved: Box<SavedCopies>,
         placement: Result<SavedPlacement, SavedCopyError>,
         layout: &Layout,
-        me: &NodeName,
-    ) -> Option<SavedCopyVerdict> {
-        debug_assert!(!self.has_candidates() && !self.is_querying(), "candidates are chosen once, after any query");
-
+    ) -> Option<SavedCopyAction> {
         let placement = match placement {
             Ok(placement) => placement,
-            Err(reason) => return self.drop_all(reason),
+            Err(reason) => return SavedCopyAction::dropping(saved.partitions, reason),
         };
-        let Some(me) = layout.config.member_named(me).map(|member| member.slot) else {
-            return self.drop_all(SavedCopyError::Moved);
+        let Some(me) = layout.config.member_named(&saved.name).map(|member| member.slot) else {
+            return SavedCopyAction::dropping(saved.partitions, SavedCopyError::Moved);
         };
 
-        let saved = self.undecided.take()?;
         let held = saved.partitions.iter().copied().filter(|partition| layout.replicas(*partition).contains(&me));
-        self.candidates =
-            held.filter_map(|partition| Some((partition, placement.quorum_for(partition, me)?))).collect();
-        Some(SavedCopyVerdict::Keep(saved))
+        let quorums = held.filter_map(|partition| Some((partition, placement.quorum_for(partition, me)?))).collect();
+
+        self.state = State::Verifying { first_config, quorums };
+        Some(SavedCopyAction::Keep(saved))
     }
 
-    fn drop_all(&mut self, reason: SavedCopyError) -> Option<SavedCopyVerdict> {
-        self.query = None;
-        let mut dropped: BTreeSet<Partition> = std::mem::take(&mut self.candidates).into_keys().collect();
-        if let Some(saved) = self.undecided.take() {
-            dropped.extend(saved.partitions);
+    fn drop_all(&mut self, reason: SavedCopyError) -> Option<SavedCopyAction> {
+        let partitions = match self.take_state() {
+            State::Absent => Vec::new(),
+            State::Loaded(saved) | State::Inquiring { saved, .. } => saved.partitions,
+            State::Verifying { quorums, .. } => quorums.into_keys().collect(),
+        };
+        SavedCopyAction::dropping(partitions, reason)
+    }
+
+    fn take_state(&mut self) -> State {
+        std::mem::replace(&mut self.state, State::Absent)
+    }
+
+    /// The saved copies as they were loaded, while this run has had no ring.
+    pub(super) fn unused(&self) -> Option<&SavedCopies> {
+        if let State::Loaded(saved) = &self.state { Some(saved) } else { None }
+    }
+
+    /// How many saved copies have met a ring, and neither count nor are dropped yet.
+    pub(super) fn unconfirmed(&self) -> usize {
+        match &self.state {
+            State::Absent | State::Loaded(_) => 0,
+            State::Inquiring { saved, .. } => saved.partitions.len(),
+            State::Verifying { quorums, .. } => quorums.len(),
         }
-
-        (!dropped.is_empty()).then(|| SavedCopyVerdict::Drop(dropped.into_iter().collect(), reason))
     }
 
-    /// The replicas that a saved copy needs before it counts; `None` if the partition is no candidate.
+    pub(super) fn is_inquiring(&self) -> bool {
+        matches!(self.state, State::Inquiring { .. })
+    }
+
+    /// The replicas that a saved copy needs before it counts; `None` unless the partition's copy is being verified.
     pub(super) fn quorum(&self, partition: Partition) -> Option<&SavedCopyQuorum> {
-        self.candidates.get(&partition)
+        let State::Verifying { quorums, .. } = &self.state else { return None };
+        quorums.get(&partition)
+    }
+
+    pub(super) fn is_verifying(&self, partition: Partition) -> bool {
+        self.quorum(partition).is_some()
+    }
+
+    pub(super) fn is_verifying_any(&self) -> bool {
+        matches!(&self.state, State::Verifying { quorums, .. } if !quorums.is_empty())
+    }
+
+    /// Whether a copy that is not synced may still count without being fetched.
+    pub(super) fn may_keep(&self, partition: Partition) -> bool {
+        self.is_inquiring() || self.is_verifying(partition)
     }
 
     pub(super) fn provenance(&self) -> Option<Provenance> {
         self.provenance
     }
 
-    /// Whether a copy that is not synced may still count without being fetched.
-    pub(super) fn may_keep(&self, partition: Partition) -> bool {
-        self.is_querying() || self.is_candidate(partition)
+    pub(super) fn history(&self) -> &CopyHistory {
+        &self.history
     }
 
-    pub(super) fn is_candidate(&self, partition: Partition) -> bool {
-        self.candidates.contains_key(&partition)
-    }
-
-    pub(super) fn has_candidates(&self) -> bool {
-        !self.candidates.is_empty()
-    }
-
-    /// Records that a copy that was complete stops counting, because this node was long without a majority.
-    pub(super) fn on_isolated(&mut self, partition: Partition, ring: RingId, counted_until: UnixMillis) {
-        let complete_since = self.complete_since(partition);
-        self.isolated.insert(partition, Provenance { ring, complete_since, counted_until });
-    }
-
-    /// Records that the isolated copies no longer count in the quorum of a saved copy.
-    pub(super) fn forget_isolated(&mut self) {
-        self.isolated.clear();
+    pub(super) fn history_mut(&mut self) -> &mut CopyHistory {
+        &mut self.history
     }
 
     /// Records that the copy of a partition was cleared.
     pub(super) fn forget(&mut self, partition: Partition) {
-        self.isolated.remove(&partition);
-        self.candidates.remove(&partition);
+        self.history.on_cleared(partition);
+        self.end_verifying(partition);
     }
 
     /// Records that a copy that did not count is complete from now on. Returns whether it is a saved one.
     pub(super) fn on_complete(&mut self, now: UnixMillis, partition: Partition) -> bool {
-        self.isolated.remove(&partition);
-        let kept = self.candidates.remove(&partition).and(self.provenance);
-        self.complete_since[partition.index()] = kept.map_or(now, |provenance| provenance.complete_since);
-        kept.is_some()
+        let was_saved = self.end_verifying(partition);
+
+        let provenance = self.provenance.filter(|_| was_saved);
+        self.history.on_complete(partition, provenance.map_or(now, |saved| saved.complete_since));
+        was_saved
     }
 
-    pub(super) fn complete_since(&self, partition: Partition) -> UnixMillis {
-        self.complete_since[partition.index()]
+    /// Returns whether the partition's copy was being verified.
+    fn end_verifying(&mut self, partition: Partition) -> bool {
+        let State::Verifying { quorums, .. } = &mut self.state else { return false };
+        quorums.remove(&partition).is_some()
     }
 
     /// Whether this node may send its copy to a replica whose own is empty, or was saved with this provenance.
@@ -238,23 +262,20 @@ impl SavedCopyTracker {
         requester: Option<Provenance>,
     ) -> Result<(), Denial> {
         if is_synced {
-            let is_rebuilt = requester.is_some_and(|theirs| self.complete_since(partition) > theirs.counted_until);
+            let complete_since = self.history.complete_since(partition);
+            let is_rebuilt = requester.is_some_and(|theirs| complete_since > theirs.counted_until);
             return if is_rebuilt { Err(Denial::Rebuilt) } else { Ok(()) };
         }
 
-        if let Some(own) = self.isolated.get(&partition)
+        // An incomplete copy serves only to confirm a saved one.
+        let saved = self.provenance.filter(|_| self.is_verifying(partition));
+        if let Some(own) = self.history.of_isolated(partition).or(saved)
             && let Some(requester) = requester
         {
-            return check_periods_overlap(*own, requester);
+            return check_periods_overlap(own, requester);
         }
 
-        if !self.may_keep(partition) {
-            return Err(Denial::Refused(Refusal::Recovering));
-        }
-        match (self.provenance, requester) {
-            (Some(own), Some(requester)) if !self.is_querying() => check_periods_overlap(own, requester),
-            _ => Err(Denial::Refused(Refusal::Busy)),
-        }
+        Err(Denial::Refused(if self.may_keep(partition) { Refusal::Busy } else { Refusal::Recovering }))
     }
 
     pub(super) fn knows_single_copies(&self) -> bool {
@@ -266,14 +287,37 @@ impl SavedCopyTracker {
     }
 }
 
-/// An incomplete copy may serve a saved one only if each was already complete while the other still counted.
-fn check_periods_overlap(own: Provenance, requester: Provenance) -> Result<(), Denial> {
-    if own.ring != requester.ring || own.complete_since > requester.counted_until {
-        Err(Denial::Rebuilt)
-    } else if requester.complete_since > own.counted_until {
-        // This copy is the outdated one, as this node will learn from its own request.
-        Err(Denial::Refused(Refusal::Recovering))
-    } else {
+impl SavedCopyAction {
+    fn dropping(partitions: Vec<Partition>, reason: SavedCopyError) -> Option<Self> {
+        (!partitions.is_empty()).then_some(Self::Drop(partitions, reason))
+    }
+}
+
+impl ConfigId {
+    /// The quorums of saved copies allow for one change of the ring, and no more.
+    fn check_successor(self, later: &RingConfig) -> Result<(), SavedCopyError> {
+        if later.ring_id != self.ring {
+            return Err(SavedCopyError::OtherRing);
+        }
+        if later.epoch.0 > self.epoch.0 + 1 {
+            return Err(SavedCopyError::Moved);
+        }
         Ok(())
     }
+}
+
+/// Checks that this run's first ring is the one of the stop, or a new one that may inherit its copies.
+fn check_first_config(saved: &SavedCopies, config: &RingConfig, shared: &Shared) -> Result<(), SavedCopyError> {
+    if saved.config.ring_id == config.ring_id {
+        return Ok(());
+    }
+
+    // Another ring inherits saved copies only if this node is one of its first members, and no move has ended since. The
+    // first move begins at once if other nodes wait to join.
+    if config.epoch > Epoch(2) || config.voters().all(|voter| voter.name != saved.name) {
+        return Err(SavedCopyError::OtherRing);
+    }
+
+    let behind_ms = shared.wall_clock.ahead().0.min(0).saturating_sub(saved.wall_ahead_ms);
+    if behind_ms > TIME_BEHIND_MAX_MS { Err(SavedCopyError::ClockSetBack) } else { Ok(()) }
 }

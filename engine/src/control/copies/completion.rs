@@ -27,7 +27,7 @@ impl LocalCopies {
         if self.recovery.is_empty() {
             peers.stop_counting_majority();
             self.changed.clear();
-        } else if !self.saved.is_querying() {
+        } else if !self.saved.is_inquiring() {
             let statuses = peers.source_statuses(now);
             if std::mem::take(&mut self.must_check_all) || statuses != self.last_statuses {
                 self.changed = Partition::all().collect();
@@ -63,7 +63,7 @@ impl LocalCopies {
 
     /// Does one step of checking those copies, and lets the checked ones count. Returns whether more is left.
     pub(in crate::control) fn complete_some(&mut self, now: Now, repair: &mut AntiEntropy) -> bool {
-        if self.fetched.is_empty() || self.saved.is_querying() {
+        if self.fetched.is_empty() || self.saved.is_inquiring() {
             return false;
         }
 

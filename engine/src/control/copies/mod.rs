@@ -207,7 +207,7 @@ impl LocalCopies {
             self.drop_copy(partition);
         }
 
-        self.saved.forget_isolated();
+        self.saved.history_mut().forget_isolated();
         self.last_statuses.clear();
         self.fetched.clear();
         self.reported_epoch = Epoch(0);
@@ -305,7 +305,7 @@ impl LocalCopies {
         let Some(ring) = self.shared.topology().layout().map(|layout| layout.config.ring_id) else { return };
         let counted_until = self.counted_until(now, majority_seen_at);
         for partition in Partition::all().filter(|partition| self.shared.roles.is_synced(*partition)) {
-            self.saved.on_isolated(partition, ring, counted_until);
+            self.saved.history_mut().on_isolated(partition, ring, counted_until);
             self.shared.roles.set_unverified(partition, true);
         }
         self.recover_all();
@@ -313,7 +313,7 @@ impl LocalCopies {
 
     /// Recovers all copies again, because they lack the writes that another process has acknowledged in this name.
     pub(super) fn recover_after_name_conflict(&mut self) {
-        self.saved.forget_isolated();
+        self.saved.history_mut().forget_isolated();
         Partition::all().for_each(|partition| self.shared.roles.set_unverified(partition, false));
         self.recover_all();
     }
@@ -373,7 +373,7 @@ impl LocalCopies {
         let is_recovering = self.recovery.is_pending(partition);
         if self.shared.roles.is_synced(partition) {
             debug_assert!(is_owned && was_synced, "only an owned copy that has recovered counts");
-            debug_assert!(!self.saved.is_candidate(partition), "a saved copy does not count without its quorum");
+            debug_assert!(!self.saved.is_verifying(partition), "a saved copy does not count without its quorum");
         } else if is_owned {
             debug_assert!(is_recovering, "an incomplete copy is being recovered");
         } else {

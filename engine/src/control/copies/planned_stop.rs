@@ -1,6 +1,6 @@
 //! Carries copies across a planned stop: describes them for saving, and keeps or empties them at the next start.
 //!
-//! [`SavedCopyTracker`](super::SavedCopyTracker) decides. This file applies its verdicts to the store and to recovery.
+//! [`SavedCopyTracker`](super::SavedCopyTracker) decides. This file applies its decisions to the store and to recovery.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use memring_protocol::ring::NodeName;
 use super::LocalCopies;
 use crate::cluster::runs::RunReports;
 use crate::cluster::saved_copies::SavedCopyError;
-use crate::control::saved_copies::SavedCopyVerdict;
+use crate::control::saved_copies::SavedCopyAction;
 use crate::now::{Mono, Now};
 use crate::state::persistence::StopRecord;
 use crate::state::saved::SavedCopies;
@@ -37,7 +37,8 @@ impl LocalCopies {
 
         let partitions: Vec<_> = Partition::all().filter(|owned| self.shared.roles.is_synced(*owned)).collect();
         let counted_until = self.counted_until(now, majority_seen_at);
-        let complete_since = partitions.iter().map(|saved| self.saved.complete_since(*saved)).max().unwrap_or_default();
+        let complete_since =
+            partitions.iter().map(|saved| self.saved.history().complete_since(*saved)).max().unwrap_or_default();
 
         let unsaved_partitions = self.saved.unconfirmed();
         if unsaved_partitions > 0 {
@@ -69,7 +70,7 @@ impl LocalCopies {
     }
 
     pub(in crate::control) fn is_inquiring(&self) -> bool {
-        self.saved.is_querying()
+        self.saved.is_inquiring()
     }
 
     /// Whether a stop now would lose saved copies that recovery may still confirm.
@@ -83,8 +84,8 @@ impl LocalCopies {
 
     /// Keeps or drops saved copies for a new layout. Call it before the node uses the layout.
     pub(in crate::control) fn check_saved(&mut self, layout: &Layout) {
-        if let Some(verdict) = self.saved.on_config(layout, &self.shared) {
-            self.apply_verdict(verdict);
+        if let Some(action) = self.saved.on_config(layout, &self.shared) {
+            self.apply_action(action);
         }
     }
 
@@ -97,9 +98,9 @@ impl LocalCopies {
     ) -> BTreeSet<NodeName> {
         let Some(layout) = self.shared.topology().layout().cloned() else { return BTreeSet::new() };
 
-        if let Some(verdict) = self.saved.next_verdict(now, &layout, reports, alive) {
-            self.apply_verdict(verdict);
-            // Plan each recovery again, now with the quorums of the candidates.
+        if let Some(action) = self.saved.next_action(now, &layout, reports, alive) {
+            self.apply_action(action);
+            // Plan each recovery again, now with the quorums of the saved copies.
             for partition in Partition::all() {
                 if self.is_owned(partition) {
                     self.own(&layout, partition);
@@ -114,19 +115,19 @@ impl LocalCopies {
     }
 
     /// Empties the saved copies that the ring gives this node no use for. The others stay until recovery decides.
-    fn apply_verdict(&mut self, verdict: SavedCopyVerdict) {
-        let dropped: Vec<Partition> = match verdict {
-            SavedCopyVerdict::Keep(saved) => {
+    fn apply_action(&mut self, action: SavedCopyAction) {
+        let dropped: Vec<Partition> = match action {
+            SavedCopyAction::Keep(saved) => {
                 // Saved flushes apply only now: they must not reach another ring, and delayed ones need cluster time.
                 self.shared.flushes().merge(saved.flush);
                 self.shared.flushes().merge_prefixes(&saved.prefixes);
 
                 let mut unused = saved.partitions;
-                unused.retain(|partition| !self.saved.is_candidate(*partition));
+                unused.retain(|partition| !self.saved.is_verifying(*partition));
                 self.report_dropped(&unused, &SavedCopyError::Moved);
                 unused
             }
-            SavedCopyVerdict::Drop(partitions, reason) => {
+            SavedCopyAction::Drop(partitions, reason) => {
                 self.report_dropped(&partitions, &reason);
                 self.shared.telemetry.counters.control.saved_partitions_dropped.add(partitions.len() as u64);
                 partitions
@@ -156,9 +157,9 @@ impl LocalCopies {
             .report(cause, format!("dropping the saved items of {} partitions: {reason}", partitions.len()));
     }
 
-    /// Empties a copy if it is a candidate.
+    /// Empties a copy if it is a saved one that is being verified.
     pub(super) fn discard_saved(&mut self, partition: Partition) {
-        if self.saved.is_candidate(partition) {
+        if self.saved.is_verifying(partition) {
             self.log.on_dropped();
             self.shared.telemetry.counters.control.saved_partitions_dropped.increment();
             self.start_empty(partition);
@@ -168,6 +169,6 @@ impl LocalCopies {
     /// Whether this node's settings allow single copies, or did so before a stop whose saved copies are undecided.
     pub(super) fn acknowledges_single_copies(&self) -> bool {
         self.shared.levels.has_allowed_single_copies(&self.shared.topology())
-            || (self.saved.has_candidates() && self.saved.knows_single_copies())
+            || (self.saved.is_verifying_any() && self.saved.knows_single_copies())
     }
 }

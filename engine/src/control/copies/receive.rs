@@ -223,7 +223,7 @@ impl LocalCopies {
     /// Lets the store drop the saved spare copies that their keeper holds too. They would otherwise displace last copies
     /// until repair has compared the partition.
     fn release_saved_spares(&self, source: Slot, partition: Partition, shared: &[Token]) {
-        if !self.shared.keepers.has_spares() || !self.saved.is_candidate(partition) {
+        if !self.shared.keepers.has_spares() || !self.saved.is_verifying(partition) {
             return;
         }
 
@@ -237,7 +237,7 @@ impl LocalCopies {
     /// Versions are ordered by ballot, then by stamp. With single copies, a replica that missed a change of leader
     /// gives a later write a lower ballot. If the two orders disagree, neither entry is kept.
     fn evict_if_contested(&self, token: Token, other: Version) {
-        if self.saved.knows_single_copies() && self.saved.is_candidate(token.partition()) {
+        if self.saved.knows_single_copies() && self.saved.is_verifying(token.partition()) {
             let is_contested =
                 |held: Version| held.stamp != other.stamp && (held < other) != (held.stamp < other.stamp);
             self.shared.store.replication().evict_if(token, other, &is_contested);
