@@ -919,7 +919,7 @@ mutant delayed_sample_followed clocks/hangs_beside engine/src/cluster/clocks.rs 
   'sample.nearest(sample.base_ms, own)' \
   'sample.base_ms'
 mutant shared_error_stays clocks/an_error_that_all engine/src/control/clocks.rs \
-  'self.slew(now, shared, effects);' \
+  'clock.slew(now.mono, &self.clocks, shared, effects);' \
   ''
 mutant new_ring_forgets_lead planned_stops/a_cluster_whose_time engine/src/cluster/clocks.rs \
   'base.saturating_add(self.founders_lead_ms(now))' \

@@ -1,6 +1,4 @@
-//! Keeps this node's [`ClusterTime`] equal to that of the other nodes. Stamps, expiry and flushes depend on it.
-//!
-//! Each clock is represented by its base, which [`crate::cluster::clocks`] defines.
+//! Decides when this node knows the cluster's time. Stamps, expiry and flushes depend on it.
 //!
 //! A node that joins others adopts no ring config until it has sampled their clocks, or has got no sample for ten
 //! seconds. Until then it issues no stamps, accepts no flush, and counts in no quorum. Then it is *synchronized*: it
@@ -11,17 +9,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use memring_messages::Reply;
-use memring_protocol::entry::{UnixMillis, WallOffset};
+use memring_protocol::entry::UnixMillis;
 use memring_protocol::message::{ControlReply, NodeStatus};
 use memring_protocol::ring::{MemberState, NodeName, RingConfig};
 
-use crate::cluster::clocks::{
-    FOLLOW_ABOVE_MS, PeerClocks, ReportedClocks, SKEW_MAX_MS, SLEW_EVERY, StartupDecision, slew_step,
-};
+use super::node_clock::NodeClock;
+use crate::cluster::clocks::{PeerClocks, ReportedClocks, StartupDecision};
 use crate::cluster::membership::Membership;
 use crate::cluster::ring::RingConsensus;
 use crate::effect::Effect;
-use crate::now::{ClusterTime, LocalClock, Mono, Now};
+use crate::now::{LocalClock, Mono, Now};
 use crate::state::Shared;
 use crate::state::saved::SavedCopies;
 
@@ -31,38 +28,29 @@ const SKEW_LOG_EVERY: Duration = Duration::from_secs(10);
 /// How long a node that knows of a ring waits for the clock of any of its members.
 const RING_CLOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The shortest suspension of the machine that counts.
-const SUSPENDED_MIN: Duration = Duration::from_millis(100);
-
 /// How many clocks a node samples before it knows the time. If most nodes agree, most of these do, and a hundred nodes
 /// that start together do not all ping each other.
 const SOURCES_MAX: usize = 16;
 
 /// Keeps this node's time equal to the cluster's, and holds ring configs back until it is.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct TimeSync {
+    state: State,
     /// Whether the node has neither `--join` nor saved copies, and so no other clocks to wait for.
     is_standalone: bool,
     clocks: PeerClocks,
-    /// `None` before the first timer.
-    own: Option<OwnClocks>,
-    /// The machine's suspensions that the node's time has already made up for.
-    suspended: Duration,
-    /// Whether the node uses the cluster's time.
-    is_synchronized: bool,
     held_config: Option<HeldConfig>,
-    slewed_at: Mono,
     skew_logged_at: Option<Mono>,
-    /// Whether the log shows that this machine's wall clock differs from the others'.
-    has_warned: bool,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct OwnClocks {
-    /// The base of this machine's wall clock.
-    wall_base: u64,
-    /// The time in use.
-    time: ClusterTime,
+#[derive(Debug)]
+enum State {
+    /// The first tick has yet to read a clock.
+    Unstarted,
+    /// The node follows this machine's wall clock, and samples those of others.
+    Sampling(NodeClock),
+    /// The node follows the cluster's time.
+    Synchronized(NodeClock),
 }
 
 /// A config that arrived before the node knew the time.
@@ -76,11 +64,12 @@ struct HeldConfig {
 impl TimeSync {
     pub(super) fn new(is_joining: bool, saved: Option<&SavedCopies>) -> Self {
         let clocks = PeerClocks::after_stop(saved.map_or(0, |saved| saved.wall_ahead_ms));
-        Self { is_standalone: !is_joining && saved.is_none(), clocks, ..Self::default() }
+        let is_standalone = !is_joining && saved.is_none();
+        Self { state: State::Unstarted, is_standalone, clocks, held_config: None, skew_logged_at: None }
     }
 
     pub(super) fn is_synchronized(&self) -> bool {
-        self.is_synchronized
+        matches!(self.state, State::Synchronized(_))
     }
 
     /// Keeps a ring config for [`TimeSync::take_config`], replacing any earlier one.
@@ -91,7 +80,7 @@ impl TimeSync {
 
     /// Releases the held config, once the node knows the time.
     pub(super) fn take_config(&mut self) -> Option<Arc<RingConfig>> {
-        if !self.is_synchronized {
+        if !self.is_synchronized() {
             return None;
         }
         self.held_config.take().map(|held| held.config)
@@ -109,64 +98,50 @@ impl TimeSync {
         consensus: &mut RingConsensus,
         effects: &mut Vec<Effect>,
     ) {
-        // Before the first tick, `now.cluster` is this machine's wall clock.
-        let reading = base_of(now.cluster, now.mono);
-        let initial = OwnClocks { wall_base: reading, time: ClusterTime::of_base(reading) };
-        let OwnClocks { wall_base, time } = *self.own.get_or_insert(initial);
-
-        if self.is_synchronized {
-            self.follow_peers(now, time, effects);
-            self.slew(now, shared, effects);
-            return self.update_wall_offset(now, shared);
-        }
-        if self.is_standalone {
-            return self.synchronize(now, shared, wall_base, effects);
+        if let State::Unstarted = self.state {
+            self.state = State::Sampling(NodeClock::new(now));
         }
 
-        self.follow_wall_clock(now, effects);
-        match self.decide_startup(now, wall_base, consensus) {
-            // The node that sent the ring config has a clock: wait for it.
-            _ if self.awaits_ring_clock(now) => {}
-            StartupDecision::Synchronize(base) if self.clocks.has_ring_time() || self.held_config.is_some() => {
-                self.synchronize(now, shared, base, effects);
-            }
-            // A ring exists, so it is too late to refuse founding. No clock is known to be right: use our own.
-            StartupDecision::Skewed(_) if self.held_config.is_some() => {
+        match &mut self.state {
+            State::Unstarted => {}
+            State::Sampling(clock) if self.is_standalone => {
+                let wall_base = clock.wall_base();
                 self.synchronize(now, shared, wall_base, effects);
             }
-            StartupDecision::Skewed(reason) => self.log_skew(now, &reason),
-            StartupDecision::Synchronize(_) | StartupDecision::Wait => {}
+            State::Sampling(clock) => {
+                clock.follow_wall_clock(now.mono, &self.clocks, effects);
+
+                let wall_base = clock.wall_base();
+                if let Some(base) = self.choose_time(now, wall_base, consensus) {
+                    self.synchronize(now, shared, base, effects);
+                }
+            }
+            State::Synchronized(clock) => {
+                clock.follow_peers(now.mono, &mut self.clocks, effects);
+                clock.slew(now.mono, &self.clocks, shared, effects);
+                clock.publish_wall_clock(now.mono, &self.clocks, shared);
+            }
         }
     }
 
-    /// Ends a slowdown that has met its target, and then moves towards the peers' time if that differs.
-    fn follow_peers(&mut self, now: Now, time: ClusterTime, effects: &mut Vec<Effect>) {
-        let mut time = time.caught_up(now.mono);
-        if let Some(base) = self.clocks.follow(now.mono, time.base(now.mono)) {
-            time = time.moved_to(base, now.mono);
+    /// Returns the base of the time that a sampling node adopts now, or `None` if it must wait.
+    fn choose_time(&mut self, now: Now, wall_base: u64, consensus: &mut RingConsensus) -> Option<u64> {
+        let decision = self.decide_startup(now, wall_base, consensus);
+        if self.awaits_ring_clock(now) {
+            return None;
         }
-        self.set_time(time, effects);
-    }
 
-    /// Moves one step towards the wall clock, if a step is due. Nodes would keep an error that they share for ever.
-    fn slew(&mut self, now: Now, shared: &Shared, effects: &mut Vec<Effect>) {
-        if now.mono.since(self.slewed_at) < SLEW_EVERY {
-            return;
+        let has_config = self.held_config.is_some();
+        match decision {
+            StartupDecision::Synchronize(base) => (has_config || self.clocks.has_ring_time()).then_some(base),
+            // A ring exists, so it is too late to refuse founding. No clock is known to be right: use our own.
+            StartupDecision::Skewed(_) if has_config => Some(wall_base),
+            StartupDecision::Skewed(reason) => {
+                self.log_skew(now, &reason);
+                None
+            }
+            StartupDecision::Wait => None,
         }
-        self.slewed_at = now.mono;
-
-        if let Some(OwnClocks { time, .. }) = self.own
-            && let Some(base) = time.steady_base()
-            && let Some(step_ms) = self.measure_wall_ahead(now, shared).and_then(slew_step)
-        {
-            self.set_time(time.moved_to(base.saturating_add_signed(step_ms), now.mono), effects);
-        }
-    }
-
-    fn measure_wall_ahead(&self, now: Now, shared: &Shared) -> Option<i64> {
-        let OwnClocks { wall_base, time } = self.own?;
-        let members = shared.topology().layout().map_or(1, |layout| layout.config.members.len());
-        self.clocks.wall_ahead(now.mono, time.base(now.mono), wall_base, members)
     }
 
     fn log_skew(&mut self, now: Now, reason: &str) {
@@ -177,42 +152,15 @@ impl TimeSync {
     }
 
     /// Accounts for a wall clock that was set, and for a suspension of this machine.
-    pub(super) fn read_clock(&mut self, now: Now, shared: &Shared, clock: LocalClock, effects: &mut Vec<Effect>) {
-        let Some(own) = &mut self.own else { return };
-        let mut time = own.time;
+    pub(super) fn read_clock(&mut self, now: Now, shared: &Shared, reading: LocalClock, effects: &mut Vec<Effect>) {
+        let is_synchronized = self.is_synchronized();
+        let (State::Sampling(clock) | State::Synchronized(clock)) = &mut self.state else { return };
 
-        let wall_base = base_of(clock.wall, now.mono);
-        let before = std::mem::replace(&mut own.wall_base, wall_base);
-        if wall_base.abs_diff(before) > FOLLOW_ABOVE_MS {
-            let by = wall_base.abs_diff(before) as f64 / 1000.0;
-            let way = if wall_base > before { "forward" } else { "back" };
-            tracing::info!("this machine's wall clock was set {way} by {by:.1} s");
+        clock.on_reading(now.mono, reading, &mut self.clocks, effects);
+        if !is_synchronized {
+            clock.follow_wall_clock(now.mono, &self.clocks, effects);
         }
-
-        let suspended = clock.suspended.saturating_sub(self.suspended);
-        if suspended >= SUSPENDED_MIN {
-            self.suspended = clock.suspended;
-            let millis = suspended.as_millis() as u64;
-            self.clocks.note_suspended(millis);
-            time = time.moved_to(time.base(now.mono).saturating_add(millis), now.mono);
-            tracing::info!("this machine was suspended for {:.1} s", suspended.as_secs_f64());
-        }
-
-        self.set_time(time, effects);
-        if !self.is_synchronized {
-            self.follow_wall_clock(now, effects);
-        }
-        self.update_wall_offset(now, shared);
-    }
-
-    /// Sets the time of a starting node. Nothing depends on it yet, and a ring may be founded by it.
-    fn follow_wall_clock(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        let Some(OwnClocks { wall_base, time }) = self.own else { return };
-
-        let base = wall_base.saturating_add(self.clocks.lead_ms());
-        if base.abs_diff(time.base(now.mono)) > FOLLOW_ABOVE_MS {
-            self.set_time(ClusterTime::of_base(base), effects);
-        }
+        clock.publish_wall_clock(now.mono, &self.clocks, shared);
     }
 
     /// Whether this node knows of a ring of others, but has heard none of their clocks.
@@ -233,54 +181,25 @@ impl TimeSync {
 
     /// Why no ring is founded, if different clocks are the reason.
     pub(super) fn skew_reason(&self, now: Now) -> Option<String> {
-        match self.clocks.decide_startup(now.mono, self.own?.wall_base) {
-            StartupDecision::Skewed(reason) if !self.is_synchronized => Some(reason),
-            _ => None,
+        let State::Sampling(clock) = &self.state else { return None };
+        match self.clocks.decide_startup(now.mono, clock.wall_base()) {
+            StartupDecision::Skewed(reason) => Some(reason),
+            StartupDecision::Synchronize(_) | StartupDecision::Wait => None,
         }
     }
 
-    /// Switches to the cluster's time. The node has issued no stamp yet, so its time may move either way.
+    /// Switches a sampling node to the cluster's time. It has issued no stamp yet, so its time may move either way.
     fn synchronize(&mut self, now: Now, shared: &Shared, base: u64, effects: &mut Vec<Effect>) {
-        debug_assert!(!self.is_synchronized, "time may step back only before the first stamp");
-        self.is_synchronized = true;
-        self.set_time(ClusterTime::of_base(base), effects);
-        self.update_wall_offset(now, shared);
-    }
+        let State::Sampling(mut clock) = self.state else { return };
 
-    fn set_time(&mut self, time: ClusterTime, effects: &mut Vec<Effect>) {
-        let Some(own) = &mut self.own else { return };
-        if own.time != time {
-            own.time = time;
-            effects.push(Effect::Time(time));
-        }
-    }
-
-    /// Publishes two offsets: `ahead`, by which the members' median wall clock (which clients' Unix times refer to) is
-    /// ahead of cluster time, and `offset`, by which that median is ahead of this machine's wall clock.
-    fn update_wall_offset(&mut self, now: Now, shared: &Shared) {
-        let Some(OwnClocks { wall_base, time }) = self.own else { return };
-        let base = time.base(now.mono);
-
-        let before = shared.wall_clock.ahead().0;
-        let agreed = self.measure_wall_ahead(now, shared);
-        let ahead = agreed.filter(|ahead| ahead.abs_diff(before) > FOLLOW_ABOVE_MS).unwrap_or(before);
-
-        let offset = (base as i64).saturating_add(ahead).saturating_sub(wall_base as i64);
-        shared.wall_clock.set(WallOffset(ahead), offset);
-
-        let is_off = offset.unsigned_abs() > SKEW_MAX_MS;
-        if is_off && !self.has_warned {
-            tracing::warn!(
-                "this node's clock is {:.1} s {} the clocks of the other nodes: it uses their time",
-                offset.unsigned_abs() as f64 / 1000.0,
-                if offset > 0 { "behind" } else { "ahead of" },
-            );
-        }
-        self.has_warned = is_off;
+        clock.step_to(base, effects);
+        clock.publish_wall_clock(now.mono, &self.clocks, shared);
+        self.state = State::Synchronized(clock);
     }
 
     pub(super) fn own_wall(&self, now: Now) -> Option<UnixMillis> {
-        self.own.map(|own| UnixMillis(own.wall_base.saturating_add(now.mono.0 / 1000)))
+        let (State::Sampling(clock) | State::Synchronized(clock)) = &self.state else { return None };
+        Some(clock.wall(now.mono))
     }
 
     pub(super) fn record_clock(&mut self, now: Now, sent: Mono, status: &NodeStatus) {
@@ -298,10 +217,8 @@ impl TimeSync {
     ) -> Vec<SocketAddr> {
         let sources = self.clock_sources(membership);
         self.clocks.set_visible(now.mono, sources.iter().map(|(name, _)| name));
-        if !self.is_synchronized
-            && let Some(own) = self.own
-        {
-            self.decide_startup(now, own.wall_base, consensus);
+        if let State::Sampling(clock) = &self.state {
+            self.decide_startup(now, clock.wall_base(), consensus);
         }
         sources.into_iter().map(|(_, peer)| peer).collect()
     }
@@ -314,7 +231,7 @@ impl TimeSync {
             matches!(member.state, MemberState::Alive | MemberState::Suspect) && member.id.name != *own
         });
         let mut seen: Vec<(NodeName, SocketAddr)> = seen.map(|member| (member.id.name, member.id.peer)).collect();
-        if self.is_synchronized {
+        if self.is_synchronized() {
             return seen;
         }
 
@@ -334,13 +251,8 @@ impl TimeSync {
     /// The time against which a reply's stamps are checked. A node that does not know the time yet uses the sender's.
     pub(super) fn reference_time(&self, now: Now, reply: &Reply) -> UnixMillis {
         match reply {
-            Reply::Control(ControlReply::Pong(status)) if !self.is_synchronized => now.cluster.max(status.now),
+            Reply::Control(ControlReply::Pong(status)) if !self.is_synchronized() => now.cluster.max(status.now),
             _ => now.cluster,
         }
     }
-}
-
-/// The base of a clock that shows `reading` at `now`.
-fn base_of(reading: UnixMillis, now: Mono) -> u64 {
-    reading.0.saturating_sub(now.0 / 1000)
 }

@@ -31,6 +31,7 @@ mod leader_transfer;
 mod links;
 mod merge;
 mod messages;
+mod node_clock;
 mod operator;
 mod peers;
 mod popularity;
