@@ -1,6 +1,6 @@
 //! Reports on a shard's items, and on why a key is missing. No report counts a read or reclaims a record.
 
-use memring_protocol::key::Key;
+use memring_protocol::key::{Key, KeyRef, Token};
 use memring_protocol::key_report::{KeyCopy, KeyReport, UntrackedLoss};
 
 use super::Shard;
@@ -78,25 +78,24 @@ impl Shard {
 
     /// Reports what the shard holds and remembers of one key.
     pub(crate) fn explain(&self, ctx: AccessContext, key: &Key) -> KeyReport {
+        let key = KeyRef::from(key);
         let token = key.digest().token();
-        let remembered = self.removals.find(token);
-        let was_evicted = self.policies.was_evicted(&self.table, token);
-        let Some(addr) = self.find(&key.into()) else {
-            if let Some(KeylessEntry { version, role }) = self.keyless_entry(ctx, &key.into()) {
-                let is_witness = role == KeylessRole::Witness;
-                let copy = if is_witness { KeyCopy::Witness(version) } else { KeyCopy::Dead(version) };
-                return KeyReport { copy, removal: remembered.filter(|_| !is_witness), ..KeyReport::default() };
-            }
 
-            // A write of the key erases the trace of its eviction. So one that is known came after any other removal.
-            let removal = remembered.filter(|_| !was_evicted);
-            return KeyReport { removal, was_evicted, untracked: self.untracked_loss(ctx), ..KeyReport::default() };
-        };
+        if let Some(addr) = self.find(&key) {
+            return self.explain_record(ctx, token, addr);
+        }
+        match self.keyless_entry(ctx, &key) {
+            Some(entry) => self.explain_keyless(token, entry),
+            None => self.explain_absence(ctx, token),
+        }
+    }
 
+    fn explain_record(&self, ctx: AccessContext, token: Token, addr: Addr) -> KeyReport {
         let record = self.record(addr);
         let version = self.version(addr);
         let is_dead = ctx.is_dead(record);
-        if !is_dead && record.is_item() {
+
+        if record.is_item() && !is_dead {
             let copy = KeyCopy::Item {
                 version,
                 bytes: self.table.value_len(record) as u64,
@@ -107,9 +106,31 @@ impl Shard {
         }
 
         // An expired item can leave a tombstone of its own version. The remembered expiry is then the later event.
-        let removal = remembered.into_iter().chain([removal_of(record, ctx)]).max_by_key(|event| event.at_ms);
-        let copy = if is_dead { KeyCopy::Dead(version) } else { KeyCopy::Tombstone(version) };
-        KeyReport { copy, removal, was_evicted: was_evicted && !is_dead, ..KeyReport::default() }
+        let events = self.removals.find(token).into_iter().chain([removal_of(record, ctx)]);
+        let removal = events.max_by_key(|event| event.at_ms);
+        if is_dead {
+            return KeyReport { copy: KeyCopy::Dead(version), removal, ..KeyReport::default() };
+        }
+
+        let was_evicted = self.policies.was_evicted(&self.table, token);
+        KeyReport { copy: KeyCopy::Tombstone(version), removal, was_evicted, ..KeyReport::default() }
+    }
+
+    fn explain_keyless(&self, token: Token, KeylessEntry { version, role }: KeylessEntry) -> KeyReport {
+        if role == KeylessRole::Witness {
+            return KeyReport { copy: KeyCopy::Witness(version), ..KeyReport::default() };
+        }
+        KeyReport { copy: KeyCopy::Dead(version), removal: self.removals.find(token), ..KeyReport::default() }
+    }
+
+    fn explain_absence(&self, ctx: AccessContext, token: Token) -> KeyReport {
+        let untracked = self.untracked_loss(ctx);
+
+        // A write of the key erases the trace of its eviction. So one that is known came after any other removal.
+        if self.policies.was_evicted(&self.table, token) {
+            return KeyReport { was_evicted: true, untracked, ..KeyReport::default() };
+        }
+        KeyReport { removal: self.removals.find(token), untracked, ..KeyReport::default() }
     }
 
     /// Returns the likely reason why a key of which no trace is left is missing: evictions, or a recent flush.
