@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::num::NonZeroU16;
 
 use memring_engine::cluster::membership::JoinKind;
 use memring_protocol::key::Token;
@@ -36,23 +37,26 @@ const TARGETS_MAX: usize = 256;
 impl JoinTarget {
     /// Classifies the target by the addresses that it resolves to. A single host may have one address of each family.
     pub fn kind(&self, addresses: &[SocketAddr]) -> JoinKind {
+        if self.host.parse::<IpAddr>().is_ok() {
+            return JoinKind::Address;
+        }
+
         let (v4, v6): (BTreeSet<SocketAddr>, BTreeSet<SocketAddr>) =
             addresses.iter().partition(|address| address.is_ipv4());
-        match v4.len().max(v6.len()) {
-            _ if self.host.parse::<IpAddr>().is_ok() => JoinKind::Address,
-            0 | 1 => JoinKind::Host,
-            _ => JoinKind::Service,
-        }
+        if v4.len() > 1 || v6.len() > 1 { JoinKind::Service } else { JoinKind::Host }
     }
 
     /// Returns a hash that is equal on nodes with equivalent targets. It includes the first search domain of
     /// `resolv_conf`, because a short name refers to a different service in each Kubernetes namespace.
     pub fn digest(targets: &[Self], default_port: u16, resolv_conf: &str) -> u64 {
-        let search =
-            resolv_conf.lines().filter_map(|line| line.strip_prefix("search")?.split_whitespace().next()).next_back();
-        let entries = targets.iter().map(|target| format!("{}:{}", target.host, target.port.unwrap_or(default_port)));
-        let entries: Vec<String> = entries.collect::<BTreeSet<String>>().into_iter().collect();
-        Token::of(format!("{} {}", entries.join(","), search.unwrap_or_default()).as_bytes()).0
+        let search_lines = resolv_conf.lines().filter_map(|line| line.strip_prefix("search"));
+        let domain = search_lines.filter_map(|domains| domains.split_whitespace().next()).next_back();
+
+        let with_port = |target: &Self| format!("{}:{}", target.host, target.port.unwrap_or(default_port));
+        let distinct: BTreeSet<String> = targets.iter().map(with_port).collect();
+
+        let text = format!("{} {}", Vec::from_iter(distinct).join(","), domain.unwrap_or_default());
+        Token::of(text.as_bytes()).0
     }
 }
 
@@ -77,37 +81,51 @@ pub(crate) fn targets(text: &str) -> Result<Vec<JoinTarget>, String> {
 
 /// Parses `--advertise`. The host may be an IPv6 address with a zone.
 pub(crate) fn advertised(text: &str) -> Result<JoinTarget, String> {
-    let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
-    match bare.split_once('%') {
-        _ if text.contains([',', ' ', '/']) || text.len() > HOST_BYTES_MAX => {
-            Err("expected one address or host name".to_owned())
-        }
-        Some((address, _zone)) if address.parse::<Ipv6Addr>().is_ok() => {
-            Ok(JoinTarget { host: bare.to_owned(), port: None })
-        }
-        _ => target(text),
+    if text.contains([',', ' ', '/']) || text.len() > HOST_BYTES_MAX {
+        return Err("expected one address or host name".to_owned());
     }
+
+    let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
+    let has_zone = bare.split_once('%').is_some_and(|(address, _zone)| is_ipv6(address));
+    if has_zone {
+        return Ok(JoinTarget { host: bare.to_owned(), port: None });
+    }
+    target(text)
 }
 
 fn target(text: &str) -> Result<JoinTarget, String> {
-    let expected = || format!("expected HOST[:PEERPORT], not {text:?}");
-    let (host, port) = match text.strip_prefix('[') {
-        Some(bracketed) => {
-            let (host, rest) = bracketed.split_once(']').ok_or_else(expected)?;
-            (host, if rest.is_empty() { None } else { Some(rest.strip_prefix(':').ok_or_else(expected)?) })
-        }
-        None if text.parse::<Ipv6Addr>().is_ok() => (text, None),
-        None => text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port))),
-    };
-    let port = match port {
-        Some(port) => Some(port.parse::<u16>().ok().filter(|&port| port != 0).ok_or_else(expected)?),
-        None => None,
-    };
-    let is_name = !host.contains([':', '/', ' ', '[']) && !host.is_empty() && host.len() <= HOST_BYTES_MAX;
-    if !is_name && host.parse::<Ipv6Addr>().is_err() {
-        return Err(expected());
+    let invalid = || format!("expected HOST[:PEERPORT], not {text:?}");
+
+    let (host, port) = split_port(text).ok_or_else(invalid)?;
+    if !is_name(host) && !is_ipv6(host) {
+        return Err(invalid());
     }
-    Ok(JoinTarget { host: host.to_owned(), port })
+
+    let port = port.map(str::parse::<NonZeroU16>).transpose().map_err(|_| invalid())?;
+    Ok(JoinTarget { host: host.to_owned(), port: port.map(NonZeroU16::get) })
+}
+
+/// Returns the host without brackets, and the port. An IPv6 address needs brackets only before a port.
+fn split_port(text: &str) -> Option<(&str, Option<&str>)> {
+    if let Some(bracketed) = text.strip_prefix('[') {
+        let (host, rest) = bracketed.split_once(']')?;
+        let port = if rest.is_empty() { None } else { Some(rest.strip_prefix(':')?) };
+        return Some((host, port));
+    }
+
+    match text.split_once(':') {
+        Some((host, port)) if !is_ipv6(text) => Some((host, Some(port))),
+        Some(_) | None => Some((text, None)),
+    }
+}
+
+/// Whether it can be a host name or an IPv4 address.
+fn is_name(host: &str) -> bool {
+    (1..=HOST_BYTES_MAX).contains(&host.len()) && !host.contains([':', '/', ' ', '['])
+}
+
+fn is_ipv6(text: &str) -> bool {
+    text.parse::<Ipv6Addr>().is_ok()
 }
 
 #[cfg(test)]
