@@ -5,13 +5,13 @@
 //! the items that were in memory. The engine's `DiskWriter` knows the format; this module gives it threads and
 //! deadlines.
 
+use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use memring_engine::disk::DiskScan;
 use memring_engine::now::Mono;
-use parking_lot::Mutex;
 
 use super::{Disk, ValueDisks};
 use crate::runtime::clock::Clock;
@@ -34,6 +34,7 @@ impl ValueDisks {
         if !runner.restore(progress, self.on_each(Disk::open)).await.map_err(no_thread)? {
             return Ok(false);
         }
+
         if let Some(disk) = self.disks.iter().find(|disk| disk.stays_closed.load(Ordering::Relaxed)) {
             return Err(format!(
                 "cannot mark the disk file {} as in use, so a later start would serve its outdated values; make the file writable \
@@ -41,8 +42,10 @@ impl ValueDisks {
                 disk.file.name()
             ));
         }
+
         for (number, disk) in self.disks.iter().enumerate() {
-            let (own, clock) = (Arc::clone(disk), self.clock);
+            let own = Arc::clone(disk);
+            let clock = self.clock;
             let writer =
                 threads::spawn(format!("disk-{number}-write"), move || own.run_writer(clock)).map_err(no_thread)?;
             disk.tier.on_work(move || writer.thread().unpark());
@@ -67,25 +70,33 @@ impl ValueDisks {
 
     /// Returns a job that runs `work` on all disks in parallel.
     fn on_each<F: Fn(&Disk, &FileJob) + Send + Sync>(&self, work: F) -> impl FnOnce(&FileJob) + use<F> {
-        let (count, remaining) = (self.disks.len() as u16, Mutex::new(self.disks.clone()));
-        move |job| {
-            let next = || remaining.lock().pop();
-            threads::run_parallel("disk", count, || std::iter::from_fn(next).for_each(|disk| work(&disk, job)));
-        }
+        let disks = self.disks.clone();
+        move |job| run_on_each(&disks, job, work)
     }
+}
+
+fn run_on_each(disks: &[Arc<Disk>], job: &FileJob, work: impl Fn(&Disk, &FileJob) + Sync) {
+    let next = AtomicUsize::new(0);
+    threads::run_parallel("disk", disks.len() as u16, || {
+        while let Some(disk) = disks.get(next.fetch_add(1, Ordering::Relaxed)) {
+            work(disk, job);
+        }
+    });
 }
 
 impl Disk {
     fn open(&self, job: &FileJob) {
-        let on_progress = |done: u64, total: u64| {
-            job.set_progress(done * 100 / total, 100);
-            !job.is_cancelled()
-        };
-        let found = self.writer.lock().as_mut().and_then(|writer| writer.open(job.clock.now(), on_progress));
-        let Some(DiskScan { count, is_trusted, stays_closed, snapshot, .. }) = found else { return };
+        let stage = Stage { job, percent: 0..100, deadline: None };
+        let mut writer = self.writer.lock();
+        let Some(writer) = writer.as_mut() else { return };
+        let Some(scan) = writer.open(job.clock.now(), |done, total| stage.report(done, total)) else { return };
+
+        let DiskScan { count, is_trusted, stays_closed, snapshot, .. } = scan;
         self.snapshot.store(snapshot, Ordering::Relaxed);
         self.stays_closed.store(stays_closed, Ordering::Relaxed);
-        let (name, took) = (self.file.name(), job.elapsed().as_millis());
+
+        let name = self.file.name();
+        let took = job.elapsed().as_millis();
         if is_trusted {
             tracing::info!("restored {count} values of {name} in {took} ms");
         } else if count > 0 {
@@ -95,8 +106,13 @@ impl Disk {
 
     fn run_writer(&self, clock: Clock) {
         steps::measure_thread(ThreadKind::Disk, clock);
-        let work = || self.writer.lock().as_mut().map(|writer| writer.work(clock.now()));
-        while !self.is_stopping.load(Ordering::Relaxed) && work().is_some() {
+
+        while !self.is_stopping.load(Ordering::Relaxed) {
+            match self.writer.lock().as_mut() {
+                Some(writer) => writer.work(clock.now()),
+                None => return,
+            };
+
             std::thread::park_timeout(WRITE_INTERVAL);
             steps::begin(Work::Other);
         }
@@ -104,18 +120,16 @@ impl Disk {
 
     fn close(&self, job: &FileJob, deadline: Mono, snapshot_content: SnapshotContent) {
         let Some(mut writer) = self.writer.lock().take() else { return };
-        let (clock, name) = (job.clock, self.file.name());
-        // Writing out and closing each get half of the time and of the progress range.
-        let on_progress = |from: u64, deadline: Mono| {
-            move |done: u64, total: u64| {
-                job.set_progress(from + done * 50 / total.max(1), 100);
-                !job.is_cancelled() && clock.mono() < deadline
-            }
-        };
+        let clock = job.clock;
+        let name = self.file.name();
+
+        // Writing out and closing each get half of the time and of the progress.
+        let halfway = clock.mono().after(clock.until(deadline) / 2);
+        let writing = Stage { job, percent: 0..50, deadline: Some(halfway) };
+        let closing = Stage { job, percent: 50..100, deadline: Some(deadline) };
+
         match snapshot_content {
-            SnapshotContent::Nothing => {
-                writer.write_out(clock.now(), on_progress(0, clock.mono().after(clock.until(deadline) / 2)))
-            }
+            SnapshotContent::Nothing => writer.write_out(clock.now(), |done, total| writing.report(done, total)),
             SnapshotContent::Items => {}
             SnapshotContent::Copies(snapshot) => {
                 if let Err(error) = writer.record_snapshot(snapshot) {
@@ -123,10 +137,29 @@ impl Disk {
                 }
             }
         }
-        match writer.close(clock.now(), on_progress(50, deadline)) {
+
+        match writer.close(clock.now(), |done, total| closing.report(done, total)) {
             Ok(0) => tracing::info!("closed {name} in {} ms", job.elapsed().as_millis()),
             Ok(left) => tracing::error!("no time to close the {left} oldest segments of {name}; raise --stop-wait"),
             Err(error) => tracing::error!("cannot close {name}: {error}"),
         }
+    }
+}
+
+/// A part of a job, with its part of the job's progress.
+struct Stage<'a> {
+    job: &'a FileJob,
+    percent: Range<u64>,
+    deadline: Option<Mono>,
+}
+
+impl Stage<'_> {
+    /// Publishes the progress, and returns whether the stage may go on.
+    fn report(&self, done: u64, total: u64) -> bool {
+        let Range { start, end } = self.percent;
+        self.job.set_progress(start + done * (end - start) / total.max(1), 100);
+
+        let has_time = self.deadline.is_none_or(|deadline| self.job.clock.mono() < deadline);
+        has_time && !self.job.is_cancelled()
     }
 }
