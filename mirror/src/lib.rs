@@ -14,6 +14,7 @@
 mod cluster;
 mod context;
 mod copier;
+mod dumps;
 mod lifecycle;
 mod listing;
 mod monitor;
@@ -26,6 +27,7 @@ mod verify;
 
 pub use self::cluster::{Connecting, Connector};
 pub use self::context::{Mirror, MirrorError, Setup};
+pub use self::dumps::{DumpError, MergedDumps, ServerDump};
 pub use self::lifecycle::acknowledge_gap;
 pub use self::state::{BEHIND_LAG, Checkpoint, LOST_AFTER, Obstacle, Policy, Status, Totals};
 pub use self::verify::{Comparison, verify};

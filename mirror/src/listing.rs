@@ -11,10 +11,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use memring_client::feed::{Epoch, RingId};
-use memring_client::{Connection, Dump, Error, Listed, MemberState, RingDescription, Token};
+use memring_client::{Connection, Error, Listed, MemberState, Partition, RingDescription};
 use tokio::time::{Instant, timeout_at};
 
 use crate::cluster::{Cluster, Link};
+use crate::dumps::{DumpError, MergedDumps, ServerDump};
 
 /// The limits of one step.
 const STEP_KEYS_MAX: usize = 256;
@@ -29,7 +30,9 @@ pub(crate) struct Listing<'a> {
     cluster: &'a Cluster,
     /// `None` for a single node that does not advertise its ring.
     config: Option<(RingId, Epoch)>,
-    dumps: Vec<MemberDump>,
+    dumps: MergedDumps,
+    /// A second connection to each member that dumps, for the checks.
+    members: Vec<Member>,
     /// The remaining keys of the current partition.
     ready: VecDeque<ListedKey>,
     partition: usize,
@@ -43,12 +46,14 @@ pub(crate) struct ListedKey {
     pub(crate) bytes: u32,
 }
 
-struct MemberDump {
+struct Member {
     name: String,
-    dump: Dump,
-    next: Option<ListedKey>,
-    /// A second connection, for the checks.
     connection: Connection,
+}
+
+struct MemberDump {
+    member: Member,
+    dump: ServerDump,
 }
 
 impl<'a> Listing<'a> {
@@ -58,7 +63,7 @@ impl<'a> Listing<'a> {
         let settings = link.stats(cluster, "settings").await?;
         let ring = link.open(cluster).await?.ring().await.map_err(|error| link.fail(cluster, error))?;
 
-        let dumps = match &ring {
+        let opened = match &ring {
             Some(ring) => open_dumps(cluster, ring, if settings.has_cold_replicas() { 1 } else { copies }).await?,
             None if link.stats(cluster, "cluster").await?.number("nodes") == Some(1) => {
                 vec![MemberDump::open(cluster, settings.node_name(), None, true).await?]
@@ -66,10 +71,18 @@ impl<'a> Listing<'a> {
             None => return Err("its nodes advertise no addresses".to_owned()),
         };
 
+        let mut dumps = MergedDumps::default();
+        let mut members = Vec::new();
+        for MemberDump { member, dump } in opened {
+            dumps.add(dump);
+            members.push(member);
+        }
+
         Ok(Self {
             cluster,
             config: ring.as_ref().map(config_of),
             dumps,
+            members,
             ready: VecDeque::new(),
             partition: 0,
             checked_partition: 0,
@@ -112,27 +125,25 @@ impl<'a> Listing<'a> {
     }
 
     async fn read_partition(&mut self) -> Result<(), String> {
-        let next = self.dumps.iter().filter_map(|dump| Some(dump.next.as_ref()?.partition));
-        let Some(partition) = next.min() else { return Ok(()) };
+        let mut sizes = BTreeMap::new();
+        let collect = |listed: Listed| {
+            // A slice would keep the whole buffer of the dump in memory.
+            sizes.insert(Bytes::copy_from_slice(&listed.key), listed.bytes as u32);
+        };
 
-        let mut keys = BTreeMap::new();
-        for dump in &mut self.dumps {
-            while let Some(listed) = dump.next.take_if(|listed| listed.partition == partition) {
-                keys.insert(listed.key.clone(), listed);
-                let next = dump.dump.next().await.map_err(|error| self.cluster.describe(&dump.name, error))?;
-                dump.next = next.map(ListedKey::of);
-            }
-        }
+        let read = self.dumps.read_partition(collect).await;
+        let read = read.map_err(|DumpError { server, error }| self.cluster.describe(&server, error))?;
+        let Some(partition) = read.map(Partition::index) else { return Ok(()) };
 
         self.partition = partition;
-        self.ready = keys.into_values().collect();
+        self.ready = sizes.into_iter().map(|(key, bytes)| ListedKey { key, partition, bytes }).collect();
         Ok(())
     }
 
     async fn check(&mut self) -> Result<(), String> {
         let Self { cluster, config, .. } = *self;
-        let checks = self.dumps.iter_mut().map(async |dump| {
-            let ring = dump.connection.ring().await.map_err(|error| cluster.describe(&dump.name, error))?;
+        let checks = self.members.iter_mut().map(async |member| {
+            let ring = member.connection.ring().await.map_err(|error| cluster.describe(&member.name, error))?;
             if ring.as_ref().map(config_of) == config { Ok(()) } else { Err("the ring has changed".to_owned()) }
         });
         try_join_all(checks).await?;
@@ -189,16 +200,8 @@ impl MemberDump {
             return Err(format!("{name} is still fetching its copies"));
         }
 
-        let mut dump = connect().await.map_err(describe)?.dump().await.map_err(describe)?;
-        let next = dump.next().await.map_err(describe)?.map(ListedKey::of);
-        Ok(Self { name: name.to_owned(), dump, next, connection })
-    }
-}
-
-impl ListedKey {
-    fn of(listed: Listed) -> Self {
-        // A slice would keep the whole buffer of the dump in memory.
-        let key = Bytes::copy_from_slice(&listed.key);
-        Self { partition: Token::of(&key).partition().index(), bytes: listed.bytes as u32, key }
+        let dump = connect().await.map_err(describe)?.dump().await.map_err(describe)?;
+        let dump = ServerDump::start(name, dump).await.map_err(describe)?;
+        Ok(Self { member: Member { name: name.to_owned(), connection }, dump })
     }
 }

@@ -1,13 +1,11 @@
 //! Lists all keys of a cache, each once, for one *origin* (a memring ring or a memcached server) after another.
-//!
-//! A *dump* is one server's list of its items. A *partition* is a range of key hashes. Every node of a ring dumps its
-//! own copies, partition by partition in the same order. So the dumps are merged as streams, and only one partition is
-//! in memory at a time.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use memring_client::{Dump, Error, Listed, Partition, Token};
+use memring_client::{Error, Listed};
+use memring_mirror::{DumpError, MergedDumps, ServerDump};
 
 use super::retry::{CopyError, Retry};
 use crate::remote::servers::Servers;
@@ -37,46 +35,87 @@ pub(crate) struct Listing {
     groups: VecDeque<DumpGroup>,
     origin: usize,
     copies: usize,
-    dumps: Vec<ServerDump>,
-    /// The remaining keys of the current partition, each with its number of copies.
-    ready: std::vec::IntoIter<(Listed, usize)>,
+    dumps: MergedDumps,
+    /// The remaining keys of the current partition.
+    ready: BTreeMap<Bytes, NewestCopy>,
     is_complete: bool,
 }
 
-/// The unread part of one server's key dump.
-struct ServerDump {
-    server: String,
-    dump: Dump,
-    /// The next item, and its partition.
-    first: (Partition, Listed),
+/// The copy of a key that was stored last.
+#[derive(PartialEq, Debug)]
+struct NewestCopy {
+    /// Its last use is that of any copy.
+    listed: Listed,
+    /// How many servers hold it.
+    holders: usize,
 }
 
-impl ServerDump {
-    /// Starts a dump, retrying while the server is busy. Returns `None` if the server has no keys.
-    async fn open(servers: &Servers, server: &str) -> Result<Option<Self>, String> {
-        let mut retry = Retry::default();
+impl Listing {
+    pub(super) fn new(servers: Servers, groups: VecDeque<DumpGroup>, is_complete: bool) -> Self {
+        let dumps = MergedDumps::default();
+        Self { servers, groups, origin: 0, copies: 1, dumps, ready: BTreeMap::new(), is_complete }
+    }
+
+    /// Whether every item has a copy on a server that answers.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_complete
+    }
+
+    /// Returns the next key; `None` at the end. After a temporary error, a new listing may succeed.
+    pub(crate) async fn next(&mut self) -> Result<Option<ListedKey>, CopyError> {
         loop {
-            let opened = async {
-                let mut dump = servers.open(server).await?.dump().await?;
-                let first = dump.next().await?;
-                Ok(first.map(|first| Self { server: server.to_owned(), dump, first: with_partition(first) }))
-            };
-            match opened.await {
-                Ok(list) => return Ok(list),
-                Err(error) => match remedy(&error) {
-                    Some(why) => return Err(format!("{server}: {why}")),
-                    None => retry.wait(CopyError::classify(servers, server, error)).await?,
-                },
+            if let Some((_, NewestCopy { listed, holders })) = self.ready.pop_first() {
+                return Ok(Some(ListedKey { origin: self.origin, listed, is_certain: holders >= self.copies }));
             }
+            if self.read_partition().await? {
+                continue;
+            }
+
+            let Some(group) = self.groups.pop_front() else { return Ok(None) };
+            self.start(group).await?;
         }
     }
 
-    /// Returns the next item, and whether another one follows.
-    async fn take(&mut self, servers: &Servers) -> Result<(Listed, bool), CopyError> {
-        let next = self.dump.next().await.map_err(|error| CopyError::classify(servers, &self.server, error))?;
-        let has_next = next.is_some();
-        Ok((std::mem::replace(&mut self.first, with_partition(next.unwrap_or_default())).1, has_next))
+    /// Returns false if the current origin has no more keys.
+    async fn read_partition(&mut self) -> Result<bool, CopyError> {
+        let mut found = BTreeMap::new();
+        let read = self.dumps.read_partition(|listed| merge(&mut found, listed)).await;
+        let read = read.map_err(|DumpError { server, error }| CopyError::classify(&self.servers, &server, error))?;
+
+        self.ready = found;
+        Ok(read.is_some())
     }
+
+    async fn start(&mut self, group: DumpGroup) -> Result<(), String> {
+        self.origin = group.origin;
+        self.copies = group.copies;
+
+        for server in &group.servers {
+            self.dumps.add(start_dump_with_retries(&self.servers, server).await?);
+        }
+        Ok(())
+    }
+}
+
+/// A server that is busy with another dump refuses this one for a while.
+async fn start_dump_with_retries(servers: &Servers, server: &str) -> Result<ServerDump, String> {
+    let mut retry = Retry::default();
+    loop {
+        let error = match start_dump(servers, server).await {
+            Ok(dump) => return Ok(dump),
+            Err(error) => error,
+        };
+
+        if let Some(why) = remedy(&error) {
+            return Err(format!("{server}: {why}"));
+        }
+        retry.wait(CopyError::classify(servers, server, error)).await?;
+    }
+}
+
+async fn start_dump(servers: &Servers, server: &str) -> Result<ServerDump, Error> {
+    let dump = servers.open(server).await?.dump().await?;
+    ServerDump::start(server, dump).await
 }
 
 /// Explains a server's refusal to dump its keys, if the cause is its configuration.
@@ -92,69 +131,17 @@ fn remedy(error: &Error) -> Option<&'static str> {
     }
 }
 
-fn with_partition(listed: Listed) -> (Partition, Listed) {
-    (Token::of(&listed.key).partition(), listed)
-}
+/// Adds one server's copy of a key. The highest cas token marks the copy that was stored last.
+fn merge(found: &mut BTreeMap<Bytes, NewestCopy>, listed: Listed) {
+    let newest = found.entry(listed.key.clone()).or_insert_with(|| NewestCopy { listed: listed.clone(), holders: 0 });
+    let accessed = newest.listed.accessed.max(listed.accessed);
 
-impl Listing {
-    pub(super) fn new(servers: Servers, groups: VecDeque<DumpGroup>, is_complete: bool) -> Self {
-        Self { servers, groups, origin: 0, copies: 1, dumps: Vec::new(), ready: Vec::new().into_iter(), is_complete }
+    match listed.cas.cmp(&newest.listed.cas) {
+        Ordering::Greater => *newest = NewestCopy { listed, holders: 1 },
+        Ordering::Equal => newest.holders += 1,
+        Ordering::Less => {}
     }
-
-    /// Whether every item has a copy on a server that answers.
-    pub(crate) fn is_complete(&self) -> bool {
-        self.is_complete
-    }
-
-    /// Returns the next key; `None` at the end. After a temporary error, a new listing may succeed.
-    pub(crate) async fn next(&mut self) -> Result<Option<ListedKey>, CopyError> {
-        loop {
-            if let Some((listed, copies)) = self.ready.next() {
-                return Ok(Some(ListedKey { origin: self.origin, listed, is_certain: copies >= self.copies }));
-            }
-            if self.dumps.is_empty() {
-                let Some(group) = self.groups.pop_front() else { return Ok(None) };
-                (self.origin, self.copies) = (group.origin, group.copies);
-                for server in &group.servers {
-                    self.dumps.extend(ServerDump::open(&self.servers, server).await?);
-                }
-            }
-            self.ready = self.partition().await?.into_iter();
-        }
-    }
-
-    /// Reads the lowest partition that any dump has reached from all dumps, and merges their keys.
-    async fn partition(&mut self) -> Result<Vec<(Listed, usize)>, CopyError> {
-        let Some(partition) = self.dumps.iter().map(|list| list.first.0).min() else { return Ok(Vec::new()) };
-        let mut found = BTreeMap::new();
-        let mut at = 0;
-        while at < self.dumps.len() {
-            let mut has_more = true;
-            while has_more && self.dumps[at].first.0 == partition {
-                let listed;
-                (listed, has_more) = self.dumps[at].take(&self.servers).await?;
-                merge(&mut found, listed);
-            }
-            if has_more {
-                at += 1;
-            } else {
-                self.dumps.remove(at);
-            }
-        }
-        Ok(found.into_values().collect())
-    }
-}
-
-/// Keeps the copy that was stored last (the highest cas token), how many servers hold it, and the last use of any copy.
-fn merge(found: &mut BTreeMap<Bytes, (Listed, usize)>, listed: Listed) {
-    let (known, copies) = found.entry(listed.key.clone()).or_insert_with(|| (listed.clone(), 0));
-    let accessed = known.accessed.max(listed.accessed);
-    if listed.cas > known.cas {
-        (*known, *copies) = (listed, 1);
-    } else if listed.cas == known.cas {
-        *copies += 1;
-    }
-    known.accessed = accessed;
+    newest.listed.accessed = accessed;
 }
 
 #[cfg(test)]
@@ -167,7 +154,7 @@ mod tests {
         for copies in [[copy(1, 9, 50), copy(2, 7, 60)], [copy(2, 7, 60), copy(1, 9, 50)]] {
             let mut found = BTreeMap::new();
             copies.into_iter().for_each(|copy| merge(&mut found, copy));
-            assert_eq!(found.into_values().collect::<Vec<_>>(), [(copy(2, 9, 60), 1)]);
+            assert_eq!(found.into_values().collect::<Vec<_>>(), [NewestCopy { listed: copy(2, 9, 60), holders: 1 }]);
         }
     }
 }
