@@ -25,8 +25,8 @@
 //! | [`Replication`] | compare and copy a [`Partition`], one of the fixed ranges of keys, and fence its writers |
 //! | [`SpareCopies`] | drop the values that another store keeps |
 //!
-//! Two modules are useful without a store: [`policy`] decides what is evicted, and [`buffer_pool`] reuses the buffers of
-//! large values.
+//! Three modules are useful without a store: [`policy`] decides what is evicted, [`buffer_pool`] reuses the buffers of
+//! large values, and [`space_saving`] finds the most frequent keys.
 //!
 //! # Implementation
 //!
@@ -79,6 +79,7 @@ mod records;
 mod replication;
 mod scan;
 mod shard;
+pub mod space_saving;
 mod stats;
 mod sync;
 #[cfg(test)]
@@ -374,8 +375,8 @@ impl Store {
     ///
     /// `fence` is the sender's ballot. The entry is refused if the partition has *promised* a higher ballot, which
     /// means that a newer leader exists. Otherwise the promise is raised to the fence, even if the entry is superseded.
-    /// Without a fence the version alone decides. An entry at or below the [eviction mark](Replication::eviction_mark) counts
-    /// as superseded if its key is absent, because a newer version may have been evicted.
+    /// Without a fence the version alone decides. An entry at or below the [eviction mark](Replication::eviction_mark)
+    /// counts as superseded if its key is absent, because a newer version may have been evicted.
     pub fn apply<'a>(
         &self,
         now: UnixMillis,

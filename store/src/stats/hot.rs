@@ -1,14 +1,13 @@
-//! Finds the most frequently read keys with Space-Saving (Metwally et al., "Efficient computation of frequent and top-k
-//! elements in data streams", ICDT'05).
-//!
-//! There is a fixed number of counters. A key without one takes over the lowest, whose count becomes its error bound.
-//! So every key that is read more often than the lowest count has a counter, however many other keys there are.
+//! Finds the most frequently read keys of a shard, from a sample of its reads.
+
+use std::cmp::Reverse;
 
 use bytes::Bytes;
 use memring_protocol::key::KEY_BYTES_MAX;
 
 use crate::hash::table_hash;
 use crate::memory::allocation;
+use crate::space_saving::{Counter, SpaceSaving};
 
 /// About one in this many reads is sampled.
 pub(crate) const HOT_SAMPLE: u64 = 64;
@@ -30,24 +29,19 @@ pub struct HotKey {
     pub error: u64,
 }
 
-#[derive(Clone, Copy, Debug)]
-struct Counter {
-    /// The key's hash, which avoids most key comparisons.
+/// A key without an allocation of its own.
+#[derive(Clone, Debug)]
+struct InlineKey {
+    /// Avoids most comparisons of the bytes.
     hash: u64,
-    /// An upper bound of the key's reads.
-    estimate: u64,
-    /// The most by which `estimate` may be too high.
-    error: u64,
-    key_len: u8,
+    len: u8,
+    bytes: [u8; KEY_BYTES_MAX],
 }
 
 /// A sketch of a shard's most read keys. It allocates all its memory up front, because a read must not grow the store.
 #[derive(Debug)]
 pub(crate) struct HotKeys {
-    /// Up to [`HOT_KEYS_MAX`].
-    counters: Vec<Counter>,
-    /// The key of each counter, [`KEY_BYTES_MAX`] for each.
-    keys: Box<[u8]>,
+    keys: SpaceSaving<InlineKey, HOT_KEYS_MAX>,
     /// The number of reads until the next one is sampled.
     reads_until_sample: u64,
     /// When the counts are halved next, in unix seconds.
@@ -56,13 +50,12 @@ pub(crate) struct HotKeys {
 
 impl HotKeys {
     pub(crate) fn new() -> Self {
-        let keys = vec![0; HOT_KEYS_MAX * KEY_BYTES_MAX].into();
-        Self { counters: Vec::with_capacity(HOT_KEYS_MAX), keys, reads_until_sample: HOT_SAMPLE, age_at_s: 0 }
+        Self { keys: SpaceSaving::default(), reads_until_sample: HOT_SAMPLE, age_at_s: 0 }
     }
 
     /// Returns the bytes of its memory, which never change.
     pub(crate) fn bytes(&self) -> usize {
-        allocation(self.counters.capacity() * size_of::<Counter>()) + allocation(self.keys.len())
+        allocation(HOT_KEYS_MAX * size_of::<Counter<InlineKey>>())
     }
 
     /// Counts down to the next sample, and returns whether this read must be passed to [`HotKeys::sample`].
@@ -84,80 +77,40 @@ impl HotKeys {
     pub(crate) fn age_if_due(&mut self, now_s: u32) {
         if now_s >= self.age_at_s {
             self.age_at_s = now_s + HOT_DECAY_S;
-            self.age();
+            self.keys.halve();
         }
     }
 
     fn record(&mut self, key: &[u8]) {
         let hash = hash(key);
-        let is_key = |at: &usize| self.counters[*at].hash == hash && self.key(*at) == key;
-        if let Some(at) = (0..self.counters.len()).find(is_key) {
-            self.counters[at].estimate += 1;
-            return;
-        }
-
-        let counter = Counter { hash, estimate: 1, error: 0, key_len: key.len() as u8 };
-        let at = self.counters.len();
-        if at < HOT_KEYS_MAX {
-            self.counters.push(counter);
-            self.set_key(at, key);
-            return;
-        }
-
-        let lowest = (0..at).min_by_key(|&at| self.counters[at].estimate).expect("it is full");
-        let error = self.counters[lowest].estimate;
-        self.counters[lowest] = Counter { estimate: error + 1, error, ..counter };
-        self.set_key(lowest, key);
+        let is_key = |known: &InlineKey| known.hash == hash && known.as_bytes() == key;
+        self.keys.add(1, is_key, || InlineKey::new(hash, key));
     }
 
     /// Returns up to `keys_max` keys, hottest first. Their numbers count only the sampled reads. An estimate is
-    /// never too low, apart from [`HotKeys::age`].
+    /// never too low, apart from [`HotKeys::age_if_due`].
     pub(crate) fn top(&self, keys_max: usize) -> Vec<HotKey> {
-        let mut order: Vec<usize> = (0..self.counters.len()).collect();
-        order.sort_by(|&a, &b| {
-            let by_estimate = self.counters[b].estimate.cmp(&self.counters[a].estimate);
-            by_estimate.then_with(|| self.key(a).cmp(self.key(b)))
-        });
+        let mut counters: Vec<&Counter<InlineKey>> = self.keys.counters().iter().collect();
+        counters.sort_by_key(|counter| (Reverse(counter.estimate), counter.item.as_bytes()));
 
-        let listed = |at: usize| {
-            let counter = &self.counters[at];
-            HotKey { key: Bytes::copy_from_slice(self.key(at)), reads: counter.estimate, error: counter.error }
+        let listed = |Counter { item, estimate, error }: &Counter<InlineKey>| HotKey {
+            key: Bytes::copy_from_slice(item.as_bytes()),
+            reads: *estimate,
+            error: *error,
         };
-        order.into_iter().take(keys_max).map(listed).collect()
+        counters.into_iter().take(keys_max).map(listed).collect()
+    }
+}
+
+impl InlineKey {
+    fn new(hash: u64, key: &[u8]) -> Self {
+        let mut bytes = [0; KEY_BYTES_MAX];
+        bytes[..key.len()].copy_from_slice(key);
+        Self { hash, len: key.len() as u8, bytes }
     }
 
-    /// Halves all counts, so that old reads fade. A key that falls below one read is dropped.
-    fn age(&mut self) {
-        for at in (0..self.counters.len()).rev() {
-            let Counter { estimate, error, .. } = self.counters[at];
-            if estimate <= 1 {
-                self.drop_counter(at);
-                continue;
-            }
-
-            // Round the upper bound up and the lower bound down, so that half the true count stays between them.
-            let upper = estimate.div_ceil(2);
-            let lower = (estimate - error) / 2;
-            let counter = &mut self.counters[at];
-            counter.estimate = upper;
-            counter.error = upper - lower;
-        }
-    }
-
-    fn drop_counter(&mut self, at: usize) {
-        let last = self.counters.len() - 1;
-        self.counters.swap_remove(at);
-        self.keys.copy_within(last * KEY_BYTES_MAX..(last + 1) * KEY_BYTES_MAX, at * KEY_BYTES_MAX);
-    }
-
-    fn key(&self, at: usize) -> &[u8] {
-        let start = at * KEY_BYTES_MAX;
-        &self.keys[start..start + usize::from(self.counters[at].key_len)]
-    }
-
-    fn set_key(&mut self, at: usize, key: &[u8]) {
-        let start = at * KEY_BYTES_MAX;
-        self.keys[start..start + key.len()].copy_from_slice(key);
+    fn as_bytes(&self) -> &[u8] {
+        &self.bytes[..usize::from(self.len)]
     }
 }
 
@@ -221,7 +174,7 @@ mod tests {
             hot.record(key(number).as_bytes());
             *truth.entry(key(number)).or_default() += 1.0;
             if read % 10_000 == 9_999 {
-                hot.age();
+                hot.keys.halve();
                 truth.values_mut().for_each(|reads| *reads /= 2.0);
             }
         }
@@ -242,7 +195,7 @@ mod tests {
         }
         // 32 is halved five times before it is 1, and dropped then.
         for left in [31, 30, 28, 24, 16, 0] {
-            hot.age();
+            hot.keys.halve();
             let top = hot.top(usize::MAX);
             assert_eq!(top.len(), left);
             let first = HOT_KEYS_MAX - left;

@@ -1,13 +1,12 @@
 //! Sums the samples of the last half minute by client address, user and key prefix, in bounded memory.
 //!
-//! Each period keeps its busiest names by Space-Saving (Metwally et al., "Efficient computation of frequent and top-k
-//! elements in data streams", ICDT'05): a new name replaces the one with the lowest rank, and inherits that rank but
-//! not the counts. A name's *rank* is its operations plus the inherited rank, an upper bound of its true count.
+//! Each period keeps only its busiest names. A name that replaces another starts with no counts of its own.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
 
 use memring_engine::now::Mono;
+use memring_store::space_saving::SpaceSaving;
 use parking_lot::Mutex;
 
 use super::report::{UsageReport, UsageRow};
@@ -72,40 +71,27 @@ impl UsageWindow {
 }
 
 #[derive(Clone, Debug, Default)]
-struct TopNames<N>(Vec<NameCounter<N>>);
+struct TopNames<N>(SpaceSaving<NamedCounts<N>, NAMES_MAX>);
 
 #[derive(Clone, Debug)]
-struct NameCounter<N> {
+struct NamedCounts<N> {
     name: N,
-    /// The rank of the name that this one has replaced.
-    inherited: u64,
     counts: UsageCounts,
-}
-
-impl<N> NameCounter<N> {
-    fn rank(&self) -> u64 {
-        self.inherited + self.counts.operations
-    }
 }
 
 impl<N: Clone + PartialEq> TopNames<N> {
     fn add(&mut self, name: &N, counts: UsageCounts, weight: u64) {
-        let index = self.0.iter().position(|counter| counter.name == *name).unwrap_or_else(|| {
-            let lowest = (0..self.0.len()).min_by_key(|index| self.0[*index].rank());
-            let replaced = lowest.filter(|_| self.0.len() == NAMES_MAX).map(|index| self.0.swap_remove(index));
-            let inherited = replaced.map_or(0, |counter| counter.rank());
-            self.0.push(NameCounter { name: name.clone(), inherited, counts: UsageCounts::default() });
-            self.0.len() - 1
-        });
-        self.0[index].counts.add(counts, weight);
+        let new_name = || NamedCounts { name: name.clone(), counts: UsageCounts::default() };
+        let named = self.0.add(counts.operations * weight, |known| known.name == *name, new_name);
+        named.counts.add(counts, weight);
     }
 
     fn rows(&self, seconds: f64, display: impl Fn(&N) -> String) -> Vec<UsageRow> {
-        let row = |NameCounter { name, counts, .. }: &NameCounter<N>| {
+        let row = |NamedCounts { name, counts }: &NamedCounts<N>| {
             let rates = [counts.operations, counts.bytes, counts.reads, counts.hits];
             UsageRow::new(display(name), rates.map(|count| count as f64 / seconds))
         };
-        self.0.iter().map(row).collect()
+        self.0.counters().iter().map(|counter| row(&counter.item)).collect()
     }
 }
 
@@ -146,7 +132,10 @@ mod tests {
             usage.add(at(number / 20), &sample);
         }
         let periods = usage.0.lock().clone();
-        assert!(periods.len() == PERIODS as usize && periods.iter().all(|period| period.prefixes.0.len() == NAMES_MAX));
+        assert!(
+            periods.len() == PERIODS as usize
+                && periods.iter().all(|period| period.prefixes.0.counters().len() == NAMES_MAX)
+        );
         let busiest = &usage.report(at(100)).prefixes[0];
         assert_eq!((busiest.name.as_str(), busiest.operations_per_second.round()), ("busy:", 2.0));
     }
