@@ -1,17 +1,17 @@
 //! An HTTP client for a node's admin port and the Kubernetes API server.
 
 use std::error::Error;
-use std::future::{pending, poll_fn};
+use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
 use std::time::Duration;
 
 use hyper::body::Body;
-use hyper::client::conn::http1::{self, SendRequest};
+use hyper::client::conn::http1::{self};
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HOST};
 use hyper::http::request::Builder;
 use hyper::{Request, Version};
-use hyper_util::rt::TokioIo;
+use memring_daemon::HttpConnection;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
@@ -100,31 +100,27 @@ pub(crate) fn describe_status(status: u16, body: &[u8]) -> String {
 
 /// Sends one request on a new connection, and returns the response's status and body. The caller sets the timeout.
 pub(crate) async fn send(
-    stream: impl AsyncRead + AsyncWrite + Unpin,
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     request: Builder,
     body: &str,
 ) -> io::Result<(u16, Vec<u8>)> {
     let request = request.version(Version::HTTP_10).body(body.to_owned());
     let request = request.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-    let handshake = http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream));
-    let (sender, mut connection) = handshake.await.map_err(io::Error::other)?;
-    // hyper reports the connection's errors through the response, so the connection only has to be polled.
-    let drive = async {
-        let _ = (&mut connection).await;
-        pending::<()>().await;
+
+    let mut options = http1::Builder::new();
+    options.title_case_headers(true);
+    let mut connection = HttpConnection::start_with(&options, stream).await.map_err(io::Error::other)?;
+
+    let error = match exchange(&mut connection, request).await {
+        Ok(response) => return Ok(response),
+        Err(error) => error,
     };
-    let response = tokio::select! {
-        biased;
-        response = exchange(sender, request) => response,
-        () = drive => unreachable!("it never completes"),
-    };
-    response.map_err(|error| match io_source(&error) {
-        Some(source) => io::Error::new(source.kind(), source.to_string()),
-        None => {
-            let is_tls = connection.into_parts().read_buf.starts_with(TLS_ALERT);
-            io::Error::new(io::ErrorKind::InvalidData, if is_tls { TLS_HINT } else { "not an HTTP response" })
-        }
-    })
+    if let Some(source) = io_source(&error) {
+        return Err(io::Error::new(source.kind(), source.to_string()));
+    }
+
+    let is_tls = connection.into_unparsed().await.starts_with(TLS_ALERT);
+    Err(io::Error::new(io::ErrorKind::InvalidData, if is_tls { TLS_HINT } else { "not an HTTP response" }))
 }
 
 /// Returns the I/O or TLS error behind an error of hyper. Without one, the response was malformed.
@@ -133,8 +129,8 @@ fn io_source(error: &hyper::Error) -> Option<&io::Error> {
 }
 
 /// Sends the request and reads the response. The body is cut off at about `ANSWER_BYTES_MAX`.
-async fn exchange(mut sender: SendRequest<String>, request: Request<String>) -> hyper::Result<(u16, Vec<u8>)> {
-    let mut response = sender.send_request(request).await?;
+async fn exchange(connection: &mut HttpConnection, request: Request<String>) -> hyper::Result<(u16, Vec<u8>)> {
+    let mut response = connection.send(request).await?;
     let (status, mut body) = (response.status().as_u16(), Vec::new());
     while body.len() < ANSWER_BYTES_MAX {
         match poll_fn(|cx| Pin::new(response.body_mut()).poll_frame(cx)).await {

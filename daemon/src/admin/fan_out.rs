@@ -133,7 +133,7 @@ pub(super) async fn get(
         }
     };
     let mut connection = connection.map_err(QueryError::failed)?;
-    let (head, body) = connection.send(request).await.map_err(QueryError::failed)?.into_parts();
+    let (head, body) = connection.send(request).await.map_err(QueryError::failed)?.map(Body::new).into_parts();
     match (head.status, axum::body::to_bytes(body, RESPONSE_BYTES_MAX).await) {
         (StatusCode::OK, Ok(body)) => serde_json::from_slice(&body).map_err(QueryError::failed),
         (StatusCode::NOT_FOUND, _) => Err(QueryError::UnknownPath),

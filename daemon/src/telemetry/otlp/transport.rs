@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::body::{Body, Bytes, to_bytes};
 use axum::http::{HeaderValue, Request, Response, header};
+use hyper::body::Incoming;
 use memring_config::TraceExport;
 use memring_server::runtime::blocking::BlockingCalls;
 use memring_tls::{SecureStream, Session, client_config, server_name};
@@ -44,6 +45,7 @@ impl OtlpTransport {
         let timeout = self.export.timeout;
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {timeout:?}"));
         let (connection, response) = tokio::time::timeout(timeout, self.send(body)).await.map_err(late)??;
+        let response = response.map(Body::new);
         let (head, body) = response.into_parts();
         let body = tokio::time::timeout(BODY_TIMEOUT, to_bytes(body, RESPONSE_BYTES_MAX)).await;
         let body = body.ok().and_then(Result::ok);
@@ -51,7 +53,7 @@ impl OtlpTransport {
         Ok(Response::from_parts(head, body.unwrap_or_default()))
     }
 
-    async fn send(&mut self, body: &Bytes) -> io::Result<(HttpConnection, Response<Body>)> {
+    async fn send(&mut self, body: &Bytes) -> io::Result<(HttpConnection, Response<Incoming>)> {
         // The receiver may have closed an idle connection, which is no failure.
         if let Some(mut idle) = self.idle.take()
             && let Ok(response) = idle.send(self.request(body)?).await
