@@ -14,6 +14,8 @@ use crate::remote::cluster_health::ClusterHealth;
 #[serde(default)]
 pub(crate) struct ClusterState {
     pub(crate) cluster: String,
+    /// The name of the reporting node.
+    pub(crate) node: String,
     pub(crate) ring_id: Option<String>,
     pub(crate) epoch: u64,
     pub(crate) partitions: u64,
@@ -88,19 +90,19 @@ impl NamespaceReport {
 /// A node's memory use, and its request counts since it started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
 pub(crate) struct MemberLoad {
-    items: u64,
-    bytes: u64,
-    limit_bytes: u64,
-    get_hits: u64,
-    get_misses: u64,
-    operations: u64,
-    // Earlier releases do not report disks.
+    pub(crate) items: u64,
+    pub(crate) bytes: u64,
+    pub(crate) limit_bytes: u64,
+    pub(crate) get_hits: u64,
+    pub(crate) get_misses: u64,
+    pub(crate) operations: u64,
+    // Earlier releases do not report disks. The limit is 0 without disks.
     #[serde(default)]
-    disk_bytes: u64,
+    pub(crate) disk_bytes: u64,
     #[serde(default)]
-    disk_limit_bytes: u64,
+    pub(crate) disk_limit_bytes: u64,
     #[serde(default)]
-    disks_failing: u64,
+    pub(crate) disks_failing: u64,
 }
 
 impl MemberLoad {

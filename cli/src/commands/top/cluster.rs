@@ -10,7 +10,8 @@ use super::format::sanitize;
 use super::node::{NodeMonitor, NodeRow};
 use super::query::{PollError, PollQuery, PollResponse, StatsGroup, Subject};
 use super::sources::StatusSources;
-use super::view::{MemberView, StatusView};
+use super::view::parse_status;
+use crate::remote::members::{ClusterState, MemberReport};
 
 /// The number of rounds kept for the sparklines: more than a terminal has columns.
 const HISTORY_MAX: usize = 512;
@@ -66,7 +67,7 @@ pub(super) struct ClusterMonitor {
     interval: Duration,
     sources: StatusSources,
     /// The latest cluster status, received at `seen_at`. Without one, each standalone server is shown as a node.
-    view: Option<StatusView>,
+    view: Option<ClusterState>,
     seen_at: Duration,
     nodes: BTreeMap<String, NodeMonitor>,
     /// Whether the cluster status has yet to be queried in this round; `is_pending` is set while that query is in
@@ -178,7 +179,7 @@ impl ClusterMonitor {
 
     fn on_cluster(&mut self, now: Duration, server: &str, answer: Result<PollResponse, PollError>) {
         let view = match answer {
-            Ok(PollResponse::Cluster(Some(json))) => StatusView::parse(&json),
+            Ok(PollResponse::Cluster(Some(json))) => parse_status(&json),
             Ok(_) if self.view.is_none() => return self.on_standalone_servers(now),
             Ok(_) => Err("the server knows no cluster".to_owned()),
             Err(error) => Err(error.why),
@@ -206,15 +207,15 @@ impl ClusterMonitor {
     fn on_standalone_servers(&mut self, now: Duration) {
         self.sources.on_answer(std::iter::empty());
         let given = self.sources.given().to_vec();
-        let member = |server: String| MemberView {
+        let member = |server: String| MemberReport {
             name: sanitize(server.as_bytes()),
             client: Some(server),
-            ..MemberView::default()
+            ..MemberReport::default()
         };
         self.set_members(given.into_iter().map(member), now);
     }
 
-    fn set_members(&mut self, members: impl Iterator<Item = MemberView>, now: Duration) {
+    fn set_members(&mut self, members: impl Iterator<Item = MemberReport>, now: Duration) {
         let mut before = std::mem::take(&mut self.nodes);
         for member in members {
             let node = before.remove(&member.name);

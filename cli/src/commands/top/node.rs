@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::format::sanitize;
 use super::query::{PollError, PollErrorKind, StatsGroup, StatsReply};
 use super::sample::{CounterSample, RateTracker, Rates, Stats, parse_stat};
-use super::view::MemberView;
+use crate::remote::members::MemberReport;
 
 /// The time within which all members detect a failure. If they still report a node alive that does not answer here, the
 /// fault is in the path from this host.
@@ -60,7 +60,7 @@ enum Reachability {
 
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct NodeMonitor {
-    pub(super) member: MemberView,
+    pub(super) member: MemberReport,
     /// The address at which this node answered the cluster query: an alternative to its advertised address.
     pub(super) seed_address: Option<String>,
     /// Whether to query the node as soon as no query is in flight.
@@ -103,7 +103,7 @@ impl NodeMonitor {
         self.answers.get(&group).is_some_and(Result::is_err)
     }
 
-    pub(super) fn on_member(&mut self, member: MemberView, now: Duration) {
+    pub(super) fn on_member(&mut self, member: MemberReport, now: Duration) {
         match member.load {
             Some(load) => self.reported.push(CounterSample { at: now, load, evictions: None }),
             None => self.reported = RateTracker::default(),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use memring_daemon::OPERATIONS;
 
-use super::view::NodeLoad;
+use crate::remote::members::MemberLoad;
 
 /// Names and values of `stats`.
 pub(super) type Stats = Vec<(String, String)>;
@@ -19,7 +19,7 @@ pub(super) fn parse_stat(stats: &[(String, String)], stat: &str) -> Option<u64> 
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(super) struct CounterSample {
     pub(super) at: Duration,
-    pub(super) load: NodeLoad,
+    pub(super) load: MemberLoad,
     /// `None` for a sample from the cluster status, which lacks evictions.
     pub(super) evictions: Option<u64>,
 }
@@ -28,7 +28,7 @@ impl CounterSample {
     /// Builds a sample from a node's `stats`; `None` if they lack `curr_items`.
     pub(super) fn from_stats(stats: &[(String, String)], at: Duration) -> Option<Self> {
         let count = |name| parse_stat(stats, name).unwrap_or_default();
-        let load = NodeLoad {
+        let load = MemberLoad {
             items: parse_stat(stats, "curr_items")?,
             bytes: count("bytes"),
             limit_bytes: count("limit_maxbytes"),
