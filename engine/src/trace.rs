@@ -150,7 +150,6 @@ impl<'a> Tracer<'a> {
             Request::Refetch(refetch) => format!("fetch all but {} values", refetch.known.len()),
             Request::FlushState(_) => "flush state".to_owned(),
             Request::LogFlush(_) => "log a flush".to_owned(),
-            Request::OfferToLead(_) => "offer to lead".to_owned(),
             Request::Recovery(_) => "recovery".to_owned(),
             Request::Links(..) => "links".to_owned(),
             Request::PreVote(_) => "pre-vote".to_owned(),

@@ -1,7 +1,7 @@
 //! Requests and replies.
 
 use memring_protocol::estimate::EstimateMessage;
-use memring_protocol::key::{Key, Partition};
+use memring_protocol::key::Key;
 use memring_protocol::key_report::KeyReport;
 use memring_protocol::message::{
     Acknowledgement, AntiEntropyReply, CompareRequest, ControlReply, ControlRequest, FetchReply, FetchRequest,
@@ -65,8 +65,6 @@ pub enum Request {
     Links(Slot, Box<LinkReport>),
     /// Asks before a takeover whether the receiver still hears a leader. It changes nothing.
     PreVote(PreVote),
-    /// Offers to lead the partitions of the receiver, which is slow. Only 0.3.0 sends it, and it is refused.
-    OfferToLead(LeadOffer),
     /// Names items that clients read on the sender, so that the receiver keeps them.
     Popular(PopularItems),
     /// Hands over the values that only the sender holds, which is about to stop.
@@ -137,17 +135,6 @@ pub struct ReadRequest {
     pub keys: Vec<Key>,
 }
 
-/// The body of [`Request::OfferToLead`].
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LeadOffer {
-    /// The epoch of the sender's ring config.
-    pub epoch: Epoch,
-    /// The replica that makes the offer.
-    pub sender: Slot,
-    /// One of the sender's partitions that the receiver leads.
-    pub partition: Partition,
-}
-
 impl Request {
     /// What a peer must support to act on this request. Any other peer refuses or ignores it, and keeps the link.
     pub fn required_features(&self) -> Features {
@@ -159,7 +146,7 @@ impl Request {
             Self::Touch(..) | Self::Refetch(_) => Features::DISKS,
             Self::Recovery(_) | Self::LastRun(_) => Features::DELTAS,
             Self::Prefixes(_) => Features::PREFIX_FLUSHES,
-            Self::LogFlush(_) | Self::OfferToLead(_) => Features::NOTICES,
+            Self::LogFlush(_) => Features::NOTICES,
             Self::Popular(_) | Self::Values(_) => Features::EVICTIONS,
             Self::Estimate(_) | Self::Explain(_) => Features::REPORTS,
             Self::AntiEntropy(request) => match request.query {

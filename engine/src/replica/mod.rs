@@ -100,7 +100,7 @@ fn take_values(shared: &Shared, now: UnixMillis, values: &[HandedValue]) -> Cont
 /// Answers a request from the local copy. Returns `None` for those that others handle: writes (the leader), statistics
 /// (`report`), and pings, ring messages and recovery (the control thread). Also `None` for handed values if this node
 /// has no witness record to fill.
-pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Request) -> Option<Reply> {
+pub fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Request) -> Option<Reply> {
     match request {
         Request::Compare(compare) => {
             let CompareRequest { epoch, is_access, since, versions } = &compare;
@@ -159,7 +159,6 @@ pub(crate) fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, requ
         | Request::Estimate(_)
         | Request::Links(..)
         | Request::PreVote(_)
-        | Request::OfferToLead(_)
         | Request::Control(ControlRequest::Stats | ControlRequest::Ping(_) | ControlRequest::Ring { .. }) => None,
     }
 }

@@ -5,10 +5,9 @@
 
 use std::time::Duration;
 
-use memring_messages::{Message, Reply, WriteSource};
+use memring_messages::{Message, Reply, WriteSource, may_report_progress};
 use memring_protocol::entry::{AccessInfo, Entry};
 use memring_protocol::key::Key;
-use memring_protocol::limits::FRAME_BYTES_MAX;
 use memring_protocol::message::{Acknowledgement, ControlReply, Mutation, Refusal};
 use memring_protocol::version::Slot;
 use memring_store::disk::{DiskRead, LoadOutcome};
@@ -260,8 +259,7 @@ impl Dispatcher {
                 }
             }
             WriteOrigin::Remote(link, request) => {
-                // Peers of an earlier release know neither this message nor items of such a size.
-                if progress.must_notify && ctx.shared.settings().store.item_bytes_max > FRAME_BYTES_MAX {
+                if progress.must_notify && may_report_progress(ctx.shared.settings().store.item_bytes_max) {
                     let working = Message::Reply(request, Reply::Control(ControlReply::Working));
                     ctx.effects.push(Effect::Answer(link, working));
                 }

@@ -1,5 +1,7 @@
-//! Converts between this crate's messages and the published ones, whose frames the releases understand. No other module
-//! knows how a release encodes a message.
+//! Converts between this crate's messages and the published ones, whose frames the releases understand.
+//!
+//! Which form of a message a release needs is decided here. Other code asks only whether a peer has a
+//! [feature](crate::Features), and does without it otherwise. Gossip and files have versions of their own.
 //!
 //! Up to 0.3.0, some messages were sent as unusual values of older ones, and their bytes must stay as they are:
 //!
@@ -11,7 +13,6 @@
 //! | `wants_value`, `prefers_leader` | the top two bits of the timeout |
 //! | `LogFlush` | a handed value with the key `feed-flush/1` |
 //! | `FlushState` | a fetch of no partition |
-//! | `OfferToLead` | a `Prepare` of round 1 |
 //! | `DigestKind::History` | a partition that is named twice |
 //! | `EvictionNotices` | a list of versions that covers no bucket |
 //! | `CompleteCopies` | empty lists of versions |
@@ -22,6 +23,7 @@
 
 mod anti_entropy;
 mod downgrade;
+mod frames;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -32,12 +34,13 @@ use memring_protocol::message::{
     self as published, ControlReply, ControlRequest, FetchRequest, FlushNotice, ReadMode, RecoveryRequest,
     Reply as OldReply, Request as OldRequest, RequestId,
 };
-use memring_protocol::version::Ballot;
 
 pub(crate) use self::downgrade::downgrade;
-use crate::message::{LeadOffer, Message, ReadRequest, Reply, Request};
+pub(crate) use self::frames::encode_published;
+pub use self::frames::{COMPARED_KEYS_MIN, may_report_progress};
+use crate::message::{Message, ReadRequest, Reply, Request};
 
-/// The rounds of real ballots follow the clock, so a node that knows no offers rejects this one.
+/// Marks a `Prepare` as an offer to lead. The rounds of real ballots follow the clock.
 const OFFER_ROUND: u64 = 1;
 
 /// Passes the form that release 0.3.0 understands to `then`. Returning it would copy the largest variant every time.
@@ -60,7 +63,6 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
                 Request::Prefixes(request) => with_id(OldRequest::Prefixes(request)),
                 Request::LogFlush(notice) => with_id(notice.to_request()),
                 Request::AntiEntropy(request) => with_id(OldRequest::AntiEntropy(anti_entropy::publish(request))),
-                Request::OfferToLead(offer) => with_id(OldRequest::Control(publish_offer(offer))),
                 Request::Popular(items) => with_id(OldRequest::Popular(items)),
                 Request::Values(values) => with_id(OldRequest::Values(values)),
                 Request::Estimate(message) => with_id(OldRequest::Estimate(message)),
@@ -163,17 +165,12 @@ fn interpret_read(read: published::ReadRequest) -> ReadRequest {
     ReadRequest { epoch, mode, is_access: is_access && !is_lookup, logs_delete, is_last_resort: false, keys }
 }
 
-fn publish_offer(LeadOffer { epoch, sender, partition }: LeadOffer) -> ControlRequest {
-    ControlRequest::Prepare { epoch, proposals: vec![(partition, Ballot::new(OFFER_ROUND, sender))] }
-}
-
-fn interpret_control(request: ControlRequest) -> Request {
-    if let ControlRequest::Prepare { epoch, ref proposals } = request
-        && let [(partition, ballot)] = proposals[..]
-        && ballot.round() == OFFER_ROUND
-        && let Some(sender) = ballot.holder()
+/// Only 0.3.0 offers to lead for a slow node, and it ignores the reply. The offer must not be taken for a proposal.
+fn interpret_control(mut request: ControlRequest) -> Request {
+    if let ControlRequest::Prepare { proposals, .. } = &mut request
+        && matches!(proposals[..], [(_, ballot)] if ballot.round() == OFFER_ROUND)
     {
-        return Request::OfferToLead(LeadOffer { epoch, sender, partition });
+        proposals.clear();
     }
     Request::Control(request)
 }

@@ -8,7 +8,7 @@ use memring_protocol::message::{
     Resend, VersionList, Watermark,
 };
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::{Slot, Stamp, Version};
+use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use super::*;
 use crate::{
@@ -127,9 +127,9 @@ fn messages_for_the_feed_keep_their_forms() {
 
 #[test]
 fn offers_and_queries_for_flushes_keep_their_forms() {
-    let offer = LeadOffer { epoch: EPOCH, sender: slot(), partition: partition() };
-    let prepare = ControlRequest::Prepare { epoch: EPOCH, proposals: vec![(partition(), Ballot(1 << 10 | 2))] };
-    assert_eq!(published_request(Request::OfferToLead(offer)), OldRequest::Control(prepare));
+    let prepare = |proposals| ControlRequest::Prepare { epoch: EPOCH, proposals };
+    let offer = OldRequest::Control(prepare(vec![(partition(), Ballot(1 << 10 | 2))]));
+    assert_eq!(Message::request(ID, offer), Message::Request(ID, Request::Control(prepare(Vec::new()))));
 
     let fetch = FetchRequest { epoch: EPOCH, ranges: Vec::new() };
     assert_eq!(published_request(Request::FlushState(EPOCH)), OldRequest::Fetch(fetch));

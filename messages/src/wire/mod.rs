@@ -13,7 +13,7 @@ use memring_protocol::message::{self as published, RequestId};
 use memring_protocol::partial::Omission;
 
 use crate::compat::write::{interpret_borrowed, publish_borrowed};
-use crate::compat::{downgrade, from_published, with_published};
+use crate::compat::{downgrade, encode_published, from_published, with_published};
 use crate::features::Features;
 use crate::lineage::WriteId;
 use crate::message::{Message, Request};
@@ -44,28 +44,6 @@ pub fn encode(message: Message, peer: Features, out: &mut BytesMut) -> Encoded {
 
     let extension = extended::of_message(&message, peer);
     with_published(message, |published| encode_published(published, &extension, peer, out))
-}
-
-#[inline(never)]
-fn encode_published(
-    mut published: published::Message,
-    extension: &Extension,
-    peer: Features,
-    out: &mut BytesMut,
-) -> Encoded {
-    if !peer.supports(Features::V0_3) {
-        downgrade(&mut published, peer);
-    }
-    if peer.supports(Features::FRAGMENTS.with(Features::MILLISECONDS)) {
-        return frame::encode_extended(&published, extension, out);
-    }
-
-    let format = if peer.supports(Features::MILLISECONDS) { ExpiryFormat::Milliseconds } else { ExpiryFormat::Seconds };
-    if peer.supports(Features::FRAGMENTS) {
-        frame::encode_or_fragment(&published, format, out)
-    } else {
-        frame::encode_unfragmented(&published, format, out).map(|()| None)
-    }
 }
 
 /// Like [`encode`], for a request that several peers get.

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use litemap::LiteMap;
-use memring_messages::{Reply, Request};
+use memring_messages::{COMPARED_KEYS_MIN, Reply, Request};
 use memring_protocol::entry::{Expiry, UnixMillis};
 use memring_protocol::key::Token;
 use memring_protocol::message::{CompareRequest, Invalidations, KeyVersions, LogPosition};
@@ -104,8 +104,7 @@ impl ConfirmedVersions {
         let mut keys: Vec<ComparedEntry> = versions.tokens().map(entry).collect();
 
         if ctx.mono() < cursor.omits_until {
-            // The first key stays, because the request may reach an earlier release, which accepts no empty one.
-            for key in keys.iter_mut().skip(1) {
+            for key in keys.iter_mut().skip(COMPARED_KEYS_MIN) {
                 key.is_omitted = key.digest.is_some_and(|digest| self.digests.contains(digest ^ cursor.salt));
             }
             versions.retain(keys.iter().map(|key| !key.is_omitted));

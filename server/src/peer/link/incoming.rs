@@ -147,7 +147,6 @@ fn restricted<'a>(pass: &LinkPermit, event: LinkEvent<'a>) -> Result<LinkEvent<'
             | Request::Fetch(_)
             | Request::FlushState(_)
             | Request::Links(..)
-            | Request::OfferToLead(_)
             | Request::AntiEntropy(_),
         )) => {
             // Ring messages may follow on the same link.

@@ -140,14 +140,15 @@ impl Outbox {
 
     /// Queues the trace context of the next request, if the peer is known to support that. It is sent with the request.
     pub(crate) fn push_trace_context(&self, id: RequestId, context: &TraceContext) {
-        if self.peer_supports(Features::CONTEXTS) {
+        if self.peer_features().supports(Features::CONTEXTS) {
             put_context(id, context, &mut self.unsent.borrow_mut().buffer);
         }
     }
 
+    /// Returns no features while the peer has not named any.
     #[inline]
-    fn peer_supports(&self, features: Features) -> bool {
-        self.peer.get().is_some_and(|peer| peer.supports(features))
+    fn peer_features(&self) -> Features {
+        self.peer.get().unwrap_or(Features::NONE)
     }
 
     /// Queues a request in the form that every peer understands, or holds it until the peer's features are known.
@@ -208,7 +209,7 @@ impl Outbox {
 
     /// Queues an acknowledgement. Those of one loop iteration share a frame if the peer supports that.
     pub(super) fn acknowledge(&self, id: RequestId, ack: Acknowledgement) {
-        if self.peer_supports(Features::FRAGMENTS.with(Features::ACKNOWLEDGEMENTS)) {
+        if self.peer_features().takes_batched_acknowledgements() {
             self.acknowledgements.borrow_mut().push(id, ack, &mut self.unsent.borrow_mut().buffer);
             self.wake_to_send();
         } else {
@@ -225,7 +226,7 @@ impl Outbox {
     /// Sets the peer's features, and queues the messages that were held for them.
     pub(super) fn set_features(&self, features: Features) {
         self.peer.set(Some(features));
-        if !features.supports(Features::FRAGMENTS) {
+        if !features.takes_fragments() {
             self.long.borrow_mut()[Role::Requester].disable_fragments();
         }
         self.held_bytes.set(0);
@@ -296,7 +297,7 @@ impl Outbox {
     #[inline]
     pub(super) fn has_sendable(&self) -> bool {
         let is_sendable =
-            |long: &LongQueue| !long.is_empty() && long.has_sendable(self.peer_supports(Features::FRAGMENTS));
+            |long: &LongQueue| !long.is_empty() && long.has_sendable(self.peer_features().takes_fragments());
         self.unsent_bytes() > 0 || self.long.borrow().iter().any(is_sendable)
     }
 
@@ -378,7 +379,7 @@ impl Outbox {
     /// Starts the next frame of a long message. Returns false if nothing may be sent.
     fn begin_long_frame(&self, long: &mut ByRole<LongQueue>) -> bool {
         let first = self.next_long.get();
-        let takes_fragments = self.peer_supports(Features::FRAGMENTS);
+        let takes_fragments = self.peer_features().takes_fragments();
         let bytes_max = self.saturation.fragment_bytes_max();
 
         let begun = [first, first.other()]

@@ -282,7 +282,7 @@ fn name_of(request: &Request) -> &'static str {
         Request::Values(_) | Request::LogFlush(_) => "values",
         Request::Explain(_) => "explain",
         Request::AntiEntropy(_) => "survey",
-        Request::Control(_) | Request::Prefixes(_) | Request::OfferToLead(_) => "control",
+        Request::Control(_) | Request::Prefixes(_) => "control",
     }
 }
 

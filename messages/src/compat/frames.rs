@@ -1,0 +1,55 @@
+//! Which frames an older peer can receive, and the limits that it puts on what others send.
+
+use bytes::BytesMut;
+use memring_protocol::frame::{self, ExpiryFormat, Extension, FragmentedMessage, FrameError};
+use memring_protocol::limits::FRAME_BYTES_MAX;
+use memring_protocol::message as published;
+
+use super::downgrade;
+use crate::features::Features;
+
+/// The fewest keys in a comparison, because earlier releases refuse an empty one.
+pub const COMPARED_KEYS_MIN: usize = 1;
+
+/// Whether a node with this item limit may tell a coordinator that it is still `Working`. A release that does not know
+/// that reply has no items beyond one frame either, and so cannot be in its ring.
+pub fn may_report_progress(item_bytes_max: usize) -> bool {
+    item_bytes_max > FRAME_BYTES_MAX
+}
+
+impl Features {
+    /// Whether the peer takes a long message in parts.
+    #[inline]
+    pub fn takes_fragments(self) -> bool {
+        self.supports(Self::FRAGMENTS)
+    }
+
+    /// Whether the peer takes many acknowledgements in one frame.
+    #[inline]
+    pub fn takes_batched_acknowledgements(self) -> bool {
+        self.supports(Self::FRAGMENTS.with(Self::ACKNOWLEDGEMENTS))
+    }
+}
+
+/// Encodes a published message, without what the peer cannot decode.
+#[inline(never)]
+pub(crate) fn encode_published(
+    mut published: published::Message,
+    extension: &Extension,
+    peer: Features,
+    out: &mut BytesMut,
+) -> Result<Option<FragmentedMessage>, FrameError> {
+    if !peer.supports(Features::V0_3) {
+        downgrade(&mut published, peer);
+    }
+    if peer.supports(Features::FRAGMENTS.with(Features::MILLISECONDS)) {
+        return frame::encode_extended(&published, extension, out);
+    }
+
+    let format = if peer.supports(Features::MILLISECONDS) { ExpiryFormat::Milliseconds } else { ExpiryFormat::Seconds };
+    if peer.takes_fragments() {
+        frame::encode_or_fragment(&published, format, out)
+    } else {
+        frame::encode_unfragmented(&published, format, out).map(|()| None)
+    }
+}
