@@ -37,7 +37,5 @@ pub mod now;
 pub mod replica;
 pub mod report;
 pub mod state;
-#[cfg(test)]
-mod tests;
 mod trace;
 pub mod worker;

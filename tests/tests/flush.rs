@@ -41,7 +41,7 @@ fn assert_flushed(cluster: &mut Cluster, nodes: &[usize], after: &str) {
 /// When the node has heard of a flush up to the same stamp as another.
 fn agree(cluster: &Cluster, one: usize, other: usize) -> bool {
     match (cluster.shared(one), cluster.shared(other)) {
-        (Some(one), Some(other)) => one.flush() == other.flush(),
+        (Some(one), Some(other)) => one.store.flush() == other.store.flush(),
         _ => false,
     }
 }

@@ -39,7 +39,7 @@ fn items(cluster: &mut Cluster, node: usize) -> usize {
 }
 
 fn scanned(cluster: &Cluster) -> u64 {
-    ALL.iter().map(|node| cluster.shared(*node).expect("it runs").scanned_entries()).sum()
+    ALL.iter().map(|node| cluster.shared(*node).expect("it runs").store.maintenance().scanned_entries()).sum()
 }
 
 #[test]

@@ -45,6 +45,7 @@ mod serving;
 mod short_writes;
 mod sim;
 mod single_copy;
+mod single_node;
 mod slowness;
 mod statistics;
 mod tidy;

@@ -97,7 +97,7 @@ fn five() -> Cluster {
 }
 
 fn awaited_by(cluster: &Cluster, node: usize) -> Option<String> {
-    cluster.shared(node)?.waiting().map(|waiting| waiting.to_string())
+    cluster.shared(node)?.cluster.waiting().map(|waiting| waiting.to_string())
 }
 
 #[test]

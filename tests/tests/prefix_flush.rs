@@ -88,7 +88,7 @@ fn a_node_that_has_missed_a_write_and_its_flush_does_not_serve_the_older_value()
         assert!(reads.len() > KEYS / 2);
         assert!(cluster.request_line(2, 1000, command));
         let has_flushed = |cluster: &Cluster| {
-            pending(cluster, 1) > 0 || cluster.shared(1).expect("it runs").flush().floor > Stamp::ZERO
+            pending(cluster, 1) > 0 || cluster.shared(1).expect("it runs").store.flush().floor > Stamp::ZERO
         };
         let deadline = cluster.now_us() + 5_000_000;
         while !has_flushed(&cluster) {

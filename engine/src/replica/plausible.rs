@@ -102,7 +102,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
             };
             horizon.stamp(request.latest) && is_plausible
         }
-        Request::FlushState(_) | Request::LogFlush(_) | Request::OfferToLead(_) | Request::Links(..) => true,
+        Request::FlushState(_) | Request::LogFlush(_) | Request::Links(..) => true,
         Request::Control(ControlRequest::FlushProbe | ControlRequest::Ring { .. } | ControlRequest::Stats)
         // These versions are only compared, and not stored.
         | Request::Compare(_)
@@ -216,6 +216,14 @@ mod tests {
             let what = AntiEntropyQuery::Digests(agreed);
             let request = AntiEntropyRequest { epoch: Epoch(1), sender: slot, latest: Stamp::ZERO, query: what };
             assert_eq!(is_plausible_request(now, &Request::AntiEntropy(request)), plausible);
+        }
+    }
+
+    #[test]
+    fn a_fence_far_ahead_is_not_believed() {
+        for (ballot, plausible) in [(Ballot::NONE, true), (Ballot(u64::MAX), false)] {
+            let said = Acknowledgement::Fenced(ballot);
+            assert_eq!(is_plausible_acknowledgement(UnixMillis(1_800_000_000_000), said), plausible);
         }
     }
 }

@@ -13,8 +13,8 @@
 //! | `wall_clock.rs` | the conversion between cluster time and the times of clients |
 //!
 //! Each part has the methods that need only its own state. One that needs several parts is a method of [`Shared`], in
-//! the folder of its subject, or of a view such as [`Persistence`]. Nothing here sends a message or
-//! knows of a request in progress: that is the job of the workers and the control thread.
+//! the folder of its subject, or of a view such as [`Persistence`]. Nothing here sends a message or knows of a request
+//! in progress: that is the job of the workers and the control thread.
 //!
 //! Each part has its own locks or atomics. A thread holds at most one of these locks at a time.
 
@@ -44,7 +44,7 @@ pub use self::flush::Flushes;
 pub(crate) use self::members::PingReport;
 pub use self::members::{
     Admission, ClusterState, CopyProgress, DrainState, DrainView, Layout, Lifecycle, LinkPermit, PeerAddresses,
-    Topology,
+    Topology, TopologyPeer,
 };
 use self::members::{Heartbeat, PeerFeatures, PeerHealth, Topologies};
 pub use self::persistence::{LossCause, Losses, Persistence, saved, snapshot};
@@ -55,9 +55,8 @@ pub use self::settings::{
 };
 use self::settings::{KeeperCounts, ShareConfig};
 pub(crate) use self::telemetry::NamespaceReads;
-use self::telemetry::Sampler;
 pub use self::telemetry::{
-    Counter, Counters, NamespaceReport, OWN_STATS, OwnStat, ProcessStats, StatInputs, StatSource, Telemetry,
+    Counter, Counters, NamespaceReport, OWN_STATS, OwnStat, ProcessStats, Sampler, StatInputs, StatSource, Telemetry,
 };
 pub use self::wall_clock::WallClock;
 use crate::clock::HybridClock;
@@ -85,6 +84,8 @@ pub struct Shared {
     pub crawler: CrawlerState,
     /// Counters and notes for reports.
     pub telemetry: Telemetry,
+    /// The samples for the estimate of the hit rate.
+    pub sampler: Sampler,
     /// A random number that peers may learn, unlike the seed from which it is derived.
     pub(crate) process_nonce: u64,
     pub(crate) keepers: KeeperCounts,
@@ -92,7 +93,6 @@ pub struct Shared {
     pub(crate) lineage: LineageLog,
     pub(crate) flush_sync: FlushSync,
     pub(crate) demand: PartitionDemand,
-    pub(crate) sampler: Sampler,
     pub(crate) topologies: Topologies,
     pub(crate) heartbeat: Heartbeat,
     pub(crate) peers: PeerHealth,
@@ -163,7 +163,8 @@ impl Shared {
         self.topologies.load()
     }
 
-    pub(crate) fn set_topology(&self, topology: Topology) {
+    /// Publishes a topology to all threads. In a running node, only the control thread does that.
+    pub fn set_topology(&self, topology: Topology) {
         if let Some(layout) = topology.layout() {
             self.feed.enter_ring(layout.config.ring_id);
         }

@@ -32,6 +32,8 @@ mod read;
 mod replica_requests;
 mod request;
 mod runtime;
+#[cfg(feature = "_test-hooks")]
+mod test_hooks;
 mod write;
 
 use std::sync::Arc;
@@ -256,7 +258,7 @@ impl Worker {
 
     /// Answers a storage command whose value the server has discarded for `reason`. If `removes` is set, the key's old
     /// value is deleted.
-    pub(crate) fn on_rejected_value(
+    pub fn on_rejected_value(
         &mut self,
         now: Now,
         ticket: Ticket,
@@ -384,65 +386,8 @@ impl Worker {
         is_available(&self.shared, view.load())
     }
 
-    /// Like [`Worker::on_request`], but runs `interleave` after loading the topology and before starting the command.
-    #[cfg(test)]
-    pub(crate) fn on_request_after(
-        &mut self,
-        now: Now,
-        interleave: impl FnOnce(),
-        command: &Command<'_>,
-        effects: &mut Vec<Effect>,
-    ) {
-        self.run_step(now, effects, |dispatcher, ctx| {
-            interleave();
-            dispatcher.commands.start(ctx, Ticket { connection: 1, sequence: 1 }, command);
-        });
-    }
-
-    /// Like [`Worker::answer_batch`] for one command, with a topology that may be stale.
-    #[cfg(test)]
-    pub(crate) fn answers_with_topology(
-        &self,
-        topology: &crate::state::Topology,
-        now: Now,
-        command: &Command<'_>,
-        out: &mut BytesMut,
-    ) -> bool {
-        let Self { shared, counters, namespace_reads, .. } = self;
-        let tally = CommandCounters { shared, counters, namespace_reads };
-        let fast = FastPath { topology, shared, tally, now: now.cluster, reply_bytes_max: usize::MAX };
-        fast.answer_all(std::slice::from_ref(command), None, out, |_, _| {}) == 1
-    }
-
     /// Counts a storage command whose data block did not match its declared length. It is a set, as in memcached.
     pub fn on_bad_chunk(&self) {
         self.counters.cmd_set.increment();
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use memring_protocol::entry::UnixMillis;
-    use memring_protocol::ring::NodeName;
-
-    use super::*;
-    use crate::state::{Settings, Topology};
-
-    #[test]
-    fn each_step_sees_the_newest_topology_without_counting_references() {
-        let shared = Shared::new(Settings::single_node(NodeName::new("n1").expect("a legal name")));
-        let (mut node, now) = (Worker::new(Arc::clone(&shared), 0), Now { mono: Mono(0), cluster: UnixMillis(0) });
-        let count = || Arc::strong_count(&shared.topology());
-        let mut is_newest_and_uncounted = || {
-            let mut seen = (false, 0);
-            node.run_step(now, &mut Vec::new(), |_, ctx| {
-                seen = (std::ptr::eq(ctx.topology, Arc::as_ptr(&shared.topology())), count());
-            });
-            seen == (true, count())
-        };
-        assert!(is_newest_and_uncounted());
-        shared.set_topology(Topology::default());
-        assert!(is_newest_and_uncounted());
-        assert!(is_newest_and_uncounted());
     }
 }

@@ -391,14 +391,27 @@ mod tests {
     use memring_protocol::version::{Ballot, Stamp, Version};
 
     use super::*;
+    use crate::control::Control;
     use crate::replica::delta::Denial;
     use crate::state::Settings;
-    use crate::tests::found;
+
+    /// Founds a ring of one and waits, in virtual time, until every partition is synced.
+    pub(super) fn found() -> (Arc<Shared>, Control, Now) {
+        let shared = Shared::new(Settings::single_node(NodeName::new("n1").expect("a legal name")));
+        let mut control = Control::new(Arc::clone(&shared));
+        let mut now = Now { mono: Mono(0), cluster: UnixMillis(1_800_000_000_000) };
+
+        while !shared.is_synced() {
+            assert!(now.mono < Mono(60_000_000), "a node alone is synced at once");
+            control.on_timer(now, &mut Vec::new());
+            now.mono = now.mono.after(std::time::Duration::from_millis(10));
+        }
+        (shared, control, now)
+    }
 
     #[test]
     fn a_copy_that_comes_back_counts_only_when_its_old_entries_are_gone() {
-        let settings = Settings::single_node(NodeName::new("n1").expect("a legal name"));
-        let (shared, mut control, mut now) = found(settings, UnixMillis(1_800_000_000_000));
+        let (shared, mut control, mut now) = found();
         let version = Version { ballot: Ballot::NONE, stamp: Stamp::end_of(now.cluster.0) };
         for number in 0..5000 {
             let key = Key::copy_from(number.to_string().as_bytes()).expect("a legal key");
@@ -426,8 +439,7 @@ mod tests {
     #[test]
     fn isolated_copies_confirm_nothing_after_a_name_conflict_or_a_merge() {
         for invalidate in [LocalCopies::recover_after_name_conflict, LocalCopies::clear] {
-            let settings = Settings::single_node(NodeName::new("n1").expect("a legal name"));
-            let (shared, mut control, now) = found(settings, UnixMillis(1_800_000_000_000));
+            let (shared, mut control, now) = found();
             let ring = shared.topology().layout().expect("it has a ring").config.ring_id;
             let saved = Some(Provenance { ring, complete_since: now.cluster, counted_until: now.cluster });
             let partition = Partition::all().next().expect("there are partitions");

@@ -107,21 +107,18 @@ impl LocalCopies {
 #[cfg(test)]
 mod tests {
     use memring_messages::{Message, Reply};
-    use memring_protocol::entry::{Body, Entry, UnixMillis};
+    use memring_protocol::entry::{Body, Entry};
     use memring_protocol::key::Key;
     use memring_protocol::message::{DeltaQuery, RequestId};
-    use memring_protocol::ring::NodeName;
     use memring_protocol::version::{Ballot, Stamp, Version};
 
     use super::*;
+    use crate::control::copies::tests::found;
     use crate::effect::LinkId;
-    use crate::state::Settings;
-    use crate::tests::found;
 
     /// Requests a partition with one entry, and runs `meanwhile` before the job that builds the page.
     fn page_after(meanwhile: impl FnOnce(&mut LocalCopies)) -> FetchReply {
-        let settings = Settings::single_node(NodeName::new("n1").expect("a legal name"));
-        let (shared, mut control, now) = found(settings, UnixMillis(1_800_000_000_000));
+        let (shared, mut control, now) = found();
         let key = Key::copy_from(b"k").expect("a legal key");
         let version = Version { ballot: Ballot::NONE, stamp: Stamp::end_of(now.cluster.0) };
         shared.store.apply(now.cluster, &key, None, &Entry { version, body: Body::Tombstone });

@@ -5,7 +5,7 @@
 //!
 //! | file | contains |
 //! |---|---|
-//! | `topology`, `topologies` | the ring config, the placement and the members' liveness, as one snapshot; the current one |
+//! | `topology`, `topologies` | a snapshot of the ring config, the placement and the members' liveness; the current one |
 //! | `addresses` | which process owns each node name, and which links are served |
 //! | `features` | what each peer supports |
 //! | `cluster_state` | what pings have reported, other rings, and the node list that clients last got |
@@ -43,8 +43,7 @@ pub(crate) use self::measurements::Measurements;
 pub(crate) use self::peers::{CALL_TIMEOUT, PeerHealth};
 pub use self::progress::CopyProgress;
 pub(crate) use self::topologies::{Topologies, TopologyCache};
-pub(crate) use self::topology::TopologyPeer;
-pub use self::topology::{Layout, Topology};
+pub use self::topology::{Layout, Topology, TopologyPeer};
 
 /// A map between threads with the same order in every run.
 type SharedMap<K, V> = DashMap<K, V, std::hash::BuildHasherDefault<std::hash::DefaultHasher>>;

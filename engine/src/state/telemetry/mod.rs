@@ -41,7 +41,7 @@ pub(crate) use self::namespace_reads::NamespaceReads;
 use self::namespace_reads::NamespaceSets;
 pub use self::namespace_reports::NamespaceReport;
 pub use self::process::ProcessStats;
-pub(super) use self::sampler::Sampler;
+pub use self::sampler::Sampler;
 use super::Shared;
 
 /// What is recorded for `stats`, metrics, `explain` and `watch`.

@@ -29,7 +29,7 @@ impl Shared {
 
     /// Returns the statistics of all namespaces, starting with the keys that have none. `total` holds the node's hits
     /// and misses, which are used if there are no namespaces.
-    pub(crate) fn namespace_reports(&self, total: (u64, u64)) -> Vec<NamespaceReport> {
+    pub fn namespace_reports(&self, total: (u64, u64)) -> Vec<NamespaceReport> {
         let namespaces = &self.settings().namespaces;
         let held = self.store.namespace_stats();
         let shares = self.shares();

@@ -17,8 +17,9 @@ const REPEATS_MAX: u8 = 8;
 /// The number of keys whose repeated hits are counted.
 const RECENT_KEYS: usize = 16;
 
+/// The buffer of samples, and the latest estimate.
 #[derive(Debug, Default)]
-pub(crate) struct Sampler {
+pub struct Sampler {
     /// The fields of the current [`SampleRate`]. The base is 0 while the buffer is full, or before it has a size.
     base: AtomicU32,
     size_bits: AtomicU8,
@@ -101,7 +102,8 @@ impl Sampler {
         }
     }
 
-    pub(crate) fn estimate(&self) -> Guard<Arc<Estimate>> {
+    /// Returns the cluster's latest estimate.
+    pub fn estimate(&self) -> Guard<Arc<Estimate>> {
         self.estimate.load()
     }
 

@@ -1,14 +1,14 @@
 //! Which requests wait for a disk, and what they are answered if it is late.
 
+use memring_engine::disk;
+use memring_engine::effect::{Effect, LinkId, Ticket};
 use memring_messages::{Message, ReadRequest, Reply, Request};
 use memring_protocol::message::{FetchRange, FetchRequest, ReadMode, ReadResult, RequestId};
 use memring_protocol::text::Response;
 use memring_store::disk::LoadOutcome;
 
 use super::{Run, key_of};
-use crate::disk;
-use crate::effect::{Effect, LinkId, Ticket};
-use crate::tests::command_of;
+use crate::single_node::command_of;
 
 fn filled() -> Run {
     let mut run = Run::new();

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use memring_engine::state::{Layout, Topology, TopologyPeer};
 use memring_messages::ReplicateRef;
 use memring_protocol::entry::{Body, Entry, EntryRef};
 use memring_protocol::key::Key;
@@ -12,8 +13,6 @@ use memring_protocol::ring::{Epoch, MemberState, MemberStatus, NodeName, RingCon
 use memring_protocol::version::{Slot, Stamp, Version};
 
 use super::{Duration, Effect, START, Shared, SingleNode, command_of};
-use crate::replica::accept_replicate;
-use crate::state::members::{Layout, TopologyPeer};
 
 /// A node alone, and the config in which another one is about to take a part of its ring.
 pub(super) fn with_joiner() -> (SingleNode, RingConfig) {
@@ -95,8 +94,24 @@ fn an_entry_that_is_kept_by_an_old_view_is_not_acknowledged() {
         logged_as: None,
         lineage: None,
     };
-    let kept = |shared| accept_replicate(shared, &old, START, &replicate);
-    assert_eq!(kept(&alone.shared), Acknowledgement::Held { synced: true });
+    let kept = || alone.node.replicate_with_topology(&old, alone.now, &replicate);
+    assert_eq!(kept(), Acknowledgement::Held { synced: true });
     adopt(&alone.shared, config);
-    assert_eq!(kept(&alone.shared), Acknowledgement::Refused(Refusal::Epoch(Epoch(old.epoch().0 + 1))));
+    assert_eq!(kept(), Acknowledgement::Refused(Refusal::Epoch(Epoch(old.epoch().0 + 1))));
+}
+
+#[test]
+fn each_step_sees_the_newest_topology_without_counting_references() {
+    let SingleNode { shared, mut node, now, .. } = SingleNode::founded();
+    let count = || Arc::strong_count(&shared.topology());
+    let mut is_newest_and_uncounted = || {
+        let mut seen = (false, 0);
+        node.inspect_step(now, |topology| seen = (std::ptr::eq(topology, Arc::as_ptr(&shared.topology())), count()));
+        seen == (true, count())
+    };
+
+    assert!(is_newest_and_uncounted());
+    shared.set_topology(Topology::default());
+    assert!(is_newest_and_uncounted());
+    assert!(is_newest_and_uncounted());
 }

@@ -3,14 +3,14 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
+use memring_engine::state::Settings;
 use memring_protocol::ring::NodeName;
 use memring_store::disk::DiskConfig;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::{CONFIG, File, Run, key_of};
-use crate::state::Settings;
-use crate::tests::{START, settings};
+use crate::single_node::{START, settings};
 
 /// Three values to a segment.
 const SMALL: DiskConfig = DiskConfig { segment_bytes: 17 << 10, segments: 5, ..CONFIG };

@@ -1,5 +1,7 @@
 //! Input that no correct peer sends and no intact file contains: the node refuses it, counts it, and keeps serving.
 
+use memring_engine::cluster::quorum::REPLICAS_MAX;
+use memring_engine::effect::LinkId;
 use memring_messages::Request;
 use memring_protocol::message::{ControlRequest, RequestId};
 use memring_protocol::ring::{Epoch, MemberStatus, RingConfig, RingMember, Share};
@@ -7,8 +9,6 @@ use memring_protocol::ring_message::RingMessage;
 use memring_protocol::version::{Slot, Stamp};
 
 use super::*;
-use crate::cluster::quorum::REPLICAS_MAX;
-use crate::effect::LinkId;
 
 /// Sends the next config, changed by `spoil`, to a node that is alone, and checks that it keeps its ring and its item.
 fn assert_config_is_refused(spoil: impl FnOnce(&mut RingConfig)) {

@@ -2,13 +2,13 @@
 
 use std::io::ErrorKind;
 
+use memring_engine::state::{Namespace, Settings};
 use memring_store::{Eviction, MemoryShare};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
 use super::{CONFIG, File, Run, VALUE_BYTES};
-use crate::state::{Namespace, Settings};
-use crate::tests::settings;
+use crate::single_node::settings;
 
 #[test]
 fn an_evicted_value_is_written_once_however_often_it_comes_back() {

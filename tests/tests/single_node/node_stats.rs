@@ -1,12 +1,12 @@
 //! The statistics that a node reports for metrics, including those of commands on the fast path.
 
 use bytes::BytesMut;
+use memring_engine::report;
+use memring_engine::state::{DrainState, MemoryPortion, Namespace, NamespaceReport};
+use memring_engine::worker::{AnswerStatus, FastAnswer};
 use memring_protocol::level::Level;
 
 use super::*;
-use crate::report;
-use crate::state::{DrainState, MemoryPortion, Namespace, NamespaceReport};
-use crate::worker::{AnswerStatus, FastAnswer};
 
 fn with_namespaces(prefixes: &[(&str, Option<Level>)]) -> SingleNode {
     let namespace = |(prefix, level): &(&str, Option<Level>)| Namespace {

@@ -5,6 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use memring_engine::control::Control;
+use memring_engine::effect::{Effect, Ticket};
+use memring_engine::now::Now;
+use memring_engine::state::TopologyPeer;
+use memring_engine::state::{ProcessStats, Settings, Shared, Topology};
+use memring_engine::worker::{RejectReason, Worker};
 use memring_messages::{Message, Reply, Request, StatsReply};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::message::ControlRequest;
@@ -14,12 +20,6 @@ use memring_protocol::version::STAMP_EPOCH_UNIX_MS;
 use memring_store::StoreConfig;
 
 use super::found;
-use crate::control::Control;
-use crate::effect::{Effect, Ticket};
-use crate::now::Now;
-use crate::state::members::TopologyPeer;
-use crate::state::{ProcessStats, Settings, Shared, Topology};
-use crate::worker::{RejectReason, Worker};
 
 const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_max: 8 << 20 };
 

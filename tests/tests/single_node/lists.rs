@@ -1,9 +1,9 @@
 //! The addresses that a single node advertises to clients.
 
 use bytes::BytesMut;
+use memring_engine::state::Settings;
 
 use super::{SingleNode, settings};
-use crate::state::Settings;
 
 /// The answers to `config get cluster` and `config get ring`.
 fn advertised(adjust: fn(&mut Settings)) -> [String; 2] {

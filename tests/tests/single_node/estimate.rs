@@ -5,6 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+use memring_engine::control::Control;
+use memring_engine::now::Now;
+use memring_engine::report::estimate_view;
+use memring_engine::state::{Settings, Shared};
+use memring_engine::worker::Worker;
 use memring_protocol::estimate::OWN_SIZE;
 use memring_protocol::text::{ParseStep, TextLimits, parse};
 use memring_store::{Eviction, StoreConfig};
@@ -12,11 +17,6 @@ use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
 use super::{START, found, settings};
-use crate::control::Control;
-use crate::now::Now;
-use crate::report::estimate_view;
-use crate::state::{Settings, Shared};
-use crate::worker::Worker;
 
 const MEMORY_BYTES: usize = 16 << 20;
 const READS: usize = 60_000;

@@ -14,17 +14,16 @@ mod stats;
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_engine::control::Control;
+use memring_engine::effect::{Effect, Ticket};
+use memring_engine::event::Event;
+use memring_engine::now::{Mono, Now};
+use memring_engine::state::{Settings, Shared};
+use memring_engine::worker::Worker;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{ParseStep, Response, TextLimits, parse};
 use memring_store::StoreConfig;
-
-use crate::control::Control;
-use crate::effect::{Effect, Ticket};
-use crate::event::Event;
-use crate::now::{Mono, Now};
-use crate::state::{Settings, Shared};
-use crate::worker::Worker;
 
 const START: UnixMillis = UnixMillis(1_800_000_000_000);
 
@@ -71,7 +70,7 @@ impl SingleNode {
 }
 
 /// Founds a ring of one and waits, in virtual time from `cluster` on, until every partition is synced.
-pub(super) fn found(settings: Settings, cluster: UnixMillis) -> (Arc<Shared>, Control, Now) {
+fn found(settings: Settings, cluster: UnixMillis) -> (Arc<Shared>, Control, Now) {
     found_on(Shared::new(settings), cluster)
 }
 

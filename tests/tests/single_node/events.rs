@@ -1,12 +1,12 @@
 //! Events of a node alone: which are given, for whom, and that none is where nobody watches.
 
+use memring_engine::event::{Event, StoreCommand, StoreStatus};
+use memring_engine::report::{self, DumpCursor};
+use memring_engine::worker::RejectReason;
 use memring_protocol::text::{ErrorReply, ParseStep, Response, WatchKinds, parse};
 use memring_store::MissReason;
 
 use super::{LIMITS, SingleNode};
-use crate::event::{Event, StoreCommand, StoreStatus};
-use crate::report::{self, DumpCursor};
-use crate::worker::RejectReason;
 
 fn watched(kinds: &[WatchKinds]) -> SingleNode {
     let alone = SingleNode::founded();

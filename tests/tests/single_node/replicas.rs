@@ -1,14 +1,15 @@
-//! What a replica does with an entry that a peer sends, and a leader with what replicas say.
+//! What a replica does with an entry that a peer sends.
 
+use memring_engine::effect::LinkId;
 use memring_messages::ReplicateRef;
-use memring_protocol::entry::{Body, Entry, EntryRef, Expiry, Item, ItemMarks, UnixMillis};
+use memring_protocol::entry::{Body, Entry, EntryRef, Expiry, Item, ItemMarks};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Acknowledgement, Refusal, RequestId};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use super::{Effect, START, SingleNode};
-use crate::effect::LinkId;
-use crate::replica::plausible::{AHEAD_MAX_MS, is_plausible_acknowledgement};
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 #[test]
 fn a_replicate_is_kept_if_its_fence_holds_and_its_stamp_can_be_true() {
@@ -19,7 +20,7 @@ fn a_replicate_is_kept_if_its_fence_holds_and_its_stamp_can_be_true() {
     let held = Acknowledgement::Held { synced: true };
     let refused = Acknowledgement::Refused(Refusal::Busy);
     let term = promised.above(0, slot);
-    let far = START.0 + 2 * AHEAD_MAX_MS;
+    let far = START.0 + 2 * DAY_MS;
     let cases = [
         (Some(term), Stamp::at(START.0, slot), held, true),
         // Clocks only rise: what names a day after tomorrow is not even looked at.
@@ -47,13 +48,5 @@ fn a_replicate_is_kept_if_its_fence_holds_and_its_stamp_can_be_true() {
         let is_held = alone.shared.store.peek(alone.now.cluster, &key).is_some_and(|held| held == entry);
         assert_eq!(is_held, is_kept, "case {number}");
         assert!(alone.shared.clock.latest().unix_ms() < far, "case {number}");
-    }
-}
-
-#[test]
-fn a_fence_far_ahead_is_not_believed() {
-    for (ballot, plausible) in [(Ballot::NONE, true), (Ballot(u64::MAX), false)] {
-        let said = Acknowledgement::Fenced(ballot);
-        assert_eq!(is_plausible_acknowledgement(UnixMillis(START.0), said), plausible);
     }
 }

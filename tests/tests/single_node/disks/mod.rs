@@ -11,16 +11,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use memring_engine::disk::{self, DiskFile, DiskScan, DiskWriter};
+use memring_engine::now::{Mono, Now};
+use memring_engine::state::{Settings, Shared};
+use memring_engine::worker::Worker;
 use memring_protocol::key::Key;
 use memring_protocol::text::Response;
 use memring_store::disk::{DiskConfig, DiskStats, DiskTier, LoadOutcome};
 use parking_lot::Mutex;
 
 use super::{START, SingleNode, found_on};
-use crate::disk::{self, DiskFile, DiskScan, DiskWriter};
-use crate::now::{Mono, Now};
-use crate::state::{Settings, Shared};
-use crate::worker::Worker;
 
 /// Disk space for about 1,800 values, and memory for 150.
 const CONFIG: DiskConfig = DiskConfig {

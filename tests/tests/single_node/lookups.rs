@@ -2,6 +2,8 @@
 
 use std::net::SocketAddr;
 
+use memring_engine::replica;
+use memring_engine::state::Topology;
 use memring_messages::{Message, Reply, Request};
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
 use memring_protocol::key::Key;
@@ -11,8 +13,6 @@ use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 
 use super::moves::{adopt, with_joiner};
 use super::{Effect, START, SingleNode, Ticket, command_of};
-use crate::replica;
-use crate::state::Topology;
 
 /// An `incr` in a ring of two, whose leader lacks the key and waits for the other replica.
 struct PendingLookup {
