@@ -103,6 +103,7 @@ run_part_with_binary() {
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
         --skip faults:: --skip client:: --skip hundred --skip repair::a_million --skip for_long --skip older_release --skip mixed_ring \
         --skip growth::one_shard --skip races::every --skip saturated_processors
+      step "tests of the benchmarks" cargo test --locked --workspace --exclude memring-benches --bins -- --include-ignored
       ;;
     large-values)
       step "a shard of more than 4 GiB" cargo test --locked --lib -- growth::one_shard --ignored
