@@ -92,7 +92,7 @@ pub(crate) fn start(config: &Config) -> io::Result<()> {
         }
     })?;
 
-    // Only the profile of the tests unwinds, and their harness needs the standard hook.
+    // Only the profile `dev` unwinds, and the harness of its tests needs the standard hook.
     if cfg!(panic = "abort") {
         panic::set_hook(Box::new(print_panic));
     }
