@@ -13,9 +13,13 @@ DESCRIBE = sed -nE 's/^\#\#@ (.*)/\n\1/p; s/^([a-z0-9-]+):.*\#\# /  \1\t/p' | ex
 
 ##@ Every day
 
-run: ## build and run three nodes; Ctrl-C stops them
-	$(CARGO) build --profile quick --locked --package memring
+run: build ## build and run three nodes; Ctrl-C stops them
 	$${CARGO_TARGET_DIR:-target}/quick/memring cluster --nodes 3
+
+# The tests replace target/debug/memring with a slower build.
+build: ## build target/quick/memring
+	$(CARGO) build --config scripts/quick.toml --locked --package memring
+	install -D $${CARGO_TARGET_DIR:-target}/debug/memring $${CARGO_TARGET_DIR:-target}/quick/memring
 
 test: ## before a commit: the fast tests (installs nothing)
 	scripts/test.sh

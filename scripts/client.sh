@@ -6,7 +6,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 if [ -z "${MEMRING_BIN:-}" ]; then
-  cargo build --profile quick --locked --quiet --package memring
+  make --silent build
   MEMRING_BIN=$(realpath "${CARGO_TARGET_DIR:-target}")/quick/memring
 fi
 export MEMRING_BIN

@@ -12,7 +12,7 @@ export MEMRING_TOOLS=$PWD/.tools
 export MEMRING_E2E_GO=$MEMRING_TOOLS/e2e-go
 export MEMRING_E2E_RUST=$MEMRING_TOOLS/e2e-rust/release/memring-e2e
 if [ -z "${MEMRING_BIN:-}" ]; then
-  cargo build --profile quick --locked --quiet --package memring
+  make --silent build
   MEMRING_BIN=${CARGO_TARGET_DIR:-target}/quick/memring
 fi
 export MEMRING_BIN

@@ -31,7 +31,7 @@ fi
 scripts/install-tools.sh faults
 if [[ " ${*:-control} " == *" control "* ]]; then scripts/install-tools.sh memcached; fi
 if [ -z "${MEMRING_BIN:-}" ]; then
-  cargo build --profile quick --locked --quiet --package memring
+  make --silent build
   MEMRING_BIN=$PWD/target/quick/memring
   if [ -n "${CARGO_TARGET_DIR:-}" ]; then MEMRING_BIN=$(realpath "$CARGO_TARGET_DIR")/quick/memring; fi
 fi

@@ -12,7 +12,7 @@ if [ -z "${MEMRING_BIN:-}" ]; then
     exit 2
   fi
 
-  cargo build --profile quick --locked --quiet --package memring
+  make --silent build
   MEMRING_BIN=${CARGO_TARGET_DIR:-target}/quick/memring
 fi
 

@@ -48,7 +48,7 @@ default_tests() {
   local ring server
   .tools/venv/bin/python -c 'import pylibmc, pymemcache' 2>/dev/null || scripts/install-tools.sh clients >&2
   if [ -z "${MEMRING_BIN:-}" ]; then
-    cargo build --profile quick --locked --quiet --package memring
+    make --silent build
     MEMRING_BIN=${CARGO_TARGET_DIR:-target}/quick/memring
   fi
   ring=$(test_executable memring_uring --lib)

@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 scripts/install-tools.sh browser
 if [ -z "${MEMRING_BIN:-}" ]; then
-  cargo build --profile quick --locked --quiet --package memring
+  make --silent build
   MEMRING_BIN=${CARGO_TARGET_DIR:-target}/quick/memring
 fi
 screenshots=${SCREENSHOTS:-${CARGO_TARGET_DIR:-target}/page}

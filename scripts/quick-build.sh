@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks that the binary of `make run` still runs the tuned code: a GET and a SET may take a tenth more instructions than in the
-# binary of the packages. If this fails, a crate of the request path is missing under [profile.quick.package] in Cargo.toml.
+# binary of the packages. If this fails, a crate of the request path is missing in scripts/quick.toml, or a library of it in Cargo.toml.
 # Use an idle machine: on a busy one, the counts vary by nearly a tenth.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -9,9 +9,8 @@ rounds=10000
 
 scripts/install-tools.sh counting
 target=${CARGO_TARGET_DIR:-target}
-for profile in quick dist; do
-  cargo build --locked --quiet --profile "$profile" --package memring
-done
+make --silent build
+cargo build --locked --quiet --profile dist --package memring
 counts=$(mktemp -d)
 trap 'rm -rf "$counts"' EXIT
 

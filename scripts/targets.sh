@@ -41,7 +41,7 @@ build_unwinder() (
 )
 
 if [[ $1 != macos && -z ${MEMRING_BIN:-} ]]; then
-  cargo build --profile quick --locked --quiet --package memring
+  make --silent build
 fi
 mixed_ring=(env -u MEMRING_BIN python3 -uB scripts/mixed-ring.py "${MEMRING_BIN:-$target/quick/memring}")
 

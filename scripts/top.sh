@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 scripts/install-tools.sh terminal
 if [ -z "${MEMRING_BIN:-}" ]; then
-  cargo build --profile quick --locked --quiet --package memring
+  make --silent build
   MEMRING_BIN=${CARGO_TARGET_DIR:-target}/quick/memring
 fi
 memring=$(realpath "$MEMRING_BIN")

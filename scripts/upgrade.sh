@@ -31,7 +31,7 @@ build_release() {
 }
 
 if [ -z "${MEMRING_BIN:-}" ]; then
-  cargo build --profile quick --locked --quiet --package memring
+  make --silent build
   MEMRING_BIN=$target/quick/memring
 fi
 if [ "$*" = witnesses ]; then
