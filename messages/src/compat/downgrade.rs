@@ -5,7 +5,7 @@ use memring_protocol::message::{Message, Reply, Request, WriteRequest};
 use crate::features::Features;
 
 #[cold]
-pub(crate) fn downgrade(message: &mut Message, peer: Features) {
+pub(super) fn downgrade(message: &mut Message, peer: Features) {
     let lacks = |feature| !peer.supports(feature);
 
     match message {

@@ -5,8 +5,11 @@ use memring_protocol::frame::{self, ExpiryFormat, Extension, FragmentedMessage, 
 use memring_protocol::limits::FRAME_BYTES_MAX;
 use memring_protocol::message as published;
 
-use super::downgrade;
+use super::downgrade::downgrade;
 use crate::features::Features;
+use crate::lineage::WriteId;
+use crate::message::{Message, Request};
+use crate::write::WriteSource;
 
 /// The fewest keys in a comparison, because earlier releases refuse an empty one.
 pub const COMPARED_KEYS_MIN: usize = 1;
@@ -17,7 +20,27 @@ pub fn may_report_progress(item_bytes_max: usize) -> bool {
     item_bytes_max > FRAME_BYTES_MAX
 }
 
+/// Whether a message must wait for the peer's features, because its oldest form would cost more than speed.
+pub fn needs_features(message: &Message) -> bool {
+    match message {
+        Message::Request(_, Request::Replicate(replicate)) => {
+            replicate.logged_as.is_some() || replicate.lineage.is_some()
+        }
+        Message::Request(_, Request::Touch(_, lineage)) => lineage.is_some(),
+        Message::Request(_, Request::Write(write)) => write.source == WriteSource::Mirror || write.id != WriteId::NONE,
+        Message::Request(_, Request::Read(read)) => read.is_last_resort,
+        Message::Request(_, Request::LastRun(_)) => true,
+        Message::Request(..) | Message::Reply(..) => false,
+    }
+}
+
 impl Features {
+    /// Whether the peer decodes every field of an entry, so that none has to be removed from a copy first.
+    #[inline]
+    pub(crate) fn takes_entries_unchanged(self) -> bool {
+        self.supports(Self::V0_3)
+    }
+
     /// Whether the peer takes a long message in parts.
     #[inline]
     pub fn takes_fragments(self) -> bool {
@@ -52,4 +75,13 @@ pub(crate) fn encode_published(
     } else {
         frame::encode_unfragmented(&published, format, out).map(|()| None)
     }
+}
+
+/// Encodes a published message in the form that every release decodes.
+pub(crate) fn encode_oldest_form(
+    mut published: published::Message,
+    out: &mut BytesMut,
+) -> Result<Option<FragmentedMessage>, FrameError> {
+    downgrade(&mut published, Features::NONE);
+    frame::encode_or_fragment(&published, ExpiryFormat::WholeSecondsOnly, out)
 }

@@ -35,9 +35,8 @@ use memring_protocol::message::{
     Reply as OldReply, Request as OldRequest, RequestId,
 };
 
-pub(crate) use self::downgrade::downgrade;
-pub(crate) use self::frames::encode_published;
-pub use self::frames::{COMPARED_KEYS_MIN, may_report_progress};
+pub use self::frames::{COMPARED_KEYS_MIN, may_report_progress, needs_features};
+pub(crate) use self::frames::{encode_oldest_form, encode_published};
 use crate::message::{Message, ReadRequest, Reply, Request};
 
 /// Marks a `Prepare` as an offer to lead. The rounds of real ballots follow the clock.

@@ -10,6 +10,7 @@ use memring_protocol::message::{
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
+use super::downgrade::downgrade;
 use super::*;
 use crate::{
     AntiEntropyQuery, AntiEntropyRequest, ClientPorts, DigestKind, DigestQuery, Features, FeedAnnouncement,

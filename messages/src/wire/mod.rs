@@ -7,17 +7,17 @@ mod tests;
 
 use bytes::BytesMut;
 use memring_protocol::frame::{
-    self, Acknowledgements, CompareRequestRef, ExpiryFormat, Extension, FragmentedMessage, FrameError, ValueBuffers,
+    self, Acknowledgements, CompareRequestRef, Extension, FragmentedMessage, FrameError, ValueBuffers,
 };
 use memring_protocol::message::{self as published, RequestId};
 use memring_protocol::partial::Omission;
 
+pub use crate::compat::needs_features;
 use crate::compat::write::{interpret_borrowed, publish_borrowed};
-use crate::compat::{downgrade, encode_published, from_published, with_published};
+use crate::compat::{encode_oldest_form, encode_published, from_published, with_published};
 use crate::features::Features;
-use crate::lineage::WriteId;
 use crate::message::{Message, Request};
-use crate::write::{PartialReplicate, Replicate, ReplicateRef, WriteSource};
+use crate::write::{PartialReplicate, Replicate, ReplicateRef};
 
 /// `None` if a complete frame was appended. A long message, or one with large values, is returned instead.
 pub type Encoded = Result<Option<FragmentedMessage>, FrameError>;
@@ -49,7 +49,7 @@ pub fn encode(message: Message, peer: Features, out: &mut BytesMut) -> Encoded {
 /// Like [`encode`], for a request that several peers get.
 #[inline]
 pub fn encode_replicate(id: RequestId, replicate: &Replicate, peer: Features, out: &mut BytesMut) -> Encoded {
-    if !peer.supports(Features::V0_3) {
+    if !peer.takes_entries_unchanged() {
         return encode_copy(id, replicate, peer, out);
     }
 
@@ -81,23 +81,7 @@ pub fn encode_for_any_peer(message: Message, out: &mut BytesMut) -> Encoded {
         return encoded.map(|()| None);
     }
 
-    let mut published = with_published(message, |published| published);
-    downgrade(&mut published, Features::NONE);
-    frame::encode_or_fragment(&published, ExpiryFormat::WholeSecondsOnly, out)
-}
-
-/// Whether a message must wait for the peer's features, because its oldest form would cost more than speed.
-pub fn needs_features(message: &Message) -> bool {
-    match message {
-        Message::Request(_, Request::Replicate(replicate)) => {
-            replicate.logged_as.is_some() || replicate.lineage.is_some()
-        }
-        Message::Request(_, Request::Touch(_, lineage)) => lineage.is_some(),
-        Message::Request(_, Request::Write(write)) => write.source == WriteSource::Mirror || write.id != WriteId::NONE,
-        Message::Request(_, Request::Read(read)) => read.is_last_resort,
-        Message::Request(_, Request::LastRun(_)) => true,
-        Message::Request(..) | Message::Reply(..) => false,
-    }
+    with_published(message, |published| encode_oldest_form(published, out))
 }
 
 /// Passes the frame at the front of `buffer` to `handle`, and returns its length with the result. Returns `None` if the
