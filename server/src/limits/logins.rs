@@ -18,6 +18,10 @@ const FREE_FAILURES: u64 = 10;
 /// How long it takes until all of those are forgotten.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(100);
 
+/// The most further failures that count. Each extends the delays by ten seconds, and a host whose workers all use an
+/// old password causes thousands. A guesser gains nothing, because each guess renews this debt.
+const EXTRA_FAILURES_MAX: u64 = 1;
+
 /// How long a login from an address with more failures waits, whether it is right or not. Many clients give up after
 /// half a second.
 pub(crate) const LOGIN_WAIT: Duration = Duration::from_millis(250);
@@ -45,7 +49,7 @@ impl LoginThrottle {
 }
 
 fn new_limiter() -> RateLimiter {
-    RateLimiter::new(Rate::new(FREE_FAILURES, FORGOTTEN_AFTER))
+    RateLimiter::new(Rate::new(FREE_FAILURES, FORGOTTEN_AFTER).with_debt_max(EXTRA_FAILURES_MAX))
 }
 
 #[cfg(test)]
@@ -63,11 +67,31 @@ mod tests {
         assert!(failures.must_delay(Mono(5), guesser));
         assert!(!failures.must_delay(Mono(5), other) && !failures.must_delay(Mono(5), None));
         assert!(!failures.record_failure(Mono(5), guesser), "reported once");
-        // It is forgotten in time, however many there were.
+    }
+
+    #[test]
+    fn delays_end_ten_seconds_after_the_last_of_any_number_of_failures() {
+        let failures = LoginThrottle::new();
         for _ in 0..100_000 {
-            failures.record_failure(Mono(5), guesser);
+            failures.record_failure(Mono(0), None);
         }
-        assert!(failures.must_delay(Mono(5).after(FORGOTTEN_AFTER), guesser));
-        assert!(!failures.must_delay(Mono(5).after(10 * FORGOTTEN_AFTER), guesser));
+
+        assert!(failures.must_delay(Mono(0).after(Duration::from_secs(9)), None));
+        assert!(!failures.must_delay(Mono(0).after(Duration::from_secs(11)), None));
+    }
+
+    #[test]
+    fn a_guesser_gets_one_attempt_without_delay_in_ten_seconds_at_any_pace() {
+        const SECONDS: u64 = 1000;
+
+        for pause_ms in [1, 250, 3000, 9999, 10_001] {
+            let failures = LoginThrottle::new();
+            let mut undelayed = 0;
+            for now in (0..SECONDS * 1000).step_by(pause_ms).map(|ms| Mono(ms * 1000)) {
+                undelayed += u64::from(!failures.must_delay(now, None));
+                failures.record_failure(now, None);
+            }
+            assert!(undelayed <= FREE_FAILURES + SECONDS / 10, "{undelayed} with pauses of {pause_ms} ms");
+        }
     }
 }

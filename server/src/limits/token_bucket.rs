@@ -17,6 +17,8 @@ const DEBT_PERIODS_MAX: u64 = 10;
 pub(crate) struct Rate {
     count: u64,
     period_ns: u64,
+    /// The longest time that a bucket can take to become full again.
+    refill_ns_max: u64,
 }
 
 #[derive(Debug)]
@@ -37,7 +39,13 @@ pub(crate) enum Priority {
 impl Rate {
     /// Creates a rate of `count` tokens, at least one, per `over`.
     pub(crate) fn new(count: u64, over: Duration) -> Self {
-        Self { count: count.max(1), period_ns: u64::try_from(over.as_nanos()).unwrap_or(u64::MAX) }
+        let period_ns = u64::try_from(over.as_nanos()).unwrap_or(u64::MAX);
+        Self { count: count.max(1), period_ns, refill_ns_max: period_ns.saturating_mul(DEBT_PERIODS_MAX) }
+    }
+
+    /// Limits the debt of an empty bucket to this many tokens.
+    pub(crate) fn with_debt_max(self, tokens: u64) -> Self {
+        Self { refill_ns_max: self.period_ns.saturating_add(self.time_for(tokens)), ..self }
     }
 
     /// Returns the nanoseconds that it takes to refill `count` tokens.
@@ -66,7 +74,7 @@ impl RateLimiter {
     /// Takes `count` tokens, and goes into debt if there are too few.
     pub(crate) fn spend(&self, now: Mono, count: u64) {
         let (now, cost) = (nanoseconds(now), self.rate.time_for(count));
-        let latest = now.saturating_add(self.rate.period_ns.saturating_mul(DEBT_PERIODS_MAX));
+        let latest = now.saturating_add(self.rate.refill_ns_max);
         // Move the time at which the bucket is full forward by the cost, up to the debt limit and never backwards.
         let spend = |until: u64| Some(until.max(now).saturating_add(cost).min(latest.max(until)));
         let _ = self.full_at_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, spend);
