@@ -117,6 +117,19 @@ impl Accounts {
     pub fn parse(bytes: &[u8]) -> Result<Self, String> {
         // Some editors start a file with a byte-order mark.
         let bytes = bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes);
+
+        // Such a line can be valid, because a password may contain any character.
+        let line_ends = line_end_warning(bytes);
+        match Self::parse_lines(bytes) {
+            Ok(mut accounts) => {
+                accounts.warnings.extend(line_ends);
+                Ok(accounts)
+            }
+            Err(why) => Err(line_ends.map_or(why.clone(), |warning| format!("{why}; {warning}"))),
+        }
+    }
+
+    fn parse_lines(bytes: &[u8]) -> Result<Self, String> {
         let (mut accounts, mut entries) = (Self::default(), Vec::new());
         for (index, line) in bytes.split(|&byte| byte == b'\n').enumerate() {
             let number = index + 1;
@@ -131,12 +144,7 @@ impl Accounts {
             if user.len() + 1 + password.len() > LOGIN_BYTES_MAX {
                 return Err(format!("line {number}: longer than {LOGIN_BYTES_MAX} bytes"));
             }
-            if [ROLE, PREFIX].iter().any(|field| occurrences(password, field).next().is_some()) {
-                accounts.warnings.push(format!(
-                    "line {number}: taking what looks like a role or a prefix for a part of the password; expected \
-                     :role=read-only, :role=read-write or :role=admin at the end, or one of them and :prefix=TEXT"
-                ));
-            }
+            accounts.warnings.extend(login_warnings(user, password).map(|warning| format!("line {number}: {warning}")));
             entries.push(Account { line: number, user: Secret::new(user), password: Secret::new(password), rights });
         }
         if entries.is_empty() {
@@ -229,6 +237,37 @@ impl Rights {
     fn include(&self, other: &Self) -> bool {
         self.role >= other.role && other.prefix.starts_with(&self.prefix)
     }
+}
+
+/// Warns of the first line that contains a carriage return, which some editors write instead of a line feed.
+fn line_end_warning(file: &[u8]) -> Option<String> {
+    let has_return = |line: &[u8]| line.strip_suffix(b"\r").unwrap_or(line).contains(&b'\r');
+    let number = file.split(|&byte| byte == b'\n').position(has_return)? + 1;
+    Some(format!("line {number}: a carriage return does not end a line; save the file with LF or CRLF line ends"))
+}
+
+/// Describes what a login contains that its author probably has not meant to be part of it.
+fn login_warnings(user: &[u8], password: &[u8]) -> impl Iterator<Item = &'static str> {
+    let password_has = |text: &[u8]| occurrences(password, text).next().is_some();
+    let is_padded = |text: &[u8]| {
+        let text = String::from_utf8_lossy(text);
+        text.trim() != text
+    };
+
+    let checks = [
+        (
+            password_has(ROLE) || password_has(PREFIX),
+            "taking what looks like a role or a prefix for a part of the password; expected :role=read-only, \
+             :role=read-write or :role=admin at the end, or one of them and :prefix=TEXT",
+        ),
+        (is_padded(user), "the user name begins or ends with white space, which clients must send too"),
+        (is_padded(password), "the password begins or ends with white space, which clients must send too"),
+        (
+            password_has(b" #"),
+            "taking what looks like a comment for a part of the password; a comment needs its own line",
+        ),
+    ];
+    checks.into_iter().filter_map(|(applies, warning)| applies.then_some(warning))
 }
 
 /// Returns the other spelling of a user name: with the realm if it has none, and without it if it has this one.
@@ -361,6 +400,30 @@ mod tests {
             let warned = accounts.warnings().iter().any(|warning| warning.starts_with("line 1: taking"));
             assert_eq!(warned, is_doubtful, "{line}");
         }
+    }
+
+    #[test]
+    fn invisible_characters_stay_part_of_a_login_and_give_a_warning() {
+        for (line, user, password, warning) in [
+            ("u:secret ", "u", "secret ", "the password begins or ends with white space"),
+            ("u: secret:role=admin", "u", " secret", "the password begins or ends with white space"),
+            ("u:secret\u{a0}", "u", "secret\u{a0}", "the password begins or ends with white space"),
+            ("\tu:secret", "\tu", "secret", "the user name begins or ends with white space"),
+            ("u:secret # shop", "u", "secret # shop", "taking what looks like a comment"),
+            ("u:secret\rv:q\r", "u", "secret\rv:q", "a carriage return does not end a line"),
+        ] {
+            let accounts = Accounts::parse(format!("first:a b\r\n{line}").as_bytes()).expect("legal");
+            assert!(accounts.find(user.as_bytes(), password.as_bytes()).is_some(), "{line:?}");
+
+            let [only] = accounts.warnings() else { panic!("{line:?}: {:?}", accounts.warnings()) };
+            assert!(only.starts_with(&format!("line 2: {warning}")) && !only.contains("secret"), "{only}");
+        }
+    }
+
+    #[test]
+    fn the_error_of_a_file_with_carriage_returns_names_them() {
+        let error = Accounts::parse(b"# users\ru:p\r").expect_err("it is all one comment");
+        assert!(error.contains("line 1: a carriage return does not end a line"), "{error}");
     }
 
     #[test]
