@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 
 use crate::certificates::{Authority, for_days};
 use crate::guarded::write_key;
-use crate::real::{MEMRING, capture, memring, scratch_path, start_node, unused_port};
+use crate::real::{MEMRING, capture, memring, nobody, scratch_path, start_node, unused_port};
 
 /// A config file of its own for each test process.
 fn config_file(name: &str, text: &str) -> String {
@@ -36,6 +36,17 @@ fn a_level_above_the_copies_is_refused_at_the_start() {
         assert_eq!((status.code(), stdout.len()), (Some(2), 0), "{arguments:?} {variable}");
     }
     std::fs::remove_file(file).expect("removed");
+}
+
+#[test]
+fn a_file_without_an_end_is_refused_at_its_limit() {
+    for arguments in [
+        &["serve", "--check", "--config", "/dev/zero"][..],
+        &["get", "key", "--server", &nobody(), "--password-file", "/dev/zero"],
+    ] {
+        let (code, _, error) = capture(&mut memring(arguments));
+        assert!(code == Some(2) && error.contains("/dev/zero: more than "), "{arguments:?}: {error}");
+    }
 }
 
 #[test]

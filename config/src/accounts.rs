@@ -4,14 +4,15 @@
 //! is a comment. Errors and warnings never quote a password, or a line that could be one.
 
 use std::fmt;
-use std::fs::{self, File};
+use std::fs;
 use std::hint::black_box;
-use std::io::Read;
 
 use hmac::{Hmac, KeyInit, Mac};
 use md5::Md5;
 use memring_protocol::key::KEY_BYTES_MAX;
 use subtle::ConstantTimeEq;
+
+use super::files::read_limited;
 
 /// The maximum number of accounts. A login is compared with all of them, which takes a few microseconds. memcached
 /// allows 8 and ignores the rest; here more is an error.
@@ -104,12 +105,8 @@ impl Accounts {
         if !fs::metadata(path).map_err(|error| error.to_string())?.is_file() {
             return Err("not a regular file".to_owned());
         }
-        let mut bytes = Vec::new();
-        let file = File::open(path).map_err(|error| error.to_string())?;
-        file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-        if bytes.len() as u64 > FILE_BYTES_MAX {
-            return Err(format!("more than {FILE_BYTES_MAX} bytes"));
-        }
+
+        let bytes = read_limited(path, FILE_BYTES_MAX).map_err(|error| error.to_string())?;
         Self::parse(&bytes)
     }
 

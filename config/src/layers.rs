@@ -3,11 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::Path;
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
+use super::files::read_limited_text;
 use super::options::{Arity, OPTIONS, OptionSpec, headings};
 use super::suggestion::nearest;
 use super::{Config, ConfigError, ConfigSources, Otlp, check, limits, namespaces};
@@ -124,12 +124,9 @@ impl ConfigFile {
 }
 
 fn read_file(path: &str) -> Result<String, ConfigError> {
-    let unreadable = |why: String| ConfigError(format!("--config {path}: {why}"));
-    let size = std::fs::metadata(Path::new(path)).map_err(|error| unreadable(error.to_string()))?.len();
-    if size > FILE_BYTES_MAX {
-        return Err(unreadable(format!("{size} bytes exceed the limit of {FILE_BYTES_MAX}")));
-    }
-    let text = std::fs::read_to_string(path).map_err(|error| unreadable(error.to_string()))?;
+    let text = read_limited_text(path, FILE_BYTES_MAX);
+    let text = text.map_err(|error| ConfigError(format!("--config {path}: {error}")))?;
+
     // Some editors start a file with a byte-order mark.
     Ok(text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text))
 }

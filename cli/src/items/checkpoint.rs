@@ -13,6 +13,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use memring_client::Listed;
+use memring_daemon::config::read_limited;
 use serde::{Deserialize, Serialize};
 
 use super::counts::CopyCounts;
@@ -21,6 +22,9 @@ use super::key_file::{KeyReader, KeyRecord, KeyWriter};
 /// The format of the files. Lists with key metadata have format 2, and all others keep 1, which earlier releases read too.
 const FORMAT: u32 = 1;
 const FORMAT_WITH_METADATA: u32 = 2;
+
+/// The size limit of the JSON file, which has about 50 bytes for each server of the source.
+const STATE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// Identifies an import: its source, target and key prefix.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -179,7 +183,7 @@ impl Checkpoint {
 impl ImportState {
     /// Loads and validates the state file, or returns the initial state if it does not exist.
     fn read(path: &Path, job: ImportJob) -> Result<Self, String> {
-        let text = match fs::read(path) {
+        let text = match read_limited(path, STATE_BYTES_MAX) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::new(job)),
             read => read.map_err(|error| error.to_string())?,
         };

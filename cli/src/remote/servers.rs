@@ -2,12 +2,12 @@
 //!
 //! A command tries the servers in order and uses the first that answers.
 
-use std::fs;
 use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, value_parser};
 use memring_client::{Access, Connection, Error, Limits, Login, Tls, with_port, with_port_or};
+use memring_daemon::config::read_limited_text;
 
 use crate::output::outcome::Failure;
 use crate::remote::http::AdminClient;
@@ -272,11 +272,7 @@ fn read_login(
         let why = why.replace("--user", &format!("{flag_prefix}user"));
         Failure::Usage(format!("{flag_prefix}password-file {file}: {why}"))
     };
-    let metadata = fs::metadata(file).map_err(|error| invalid(&error.to_string()))?;
-    if metadata.len() > PASSWORD_FILE_BYTES_MAX {
-        return Err(invalid("too large for a password file"));
-    }
-    let contents = fs::read_to_string(file).map_err(|error| invalid(&error.to_string()))?;
+    let contents = read_limited_text(file, PASSWORD_FILE_BYTES_MAX).map_err(|error| invalid(&error.to_string()))?;
     let (user, password) = account(user, choose(&contents)).map_err(invalid)?;
     Login::new(user, password).map(Some).map_err(|error| invalid(&error.to_string()))
 }

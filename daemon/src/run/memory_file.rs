@@ -12,11 +12,14 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
-use memring_config::{Config, DataDir};
+use memring_config::{Config, DataDir, read_limited_text};
 use memring_server::storage::snapshot::SnapshotFile;
 
 /// The name of the marker in the data directory.
 pub(super) const MARKER: &str = "memory-file";
+
+/// Several times the longest marker.
+const MARKER_BYTES_MAX: u64 = 256;
 
 const CONTENT: &str = "memring: remove this file to empty the cache at its next start\n";
 
@@ -35,8 +38,8 @@ impl<'a> MemoryFile<'a> {
 
     /// Discards the snapshot if the file was removed or replaced, and creates the file. Call it before the restore.
     pub(super) fn on_start(&self) {
-        let is_marked =
-            fs::read_to_string(&self.marker).is_ok_and(|text| text.is_empty() || text == self.snapshot_id());
+        let is_marked = read_limited_text(&self.marker, MARKER_BYTES_MAX)
+            .is_ok_and(|text| text.is_empty() || text == self.snapshot_id());
         if is_marked && !self.is_own() {
             tracing::info!("starting empty, because {} was removed or replaced", self.path.display());
             self.snapshot.discard();

@@ -1,8 +1,8 @@
 //! Loads and validates saved results of `memring bench --json`.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::Path;
+
+use memring_daemon::config::read_limited;
 
 use super::super::heat::{COLUMNS_MAX, HeatMap, ROWS};
 use super::super::report::BenchReport;
@@ -33,20 +33,11 @@ pub(super) fn read(paths: &[&Path]) -> Result<Vec<BenchRun>, String> {
         paths.iter().enumerate().any(|(at, path)| paths[..at].iter().any(|other| stem(other) == stem(path)));
     let name = |path: &Path| if have_same_stem { path.display().to_string() } else { stem(path) };
     let run = |path: &&Path| {
-        let report = text(path).and_then(|text| parse(&text)).map_err(|why| format!("{}: {why}", path.display()))?;
+        let text = read_limited(path, FILE_BYTES_MAX).map_err(|error| error.to_string());
+        let report = text.and_then(|text| parse(&text)).map_err(|why| format!("{}: {why}", path.display()))?;
         Ok(BenchRun { name: name(path), report })
     };
     paths.iter().map(run).collect()
-}
-
-fn text(path: &Path) -> Result<Vec<u8>, String> {
-    let mut text = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut text));
-    read.map_err(|error| error.to_string())?;
-    if text.len() as u64 > FILE_BYTES_MAX {
-        return Err(format!("more than {FILE_BYTES_MAX} bytes"));
-    }
-    Ok(text)
 }
 
 fn parse(text: &[u8]) -> Result<BenchReport, String> {
