@@ -101,7 +101,7 @@ fn export(
 ) -> Result<Option<TraceExport>, String> {
     let to = match option {
         Some(to) => Some(to.clone()),
-        None => receiver(environment)?,
+        None => receiver(environment, warnings)?,
     };
     let Some(to) = to else { return Ok(None) };
     let find = |suffix| Variable::find(environment, suffix);
@@ -109,6 +109,9 @@ fn export(
     let path = |suffix| find(suffix).map(|found| PathBuf::from(found.value));
     // A key may be in the file of its certificate.
     let identity = path("CLIENT_CERTIFICATE").map(|cert| (cert.clone(), path("CLIENT_KEY").unwrap_or(cert)));
+    if let Some(key) = find("CLIENT_KEY").filter(|_| identity.is_none()) {
+        warnings.push(key.error("CLIENT_CERTIFICATE is not set; using no client certificate"));
+    }
     let tls = ClientFiles { ca: path("CERTIFICATE"), own: identity };
     let timeout = find("TIMEOUT").map_or(DEFAULT_TIMEOUT, |found| match found.value.parse() {
         Ok(0) => TIMEOUT_MAX,
@@ -135,7 +138,7 @@ fn export(
 
 /// The share of requests that the sampler selects. Those that clients mark have a sampled parent, and are traced anyway.
 fn sampler_ratio(environment: Environment<'_>) -> Result<Option<f64>, String> {
-    let sampler = environment("OTEL_TRACES_SAMPLER").unwrap_or_default().to_ascii_lowercase();
+    let sampler = lowercase(environment, "OTEL_TRACES_SAMPLER");
     let argument = environment("OTEL_TRACES_SAMPLER_ARG").filter(|text| !text.is_empty());
 
     match sampler.as_str() {
@@ -184,12 +187,12 @@ fn attribute(pair: &str) -> Option<(String, String)> {
 }
 
 /// The receiver that the variables name, unless they switch traces off.
-fn receiver(environment: Environment<'_>) -> Result<Option<TraceReceiver>, String> {
-    let lowercase = |name| environment(name).unwrap_or_default().to_ascii_lowercase();
-    let exporters = lowercase("OTEL_TRACES_EXPORTER");
-    let is_selected = exporters.is_empty() || exporters.split(',').any(|exporter| exporter.trim() == "otlp");
-    let is_on =
-        is_selected && lowercase("OTEL_SDK_DISABLED") != "true" && lowercase("OTEL_TRACES_SAMPLER") != "always_off";
+fn receiver(environment: Environment<'_>, warnings: &mut Vec<String>) -> Result<Option<TraceReceiver>, String> {
+    let is_selected = selects_otlp(environment, warnings);
+    let is_disabled = is_sdk_disabled(environment, warnings);
+    let samples_none = lowercase(environment, "OTEL_TRACES_SAMPLER") == "always_off";
+
+    let is_on = is_selected && !is_disabled && !samples_none;
     let Some(found) = Variable::find(environment, "ENDPOINT").filter(|_| is_on) else { return Ok(None) };
     if let Some(protocol) = Variable::find(environment, "PROTOCOL")
         && !protocol.value.eq_ignore_ascii_case("http/protobuf")
@@ -197,6 +200,31 @@ fn receiver(environment: Environment<'_>) -> Result<Option<TraceReceiver>, Strin
         return Err(protocol.error("only http/protobuf is supported: set --traces-to to the receiver's HTTP port"));
     }
     endpoint(&found.value, found.is_specific).map(Some).map_err(|why| found.error(&why))
+}
+
+fn selects_otlp(environment: Environment<'_>, warnings: &mut Vec<String>) -> bool {
+    let exporters = lowercase(environment, "OTEL_TRACES_EXPORTER");
+    let mut names = exporters.split(',').map(str::trim);
+    let is_selected = exporters.is_empty() || names.clone().any(|name| name == "otlp");
+
+    if names.any(|name| !matches!(name, "" | "otlp" | "none")) {
+        let effect = if is_selected { "using only otlp" } else { "sending no traces" };
+        warnings.push(format!("OTEL_TRACES_EXPORTER: expected otlp or none; {effect}"));
+    }
+    is_selected
+}
+
+fn is_sdk_disabled(environment: Environment<'_>, warnings: &mut Vec<String>) -> bool {
+    let value = lowercase(environment, "OTEL_SDK_DISABLED");
+    if !matches!(value.as_str(), "" | "true" | "false") {
+        warnings.push("OTEL_SDK_DISABLED: expected true or false; using false".to_owned());
+    }
+    value == "true"
+}
+
+/// The value of a variable that is not case-sensitive; empty if it is not set.
+fn lowercase(environment: Environment<'_>, name: &str) -> String {
+    environment(name).unwrap_or_default().to_ascii_lowercase()
 }
 
 /// Parses `NAME=VALUE,NAME=VALUE` with percent-encoded values, as in W3C Baggage.
@@ -283,11 +311,28 @@ mod tests {
             ("PROTOCOL", "grpc", "only http/protobuf is supported", false),
             ("TIMEOUT", "10s", "expected whole milliseconds", true),
             ("COMPRESSION", "zstd", "expected gzip or none", true),
+            ("CLIENT_KEY", "secret.key", "CLIENT_CERTIFICATE is not set", true),
         ] {
             let Otlp { export, warnings } = read(None, &[("ENDPOINT", "http://a:1"), (name, value)]);
             assert_eq!((export.is_some(), warnings.len()), (exports, 1), "{name}={value}");
             assert!(warnings[0].starts_with(&format!("OTEL_EXPORTER_OTLP_{name}: {warning}")), "{warnings:?}");
             assert!(!warnings[0].contains("secret"), "{warnings:?}");
+        }
+    }
+
+    #[test]
+    fn a_wrong_switch_gives_a_warning_that_says_whether_traces_are_sent() {
+        for (name, value, effect, exports) in [
+            ("OTEL_TRACES_EXPORTER", "otlphttp", "sending no traces", false),
+            ("OTEL_TRACES_EXPORTER", "console, OTLP", "using only otlp", true),
+            ("OTEL_SDK_DISABLED", "1", "using false", true),
+        ] {
+            let Otlp { export, warnings } = read(None, &[("ENDPOINT", "http://a:1"), (name, value)]);
+            assert_eq!(export.is_some(), exports, "{name}={value}");
+            assert!(
+                matches!(&warnings[..], [only] if only.starts_with(name) && only.ends_with(effect)),
+                "{warnings:?}"
+            );
         }
     }
 
