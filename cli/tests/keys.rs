@@ -60,6 +60,18 @@ fn a_pattern_selects_keys_and_only_a_terminal_gets_the_header() {
 }
 
 #[test]
+fn json_escapes_what_a_terminal_would_obey() {
+    const TEXT: &str = "a\u{9b}2J\u{202e}b";
+    let node = lone_node();
+    store(&node, &format!("ms {TEXT} {}\r\n{TEXT}\r\n", TEXT.len()));
+
+    for arguments in [&["keys"][..], &["get", TEXT], &["touch", TEXT, "--ttl", "60"], &["delete", TEXT]] {
+        let (_, json, errors) = capture(memring(arguments).args(["--json", "--server", &node.address]));
+        assert!(json.is_ascii() && json.contains(r#""a\u009b2J\u202eb""#), "{arguments:?}: {json:?} {errors}");
+    }
+}
+
+#[test]
 fn a_pipe_gets_the_header_on_request() {
     let node = lone_node();
     store(&node, "ms greeting 1\r\nx\r\n");

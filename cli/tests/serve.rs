@@ -72,6 +72,17 @@ fn a_check_shows_what_would_hold_and_where_it_comes_from() {
 }
 
 #[test]
+fn a_check_escapes_what_a_terminal_would_obey() {
+    let file = config_file("escapes", "data-dir = '/a\u{9b}'\n[[namespace]]\nprefix = 'b\u{202e}'\nwrite = 'all'\n");
+    for format in [&[][..], &["--json"]] {
+        let (_, text, errors) =
+            capture(memring(&["serve", "--check", "--options-only", "--config", &file]).args(format));
+        assert!(text.contains(r#""/a\u009b""#) && text.contains(r#""b\u202e""#), "{text} {errors}");
+    }
+    std::fs::remove_file(file).expect("removed");
+}
+
+#[test]
 fn a_check_of_what_cannot_be_is_one_line() {
     for (arguments, line) in [
         (&["--port", "x"][..], "memring: --port x: expected a number from 0 to 65535\n"),

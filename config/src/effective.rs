@@ -7,6 +7,7 @@ use std::fmt;
 use clap::ArgMatches;
 use memring_engine::state::Namespace;
 
+use super::escape::{printable, toml_string};
 use super::layers::{ProvidedValues, ValueSourceKind, load};
 use super::options::{Arity, OPTIONS, OptionSpec};
 use super::{ConfigError, RateLimit};
@@ -99,19 +100,19 @@ impl fmt::Display for EffectiveConfig {
                 // Defaults are commented out. If the output were used as a config file, setting them could change
                 // behaviour: an explicit port enables TCP beside a socket, for example.
                 (Some(value), _) if *origin == ValueOrigin::Default => {
-                    writeln!(f, "# {name} = {}", toml::Value::String(value.clone()))?;
+                    writeln!(f, "# {name} = {}", toml_string(value))?;
                 }
                 (Some(value), _) => {
-                    let line = format!("{name} = {}", toml::Value::String(value.clone()));
+                    let line = format!("{name} = {}", toml_string(value));
                     writeln!(f, "{line:<40} # {}", origin.name())?;
                 }
-                (None, Some(words)) => writeln!(f, "# {name}: {words}")?,
+                (None, Some(words)) => writeln!(f, "# {name}: {}", printable(words))?,
                 (None, None) => writeln!(f, "# {name}: none")?,
             }
         }
         for namespace in &self.namespaces {
-            let prefix = String::from_utf8_lossy(&namespace.prefix).into_owned();
-            writeln!(f, "\n[[namespace]]\nprefix = {}", toml::Value::String(prefix))?;
+            let prefix = String::from_utf8_lossy(&namespace.prefix);
+            writeln!(f, "\n[[namespace]]\nprefix = {}", toml_string(&prefix))?;
             for (name, level) in [("read", namespace.read), ("write", namespace.write)] {
                 if let Some(level) = level {
                     writeln!(f, "{name} = {}", toml::Value::String(level.to_string()))?;
@@ -138,7 +139,7 @@ fn write_limit(f: &mut fmt::Formatter<'_>, limit: &RateLimit) -> fmt::Result {
     let prefix = Some(String::from_utf8_lossy(&limit.prefix).into_owned()).filter(|prefix| !prefix.is_empty());
     for (name, text) in [("user", limit.users.to_toml()), ("address", limit.addresses.to_toml()), ("prefix", prefix)] {
         if let Some(text) = text {
-            writeln!(f, "{name} = {}", toml::Value::String(text))?;
+            writeln!(f, "{name} = {}", toml_string(&text))?;
         }
     }
     for (name, rate) in [("operations", limit.operations), ("bytes", limit.bytes)] {

@@ -4,6 +4,7 @@ use std::ffi::OsString;
 
 use clap::{Arg, ArgMatches, value_parser};
 use memring_client::raw::is_sendable_key;
+use memring_daemon::config::is_unprintable;
 
 use crate::output::outcome::Failure;
 
@@ -44,7 +45,7 @@ pub(crate) fn from_args(matches: &ArgMatches) -> Result<Vec<&[u8]>, Failure> {
 pub(crate) fn escaped(bytes: &[u8]) -> String {
     bytes.utf8_chunks().fold(String::new(), |mut shown, chunk| {
         for c in chunk.valid().chars() {
-            if c.is_control() || is_bidi_control(c) || c == '\\' {
+            if is_unprintable(c) || c == '\\' {
                 shown.extend(c.escape_default());
             } else {
                 shown.push(c);
@@ -52,11 +53,6 @@ pub(crate) fn escaped(bytes: &[u8]) -> String {
         }
         shown + &chunk.invalid().escape_ascii().to_string()
     })
-}
-
-/// Whether a character changes the direction in which text is displayed (Unicode Standard Annex 9, section 2).
-fn is_bidi_control(c: char) -> bool {
-    matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 #[cfg(test)]

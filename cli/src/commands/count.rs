@@ -57,7 +57,7 @@ async fn count(direction: Direction, matches: &ArgMatches) -> Result<ExitCode, F
         let mut object = Map::new();
         json::put_bytes(&mut object, "key", key);
         object.insert("value".to_owned(), number.into());
-        print(&format!("{}\n", Value::Object(object)));
+        print(&json::line(Value::Object(object)));
     } else {
         print(&format!("{number}\n"));
     }

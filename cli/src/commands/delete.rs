@@ -46,7 +46,7 @@ async fn delete(matches: &ArgMatches) -> Result<ExitCode, Failure> {
                 Value::Object(object)
             })
             .collect();
-        print(&format!("{}\n", json!({ "keys": shown })));
+        print(&json::line(json!({ "keys": shown })));
     } else {
         let lines = keys.iter().zip(&deleted).filter(|(_, deleted)| **deleted);
         print(&lines.map(|(key, _)| format!("{} deleted\n", keys::escaped(key))).collect::<String>());

@@ -306,7 +306,7 @@ impl DrainProgress<'_> {
             ProgressStyle::Bar => print(&format!("\r{} {}\x1b[K", bar(percent(drain)), summary(drain))),
             ProgressStyle::Lines => print(&format!("{}\n", summary(drain))),
             ProgressStyle::Json => {
-                print(&format!("{}\n", serde_json::to_string(&JsonLine { drain, node: self.node }).unwrap_or_default()))
+                print(&json::line(serde_json::to_string(&JsonLine { drain, node: self.node }).unwrap_or_default()))
             }
         }
         self.last = Some(drain.clone());

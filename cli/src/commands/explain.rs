@@ -92,7 +92,7 @@ impl Explanation {
         if let Ok(Value::Object(fields)) = serde_json::to_value(self) {
             object.extend(fields);
         }
-        format!("{}\n", Value::Object(object))
+        json::line(Value::Object(object))
     }
 
     fn text(&self, key: &[u8]) -> String {

@@ -94,9 +94,7 @@ async fn export(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     };
     let CopyCounts { gone, conflicting, refused, .. } = &counts;
     progress.print(&match as_json {
-        true => {
-            format!("{}\n", json!({ "exported": items, "gone": gone, "conflicting": conflicting, "refused": refused }))
-        }
+        true => json::line(json!({ "exported": items, "gone": gone, "conflicting": conflicting, "refused": refused })),
         false => format!("{items} exported, {gone} gone meanwhile\n"),
     });
     counts.reasons().for_each(|reason| outcome::print_error(&reason));

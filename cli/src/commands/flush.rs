@@ -67,7 +67,7 @@ async fn flush_prefix(servers: &Servers, prefix: &str, as_json: bool) -> Result<
         async |server: &str| servers.connect(server).await?.flush_prefix(prefix.as_bytes()).await.map_err(explain);
     servers.try_each(flush).await?;
     if as_json {
-        print(&format!("{}\n", serde_json::json!({ "flushed": true, "prefix": prefix })));
+        print(&json::line(serde_json::json!({ "flushed": true, "prefix": prefix })));
     } else {
         print(&format!("flushed the keys that start with {prefix:?}\n"));
     }

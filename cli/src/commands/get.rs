@@ -49,7 +49,7 @@ async fn get(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         keys.iter().map(|key| (*key, values.iter().find(|value| value.key == *key))).collect();
     if json::is_enabled(matches) {
         let shown: Vec<_> = found.iter().map(|(key, value)| as_json(key, *value)).collect();
-        print(&format!("{}\n", json!({ "keys": shown })));
+        print(&json::line(json!({ "keys": shown })));
     } else if let [(_, Some(value))] = found.as_slice() {
         print_bytes(&value.bytes);
         if std::io::stdout().is_terminal() && !value.bytes.ends_with(b"\n") {

@@ -77,7 +77,8 @@ async fn list(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let mut print = |listed: &Listed| {
         is_empty = false;
         let now = u64::try_from(now_s() + ahead_s).unwrap_or_default();
-        writeln!(out, "{}", if as_json { object(listed, now).to_string() } else { line(listed, now) })
+        let text = if as_json { json::line(object(listed, now)) } else { line(listed, now) + "\n" };
+        out.write_all(text.as_bytes())
     };
     let (mut uncertain, mut is_done) = (Vec::new(), false);
     // The reader may close the pipe at any time, which is not an error.

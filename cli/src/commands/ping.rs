@@ -44,7 +44,7 @@ async fn ping(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         }
     }
     if json::is_enabled(matches) {
-        print(&format!("{}\n", json!({ "servers": results })));
+        print(&json::line(json!({ "servers": results })));
     }
     Ok(code)
 }

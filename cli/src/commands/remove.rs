@@ -131,7 +131,7 @@ impl Removal {
             tokio::time::sleep(POLL_PERIOD).await;
         }
         match (self.json, plan.remove.is_empty()) {
-            (true, _) => print(&format!("{}\n", serde_json::json!(plan))),
+            (true, _) => print(&json::line(serde_json::json!(plan))),
             (false, true) => self.print(&format!("already removed: {}", join_names(&names))),
             (false, false) => {
                 self.print(&format!("removed {}; members: {}", join_names(&plan.remove), join_names(&plan.remain)))

@@ -134,5 +134,5 @@ fn as_json(effective: &config::EffectiveConfig, in_use: &[SocketAddr]) -> String
             json!({ "user": user, "address": address, "prefix": prefix, "operations": limit.operations, "bytes": limit.bytes })
         })
         .collect();
-    format!("{}\n", json!({ "options": options, "namespaces": namespaces, "limits": limits, "in_use": in_use }))
+    json::line(json!({ "options": options, "namespaces": namespaces, "limits": limits, "in_use": in_use }))
 }

@@ -86,7 +86,7 @@ async fn set(matches: &ArgMatches) -> Result<ExitCode, Failure> {
         json::put_bytes(&mut object, "key", key);
         object.insert("stored".to_owned(), true.into());
         object.insert("bytes".to_owned(), value.len().into());
-        print(&format!("{}\n", Value::Object(object)));
+        print(&json::line(Value::Object(object)));
     } else {
         print("stored\n");
     }

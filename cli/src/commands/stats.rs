@@ -79,7 +79,7 @@ async fn dump(matches: &ArgMatches, arguments: &str, wants_json: bool) -> Result
 fn as_json(stats: &[(String, String)]) -> String {
     let object: Map<String, Value> =
         stats.iter().map(|(name, value)| (name.clone(), json::number_or_string(value))).collect();
-    format!("{}\n", Value::Object(object))
+    json::line(Value::Object(object))
 }
 
 /// Formats statistics in the server's order, which keeps related ones together.

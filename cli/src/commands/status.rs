@@ -39,7 +39,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         };
         let state: ClusterState = serde_json::from_str(&body)
             .map_err(|error| Failure::Failed(format!("cannot parse the answer: {error}")))?;
-        print(&if json::is_enabled(matches) { format!("{body}\n") } else { state.table() });
+        print(&if json::is_enabled(matches) { json::line(body) } else { state.table() });
         Ok(if state.is_healthy() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
     })
 }

@@ -43,7 +43,7 @@ async fn touch(matches: &ArgMatches) -> Result<ExitCode, Failure> {
             object.insert("touched".to_owned(), (*touched).into());
             Value::Object(object)
         });
-        print(&format!("{}\n", json!({ "keys": shown.collect::<Vec<_>>() })));
+        print(&json::line(json!({ "keys": shown.collect::<Vec<_>>() })));
     } else {
         let lines =
             results().filter(|(_, touched)| **touched).map(|(key, _)| format!("{} touched\n", keys::escaped(key)));

@@ -1,8 +1,11 @@
 //! The `--json` flag, and conversions of keys, values and statistics to JSON.
 
+use std::fmt::Display;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Arg, ArgAction, ArgMatches};
+use memring_daemon::config::with_unicode_escapes;
 use serde_json::{Map, Number, Value};
 
 /// The `--json` flag; `help` describes the output.
@@ -12,6 +15,11 @@ pub(crate) fn argument(help: &'static str) -> Arg {
 
 pub(crate) fn is_enabled(matches: &ArgMatches) -> bool {
     matches.get_flag("json")
+}
+
+/// Returns compact JSON as a line of output. JSON allows some controls in strings, but a terminal would obey them.
+pub(crate) fn line(json: impl Display) -> String {
+    with_unicode_escapes(json.to_string().trim_end()) + "\n"
 }
 
 /// Inserts bytes as a string under `name` or, if they are not UTF-8, as base64 under `name_base64`.

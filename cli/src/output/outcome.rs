@@ -2,6 +2,8 @@
 
 use std::process::ExitCode;
 
+use memring_daemon::config::printable;
+
 /// Exit code for a missing key or a failed request.
 pub(crate) const FAILED: u8 = 1;
 
@@ -70,17 +72,13 @@ const END_CHARS_MAX: usize = 240;
 
 /// Makes text safe to print as one line: escapes control characters, and elides the middle of very long text.
 pub(crate) fn one_line(text: &str) -> String {
-    let escaped = |text: &str| -> String {
-        let chars = text.chars().map(|c| if c.is_control() { c.escape_default().to_string() } else { c.into() });
-        chars.collect()
-    };
     let at = |index: usize| text.char_indices().nth(index).map(|(at, _)| at);
     let last = text.char_indices().rev().nth(END_CHARS_MAX - 1).map_or(0, |(at, _)| at);
     match at(END_CHARS_MAX) {
         Some(first) if first < last => {
-            format!("{} … {} bytes … {}", escaped(&text[..first]), last - first, escaped(&text[last..]))
+            format!("{} … {} bytes … {}", printable(&text[..first]), last - first, printable(&text[last..]))
         }
-        _ => escaped(text),
+        _ => printable(text),
     }
 }
 

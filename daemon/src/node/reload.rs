@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_config::{self as config, Config, RateLimit, Reread, SettingChange};
+use memring_config::{self as config, Config, RateLimit, Reread, SettingChange, printable};
 use memring_engine::state::{Levels, MemoryPortion, Namespace, UnmetPolicy};
 use memring_protocol::level::Level;
 use memring_server::node::context::ServerContext;
@@ -255,10 +255,4 @@ fn limit_changes(old: &[RateLimit], new: &[RateLimit]) -> Vec<SettingChange> {
 fn change<T: PartialEq + ToString>(name: String, old: Option<T>, new: Option<T>, unset: &str) -> Option<SettingChange> {
     let shown = |value: &Option<T>| value.as_ref().map_or_else(|| unset.to_owned(), ToString::to_string);
     (old != new).then(|| SettingChange { name, from: shown(&old), to: shown(&new) })
-}
-
-/// Escapes control characters, so that a value of the file cannot break a log line.
-fn printable(text: &str) -> String {
-    let escape = |letter: char| if letter.is_control() { letter.escape_default().to_string() } else { letter.into() };
-    text.chars().map(escape).collect()
 }

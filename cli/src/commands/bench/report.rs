@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::heat::HeatMap;
 use super::options::{BenchPlan, LoopMode};
 use super::recorder::{FailureKind, IntervalStats, Latencies};
+use crate::output::json;
 
 const SECONDS_SHOWN_MAX: usize = 60;
 
@@ -151,7 +152,7 @@ impl BenchReport {
     }
 
     pub(super) fn json(&self) -> String {
-        serde_json::to_string(self).unwrap_or_default() + "\n"
+        json::line(serde_json::to_string(self).unwrap_or_default())
     }
 
     pub(super) fn csv(&self) -> String {

@@ -300,7 +300,7 @@ fn show(matches: &ArgMatches) -> Result<(), String> {
             .map(|issued| json!({ "name": issued.name, "expires": issued.info.expires, "names": issued.info.names }))
             .collect();
         let keys = keys.map(|keys| keys.names()).unwrap_or_default();
-        print(&format!("{}\n", json!({ "ca_expires": ca.expires, "certificates": certificates, "gossip_keys": keys })));
+        print(&json::line(json!({ "ca_expires": ca.expires, "certificates": certificates, "gossip_keys": keys })));
         return Ok(());
     }
     print_file(&dir, "ca.crt", &format!("ends on {}", format_date(ca.expires)));

@@ -55,7 +55,7 @@ fn print_note(DoctorNote { note, remedy }: &DoctorNote) {
 }
 
 fn as_json(found: &[DoctorFinding]) -> String {
-    format!("{}\n", serde_json::json!(found))
+    json::line(serde_json::json!(found))
 }
 
 fn as_text(found: &[DoctorFinding], nodes: usize) -> String {

@@ -8,6 +8,7 @@ use memring_client::{MemberHealth, MemberState, MemberStatus, Partition, Ring, R
 use serde::Serialize;
 
 use super::Painter;
+use crate::output::json;
 
 /// A share that deviates from the fair one by more than this fraction is highlighted.
 const UNEVEN_THRESHOLD: f64 = 0.1;
@@ -103,7 +104,7 @@ impl Evenness {
     }
 
     pub(super) fn json(&self) -> String {
-        serde_json::to_string(self).unwrap_or_default() + "\n"
+        json::line(serde_json::to_string(self).unwrap_or_default())
     }
 
     pub(super) fn text(&self, paint: Painter) -> String {

@@ -55,7 +55,7 @@ impl Owners {
         object.insert("partition".to_owned(), self.token.partition().number().into());
         object.insert("homes".to_owned(), serde_json::to_value(&self.replicas).unwrap_or_default());
         object.insert("next_homes".to_owned(), self.next.clone().into());
-        format!("{}\n", Value::Object(object))
+        json::line(Value::Object(object))
     }
 
     pub(super) fn text(&self, paint: Painter) -> String {

@@ -6,6 +6,7 @@ use super::cluster::ClusterMonitor;
 use super::columns::{Column, TableLayout};
 use super::node::NodeRow;
 use super::usage::ClusterUsage;
+use crate::output::json;
 
 fn rows(cluster: &ClusterMonitor) -> Vec<NodeRow> {
     let mut rows = cluster.rows();
@@ -39,5 +40,5 @@ pub(super) fn text(cluster: &ClusterMonitor) -> String {
 /// Formats the same data as JSON, with unrounded numbers.
 pub(super) fn json(cluster: &ClusterMonitor) -> String {
     let usage = cluster.polls_usage().then(|| ClusterUsage::new(cluster).report);
-    format!("{}\n", json!({ "cluster": cluster.name(), "nodes": rows(cluster), "usage": usage }))
+    json::line(json!({ "cluster": cluster.name(), "nodes": rows(cluster), "usage": usage }))
 }
