@@ -1,5 +1,7 @@
 //! Statistics of real nodes: the size of plain `stats`, and nodes that have disks and shares of the memory.
 
+use std::collections::BTreeSet;
+
 use crate::real::{capture, eventually, memring, ring, send_and_quit, start_node};
 
 /// How much of the answer to plain `stats` collectd reads.
@@ -32,16 +34,39 @@ const PLAIN_NAMES: &str = "\
     commands_denied slow_senders_closed slow_readers_closed unsent_reply_bytes unfinished_request_bytes \
     flush_over_partitions flush_over_left flush_prefixes flush_prefixes_refused";
 
+fn names(stats: &str) -> Vec<&str> {
+    stats.lines().filter_map(|line| line.strip_prefix("STAT ")?.split(' ').next()).collect()
+}
+
 #[test]
 fn plain_stats_has_the_names_of_0_4_0_and_fits_the_buffer_of_collectd() {
     for node in &ring(3, &[]) {
         node.client().set("key", 0, "value");
         let stats = send_and_quit(node, "stats\r\n");
 
-        let names: Vec<_> = stats.lines().filter_map(|line| line.strip_prefix("STAT ")?.split(' ').next()).collect();
-        assert_eq!(names, PLAIN_NAMES.split_whitespace().collect::<Vec<_>>());
+        assert_eq!(names(&stats), PLAIN_NAMES.split_whitespace().collect::<Vec<_>>());
         assert!(stats.len() < COLLECTD_BYTES, "{} bytes:\n{stats}", stats.len());
     }
+}
+
+#[test]
+fn memcached_stats_moves_the_own_fields_to_their_group_and_fits_collectd_with_a_disk() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let [usual, limited] = [("usual", &[][..]), ("limited", &["--memcached-stats"])].map(|(name, options)| {
+        let disk = format!("{}:64m", folder.path().join(name).display());
+        start_node(&[&["--replicas", "1", "--disk", &disk], options].concat())
+    });
+
+    let plain = send_and_quit(&limited, "stats\r\n");
+    assert!(plain.len() < COLLECTD_BYTES && plain.ends_with("STAT lru_bumps_dropped 0\r\nEND\r\n"), "{plain}");
+    assert!(plain.contains("STAT extstore_io_queue ") && !plain.contains("STAT disk"), "{plain}");
+
+    let [before, after] = [&usual, &limited].map(|node| send_and_quit(node, "stats\r\nstats memring\r\n"));
+    assert_eq!(BTreeSet::from_iter(names(&before)), BTreeSet::from_iter(names(&after)));
+
+    // This command reads its progress from two of the moved fields.
+    let (code, _, errors) = capture(&mut memring(&["flush", "--over", "1s", "--yes", "--server", &limited.address]));
+    assert_eq!(code, Some(0), "{errors}");
 }
 
 #[test]

@@ -78,7 +78,9 @@ const HEADINGS: &[(&str, &[&str])] = &[
     ]),
     ("TLS for clients", &["tls-cert", "tls-key", "tls-ca", "tls-verify", "tls-min-version", "tls-ciphers", "open-probes"]),
     ("TLS between nodes", &["gossip-keys", "peer-cert", "peer-key", "peer-ca", "allow-plain-peers"]),
-    ("Monitoring and logging", &["admin-port", "metrics", "traces-to", "traces-ratio", "profiling", "verbose", "log-format"]),
+    ("Monitoring and logging", &[
+        "admin-port", "metrics", "memcached-stats", "traces-to", "traces-ratio", "profiling", "verbose", "log-format",
+    ]),
     ("Performance", &["threads", "io"]),
 ];
 
@@ -157,6 +159,9 @@ pub(crate) const OPTIONS: &[OptionSpec] = &[
         |c, t| put(&mut c.engine.dump_enabled, boolean(t).map(Not::not))),
     option("disable-watch", Some('W'), Switch, "", "Refuse the watch command",
         |c, t| put(&mut c.engine.watch_enabled, boolean(t).map(Not::not))),
+    option("memcached-stats", None, Switch, "",
+        "Limit plain stats to memcached's fields, for agents such as collectd; stats memring has the others",
+        |c, t| put(&mut c.engine.has_only_memcached_stats, boolean(t))),
     option("threads", Some('t'), Value("NUMBER"), "one per core", "Number of worker threads",
         |c, t| put(&mut c.threads, number(t, 1, THREADS_MAX.into()).map(Some))),
     option("name", None, Value("NAME"), "the host name",

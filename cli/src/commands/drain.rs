@@ -147,7 +147,8 @@ impl DrainTarget {
 
     /// The most items that have their only copy on the node. `None` if it does not say.
     async fn only_copies(&self) -> Option<u64> {
-        let stats = self.servers.connect(&self.server).await.ok()?.stats("").await.ok()?;
+        let mut connection = self.servers.connect(&self.server).await.ok()?;
+        let stats = servers::all_stats(&mut connection).await.ok()?;
         stats.into_iter().find(|(name, _)| name == "only_copies")?.1.parse().ok()
     }
 

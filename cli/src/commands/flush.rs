@@ -134,7 +134,7 @@ async fn watch(servers: &Servers, progress: &mut FlushProgress) -> Result<(), St
 
 /// How many partitions are done and how many are left.
 async fn poll(connection: &mut Connection) -> Result<(u32, u32), String> {
-    let stats = connection.stats("").await.map_err(servers::describe_error)?;
+    let stats = servers::all_stats(connection).await.map_err(servers::describe_error)?;
     let count = |stat: &str| {
         let found = stats.iter().find(|(name, _)| name == stat).and_then(|(_, value)| value.parse().ok());
         found.ok_or_else(|| format!("the server does not report {stat}; is it a memring node?"))

@@ -277,6 +277,22 @@ fn read_login(
     Login::new(user, password).map(Some).map_err(|error| invalid(&error.to_string()))
 }
 
+/// Returns plain `stats` with memring's own fields, also of a node with `--memcached-stats`.
+pub(crate) async fn all_stats(connection: &mut Connection) -> Result<Vec<(String, String)>, Error> {
+    let mut stats = connection.stats("").await?;
+    if stats.iter().any(|(name, _)| name == "ring_epoch") {
+        return Ok(stats);
+    }
+
+    match connection.stats("memring").await {
+        Ok(own) => stats.extend(own),
+        // The server is a memcached, or a release without that group.
+        Err(Error::Refused(_)) => {}
+        Err(error) => return Err(error),
+    }
+    Ok(stats)
+}
+
 /// Returns the first line of an `--auth-file` that allows all commands on all keys.
 fn first_admin(contents: &str) -> Option<&str> {
     let is_admin = |line: &str| matches!(&line[without_role(line).len()..], "" | ":role=admin");

@@ -66,7 +66,7 @@ async fn fetch_report(servers: &Servers, server: &str) -> Result<NodeReport, Str
         serde_json::from_str(&status).map_err(|error| format!("cannot parse the answer: {error}"))?;
     let mut connection = servers.connect(server).await?;
     let settings = connection.stats("settings").await.map_err(servers::describe_error)?.into_iter().collect();
-    let stats = connection.stats("").await.map_err(servers::describe_error)?.into_iter().collect();
+    let stats = servers::all_stats(&mut connection).await.map_err(servers::describe_error)?.into_iter().collect();
     #[expect(clippy::disallowed_methods, reason = "the clock here is what the node's is compared with")]
     let now = SystemTime::now();
     let received_at_s = now.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());

@@ -47,6 +47,16 @@ pub(super) fn lines(shared: &Shared, lines: &mut ReportLines) {
         ("extstore_bytes_fragmented", disks.used_bytes - disks.live_bytes),
         ("extstore_limit_maxbytes", disks.capacity_bytes),
         ("extstore_io_queue", disks.waiting),
+    ] {
+        put(lines, name, count);
+    }
+}
+
+/// Appends the lines that memcached does not have.
+pub(super) fn own_lines(shared: &Shared, lines: &mut ReportLines) {
+    let Some(disks) = shared.store.disk_values().disk_stats() else { return };
+
+    for (name, count) in [
         ("disk_admitted_bytes", disks.admitted_bytes),
         ("disk_restored_bytes", disks.restored_bytes),
         ("disk_failed_writes", disks.failed_writes),

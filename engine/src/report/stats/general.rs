@@ -78,7 +78,14 @@ pub(super) fn is_summed(name: &str) -> bool {
     }
 }
 
-pub(super) fn lines(shared: &Shared, now: UnixMillis) -> ReportLines {
+/// Which fields plain `stats` has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fields {
+    All,
+    OfMemcached,
+}
+
+pub(super) fn lines(shared: &Shared, now: UnixMillis, fields: Fields) -> ReportLines {
     let mut lines = ReportLines::new();
     let inputs = StatInputs::new(shared, now);
 
@@ -87,10 +94,16 @@ pub(super) fn lines(shared: &Shared, now: UnixMillis) -> ReportLines {
     traffic_lines(shared, &inputs.store, &mut lines);
     background_work_lines(shared, &mut lines);
     disks::lines(shared, &mut lines);
+    if fields == Fields::All {
+        disks::own_lines(shared, &mut lines);
+    }
+
     tls_lines(shared, &mut lines);
     put_zeros(&mut lines, NETWORK_QUEUES);
     item_lines(&inputs.store, &mut lines);
-    own::put_group(shared, &inputs, "", &mut lines);
+    if fields == Fields::All {
+        own::put_group(shared, &inputs, "", &mut lines);
+    }
     lines
 }
 

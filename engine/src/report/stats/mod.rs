@@ -17,6 +17,7 @@ use memring_messages::StatsReply;
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::text::{ErrorReply, Response};
 
+use self::general::Fields;
 pub use self::namespaces::NamespaceRow;
 use crate::state::Shared;
 
@@ -46,7 +47,10 @@ fn yes_no(yes: bool) -> &'static str {
 pub(crate) fn respond(shared: &Shared, now: UnixMillis, arguments: &[u8]) -> Response {
     let mut words = arguments.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
     match words.next() {
-        None => Response::Stats(general::lines(shared, now)),
+        None if shared.settings().has_only_memcached_stats => {
+            Response::Stats(general::lines(shared, now, Fields::OfMemcached))
+        }
+        None => Response::Stats(general::lines(shared, now, Fields::All)),
         Some(b"settings") => Response::Stats(settings::lines(shared)),
         Some(b"items") => Response::Stats(classes::items(shared, now)),
         Some(b"namespaces") => Response::Stats(namespaces::lines(shared)),
@@ -68,8 +72,13 @@ pub(crate) fn respond(shared: &Shared, now: UnixMillis, arguments: &[u8]) -> Res
     }
 }
 
-/// Returns the names and values that `stats` gives for these arguments; empty if it gives none.
+/// Returns the names and values that `stats` gives for these arguments; empty if it gives none. The node's
+/// own reports use it, so `--memcached-stats` does not apply.
 pub fn stat_lines(shared: &Shared, now: UnixMillis, arguments: &str) -> Vec<(Cow<'static, str>, String)> {
+    if arguments.is_empty() {
+        return general::lines(shared, now, Fields::All);
+    }
+
     match respond(shared, now, arguments.as_bytes()) {
         Response::Stats(lines) => lines,
         _ => ReportLines::new(),
@@ -78,7 +87,7 @@ pub fn stat_lines(shared: &Shared, now: UnixMillis, arguments: &str) -> Vec<(Cow
 
 /// Returns the counts of plain `stats` that `stats cluster` sums over the nodes.
 pub(crate) fn summable(shared: &Shared, now: UnixMillis) -> Vec<(String, u64)> {
-    let lines = general::lines(shared, now);
+    let lines = general::lines(shared, now, Fields::All);
     let counts = lines.into_iter().filter(|(name, _)| general::is_summed(name));
     counts.filter_map(|(name, value)| Some((name.into_owned(), value.parse().ok()?))).collect()
 }

@@ -2,13 +2,19 @@
 
 use memring_protocol::entry::UnixMillis;
 
-use super::{ReportLines, put};
+use super::{ReportLines, disks, put};
 use crate::state::{OWN_STATS, Shared, StatInputs, StatSource};
 
 /// The lines of `stats memring`.
 pub(super) fn lines(shared: &Shared, now: UnixMillis) -> ReportLines {
     let mut lines = ReportLines::new();
-    put_group(shared, &StatInputs::new(shared, now), "memring", &mut lines);
+    let inputs = StatInputs::new(shared, now);
+
+    if shared.settings().has_only_memcached_stats {
+        disks::own_lines(shared, &mut lines);
+        put_group(shared, &inputs, "", &mut lines);
+    }
+    put_group(shared, &inputs, "memring", &mut lines);
     lines
 }
 

@@ -159,6 +159,8 @@ pub struct Settings {
     pub drain_enabled: bool,
     /// Whether keys may be listed (not `-X`).
     pub dump_enabled: bool,
+    /// Whether memring's own fields of plain `stats` move to `stats memring`.
+    pub has_only_memcached_stats: bool,
     /// Whether keys are sampled for the estimate of the hit rate. Counts of instructions measure that separately.
     pub estimates_hit_rate: bool,
     /// Whether watch is allowed (not `-W`).
@@ -267,6 +269,7 @@ impl Default for Settings {
             flush_enabled: true,
             drain_enabled: true,
             dump_enabled: true,
+            has_only_memcached_stats: false,
             estimates_hit_rate: true,
             watch_enabled: true,
             shutdown_enabled: false,
