@@ -60,7 +60,7 @@ use memring_server::runtime::process;
 use memring_server::runtime::signals::{Hangups, Signals, StopReason};
 use memring_server::runtime::threads;
 use memring_server::security::gossip::SecureGossipSocket;
-use memring_server::security::handshakes::TlsAcceptor;
+use memring_server::security::handshakes::{TlsAcceptor, TlsAcceptors};
 use memring_server::storage::hint_disk::HintDisk;
 use memring_server::storage::job::RestoreProgress;
 use memring_server::storage::value_disks::ValueDisks;
@@ -190,10 +190,10 @@ async fn run(
     // Phase 1: bind all sockets. Only the admin port listens, so that probes are answered during the restore.
     let sockets = sockets::bind(config).await?;
     let _pid_file = config.pid_file.as_deref().and_then(PidFile::write_or_warn);
-    let tls = Rc::new(TlsAcceptor::new(&security).map_err(|error| format!("cannot start a thread: {error}"))?);
+    let tls = TlsAcceptors::new(&security).map_err(|error| format!("cannot start a thread: {error}"))?;
     let process = Process::new(config, identity, sockets.advertised, stops)?;
     let (handle, calls) = control::ControlHandle::new();
-    spawn_reporters(sockets.admin, Arc::new(process.admin(config, handle)), Rc::clone(&tls));
+    spawn_reporters(sockets.admin, Arc::new(process.admin(config, handle)), tls.admin);
     process.spawn_reloader(config, hangups).map_err(|error| format!("cannot start a thread: {error}"))?;
     let gossip = SecureGossipSocket::new(sockets.gossip, Arc::clone(&security), clock, &config.engine.cluster);
     let gossip = gossip.map_err(|error| format!("cannot seal gossip: {error}"))?;
@@ -225,10 +225,10 @@ async fn run(
     // Phase 4: accept clients and peers, and look for the ring.
     let dispatcher = Rc::new(Dispatcher::new(workers));
     listeners.extend(clients.into_iter().map(Rc::new));
-    process.accept_clients(config, listeners, &dispatcher, &tls, &control);
+    process.accept_clients(config, listeners, &dispatcher, &tls.clients, &control);
     let joiner = Joiner::new(config, &control, &process.shared, &process.join_problems, &peers, &security)?;
     on_listening();
-    let peer_acceptor = PeerAcceptor::new(&process.shared, dispatcher, &control, tls);
+    let peer_acceptor = PeerAcceptor::new(&process.shared, dispatcher, &control, tls.peers);
     tokio::task::spawn_local(acceptor::accept_peers(peers, peer_acceptor));
     control::spawn_tasks(&control, calls);
     process.spawn_monitors(config, &control, dir.as_ref());

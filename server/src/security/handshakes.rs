@@ -1,4 +1,4 @@
-//! Runs TLS handshakes on a dedicated thread. Each costs as much as hundreds of requests, and connected clients come
+//! Runs TLS handshakes on dedicated threads. Each costs as much as hundreds of requests, and connected clients come
 //! first.
 //!
 //! If too many are in progress, the oldest is aborted: an honest client needs only milliseconds.
@@ -33,6 +33,21 @@ const NICE: i32 = 5;
 /// A connection that has completed its handshake, in a form that can move between runtimes.
 pub(crate) type Secured = (net::TcpStream, Session);
 
+/// An acceptor with its own thread for each kind of port. Health checks and peers have short timeouts, so they must not
+/// wait behind a burst of clients.
+pub struct TlsAcceptors {
+    pub clients: Rc<TlsAcceptor>,
+    pub peers: Rc<TlsAcceptor>,
+    pub admin: Rc<TlsAcceptor>,
+}
+
+impl TlsAcceptors {
+    pub fn new(security: &Arc<Security>) -> io::Result<Self> {
+        let start = || TlsAcceptor::new(security).map(Rc::new);
+        Ok(Self { clients: start()?, peers: start()?, admin: start()? })
+    }
+}
+
 pub struct TlsAcceptor {
     pub security: Arc<Security>,
     /// `None` if no port uses TLS.
@@ -40,7 +55,7 @@ pub struct TlsAcceptor {
 }
 
 impl TlsAcceptor {
-    pub fn new(security: &Arc<Security>) -> io::Result<Self> {
+    fn new(security: &Arc<Security>) -> io::Result<Self> {
         let handshakes = security.is_enabled().then(HandshakeThread::start).transpose()?;
         Ok(Self { security: Arc::clone(security), handshakes })
     }
