@@ -9,7 +9,7 @@ use tempfile::NamedTempFile;
 
 use crate::older_release::older_node;
 use crate::real::{
-    MEMRING, Node, Process, capture, eventually, lone_node, memring, nobody, node_pair, send_and_quit, signal,
+    Cluster, MEMRING, Node, Process, capture, eventually, lone_node, memring, nobody, node_pair, send_and_quit, signal,
     start_node,
 };
 
@@ -200,6 +200,46 @@ fn at_level_one_a_planned_stop_is_no_gap_and_a_crash_is_one() {
         let output = mirror.finish();
         assert_eq!(present(&target, "p:1"), remaining, "{output}");
     }
+}
+
+#[test]
+#[ignore = "slow: forms a ring, and restarts its nodes"]
+fn at_level_one_a_warm_restart_is_no_gap_while_the_mirror_is_away() -> memring_launcher::Result<()> {
+    const OPTIONS: &str = "--mode deletes --prefix p:";
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut source = Cluster::new(["a", "b"].map(|name| {
+        let mut node = Node::memring(MEMRING, name);
+        node.add_options(["--replicas", "2", "--data-dir", &folder.path().join(name).display().to_string()]);
+        node
+    }))?;
+    source.start()?;
+
+    let target = lone_node();
+    store(&target, "p:before p:after p:kept");
+    Mirror::start(&source.nodes[0], &target, OPTIONS, "caught up").finish();
+
+    send_and_quit(&source.nodes[1], "delete p:before\r\n");
+    for index in [1, 0] {
+        source.nodes[index].stop()?;
+        start(&mut source.nodes[index]);
+        source.wait_healthy()?;
+    }
+    send_and_quit(&source.nodes[1], "delete p:after\r\n");
+
+    let output = Mirror::start(&source.nodes[0], &target, OPTIONS, "caught up").finish();
+    assert_eq!(present(&target, "p:before p:after p:kept"), "p:kept", "{output}");
+
+    // These logs lack the changes of a later run, so they must not count.
+    let logs = folder.path().join("b/items.snapshot.feed");
+    source.nodes[1].stop()?;
+    let outdated = std::fs::read(&logs)?;
+    start(&mut source.nodes[1]);
+    source.nodes[1].stop()?;
+    std::fs::write(&logs, outdated)?;
+    start(&mut source.nodes[1]);
+
+    Mirror::start(&source.nodes[0], &target, OPTIONS, "gap healed").finish();
+    Ok(())
 }
 
 #[test]

@@ -18,7 +18,7 @@ mod memory_file;
 mod ownership;
 mod persistence;
 mod preflight;
-mod saved_notes;
+mod saved_feed;
 mod shutdown;
 mod systemd;
 mod workers;

@@ -21,7 +21,7 @@ use memring_server::storage::job::JobRunner;
 use memring_server::storage::snapshot::{SnapshotContent, SnapshotFile};
 
 use super::memory_file::MemoryFile;
-use super::{Process, saved_notes};
+use super::{Process, saved_feed};
 
 /// A disk or a worker that has made no progress for this long hangs.
 pub(super) const SAVE_STALL_MAX: Duration = Duration::from_secs(60);
@@ -75,11 +75,11 @@ impl Process {
     ) {
         let mut snapshot_content = SnapshotContent::Nothing;
         if let Some(location) = self.snapshot_file(config, dir) {
-            saved_notes::save(&self.shared, &location).await;
-
             let mut saved = None;
             // Halting freezes the control state, and returns what a ring member must save beside its items.
             control.call(|control, now, _| saved = control.halt(now));
+
+            saved_feed::save(&self.shared, saved.as_ref(), &location).await;
             snapshot_content = location.save(&self.shared, saved, until, self.job_runner(signals)).await;
         }
         if let Some(file) = MemoryFile::of(config, dir) {
@@ -113,7 +113,7 @@ impl Process {
         let is_restored = restored.map_err(|error| format!("cannot start a thread: {error}"))?;
 
         if is_restored {
-            saved_notes::restore(&self.shared, self.clock.now().cluster, &location).await;
+            saved_feed::restore(&self.shared, self.clock.now().cluster, &location).await;
         }
 
         // The disks are marked as in use by now, so the next start would trust neither them nor the snapshot.

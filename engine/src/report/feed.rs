@@ -28,6 +28,10 @@ pub fn feed_page(shared: &Shared, now: UnixMillis, request: &PageRequest, is_tls
         return Err(Response::ServerError(format!("this node is in another ring, {ring}")).into());
     }
 
+    if request.after != Position::END && shared.feed.awaits_earlier_run() {
+        return Err(Response::ServerError("this node is still checking its saved feed".to_owned()).into());
+    }
+
     let (excerpt, members) = shared.feed.read(now, &layout.config, request);
     let mut has_single_copies = allows_single_copies(shared, &topology, &request.prefixes);
     let wants_all = request.prefixes.iter().any(Bytes::is_empty);

@@ -19,7 +19,7 @@ use memring_server::storage::snapshot::{self, with_suffix};
 
 use self::directory::Directory;
 use super::memory_file::MARKER;
-use super::saved_notes::NOTES_SUFFIX;
+use super::saved_feed;
 use crate::net::sockets::try_connect;
 
 /// The number of root, and of its group.
@@ -115,8 +115,9 @@ impl Transfer<'_> {
     }
 
     fn snapshot(&mut self, directory: &Directory, name: &Path) {
-        for name in [name, &with_suffix(name, snapshot::DISCARDED_SUFFIX), &with_suffix(name, NOTES_SUFFIX)] {
-            warn_of_failure(&directory.path.join(name), self.file(directory, name, FileKind::Snapshot));
+        for suffix in ["", snapshot::DISCARDED_SUFFIX, saved_feed::NOTES.suffix, saved_feed::LOGS.suffix] {
+            let name = with_suffix(name, suffix);
+            warn_of_failure(&directory.path.join(&name), self.file(directory, &name, FileKind::Snapshot));
         }
     }
 

@@ -87,6 +87,9 @@ impl LocalCopies {
         if let Some(action) = self.saved.on_config(layout, &self.shared) {
             self.apply_action(action);
         }
+        if !self.saved.is_inquiring() {
+            self.shared.feed.discard_earlier_run();
+        }
     }
 
     /// Decides on the saved copies once the other nodes have reported on earlier runs. Returns the nodes to query now.
@@ -98,7 +101,18 @@ impl LocalCopies {
     ) -> BTreeSet<NodeName> {
         let Some(layout) = self.shared.topology().layout().cloned() else { return BTreeSet::new() };
 
-        if let Some(action) = self.saved.next_action(now, &layout, reports, alive) {
+        let was_inquiring = self.saved.is_inquiring();
+        let action = self.saved.next_action(now, &layout, reports, alive);
+
+        match &action {
+            Some(SavedCopyAction::Keep(stop)) => {
+                self.shared.feed.continue_earlier_run(now.cluster, stop, &layout.config)
+            }
+            _ if was_inquiring && !self.saved.is_inquiring() => self.shared.feed.discard_earlier_run(),
+            _ => {}
+        }
+
+        if let Some(action) = action {
             self.apply_action(action);
             // Plan each recovery again, now with the quorums of the saved copies.
             for partition in Partition::all() {

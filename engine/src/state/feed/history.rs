@@ -6,6 +6,7 @@ use memring_protocol::feed::{Member, Members, Position};
 use memring_protocol::key::Token;
 use memring_protocol::ring::{Epoch, MemberStatus, RingConfig};
 use memring_protocol::version::SLOTS_MAX;
+use serde::{Deserialize, Serialize};
 
 /// The most names, which is twice the largest ring. With more, the feed starts again.
 const NAMES_MAX: usize = 2 * SLOTS_MAX as usize;
@@ -17,9 +18,53 @@ pub(super) struct MemberHistory {
     members: BTreeMap<String, Member>,
 }
 
+/// A [`MemberHistory`] in the file of the logs.
+#[derive(Serialize, Deserialize)]
+pub(super) struct SavedHistory {
+    epoch: Epoch,
+    since: u64,
+    checked_at: u64,
+    members: Vec<SavedMember>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct SavedMember {
+    name: String,
+    domain: String,
+    joined: Option<u64>,
+    left: Option<u64>,
+}
+
 impl MemberHistory {
     pub(super) fn new(now: Position) -> Self {
         Self { epoch: Epoch(0), since: now, checked_at: now, members: BTreeMap::new() }
+    }
+
+    pub(super) fn to_saved(&self) -> SavedHistory {
+        let save = |member: &Member| SavedMember {
+            name: member.name.clone(),
+            domain: member.domain.clone(),
+            joined: member.joined.map(|at| at.0),
+            left: member.left.map(|at| at.0),
+        };
+        let members = self.members.values().map(save).collect();
+        SavedHistory { epoch: self.epoch, since: self.since.0, checked_at: self.checked_at.0, members }
+    }
+
+    pub(super) fn restore(saved: SavedHistory) -> Self {
+        let mut members = BTreeMap::new();
+        for SavedMember { name, domain, joined, left } in saved.members {
+            let (joined, left) = (joined.map(Position), left.map(Position));
+            members.insert(name.clone(), Member { name, domain, is_up: false, joined, left, client: None });
+        }
+        Self { epoch: saved.epoch, since: Position(saved.since), checked_at: Position(saved.checked_at), members }
+    }
+
+    /// Continues after a restart. Returns false if this node has missed a config, which may have had other members.
+    pub(super) fn resume(&mut self, now: Position, config: &RingConfig) -> bool {
+        let is_complete = matches!(config.epoch.0.checked_sub(self.epoch.0), Some(0 | 1));
+        self.follow(now, config);
+        is_complete
     }
 
     pub(super) fn is_full(&self) -> bool {

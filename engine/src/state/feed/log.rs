@@ -1,6 +1,10 @@
 //! The log of one topic: records in chunks, of which the oldest are dropped.
 //!
 //! A full chunk is immutable, so a reader takes references under the lock and decodes without it.
+//!
+//! ```text
+//! record: position u64, stamp u64, amount u32, kind u8, is_single_copy u8, length of the key u8, key
+//! ```
 
 use std::collections::VecDeque;
 
@@ -55,6 +59,13 @@ pub(crate) struct Excerpt {
     pub(crate) now: Position,
     pub(crate) unread: u64,
     pub(crate) has_overflowed: bool,
+}
+
+/// The newest records of a log.
+pub(super) struct Tail {
+    pub(super) records: Vec<u8>,
+    pub(super) since: Position,
+    pub(super) has_overflowed: bool,
 }
 
 impl Log {
@@ -133,6 +144,45 @@ impl Log {
         }
     }
 
+    /// Returns at most about `bytes_max` of the newest records.
+    pub(super) fn tail(&self, bytes_max: usize) -> Tail {
+        let skipped = self.full.len().saturating_sub(bytes_max / CHUNK_BYTES);
+        let since = skipped.checked_sub(1).map_or(self.since, |last| self.full[last].upto);
+
+        let mut records = Vec::new();
+        for chunk in self.full.range(skipped..) {
+            records.extend_from_slice(&chunk.records);
+        }
+        records.extend_from_slice(&self.open);
+        Tail { records, since, has_overflowed: self.has_overflowed || skipped > 0 }
+    }
+
+    /// Makes a log from a [`Tail`]. Returns `None` if its records are malformed.
+    pub(super) fn restore(since: Position, has_overflowed: bool, records: &[u8], bytes_max: usize) -> Option<Self> {
+        let mut log = Self { has_overflowed, ..Self::new(since) };
+        log.append_encoded(records, bytes_max)?;
+        Some(log)
+    }
+
+    /// Puts an earlier log before this one. No change may have happened between the two.
+    pub(super) fn prepend(&mut self, mut earlier: Self, bytes_max: usize) {
+        if self.has_overflowed || earlier.end > self.since {
+            return;
+        }
+
+        earlier.append_encoded(&self.tail(usize::MAX).records, bytes_max).expect("this log has written them");
+        earlier.end = self.end;
+        *self = earlier;
+    }
+
+    fn append_encoded(&mut self, mut records: &[u8], bytes_max: usize) -> Option<()> {
+        while !records.is_empty() {
+            let (position, record) = take_record(&mut records).filter(|(position, _)| *position > self.end)?;
+            self.append(position, &record, bytes_max);
+        }
+        Some(())
+    }
+
     /// Counts the records in the full chunks from this index on, and in the open chunk.
     fn records_from(&self, index: usize) -> u64 {
         self.appended - self.full.get(index).map_or(self.open_preceding, |chunk| chunk.preceding)
@@ -144,22 +194,27 @@ impl Excerpt {
     pub(crate) fn for_each(&self, mut visit: impl FnMut(Change, bool)) {
         for chunk in &self.chunks {
             let mut rest = &chunk[..];
-            while !rest.is_empty() {
-                let position = Position(rest.get_u64_le());
-                let stamp = rest.get_u64_le();
-                let amount = rest.get_u32_le();
-                let kind = ChangeKind::ALL[usize::from(rest.get_u8())];
-                let is_single_copy = rest.get_u8() != 0;
-                let key_len = usize::from(rest.get_u8());
-
+            while let Some((position, record)) = take_record(&mut rest) {
                 if position > self.after {
-                    let key = chunk.slice_ref(&rest[..key_len]);
-                    visit(Change { position, stamp, kind, amount, key }, is_single_copy);
+                    let Record { kind, key, stamp: Stamp(stamp), amount, is_single_copy } = record;
+                    visit(Change { position, stamp, kind, amount, key: chunk.slice_ref(key) }, is_single_copy);
                 }
-                rest.advance(key_len);
             }
         }
     }
+}
+
+/// Decodes and consumes the first record. Returns `None` if there is none, or it is malformed.
+fn take_record<'a>(bytes: &mut &'a [u8]) -> Option<(Position, Record<'a>)> {
+    let mut head = bytes.split_off(..HEAD_BYTES)?;
+    let position = Position(head.get_u64_le());
+    let stamp = Stamp(head.get_u64_le());
+    let amount = head.get_u32_le();
+    let kind = *ChangeKind::ALL.get(usize::from(head.get_u8()))?;
+    let is_single_copy = head.get_u8() != 0;
+
+    let key = bytes.split_off(..usize::from(head.get_u8()))?;
+    Some((position, Record { kind, key, stamp, amount, is_single_copy }))
 }
 
 #[cfg(test)]
@@ -214,6 +269,27 @@ mod tests {
             let mut changes = 0;
             excerpt.for_each(|_, _| changes += 1);
             assert_eq!(excerpt.changes_max, changes, "{bytes} bytes");
+        }
+    }
+
+    #[test]
+    fn a_restored_tail_is_followed_by_the_changes_of_the_next_run() {
+        let mut log = Log::new(Position(0));
+        for amount in 1..=400 {
+            append(&mut log, 0, amount);
+        }
+
+        for (bytes_max, is_complete) in [(BYTES_MAX, true), (CHUNK_BYTES, false)] {
+            let Tail { records, since, has_overflowed } = log.tail(bytes_max);
+            assert_eq!((since == Position(0), has_overflowed), (is_complete, !is_complete));
+            assert!(Log::restore(since, has_overflowed, &records[..records.len() - 1], BYTES_MAX).is_none());
+
+            let mut next = Log::new(Position(1000));
+            append(&mut next, 1000, 401);
+            next.prepend(Log::restore(since, has_overflowed, &records, BYTES_MAX).unwrap(), BYTES_MAX);
+
+            assert_eq!(next.since, since);
+            assert_eq!(read_all(&mut next, Position(0)), Vec::from_iter(since.0 as u32 + 1..=401));
         }
     }
 

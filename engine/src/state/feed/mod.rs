@@ -11,8 +11,10 @@
 //! | `delayed` | flushes that are not due yet |
 //! | `flushes` | past and pending flushes, as notes |
 //! | `saved` | the notes as a file |
+//! | `earlier_run` | the logs as a file, and when they count again |
 
 mod delayed;
+mod earlier_run;
 mod flushes;
 mod history;
 mod log;
@@ -69,6 +71,16 @@ struct FeedState {
     history: Option<MemberHistory>,
     delayed: DelayedFlushes,
     notes: NoteTable,
+    earlier_run: Option<EarlierRun>,
+}
+
+/// What the node's last run has saved, until it is clear whether that counts.
+struct EarlierRun {
+    ring: RingId,
+    stopped_at: UnixMillis,
+    history: MemberHistory,
+    /// By topic.
+    logs: [Option<Log>; 2],
 }
 
 impl<'a> Record<'a> {
@@ -204,7 +216,9 @@ impl Feed {
     pub(super) fn enter_ring(&self, ring: RingId) {
         let mut state = self.state.lock();
         if state.ring.replace(ring) != Some(ring) {
+            let earlier_run = state.earlier_run.take().filter(|earlier| earlier.ring == ring);
             state.restart();
+            state.earlier_run = earlier_run;
         }
     }
 
@@ -220,6 +234,7 @@ impl Feed {
             } else {
                 state.subscribed_until[topic as usize] = None;
                 state.logs[topic as usize] = None;
+                state.earlier_run = None;
                 self.topics.fetch_and(!(1 << topic as u8), Ordering::Relaxed);
             }
         }
@@ -258,6 +273,7 @@ impl FeedState {
     fn restart(&mut self) {
         self.logs = [None, None];
         self.history = None;
+        self.earlier_run = None;
         self.delayed = DelayedFlushes::default();
     }
 }

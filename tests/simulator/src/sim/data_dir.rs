@@ -12,6 +12,7 @@ pub struct DataDir {
     sections: Vec<SnapshotPage>,
     /// `None` as release 0.3.0 saves it.
     pub stop_record: Option<SnapshotPage>,
+    feed_logs: Option<Vec<u8>>,
 }
 
 impl DataDir {
@@ -23,6 +24,8 @@ impl DataDir {
     pub(super) fn save(&mut self, now: Now, shared: &Shared, control: &mut Control) {
         self.sections.clear();
         let Some(saved) = control.halt(now) else { return };
+        self.feed_logs = shared.feed.export_logs(&saved);
+
         let writer = SectionWriter::new(shared, &saved);
 
         self.append(|sections| writer.put_stop(sections));
@@ -44,6 +47,10 @@ impl DataDir {
 
     /// Loads the items at a start. As in the server, the sections are read from the last to the second, and only once.
     pub(super) fn load(&mut self, shared: &Shared) {
+        if let Some(logs) = self.feed_logs.take() {
+            assert!(shared.feed.import_logs(&logs), "the node has written them");
+        }
+
         let sections = std::mem::take(&mut self.sections);
         let Some((first, others)) = sections.split_first() else { return };
         if let Some(record) = self.stop_record.take() {
