@@ -41,21 +41,34 @@ spec:
       scrapeTimeout: {{ . }}
       {{- end }}
       relabelings:
-        {{- toYaml $relabelings | nindent 8 }}
+        {{- include "memring.relabelings" $relabelings | nindent 8 }}
       {{- with .metricRelabelings }}
       metricRelabelings:
-        {{- toYaml . | nindent 8 }}
+        {{- include "memring.relabelings" . | nindent 8 }}
       {{- end }}
     {{- if $.Values.mirrors }}
     - port: http-mirror
       path: /metrics
       relabelings:
-        {{- toYaml $relabelings | nindent 8 }}
-      {{- range $name, $value := pick . "interval" "scrapeTimeout" "metricRelabelings" }}
+        {{- include "memring.relabelings" $relabelings | nindent 8 }}
+      {{- range $name, $value := pick . "interval" "scrapeTimeout" }}
       {{- if $value }}
       {{- dict $name $value | toYaml | nindent 6 }}
       {{- end }}
       {{- end }}
+      {{- with .metricRelabelings }}
+      metricRelabelings:
+        {{- include "memring.relabelings" . | nindent 8 }}
+      {{- end }}
     {{- end }}
 {{- end }}
+{{- end }}
+
+{{- /* A list of relabelings with the action that the CRD would add. Argo CD takes a missing default for a difference. */ -}}
+{{- define "memring.relabelings" -}}
+{{- $complete := list }}
+{{- range . }}
+{{- $complete = append $complete (merge (deepCopy .) (dict "action" "replace")) }}
+{{- end }}
+{{- toYaml $complete }}
 {{- end }}

@@ -92,7 +92,7 @@ tests:
             - port: http-metrics
               path: /metrics
               interval: 15s
-              relabelings: [{targetLabel: memring_cluster, replacement: r-memring}]
+              relabelings: [{action: replace, targetLabel: memring_cluster, replacement: r-memring}]
 
   - it: has relative runbook links by default
     template: prometheusrule.yaml

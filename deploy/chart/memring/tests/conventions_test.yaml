@@ -53,7 +53,23 @@ tests:
           value: app.kubernetes.io/instance
       - equal:
           path: spec.endpoints[0].relabelings
-          value: [{targetLabel: memring_cluster, replacement: r-memring}]
+          value: [{action: replace, targetLabel: memring_cluster, replacement: r-memring}]
+
+  - it: gives each relabeling the action that its CRD would add
+    template: servicemonitor.yaml
+    set:
+      mirrors: [{name: us, to: "cache.us.example.com:11211", mode: deletes}]
+      metrics.serviceMonitor:
+        enabled: true
+        relabelings: [{targetLabel: team, replacement: shop}]
+        metricRelabelings: [{targetLabel: tier, replacement: web}, {action: labeldrop, regex: pod}]
+    asserts:
+      - equal:
+          path: spec.endpoints[*].relabelings[*].action
+          value: replace
+      - equal:
+          path: spec.endpoints[*].metricRelabelings
+          value: [{action: replace, targetLabel: tier, replacement: web}, {action: labeldrop, regex: pod}]
 
   - it: names the protocol for a mesh
     templates:

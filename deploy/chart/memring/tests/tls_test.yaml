@@ -255,7 +255,7 @@ tests:
           value:
             port: http-metrics
             path: /metrics
-            relabelings: [{targetLabel: memring_cluster, replacement: r-memring}]
+            relabelings: [{action: replace, targetLabel: memring_cluster, replacement: r-memring}]
             scheme: https
             tlsConfig:
               serverName: r-memring.memring
