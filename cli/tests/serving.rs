@@ -1,8 +1,10 @@
 //! What a load balancer learns from `/readyz?serving`.
 
+use std::net::TcpStream;
+
 use memring_launcher::Result;
 
-use crate::real::{Cluster, MEMRING, Node};
+use crate::real::{Cluster, MEMRING, Node, start_node};
 
 const PROBE: &str = "/readyz?serving";
 
@@ -41,4 +43,22 @@ fn a_node_serves_during_its_stop_delay_and_a_second_signal_ends_it() -> Result<(
     assert_eq!(cluster.nodes[0].client().request("mg key v\r\n"), "VA 3\r\nnew\r\n");
 
     cluster.nodes[0].stop().map(drop)
+}
+
+#[test]
+fn a_node_at_its_connection_limit_is_ready_and_serving_but_not_accepting() -> Result<()> {
+    const ACCEPTING: &str = "/readyz?serving&accepting";
+    let mut node = start_node(&["--replicas", "1", "--conn-limit", "2"]);
+
+    let mut clients = Vec::new();
+    // The connections of the start's checks may not be closed yet.
+    node.wait_until(|node| {
+        clients.push(TcpStream::connect(&node.address).map_err(|error| node.error(error))?);
+        let answer = node.get(ACCEPTING);
+        if answer.contains("full: 2 of 2 connections") { Ok(()) } else { Err(node.error(answer)) }
+    })?;
+    node.get_ok(PROBE)?;
+
+    drop(clients);
+    node.wait_until(|node| node.get_ok(ACCEPTING).map(drop))
 }

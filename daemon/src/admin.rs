@@ -212,11 +212,23 @@ async fn livez(State(admin): State<Arc<Admin>>) -> Response {
 }
 
 async fn readyz(State(admin): State<Arc<Admin>>, RawQuery(query): RawQuery) -> Response {
-    match health::has_switch(query.as_deref().unwrap_or_default(), "serving") {
-        Ok(true) => probe_response(readiness(&admin).and_then(|()| check_serving(&admin.shared))),
-        Ok(false) => probe_response(readiness(&admin)),
-        Err(why) => (StatusCode::BAD_REQUEST, why).into_response(),
+    let has_switch = |name| health::has_switch(query.as_deref().unwrap_or_default(), name);
+    let (checks_serving, checks_accepting) = match (has_switch("serving"), has_switch("accepting")) {
+        (Ok(serving), Ok(accepting)) => (serving, accepting),
+        (Err(why), _) | (_, Err(why)) => return (StatusCode::BAD_REQUEST, why).into_response(),
+    };
+
+    let mut verdict = readiness(&admin);
+    if checks_serving {
+        verdict = verdict.and_then(|()| check_serving(&admin.shared));
     }
+
+    // This comes last, because a balancer keeps the connections of a node that is only full.
+    if checks_accepting {
+        let resources = &admin.metrics.context.resources;
+        verdict = verdict.and_then(|()| health::accepting(resources.connections.current(), resources.conn_limit));
+    }
+    probe_response(verdict)
 }
 
 fn readiness(admin: &Admin) -> Result<(), String> {

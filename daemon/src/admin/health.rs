@@ -38,6 +38,11 @@ pub(crate) fn ready(is_stopping: bool, drain: DrainState, has_ring: bool) -> Res
     Err(why.to_owned())
 }
 
+/// Checks that the node would accept another client connection.
+pub(crate) fn accepting(open: u64, limit: usize) -> Result<(), String> {
+    if open < limit as u64 { Ok(()) } else { Err(format!("full: {open} of {limit} connections are open")) }
+}
+
 /// Checks that a rolling restart may continue with the next node: this one is a full member with all its data
 /// (`is_settled`), or has tried for long. A node without a ring never counts as started: the next would fare no better.
 pub(crate) fn started(now: Mono, is_settled: bool, has_ring: bool, waiting: Option<String>) -> Result<(), String> {
