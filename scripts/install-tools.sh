@@ -28,7 +28,8 @@
 #   lintian  lintian (Debian), which checks that package
 #   dskit    the program around grafana/dskit's cache client (Go, as above; wants survive too)
 #   survive  pymemcache, matplotlib and PyYAML (PyPI, in another venv), Go as above, and the load of scripts/survive.sh
-#   applications  HAProxy, Rails, Puma, Dalli, PHP and Symfony (Debian), and Django with a rate limiter (PyPI, in .tools/applications)
+#   applications  HAProxy, Rails, Puma, Dalli, PHP and Symfony (Debian), Django with a rate limiter (PyPI, in .tools/applications),
+#            and the libraries of docs/clients.md
 #   licences cargo-deny: from conda-forge where micromamba is there, else built (crates.io), which takes minutes
 #   browser  Chromium and fonts (Debian), and what drives it (npm), for the page on the admin port
 #   qemu     qemu and a static BusyBox (Debian), for scripts/old-kernel.sh
@@ -50,7 +51,7 @@ cd "$(dirname "$0")/.."
 tools=$(realpath .tools)
 wanted="pymemcache==4.0.0 pylibmc==1.6.3 python-binary-memcached==0.33.0 PyYAML==6.0.3"
 survive_wanted="pymemcache==4.0.0 matplotlib==3.11.2 PyYAML==6.0.3"
-applications_wanted="Django==5.2.20 django-ratelimit==4.1.0 gunicorn==27.0.1 pymemcache==4.0.0"
+applications_wanted="Django==5.2.20 django-ratelimit==4.1.0 gunicorn==27.0.1 $wanted oslo.cache==4.4.0 python-memcached==1.62"
 go_version=1.26.3
 zig_version=0.13.0
 helm_3_version=3.19.0
@@ -87,7 +88,7 @@ install_debian() {
     command -v javac >/dev/null || missing+=(default-jdk-headless)
     command -v mvn >/dev/null || missing+=(maven)
   fi
-  if wants clients; then
+  if wants clients || wants applications; then
     for package in libmemcached-dev zlib1g-dev libmemcached-tools php-cli php-memcached php-symfony-cache ruby-dalli \
       ruby-activesupport iproute2; do
       dpkg -s "$package" >/dev/null 2>&1 || missing+=("$package")
@@ -102,8 +103,7 @@ install_debian() {
     python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3 python3-venv)
   fi
   if wants applications; then
-    for package in haproxy iproute2 nftables php-cli php-memcached php-symfony-cache php-symfony-lock puma python3-venv \
-      ruby-actionpack ruby-dalli ruby-railties; do
+    for package in haproxy nftables openssl php-symfony-lock puma ruby-actionpack ruby-railties; do
       dpkg -s "$package" >/dev/null 2>&1 || missing+=("$package")
     done
   fi
@@ -650,6 +650,10 @@ if wants prometheus; then
 fi
 if wants applications; then
   install_python "$tools/applications" "$applications_wanted" django
+  install_npm tests/e2e/calls/node npm
+  install_spymemcached
+  install_go tests/e2e/go
+  (cd tests/e2e/go && quietly go mod download)
 fi
 if wants survive; then
   install_python "$tools/survive-venv" "$survive_wanted" matplotlib

@@ -7,13 +7,15 @@ import shutil
 import sys
 import tempfile
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
+import balancing
 import caches
 import hosts
+import libraries
 import sites
 import users
 from caches import SETUPS, Setup
@@ -25,6 +27,8 @@ AFTER_SECONDS = 8
 # Requests that begin later than this after a fault must notice nothing.
 AFFECTED_SECONDS_MAX = 3
 WARM_UP_SECONDS_MAX = 30
+BALANCER_AWAY_SECONDS = 3
+PARTS = ("balancer", "libraries", "sites")
 FOLDER = hosts.TOP / "target/applications"
 HEADER = ["event", "cache", *sites.URLS, "last affected, s"]
 
@@ -50,12 +54,16 @@ class Run:
         return [problem for problem, is_found in checks.items() if is_found]
 
 
-def play(event: Event, setup: Setup, number: int) -> Run:
+def new_folder() -> Path:
     FOLDER.mkdir(parents=True, exist_ok=True)
-    folder = Path(tempfile.mkdtemp(dir=FOLDER))
+    return Path(tempfile.mkdtemp(dir=FOLDER))
+
+
+def play(event: Event, setup: Setup, number: int) -> Run:
+    folder = new_folder()
 
     with (
-        caches.running(setup, folder) as servers,
+        caches.running(setup, folder) as cache,
         sites.running(setup, folder / "sites"),
         users.browsing(sites.URLS) as outcomes,
     ):
@@ -64,8 +72,8 @@ def play(event: Event, setup: Setup, number: int) -> Run:
         run = Run(outcomes, time.monotonic())
 
         # Lasting connections are not spread evenly, so each run takes another node.
-        first = number % len(servers)
-        event.play(servers[first:] + servers[:first])
+        first = number % len(cache.servers)
+        event.play(replace(cache, servers=cache.servers[first:] + cache.servers[:first]))
         time.sleep(AFTER_SECONDS)
 
     if setup.is_memring and run.problems(event):
@@ -97,6 +105,7 @@ def write(table: str) -> None:
 
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="tests/applications/run.sh", description=__doc__)
+    parser.add_argument("--parts", nargs="+", choices=PARTS, default=list(PARTS))
     parser.add_argument("--events", nargs="+", choices=EVENTS, default=list(EVENTS))
     parser.add_argument("--setups", nargs="+", choices=SETUPS, default=list(SETUPS))
     parser.add_argument("--runs", type=int, default=3)
@@ -110,10 +119,39 @@ def parse_arguments() -> argparse.Namespace:
     return arguments
 
 
-def main() -> int:
-    arguments = parse_arguments()
-    hosts.create()
+def check_balancer() -> bool:
+    for check in balancing.CHECKS:
+        folder = new_folder()
+        check(folder)
+        shutil.rmtree(folder)
+        print(f"HAProxy {check.__name__.replace('_', ' ')}: ok")
+    return True
 
+
+def check_libraries() -> bool:
+    folder = new_folder()
+
+    with caches.running(SETUPS["memring"], folder) as cache:
+
+        def faults() -> None:
+            for name in ("hang", "roll", "reload"):
+                EVENTS[name].play(cache)
+
+            cache.balancer.stop()
+            time.sleep(BALANCER_AWAY_SECONDS)
+            cache.balancer.start()
+
+        problems = libraries.problems_during(faults, folder)
+
+    if problems:
+        print(*(f"FAILED: {problem}" for problem in problems), f"The logs are in {folder}", sep="\n")
+    else:
+        shutil.rmtree(folder)
+        print(f"{len(libraries.LIBRARIES)} libraries through a hang, a rolling restart, and a reload and a restart of HAProxy: ok")
+    return not problems
+
+
+def check_sites(arguments: argparse.Namespace) -> bool:
     table = line(HEADER) + "|---" * len(HEADER) + "|\n"
     has_failed = False
     for event in (EVENTS[name] for name in arguments.events):
@@ -129,7 +167,16 @@ def main() -> int:
     print(f"\nLosses / failed requests, in the worst run:\n\n{table}")
     if arguments.write:
         write(table)
-    return int(has_failed)
+    return not has_failed
+
+
+def main() -> int:
+    arguments = parse_arguments()
+    hosts.create()
+
+    checks = {"balancer": check_balancer, "libraries": check_libraries, "sites": lambda: check_sites(arguments)}
+    passed = [checks[part]() for part in arguments.parts]
+    return int(not all(passed))
 
 
 sys.exit(main())

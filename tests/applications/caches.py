@@ -1,6 +1,7 @@
 """The caches that are compared: memring as the manual sets it up, and memcached."""
 
 import os
+import signal
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
@@ -12,6 +13,7 @@ from manual.pages import blocks
 
 CLIENT_PORT = 11211
 ADMIN_PORT = 11213
+SHIPPED_CONFIG = TOP / "deploy/haproxy/haproxy.cfg"
 
 
 @dataclass(frozen=True)
@@ -58,13 +60,37 @@ class Memring(Process):
 Server = Memcached | Memring
 
 
+class Balancer(Process):
+    """HAProxy as systemd runs it: with a master process, which reloads at SIGUSR2."""
+
+    def __init__(self, folder: Path, config: Path = SHIPPED_CONFIG) -> None:
+        super().__init__("haproxy", ["haproxy"], ["-W", "-db", "-f", str(config)], logs=folder)
+
+    def start(self) -> None:
+        super().start()
+        self.wait_until("it listens", lambda: accepts("memring", CLIENT_PORT))
+
+    def reload(self) -> None:
+        self.popen.send_signal(signal.SIGUSR2)
+
+    def kill(self) -> None:
+        """The master ends its workers only at SIGTERM."""
+        self.stop()
+
+
+@dataclass(frozen=True)
+class Cache:
+    servers: list[Server]
+    balancer: Balancer | None
+
+
 def accepts(host: str, port: int) -> bool:
     with Host(host).connect(port, timeout_seconds=1):
         return True
 
 
 @contextmanager
-def running(setup: Setup, folder: Path) -> Iterator[list[Server]]:
+def running(setup: Setup, folder: Path) -> Iterator[Cache]:
     servers = [Memring(name, folder, setup.options) if setup.is_memring else Memcached(name, folder) for name in ADDRESSES]
 
     with ExitStack() as stack:
@@ -73,7 +99,4 @@ def running(setup: Setup, folder: Path) -> Iterator[list[Server]]:
         for server in servers:
             server.wait_until_started()
 
-        if setup.is_memring:
-            balancer = stack.enter_context(Process("haproxy", ["haproxy"], ["-db", "-f", f"{TOP}/deploy/haproxy/haproxy.cfg"], logs=folder))
-            balancer.wait_until("it listens", lambda: accepts("memring", CLIENT_PORT))
-        yield servers
+        yield Cache(servers, stack.enter_context(Balancer(folder)) if setup.is_memring else None)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 import hosts
-from caches import Server
+from caches import Cache
 
 FAULT_SECONDS = 20
 
@@ -15,14 +15,14 @@ FAULT_SECONDS = 20
 @dataclass(frozen=True)
 class Event:
     title: str
-    play: Callable[[list[Server]], None]
+    play: Callable[[Cache], None]
     setups: tuple[str, ...] = ("memring", "memcached")
     is_planned: bool = False
     may_log_out: bool = False
 
 
-def roll(servers: list[Server], away_seconds: float = 0) -> None:
-    for server in servers:
+def roll(cache: Cache, away_seconds: float = 0) -> None:
+    for server in cache.servers:
         server.wait_until_safe_to_stop()
         server.stop()
         time.sleep(away_seconds)
@@ -31,23 +31,30 @@ def roll(servers: list[Server], away_seconds: float = 0) -> None:
         server.wait_until_started()
 
 
-def kill(servers: list[Server]) -> None:
-    servers[0].kill()
+def kill(cache: Cache) -> None:
+    cache.servers[0].kill()
     time.sleep(FAULT_SECONDS)
 
-    servers[0].start()
-    servers[0].wait_until_started()
+    cache.servers[0].start()
+    cache.servers[0].wait_until_started()
 
 
-def hang(servers: list[Server]) -> None:
-    servers[0].popen.send_signal(signal.SIGSTOP)
+def hang(cache: Cache) -> None:
+    cache.servers[0].popen.send_signal(signal.SIGSTOP)
     time.sleep(FAULT_SECONDS)
-    servers[0].popen.send_signal(signal.SIGCONT)
+    cache.servers[0].popen.send_signal(signal.SIGCONT)
 
 
-def cut(servers: list[Server]) -> None:
-    with hosts.cut_off(servers[0].name):
+def cut(cache: Cache) -> None:
+    with hosts.cut_off(cache.servers[0].name):
         time.sleep(FAULT_SECONDS)
+
+
+def reload(cache: Cache) -> None:
+    assert cache.balancer
+    cache.balancer.reload()
+    # The old process keeps its connections until its time is over.
+    cache.balancer.wait_until_logged("Former worker")
 
 
 EVENTS = {
@@ -56,4 +63,5 @@ EVENTS = {
     "kill": Event("a node is killed", kill),
     "hang": Event("a node hangs", hang, ("memring", "unmet-error", "memcached"), may_log_out=True),
     "cut": Event("a node loses its peers", cut, ("memring", "unmet-error"), may_log_out=True),
+    "reload": Event("HAProxy is reloaded", reload, ("memring",), is_planned=True),
 }

@@ -20,6 +20,8 @@ def create() -> None:
     names = "".join(f"{address} {name}\n" for name, address in ADDRESSES.items())
     Path("/run/hosts").write_text(f"127.0.0.1 localhost memring\n{names}")
     run("mount --bind /run/hosts /etc/hosts")
+    Path("/run/resolv.conf").write_text("nameserver 127.0.0.1\n")
+    run("mount --bind /run/resolv.conf /etc/resolv.conf")
 
     run("ip link set lo up")
     run("ip link add hosts up type bridge")
