@@ -204,7 +204,7 @@ fn at_level_one_a_planned_stop_is_no_gap_and_a_crash_is_one() {
 
 #[test]
 #[ignore = "slow: forms a ring, and restarts its nodes"]
-fn at_level_one_a_warm_restart_is_no_gap_while_the_mirror_is_away() -> memring_launcher::Result<()> {
+fn at_level_one_a_warm_restart_is_no_gap_while_the_mirror_is_away() -> std::io::Result<()> {
     const OPTIONS: &str = "--mode deletes --prefix p:";
     let folder = tempfile::tempdir().expect("a folder");
     let mut source = Cluster::new(["a", "b"].map(|name| {

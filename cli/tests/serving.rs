@@ -4,7 +4,7 @@ use std::net::TcpStream;
 
 use memring_launcher::Result;
 
-use crate::real::{Cluster, MEMRING, Node, start_node};
+use crate::real::{Cluster, MEMRING, Node, eventually, start_node};
 
 const PROBE: &str = "/readyz?serving";
 
@@ -50,13 +50,12 @@ fn a_node_at_its_connection_limit_is_ready_and_serving_but_not_accepting() -> Re
     const ACCEPTING: &str = "/readyz?serving&accepting";
     let mut node = start_node(&["--replicas", "1", "--conn-limit", "2"]);
 
+    // One is refused if a connection of the start's checks is not closed yet.
     let mut clients = Vec::new();
-    // The connections of the start's checks may not be closed yet.
-    node.wait_until(|node| {
-        clients.push(TcpStream::connect(&node.address).map_err(|error| node.error(error))?);
-        let answer = node.get(ACCEPTING);
-        if answer.contains("full: 2 of 2 connections") { Ok(()) } else { Err(node.error(answer)) }
-    })?;
+    eventually("the node is full", || {
+        clients.push(TcpStream::connect(&node.address).expect("it listens"));
+        node.get(ACCEPTING).contains("full: 2 of 2 connections").then_some(())
+    });
     node.get_ok(PROBE)?;
 
     drop(clients);

@@ -65,7 +65,7 @@ fn memcached_stats_moves_the_own_fields_to_their_group_and_fits_collectd_with_a_
     assert_eq!(BTreeSet::from_iter(names(&before)), BTreeSet::from_iter(names(&after)));
 
     // This command reads its progress from two of the moved fields.
-    let (code, _, errors) = capture(&mut memring(&["flush", "--over", "1s", "--yes", "--server", &limited.address]));
+    let (code, _, errors) = capture(&mut memring(&["flush", "--over", "1s", "--server", &limited.address]));
     assert_eq!(code, Some(0), "{errors}");
 }
 

@@ -59,7 +59,7 @@ def settings_of_manual() -> dict[str, str]:
 
     settings = {}
     for title, code in re.findall(r"^\| ([^|]+) \| `([^`]+)` \|", table, re.MULTILINE):
-        names = [name for name in LIBRARIES if name in title]
+        names = [name for name in LIBRARIES if name in re.findall(r"[\w-]+", title)]
         assert len(names) == 1, f"no program runs the settings of {title}"
         settings[names[0]] = code
 

@@ -11,7 +11,8 @@ use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 use super::*;
 use crate::runs::{RunQuery, RunReport, SeenMembers};
 use crate::{
-    Lineage, LineageQuery, LineageRecord, LinkReport, Parent, PreVote, ReadRequest, Reply, Retry, WriteRequest,
+    Lineage, LineageQuery, LineageRecord, LinkReport, Parent, PreVote, ReadRequest, Reply, Retry, WriteId,
+    WriteRequest, WriteSource,
 };
 
 const ID: RequestId = RequestId(1);
