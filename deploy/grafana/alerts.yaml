@@ -176,7 +176,7 @@ groups:
           description: "The process uses more than 95 % of the limit of its control group. Without such a limit, it uses more than 1.2 times --memory-limit plus 100 MiB. The system may kill it. memring_memory_bytes shows what uses the memory."
           runbook_url: docs/runbooks.md#memringmemoryabovereserve
       - alert: MemringWorkingSetTooLarge
-        expr: sum by (cluster, namespace, job, memring_cluster) (rate(memring_evictions_total{queue="main"}[15m])) > sum by (cluster, namespace, job, memring_cluster) (rate(memring_evictions_total{queue="small"}[15m]))
+        expr: sum by (cluster, namespace, job, memring_cluster) (rate(memcached_slab_items_evicted_total[15m])) > 2 * sum by (cluster, namespace, job, memring_cluster) (rate(memcached_slab_items_evicted_unfetched_total[15m]))
         for: 1h
         labels:
           severity: info

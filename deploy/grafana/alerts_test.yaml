@@ -374,9 +374,9 @@ tests:
   - name: MemringWorkingSetTooLarge
     interval: 1m
     input_series:
-      - series: 'memring_evictions_total{instance="n1:11213", job="memring",queue="main"}'
-        values: '0+60x120'
-      - series: 'memring_evictions_total{instance="n1:11213", job="memring",queue="small"}'
+      - series: 'memcached_slab_items_evicted_total{instance="n1:11213", job="memring",slab="5"}'
+        values: '0+90x120'
+      - series: 'memcached_slab_items_evicted_unfetched_total{instance="n1:11213", job="memring",slab="5"}'
         values: '0+30x120'
     alert_rule_test:
       - {eval_time: 59m, alertname: MemringWorkingSetTooLarge, exp_alerts: []}
