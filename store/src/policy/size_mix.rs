@@ -10,7 +10,7 @@
 //! - Light items keep the fraction of the memory that they have of the new items. New items are mostly misses, and hits
 //!   are highest where each kind of item has memory in proportion to its misses. A limit protects the hits of bytes.
 //! - Light items are admitted in proportion to the bytes of the others. The rest are treated like any item, so that a
-//!   scan of tiny items does not displace large ones.
+//!   scan of tiny items does not displace large ones. If there are too many, the smallest are admitted.
 //!
 //! Only the sizes of writes count. The replicas that keep the items see those, and make about the same choices.
 
@@ -19,6 +19,9 @@ use super::{Mode, NewItem, ONE_COPY};
 /// An item is light if it is this many times smaller than the typical one. Closer sizes would fill the light queue and
 /// push out the smallest items, which gain the most from it.
 const LIGHT_RATIO: u64 = 16;
+
+/// The largest light items leave the credit divided by this to smaller ones.
+const RESERVED_CREDIT_DIVISOR: u64 = 2;
 
 /// What light items get in a mode.
 struct LightShare {
@@ -35,8 +38,8 @@ impl LightShare {
     fn of(mode: Mode) -> Self {
         match mode {
             Mode::Frequency => Self { limit_divisor: 3, burst_divisor: 8, bytes_per_light_byte: 2 },
-            // Their memory shortens the lifetime of all other items. Those that get in stay for about two lifetimes.
-            Mode::Recency => Self { limit_divisor: 32, burst_divisor: 64, bytes_per_light_byte: 64 },
+            // Their memory shortens the lifetime of all other items. Those that get in stay for about four lifetimes.
+            Mode::Recency => Self { limit_divisor: 32, burst_divisor: 64, bytes_per_light_byte: 128 },
         }
     }
 }
@@ -107,8 +110,13 @@ impl SizeMix {
         (size.min(SIZE_MAX) as u64 * LIGHT_RATIO).saturating_mul(self.bytes) < self.squares
     }
 
-    fn has_credit_for(&self, bytes: u64, memory: usize, mode: Mode) -> bool {
-        self.debt + bytes <= memory as u64 / LightShare::of(mode).burst_divisor
+    /// The larger a light item is, the more credit must be left. So scarce credit goes to the smallest.
+    fn has_credit_for(&self, size: u64, memory: usize, mode: Mode) -> bool {
+        let credit = memory as u64 / LightShare::of(mode).burst_divisor;
+        let light_size_max = self.squares / self.bytes.max(1) / LIGHT_RATIO;
+
+        let reserved = credit / RESERVED_CREDIT_DIVISOR * size / light_size_max.max(size).max(1);
+        self.debt + size + reserved <= credit
     }
 
     #[cold]
@@ -116,7 +124,7 @@ impl SizeMix {
         // The other mode allows a higher debt, which would take very long to pay off in this one.
         self.debt = self.debt.min(memory as u64 / LightShare::of(mode).burst_divisor);
 
-        let is_admitted = self.has_credit_for(bytes, memory, mode);
+        let is_admitted = self.has_credit_for(item.size.min(SIZE_MAX) as u64, memory, mode);
         if is_admitted {
             self.debt += bytes;
             self.light_items += u64::from(item.copies);
