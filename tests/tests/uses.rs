@@ -37,7 +37,10 @@ fn is_hit(cluster: &mut Cluster, node: usize, key: &str, level: &str) -> bool {
 }
 
 pub(crate) fn adaptive() -> ClusterOptions {
-    ClusterOptions { adjust: |settings| settings.eviction = Some(Eviction::Adaptive), ..ClusterOptions::default() }
+    ClusterOptions {
+        adjust: |settings| settings.eviction = Some(Eviction::ImpliedAdaptive),
+        ..ClusterOptions::default()
+    }
 }
 
 /// Returns a full cluster whose memory is taken by items that were read twice.

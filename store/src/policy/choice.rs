@@ -6,18 +6,28 @@ use std::str::FromStr;
 /// The values of `--eviction`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Eviction {
-    /// Every item stays for about the same time after its last use.
+    /// Every item stays for about as long after its last use as in memcached.
     #[default]
     Lru,
-    /// For items that can be fetched again: S3-FIFO, and LRU while clients do not store what they have missed.
+    /// For items that can be fetched again: S3-FIFO, and LRU while clients lose counters or locks.
     Adaptive,
+    /// The same where other settings imply it. The user has not said that all these items can be fetched again, so it
+    /// also uses LRU while clients do not store what they have missed.
+    ImpliedAdaptive,
+}
+
+impl Eviction {
+    #[inline(always)]
+    pub(super) const fn is_adaptive(self) -> bool {
+        !matches!(self, Self::Lru)
+    }
 }
 
 impl fmt::Display for Eviction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Lru => "lru",
-            Self::Adaptive => "adaptive",
+            Self::Adaptive | Self::ImpliedAdaptive => "adaptive",
         })
     }
 }
@@ -41,8 +51,8 @@ impl FromStr for Eviction {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PoolLayout {
     last_with_share: usize,
-    /// The policy of namespace 0, which stands for the keys without a prefix.
-    first_eviction: Eviction,
+    /// Whether the policy of namespace 0, which stands for the keys without a prefix, is adaptive.
+    is_first_adaptive: bool,
     /// The last namespace with the other policy, or 0.
     last_with_other: usize,
 }
@@ -50,9 +60,10 @@ pub struct PoolLayout {
 impl PoolLayout {
     /// Takes the policy of each namespace, by number. None has a share yet.
     pub fn new(evictions: &[Eviction]) -> Self {
-        let first_eviction = evictions[0];
-        let last_with_other = evictions.iter().rposition(|eviction| *eviction != first_eviction).unwrap_or(0);
-        Self { last_with_share: 0, first_eviction, last_with_other }
+        let is_first_adaptive = evictions[0].is_adaptive();
+        let last_with_other =
+            evictions.iter().rposition(|eviction| eviction.is_adaptive() != is_first_adaptive).unwrap_or(0);
+        Self { last_with_share: 0, is_first_adaptive, last_with_other }
     }
 
     /// Returns the layout in which this namespace has a share too.
@@ -70,7 +81,7 @@ impl PoolLayout {
         if namespace <= self.last_with_share {
             return namespace;
         }
-        if eviction == self.first_eviction { 0 } else { self.last_with_other }
+        if eviction.is_adaptive() == self.is_first_adaptive { 0 } else { self.last_with_other }
     }
 }
 

@@ -137,7 +137,7 @@ impl Losses {
     }
 
     /// Starts the next period. Returns whether the level is high.
-    pub(super) fn end_period(&mut self, items: usize) -> bool {
+    pub(super) fn end_period(&mut self, items: usize, counts_missing_refills: bool) -> bool {
         let excused = self.open_min.clamp(0, self.in_doubt);
         let lost = self.open_min - excused;
         let never_stored = self.unknown_misses.saturating_sub(self.stores) as i64;
@@ -148,7 +148,8 @@ impl Losses {
         let level_max = threshold + HOLD_TURNOVERS * fall_per_turnover;
 
         let fall = fall_per_turnover * self.stores as i64 / items.max(1) as i64;
-        let change = lost * ONE_LOSS - mistakes - fall;
+        let missing_refills = if counts_missing_refills { lost * ONE_LOSS } else { 0 };
+        let change = missing_refills - mistakes - fall;
         let level = (self.level + change).clamp(0, level_max);
         let open = self.open - self.open_min;
         let in_doubt = (self.in_doubt - excused).min(open);

@@ -151,10 +151,7 @@ pub struct Policy {
 impl Policy {
     /// Creates a policy that has learned nothing yet.
     pub const fn new(eviction: Eviction) -> Self {
-        let mode = match eviction {
-            Eviction::Lru => Mode::Recency,
-            Eviction::Adaptive => Mode::Frequency,
-        };
+        let mode = if eviction.is_adaptive() { Mode::Frequency } else { Mode::Recency };
 
         Self {
             eviction,
@@ -170,7 +167,7 @@ impl Policy {
     /// Whether misses can change its mode. Otherwise it need not be told of them.
     #[inline(always)]
     pub(crate) fn is_adaptive(&self) -> bool {
-        self.eviction == Eviction::Adaptive
+        self.eviction.is_adaptive()
     }
 
     /// Whether it evicts like LRU at the moment, because clients have lost items.
@@ -367,7 +364,9 @@ impl Policy {
 
     #[cold]
     fn choose_mode(&mut self, items: usize) {
-        let mode = if self.losses.end_period(items) { Mode::Recency } else { Mode::Frequency };
+        // Query tiers drop refills when their queue is full.
+        let counts_missing_refills = self.eviction == Eviction::ImpliedAdaptive;
+        let mode = if self.losses.end_period(items, counts_missing_refills) { Mode::Recency } else { Mode::Frequency };
         if mode != self.mode {
             self.mode = mode;
             self.pace = Pace::new(mode);

@@ -34,7 +34,7 @@ struct Cache {
 impl Cache {
     fn new() -> Self {
         Self {
-            policy: Policy::new(Eviction::Adaptive),
+            policy: Policy::new(Eviction::ImpliedAdaptive),
             queues: Default::default(),
             entered: [0; 2],
             residents: HashMap::new(),

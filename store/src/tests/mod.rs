@@ -72,7 +72,7 @@ fn config_of(memory_limit_bytes: usize) -> StoreConfig {
 }
 
 fn adaptive_config_of(memory_limit_bytes: usize) -> StoreConfig {
-    StoreConfig { eviction: Eviction::Adaptive, ..config_of(memory_limit_bytes) }
+    StoreConfig { eviction: Eviction::ImpliedAdaptive, ..config_of(memory_limit_bytes) }
 }
 
 /// A store whose namespaces have the policy of `config`.

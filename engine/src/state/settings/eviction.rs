@@ -14,7 +14,7 @@ impl Settings {
 
         // Whoever accepts that a crash loses an item has declared that it can be fetched again.
         let cold_replicas = namespace.and_then(|namespace| namespace.cold_replicas).or(self.cold_replicas);
-        if cold_replicas.is_some_and(|count| count < self.replicas) { Eviction::Adaptive } else { Eviction::Lru }
+        if cold_replicas.is_some_and(|count| count < self.replicas) { Eviction::ImpliedAdaptive } else { Eviction::Lru }
     }
 }
 
@@ -22,7 +22,7 @@ impl Settings {
 mod tests {
     use memring_protocol::ring::NodeName;
 
-    use super::Eviction::{Adaptive, Lru};
+    use super::Eviction::{Adaptive, ImpliedAdaptive, Lru};
     use super::*;
     use crate::state::settings::startup::Namespace;
 
@@ -38,8 +38,8 @@ mod tests {
         let mut settings = Settings { replicas: 3, namespaces, ..Settings::single_node(name) };
 
         for (cold_replicas, eviction, expected) in [
-            (None, None, [Lru, Lru, Adaptive, Lru, Lru]),
-            (Some(1), None, [Adaptive, Adaptive, Adaptive, Lru, Lru]),
+            (None, None, [Lru, Lru, ImpliedAdaptive, Lru, Lru]),
+            (Some(1), None, [ImpliedAdaptive, ImpliedAdaptive, ImpliedAdaptive, Lru, Lru]),
             (Some(1), Some(Lru), [Lru; 5]),
             (None, Some(Adaptive), [Adaptive, Adaptive, Adaptive, Adaptive, Lru]),
         ] {
