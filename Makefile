@@ -140,6 +140,9 @@ import: ## half a million items, copied from memcached
 mirror: ## mirrors between two regions, through faults (root)
 	scripts/test-all.sh $@
 
+eviction: ## which items survive seeded mixes, beside a memcached that holds as many
+	scripts/test-all.sh $@
+
 shares: ## a scan beside a namespace with a share of the memory
 	scripts/test-all.sh $@
 

@@ -6,7 +6,7 @@ cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
 all=(test lint slow-tests sim sim-events repair races hostile-input shuttle licences semver instructions quick-build tls-cost io-cost abuse
-  import shares planned busy-restarts chart interface e2e client uring mutants old-kernel page top container packages systemd manual
+  import eviction shares planned busy-restarts chart interface e2e client uring mutants old-kernel page top container packages systemd manual
   large-values kubernetes idle short-faults faults soak upgrade fuzz mirror mirror-bench crates release-files cargo-install arm musl macos)
 
 if [ "${1:-}" = list ]; then
@@ -133,6 +133,10 @@ run_part_with_binary() {
     mirror-bench)
       install_prerequisites
       alone "lag and cost of a mirror" python3 -uB tests/mirror "$MEMRING_BIN" lag-deletes lag-values cost
+      ;;
+    eviction)
+      step "memcached" scripts/install-tools.sh memcached
+      step "survival of items beside memcached" python3 -B tests/eviction "$MEMRING_BIN" .tools/bin/memcached
       ;;
     shares) step "a scan beside a share of the memory" scripts/shares.py "$MEMRING_BIN" ;;
     planned) step "planned operations with the chart's values" scripts/planned.sh ;;

@@ -61,7 +61,7 @@ jobs:
           - make mutants
           - make fuzz
           - make test-all PARTS="repair races hostile-input shuttle"
-          - make test-all PARTS="manual planned busy-restarts import mirror shares large-values page top"
+          - make test-all PARTS="manual planned busy-restarts import mirror eviction shares large-values page top"
           - make test-all PARTS="packages release-files cargo-install quick-build"
     container: *container
     steps: *steps
