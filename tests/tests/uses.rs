@@ -1,9 +1,10 @@
 //! What applications use stays in a full cluster, on all its replicas.
 
 use memring_engine::report::reads_and_store_stats;
+use memring_protocol::key::Key;
 use memring_protocol::text::Response;
 use memring_store::Eviction;
-use memring_tests::sim::steps::{ALL, millis};
+use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 /// The values that fill the memory of a node.
@@ -82,6 +83,68 @@ fn assert_that_uses_keep_keys(options: ClusterOptions) {
     }
 
     assert_eq!(ALL.map(|node| cluster.holds(node, "unused")), [false; 3]);
+}
+
+#[test]
+fn a_read_through_one_node_shows_on_the_others_until_the_next_write() {
+    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+    let was_read = |cluster: &mut Cluster, key: &'static str| {
+        cluster.run_for(seconds(1));
+        let key = Key::new(key.into()).expect("a legal key");
+        ALL.map(|node| {
+            let store = &cluster.shared(node).expect("it runs").store;
+            store.listing(cluster.cluster_time(node), &key).expect("it is held").fetched
+        })
+    };
+
+    for key in ["read", "rewritten"] {
+        set(&mut cluster, key);
+        assert!(is_hit(&mut cluster, 0, key, "one"));
+    }
+    set(&mut cluster, "rewritten");
+
+    assert_eq!(was_read(&mut cluster, "read"), [true; 3]);
+    assert_eq!(was_read(&mut cluster, "rewritten"), [false; 3]);
+}
+
+/// The alert `MemringWorkingSetTooLarge` compares these two counts.
+#[test]
+fn evicted_items_count_as_read_on_all_replicas_under_both_policies() {
+    for (options, reads) in
+        [(ClusterOptions::default(), 2), (adaptive(), 2), (ClusterOptions::default(), 0), (adaptive(), 0)]
+    {
+        let mut cluster = Cluster::started(options, 1);
+        for number in 0..2 * CAPACITY {
+            let key = format!("key-{number}");
+            set(&mut cluster, &key);
+            (0..reads).for_each(|_| assert!(is_hit(&mut cluster, 0, &key, "one")));
+            cluster.run_for(millis(20));
+        }
+
+        for node in ALL {
+            let (.., store) = reads_and_store_stats(cluster.shared(node).expect("it runs"));
+            assert_eq!(store.evictions > 2 * store.evicted_unfetched, reads > 0, "node {node}, {reads} reads");
+        }
+    }
+}
+
+#[test]
+fn the_newest_items_stay_through_the_recovery_of_all_their_replicas() {
+    let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+    (0..2 * CAPACITY).for_each(|number| set(&mut cluster, &format!("old-{number}")));
+    let sessions: Vec<String> = (0..CAPACITY / 20).map(|number| format!("session-{number}")).collect();
+    sessions.iter().for_each(|key| set(&mut cluster, key));
+
+    for node in ALL {
+        cluster.crash(node);
+        cluster.start(node);
+        cluster.await_healthy(&ALL, seconds(60));
+    }
+    (0..CAPACITY / 4).for_each(|number| set(&mut cluster, &format!("new-{number}")));
+
+    for key in &sessions {
+        assert_eq!(ALL.map(|node| cluster.holds(node, key)), [true; 3], "{key}");
+    }
 }
 
 #[test]

@@ -78,7 +78,9 @@ fn get_with_replicas(others: usize, count: usize, times: usize) {
         read(&stores[0], key, &mut reply);
         if number % REPORT_EVERY == 0 {
             for (token, popularity) in stores[0].replication().take_popular() {
-                stores[1..=others].iter().for_each(|store| store.replication().raise_popularity(token, popularity));
+                stores[1..=others]
+                    .iter()
+                    .for_each(|store| store.replication().on_read_elsewhere(NOW, token, popularity));
             }
         }
     }

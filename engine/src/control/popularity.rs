@@ -21,7 +21,7 @@ pub(super) fn report(shared: &Shared, queue: &mut ReportQueue) -> bool {
 
     // With more than two replicas, an item's last copy is usually a miss, so all should evict the same items. With two,
     // items that were read only once are not reported: different choices let the cache hold more keys. A report
-    // without a frequency only takes back a miss.
+    // without a frequency only says that the item was read.
     let is_reported = |(_, popularity): &(Token, Popularity)| {
         layout.replica_count() > 2 || popularity.is_promoted || popularity.frequency != 1
     };

@@ -5,7 +5,7 @@ use std::ops::{Index, IndexMut};
 use hashbrown::HashTable;
 use memring_protocol::estimate::{OWN_SIZE, SIZES, Sample};
 use memring_protocol::key::Token;
-use memring_store::policy::ONE_COPY;
+use memring_store::policy::{ONE_COPY, UseKind};
 
 use super::miniature::Place;
 
@@ -47,9 +47,11 @@ pub(super) struct TrackedKey {
     last_read: LastRead,
 }
 
-/// What the last read of a key has found, unless a write has followed it.
+/// What the last read of a key has found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum LastRead {
+    /// There was none since the last write.
+    None,
     Hit,
     Miss,
     /// A miss that the largest cache would not have had.
@@ -86,7 +88,9 @@ impl TrackedKey {
         self.expiry_if_larger_s = expiry_s;
     }
 
-    pub(super) fn on_read(&mut self, is_real_hit: bool, misses: [bool; SIZES]) {
+    pub(super) fn on_read(&mut self, is_real_hit: bool, misses: [bool; SIZES]) -> UseKind {
+        let kind = if self.last_read == LastRead::None { UseKind::FirstRead } else { UseKind::FurtherRead };
+
         self.last_read = if is_real_hit {
             LastRead::Hit
         } else if misses[OWN_SIZE] && !misses[LARGEST_SIZE] {
@@ -98,16 +102,17 @@ impl TrackedKey {
         if misses[LARGEST_SIZE] {
             self.expiry_if_larger_s = self.expiry_s;
         }
+        kind
     }
 
     /// Whether the next write is a refill.
     pub(super) fn awaits_refill(&self) -> bool {
-        self.last_read != LastRead::Hit
+        matches!(self.last_read, LastRead::Miss | LastRead::MissForLackOfMemory)
     }
 
     pub(super) fn on_write(&mut self, sample: &Sample) {
         self.expiry_s = sample.expiry_s;
-        let last_read = std::mem::replace(&mut self.last_read, LastRead::Hit);
+        let last_read = std::mem::replace(&mut self.last_read, LastRead::None);
         if last_read != LastRead::MissForLackOfMemory {
             self.expiry_if_larger_s = sample.expiry_s;
         }

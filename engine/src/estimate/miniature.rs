@@ -5,7 +5,7 @@
 use memring_protocol::estimate::SIZE_FACTORS;
 use memring_store::policy::{
     Destination, Eviction, FREQUENCY_MAX, Ghost, ItemUse, NewItem, Policy, QueueKind, QueuePosition, QueueSizes,
-    SMALL_QUEUE_DIVISOR,
+    SMALL_QUEUE_DIVISOR, UseKind,
 };
 
 use super::keys::{KeyId, KeyTable, NONE, TrackedKey};
@@ -207,7 +207,7 @@ impl Miniature {
 
     /// Records a use of a key, if it is resident.
     #[inline(always)]
-    pub(super) fn on_use(&self, keys: &mut KeyTable, id: KeyId) {
+    pub(super) fn on_use(&self, keys: &mut KeyTable, id: KeyId, kind: UseKind) {
         let place = keys[id].places[self.size];
         let Some(queue) = place.queue().filter(|_| place.frequency() < FREQUENCY_MAX) else { return };
 
@@ -221,8 +221,7 @@ impl Miniature {
             fresh_len: (queue == QueueKind::Small).then_some((self.capacity_bytes / FRESH_DIVISOR) as usize),
         };
 
-        // A place has no bit that tells whether its key was read.
-        let item_use = ItemUse { queue, frequency: place.frequency(), position, is_first_read: false };
+        let item_use = ItemUse { queue, frequency: place.frequency(), position, kind };
         let frequency = pool.policy.frequency_after_use(item_use);
         keys[id].places[self.size].state += frequency - place.frequency();
     }

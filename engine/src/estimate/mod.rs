@@ -31,6 +31,7 @@ mod window;
 
 use memring_protocol::estimate::{Access, HitCurve, HitRate, OWN_SIZE, ReadCounts, SIZES, Sample, SampleRate};
 use memring_store::policy::ONE_COPY;
+use memring_store::policy::UseKind;
 
 use self::keys::{KeyId, KeyTable, LARGEST_SIZE, NEVER, TrackedKey};
 use self::miniature::Miniature;
@@ -243,8 +244,8 @@ impl Simulation {
 
         let is_miss = |size| key.is_expired(size, now_s) || !key.places[size].is_resident();
         let misses: [bool; SIZES] = std::array::from_fn(is_miss);
-        key.on_read(is_hit, misses);
-        self.record_use(id);
+        let kind = key.on_read(is_hit, misses);
+        self.record_use(id, kind);
         if self.is_in_base(sample) {
             self.window.count_sampled(sample.namespace, misses, self.rate());
         }
@@ -270,7 +271,7 @@ impl Simulation {
     fn write(&mut self, now_s: u32, id: Option<KeyId>, sample: &Sample) {
         // A cache that holds the key would not have got a refill.
         if let Some(id) = id.filter(|id| !self.keys[*id].awaits_refill()) {
-            self.record_use(id);
+            self.record_use(id, UseKind::Write);
         }
 
         let id = id.unwrap_or_else(|| self.keys.insert(sample));
@@ -296,14 +297,14 @@ impl Simulation {
 
     fn touch(&mut self, id: KeyId, expiry_s: u32) {
         self.keys[id].set_expiry(expiry_s);
-        self.record_use(id);
+        self.record_use(id, UseKind::FurtherRead);
     }
 
     /// Records a use in each miniature that holds the key.
     #[inline]
-    fn record_use(&mut self, id: KeyId) {
+    fn record_use(&mut self, id: KeyId, kind: UseKind) {
         for miniature in &self.miniatures {
-            miniature.on_use(&mut self.keys, id);
+            miniature.on_use(&mut self.keys, id, kind);
         }
     }
 

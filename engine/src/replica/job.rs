@@ -7,6 +7,7 @@ use memring_protocol::entry::{Entry, UnixMillis};
 use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::message::{DeltaQuery, FetchReply};
 use memring_protocol::popularity::PopularItems;
+use memring_protocol::version::Stamp;
 use memring_protocol::witness::WitnessedValue;
 use memring_store::{MissingValue, RecoveredEntry};
 
@@ -94,23 +95,30 @@ impl JobWork {
 impl FetchedEntries {
     fn store(mut self, shared: &Shared, now: UnixMillis) {
         self.popular.sort_unstable_by_key(|(token, _)| *token);
-        if let Some(latest) = self.entries.iter().map(|(_, entry)| entry.version.stamp).max() {
-            shared.clock.observe(latest);
+
+        // Tokens are random, so the entries of a page are a sample of the ages of all.
+        let mut stamps: Vec<Stamp> = self.entries.iter().map(|(_, entry)| entry.version.stamp).collect();
+        stamps.sort_unstable();
+        if let Some(latest) = stamps.last() {
+            shared.clock.observe(*latest);
         }
 
         for entries in self.entries.chunk_by(|(one, _), (other, _)| one.partition() == other.partition()) {
             let partition = entries[0].0.partition();
             let Some((_, attempt)) = self.attempts.iter().find(|(watched, _)| *watched == partition) else { continue };
 
-            let recovered: Vec<_> = entries.iter().map(|(key, entry)| self.recovered(key, entry)).collect();
+            let recovered: Vec<_> = entries.iter().map(|(key, entry)| self.recovered(key, entry, &stamps)).collect();
             shared.store.replication().apply_recovered(now, &recovered, || attempt.is_current());
         }
     }
 
-    fn recovered<'a>(&self, key: &'a Key, entry: &'a Entry) -> RecoveredEntry<'a> {
+    fn recovered<'a>(&self, key: &'a Key, entry: &'a Entry, sorted_stamps: &[Stamp]) -> RecoveredEntry<'a> {
         let index = self.popular.binary_search_by_key(&key.digest().token(), |(token, _)| *token);
         let popularity = index.ok().map(|index| self.popular[index].1);
-        let witnessed = WitnessedValue::find(&self.witnesses, key, entry);
-        RecoveredEntry { key, entry, popularity, witnessed_len: witnessed.map(|value| value.value_len as usize) }
+        let witnessed_len = WitnessedValue::find(&self.witnesses, key, entry).map(|value| value.value_len as usize);
+
+        let newer = sorted_stamps.len() - sorted_stamps.partition_point(|stamp| *stamp <= entry.version.stamp);
+        let newer_quarters = (4 * newer / sorted_stamps.len()) as u8;
+        RecoveredEntry { key, entry, popularity, newer_quarters, witnessed_len }
     }
 }

@@ -121,7 +121,7 @@ pub fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Re
             for batch in items.chunks(PREFETCH_KEYS_MAX) {
                 shared.store.prefetch_tokens::<PREFETCH_KEYS_MAX>(batch.iter().map(|(token, _)| *token));
                 for &(token, popularity) in batch {
-                    shared.store.replication().raise_popularity(token, popularity);
+                    shared.store.replication().on_read_elsewhere(now, token, popularity);
                 }
             }
             Some(Reply::Control(ControlReply::Done))

@@ -32,6 +32,8 @@ pub struct RecoveredEntry<'a> {
     pub entry: &'a Entry,
     /// How much it was read at its source, if at all.
     pub popularity: Option<Popularity>,
+    /// How many quarters of the other items were written after it, from 0 to 3.
+    pub newer_quarters: u8,
     /// Set if the source has only a witness record: the length of the value that it lacks.
     pub witnessed_len: Option<usize>,
 }

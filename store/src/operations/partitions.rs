@@ -314,6 +314,11 @@ impl Replication<'_> {
         self.store.lock(token.partition()).raise_popularity(token, popularity);
     }
 
+    /// Applies a report from [`Self::take_popular`] of another replica. The item counts as read now.
+    pub fn on_read_elsewhere(self, now: UnixMillis, token: Token, popularity: Popularity) {
+        self.store.lock(token.partition()).on_read_elsewhere(now, token, popularity);
+    }
+
     /// Records that one replica has served a read that another had missed, so that eviction does not count a loss.
     #[cold]
     pub fn report_served(self, token: Token) {
@@ -346,9 +351,7 @@ impl Replication<'_> {
 
             shard.apply_recovered(ctx, &key, recovered.entry, popularity);
             // Raise the popularity now, because storing the rest of the page may evict the item.
-            if recovered.popularity.is_some() {
-                shard.restore_popularity(&key, popularity);
-            }
+            shard.restore_use(&key, recovered.popularity, recovered.newer_quarters);
         });
     }
 

@@ -9,20 +9,16 @@
 //! | | `Frequency` | `Recency` |
 //! |---|---|---|
 //! | for | items that clients store again after a miss | sessions, counters, locks: a miss is a loss |
-//! | resembles | S3-FIFO | LRU |
+//! | resembles | S3-FIFO | memcached's segmented LRU |
 //! | small queue | a short probation, sized by `balance` | the whole *lifetime* of an unused item |
-//! | main queue | items that were used repeatedly | the rest of a lifetime, in rounds of a third (`pace`) |
-//! | frequency | counts uses | thirds of a lifetime that the last use has earned |
+//! | main queue | items that were used repeatedly | the time that uses have earned, in rounds (`pace`) |
+//! | frequency | counts uses | the rounds that the last use has earned (`lifetime`) |
 //!
 //! S3-FIFO (Yang et al., "FIFO queues are all you need for cache eviction", SOSP'23) gains its hits by evicting new
 //! items early, so that scans and one-time keys pass through a small part of the memory. That is right only if an early
 //! eviction costs one refill, and a cache cannot tell: an application that has lost a session stores an empty one. So
-//! [`Eviction::Lru`] always keeps every item for about as long after its last use as LRU would. The exception is in
-//! `first_reads`. [`Eviction::Adaptive`] counts uses, except while `losses` finds misses that nobody refills.
-//!
-//! memcached keeps items that are used repeatedly for longer, which gains it a point of hits over plain LRU. So under
-//! [`Eviction::Lru`], a use in the main queue earns two lifetimes. The adaptive policy enters that mode with a full main
-//! queue, which must make room quickly, so there it earns one.
+//! [`Eviction::Lru`] keeps every item for about as long after its last use as memcached would. [`Eviction::Adaptive`]
+//! counts uses, except while `losses` finds that clients lose evicted items.
 //!
 //! Three things are not in the paper. An item that was used once is reinserted in the small queue, which may therefore
 //! be smaller. The ghost queue also remembers keys evicted from the main queue, which stay longer if they return. And
@@ -31,6 +27,7 @@
 mod balance;
 mod choice;
 mod first_reads;
+mod lifetime;
 mod losses;
 mod pace;
 mod size_mix;
@@ -42,12 +39,17 @@ pub use self::balance::SMALL_QUEUE_DIVISOR;
 pub use self::choice::Eviction;
 pub use self::choice::PoolLayout;
 use self::first_reads::FirstReads;
+use self::lifetime::Lifetimes;
+pub use self::lifetime::UseKind;
 use self::losses::Losses;
 use self::pace::Pace;
 use self::size_mix::SizeMix;
 
 /// The highest frequency: two bits, as in S3-FIFO.
 pub const FREQUENCY_MAX: u8 = 3;
+
+/// What a recovered item gets if it is among the newest: about a lifetime.
+const RECOVERED_FREQUENCY: u8 = 2;
 
 /// The unit of the copies that an item stands for. In a sample, it can stand for a fraction.
 pub const ONE_COPY: u32 = 1 << 16;
@@ -119,8 +121,8 @@ pub struct ItemUse {
     pub frequency: u8,
     /// Its place in the queue.
     pub position: QueuePosition,
-    /// Whether it is known to be the first read since the item was stored.
-    pub is_first_read: bool,
+    /// What the client has done.
+    pub kind: UseKind,
 }
 
 /// The bytes in the queues.
@@ -144,6 +146,7 @@ pub struct Policy {
     balance: QueueBalance,
     sizes: SizeMix,
     losses: Losses,
+    lifetimes: Lifetimes,
     pace: Pace,
     first_reads: FirstReads,
 }
@@ -159,6 +162,7 @@ impl Policy {
             balance: QueueBalance::new(),
             sizes: SizeMix::new(),
             losses: Losses::new(),
+            lifetimes: Lifetimes::new(eviction),
             pace: Pace::new(mode),
             first_reads: FirstReads::new(),
         }
@@ -225,22 +229,19 @@ impl Policy {
         let earned = self.frequency_after_use(item_use);
         let is_in_vain = self.mode == Mode::Recency
             && earned > item_use.frequency
-            && self.first_reads.is_last_use(item_use.is_first_read);
+            && self.first_reads.is_last_use(item_use.kind == UseKind::FirstRead);
         if is_in_vain { item_use.frequency } else { earned }
     }
 
     /// Returns what a use earns, without learning from it.
     #[inline(always)]
     pub fn frequency_after_use(&self, item_use: ItemUse) -> u8 {
-        let ItemUse { queue, frequency, position, .. } = item_use;
+        let ItemUse { queue, frequency, position, kind } = item_use;
         let QueuePosition { age, len, fresh_len } = position;
 
         let earned = match (self.mode, queue) {
-            // The item gets the rest of this round anyway, and is owed as much as it has already waited.
-            (Mode::Recency, QueueKind::Small) => ((6 * age + len) / (2 * len).max(1)) as u8,
-            (Mode::Recency, QueueKind::Main) if !self.is_adaptive() => FREQUENCY_MAX,
-            (Mode::Recency, QueueKind::Main) => FREQUENCY_MAX - u8::from(2 * age < len),
             (Mode::Recency, QueueKind::Light) => frequency + 1,
+            (Mode::Recency, _) => self.lifetimes.rounds_earned(kind, queue, position),
             (Mode::Frequency, _) => {
                 let grown = if queue == QueueKind::Small { self.balance.uncounted(len) } else { 0 };
                 let counts = fresh_len.is_none_or(|fresh_len| age >= fresh_len + grown);
@@ -250,10 +251,20 @@ impl Policy {
         earned.min(FREQUENCY_MAX).max(frequency)
     }
 
-    /// Returns the frequency of an item that is owed a whole lifetime after its present round. That is one that a client
-    /// has touched, which memcached keeps much longer after a get, and one in use that has lost its place in a recovery.
-    pub(crate) fn extended_frequency(&self, frequency: u8) -> u8 {
+    /// Returns the frequency of an item that a client has touched, which memcached protects like one that was read.
+    pub(crate) fn frequency_after_touch(&self, frequency: u8) -> u8 {
         if self.is_adaptive() { frequency } else { FREQUENCY_MAX }
+    }
+
+    /// Returns the frequency of an item that has lost its place in a recovery, and may now be next to the tail. It had
+    /// this `frequency` at its source, and `newer_quarters` of the other items were written after it.
+    pub(crate) fn frequency_after_recovery(&self, frequency: u8, newer_quarters: u8) -> u8 {
+        if self.is_adaptive() {
+            return frequency;
+        }
+
+        // If older items earned anything too, the order would be lost again at the next node's recovery.
+        frequency.max(RECOVERED_FREQUENCY.saturating_sub(newer_quarters))
     }
 
     /// Returns the frequency that an item keeps when a write moves it to the head of its queue.
@@ -326,10 +337,6 @@ impl Policy {
             (_, _, 0) => None,
             (Mode::Recency, QueueKind::Light, _) => Some(again),
             (Mode::Recency, QueueKind::Small, FREQUENCY_MAX) if self.is_adaptive() => Some(again),
-            // Two lifetimes: one in the small queue, and one in rounds of the main queue.
-            (Mode::Recency, QueueKind::Main, FREQUENCY_MAX) if !self.is_adaptive() => {
-                Some(Destination { queue: QueueKind::Small, frequency })
-            }
             (Mode::Recency, _, _) | (_, QueueKind::Main, _) => {
                 Some(Destination { queue: QueueKind::Main, frequency: frequency - 1 })
             }
@@ -341,7 +348,10 @@ impl Policy {
     /// Records that the oldest `bytes` have left a queue, for whatever reason. `sizes` still include them.
     #[inline(always)]
     pub fn on_advance(&mut self, queue: QueueKind, bytes: usize, sizes: QueueSizes) {
-        self.pace.on_advance(self.mode, queue, bytes, sizes);
+        if !self.is_adaptive() {
+            self.lifetimes.limit_protection(sizes);
+        }
+        self.pace.on_advance(self.mode, queue, bytes, sizes, &self.lifetimes);
     }
 
     /// Records that an item of this size was evicted from a queue.

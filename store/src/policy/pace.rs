@@ -1,6 +1,7 @@
 //! Keeps the main queue moving with the small one, so that its items age although nothing new enters it.
 
-use super::{FREQUENCY_MAX, Mode, QueueKind, QueueSizes};
+use super::lifetime::{Lifetimes, UNIT};
+use super::{Mode, QueueKind, QueueSizes};
 
 /// One round of the main queue, in the fixed point of the lag.
 const ROUND: i64 = 1 << 30;
@@ -35,7 +36,14 @@ impl Pace {
     }
 
     #[inline(always)]
-    pub(super) fn on_advance(&mut self, mode: Mode, queue: QueueKind, bytes: usize, sizes: QueueSizes) {
+    pub(super) fn on_advance(
+        &mut self,
+        mode: Mode,
+        queue: QueueKind,
+        bytes: usize,
+        sizes: QueueSizes,
+        lifetimes: &Lifetimes,
+    ) {
         // An item has at most 2^30 bytes.
         let share_of =
             |total: usize| bytes as i64 * ROUND / total.max(sizes.capacity / QUEUE_MIN_DIVISOR).max(1) as i64;
@@ -52,7 +60,7 @@ impl Pace {
                 (self.lag + share_of(MEMORIES_PER_ROUND * sizes.capacity)).min(LAG_MAX)
             }
             (QueueKind::Small, Mode::Recency) => {
-                (self.lag + i64::from(FREQUENCY_MAX) * share_of(sizes.small)).min(LAG_MAX)
+                (self.lag + lifetimes.rounds() as i64 * share_of(sizes.small) / UNIT as i64).min(LAG_MAX)
             }
         };
     }

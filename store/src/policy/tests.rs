@@ -52,11 +52,11 @@ impl Cache {
     fn get(&mut self, key: usize) -> bool {
         if let Some(item) = self.residents.get_mut(&key) {
             let at = item.queue as usize;
-            let is_first_read = self.fetched.insert(key);
+            let kind = if self.fetched.insert(key) { UseKind::FirstRead } else { UseKind::FurtherRead };
             let age = self.entered[at] - item.entered;
             let position = QueuePosition { age, len: self.queues[at].len(), fresh_len: Some(ITEMS / 128) };
             item.frequency =
-                self.policy.on_use(ItemUse { queue: item.queue, frequency: item.frequency, position, is_first_read });
+                self.policy.on_use(ItemUse { queue: item.queue, frequency: item.frequency, position, kind });
             return true;
         }
 
@@ -193,14 +193,65 @@ fn uses_are_counted_again_when_losses_have_stopped() {
 }
 
 #[test]
-fn a_use_earns_as_many_thirds_as_the_item_has_waited() {
-    let policy = Policy::new(Eviction::Lru);
-    let earned = |age| {
-        let position = QueuePosition { age, len: 60, fresh_len: None };
-        policy.frequency_after_use(ItemUse { queue: QueueKind::Small, frequency: 0, position, is_first_read: false })
+fn dropped_refills_are_no_losses_if_the_user_has_chosen_adaptive_eviction() {
+    for (eviction, switches) in [(Eviction::Adaptive, false), (Eviction::ImpliedAdaptive, true)] {
+        let mut cache = Cache { policy: Policy::new(eviction), ..Cache::new() };
+        let mut random = SmallRng::seed_from_u64(1);
+
+        for step in 0..20 * ITEMS {
+            let key = skewed_key(&mut random);
+            if !cache.get(key) && step % 10 != 0 {
+                cache.set(key);
+            }
+        }
+        assert_eq!(cache.policy.protects_unused(), switches, "{eviction:?}");
+    }
+}
+
+#[test]
+fn a_use_earns_more_rounds_the_longer_the_item_has_waited() {
+    let earned = |eviction, kind| {
+        let lifetimes = Lifetimes::new(eviction);
+        [0, 15, 25, 45, 60].map(|age| {
+            lifetimes
+                .rounds_earned(kind, QueueKind::Small, QueuePosition { age, len: 60, fresh_len: None })
+                .min(FREQUENCY_MAX)
+        })
     };
 
-    assert_eq!([0, 9, 10, 29, 30, 49, 50, 60].map(earned), [0, 0, 1, 1, 2, 2, 3, 3]);
+    assert_eq!(earned(Eviction::Lru, UseKind::FirstRead), [0, 0, 0, 1, 1]);
+    assert_eq!(earned(Eviction::Lru, UseKind::Write), [0, 1, 1, 1, 2]);
+    assert_eq!(earned(Eviction::Lru, UseKind::FurtherRead), [3, 3, 3, 3, 3]);
+    assert_eq!(earned(Eviction::Adaptive, UseKind::FurtherRead), [0, 1, 1, 2, 3]);
+}
+
+#[test]
+fn under_lru_items_that_were_read_twice_outlast_a_scan_as_large_as_the_cache() {
+    for (reads, expected) in [(1, 0), (2, ITEMS / 4)] {
+        let mut cache = Cache { policy: Policy::new(Eviction::Lru), ..Cache::new() };
+        (0..2 * ITEMS).for_each(|key| cache.set(key));
+
+        let pages = 2 * ITEMS - ITEMS / 4..2 * ITEMS;
+        (0..reads).flat_map(|_| pages.clone()).for_each(|key| assert!(cache.get(key)));
+        (2 * ITEMS..3 * ITEMS).for_each(|key| cache.set(key));
+
+        assert_eq!(pages.filter(|key| cache.residents.contains_key(key)).count(), expected, "{reads} reads");
+    }
+}
+
+#[test]
+fn under_lru_protected_items_leave_new_ones_more_than_half_of_the_memory() {
+    let mut cache = Cache { policy: Policy::new(Eviction::Lru), ..Cache::new() };
+    let is_job = |key: usize| key.is_multiple_of(100);
+
+    for key in 0..12 * ITEMS {
+        cache.set(key);
+        if !is_job(key) {
+            assert!(cache.get(key) && cache.get(key));
+        } else if key > 4 * ITEMS {
+            assert!(cache.get(key - ITEMS / 2), "job {key}");
+        }
+    }
 }
 
 #[test]

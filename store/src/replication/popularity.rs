@@ -3,6 +3,10 @@
 //! Only a read that changes an item's frequency is reported, and a sample of the others in case a report was lost. So a
 //! hot item costs almost nothing. A receiver raises its frequency to the reported one, which is idempotent: a quorum
 //! read that two replicas report counts once.
+//!
+//! A report without a frequency says that the item's value has been read. The first read of each value sends one.
+
+use std::collections::VecDeque;
 
 use memring_protocol::key::Token;
 use memring_protocol::limits::POPULAR_ITEMS_MAX;
@@ -18,7 +22,8 @@ const BYTES_PER_REPORT: usize = 8192;
 /// The reports of a shard that wait to be sent. Empty and without capacity while there is no other replica.
 #[derive(Debug, Default)]
 pub(crate) struct PopularityReports {
-    items: PopularItems,
+    /// Those without a frequency come first.
+    items: VecDeque<(Token, Popularity)>,
     bytes: usize,
 }
 
@@ -26,7 +31,10 @@ impl PopularityReports {
     /// Creates the buffer of one of `shards` shards. All buffers together fit into one message.
     pub(crate) fn new(shard_bytes: usize, shards: usize) -> Self {
         let capacity = (shard_bytes / BYTES_PER_REPORT).min(POPULAR_ITEMS_MAX / shards);
-        Self { items: Vec::with_capacity(capacity), bytes: allocation(capacity * size_of::<(Token, Popularity)>()) }
+        Self {
+            items: VecDeque::with_capacity(capacity),
+            bytes: allocation(capacity * size_of::<(Token, Popularity)>()),
+        }
     }
 
     pub(crate) fn bytes(&self) -> usize {
@@ -41,10 +49,15 @@ impl PopularityReports {
     /// Queues a report about an item that was just read.
     #[inline(never)]
     pub(crate) fn report_read(&mut self, table: &mut RecordTable, addr: Addr) {
+        // A frequency decides sooner whether an item stays, so it takes the place of a report without one.
+        if self.items.len() == self.items.capacity() {
+            self.items.pop_front_if(|(_, popularity)| *popularity == Popularity::default());
+        }
+
         let popularity = popularity_of(table, addr);
         if self.items.len() < self.items.capacity() {
             let token = table.record(addr).token();
-            self.items.push((token, popularity));
+            self.items.push_back((token, popularity));
         } else if popularity.frequency == FREQUENCY_MAX {
             // A saturated counter would never change again. Lower it, so that the next read retries the report.
             set_frequency(table.bytes_mut(addr), FREQUENCY_MAX - 1);
@@ -52,14 +65,19 @@ impl PopularityReports {
     }
 
     /// Queues a report that a key was read, which raises no frequency.
-    pub(crate) fn report_served(&mut self, token: Token) {
+    pub(crate) fn report_fetched(&mut self, token: Token) {
         if self.items.len() < self.items.capacity() {
-            self.items.push((token, Popularity::default()));
+            self.items.push_front((token, Popularity::default()));
         }
     }
 
-    pub(crate) fn drain_into(&mut self, into: &mut PopularItems) {
-        into.append(&mut self.items);
+    pub(crate) fn drain_into(&mut self, table: &RecordTable, into: &mut PopularItems) {
+        // A report names no version, so it must not reach a value that was written after the read.
+        let is_unread = |addr| table.record(addr).has_value() && !table.record(addr).was_fetched();
+        let is_outdated = |(token, popularity): &(Token, Popularity)| {
+            *popularity == Popularity::default() && table.find_token(*token).is_some_and(is_unread)
+        };
+        into.extend(self.items.drain(..).filter(|report| !is_outdated(report)));
     }
 }
 

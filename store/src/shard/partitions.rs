@@ -1,5 +1,6 @@
 //! What replication reads and changes of a partition: its promise, versions and watermarks, and its items' popularity.
 
+use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Key, KeyRef, PARTITIONS, Partition, Token};
 use memring_protocol::limits::BUCKETS;
 use memring_protocol::popularity::{PopularItems, Popularity};
@@ -7,7 +8,7 @@ use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 
 use super::Shard;
 use super::witness_removal::witnesses_in;
-use crate::records::{AccessContext, Addr, Witness};
+use crate::records::{AccessContext, AccessHistory, Addr, Witness, second_of, set_history};
 use crate::replication::{PopularityReports, popularity_of, raise_popularity};
 use crate::scan::TokenRange;
 
@@ -130,7 +131,7 @@ impl Shard {
     /// Adds the items that were read since the last call.
     #[inline]
     pub(crate) fn drain_popular(&mut self, popular: &mut PopularItems) {
-        self.reports.drain_into(popular);
+        self.reports.drain_into(&self.table, popular);
     }
 
     #[inline]
@@ -145,10 +146,28 @@ impl Shard {
         raise_popularity(&mut self.table, addr, popularity);
     }
 
+    /// Applies the report of a replica on which a client has read the item.
+    #[inline]
+    pub(crate) fn on_read_elsewhere(&mut self, now: UnixMillis, token: Token, popularity: Popularity) {
+        let is_first_read = popularity == Popularity::default();
+        let Some(addr) = self.table.find_token(token).filter(|addr| self.record(*addr).is_item()) else {
+            // A witness record counts reads, and has counted this one if it took part.
+            if !is_first_read || self.table.witnesses().get(token).is_none() {
+                self.raise_popularity(token, popularity);
+            }
+            return;
+        };
+
+        let history = self.record(addr).history();
+        let fetched = history.fetched || is_first_read;
+        set_history(self.table.bytes_mut(addr), AccessHistory { fetched, accessed_s: second_of(now), ..history });
+        raise_popularity(&mut self.table, addr, popularity);
+    }
+
     /// Takes back a miss of this shard, or else tells the other replicas, one of which has missed.
     pub(crate) fn report_served(&mut self, token: Token) {
         if !self.policies.forgive_miss(&self.table, token) {
-            self.reports.report_served(token);
+            self.reports.report_fetched(token);
         }
     }
 
@@ -157,13 +176,16 @@ impl Shard {
         self.find(key).map(|addr| popularity_of(&self.table, addr)).unwrap_or_default()
     }
 
-    /// Gives a recovered item the popularity that it had at its source. Items in use arrive first, so under LRU they
-    /// would otherwise be the first to go.
-    pub(crate) fn restore_popularity(&mut self, key: &KeyRef<'_>, popularity: Popularity) {
-        self.raise_popularity(key.digest().token(), popularity);
+    /// Gives a recovered item the popularity that it had at its source, and the time that its last use is owed.
+    pub(crate) fn restore_use(&mut self, key: &KeyRef<'_>, popularity: Option<Popularity>, newer_quarters: u8) {
+        if let Some(popularity) = popularity {
+            self.raise_popularity(key.digest().token(), popularity);
+        }
 
-        if let Some(addr) = self.find(key) {
-            self.policies.extend_lifetime(&mut self.table, addr);
+        // An item in use counts as one of the newest.
+        let newer_quarters = if popularity.is_some() { 0 } else { newer_quarters };
+        if let Some(addr) = self.find(key).filter(|addr| self.record(*addr).has_value()) {
+            self.policies.restore_lifetime(&mut self.table, addr, newer_quarters);
         }
     }
 }

@@ -7,7 +7,7 @@ use memring_protocol::version::Version;
 use super::Shard;
 use super::keyless::{KeylessEntry, KeylessRole};
 use crate::change::{HeldVersion, ItemLookup, MissKind, StoredEntry};
-use crate::policy::FREQUENCY_MAX;
+use crate::policy::{FREQUENCY_MAX, UseKind};
 use crate::records::{AccessContext, Addr, ItemView, Position};
 
 impl Shard {
@@ -164,10 +164,15 @@ impl Shard {
         let before = segment.bump(at.offset, ctx.now);
         self.counters.count_bump(size, queue);
 
-        let has_frequency_risen =
-            before.frequency < FREQUENCY_MAX && self.raise_frequency(at, before.frequency, !before.fetched);
+        let kind = if before.fetched { UseKind::FurtherRead } else { UseKind::FirstRead };
+        let has_frequency_risen = before.frequency < FREQUENCY_MAX && self.raise_frequency(at, before.frequency, kind);
         if has_frequency_risen && self.reports.is_on() {
             self.reports.report_read(&mut self.table, addr);
+        }
+
+        // The next read may reach another replica, which must know that it is not the first.
+        if !before.fetched && self.reports.is_on() {
+            self.reports.report_fetched(self.table.record(addr).token());
         }
     }
 
@@ -193,8 +198,7 @@ impl Shard {
     pub(super) fn record_use(&mut self, addr: Addr) {
         let record = self.record(addr);
         if record.frequency() < FREQUENCY_MAX && !record.is_tombstone() {
-            let is_first_read = false;
-            self.raise_frequency(self.table.segments().split(addr), record.frequency(), is_first_read);
+            self.raise_frequency(self.table.segments().split(addr), record.frequency(), UseKind::Write);
         }
     }
 
@@ -206,8 +210,8 @@ impl Shard {
 
     /// Gives a record what one use earns it, and returns whether that is anything.
     #[inline(always)]
-    fn raise_frequency(&mut self, at: Position, frequency: u8, is_first_read: bool) -> bool {
-        let raised = self.policies.learn_from_use(&self.table, at, frequency, is_first_read);
+    fn raise_frequency(&mut self, at: Position, frequency: u8, kind: UseKind) -> bool {
+        let raised = self.policies.learn_from_use(&self.table, at, frequency, kind);
         self.table.segment_mut(at.number).set_frequency(at.offset, raised);
         raised > frequency
     }

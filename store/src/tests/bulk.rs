@@ -56,7 +56,7 @@ fn recovered_entries_are_stored_only_while_they_are_wanted() {
     let entries = entries(100);
     let recovered: Vec<_> = entries
         .iter()
-        .map(|(key, entry)| RecoveredEntry { key, entry, popularity: None, witnessed_len: None })
+        .map(|(key, entry)| RecoveredEntry { key, entry, popularity: None, newer_quarters: 3, witnessed_len: None })
         .collect();
 
     store.replication().apply_recovered(at(0), &recovered, || false);

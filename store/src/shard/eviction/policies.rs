@@ -5,8 +5,8 @@ use memring_protocol::key::Token;
 use super::ghost::GhostQueue;
 use crate::change::MissKind;
 use crate::memory::Budget;
-use crate::policy::{Destination, Eviction, ItemUse, NewItem, ONE_COPY, Policy, QueueKind, QueueSizes};
-use crate::records::{Addr, Log, Position, Queue, RecordTable};
+use crate::policy::{Destination, Eviction, ItemUse, NewItem, ONE_COPY, Policy, QueueKind, QueueSizes, UseKind};
+use crate::records::{Addr, Log, Position, Queue, RecordTable, set_frequency};
 
 /// Counts the uses in queues that belong to no pool.
 static COUNTING_POLICY: Policy = Policy::new(Eviction::Adaptive);
@@ -76,18 +76,12 @@ impl PoolPolicies {
 
     /// Tells the policy of a use of a record, and returns the frequency that it has earned.
     #[inline(always)]
-    pub(crate) fn learn_from_use(
-        &mut self,
-        table: &RecordTable,
-        at: Position,
-        frequency: u8,
-        is_first_read: bool,
-    ) -> u8 {
+    pub(crate) fn learn_from_use(&mut self, table: &RecordTable, at: Position, frequency: u8, kind: UseKind) -> u8 {
         // Naming the usual queues makes their logs, kinds and pools constants.
         match table.segments().get(at.number).queue() {
-            Queue::SMALL => self.learn_from_use_in(table, Queue::SMALL, at, frequency, is_first_read),
-            Queue::MAIN => self.learn_from_use_in(table, Queue::MAIN, at, frequency, is_first_read),
-            queue => self.learn_from_use_in(table, queue, at, frequency, is_first_read),
+            Queue::SMALL => self.learn_from_use_in(table, Queue::SMALL, at, frequency, kind),
+            Queue::MAIN => self.learn_from_use_in(table, Queue::MAIN, at, frequency, kind),
+            queue => self.learn_from_use_in(table, queue, at, frequency, kind),
         }
     }
 
@@ -98,11 +92,11 @@ impl PoolPolicies {
         queue: Queue,
         at: Position,
         frequency: u8,
-        is_first_read: bool,
+        kind: UseKind,
     ) -> u8 {
         let segments = table.segments();
         let position = table.log(queue).position(segments, segments.get(at.number), at.offset);
-        let item_use = ItemUse { queue: queue.kind(), frequency, position, is_first_read };
+        let item_use = ItemUse { queue: queue.kind(), frequency, position, kind };
 
         match queue.pool() {
             Some(pool) => self.policies[pool].on_use(item_use),
@@ -110,14 +104,21 @@ impl PoolPolicies {
         }
     }
 
-    /// Gives a record the [`Policy::extended_frequency`].
+    /// Gives a record the [`Policy::frequency_after_touch`].
     #[inline(never)]
     pub(crate) fn extend_lifetime(&self, table: &mut RecordTable, addr: Addr) {
         let at = table.segments().split(addr);
         let queue = table.segments().get(at.number).queue();
 
-        let frequency = self.of_queue(queue).extended_frequency(table.record(addr).frequency());
+        let frequency = self.of_queue(queue).frequency_after_touch(table.record(addr).frequency());
         table.segment_mut(at.number).set_frequency(at.offset, frequency);
+    }
+
+    /// Gives a record the [`Policy::frequency_after_recovery`].
+    pub(crate) fn restore_lifetime(&self, table: &mut RecordTable, addr: Addr, newer_quarters: u8) {
+        let policy = self.of_queue(table.queue(addr));
+        let frequency = policy.frequency_after_recovery(table.record(addr).frequency(), newer_quarters);
+        set_frequency(table.bytes_mut(addr), frequency);
     }
 
     /// Tells a pool's policy that a client has not found a key.
