@@ -39,7 +39,7 @@ impl LightShare {
         match mode {
             Mode::Frequency => Self { limit_divisor: 3, burst_divisor: 8, bytes_per_light_byte: 2 },
             // Their memory shortens the lifetime of all other items. Those that get in stay for about four lifetimes.
-            Mode::Recency => Self { limit_divisor: 32, burst_divisor: 64, bytes_per_light_byte: 128 },
+            Mode::Recency => Self { limit_divisor: 16, burst_divisor: 64, bytes_per_light_byte: 64 },
         }
     }
 }
