@@ -63,9 +63,9 @@ def memcached(program: str) -> Iterator[list[Node]]:
         yield [node]
 
 
-def capacity(node: Node) -> int:
-    """Returns the mean number of items during a mix, which is below that after a plain fill."""
-    cache, mix = Cache(node.name, [node.client]), Mix(0, CAPACITY_GUESS, CAPACITY_GUESS // TICKS_PER_FILL)
+def capacity(node: Node, seed: int) -> int:
+    """Returns the mean number of items during a mix. It is lower than after a plain fill, the more so the more the mix rewrites."""
+    cache, mix = Cache(node.name, [node.client]), Mix(seed, CAPACITY_GUESS, CAPACITY_GUESS // TICKS_PER_FILL)
 
     counts = []
     for tick in range(WARM_UP_FILLS * TICKS_PER_FILL):
@@ -75,16 +75,20 @@ def capacity(node: Node) -> int:
     return sum(counts) // len(counts)
 
 
-def kibibytes_for(program: str, size: int, items: int) -> int:
+def kibibytes_for(program: str, size: int, seed: int, items: int) -> int:
     """Returns the memory with which each node of a cluster holds about this many items."""
     kibibytes = MEMCACHED_MEGABYTES * 1024
     for _ in range(2):
         with measured_cluster([program], size, ["-m", f"{kibibytes}k"]) as nodes:
-            kibibytes = kibibytes * items // capacity(nodes[0])
+            kibibytes = kibibytes * items // capacity(nodes[0], seed)
     return kibibytes
 
 
-def compare(arguments: argparse.Namespace, seed: int, items: int, kibibytes: dict[int, int]) -> bool:
+def compare(arguments: argparse.Namespace, seed: int) -> bool:
+    with memcached(arguments.memcached) as nodes:
+        items = capacity(nodes[0], seed)
+    kibibytes = {size: kibibytes_for(arguments.memring, size, seed, items) for size in (1, 3)}
+
     mix = Mix(seed, items, items // TICKS_PER_FILL)
     measured: Counter[str] = Counter()
 
@@ -121,12 +125,8 @@ def main() -> int:
     parser.add_argument("--seeds", nargs="+", type=int, default=[1, 2, 3])
     arguments = parser.parse_args()
 
-    with memcached(arguments.memcached) as nodes:
-        items = capacity(nodes[0])
-    kibibytes = {size: kibibytes_for(arguments.memring, size, items) for size in (1, 3)}
-
-    print(f"Survival in %, with room for {items} items\nseed  nodes       items", *(f"{name:>18}" for name in CLASSES))
-    passed = [compare(arguments, seed, items, kibibytes) for seed in arguments.seeds]
+    print("Survival in %\nseed  nodes       items", *(f"{name:>18}" for name in CLASSES))
+    passed = [compare(arguments, seed) for seed in arguments.seeds]
     return int(not all(passed))
 
 
