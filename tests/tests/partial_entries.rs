@@ -1,5 +1,6 @@
 //! A replica gets no value that it has already, or that it would drop.
 
+use memring_engine::cluster::health::HEARD_FOR;
 use memring_protocol::text::Response;
 use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
@@ -117,11 +118,17 @@ fn a_failed_add_restores_an_evicted_witness_record() {
 #[test]
 fn a_replaced_leader_gets_no_vote_for_a_partial_entry() {
     let (mut cluster, [leader, second, third]) = ring_with("held");
+
+    // Long enough for the pre-vote to find the leader unheard, and too short for the leader to avoid the third.
+    cluster.network.cut(leader, third);
+    cluster.run_for(HEARD_FOR);
     cluster.network.cut(second, leader);
     cluster.reset_links(second, leader);
     assert_eq!(cluster.call(second, "delete key"), Some(Response::Deleted));
     assert!(cluster.holds(leader, "key") && !cluster.holds(third, "key"));
 
+    cluster.network.heal();
+    cluster.network.cut(second, leader);
     assert_ne!(cluster.call(leader, "add key 0 0 1\r\n1"), Some(Response::NotStored));
 }
 

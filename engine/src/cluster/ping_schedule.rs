@@ -1,14 +1,23 @@
 //! Decides which peers a node pings, and when.
 //!
-//! Peers in use are pinged often enough to notice their silence. The others are pinged round-robin, at a rate that does
-//! not grow with their number, so an idle node costs the same in any ring. The rate rises while a peer does not answer,
-//! because this node itself may be cut off, and while the node has a status change that not all peers know. It never
-//! pings all peers at once, which would add load when nodes are too busy to answer in time.
+//! A peer in use is pinged when it has not answered for a while, so that its silence is noticed before a request meets it.
+//! That time grows with the number of such peers, unless a request waits for the peer. The others are pinged round-robin,
+//! at a rate that does not grow with their number, so an idle node costs the same in any ring.
+//!
+//! Both rates rise while any peer does not answer, because this node itself may be cut off, and while the node has a
+//! status change that a peer lacks. It never pings all idle peers at once, which would add load when nodes are too busy
+//! to answer in time.
 
 use std::time::Duration;
 
 use super::health::PING_EVERY;
 use crate::now::Mono;
+
+/// The longest time between two pings to a peer in use. That keeps its flush state fresh for a leader.
+pub const STATUS_PING_EVERY: Duration = Duration::from_millis(500);
+
+/// Each peer in use lets all of them be quiet for this much longer. Up to four are pinged at the highest rate.
+const QUIET_PER_USED_PEER: Duration = Duration::from_millis(25);
 
 /// How often another idle peer is pinged. In a small cluster this reaches each one once a second.
 pub const IDLE_PING_EVERY: Duration = Duration::from_millis(500);
@@ -26,8 +35,12 @@ pub struct PingCandidate<T> {
     pub peer: T,
     /// When it was last pinged.
     pub last_ping: Option<Mono>,
+    /// When it last answered a worker.
+    pub answered_at: Mono,
     /// Whether it got a request recently.
     pub is_used: bool,
+    /// Whether only frequent pings can show how well it answers, for example because a request waits for it.
+    pub is_watched: bool,
     /// Whether it is avoided, or has a ping without an answer, which may be lost.
     pub is_doubted: bool,
     /// Whether this node must exchange its status with the peer soon.
@@ -44,10 +57,19 @@ impl PingSchedule {
     /// The peers to ping now. Of those that have waited equally long the first one is taken. If each node begins its
     /// list after itself, no two nodes ping the same peer.
     pub fn due<T: Copy>(&mut self, now: Mono, peers: &[PingCandidate<T>]) -> Vec<T> {
-        let is_ready = |peer: &&PingCandidate<T>| peer.last_ping.is_none_or(|last| now.since(last) >= PING_EVERY);
-        let mut due: Vec<T> = peers.iter().filter(is_ready).filter(|peer| peer.is_used).map(|peer| peer.peer).collect();
+        let has_waited = |peer: &PingCandidate<T>, time| peer.last_ping.is_none_or(|last| now.since(last) >= time);
+        let is_ready = |peer: &&PingCandidate<T>| has_waited(peer, PING_EVERY);
 
-        let is_fast = peers.iter().any(|peer| peer.is_doubted || peer.is_urgent);
+        let has_doubts = peers.iter().any(|peer| peer.is_doubted);
+        let quiet_max = QUIET_PER_USED_PEER * peers.iter().filter(|peer| peer.is_used).count() as u32;
+        let needs_ping = |peer: &&PingCandidate<T>| {
+            let is_quiet = has_waited(peer, quiet_max) && now.since(peer.answered_at) >= quiet_max;
+            let is_pressing = has_doubts || peer.is_watched || peer.is_urgent;
+            peer.is_used && (is_quiet || is_pressing || has_waited(peer, STATUS_PING_EVERY))
+        };
+        let mut due: Vec<T> = peers.iter().filter(is_ready).filter(needs_ping).map(|peer| peer.peer).collect();
+
+        let is_fast = has_doubts || peers.iter().any(|peer| peer.is_urgent);
         let every = if is_fast { FAST_PING_EVERY } else { IDLE_PING_EVERY };
         let rotates = self.rotated_at.is_none_or(|at| now.since(at) >= every);
         if !is_fast && !rotates {
@@ -89,7 +111,15 @@ mod tests {
     }
 
     fn idle(count: usize) -> Vec<PingCandidate<usize>> {
-        let idle = |peer| PingCandidate { peer, last_ping: None, is_used: false, is_doubted: false, is_urgent: false };
+        let idle = |peer| PingCandidate {
+            peer,
+            last_ping: None,
+            answered_at: Mono(0),
+            is_used: false,
+            is_watched: false,
+            is_doubted: false,
+            is_urgent: false,
+        };
         (0..count).map(idle).collect()
     }
 
@@ -102,13 +132,40 @@ mod tests {
     }
 
     #[test]
-    fn peers_in_use_are_pinged_ten_times_a_second_and_the_others_as_ever() {
+    fn a_few_quiet_peers_in_use_are_pinged_ten_times_a_second_and_the_others_as_ever() {
         let mut peers = idle(30);
         peers[3].is_used = true;
         peers[8].is_used = true;
         let rates = rates(&mut peers, 28);
         assert_eq!((rates[3], rates[8]), (10.0, 10.0));
         assert!((rates.iter().sum::<f64>() - 22.0).abs() < 0.1, "{rates:?}");
+    }
+
+    fn used(count: usize) -> Vec<PingCandidate<usize>> {
+        idle(count).into_iter().map(|peer| PingCandidate { is_used: true, ..peer }).collect()
+    }
+
+    #[test]
+    fn more_peers_in_use_are_pinged_less_often_unless_they_are_watched() {
+        for (count, each) in [(4, 10.0), (10, 4.0), (20, 2.0), (99, 2.0)] {
+            let mut peers = used(count);
+            peers[0].is_watched = true;
+            assert_eq!(rates(&mut peers, 10)[..2], [10.0, each], "{count}");
+        }
+    }
+
+    #[test]
+    fn a_peer_that_keeps_answering_the_workers_is_pinged_only_for_its_status() {
+        let mut peers = used(2);
+        peers[0].answered_at = Mono(u64::MAX);
+        assert_eq!(rates(&mut peers, 10), [2.0, 10.0]);
+    }
+
+    #[test]
+    fn all_peers_in_use_are_pinged_often_while_any_peer_does_not_answer() {
+        let mut peers = used(30);
+        peers[8].is_doubted = true;
+        assert_eq!(rates(&mut peers, 10)[3], 10.0);
     }
 
     #[test]

@@ -9,6 +9,7 @@ use memring_protocol::key::Key;
 use memring_protocol::message::{Acknowledgement, ControlReply, ReadResult, Refusal, RequestId};
 use memring_protocol::partial::PartialValue;
 use memring_protocol::text::WatchKinds;
+use memring_protocol::version::Ballot;
 
 use super::Worker;
 use super::runtime::context::Context;
@@ -136,6 +137,10 @@ impl Worker {
     ) {
         if trace::is_on() {
             self.tracer().keyed(link, id, "replicate", [replicate.key.as_bytes()].into_iter());
+        }
+
+        if let Some(leader) = replicate.fence.and_then(Ballot::holder) {
+            self.calls.peers.on_leader_write(leader, now.mono);
         }
 
         let before = effects.len();

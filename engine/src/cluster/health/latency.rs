@@ -55,6 +55,11 @@ impl Latency {
         self.smoothed_us = Some(if is_stale { smoothed_us.min(mean_us) } else { smoothed_us });
     }
 
+    /// Whether the peer is slow, or will be if the next window is like the last.
+    pub fn is_suspected(&self) -> bool {
+        self.is_slow || self.seemed_slow
+    }
+
     pub(super) fn on_pong(&mut self, took: Duration) {
         self.pings.count += 1;
         self.pings.took_us += took.as_micros() as u64;

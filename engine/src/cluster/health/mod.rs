@@ -14,15 +14,15 @@ use std::time::Duration;
 pub use self::latency::{Latency, LatencySums, compare_latencies};
 pub use self::record::PeerRecord;
 
-/// How often to ping a peer in use. It is also the shortest interval for any other peer.
+/// The shortest time between two pings to a peer.
 pub const PING_EVERY: Duration = Duration::from_millis(100);
 
 /// How long a peer may leave a request unanswered that needs no waiting. With [`PING_EVERY`] and the caller's tick, a
-/// peer is avoided within half a second of its last reply.
+/// peer is avoided within half a second of the first request or ping that it does not answer.
 pub const SILENCE_MAX: Duration = Duration::from_millis(350);
 
-/// A leader counts as heard for this long after its last ping or pong. That is over before any replica finds it silent,
-/// so a pre-vote does not delay the takeover from a leader that hangs.
+/// A leader counts as heard for this long after its last ping, pong or write. That is over before any replica finds it
+/// silent, so a pre-vote does not delay the takeover from a leader that hangs.
 pub const HEARD_FOR: Duration = Duration::from_millis(250);
 
 /// How long a request may stay unanswered while the peer answers others. One of its threads or links may be stuck.

@@ -1,6 +1,6 @@
 //! Pings the peers, and tracks which of them answer.
 //!
-//! Peers in use are pinged often, the others round-robin. Before there is a ring, only a few nodes are pinged, for
+//! [`PingSchedule`] decides whom to ping. Before there is a ring, only a few nodes are pinged, for
 //! their clocks. A ping and its reply carry the sender's status: its clocks, its flushes, and how complete its copies
 //! are. A node whose status has changed pings every peer once, so that no node must poll all others.
 //!
@@ -34,6 +34,10 @@ use crate::state::{Shared, Topology};
 
 /// How long a peer counts as in use after a request: until no operation can wait for the reply any more.
 const USED_FOR: Duration = CALL_TIMEOUT;
+
+/// A peer is pinged if a request waits for it, and it has not answered a worker for this long. With the tick, the ping
+/// leaves within [`PING_EVERY`] of the last answer.
+const OVERDUE_AFTER: Duration = Duration::from_millis(50);
 
 /// How often a node without a ring samples other clocks. A sample stays valid for longer.
 const CLOCK_SAMPLE_EVERY: Duration = Duration::from_secs(1);
@@ -182,12 +186,18 @@ impl PeerMonitor {
         let candidates = up.map(|(slot, peer)| {
             let peer = peer.address;
             let is_fresh = || !self.is_proving_majority || self.answered_at(peer).is_some_and(|at| at >= fresh_since);
+            let used_at = self.shared.peers.used_at(slot);
+            let answered_at = self.shared.peers.answered_at(slot).unwrap_or_default();
+            let is_overdue = used_at >= Some(answered_at) && now.mono.since(answered_at) >= OVERDUE_AFTER;
+
+            // This node may be asked in a pre-vote whether it hears a member that another cannot reach.
+            let is_disputed = links.is_cut_off_from_any(slot) && self.shared.peers.is_usable(topology, slot);
             PingCandidate {
                 peer,
                 last_ping: self.last_ping(peer),
-                // This node may be asked in a pre-vote whether it hears a member that another cannot reach.
-                is_used: (links.is_cut_off_from_any(slot) && self.shared.peers.is_usable(topology, slot))
-                    || self.shared.peers.used_at(slot).is_some_and(|at| now.mono.since(at) < USED_FOR),
+                answered_at,
+                is_used: is_disputed || used_at.is_some_and(|at| now.mono.since(at) < USED_FOR),
+                is_watched: is_disputed || self.may_be_slow(peer) || is_overdue,
                 is_doubted: self.is_awaited(peer) || self.shared.peers.is_at_least(peer, Verdict::Unstable),
                 is_urgent: !self.is_up_to_date(peer) || !is_fresh(),
             }
@@ -196,6 +206,11 @@ impl PeerMonitor {
 
         let is_busy = candidates.iter().any(|peer| peer.is_used || peer.is_doubted || peer.is_urgent);
         DuePings { peers: self.schedule.due(now.mono, &candidates), is_busy }
+    }
+
+    /// Whether a peer is slow, or has seemed so in the last window. A few pings would be too small a sample for that.
+    fn may_be_slow(&self, peer: SocketAddr) -> bool {
+        self.peers.get(&peer).is_some_and(|record| record.health.latency.is_suspected())
     }
 
     fn due_clocks(&self, now: Now, clock_sources: Vec<SocketAddr>) -> Vec<SocketAddr> {

@@ -18,8 +18,7 @@ use memring_protocol::version::{SLOTS_MAX, Slot};
 use crate::now::Mono;
 use crate::state::Topology;
 
-/// How long a member's flush state stays fresh, from when it was queried. Nine pings in a row to a member in use may
-/// get lost.
+/// How long a member's flush state stays fresh, from when it was queried. A member in use is pinged twice as often.
 pub(crate) const FLUSH_SYNC_TTL: Duration = Duration::from_secs(1);
 
 /// Until when each member's flush state is fresh, on this process's monotonic clock.

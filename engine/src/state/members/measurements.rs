@@ -166,6 +166,12 @@ impl Measurements {
         self.on_progress(slot, now);
     }
 
+    /// Records that the member has sent a write as a leader.
+    #[inline]
+    pub(crate) fn on_leader_write(&self, slot: Slot, now: Mono) {
+        self.of(slot).led_at.store(now.0, Ordering::Relaxed);
+    }
+
     /// Records that part of a large message was transferred to or from the member.
     #[inline]
     pub(crate) fn on_progress(&self, slot: Slot, now: Mono) {
@@ -192,6 +198,8 @@ pub(super) struct PeerMeasurements {
     silent_since: AtomicU64,
     last_sent: AtomicU64,
     answered_at: AtomicU64,
+    /// When the member last sent a write as a leader, or 0.
+    led_at: AtomicU64,
     /// When the member was last sent a request that it cannot answer alone.
     relied_on: AtomicU64,
     /// The replies whose latency was measured, and their total time.
@@ -229,6 +237,11 @@ impl PeerMeasurements {
 
     pub(super) fn answered_at(&self) -> Mono {
         Mono(self.answered_at.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn led_at(&self) -> Option<Mono> {
+        let at = self.led_at.load(Ordering::Relaxed);
+        (at > 0).then_some(Mono(at))
     }
 
     pub(super) fn measured_replies(&self) -> u64 {

@@ -97,8 +97,12 @@ impl PeerHealth {
         self.heard_at.insert(peer, now);
     }
 
-    pub(crate) fn is_heard(&self, peer: SocketAddr, now: Mono) -> bool {
-        self.heard_at.get(&peer).is_some_and(|at| now.since(*at) < HEARD_FOR)
+    /// Whether a leader has recently sent a ping, a pong or a write.
+    pub(crate) fn is_heard(&self, slot: Slot, peer: SocketAddr, now: Mono) -> bool {
+        let pinged_at = self.heard_at.get(&peer).map(|at| *at);
+        let led_at = self.replies.lock().values().filter_map(|replies| replies.of(slot).led_at()).max();
+
+        pinged_at.max(led_at).is_some_and(|at| now.since(at) < HEARD_FOR)
     }
 
     /// A worker has lost its link to a peer. The peer is avoided at once, and the control thread learns of it.

@@ -79,7 +79,8 @@ pub(super) fn heard_leader(ctx: &Context<'_>, partition: Partition) -> Option<Sl
     let is_heard = if Some(leader) == topology.me() {
         shared.counts_in_quorum(topology, partition)
     } else {
-        shared.peers.is_usable(topology, leader) && shared.peers.is_heard(topology.peer(leader)?.address, ctx.mono())
+        shared.peers.is_usable(topology, leader)
+            && shared.peers.is_heard(leader, topology.peer(leader)?.address, ctx.mono())
     };
 
     let links = shared.peers.links.load();
