@@ -33,6 +33,28 @@ fn what_an_idle_node_says_does_not_grow_with_their_number() {
 }
 
 #[test]
+fn a_light_load_adds_few_messages_to_those_of_its_requests() {
+    let nodes = 12;
+    let mut cluster = Cluster::started(options(nodes), 1);
+    let mut run = |time_s: usize| {
+        for number in 0..time_s * nodes * 5 {
+            cluster.set(number % nodes, &format!("k{number}"), "1");
+            assert!(cluster.finds((number + 1) % nodes, &format!("k{number}")));
+            cluster.run_for(millis(200 / nodes as u64));
+        }
+        (sent(&cluster), cluster.now_us())
+    };
+
+    let (sent_before, began_us) = run(5);
+    let (sent_after, ended_us) = run(5);
+    let rate = (sent_after - sent_before) * 1_000_000 / (ended_us - began_us) / nodes as u64;
+
+    // Ten pings a second to each peer, with their answers, would be 220.
+    println!("sim: with five sets and gets a second, a node among {nodes} sends {rate} messages a second");
+    assert!(rate <= 170, "{rate}");
+}
+
+#[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn the_first_write_after_a_pause_queries_the_replicas_and_goes_on() {
     for_seeds(40, |seed| {

@@ -322,7 +322,7 @@ pub(super) fn report_evictions(shared: &Shared, queue: &mut ReportQueue) -> bool
             let query = AntiEntropyQuery::EvictionNotices(notices.to_vec());
             let request =
                 AntiEntropyRequest { epoch: topology.epoch(), sender: me, latest: shared.clock.latest(), query };
-            queue.push(peer.address, Request::AntiEntropy(request));
+            queue.push(peer.address, Request::AntiEntropy(request), notices.len());
         }
     }
     !by_replica.is_empty()

@@ -42,7 +42,8 @@ pub(super) fn report(shared: &Shared, queue: &mut ReportQueue) -> bool {
         if let Some(peer) = topology.peer(slot)
             && shared.peers.is_usable(&topology, slot)
         {
-            queue.push(peer.address, Request::Popular(items));
+            let count = items.len();
+            queue.push(peer.address, Request::Popular(items), count);
         }
     }
     true
