@@ -50,6 +50,8 @@ impl Features {
     pub const RUN_REPORTS: Self = Self(1 << 17);
     /// Reports on links, pre-votes, and reads of copies that are being verified.
     pub const PARTIAL_FAILURES: Self = Self(1 << 18);
+    /// The tokens of the keys in short reads, writes and replicate requests.
+    pub const KEY_TOKENS: Self = Self(1 << 19);
 
     // These were released without a bit, so each shares that of another feature of its release.
 
@@ -83,7 +85,7 @@ impl Features {
     /// Release 0.4.0.
     pub const V0_4: Self = Self::V0_3.with(Self::WRITE_IDS).with(Self::RUN_REPORTS).with(Self::PARTIAL_FAILURES);
     /// What this build supports.
-    pub const CURRENT: Self = Self::V0_4;
+    pub const CURRENT: Self = Self::V0_4.with(Self::KEY_TOKENS);
 
     /// Whether the set has all of `features`.
     #[inline]

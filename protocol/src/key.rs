@@ -266,8 +266,8 @@ impl<'a> KeyRef<'a> {
         all
     }
 
-    /// Creates a key from the token that a peer sent, to avoid hashing it again. A wrong token only causes a miss, so
-    /// use this for lookups and never for storing.
+    /// Creates a key from the token that a peer sent, to avoid hashing it again. The token is not checked: with a wrong
+    /// one a lookup misses, and a stored entry is not found by its key.
     pub fn of_token(bytes: &'a [u8], token: Token) -> Result<Self, KeyLengthError> {
         if bytes.is_empty() || bytes.len() > KEY_BYTES_MAX {
             return Err(KeyLengthError(bytes.len()));

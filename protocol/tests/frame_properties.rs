@@ -266,7 +266,8 @@ fn a_header_alone_shows_what_closes_the_link() {
     assert!(matches!(header(9, WIRE_VERSION + 1, 1, 0), Err(FrameError::Version(2))));
     assert!(matches!(header(9, WIRE_VERSION, 0xff, 0), Err(FrameError::Kind(0xff))));
     assert!(matches!(header(9, WIRE_VERSION, 0, 0), Err(FrameError::Kind(0))));
-    assert!(matches!(header(9, WIRE_VERSION, 1, 0x0100), Err(FrameError::Flags(0x0100))));
+    assert!(matches!(header(9, WIRE_VERSION, 1, 0x0200), Err(FrameError::Flags(0x0200))));
+    assert!(matches!(header(9, WIRE_VERSION, 4, 0x0100), Err(FrameError::Flags(0x0100))), "a fetch has no keys");
     assert!(matches!(header(9, WIRE_VERSION, 1, 0x00ff), Ok(None)));
     assert!(matches!(header(9, WIRE_VERSION, 0x7f, 0), Ok(None)));
 }

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 
 use memring_messages::{Message, Reply, Request};
-use memring_protocol::frame::UpcomingWrite;
+use memring_protocol::frame::{PeekedWrite, UpcomingWrite};
 use memring_protocol::key::KeyRef;
 use memring_protocol::message::{Acknowledgement, ControlReply, ControlRequest, Refusal, RequestId};
 use memring_store::PREFETCH_KEYS_MAX;
@@ -78,18 +78,14 @@ impl Worker {
     }
 
     /// Prefetches the keys of the writes that a link is about to deliver, so that their CPU cache misses overlap.
-    pub fn prefetch_writes(&self, writes: &[UpcomingWrite<'_>]) {
-        let sent = writes.iter().filter_map(|write| match write {
-            UpcomingWrite::Key(key) => Some(*key),
-            UpcomingWrite::Ordered(_) => None,
-        });
-        let mut keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = KeyRef::each_of(sent);
-
-        // The reply to a short write has no key, but makes this node store one.
-        keys.extend(writes.iter().filter_map(|write| match write {
-            UpcomingWrite::Key(_) => None,
-            UpcomingWrite::Ordered(id) => self.key_of_write(*id),
-        }));
+    pub fn prefetch_writes<'k>(&'k self, writes: &[PeekedWrite<'k>]) {
+        let key_of = |peeked: &PeekedWrite<'k>| match (peeked.write, peeked.token) {
+            (UpcomingWrite::Key(key), Some(token)) => KeyRef::of_token(key, token).ok(),
+            (UpcomingWrite::Key(key), None) => KeyRef::new(key).ok(),
+            // The reply to a short write has no key, but makes this node store one.
+            (UpcomingWrite::Ordered(id), _) => self.key_of_write(id),
+        };
+        let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = writes.iter().filter_map(key_of).collect();
 
         for key in &keys {
             self.shared.roles.prefetch(key.partition());

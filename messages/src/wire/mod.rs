@@ -42,7 +42,7 @@ pub fn encode(message: Message, peer: Features, out: &mut BytesMut) -> Encoded {
         return encoded.map(|()| None);
     }
 
-    let extension = extended::of_message(&message, peer);
+    let extension = with_key_tokens(extended::of_message(&message, peer), peer);
     with_published(message, |published| encode_published(published, &extension, peer, out))
 }
 
@@ -53,7 +53,7 @@ pub fn encode_replicate(id: RequestId, replicate: &Replicate, peer: Features, ou
         return encode_copy(id, replicate, peer, out);
     }
 
-    let extension = extended::of_lineage(replicate.lineage, peer);
+    let extension = with_key_tokens(extended::of_lineage(replicate.lineage, peer), peer);
     frame::encode_extended_replicate(id, &publish_borrowed(replicate), &extension, out)
 }
 
@@ -69,7 +69,7 @@ pub fn encode_partial(
         return encode_copy(id, replicate, peer, out);
     }
 
-    let extension = extended::of_lineage(replicate.lineage, peer);
+    let extension = with_key_tokens(extended::of_lineage(replicate.lineage, peer), peer);
     frame::encode_extended_partial(id, publish_borrowed(replicate), omission, &extension, out);
     Ok(None)
 }
@@ -156,6 +156,11 @@ pub fn interpret(message: published::Message, extension: &Extension) -> Message 
     let mut message = from_published(message);
     extended::complete(&mut message, extension);
     message
+}
+
+#[inline]
+fn with_key_tokens(extension: Extension, peer: Features) -> Extension {
+    if peer.supports(Features::KEY_TOKENS) { extension.with_key_tokens() } else { extension }
 }
 
 #[cold]

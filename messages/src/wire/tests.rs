@@ -2,7 +2,7 @@
 
 use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::frame::{DecodedFrame, FrameDecoder, HEADER_BYTES};
-use memring_protocol::key::{Key, Partition};
+use memring_protocol::key::{Key, KeyRef, Partition, Token};
 use memring_protocol::limits::READ_KEYS_MAX;
 use memring_protocol::message::{Mutation, ReadMode, RecoveryRequest, TouchRequest};
 use memring_protocol::ring::{Epoch, NodeName, RingId};
@@ -71,7 +71,7 @@ fn an_extended_frame_is_its_numbers_and_the_body_that_the_last_release_gets() {
         (Message::Request(ID, Request::Touch(touch, Some(LINEAGE))), [0x0d, 0x6d], &[7, 6, 1]),
         (Message::Reply(ID, Reply::Ordered(VERSION, bounded)), [0xc2, 0xe2], &[7, 6, 0]),
     ] {
-        let [old, mut new] = [Features::V0_3, Features::CURRENT].map(|peer| frame_for(peer, &message));
+        let [old, mut new] = [Features::V0_3, Features::V0_4].map(|peer| frame_for(peer, &message));
         assert_eq!([old[KIND_OFFSET], new[KIND_OFFSET]], kinds);
 
         let mut body = vec![numbers.len() as u8];
@@ -102,6 +102,57 @@ fn borrowed_and_partial_entries_keep_their_lineage() {
         });
         assert_eq!(decoded, Ok(Some((frame.len(), Some(LINEAGE)))));
         assert_eq!(frame::upcoming_writes(&frame).next(), Some(Some(frame::UpcomingWrite::Key(b"key"))));
+    }
+}
+
+fn read(keys: Vec<Key>) -> Message {
+    let mode = ReadMode::Value;
+    let read = ReadRequest { epoch: Epoch(1), mode, is_access: true, logs_delete: false, is_last_resort: false, keys };
+    Message::Request(ID, Request::Read(read))
+}
+
+#[test]
+fn a_short_request_has_a_flag_and_a_token_after_its_key() {
+    let token = key().digest().token().0.to_le_bytes();
+
+    for message in [read(vec![key()]), write(None), Message::Request(ID, Request::Replicate(replicate(3)))] {
+        let [old, mut new] = [Features::V0_4, Features::CURRENT].map(|peer| frame_for(peer, &message));
+        assert_eq!([&old[6..8], &new[6..8]], [[0, 0], [0, 1]]);
+
+        let key_end = old.windows(4).position(|field| field == b"\x03key").unwrap() + 4;
+        assert_eq!(new[HEADER_BYTES..], [&old[HEADER_BYTES..key_end], &token, &old[key_end..]].concat());
+        assert_eq!(decode(&mut new), Ok(Some(message)));
+    }
+}
+
+#[test]
+fn the_receiver_takes_the_tokens_as_they_were_sent() {
+    let with_token = |number| KeyRef::of_token(b"key", Token(number)).unwrap().to_key();
+    let sent = Replicate { key: with_token(3), ..replicate(3) };
+
+    for message in [read(vec![with_token(1), with_token(2)]), Message::Request(ID, Request::Replicate(sent.clone()))] {
+        assert_eq!(decode(&mut frame_for(Features::CURRENT, &message)), Ok(Some(message)));
+    }
+
+    let mut frames = BytesMut::new();
+    let omission = Omission { range: 0..3, base: Some(VERSION), allows_witness: false };
+    encode_replicate(ID, &sent, Features::CURRENT, &mut frames).unwrap();
+    encode_partial(ID, &sent, &omission, Features::CURRENT, &mut frames).unwrap();
+    assert!(frame::peek_writes(&frames).map(|peeked| peeked.unwrap().token).eq([Some(Token(3)); 2]));
+}
+
+#[test]
+fn a_request_with_tokens_is_always_one_frame() {
+    let longest_key = Key::copy_from(&[b'k'; 250]).unwrap();
+    let reads = (1000..=READ_KEYS_MAX).map(|count| read(vec![longest_key.clone(); count]));
+    let entries = [8 << 10, (8 << 10) + 1].map(|len| Message::Request(ID, Request::Replicate(replicate(len))));
+
+    for message in reads.chain(entries) {
+        let mut frame = BytesMut::new();
+        if let Some(pieces) = encode(message.clone(), Features::CURRENT, &mut frame).unwrap() {
+            frame.extend(pieces.into_frame().unwrap());
+        }
+        assert!(decode(&mut frame) == Ok(Some(message)));
     }
 }
 

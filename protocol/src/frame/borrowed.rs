@@ -38,7 +38,8 @@ pub fn decode_borrowed(buffer: &[u8]) -> Result<Option<(BorrowedMessage<'_>, usi
     header.check_version_and_flags()?;
     let frame_len = HEADER_BYTES + header.body_len;
     let Some(body) = buffer.get(HEADER_BYTES..frame_len) else { return Ok(None) };
-    let mut reader = Reader::new(body).with_millis(matches!(header.kind, REPLICATE_MS_KIND | EXTENDED_REPLICATE_KIND));
+    let has_millis = matches!(header.kind, REPLICATE_MS_KIND | EXTENDED_REPLICATE_KIND);
+    let mut reader = Reader::new(body).with_millis(has_millis).with_key_tokens(header.has_key_tokens());
     let message = match header.kind {
         REPLICATE_KIND | REPLICATE_MS_KIND | EXTENDED_REPLICATE_KIND => {
             extension::skip(header.kind, &mut reader)?;

@@ -13,6 +13,7 @@ use bytes::{BufMut, BytesMut};
 use serde::Serialize;
 
 use super::FrameError;
+use super::fields::Writer;
 use super::header::{FrameHeader, HEADER_BYTES, KIND_OFFSET, is_extended};
 use super::reader::Reader;
 use crate::codec;
@@ -25,6 +26,7 @@ const NUMBERS_MAX: usize = 4;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Extension {
     count: u8,
+    wants_key_tokens: bool,
     numbers: [u64; NUMBERS_MAX],
 }
 
@@ -42,7 +44,7 @@ pub struct CustomFrame<'a> {
 
 impl Extension {
     /// No numbers, as in an ordinary frame.
-    pub const NONE: Self = Self { count: 0, numbers: [0; NUMBERS_MAX] };
+    pub const NONE: Self = Self { count: 0, wants_key_tokens: false, numbers: [0; NUMBERS_MAX] };
 
     /// Takes up to four numbers.
     #[inline]
@@ -50,6 +52,14 @@ impl Extension {
         let mut extension = Self { count: N as u8, ..Self::NONE };
         extension.numbers[..N].copy_from_slice(&numbers);
         extension
+    }
+
+    /// Also sends the tokens of the keys with a short read, write or replicate request, so that the receiver need not
+    /// hash them. Releases up to 0.4.0 close the link on such a frame.
+    #[inline]
+    #[must_use]
+    pub fn with_key_tokens(self) -> Self {
+        Self { wants_key_tokens: true, ..self }
     }
 
     /// Returns the numbers of the frame at the front of `buffer`. Only decoding the frame shows that it is valid.
@@ -85,15 +95,19 @@ impl Extension {
         extension
     }
 
+    /// Begins a body.
     #[inline]
-    pub(super) fn put(&self, out: &mut BytesMut) {
+    pub(super) fn put(&self, writer: &mut Writer<'_>, suits_key_tokens: bool) {
+        if self.wants_key_tokens && suits_key_tokens {
+            writer.add_key_tokens();
+        }
         if self.is_empty() {
             return;
         }
 
         let mut bytes = [self.count; 1 + 8 * NUMBERS_MAX];
         bytes[1..].copy_from_slice(self.numbers.map(u64::to_le_bytes).as_flattened());
-        out.put_slice(&bytes[..1 + 8 * usize::from(self.count)]);
+        writer.buffer().put_slice(&bytes[..1 + 8 * usize::from(self.count)]);
     }
 }
 

@@ -1,12 +1,13 @@
 //! Writes the fields of hand-encoded frame bodies. `reader` reads them.
 //!
-//! A key is its length (u8) and bytes. A value is its length (u32) and bytes. A version is its ballot and stamp (u64
-//! each). A boolean, and the tag of an option, is a byte 0 or 1. An enum is a tag byte, starting at 1, followed by its
-//! fields.
+//! A key is its length (u8) and bytes, and in some frames its token (see `tokens`). A value is its length (u32) and
+//! bytes. A version is its ballot and stamp (u64 each). A boolean, and the tag of an option, is a byte 0 or 1. An enum is
+//! a tag byte, starting at 1, followed by its fields.
 
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::FrameError;
+use super::header::{HEADER_BYTES, set_key_tokens_flag};
 use crate::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, ItemRef, ValueRef};
 use crate::key::{KEY_BYTES_MAX, KeyRef};
 use crate::limits::{FRAME_BYTES_MAX, INLINE_VALUE_BYTES_MAX, MESSAGE_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
@@ -70,6 +71,7 @@ pub(super) struct Writer<'a> {
     expiry_format: ExpiryFormat,
     /// Whether an expiry was rounded up to a whole second.
     is_rounded: bool,
+    has_key_tokens: bool,
 }
 
 /// A large value that is part of a body but is not copied into its buffer.
@@ -84,7 +86,7 @@ impl<'a> Writer<'a> {
     pub(super) fn new(out: &'a mut BytesMut) -> Self {
         let start = out.len();
         let expiry_format = ExpiryFormat::Seconds;
-        Self { out, start, external: None, external_bytes: 0, expiry_format, is_rounded: false }
+        Self { out, start, external: None, external_bytes: 0, expiry_format, is_rounded: false, has_key_tokens: false }
     }
 
     /// Like `new`, but large values go into `external` and are not copied.
@@ -94,6 +96,13 @@ impl<'a> Writer<'a> {
 
     pub(super) fn with_expiry_format(self, expiry_format: ExpiryFormat) -> Self {
         Self { expiry_format, ..self }
+    }
+
+    /// Makes the keys carry their tokens, and says so in the header that precedes the body.
+    #[inline]
+    pub(super) fn add_key_tokens(&mut self) {
+        self.has_key_tokens = true;
+        set_key_tokens_flag(&mut self.out[self.start - HEADER_BYTES..]);
     }
 
     pub(super) fn has_millis(&self) -> bool {
@@ -135,6 +144,9 @@ impl<'a> Writer<'a> {
         self.check_capacity(key_len(key))?;
         self.out.put_u8(key.len() as u8);
         self.out.put_slice(key.as_bytes());
+        if self.has_key_tokens {
+            self.u64(key.digest().token().0);
+        }
         Ok(())
     }
 

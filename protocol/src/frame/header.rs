@@ -16,6 +16,8 @@ pub const HEADER_BYTES: usize = 16;
 
 pub(super) const KIND_OFFSET: usize = 5;
 
+const FLAGS_OFFSET: usize = 6;
+
 /// The kind of a link's first frame. It is not a [`FrameKind`], because it is invalid between messages.
 pub(super) const PREAMBLE_KIND: u8 = 0x00;
 
@@ -44,6 +46,9 @@ const MILLIS_BIT: u8 = 0x40;
 
 /// Flags that a receiver may ignore. The others change how the body is decoded.
 const IGNORABLE_FLAGS: u16 = 0x00ff;
+
+/// Set if each key is followed by its token.
+const KEY_TOKENS_FLAG: u16 = 0x0100;
 
 /// The type of message in a frame. Most are named after the variant of [`Request`] or [`Reply`] that they carry, and
 /// `Ms` marks the form with times in milliseconds. The numbers are part of the wire format: never reuse one.
@@ -226,6 +231,26 @@ pub(super) fn is_extended(kind: u8) -> bool {
     kind & !REPLY_BIT >= EXTENDED_PARTIAL_KIND
 }
 
+#[inline]
+fn may_have_key_tokens(kind: u8) -> bool {
+    const KINDS: [u8; 7] = [
+        FrameKind::ReadRequest as u8,
+        FrameKind::WriteRequestMs as u8,
+        FrameKind::ExtendedWriteRequest as u8,
+        FrameKind::ReplicateMs as u8,
+        FrameKind::ExtendedReplicate as u8,
+        PARTIAL_KIND,
+        EXTENDED_PARTIAL_KIND,
+    ];
+    KINDS.contains(&kind)
+}
+
+/// Marks a frame whose keys are followed by their tokens.
+#[inline]
+pub(super) fn set_key_tokens_flag(header: &mut [u8]) {
+    header[FLAGS_OFFSET..][..2].copy_from_slice(&KEY_TOKENS_FLAG.to_le_bytes());
+}
+
 /// Whether the frame at the front of `buffer` is for the sender of a request: a reply, a part of one, or the credit for
 /// a request.
 pub fn is_for_requester(buffer: &[u8]) -> bool {
@@ -263,10 +288,16 @@ impl FrameHeader {
         if self.version != WIRE_VERSION {
             return Err(FrameError::Version(self.version));
         }
-        if self.flags & !IGNORABLE_FLAGS != 0 {
+        let known_flags = if may_have_key_tokens(self.kind) { KEY_TOKENS_FLAG } else { 0 };
+        if self.flags & !(IGNORABLE_FLAGS | known_flags) != 0 {
             return Err(FrameError::Flags(self.flags));
         }
         Ok(())
+    }
+
+    #[inline]
+    pub(super) fn has_key_tokens(&self) -> bool {
+        self.flags & KEY_TOKENS_FLAG != 0
     }
 
     /// An unknown request kind gets an error of its own, because the link survives it: only that request is refused.

@@ -9,7 +9,7 @@
 //!  0     4  length of the body, at most limits::FRAME_BYTES_MAX
 //!  4     1  wire version, WIRE_VERSION
 //!  5     1  kind: 0x00 preamble, 0x01..=0x7f requests, 0x80..=0xff replies
-//!  6     2  flags; written as 0 until a feature needs one
+//!  6     2  flags; 0x0100 if each key is followed by its token
 //!  8     8  request id
 //! 16     -  body
 //! ```
@@ -76,6 +76,7 @@ mod reader;
 mod recovery;
 mod replicate;
 mod streams;
+mod tokens;
 mod upcoming;
 mod valueless;
 mod values;
@@ -108,7 +109,7 @@ pub use self::preamble::{
     decode_preamble, encode_preamble, is_preamble,
 };
 pub use self::streams::{DecodedFrame, FrameDecoder, needs_decoder};
-pub use self::upcoming::{UpcomingWrite, upcoming_writes};
+pub use self::upcoming::{PeekedWrite, UpcomingWrite, peek_writes, upcoming_writes};
 pub use crate::ring::LinkRing;
 
 /// The version of the wire format that this release uses.
@@ -276,7 +277,10 @@ pub fn encode_extended(
     out: &mut BytesMut,
 ) -> Result<Option<FragmentedMessage>, FrameError> {
     let (kind, id) = kind_and_id(message);
-    encode_extended_body(kind, id, extension, out, |writer| put_body(message, writer))
+    encode_extended_body(kind, id, extension, out, |writer| {
+        extension.put(writer, tokens::suit_message(message));
+        put_body(message, writer)
+    })
 }
 
 /// Like [`encode_extended`], for a replicate request that borrows its key and value.
@@ -286,7 +290,10 @@ pub fn encode_extended_replicate(
     extension: &Extension,
     out: &mut BytesMut,
 ) -> Result<Option<FragmentedMessage>, FrameError> {
-    encode_extended_body(FrameKind::Replicate, id, extension, out, |writer| replicate::put_request(replicate, writer))
+    encode_extended_body(FrameKind::Replicate, id, extension, out, |writer| {
+        extension.put(writer, tokens::suit_replicate(replicate));
+        replicate::put_request(replicate, writer)
+    })
 }
 
 #[inline]
@@ -298,10 +305,7 @@ fn encode_extended_body(
     put: impl FnOnce(&mut Writer<'_>) -> Result<(), FrameError>,
 ) -> Result<Option<FragmentedMessage>, FrameError> {
     let kind = if extension.is_empty() { kind } else { kind.extended() };
-    encode_or_fragment_body(kind, id, ExpiryFormat::Milliseconds, out, |writer| {
-        extension.put(writer.buffer());
-        put(writer)
-    })
+    encode_or_fragment_body(kind, id, ExpiryFormat::Milliseconds, out, put)
 }
 
 fn kind_for(kind: FrameKind, expiry_format: ExpiryFormat) -> FrameKind {
@@ -366,7 +370,8 @@ pub fn decode_into<T: FromFrame>(
     }
     let Some(body) = buffer.get(HEADER_BYTES..HEADER_BYTES + header.body_len) else { return Ok(None) };
     let message = kind.and_then(|kind| {
-        let mut reader = Reader::new(body).with_millis(kind.has_millis()).with_buffers(buffers);
+        let reader = Reader::new(body).with_millis(kind.has_millis()).with_buffers(buffers);
+        let mut reader = reader.with_key_tokens(header.has_key_tokens());
         let message = take_body(kind, header.id, &mut reader)?;
         reader.finish()?;
         Ok(message)

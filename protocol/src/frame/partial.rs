@@ -11,7 +11,7 @@ use bytes::BytesMut;
 
 use super::fields::Writer;
 use super::header::{EXTENDED_PARTIAL_KIND, FrameHeader, HEADER_BYTES, KIND_OFFSET, PARTIAL_KIND};
-use super::reader::Reader;
+use super::reader::{KeyField, Reader};
 use super::{ExpiryFormat, Extension, FrameError, extension, replicate};
 use crate::entry::{BodyRef, EntryRef, ValueRef};
 use crate::limits::{ITEM_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
@@ -54,9 +54,9 @@ pub fn encode_extended_partial(
 
     let kind = if extension.is_empty() { PARTIAL_KIND } else { EXTENDED_PARTIAL_KIND };
     let frame = FrameHeader::begin_with_number(kind, id, out);
-    extension.put(out);
 
     let mut writer = Writer::new(out).with_expiry_format(ExpiryFormat::Milliseconds);
+    extension.put(&mut writer, true);
     put_value(&value, omission, &mut writer)
         .and_then(|()| replicate::put_request(&request, &mut writer))
         .and_then(|()| frame.end(out))
@@ -75,7 +75,7 @@ pub fn decode_partial(buffer: &[u8]) -> Result<Option<(PartialReplicate<'_>, usi
 }
 
 /// Skips to the key of a request, and returns it.
-pub(super) fn peek_key<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], FrameError> {
+pub(super) fn peek_key<'a>(reader: &mut Reader<'a>) -> Result<KeyField<'a>, FrameError> {
     take_value(reader)?;
     replicate::peek_key(reader)
 }
@@ -87,7 +87,7 @@ fn decode_frame(buffer: &[u8]) -> Result<Option<(PartialReplicate<'_>, usize)>, 
     let frame_len = HEADER_BYTES + header.body_len;
     let Some(body) = buffer.get(HEADER_BYTES..frame_len) else { return Ok(None) };
 
-    let mut reader = Reader::new(body).with_millis(true);
+    let mut reader = Reader::new(body).with_millis(true).with_key_tokens(header.has_key_tokens());
     extension::skip(header.kind, &mut reader)?;
     let value = take_value(&mut reader)?;
     let replicate = replicate::take_borrowed(&mut reader)?;

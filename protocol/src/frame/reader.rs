@@ -10,7 +10,7 @@ use super::fields::{
     BUSY, EPOCH, FENCED, ITEM, KEY_FIELD_BYTES_MIN, NOT_REPLICA, RECOVERING, TOMBSTONE, invalid_value,
 };
 use crate::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Expiry, Item, ItemMarks, ItemRef, ValueRef};
-use crate::key::{Key, KeyRef};
+use crate::key::{Key, KeyRef, Token};
 use crate::message::Refusal;
 use crate::ring::Epoch;
 use crate::version::{Ballot, Slot, Stamp, Version};
@@ -22,17 +22,21 @@ pub(super) struct SharedBody {
     pub(super) copied_bytes_max: usize,
 }
 
+/// The bytes of a key, and its token if that was sent.
+pub(super) type KeyField<'a> = (&'a [u8], Option<Token>);
+
 pub(super) struct Reader<'a> {
     rest: &'a [u8],
     /// The body, if it has its own allocation, which a large value may share.
     shared: Option<&'a SharedBody>,
     buffers: &'static ValueBuffers,
     has_millis: bool,
+    has_key_tokens: bool,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(body: &'a [u8]) -> Self {
-        Self { rest: body, shared: None, buffers: ValueBuffers::ALLOCATOR, has_millis: false }
+        Self { rest: body, shared: None, buffers: ValueBuffers::ALLOCATOR, has_millis: false, has_key_tokens: false }
     }
 
     /// Creates a reader that returns values as slices of `body`, as far as that allows.
@@ -48,6 +52,11 @@ impl<'a> Reader<'a> {
     #[inline]
     pub(super) fn with_millis(self, has_millis: bool) -> Self {
         Self { has_millis, ..self }
+    }
+
+    #[inline]
+    pub(super) fn with_key_tokens(self, has_key_tokens: bool) -> Self {
+        Self { has_key_tokens, ..self }
     }
 
     pub(super) fn has_millis(&self) -> bool {
@@ -112,13 +121,19 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn key_ref(&mut self) -> Result<KeyRef<'a>, FrameError> {
-        Ok(KeyRef::new(self.key_bytes()?)?)
+        Ok(match self.key_field()? {
+            (bytes, Some(token)) => KeyRef::of_token(bytes, token)?,
+            (bytes, None) => KeyRef::new(bytes)?,
+        })
     }
 
-    /// Reads a key without checking or hashing it.
-    pub(super) fn key_bytes(&mut self) -> Result<&'a [u8], FrameError> {
+    /// Reads a key without checking or hashing it, and its token if the frame has it.
+    #[inline]
+    pub(super) fn key_field(&mut self) -> Result<KeyField<'a>, FrameError> {
         let length = usize::from(self.u8()?);
-        self.bytes(length)
+        let bytes = self.bytes(length)?;
+        let token = if self.has_key_tokens { Some(Token(self.u64()?)) } else { None };
+        Ok((bytes, token))
     }
 
     /// Reads `count` consecutive keys. They share one allocation, so keeping one key keeps the bytes of all.
@@ -128,18 +143,17 @@ impl<'a> Reader<'a> {
             keys.push(self.key()?);
             return Ok(keys);
         }
+
         // Find the end of the last key, copy all key fields at once, and then slice that copy.
         let from = self.rest;
         for _ in 0..count {
-            let length = usize::from(self.u8()?);
-            self.bytes(length)?;
+            self.key_field()?;
         }
         let all = Bytes::copy_from_slice(&from[..from.len() - self.rest.len()]);
-        let mut at = 0;
+
+        let mut copy = Reader::new(&all).with_key_tokens(self.has_key_tokens);
         for _ in 0..count {
-            let length = usize::from(all[at]);
-            keys.push(Key::new(all.slice(at + 1..at + 1 + length))?);
-            at += 1 + length;
+            keys.push(copy.key_ref()?.to_key_in(&all));
         }
         Ok(keys)
     }

@@ -11,7 +11,7 @@
 //! ```
 
 use super::fields::{Writer, invalid_value};
-use super::reader::Reader;
+use super::reader::{KeyField, Reader};
 use super::{FrameError, popularity};
 use crate::message::{Acknowledgement, Replicate, ReplicateRef, Resend};
 use crate::ring::Epoch;
@@ -80,12 +80,12 @@ pub(super) fn take_borrowed<'a>(reader: &mut Reader<'a>) -> Result<ReplicateRef<
 }
 
 /// Skips to the key of a request, and returns it.
-pub(super) fn peek_key<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], FrameError> {
+pub(super) fn peek_key<'a>(reader: &mut Reader<'a>) -> Result<KeyField<'a>, FrameError> {
     let _epoch = reader.u64()?;
     if reader.bool()? {
         let _fence = reader.u64()?;
     }
-    reader.key_bytes()
+    reader.key_field()
 }
 
 pub(super) fn put_acknowledgement(acknowledgement: Acknowledgement, writer: &mut Writer<'_>) {

@@ -4,8 +4,9 @@
 //! on the result: a malformed frame is skipped here, and refused when it is decoded.
 
 use super::header::{EXTENDED_PARTIAL_KIND, FrameHeader, FrameKind, HEADER_BYTES, PARTIAL_KIND};
-use super::reader::Reader;
+use super::reader::{KeyField, Reader};
 use super::{extension, partial, replicate, write};
+use crate::key::Token;
 use crate::limits::FRAME_BYTES_MAX;
 use crate::message::RequestId;
 
@@ -28,27 +29,45 @@ pub enum UpcomingWrite<'a> {
     Ordered(RequestId),
 }
 
+/// An [`UpcomingWrite`], with what its frame says about the key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct PeekedWrite<'a> {
+    /// The write.
+    pub write: UpcomingWrite<'a>,
+    /// The key's token, if the frame carries it.
+    pub token: Option<Token>,
+}
+
 /// Yields one item for each complete frame at the front of `buffer`: the write that it causes, if any.
-pub fn upcoming_writes(mut buffer: &[u8]) -> impl Iterator<Item = Option<UpcomingWrite<'_>>> {
+pub fn upcoming_writes(buffer: &[u8]) -> impl Iterator<Item = Option<UpcomingWrite<'_>>> {
+    peek_writes(buffer).map(|peeked| Some(peeked?.write))
+}
+
+/// Like [`upcoming_writes`], with the tokens.
+pub fn peek_writes(mut buffer: &[u8]) -> impl Iterator<Item = Option<PeekedWrite<'_>>> {
     std::iter::from_fn(move || {
         let header = FrameHeader::peek(buffer, FRAME_BYTES_MAX).ok()??;
         let (frame, rest) = buffer.split_at_checked(HEADER_BYTES + header.body_len)?;
         buffer = rest;
-        let mut reader = Reader::new(&frame[HEADER_BYTES..]);
-        if extension::skip(header.kind, &mut reader).is_err() {
-            return Some(None);
-        }
 
-        Some(match header.kind {
-            WRITE | WRITE_MS | EXTENDED_WRITE => write::peek_key(&mut reader).ok().map(UpcomingWrite::Key),
-            REPLICATE | REPLICATE_MS | EXTENDED_REPLICATE => {
-                replicate::peek_key(&mut reader).ok().map(UpcomingWrite::Key)
-            }
-            PARTIAL_KIND | EXTENDED_PARTIAL_KIND => partial::peek_key(&mut reader).ok().map(UpcomingWrite::Key),
-            WRITE_REPLY | WRITE_REPLY_MS | EXTENDED_WRITE_REPLY if write::is_ordered(&mut reader) => {
-                Some(UpcomingWrite::Ordered(header.id))
-            }
-            _ => None,
-        })
+        Some(peek_write(&header, &frame[HEADER_BYTES..]))
     })
+}
+
+#[inline]
+fn peek_write<'a>(header: &FrameHeader, body: &'a [u8]) -> Option<PeekedWrite<'a>> {
+    let mut reader = Reader::new(body).with_key_tokens(header.has_key_tokens());
+    extension::skip(header.kind, &mut reader).ok()?;
+
+    let of_key = |(key, token): KeyField<'a>| PeekedWrite { write: UpcomingWrite::Key(key), token };
+    match header.kind {
+        WRITE | WRITE_MS | EXTENDED_WRITE => write::peek_key(&mut reader).ok().map(of_key),
+        REPLICATE | REPLICATE_MS | EXTENDED_REPLICATE => replicate::peek_key(&mut reader).ok().map(of_key),
+        PARTIAL_KIND | EXTENDED_PARTIAL_KIND => partial::peek_key(&mut reader).ok().map(of_key),
+        WRITE_REPLY | WRITE_REPLY_MS | EXTENDED_WRITE_REPLY if write::is_ordered(&mut reader) => {
+            Some(PeekedWrite { write: UpcomingWrite::Ordered(header.id), token: None })
+        }
+        _ => None,
+    }
 }

@@ -19,7 +19,7 @@
 
 use super::FrameError;
 use super::fields::{Writer, invalid_value};
-use super::reader::Reader;
+use super::reader::{KeyField, Reader};
 use crate::entry::ValueRef;
 use crate::message::{
     ArithmeticMutation, ArithmeticResult, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation,
@@ -112,13 +112,13 @@ pub(super) fn take_request(id: RequestId, reader: &mut Reader<'_>) -> Result<Wri
 }
 
 /// Skips to the key of a request, and returns it.
-pub(super) fn peek_key<'a>(reader: &mut Reader<'a>) -> Result<&'a [u8], FrameError> {
+pub(super) fn peek_key<'a>(reader: &mut Reader<'a>) -> Result<KeyField<'a>, FrameError> {
     let (_epoch, _copies, options) = (reader.u64()?, reader.u8()?, reader.u8()?);
     if options & OFFER != 0 {
         let _offered_by = reader.u16()?;
     }
     let (_above, _upto, _timeout_ms) = (reader.u64()?, reader.u64()?, reader.u32()?);
-    reader.key_bytes()
+    reader.key_field()
 }
 
 /// Whether a reply is [`WriteReply::Ordered`].

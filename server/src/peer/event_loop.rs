@@ -25,7 +25,7 @@ use memring_engine::effect::Effect;
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{FastAnswer, Worker};
 use memring_protocol::binary::FastRequest;
-use memring_protocol::frame::UpcomingWrite;
+use memring_protocol::frame::PeekedWrite;
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::Command;
 use memring_store::buffer_pool;
@@ -184,7 +184,7 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
     }
 
     /// Loads the memory that these writes will need into the CPU cache.
-    pub(crate) fn prefetch_writes(&self, writes: &[UpcomingWrite<'_>]) {
+    pub(crate) fn prefetch_writes(&self, writes: &[PeekedWrite<'_>]) {
         self.machine.borrow().prefetch_writes(writes);
     }
 

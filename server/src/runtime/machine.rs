@@ -10,7 +10,7 @@ use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{Causes, Worker};
 use memring_messages::{Features, PartialReplicate, ReplicateRef, Reply, Request};
-use memring_protocol::frame::{Acknowledgements, CompareRequestRef, UpcomingWrite};
+use memring_protocol::frame::{Acknowledgements, CompareRequestRef, PeekedWrite};
 use memring_protocol::message::{Acknowledgement, Refusal, RequestId};
 use memring_protocol::ring::NodeName;
 
@@ -73,7 +73,7 @@ pub trait Machine: 'static {
     fn release_queries(&mut self, _now: Now, _fx: &mut Vec<Effect>) {}
 
     /// Loads the memory that these writes will need into the CPU cache.
-    fn prefetch_writes(&self, _writes: &[UpcomingWrite<'_>]) {}
+    fn prefetch_writes(&self, _writes: &[PeekedWrite<'_>]) {}
 
     /// Returns the requests that wait for the reply to the peer request `id`. The tracer uses it to link spans.
     fn causes(&self, _id: RequestId) -> Causes {
@@ -151,7 +151,7 @@ impl Machine for Worker {
         Self::release_queries(self, now, fx);
     }
 
-    fn prefetch_writes(&self, writes: &[UpcomingWrite<'_>]) {
+    fn prefetch_writes(&self, writes: &[PeekedWrite<'_>]) {
         Self::prefetch_writes(self, writes);
     }
 

@@ -17,8 +17,8 @@ use memring_engine::now::{Mono, Now};
 use memring_messages::wire::{self, BorrowedMessage};
 use memring_messages::{Features, Message, Reply};
 use memring_protocol::frame::{
-    DecodedFrame, FrameError, Preamble, TWO_WAY, TraceContext, UpcomingWrite, decode_preamble, is_for_requester,
-    is_preamble, needs_decoder, upcoming_writes,
+    DecodedFrame, FrameError, PeekedWrite, Preamble, TWO_WAY, TraceContext, decode_preamble, is_for_requester,
+    is_preamble, needs_decoder, peek_writes,
 };
 use memring_protocol::message::{ControlReply, Refusal, RequestId};
 use memring_store::PREFETCH_KEYS_MAX;
@@ -110,7 +110,7 @@ pub(super) enum LinkEvent<'a> {
     /// The trace context of the request with this id, which arrives next.
     Trace(RequestId, TraceContext),
     /// The writes of the next few messages, whose memory is worth prefetching.
-    Upcoming(&'a [UpcomingWrite<'a>]),
+    Upcoming(&'a [PeekedWrite<'a>]),
     /// The preamble of the peer that has accepted the link.
     Preamble(&'a Preamble),
     /// That peer will send requests on it too.
@@ -430,8 +430,8 @@ impl Channel {
 
     /// Announces the writes of the next frames if there are several, and returns how many frames that covers.
     fn announce_writes(&self, sink: &mut impl EventSink) -> Result<usize, LinkError> {
-        let (mut frames, mut writes) = (0, SmallVec::<[UpcomingWrite<'_>; PREFETCH_KEYS_MAX]>::new());
-        for write in upcoming_writes(&self.input).take(PREFETCH_KEYS_MAX) {
+        let (mut frames, mut writes) = (0, SmallVec::<[PeekedWrite<'_>; PREFETCH_KEYS_MAX]>::new());
+        for write in peek_writes(&self.input).take(PREFETCH_KEYS_MAX) {
             frames += 1;
             if let Some(write) = write {
                 writes.push(write);

@@ -20,7 +20,7 @@ use memring_messages::wire::{decode, encode_for_any_peer as encode};
 use memring_messages::{Message, Replicate, Reply, Request, WriteId, WriteRequest, WriteSource};
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
 use memring_protocol::frame::{
-    ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, Preamble, UpcomingWrite, decode_preamble, encode_preamble,
+    ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, PeekedWrite, Preamble, UpcomingWrite, decode_preamble, encode_preamble,
 };
 use memring_protocol::key::Key;
 use memring_protocol::message::{
@@ -117,8 +117,8 @@ impl Machine for Echo {
         self.0.borrow_mut().lost += 1;
     }
 
-    fn prefetch_writes(&self, writes: &[UpcomingWrite<'_>]) {
-        assert!(writes.iter().all(|write| *write == UpcomingWrite::Key(b"key")));
+    fn prefetch_writes(&self, writes: &[PeekedWrite<'_>]) {
+        assert!(writes.iter().all(|peeked| peeked.write == UpcomingWrite::Key(b"key")));
         let Notes { prefetches, values, .. } = &mut *self.0.borrow_mut();
         prefetches.push((writes.len(), values.len()));
     }
