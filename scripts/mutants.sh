@@ -117,7 +117,7 @@ mutant never_looks rules/a_new_leader engine/src/worker/write/certainty.rs \
 mutant always_whole sim engine/src/worker/write/takeover.rs \
   'takeover.digests_match &= digest == takeover.digest;' \
   'let _ = digest;'
-mutant looks_without_promise rules/a_replica_that_is_looked_at engine/src/replica/mod.rs \
+mutant looks_without_promise rules/a_replica_that_is_looked_at engine/src/replica/read.rs \
   'shared.store.replication().raise_promised(key.partition(), ballot);' \
   'let _ = ballot;'
 
@@ -139,7 +139,7 @@ mutant delete_skips_joining_replica evictions/a_delete_that_finds_nothing engine
 mutant single_copy_is_proof evictions/a_leader_does_not engine/src/cluster/lookup.rs \
   '!mark.covers(newest)' \
   '!mark.covers(newest) || true'
-mutant replicas_hide_their_marks evictions/a_new_leader_does_not engine/src/replica/mod.rs \
+mutant replicas_hide_their_marks evictions/a_new_leader_does_not engine/src/replica/read.rs \
   'mark => ReadResult::MaybeEvicted(mark),' \
   '_ => ReadResult::Absent,'
 mutant promises_hide_their_marks evictions/a_new_leader_that_missed store/src/operations/partitions.rs \
@@ -199,9 +199,9 @@ mutant recovering_acknowledges rules/a_recovering_replica_acknowledges engine/sr
 mutant recovering_promises rules/a_recovering_replica_promises engine/src/replica/mod.rs \
   'let synced = shared.counts_in_quorum(topology, partition);' \
   'let synced = true;'
-mutant recovering_reads rules/a_recovering_replica_does_not engine/src/replica/mod.rs \
-  'if !shared.counts_in_quorum(topology, key.partition()) && !is_last_resort() {' \
-  'if false {'
+mutant recovering_reads rules/a_recovering_replica_does_not engine/src/replica/read.rs \
+  'shared.counts_in_quorum(topology, partition) || is_last_resort()' \
+  'true || is_last_resort()'
 mutant recovering_orders rules/a_recovering_replica_orders engine/src/worker/write/leader.rs \
   'if !ctx.shared.counts_in_quorum(ctx.topology, partition) && !is_last_resort(ctx, request) {' \
   'if false {' \
@@ -436,7 +436,7 @@ mutant replaced_flush_comes_back flush/a_delayed_flush_that_was_replaced store/s
 mutant a_majority_of_the_ring_is_enough flush/a_flush_that_misses engine/src/worker/command/flush.rs \
   'if is_on_each_majority(layout, &acked) {' \
   'if is_on_each_majority(layout, &acked) || acked.len() >= needed {'
-mutant flushed_replica_is_witness rules/a_replica_that_has_flushed engine/src/replica/mod.rs \
+mutant flushed_replica_is_witness rules/a_replica_that_has_flushed engine/src/replica/read.rs \
   'shared.store.replication().absence_mark(now, key)' \
   'shared.store.replication().eviction_mark(key.partition())'
 mutant prefixes_not_compared prefix_flush/a_leader_that_was_cut_off engine/src/control/prefixes.rs \
@@ -490,7 +490,7 @@ mutant short_write_not_checked short_writes/a_late_version_does_not_count_after_
   'fence: Some(version.ballot),' \
   'fence: None,'
 
-mutant short_write_ignores_lookup short_writes/a_late_version_does_not_count_after_the_leader_has_looked engine/src/replica/mod.rs \
+mutant short_write_ignores_lookup short_writes/a_late_version_does_not_count_after_the_leader_has_looked engine/src/replica/read.rs \
   'shared.roles.note_consultation(key.partition());' \
   ''
 

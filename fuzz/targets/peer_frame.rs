@@ -6,8 +6,8 @@ use libfuzzer_sys::fuzz_target;
 use memring_messages::{Features, wire};
 use memring_protocol::frame::{
     AckBatch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, FrameError, HEADER_BYTES, PREAMBLE_BYTES_MAX,
-    WIRE_VERSION, decode, decode_borrowed, decode_partial, decode_preamble, encode_preamble, encode_unfragmented,
-    upcoming_writes,
+    ReadRequestRef, WIRE_VERSION, decode, decode_borrowed, decode_partial, decode_preamble, encode_preamble,
+    encode_unfragmented, upcoming_writes,
 };
 use memring_protocol::message::{Message, Request};
 
@@ -33,6 +33,10 @@ fuzz_target!(|bytes: &[u8]| {
 /// The engine's message must keep its meaning when it is sent on.
 fn check_meaning(bytes: &[u8]) {
     assert!(wire::decode_borrowed(bytes, |_| ()).err().is_none_or(|error| error.is_fatal()));
+    if let Ok(Some((read, _))) = ReadRequestRef::decode(bytes) {
+        let owned = Message::Request(read.id, wire::to_owned_read(&read));
+        assert_eq!(wire::decode(&mut BytesMut::from(bytes)), Ok(Some(owned)));
+    }
 
     let resend = |message| {
         let mut frame = BytesMut::new();

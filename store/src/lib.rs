@@ -326,9 +326,10 @@ impl Store {
     }
 
     /// Like [`Store::read`], but also reports an item whose value is on disk or on other replicas.
-    pub fn read_in_memory(&self, now: UnixMillis, key: &Key, bump: bool) -> StoredEntry {
+    pub fn read_in_memory<'k>(&self, now: UnixMillis, key: impl Into<KeyRef<'k>>, bump: bool) -> StoredEntry {
         let ctx = self.context(now);
-        self.lock(key.partition()).read_in_memory(ctx, &key.into(), bump)
+        let key = key.into();
+        self.lock(key.partition()).read_in_memory(ctx, &key, bump)
     }
 
     /// Like [`Store::read`], without a bump.

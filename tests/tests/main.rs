@@ -28,6 +28,7 @@ mod overload;
 mod own_writes;
 mod partial_entries;
 mod partial_failures;
+mod peer_requests;
 mod planned_stops;
 mod prefix_flush;
 mod races;

@@ -17,6 +17,7 @@ use memring_engine::worker::Worker;
 use memring_messages::wire::{self, BorrowedMessage};
 use memring_messages::{Features, Message, Reply, Request};
 use memring_protocol::entry::UnixMillis;
+use memring_protocol::frame::ReadRequestRef;
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, Response};
 use memring_store::StoreConfig;
@@ -170,6 +171,10 @@ impl Ring {
                 node.on_peer_compare(self.now, link, id, compare, &mut self.answers);
             });
             if let Ok(Some((frame_len, ()))) = borrowed {
+                frames.advance(frame_len);
+            } else if let Ok(Some((read, frame_len))) = ReadRequestRef::decode(frames) {
+                let encoded = node.answer_peer_read(self.now, &read, &mut self.back[peer]);
+                assert!(matches!(encoded, Some(Ok(None))), "a small value is written in place");
                 frames.advance(frame_len);
             } else if let Some(Message::Request(id, request)) = decode(frames) {
                 node.on_peer_request(self.now, link, id, request, &mut self.answers);

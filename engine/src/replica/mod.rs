@@ -7,11 +7,12 @@
 //! Requests have no deadline here, and are answered in order as they arrive. After a pause a node finds stale requests
 //! in its sockets, but answering one costs less than finding out whether its sender still waits.
 //!
-//! This file answers reads, writes and promises, and passes other requests on:
+//! This file answers writes and promises, and passes other requests on:
 //!
 //! | module | job |
 //! |---|---|
 //! | `plausible` | rejects messages with times far in the future, before anything else sees them |
+//! | `read` | reads keys for a coordinator or a leader |
 //! | `compare` | confirms the versions that another replica is about to return |
 //! | `anti_entropy` | compares copies for repair |
 //! | `fetch`, `delta` | build pages for a recovering replica: of all entries, or of those that it lacks |
@@ -24,49 +25,28 @@ mod fetch;
 pub(crate) mod job;
 pub(crate) mod pages;
 pub(crate) mod plausible;
+mod read;
 
-use memring_messages::{Lineage, ReadRequest, ReplicateRef, Reply, Request};
-use memring_protocol::entry::{AccessInfo, Entry, EntryRef, UnixMillis};
+use memring_messages::{Lineage, ReplicateRef, Reply, Request};
+use memring_protocol::entry::{EntryRef, UnixMillis};
 use memring_protocol::feed::ChangeKind;
-use memring_protocol::key::{Key, KeyRef, Partition, Token};
-use memring_protocol::limits::FRAME_BYTES_MAX;
+use memring_protocol::key::{KeyRef, Partition, Token};
 use memring_protocol::message::{
-    Acknowledgement, CompareRequest, ControlReply, ControlRequest, FetchRequest, HandedValue, PromiseReply, ReadMode,
-    ReadResult, Refusal, Resend, TouchRequest,
+    Acknowledgement, CompareRequest, ControlReply, ControlRequest, FetchRequest, HandedValue, PromiseReply, Refusal,
+    Resend, TouchRequest,
 };
 use memring_protocol::partial::PartialValue;
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::{Ballot, EvictionMark, Stamp};
-use memring_store::{ApplyOutcome, KnownEntries, PREFETCH_KEYS_MAX, RestoreOutcome, Store, StoredEntry, ValueOrigin};
-use smallvec::SmallVec;
+use memring_protocol::version::{Ballot, Stamp};
+use memring_store::{ApplyOutcome, KnownEntries, PREFETCH_KEYS_MAX, RestoreOutcome, Store, ValueOrigin};
 
 use self::compare::compare_versions;
 pub(crate) use self::fetch::answer_fetch;
+pub(crate) use self::read::{
+    ON_DISK, READ_REPLY_BYTES, ReadOptions, answer_read, or_from_disk, prefetch, read_key, write_read_reply,
+};
 use crate::state::feed::Record;
 use crate::state::{Shared, Topology};
-
-/// A read's reply ends after this many bytes of values, which one value may exceed. The peer requests the rest again.
-pub(crate) const READ_REPLY_BYTES: usize = FRAME_BYTES_MAX / 4;
-
-/// The result for a value that is only on disk: "try again". `Absent` would let an older copy elsewhere win the read.
-pub(crate) const ON_DISK: ReadResult = ReadResult::Refused(Refusal::Busy);
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct ReadOptions {
-    /// The ring config in which the sender chose the replicas.
-    pub(crate) epoch: Epoch,
-    pub(crate) mode: ReadMode,
-    /// Whether the read counts as an access to the item, for eviction.
-    pub(crate) is_access: bool,
-    /// See [`ReadRequest::is_last_resort`].
-    pub(crate) is_last_resort: bool,
-}
-
-impl ReadOptions {
-    pub(crate) fn of(read: &ReadRequest) -> Self {
-        Self { epoch: read.epoch, mode: read.mode, is_access: read.is_access, is_last_resort: read.is_last_resort }
-    }
-}
 
 /// Checks that this node is a replica of the partition, also in the sender's ring config.
 pub(crate) fn admit(topology: &Topology, epoch: Epoch, partition: Partition) -> Result<(), Refusal> {
@@ -160,109 +140,6 @@ pub fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Re
         | Request::Links(..)
         | Request::PreVote(_)
         | Request::Control(ControlRequest::Stats | ControlRequest::Ping(_) | ControlRequest::Ring { .. }) => None,
-    }
-}
-
-/// Reads the keys of a request. Those beyond [`READ_REPLY_BYTES`] get the result `Later`.
-pub(crate) fn answer_read(
-    shared: &Shared,
-    topology: &Topology,
-    now: UnixMillis,
-    read: &ReadRequest,
-) -> Vec<ReadResult> {
-    let options = ReadOptions::of(read);
-    let mut results = Vec::with_capacity(read.keys.len());
-    let mut budget = READ_REPLY_BYTES;
-
-    for batch in read.keys.chunks(PREFETCH_KEYS_MAX) {
-        if budget > 0 {
-            prefetch(&shared.store, batch.iter());
-        }
-        for key in batch {
-            let result = if budget == 0 { ReadResult::Later } else { read_key(shared, topology, now, options, key) };
-            if let ReadResult::Found(entry, _) = &result {
-                budget = budget.saturating_sub(entry.value_len());
-            }
-            results.push(result);
-        }
-    }
-
-    if read.logs_delete {
-        log_deletes(shared, now, &read.keys, &results);
-    }
-    results
-}
-
-/// Logs a client's delete at the leader's lookup, because this node may hear nothing else of it.
-#[cold]
-fn log_deletes(shared: &Shared, now: UnixMillis, keys: &[Key], results: &[ReadResult]) {
-    for (key, result) in keys.iter().zip(results) {
-        if *result == ON_DISK || !matches!(result, ReadResult::Refused(_)) {
-            shared.feed.log(now, &Record::of_key(ChangeKind::Delete, key.as_bytes()));
-        }
-    }
-}
-
-/// Brings the records of the first keys into the processor's cache together, so that their reads do not wait in turn.
-pub(crate) fn prefetch<'a>(store: &Store, keys: impl Iterator<Item = &'a Key>) {
-    let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = keys.take(PREFETCH_KEYS_MAX).map(KeyRef::from).collect();
-    if keys.len() > 1 {
-        store.prefetch(&keys);
-    }
-}
-
-/// Reads one key from the local copy, or refuses if that copy does not count in quorums.
-pub(crate) fn read_key(
-    shared: &Shared,
-    topology: &Topology,
-    now: UnixMillis,
-    options: ReadOptions,
-    key: &Key,
-) -> ReadResult {
-    if let Err(refusal) = admit(topology, options.epoch, key.partition()) {
-        return ReadResult::Refused(refusal);
-    }
-    let is_last_resort = || options.is_last_resort && shared.serves_unverified(topology, key.partition());
-    if !shared.counts_in_quorum(topology, key.partition()) && !is_last_resort() {
-        return ReadResult::Refused(Refusal::Recovering);
-    }
-
-    // A leader's lookup is fenced like its writes.
-    if let ReadMode::Lookup(ballot) = options.mode {
-        let promised = shared.store.replication().promised(key.partition());
-        if promised > ballot {
-            return ReadResult::Refused(Refusal::Fenced(promised));
-        }
-        shared.store.replication().raise_promised(key.partition(), ballot);
-        shared.roles.note_consultation(key.partition());
-    }
-
-    match options.mode {
-        ReadMode::Value | ReadMode::Lookup(_) => match shared.store.read_in_memory(now, key, options.is_access) {
-            StoredEntry::Found(entry, seen) => ReadResult::Found(entry, seen),
-            StoredEntry::Witness(version) => ReadResult::Witness(version),
-            StoredEntry::Absent if options.mode == ReadMode::Value => ReadResult::Absent,
-            // A leader's lookup must know whether the key may have been evicted or flushed here. Read the mark after
-            // the key, so that it includes a removal in between.
-            StoredEntry::Absent => match shared.store.replication().absence_mark(now, key) {
-                EvictionMark::NONE => ReadResult::Absent,
-                mark => ReadResult::MaybeEvicted(mark),
-            },
-            StoredEntry::OnDisk => ON_DISK,
-        },
-        ReadMode::Digest => match shared.store.held_version(now, key, options.is_access) {
-            Some(held) if held.is_witness => ReadResult::Witness(held.version),
-            Some(held) => ReadResult::Digest(held.version),
-            None => ReadResult::Absent,
-        },
-    }
-}
-
-/// Completes the result of [`read_key`] with an entry whose value was read from disk, but not brought back to memory.
-pub(crate) fn or_from_disk(result: ReadResult, from_disk: Option<&(Entry, AccessInfo)>) -> ReadResult {
-    match from_disk {
-        Some((entry, seen)) if result == ON_DISK => ReadResult::Found(entry.clone(), *seen),
-        _ => result,
     }
 }
 

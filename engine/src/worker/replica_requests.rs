@@ -2,11 +2,13 @@
 //!
 //! `Refusal::Busy` is also the answer to a request that is unsupported or has implausible stamps.
 
+use bytes::BytesMut;
+use memring_messages::wire::Encoded;
 use memring_messages::{Message, PartialReplicate, ReadRequest, ReplicateRef, Reply, Request};
 use memring_protocol::entry::{AccessInfo, Entry};
-use memring_protocol::frame::CompareRequestRef;
+use memring_protocol::frame::{CompareRequestRef, ReadRequestRef};
 use memring_protocol::key::Key;
-use memring_protocol::message::{Acknowledgement, ControlReply, ReadResult, Refusal, RequestId};
+use memring_protocol::message::{Acknowledgement, ControlReply, ReadMode, ReadResult, Refusal, RequestId};
 use memring_protocol::partial::PartialValue;
 use memring_protocol::text::WatchKinds;
 use memring_protocol::version::Ballot;
@@ -90,7 +92,7 @@ pub(super) fn on_loaded(
     let Some(pending) = ctx.loads.peer_reads.get_mut(&read_id) else { return };
     debug_assert!(pending.loads_left > 0, "each load of a peer's read ends once");
 
-    let result = replica::read_key(ctx.shared, ctx.topology, ctx.now.cluster, pending.options, key);
+    let result = replica::read_key(ctx.shared, ctx.topology, ctx.now.cluster, pending.options, key.into());
     pending.results[index] = replica::or_from_disk(result, from_disk);
     pending.loads_left -= 1;
 
@@ -102,6 +104,17 @@ pub(super) fn on_loaded(
 }
 
 impl Worker {
+    /// Encodes the reply to a peer's read into `out`. It has no effects. Returns `None`, and reads nothing, if the request
+    /// must go to [`Worker::on_peer_request`] instead.
+    pub fn answer_peer_read(&mut self, now: Now, read: &ReadRequestRef<'_>, out: &mut BytesMut) -> Option<Encoded> {
+        if matches!(read.mode, ReadMode::Lookup(_)) || self.shared.store.has_disks() || trace::is_on() {
+            return None;
+        }
+
+        let view = self.topology.get_or_insert_with(|| self.shared.topologies.follow());
+        Some(replica::write_read_reply(&self.shared, view.load(), now.cluster, read, out))
+    }
+
     /// Stores a write that another replica has sent, and acknowledges it. Key and value may borrow the link's buffer.
     pub fn on_peer_replicate(
         &mut self,

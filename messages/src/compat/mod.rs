@@ -157,7 +157,7 @@ fn publish_read(read: ReadRequest) -> published::ReadRequest {
 }
 
 #[inline]
-fn interpret_read(read: published::ReadRequest) -> ReadRequest {
+pub(crate) fn interpret_read(read: published::ReadRequest) -> ReadRequest {
     let published::ReadRequest { epoch, mode, is_access, keys } = read;
     let is_lookup = matches!(mode, ReadMode::Lookup(_));
     let logs_delete = is_access && is_lookup;

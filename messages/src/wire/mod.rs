@@ -7,14 +7,14 @@ mod tests;
 
 use bytes::BytesMut;
 use memring_protocol::frame::{
-    self, Acknowledgements, CompareRequestRef, Extension, FragmentedMessage, FrameError, ValueBuffers,
+    self, Acknowledgements, CompareRequestRef, Extension, FragmentedMessage, FrameError, ReadRequestRef, ValueBuffers,
 };
 use memring_protocol::message::{self as published, RequestId};
 use memring_protocol::partial::Omission;
 
 pub use crate::compat::needs_features;
 use crate::compat::write::{interpret_borrowed, publish_borrowed};
-use crate::compat::{encode_oldest_form, encode_published, from_published, with_published};
+use crate::compat::{encode_oldest_form, encode_published, from_published, interpret_read, with_published};
 use crate::features::Features;
 use crate::message::{Message, Request};
 use crate::write::{PartialReplicate, Replicate, ReplicateRef};
@@ -116,6 +116,11 @@ pub fn decode_borrowed<T>(
         Err(error) => return Err(error),
     };
     Ok(Some((frame_len, handle(message))))
+}
+
+/// Copies a read that cannot be answered in place.
+pub fn to_owned_read(read: &ReadRequestRef<'_>) -> Request {
+    Request::Read(interpret_read(read.to_request()))
 }
 
 /// Decodes and consumes a message that is one frame. Returns `None` if that is incomplete.

@@ -157,6 +157,16 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
+    /// Lets `fill` append the bytes of the empty value that was written last, and corrects its length.
+    #[inline]
+    pub(super) fn fill_last_value(&mut self, fill: impl FnOnce(&mut BytesMut)) {
+        let start = self.out.len();
+        fill(self.out);
+
+        let length = (self.out.len() - start) as u32;
+        self.out[start - size_of::<u32>()..start].copy_from_slice(&length.to_le_bytes());
+    }
+
     fn value_bytes(&mut self, value: ValueRef<'_>) {
         // A borrowed value must be copied either way.
         let is_large = value.len() > INLINE_VALUE_BYTES_MAX

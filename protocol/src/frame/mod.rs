@@ -49,9 +49,10 @@
 //!
 //! Bodies with keys and values (read, write, replicate, the entries of a fetch) are encoded by hand: fixed fields, then
 //! the raw bytes. The others use `codec`. Keys and values are copied out of the receive buffer, because a slice would
-//! pin the entire buffer for as long as one small item is stored. There are three exceptions. Replicate and compare
-//! requests are borrowed (see `borrowed`). A value that makes up most of a long message is a slice of it, because such
-//! a message has its own allocation. So are all values of a long read reply, with [`FrameDecoder::with_reply_buffers`].
+//! pin the entire buffer for as long as one small item is stored. There are three exceptions. Replicate, compare and
+//! read requests are borrowed (see `borrowed` and [`ReadRequestRef`]). A value that makes up most of a long message is a
+//! slice of it, because such a message has its own allocation. So are all values of a long read reply, with
+//! [`FrameDecoder::with_reply_buffers`].
 
 mod acknowledgements;
 mod anti_entropy;
@@ -108,6 +109,7 @@ pub use self::preamble::{
     PARTIAL_ENTRIES, PREAMBLE_BYTES_MAX, PREFIX_FLUSHES, Preamble, PreambleError, SHORT_WRITES, TWO_WAY, cluster_hash,
     decode_preamble, encode_preamble, is_preamble,
 };
+pub use self::read::{ReadReplyWriter, ReadRequestRef};
 pub use self::streams::{DecodedFrame, FrameDecoder, needs_decoder};
 pub use self::upcoming::{PeekedWrite, UpcomingWrite, peek_writes, upcoming_writes};
 pub use crate::ring::LinkRing;

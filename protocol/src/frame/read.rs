@@ -7,11 +7,16 @@
 //! A reply has a count (u16) and one result per key: a tag, then the variant's fields. `MAYBE_EVICTED` carries the
 //! highest ballot and write time (stamp) that the replica has evicted. `LATER` means: request the key again.
 
-use super::FrameError;
-use super::fields::{Writer, check_count, invalid_value};
+use bytes::BytesMut;
+
+use super::fields::{ExpiryFormat, Writer, check_count, invalid_value};
+use super::header::{FrameHeader, FrameKind, HEADER_BYTES, KIND_OFFSET};
 use super::reader::Reader;
-use crate::limits::READ_KEYS_MAX;
-use crate::message::{ReadMode, ReadRequest, ReadResult};
+use super::{FragmentedMessage, FrameError, encode_or_fragment_body};
+use crate::entry::{AccessInfo, BodyRef, EntryRef, ItemRef};
+use crate::key::KeyRef;
+use crate::limits::{FRAME_BYTES_MAX, READ_KEYS_MAX};
+use crate::message::{ReadMode, ReadRequest, ReadResult, RequestId};
 use crate::ring::Epoch;
 use crate::version::{Ballot, EvictionMark, Version};
 
@@ -29,6 +34,114 @@ const WITNESS: u8 = 7;
 
 /// The count is two bytes on the wire.
 const _: () = assert!(READ_KEYS_MAX <= u16::MAX as usize);
+
+/// A [`ReadRequest`] that borrows from the receive buffer. All keys are already validated, and have their tokens.
+#[derive(Clone, Copy, Debug)]
+pub struct ReadRequestRef<'a> {
+    /// The id that the reply repeats.
+    pub id: RequestId,
+    /// As [`ReadRequest::epoch`].
+    pub epoch: Epoch,
+    /// As [`ReadRequest::mode`].
+    pub mode: ReadMode,
+    /// As [`ReadRequest::is_access`].
+    pub is_access: bool,
+    count: usize,
+    keys: &'a [u8],
+}
+
+/// Appends the results of a read to its reply, one for each key and in their order.
+pub struct ReadReplyWriter<'w, 'out> {
+    writer: &'w mut Writer<'out>,
+}
+
+/// The fields of a request before its keys.
+struct RequestHead {
+    epoch: Epoch,
+    mode: ReadMode,
+    is_access: bool,
+    count: usize,
+}
+
+impl<'a> ReadRequestRef<'a> {
+    /// Decodes the frame at the front of `buffer` and returns it with its length. Returns `None` if the frame is
+    /// incomplete, or no read with tokens. After an error the link must be closed.
+    #[inline]
+    pub fn decode(buffer: &'a [u8]) -> Result<Option<(Self, usize)>, FrameError> {
+        if buffer.get(KIND_OFFSET) != Some(&(FrameKind::ReadRequest as u8)) {
+            return Ok(None);
+        }
+
+        let Some(header) = FrameHeader::peek(buffer, FRAME_BYTES_MAX)? else { return Ok(None) };
+        header.check_version_and_flags()?;
+        let frame_len = HEADER_BYTES + header.body_len;
+        let Some(body) = buffer.get(HEADER_BYTES..frame_len).filter(|_| header.has_key_tokens()) else {
+            return Ok(None);
+        };
+
+        let mut reader = Reader::new(body).with_key_tokens(true);
+        let RequestHead { epoch, mode, is_access, count } = take_head(&mut reader)?;
+        let keys = *reader.rest();
+        for _ in 0..count {
+            reader.key_ref()?;
+        }
+        reader.finish()?;
+
+        Ok(Some((Self { id: header.id, epoch, mode, is_access, count, keys }, frame_len)))
+    }
+
+    /// Iterates over the keys, of which there is at least one.
+    #[inline]
+    pub fn keys(&self) -> impl Iterator<Item = KeyRef<'a>> + use<'a> {
+        let mut reader = Reader::new(self.keys).with_key_tokens(true);
+        (0..self.count).map_while(move |_| reader.key_ref().ok())
+    }
+
+    /// Copies the request out of the receive buffer. Its keys share one allocation.
+    pub fn to_request(&self) -> ReadRequest {
+        let keys = Reader::new(self.keys).with_key_tokens(true).keys(self.count).expect("the keys were validated");
+        ReadRequest { epoch: self.epoch, mode: self.mode, is_access: self.is_access, keys }
+    }
+
+    /// Appends the reply, whose results `put` writes. Returns it instead if it is long or has large values, as
+    /// [`encode_or_fragment`](super::encode_or_fragment) does.
+    #[inline]
+    pub fn encode_reply(
+        &self,
+        out: &mut BytesMut,
+        put: impl FnOnce(&mut ReadReplyWriter<'_, '_>) -> Result<(), FrameError>,
+    ) -> Result<Option<FragmentedMessage>, FrameError> {
+        encode_or_fragment_body(FrameKind::ReadReply, self.id, ExpiryFormat::Milliseconds, out, |writer| {
+            writer.u16(self.count as u16);
+            put(&mut ReadReplyWriter { writer })
+        })
+    }
+}
+
+impl ReadReplyWriter<'_, '_> {
+    /// Appends any result.
+    #[inline]
+    pub fn push(&mut self, result: &ReadResult) -> Result<(), FrameError> {
+        put_result(result, self.writer)
+    }
+
+    /// Appends an item that was found. `item` has no value: `copy_value` appends that to the buffer that it is given.
+    #[inline]
+    pub fn push_item(
+        &mut self,
+        version: Version,
+        item: ItemRef<'_>,
+        access: AccessInfo,
+        copy_value: impl FnOnce(&mut BytesMut),
+    ) -> Result<(), FrameError> {
+        debug_assert!(item.value.is_empty(), "the value follows its length");
+        self.writer.u8(FOUND);
+        self.writer.entry(EntryRef { version, body: BodyRef::Item(item) })?;
+        self.writer.fill_last_value(copy_value);
+        self.writer.access_info(access);
+        Ok(())
+    }
+}
 
 pub(super) fn put_request(request: &ReadRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_key_count(request.keys.len())?;
@@ -50,6 +163,12 @@ pub(super) fn put_request(request: &ReadRequest, writer: &mut Writer<'_>) -> Res
 }
 
 pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<ReadRequest, FrameError> {
+    let RequestHead { epoch, mode, is_access, count } = take_head(reader)?;
+    Ok(ReadRequest { epoch, mode, is_access, keys: reader.keys(count)? })
+}
+
+#[inline]
+fn take_head(reader: &mut Reader<'_>) -> Result<RequestHead, FrameError> {
     let epoch = Epoch(reader.u64()?);
     let mode = match reader.u8()? {
         VALUE => ReadMode::Value,
@@ -60,38 +179,40 @@ pub(super) fn take_request(reader: &mut Reader<'_>) -> Result<ReadRequest, Frame
     let is_access = reader.bool()?;
     let count = usize::from(reader.u16()?);
     check_key_count(count)?;
-    let keys = reader.keys(count)?;
-    Ok(ReadRequest { epoch, mode, is_access, keys })
+    Ok(RequestHead { epoch, mode, is_access, count })
 }
 
 pub(super) fn put_reply(results: &[ReadResult], writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_count("results of a read", results.len(), READ_KEYS_MAX)?;
     writer.u16(results.len() as u16);
-    for result in results {
-        match result {
-            ReadResult::Absent => writer.u8(ABSENT),
-            ReadResult::Digest(version) => {
-                writer.u8(DIGEST_ONLY);
-                writer.version(*version);
-            }
-            ReadResult::Found(entry, access) => {
-                writer.u8(FOUND);
-                writer.entry(entry)?;
-                writer.access_info(*access);
-            }
-            ReadResult::Refused(refusal) => {
-                writer.u8(REFUSED);
-                writer.refusal(*refusal);
-            }
-            ReadResult::Witness(version) => {
-                writer.u8(WITNESS);
-                writer.version(*version);
-            }
-            ReadResult::Later => writer.u8(LATER),
-            ReadResult::MaybeEvicted(mark) => {
-                writer.u8(MAYBE_EVICTED);
-                writer.version(Version { ballot: mark.ballot, stamp: mark.stamp });
-            }
+    results.iter().try_for_each(|result| put_result(result, writer))
+}
+
+#[inline]
+fn put_result(result: &ReadResult, writer: &mut Writer<'_>) -> Result<(), FrameError> {
+    match result {
+        ReadResult::Absent => writer.u8(ABSENT),
+        ReadResult::Digest(version) => {
+            writer.u8(DIGEST_ONLY);
+            writer.version(*version);
+        }
+        ReadResult::Found(entry, access) => {
+            writer.u8(FOUND);
+            writer.entry(entry)?;
+            writer.access_info(*access);
+        }
+        ReadResult::Refused(refusal) => {
+            writer.u8(REFUSED);
+            writer.refusal(*refusal);
+        }
+        ReadResult::Witness(version) => {
+            writer.u8(WITNESS);
+            writer.version(*version);
+        }
+        ReadResult::Later => writer.u8(LATER),
+        ReadResult::MaybeEvicted(mark) => {
+            writer.u8(MAYBE_EVICTED);
+            writer.version(Version { ballot: mark.ballot, stamp: mark.stamp });
         }
     }
     Ok(())

@@ -25,7 +25,7 @@ use memring_engine::effect::Effect;
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{FastAnswer, Worker};
 use memring_protocol::binary::FastRequest;
-use memring_protocol::frame::PeekedWrite;
+use memring_protocol::frame::{PeekedWrite, ReadRequestRef};
 use memring_protocol::key::KeyRef;
 use memring_protocol::text::Command;
 use memring_store::buffer_pool;
@@ -181,6 +181,14 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         if !self.lost.borrow().contains(&peer) && !crate::peer::link::send(self, peer, push) {
             self.peer_lost(peer);
         }
+    }
+
+    /// Answers a peer's read straight into the outbox of its link. Returns false if it must be an ordinary request.
+    pub(crate) fn answer_read(&self, now: Now, read: &ReadRequestRef<'_>, outbox: &Outbox) -> bool {
+        // The span of a traced request ends with the effect that answers it.
+        let is_tracing = self.tracer.as_ref().is_some_and(|tracer| tracer.is_busy());
+
+        !is_tracing && outbox.push_reply_with(|out| self.machine.borrow_mut().answer_peer_read(now, read, out))
     }
 
     /// Loads the memory that these writes will need into the CPU cache.

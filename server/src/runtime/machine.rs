@@ -5,12 +5,14 @@
 
 use std::net::SocketAddr;
 
+use bytes::BytesMut;
 use memring_engine::control::Control;
 use memring_engine::effect::{Effect, LinkId};
 use memring_engine::now::{Mono, Now};
 use memring_engine::worker::{Causes, Worker};
+use memring_messages::wire::Encoded;
 use memring_messages::{Features, PartialReplicate, ReplicateRef, Reply, Request};
-use memring_protocol::frame::{Acknowledgements, CompareRequestRef, PeekedWrite};
+use memring_protocol::frame::{Acknowledgements, CompareRequestRef, PeekedWrite, ReadRequestRef};
 use memring_protocol::message::{Acknowledgement, Refusal, RequestId};
 use memring_protocol::ring::NodeName;
 
@@ -31,6 +33,11 @@ pub trait Machine: 'static {
         fx: &mut Vec<Effect>,
     ) {
         self.on_peer_request(now, link, id, Request::Replicate(replicate.to_replicate()), fx);
+    }
+
+    /// Encodes the reply to a read into `out`, or declines it. It then arrives as an ordinary request.
+    fn answer_peer_read(&mut self, _now: Now, _read: &ReadRequestRef<'_>, _out: &mut BytesMut) -> Option<Encoded> {
+        None
     }
 
     /// Handles a partial entry. The default asks for the complete one.
@@ -108,6 +115,10 @@ impl Machine for Worker {
         fx: &mut Vec<Effect>,
     ) {
         Self::on_peer_replicate(self, now, link, id, replicate, fx);
+    }
+
+    fn answer_peer_read(&mut self, now: Now, read: &ReadRequestRef<'_>, out: &mut BytesMut) -> Option<Encoded> {
+        Self::answer_peer_read(self, now, read, out)
     }
 
     fn on_peer_partial(&mut self, now: Now, link: LinkId, partial: &PartialReplicate<'_>, fx: &mut Vec<Effect>) {

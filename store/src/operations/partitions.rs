@@ -357,7 +357,8 @@ impl Replication<'_> {
 
     /// Returns a mark that covers every version that an absent key may have had here: what was evicted from its
     /// partition, and what was flushed.
-    pub fn absence_mark(self, now: UnixMillis, key: &Key) -> EvictionMark {
+    pub fn absence_mark<'k>(self, now: UnixMillis, key: impl Into<KeyRef<'k>>) -> EvictionMark {
+        let key = key.into();
         let flushed = self.store.flush.floors(now).register.floor_of(key.partition(), key.as_bytes());
         self.eviction_mark(key.partition()).merge(EvictionMark { stamp: flushed, ..EvictionMark::NONE })
     }

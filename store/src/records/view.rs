@@ -2,6 +2,7 @@
 
 use bytes::{BufMut, Bytes};
 use memring_protocol::entry::{AccessInfo, Expiry, Item, ItemMarks, UnixMillis};
+use memring_protocol::version::Version;
 
 use super::context::AccessContext;
 use super::record::Record;
@@ -27,6 +28,12 @@ impl<'a> ItemView<'a> {
     #[inline(always)]
     pub(crate) fn is_live(&self, ctx: AccessContext) -> bool {
         self.record.has_value() && !ctx.is_dead(self.record)
+    }
+
+    /// The version of its entry.
+    #[inline]
+    pub fn version(&self) -> Version {
+        self.table.version(self.addr)
     }
 
     /// The client's flags.

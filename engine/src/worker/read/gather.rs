@@ -247,7 +247,7 @@ impl<'a> KeyReader<'a> {
             // Gossip counts the replica as failed: it will not answer.
             op.on_lost(slot);
         } else if Some(slot) == self.topology.me() {
-            let result = replica::read_key(self.shared, self.topology, self.now.cluster, options, key);
+            let result = replica::read_key(self.shared, self.topology, self.now.cluster, options, key.into());
             // This node may have evicted the item. The leader most likely still has it.
             if result == ReadResult::Absent
                 && let Some(leader) = self.shared.preferred_leader(self.topology, key.partition())

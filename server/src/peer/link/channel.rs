@@ -17,8 +17,8 @@ use memring_engine::now::{Mono, Now};
 use memring_messages::wire::{self, BorrowedMessage};
 use memring_messages::{Features, Message, Reply};
 use memring_protocol::frame::{
-    DecodedFrame, FrameError, PeekedWrite, Preamble, TWO_WAY, TraceContext, decode_preamble, is_for_requester,
-    is_preamble, needs_decoder, peek_writes,
+    DecodedFrame, FrameError, PeekedWrite, Preamble, ReadRequestRef, TWO_WAY, TraceContext, decode_preamble,
+    is_for_requester, is_preamble, needs_decoder, peek_writes,
 };
 use memring_protocol::message::{ControlReply, Refusal, RequestId};
 use memring_store::PREFETCH_KEYS_MAX;
@@ -101,6 +101,8 @@ pub(super) enum LinkEvent<'a> {
     Message(Message),
     /// A message that borrows from the read buffer.
     InPlace(BorrowedMessage<'a>),
+    /// A read that borrows from the read buffer, and may be answered at once.
+    Read(&'a ReadRequestRef<'a>),
     /// A request to refuse: one of a newer version, or one too many.
     Refusable(RequestId),
     /// A write to refuse, because only a newer release knows its mutation.
@@ -128,6 +130,7 @@ impl LinkEvent<'_> {
             | Self::InPlace(
                 BorrowedMessage::Replicate(..) | BorrowedMessage::Partial(_) | BorrowedMessage::Compare(..),
             )
+            | Self::Read(_)
             | Self::Refusable(_)
             | Self::UnknownMutation(_)
             | Self::Trace(..) => Some(Role::Server),
@@ -349,6 +352,14 @@ impl Channel {
                 continue;
             }
 
+            if let Some((read, frame_len)) = ReadRequestRef::decode(&self.input)?
+                && !self.must_park()
+            {
+                sink.deliver(LinkEvent::Read(&read))?;
+                self.input.advance(frame_len);
+                continue;
+            }
+
             if !self.decode_owned(now, sink)? {
                 break;
             }
@@ -478,7 +489,7 @@ impl Channel {
         if role == Role::Server && self.side == Side::Dialled && !self.outbox.is_two_way() {
             return Err(LinkError::WrongSide);
         }
-        if role == Role::Server && (!self.parked.is_empty() || self.is_full_of_replies()) {
+        if role == Role::Server && self.must_park() {
             if self.parked.len() < PARKED_MAX {
                 self.parked.push_back(message);
                 return Ok(());
@@ -488,6 +499,10 @@ impl Channel {
         }
         self.transfers[role].inbox.release(id);
         sink.deliver(LinkEvent::Message(message))
+    }
+
+    fn must_park(&self) -> bool {
+        !self.parked.is_empty() || self.is_full_of_replies()
     }
 
     fn unpark(&mut self, sink: &mut impl EventSink) -> Result<(), LinkError> {

@@ -12,7 +12,7 @@ use bytes::BytesMut;
 use memring_engine::effect::LinkId;
 use memring_engine::now::Now;
 use memring_engine::state::{Admission, LinkPermit};
-use memring_messages::wire::BorrowedMessage;
+use memring_messages::wire::{self, BorrowedMessage};
 use memring_messages::{Features, Message, Reply, Request};
 use memring_protocol::frame::{FRAGMENTS, TWO_WAY};
 use memring_protocol::message::{ControlReply, ControlRequest, Refusal, WriteReply};
@@ -175,6 +175,14 @@ pub(super) fn deliver<M: Machine, S: EffectHandler>(
         LinkEvent::InPlace(BorrowedMessage::Compare(id, compare)) => {
             let compare = |machine: &mut M, now, fx: &mut _| machine.on_peer_compare(now, link, id, compare, fx);
             thread.call_at(now, compare, |_effects| {});
+        }
+        LinkEvent::Read(read) => {
+            if !thread.answer_read(now, read, outbox) {
+                let request = wire::to_owned_read(read);
+                let answer =
+                    |machine: &mut M, now, fx: &mut _| machine.on_peer_request(now, link, read.id, request, fx);
+                thread.call_at(now, answer, |_effects| {});
+            }
         }
         LinkEvent::Message(Message::Request(id, request)) => {
             thread.call_at(now, |machine, now, fx| machine.on_peer_request(now, link, id, request, fx), |_effects| {});

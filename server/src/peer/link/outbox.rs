@@ -118,6 +118,17 @@ impl Outbox {
         self.finish_push(unsent, encoded);
     }
 
+    /// Queues the reply that `encode` appends to the buffer. Returns false if that declines.
+    pub(crate) fn push_reply_with(&self, encode: impl FnOnce(&mut BytesMut) -> Option<Encoded>) -> bool {
+        let unsent = &mut *self.unsent.borrow_mut();
+        let start = unsent.buffer.len();
+        let Some(encoded) = encode(&mut unsent.buffer) else { return false };
+
+        self.reply_bytes.set(self.reply_bytes.get() + unsent.buffer.len() - start);
+        self.finish_push(unsent, encoded);
+        true
+    }
+
     /// Like [`Outbox::push`], for a replicate request that other peers get too.
     pub(crate) fn push_replicate(&self, id: RequestId, replicate: &Replicate) {
         let Some(peer) = self.peer.get() else {

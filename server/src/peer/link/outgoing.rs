@@ -207,6 +207,7 @@ pub(super) fn deliver<M: Machine, S: EffectHandler>(
             Ok(())
         }
         LinkEvent::Message(Message::Request(..))
+        | LinkEvent::Read(_)
         | LinkEvent::Refusable(_)
         | LinkEvent::UnknownMutation(_)
         | LinkEvent::Trace(..)

@@ -22,6 +22,7 @@ use memring_engine::worker::Worker;
 use memring_messages::wire::{self, BorrowedMessage, Encoded};
 use memring_messages::{Features, Message, Reply, Request};
 use memring_protocol::entry::{Expiry, ItemMarks, UnixMillis};
+use memring_protocol::frame::ReadRequestRef;
 use memring_protocol::frame::{self, AckBatch, LinkRing};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
@@ -1089,6 +1090,9 @@ impl Cluster {
         {
             return;
         }
+        if let Some(reply) = self.answer_read_in_place(receiver, &bytes) {
+            return self.answer(to, link, &reply);
+        }
 
         let Ok(Some(Message::Request(id, request))) = wire::decode(&mut bytes) else {
             panic!("a request that does not decode")
@@ -1101,6 +1105,25 @@ impl Cluster {
             ThreadMachine::Control(control) => control.on_peer_request(now, link, id, request, effects),
             ThreadMachine::Worker(node) => node.on_peer_request(now, link, id, request, effects),
         });
+    }
+
+    /// Returns the reply to a frame, if that is a read that a worker answers without an effect.
+    fn answer_read_in_place(&mut self, receiver: ThreadAddr, frame: &[u8]) -> Option<BytesMut> {
+        let (read, _) = ReadRequestRef::decode(frame).expect("a valid request")?;
+
+        let mut reply = BytesMut::new();
+        let mut encoded = None;
+        self.on_thread(receiver, |machine, now, _| {
+            if let ThreadMachine::Worker(worker) = machine {
+                encoded = worker.answer_peer_read(now, &read, &mut reply);
+            }
+        });
+
+        let encoded = encoded?;
+        Some(one_frame(|out| {
+            *out = reply;
+            encoded
+        }))
     }
 
     fn on_borrowed_request(&mut self, receiver: ThreadAddr, link: LinkId, request: BorrowedMessage<'_>) {
