@@ -9,7 +9,7 @@ use memring_engine::worker::Worker;
 use memring_messages::{Features, Message, ReadRequest, Replicate, Reply, Request, wire};
 use memring_protocol::frame::ReadRequestRef;
 use memring_protocol::key::{Key, KeyRef, Token};
-use memring_protocol::message::{ReadMode, ReadResult, Refusal, RequestId};
+use memring_protocol::message::{Acknowledgement, ReadMode, ReadResult, Refusal, RequestId};
 use memring_protocol::text::Response;
 use memring_tests::sim::steps::{millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
@@ -75,6 +75,27 @@ fn a_read_in_place_has_the_results_of_an_ordinary_read() {
         worker.on_peer_request(now, LinkId(1), ID, request, &mut effects);
         assert!(effects == [Effect::Answer(LinkId(1), Message::Reply(ID, Reply::Read(results)))], "{mode:?}");
     }
+}
+
+#[test]
+fn the_first_request_after_a_long_pause_finds_no_copy_that_counts() {
+    let after_pause = || {
+        let mut cluster = Cluster::started(ClusterOptions::ring_of(3), 1);
+        cluster.set(0, "k", "1");
+        cluster.run_for(millis(10));
+        cluster.pause(0);
+        cluster.run_for(seconds(5));
+        (worker_of(&cluster, 0), cluster.node_now(0), cluster)
+    };
+
+    let (mut worker, now, cluster) = after_pause();
+    let results = read_in_place(&mut worker, now, read_request(&cluster, ReadMode::Value, vec![key_of("k")]));
+    assert_eq!(results, [ReadResult::Refused(Refusal::Recovering)]);
+
+    let (mut worker, now, cluster) = after_pause();
+    let mut effects = Vec::new();
+    worker.on_peer_replicate(now, LinkId(1), ID, &(&replicate_request(&cluster, "k")).into(), &mut effects);
+    assert_eq!(effects, [Effect::Acknowledge(LinkId(1), ID, Acknowledgement::Held { synced: false })]);
 }
 
 #[test]

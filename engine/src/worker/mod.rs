@@ -64,7 +64,7 @@ use crate::effect::{Effect, Ticket};
 use crate::now::{Mono, Now};
 use crate::report::StatusFormatter;
 use crate::state::members::TopologyCache;
-use crate::state::{Counters, NamespaceReads, Shared, Transport};
+use crate::state::{Counters, NamespaceReads, Shared, Topology, Transport};
 use crate::trace::{self, Tracer};
 
 /// The state machine of one worker thread. It processes each input in one *step*, which appends effects to a vector.
@@ -121,13 +121,9 @@ impl Worker {
         effects: &mut Vec<Effect>,
         step: impl FnOnce(&mut Dispatcher, &mut Context<'_>),
     ) {
-        if !self.shared.heartbeat.is_recent(now.mono) {
-            self.shared.topologies.note_pause();
-        }
-
         let earlier_effects = effects.len();
         let Self { shared, counters, namespace_reads, topology, number, timers, calls, loads, dispatcher } = self;
-        let topology = topology.get_or_insert_with(|| shared.topologies.follow()).load();
+        let topology = topology_at(now, shared, topology);
         let tally = CommandCounters { shared, counters, namespace_reads };
         let worker = *number;
         let mut ctx = Context { now, topology, shared, worker, counters, tally, timers, calls, loads, effects, frame };
@@ -364,12 +360,9 @@ impl Worker {
         if is_observed(&self.shared) || trace::is_on() {
             return None;
         }
-        if !self.shared.heartbeat.is_recent(now.mono) {
-            self.shared.topologies.note_pause();
-        }
 
         let Self { shared, counters, namespace_reads, topology: view, .. } = self;
-        let topology = view.get_or_insert_with(|| shared.topologies.follow()).load();
+        let topology = topology_at(now, shared, view);
         let tally = CommandCounters { shared, counters, namespace_reads };
         let fast_path = FastPath { topology, shared, tally, now: now.cluster, reply_bytes_max };
         is_available(shared, topology).then_some(fast_path)
@@ -390,4 +383,14 @@ impl Worker {
     pub fn on_bad_chunk(&self) {
         self.counters.cmd_set.increment();
     }
+}
+
+/// Returns the topology with which a request is answered. A worker can be the first thread to run after a long pause of
+/// the process, and must then mark it.
+#[inline(always)]
+fn topology_at<'a>(now: Now, shared: &Shared, cache: &'a mut Option<TopologyCache>) -> &'a Topology {
+    if !shared.heartbeat.is_recent(now.mono) {
+        shared.topologies.note_pause();
+    }
+    cache.get_or_insert_with(|| shared.topologies.follow()).load()
 }

@@ -13,9 +13,9 @@ use memring_protocol::partial::PartialValue;
 use memring_protocol::text::WatchKinds;
 use memring_protocol::version::Ballot;
 
-use super::Worker;
 use super::runtime::context::Context;
 use super::runtime::loads::{PeerRead, Waiter};
+use super::{Worker, topology_at};
 use crate::effect::{Effect, LinkId};
 use crate::now::Now;
 use crate::replica::compare::compare_versions;
@@ -111,8 +111,8 @@ impl Worker {
             return None;
         }
 
-        let view = self.topology.get_or_insert_with(|| self.shared.topologies.follow());
-        Some(replica::write_read_reply(&self.shared, view.load(), now.cluster, read, out))
+        let topology = topology_at(now, &self.shared, &mut self.topology);
+        Some(replica::write_read_reply(&self.shared, topology, now.cluster, read, out))
     }
 
     /// Stores a write that another replica has sent, and acknowledges it. Key and value may borrow the link's buffer.
@@ -158,10 +158,10 @@ impl Worker {
 
         let before = effects.len();
         let acknowledgement = if is_plausible_replicate(now.cluster, replicate) {
-            let view = self.topology.get_or_insert_with(|| self.shared.topologies.follow());
+            let topology = topology_at(now, &self.shared, &mut self.topology);
             match partial {
-                None => accept_replicate(&self.shared, view.load(), now.cluster, replicate),
-                Some(value) => accept_partial(&self.shared, view.load(), now.cluster, replicate, value),
+                None => accept_replicate(&self.shared, topology, now.cluster, replicate),
+                Some(value) => accept_partial(&self.shared, topology, now.cluster, replicate, value),
             }
         } else {
             Acknowledgement::Refused(Refusal::Busy)
@@ -185,10 +185,9 @@ impl Worker {
         compare: &CompareRequestRef<'_>,
         effects: &mut Vec<Effect>,
     ) {
-        let view = self.topology.get_or_insert_with(|| self.shared.topologies.follow());
+        let topology = topology_at(now, &self.shared, &mut self.topology);
         let CompareRequestRef { epoch, is_access, since, .. } = *compare;
-        let reply =
-            compare_versions(&self.shared, view.load(), now.cluster, epoch, is_access, since, compare.versions());
+        let reply = compare_versions(&self.shared, topology, now.cluster, epoch, is_access, since, compare.versions());
         effects.push(Effect::Answer(link, Message::Reply(id, reply)));
 
         if trace::is_on() {
