@@ -150,21 +150,25 @@ fn a_member_that_comes_after_the_wait_keeps_the_items_that_are_still_current() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_cluster_waits_longer_for_a_member_that_is_loading_its_items() {
-    let mut cluster = filled(options(2));
-    stop(&mut cluster, &ALL);
-    cluster.start_all(&[0, 1]);
+    // The founder gets no notices, so the member returns at each stage of an attempt to found a ring without it.
+    for delay_ms in (0..2000).step_by(130) {
+        let mut cluster = filled(options(2));
+        stop(&mut cluster, &ALL);
+        cluster.start_all(&[0, 1]);
 
-    let envelope = Envelope::new(&cluster.shared(0).unwrap().settings().cluster);
-    let from = cluster.address_of(2);
-    for percent in 0..10 {
-        let packet = envelope.seal_loading(&LoadingNotice { name: NodeName::new("n3").unwrap(), percent });
-        cluster.operate(1, |control, now, effects| control.on_packet(now, from, &packet, effects));
-        cluster.run_for(seconds(10));
+        let envelope = Envelope::new(&cluster.shared(0).unwrap().settings().cluster);
+        let from = cluster.address_of(2);
+        for percent in 0..10 {
+            let packet = envelope.seal_loading(&LoadingNotice { name: NodeName::new("n3").unwrap(), percent });
+            cluster.operate(1, |control, now, effects| control.on_packet(now, from, &packet, effects));
+            cluster.run_for(seconds(10));
+        }
+        assert_eq!(awaited_by(&cluster, 1).as_deref(), Some("waiting for the saved items of n3; n3 has loaded 9 %"));
+
+        cluster.run_for(millis(delay_ms));
+        start(&mut cluster, &[2]);
+        assert_eq!(hits(&mut cluster, 0), KEYS, "after {delay_ms} ms");
     }
-    assert_eq!(awaited_by(&cluster, 1).as_deref(), Some("waiting for the saved items of n3; n3 has loaded 9 %"));
-
-    start(&mut cluster, &[2]);
-    assert_eq!(hits(&mut cluster, 0), KEYS);
 }
 
 #[test]

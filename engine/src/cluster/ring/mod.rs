@@ -222,6 +222,12 @@ impl RingConsensus {
 
     /// Sets who becomes a member of a ring that is founded now. While they are not chosen, none is founded.
     pub fn set_founders(&mut self, founders: Founders) {
+        // An open attempt has not invited a member that has just returned, whose saved items would be lost.
+        if founders != self.founders
+            && let Some(search) = &mut self.search
+        {
+            search.abandon_founding();
+        }
         self.founders = founders;
     }
 
