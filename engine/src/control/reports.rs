@@ -63,7 +63,8 @@ impl ReportQueue {
             let is_large = pending.items >= BATCH_ITEMS_MIN && !waited.is_zero();
 
             if is_large || waited >= STATUS_PING_EVERY || leaves_now(peer) {
-                due.extend(pending.requests.drain(..).map(|report| (peer, report)));
+                let reports = std::mem::take(&mut pending.requests);
+                due.extend(reports.into_iter().map(|report| (peer, report)));
             }
         }
 
