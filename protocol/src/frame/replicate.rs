@@ -25,11 +25,7 @@ const FENCED: u8 = 2;
 const REFUSED: u8 = 3;
 
 pub(super) fn put_request(request: &ReplicateRef<'_>, writer: &mut Writer<'_>) -> Result<(), FrameError> {
-    writer.u64(request.epoch.0);
-    writer.bool(request.fence.is_some());
-    if let Some(fence) = request.fence {
-        writer.u64(fence.0);
-    }
+    put_epoch_and_fence(request.epoch, request.fence, writer);
     writer.key(request.key)?;
     writer.bool(request.entry.is_some());
     if let Some(entry) = &request.entry {
@@ -39,6 +35,20 @@ pub(super) fn put_request(request: &ReplicateRef<'_>, writer: &mut Writer<'_>) -
         put_resend(resend, writer);
     }
     Ok(())
+}
+
+/// Appends the three fields at once, because a leader sends them to each replica of each write.
+#[inline]
+fn put_epoch_and_fence(epoch: Epoch, fence: Option<Ballot>, writer: &mut Writer<'_>) {
+    let Some(fence) = fence else {
+        writer.u64(epoch.0);
+        return writer.bool(false);
+    };
+
+    let mut fields = [u8::from(true); 8 + 1 + 8];
+    fields[..8].copy_from_slice(&epoch.0.to_le_bytes());
+    fields[9..].copy_from_slice(&fence.0.to_le_bytes());
+    writer.buffer().extend_from_slice(&fields);
 }
 
 #[cold]
