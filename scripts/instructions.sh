@@ -50,25 +50,25 @@ alone_pipelined_set_max=94000
 alone_mget_max=235000
 
 # What a set of 1 KB at quorum on three nodes costs, twenty at a time, as busy links carry them; its copies told apart too.
-# About 1250 of each are the key's SHA-1, once a node that hears of it: valgrind has no instructions for it, processors do.
+# About 1250 are the key's SHA-1, on the node that is asked: valgrind has no instructions for it, processors do.
 # All of it: the asked node leads a third of the keys; the others are short writes.
-cluster_quorum_max=20400
+cluster_quorum_max=18700
 # The asked node leads: two operations, two calls, their timers, the store's part, two frames, two acknowledgements.
 cluster_coordinator_max=11400
 # Another home: a frame read in place, the store's part, two bytes of a frame. Beside it, putting it on the link copies.
-cluster_replica_max=3300
+cluster_replica_max=2170
 # Key and value together, and what shares them between the operations; a leader elsewhere decodes both anew. Another home
 # allocates nothing.
 cluster_quorum_allocations=5
 cluster_coordinator_allocations=2
 cluster_replica_allocations=0
 # A get of 1 KB at quorum on three nodes that all hold it, handed over as frames: about a twentieth above what was reached.
-# Each side hashes the key, and valgrind's processor has no instructions for SHA-1: 1,500 of each side's are that, and with
+# The coordinator hashes the key, and valgrind's processor has no instructions for SHA-1: 1,500 are that, and with
 # them a few dozen. The coordinator reads its own copy (about 1,000, with the value's allocation), asks one peer for the
 # version, and puts both together; the rest is frames, the operation, the call, the timer and the reply's lists. The peer
 # does as much as for a get, and no copy of the value. In a pipeline, 32 gets are confirmed like one get of 32 keys.
-quorum_get_max=12700
-quorum_get_replica_max=4400
+quorum_get_max=10100
+quorum_get_replica_max=1600
 quorum_pipelined_max=4850
 # A get of many keys is compared: values come from the coordinator's copies, a key is hashed there alone, and the peer says in
 # one word whether it holds the same. Both sides touch what 32 keys at a time will want before they look: 100 instructions a
@@ -76,10 +76,10 @@ quorum_pipelined_max=4850
 # part in a first get.
 quorum_mget_max=268000
 quorum_mget_replica_max=112000
-# Coordinator: the key's bytes, the message's keys, its own copy of the value, the lists of results and of values; peer: keys,
-# their bytes, results.
-quorum_get_allocations=8
-quorum_get_replica_allocations=3
+# Coordinator: the key's bytes, the message's keys, its own copy of the value, the lists of results and of values. The peer
+# answers in place.
+quorum_get_allocations=5
+quorum_get_replica_allocations=0
 quorum_pipelined_allocations=1
 # The keys' bytes, their being shared, the list of keys, that of the message, its rows, the digests, and the reply on each side. The
 # values' buffer comes back.
@@ -94,7 +94,7 @@ plain_set_max=4200
 plain_rounds=20000
 # Three full nodes with --cold-replicas 1, as scripts/count-full-cluster.py counts them: the instructions of one request, copies
 # included, and the page faults of 100. Batching and compaction depend on timing, so the limits are about a fifth above the counts.
-declare -A full_cluster_max=([refill]=160000 [delete]=46000 [large_refill]=250000 [forward]=54000)
+declare -A full_cluster_max=([refill]=160000 [delete]=46000 [large_refill]=250000 [forward]=46500)
 # The low limits only allow for the allocator's noise. A value that is mapped anew adds 400 at 16 KB, and 6,300 at 256 KB.
 declare -A full_cluster_faults_max=([refill]=300 [delete]=30 [large_refill]=2000 [forward]=1000)
 # memcached's figure is only shown.
