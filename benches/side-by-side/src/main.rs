@@ -211,20 +211,22 @@ fn run_hits(contestants: &[Contestant], comparison: &Comparison, args: &Argument
     let Arguments { selection, recordings, is_quick, .. } = args;
     let mut columns = contestants.to_vec();
     columns.insert(servers::ADAPTIVE_COLUMN, contestants[0].with_adaptive_eviction());
-    let contestants = &columns[..];
 
     if selection.has_part(Part::OneNode) {
         if recordings.is_empty() {
-            hits::run(contestants, if *is_quick { hits::Plan::QUICK } else { hits::Plan::FULL }, selection)?;
+            hits::run(&columns, if *is_quick { hits::Plan::QUICK } else { hits::Plan::FULL }, selection)?;
         } else {
-            hits::run_recorded(contestants, recordings, selection)?;
+            hits::run_recorded(&columns, recordings, selection)?;
         }
     }
+
+    // Nobody refills sessions and jobs, so users who have them do not choose the adaptive policy. They may get it unawares.
+    columns[servers::ADAPTIVE_COLUMN] = contestants[0].with_implied_adaptive_eviction();
 
     // A failure in one of these tables does not cost the others.
     let plan = if *is_quick { applications::Plan::QUICK } else { applications::Plan::FULL };
     let applications =
-        if selection.has_part(Part::Applications) { applications::run(contestants, plan, selection) } else { Ok(()) };
+        if selection.has_part(Part::Applications) { applications::run(&columns, plan, selection) } else { Ok(()) };
 
     let crash = if selection.has_part(Part::Clusters) { clusters::crash::run(comparison, recordings) } else { Ok(()) };
     let restart = if selection.has_part(Part::Restart) { production::restart::run(comparison) } else { Ok(()) };

@@ -81,6 +81,11 @@ impl Contestant {
         Self { name: "adaptive".to_owned(), options: "--eviction adaptive", ..self.clone() }
     }
 
+    /// Returns this memring with the adaptive eviction that cold replicas imply, which also notices missing refills.
+    pub(crate) fn with_implied_adaptive_eviction(&self) -> Self {
+        Self { options: "--cold-replicas 1", ..self.with_adaptive_eviction() }
+    }
+
     pub(crate) fn words(&self) -> ServerProtocol {
         if self.kind == ServerKind::Redis { ServerProtocol::Redis } else { ServerProtocol::Memcached }
     }
