@@ -218,17 +218,19 @@ fn one_message_confirms_the_gets_of_one_loop_iteration() {
 #[test]
 fn only_the_gets_of_a_batch_whose_copies_differ_are_read_again() {
     let mut cluster = filled(6);
-    cluster.network.split(&[2], &[0, 1]);
-    cluster.run_for(millis(200));
+
+    // Node 1 leads neither key, so the writes end before it takes its peers for silent.
+    cluster.network.split(&[1], &[0, 2]);
     cluster.set(0, "b", "b2");
-    assert_eq!(cluster.call(1, "delete d"), Some(Response::Deleted));
+    assert_eq!(cluster.call(2, "delete d"), Some(Response::Deleted));
     cluster.network.heal();
+
     let (reads, comparisons) = (cluster.read_messages(), cluster.comparisons());
-    assert_eq!(get_together(&mut cluster, 2, &["a", "c", "e"]), ["a1", "c1", "e1"]);
+    assert_eq!(get_together(&mut cluster, 1, &["a", "c", "e"]), ["a1", "c1", "e1"]);
     assert_eq!((cluster.read_messages(), cluster.comparisons()), (reads, comparisons + 1));
-    assert_eq!(get_together(&mut cluster, 2, &KEYS), ["a1", "b2", "c1", "", "e1"]);
-    let repairs = cluster.count(2, "read_repairs");
-    assert_eq!((repairs, cluster.comparisons()), (2, comparisons + 2), "node 2 still had the old copies");
+    assert_eq!(get_together(&mut cluster, 1, &KEYS), ["a1", "b2", "c1", "", "e1"]);
+    let repairs = cluster.count(1, "read_repairs");
+    assert_eq!((repairs, cluster.comparisons()), (2, comparisons + 2), "node 1 still had the old copies");
 }
 
 #[test]
