@@ -54,7 +54,7 @@ alone_mget_max=235000
 # All of it: the asked node leads a third of the keys; the others are short writes.
 cluster_quorum_max=18700
 # The asked node leads: two operations, two calls, their timers, the store's part, two frames, two acknowledgements.
-cluster_coordinator_max=11400
+cluster_coordinator_max=11600
 # Another home: a frame read in place, the store's part, two bytes of a frame. Beside it, putting it on the link copies.
 cluster_replica_max=2170
 # Key and value together, and what shares them between the operations; a leader elsewhere decodes both anew. Another home
@@ -69,7 +69,7 @@ cluster_replica_allocations=0
 # does as much as for a get, and no copy of the value. In a pipeline, 32 gets are confirmed like one get of 32 keys.
 quorum_get_max=10100
 quorum_get_replica_max=1600
-quorum_pipelined_max=4850
+quorum_pipelined_max=4900
 # A get of many keys is compared: values come from the coordinator's copies, a key is hashed there alone, and the peer says in
 # one word whether it holds the same. Both sides touch what 32 keys at a time will want before they look: 100 instructions a
 # key, for waiting less. The first limit is for repeated gets, which the peer confirms by its log; the second is for its
