@@ -34,7 +34,7 @@ fuzz_target!(|bytes: &[u8]| {
 fn check_meaning(bytes: &[u8]) {
     assert!(wire::decode_borrowed(bytes, |_| ()).err().is_none_or(|error| error.is_fatal()));
     if let Ok(Some((read, _))) = ReadRequestRef::decode(bytes) {
-        let owned = Message::Request(read.id, wire::to_owned_read(&read));
+        let owned = memring_messages::Message::Request(read.id, wire::to_owned_read(&read));
         assert_eq!(wire::decode(&mut BytesMut::from(bytes)), Ok(Some(owned)));
     }
 
