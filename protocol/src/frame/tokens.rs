@@ -10,15 +10,15 @@ use crate::key::KEY_BYTES_MAX;
 use crate::limits::{INLINE_VALUE_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
 use crate::message::{Message, Mutation, ReplicateRef, Request};
 
-pub(super) const TOKEN_BYTES: usize = size_of::<u64>();
+const TOKEN_BYTES: usize = size_of::<u64>();
 
 /// So many of the longest keys fit one frame, with their lengths, their tokens and the other fields of a read.
-const READ_KEYS_MAX: usize = UNFRAGMENTED_BYTES_MAX / (1 + KEY_BYTES_MAX + TOKEN_BYTES) - 1;
+const KEYS_WITH_TOKENS_MAX: usize = UNFRAGMENTED_BYTES_MAX / (1 + KEY_BYTES_MAX + TOKEN_BYTES) - 1;
 
 #[inline]
 pub(super) fn suit_message(message: &Message) -> bool {
     match message {
-        Message::Request(_, Request::Read(read)) => read.keys.len() <= READ_KEYS_MAX,
+        Message::Request(_, Request::Read(read)) => read.keys.len() <= KEYS_WITH_TOKENS_MAX,
         Message::Request(_, Request::Write(write)) => match &write.mutation {
             Mutation::Store(store) => store.new.value.len() <= INLINE_VALUE_BYTES_MAX,
             _ => true,
