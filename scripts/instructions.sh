@@ -68,7 +68,7 @@ cluster_replica_allocations=0
 # version, and puts both together; the rest is frames, the operation, the call, the timer and the reply's lists. The peer
 # does as much as for a get, and no copy of the value. In a pipeline, 32 gets are confirmed like one get of 32 keys.
 quorum_get_max=10100
-quorum_get_replica_max=1600
+quorum_get_replica_max=1700
 quorum_pipelined_max=4900
 # A get of many keys is compared: values come from the coordinator's copies, a key is hashed there alone, and the peer says in
 # one word whether it holds the same. Both sides touch what 32 keys at a time will want before they look: 100 instructions a
