@@ -6,8 +6,8 @@
 //! | use | lifetimes under [`Eviction::Lru`] | memcached (`doc/new_lru.txt`) |
 //! |---|---|---|
 //! | the first read | 0.625 | nothing |
-//! | a write | 1.125, so that rounding seldom leaves less than 1 | the item starts as a new one |
-//! | a further read | 1.25 to 3 | twice the age of the cold segment in the warm one, and then a pass through the cold |
+//! | a write | 1.0625, so that rounding seldom leaves less than 1 | the item starts as a new one |
+//! | a further read | 1.56 to 3 | twice the age of the cold segment in the warm one, and then a pass through the cold |
 //!
 //! memcached limits its warm segment to 40 % of the memory, so that protected items do not take the time of new ones. A
 //! log cannot move an item when it is read, so the limit works differently here: as the main queue grows, further reads
@@ -22,12 +22,12 @@ use super::{Eviction, FREQUENCY_MAX, QueueKind, QueuePosition, QueueSizes};
 /// One lifetime or one round, in fixed point.
 pub(super) const UNIT: usize = 1 << 10;
 
-/// The share of the memory at which the main queue is full. It also holds what memcached has moved to the cold segment.
-const MAIN_PERCENT_MAX: usize = 60;
+/// The share of the memory at which the main queue is full: the limit of memcached's warm segment.
+const MAIN_PERCENT_MAX: usize = 40;
 
-/// What a further read earns with an empty main queue, and at least.
+/// What a further read earns with an empty main queue, and at least. The minimum rounds to two rounds for a new item.
 const PROTECTED_MAX: usize = UNIT * 3;
-const PROTECTED_MIN: usize = UNIT * 5 / 4;
+const PROTECTED_MIN: usize = UNIT * 25 / 16;
 
 /// The rounds of the main queue in a lifetime, while it is empty and once it is full. A frequency has two bits, so only
 /// long rounds add up to a long protection.
@@ -62,7 +62,7 @@ impl Lifetimes {
             Self {
                 after_first_read: UNIT * 5 / 8,
                 after_further_read: PROTECTED_MAX,
-                after_write: UNIT * 9 / 8,
+                after_write: UNIT * 17 / 16,
                 rounds: ROUNDS_MIN,
             }
         }
