@@ -6,7 +6,7 @@ mod workload;
 use self::lru::Lru;
 use self::workload::{JobEnding, Kind, Pattern, Reads, generate, run};
 use super::{adaptive_config_of, config_of};
-use crate::{Store, StoreConfig};
+use crate::{Eviction, Store, StoreConfig};
 
 /// The smallest memory of a shard. In less, the fixed tables would weigh more than in any real node.
 const MEMORY: usize = 16 << 20;
@@ -14,12 +14,20 @@ const MEMORY: usize = 16 << 20;
 /// The points of hits that the store may be below LRU, in total and for each kind that is not refilled.
 const POINTS_BELOW_MAX: f64 = 1.0;
 
+/// The same for `lru` in generated mixes. Like memcached, it takes some time from unread items to protect those that were
+/// read twice, and docs/eviction.md allows it this much less than memcached.
+const SEGMENTED_POINTS_BELOW_MAX: f64 = 3.0;
+
 fn both_policies() -> [StoreConfig; 2] {
     [config_of(MEMORY), adaptive_config_of(MEMORY)]
 }
 
 /// Runs a mix on both caches. Returns a description if the store is worse.
 fn shortfall(config: StoreConfig, kinds: &[Kind]) -> Option<String> {
+    shortfall_beyond(POINTS_BELOW_MAX, config, kinds)
+}
+
+fn shortfall_beyond(points: f64, config: StoreConfig, kinds: &[Kind]) -> Option<String> {
     let expected = run(kinds, &mut Lru::new(MEMORY));
     let found = run(kinds, &mut Store::new(config));
 
@@ -27,7 +35,7 @@ fn shortfall(config: StoreConfig, kinds: &[Kind]) -> Option<String> {
         hits: reads.iter().map(|reads| reads.hits).sum(),
         all: reads.iter().map(|reads| reads.all).sum(),
     };
-    let is_worse = |found: Reads, expected: Reads| found.percent() < expected.percent() - POINTS_BELOW_MAX;
+    let is_worse = |found: Reads, expected: Reads| found.percent() < expected.percent() - points;
 
     let mut is_short = is_worse(total(&found), total(&expected));
     let mut description = format!("in total {:.1} % for {:.1}", total(&found).percent(), total(&expected).percent());
@@ -70,8 +78,11 @@ fn counters_survive_although_clients_create_them_again() {
 #[ignore = "slow: make test-all PARTS=simulator"]
 fn nearly_all_mixes_that_run_for_long_hit_as_often_as_in_lru() {
     for config in both_policies() {
-        let describe =
-            |seed| shortfall(config, &generate(seed, MEMORY)).map(|description| format!("seed {seed}: {description}"));
+        let points = if config.eviction == Eviction::Lru { SEGMENTED_POINTS_BELOW_MAX } else { POINTS_BELOW_MAX };
+        let describe = |seed| {
+            shortfall_beyond(points, config, &generate(seed, MEMORY))
+                .map(|description| format!("seed {seed}: {description}"))
+        };
         let worse: Vec<String> = (0..100).filter_map(describe).collect();
 
         println!("{}\n{} of 100 mixes are worse than in LRU", worse.join("\n"), worse.len());
