@@ -156,7 +156,9 @@ impl Dispatcher {
 
     fn on_due(&mut self, ctx: &mut Context<'_>, timer: Timer) {
         let Self { commands, replays } = self;
-        commands.on_timer_fired(timer);
+        if let Some(wake_at) = commands.wake_time(timer) {
+            *wake_at = None;
+        }
 
         match timer {
             Timer::Gather(id) => commands.reads.on_timer(ctx, id),

@@ -95,30 +95,25 @@ impl Commands {
     }
 
     /// Whether a timer entry is still valid. Takeover and replay timers are never cancelled.
-    pub(crate) fn is_timer_live(&self, timer: Timer, at: Mono) -> bool {
-        let wake_at = match timer {
-            Timer::Gather(_) | Timer::Compare(_) => return self.reads.wakes_at(timer, at),
-            Timer::Write(_) | Timer::Fetch(_) | Timer::LeaderWrite(_) => return self.writes.wakes_at(timer, at),
-            Timer::Flush(id) => self.flushes.wake_at(id),
-            Timer::Sum(id) => self.sums.wake_at(id),
-            Timer::List(id) => self.lists.ops.wake_at(id),
-            Timer::Explain(id) => self.explains.ops.wake_at(id),
-            Timer::StoreTask(id) => self.tasks.wake_at(id),
-            Timer::Takeover(..) | Timer::Replay => return true,
-        };
-        wake_at == Some(at)
+    pub(crate) fn is_timer_live(&mut self, timer: Timer, at: Mono) -> bool {
+        matches!(timer, Timer::Takeover(..) | Timer::Replay)
+            || self.wake_time(timer).is_some_and(|wake_at| *wake_at == Some(at))
     }
 
-    pub(crate) fn on_timer_fired(&mut self, timer: Timer) {
+    /// Returns where the operation behind a timer records its time, unless it has ended.
+    pub(crate) fn wake_time(&mut self, timer: Timer) -> Option<&mut Option<Mono>> {
         match timer {
-            Timer::Gather(_) | Timer::Compare(_) => self.reads.on_timer_fired(timer),
-            Timer::Write(_) | Timer::Fetch(_) | Timer::LeaderWrite(_) => self.writes.on_timer_fired(timer),
-            Timer::Flush(id) => self.flushes.on_timer_fired(id),
-            Timer::Sum(id) => self.sums.on_timer_fired(id),
-            Timer::List(id) => self.lists.ops.on_timer_fired(id),
-            Timer::Explain(id) => self.explains.ops.on_timer_fired(id),
-            Timer::StoreTask(id) => self.tasks.on_timer_fired(id),
-            Timer::Takeover(..) | Timer::Replay => {}
+            Timer::Gather(id) => self.reads.gathers.wake_time(id),
+            Timer::Compare(id) => self.reads.comparisons.wake_time(id),
+            Timer::Write(id) => self.writes.writes.wake_time(id),
+            Timer::Fetch(id) => self.writes.fetches.wake_time(id),
+            Timer::LeaderWrite(id) => self.writes.leader.writes.wake_time(id),
+            Timer::Flush(id) => self.flushes.wake_time(id),
+            Timer::Sum(id) => self.sums.wake_time(id),
+            Timer::List(id) => self.lists.ops.wake_time(id),
+            Timer::Explain(id) => self.explains.ops.wake_time(id),
+            Timer::StoreTask(id) => self.tasks.wake_time(id),
+            Timer::Takeover(..) | Timer::Replay => None,
         }
     }
 

@@ -95,8 +95,8 @@ pub(crate) type MetaReadResult<M> = (Key, M, Result<ReadHit, ReadUnmet>);
 /// The reads in flight on one worker.
 #[derive(Debug)]
 pub(crate) struct Reads<M> {
-    gathers: Ops<Gather<M>>,
-    comparisons: Ops<ComparedGets>,
+    pub(super) gathers: Ops<Gather<M>>,
+    pub(super) comparisons: Ops<ComparedGets>,
     held_gets: HeldGets,
     confirmed: ConfirmedVersions,
     hedging: Hedging,
@@ -129,23 +129,6 @@ impl<M> Reads<M> {
 
     pub(crate) fn shape(&self, gather: OpId) -> Option<&ReplyShape<M>> {
         self.gathers.get(gather).map(|gather| &gather.shape)
-    }
-
-    /// Whether an operation has a timer for exactly this moment.
-    pub(crate) fn wakes_at(&self, timer: Timer, at: Mono) -> bool {
-        match timer {
-            Timer::Gather(id) => self.gathers.wake_at(id) == Some(at),
-            Timer::Compare(id) => self.comparisons.wake_at(id) == Some(at),
-            _ => false,
-        }
-    }
-
-    pub(crate) fn on_timer_fired(&mut self, timer: Timer) {
-        match timer {
-            Timer::Gather(id) => self.gathers.on_timer_fired(id),
-            Timer::Compare(id) => self.comparisons.on_timer_fired(id),
-            _ => {}
-        }
     }
 
     /// Starts a get on the path that the shortcuts fall back to.

@@ -94,10 +94,9 @@ impl<T> Ops<T> {
         self.running.get(slab_key(id))?.wake_at
     }
 
-    pub(crate) fn on_timer_fired(&mut self, id: OpId) {
-        if let Some(running) = self.running.get_mut(slab_key(id)) {
-            running.wake_at = None;
-        }
+    /// Returns the time of an operation's timer, which the caller clears when that fires.
+    pub(crate) fn wake_time(&mut self, id: OpId) -> Option<&mut Option<Mono>> {
+        self.running.get_mut(slab_key(id)).map(|running| &mut running.wake_at)
     }
 }
 

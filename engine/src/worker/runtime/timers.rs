@@ -92,7 +92,7 @@ impl Bucket {
     }
 
     /// Drops cancelled entries and counts the rest.
-    fn sweep(&mut self, is_live: impl Fn(Mono, Timer) -> bool) {
+    fn sweep(&mut self, mut is_live: impl FnMut(Mono, Timer) -> bool) {
         self.entries.retain(|entry| is_live(entry.at, entry.timer));
         self.live = self.entries.len();
         self.earliest = self.entries.iter().map(|entry| entry.at).min().unwrap_or(Mono(u64::MAX));
@@ -161,11 +161,11 @@ impl Timers {
 
     /// Drops the entries that are not live from the buckets that consist mostly of them.
     #[cold]
-    pub(crate) fn sweep(&mut self, is_live: impl Fn(Mono, Timer) -> bool) {
+    pub(crate) fn sweep(&mut self, mut is_live: impl FnMut(Mono, Timer) -> bool) {
         self.is_crowded = false;
 
         for (number, bucket) in self.buckets.iter_mut().enumerate().filter(|(_, bucket)| bucket.is_mostly_cancelled()) {
-            bucket.sweep(&is_live);
+            bucket.sweep(&mut is_live);
             bucket.entries.shrink_to(SWEPT_ABOVE.max(2 * bucket.live));
             if bucket.entries.is_empty() {
                 self.occupied[number / BUCKETS] &= !(1 << (number % BUCKETS));
@@ -189,9 +189,9 @@ impl Timers {
     }
 
     /// The next timer that is due by `now` and still counts: in order of time, then in the order of setting.
-    pub(crate) fn pop_due(&mut self, now: Mono, is_live: impl Fn(Mono, Timer) -> bool) -> Option<(Mono, Timer)> {
+    pub(crate) fn pop_due(&mut self, now: Mono, mut is_live: impl FnMut(Mono, Timer) -> bool) -> Option<(Mono, Timer)> {
         if self.due.is_empty() && now > self.past {
-            self.advance(now, &is_live);
+            self.advance(now, &mut is_live);
         }
 
         while let Some(TimerEntry { at, timer }) = self.due.pop_front() {
@@ -251,7 +251,7 @@ impl Timers {
     }
 
     /// Advances to `now`: due timers are queued, and buckets that have begun cascade to lower levels.
-    fn advance(&mut self, now: Mono, is_live: &impl Fn(Mono, Timer) -> bool) {
+    fn advance(&mut self, now: Mono, is_live: &mut impl FnMut(Mono, Timer) -> bool) {
         while let Some(id) = self.first() {
             let (begins, ends) = self.span(id);
             let bucket = &mut self.buckets[id.flat_index()];
@@ -261,7 +261,7 @@ impl Timers {
 
             // Take the live entries, and leave the allocation of `scratch` in the bucket.
             debug_assert!(self.scratch.is_empty(), "a timer in the scratch buffer would be lost");
-            bucket.sweep(is_live);
+            bucket.sweep(&mut *is_live);
             let entries = std::mem::replace(&mut bucket.entries, std::mem::take(&mut self.scratch));
             bucket.clear();
             self.occupied[id.level] &= !(1 << id.index);

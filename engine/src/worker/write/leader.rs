@@ -118,7 +118,7 @@ pub(crate) struct WriteProgress {
 /// The writes that one thread orders, in all partitions.
 #[derive(Debug)]
 pub(crate) struct Leader {
-    pub(super) writes: Ops<LeaderWrite>,
+    pub(crate) writes: Ops<LeaderWrite>,
     pub(super) takeovers: BTreeMap<Partition, Takeover>,
     pub(super) flush_sync: FlushSyncQueue,
     /// Answers to writes that this thread coordinates itself.

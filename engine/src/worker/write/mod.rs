@@ -115,26 +115,6 @@ impl<P> Writes<P> {
         self.writes.len() + self.fetches.len() + self.leader.writes.len()
     }
 
-    /// Whether an operation has a timer for exactly this moment.
-    pub(crate) fn wakes_at(&self, timer: Timer, at: Mono) -> bool {
-        let wake_at = match timer {
-            Timer::Write(id) => self.writes.wake_at(id),
-            Timer::Fetch(id) => self.fetches.wake_at(id),
-            Timer::LeaderWrite(id) => self.leader.writes.wake_at(id),
-            _ => None,
-        };
-        wake_at == Some(at)
-    }
-
-    pub(crate) fn on_timer_fired(&mut self, timer: Timer) {
-        match timer {
-            Timer::Write(id) => self.writes.on_timer_fired(id),
-            Timer::Fetch(id) => self.fetches.on_timer_fired(id),
-            Timer::LeaderWrite(id) => self.leader.writes.on_timer_fired(id),
-            _ => {}
-        }
-    }
-
     /// Starts a write at the level of the request or of its key. `deadline` replaces the usual one.
     pub(crate) fn start(
         &mut self,
