@@ -56,6 +56,7 @@
 
 mod acknowledgements;
 mod anti_entropy;
+mod batch;
 mod borrowed;
 mod buffers;
 mod compare;
@@ -94,6 +95,7 @@ use crate::limits::{FRAME_BYTES_MAX, INLINE_VALUE_BYTES_MAX, MESSAGE_BYTES_MAX, 
 use crate::message::{Message, ReplicateRef, Reply, Request, RequestId};
 
 pub use self::acknowledgements::{AckBatch, Acknowledgements};
+pub use self::batch::{decode_mutations, decode_outcomes, encode_mutations, encode_outcomes};
 pub use self::borrowed::{BorrowedMessage, decode_borrowed};
 pub use self::buffers::ValueBuffers;
 pub use self::compare::CompareRequestRef;

@@ -126,7 +126,7 @@ pub(super) fn is_ordered(reader: &mut Reader<'_>) -> bool {
     matches!(reader.u8(), Ok(ORDERED))
 }
 
-fn put_mutation(mutation: &Mutation, writer: &mut Writer<'_>) -> Result<(), FrameError> {
+pub(super) fn put_mutation(mutation: &Mutation, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     match mutation {
         Mutation::Store(store) => {
             writer.u8(STORE);
@@ -157,7 +157,7 @@ fn put_mutation(mutation: &Mutation, writer: &mut Writer<'_>) -> Result<(), Fram
     Ok(())
 }
 
-fn take_mutation(id: RequestId, reader: &mut Reader<'_>) -> Result<Mutation, FrameError> {
+pub(super) fn take_mutation(id: RequestId, reader: &mut Reader<'_>) -> Result<Mutation, FrameError> {
     Ok(match reader.u8()? {
         STORE => Mutation::Store(take_store(reader)?),
         ARITHMETIC => Mutation::Arithmetic(take_arithmetic(reader)?),
@@ -321,7 +321,7 @@ pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<WriteReply, FrameErr
     })
 }
 
-fn put_outcome(outcome: &MutationOutcome, writer: &mut Writer<'_>) -> Result<(), FrameError> {
+pub(super) fn put_outcome(outcome: &MutationOutcome, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     match outcome {
         MutationOutcome::Stored { token, bytes } => {
             writer.u8(STORED);
@@ -356,7 +356,7 @@ fn put_outcome(outcome: &MutationOutcome, writer: &mut Writer<'_>) -> Result<(),
     Ok(())
 }
 
-fn take_outcome(reader: &mut Reader<'_>) -> Result<MutationOutcome, FrameError> {
+pub(super) fn take_outcome(reader: &mut Reader<'_>) -> Result<MutationOutcome, FrameError> {
     Ok(match reader.u8()? {
         STORED => MutationOutcome::Stored { token: reader.u64()?, bytes: reader.u32()? },
         NOT_STORED => MutationOutcome::NotStored,
