@@ -6,7 +6,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use memring_protocol::entry::UnixMillis;
-use memring_protocol::version::{Slot, Stamp};
+use memring_protocol::version::{SLOTS_MAX, Slot, Stamp};
+
+/// The distance between two consecutive stamps of one node, whose number is in their lowest bits.
+const STAMP_STEP: u64 = SLOTS_MAX as u64;
 
 /// Issues strictly increasing stamps.
 ///
@@ -22,12 +25,17 @@ pub struct HybridClock {
 impl HybridClock {
     /// A new stamp for `slot`: above every stamp made or seen, above `floor`, and not before `now`.
     pub fn stamp(&self, now: UnixMillis, slot: Slot, floor: Stamp) -> Stamp {
-        let next = |latest: u64| Stamp(latest).max(floor).next(slot).max(Stamp::at(now.0, slot));
-        let previous = self
-            .latest
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |latest| Some(next(latest).0))
-            .expect("the update always gives a value");
-        next(previous)
+        self.reserve(now, slot, floor, 1)
+    }
+
+    /// Reserves `count` consecutive stamps, and returns the last one. [`stamp_before`] gives the others.
+    #[inline]
+    pub fn reserve(&self, now: UnixMillis, slot: Slot, floor: Stamp, count: usize) -> Stamp {
+        let first = |latest: u64| Stamp(latest).max(floor).next(slot).max(Stamp::at(now.0, slot));
+        let last = |latest: u64| first(latest).0 + (count as u64 - 1) * STAMP_STEP;
+
+        let previous = self.latest.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |latest| Some(last(latest)));
+        Stamp(last(previous.expect("the update always gives a value")))
     }
 
     /// Advances the clock to a stamp from another node.
@@ -42,6 +50,11 @@ impl HybridClock {
     pub fn latest(&self) -> Stamp {
         Stamp(self.latest.load(Ordering::Relaxed))
     }
+}
+
+/// Returns the stamp that lies `places` before `last` in a run of [`HybridClock::reserve`].
+pub fn stamp_before(last: Stamp, places: usize) -> Stamp {
+    Stamp(last.0.saturating_sub(places as u64 * STAMP_STEP))
 }
 
 #[cfg(test)]
@@ -60,5 +73,14 @@ mod tests {
         assert!(clock.stamp(now, slot, Stamp::ZERO).0 > second.0 + 5_000_000);
         let floor = Stamp(clock.latest().0 + (1 << 40));
         assert!(clock.stamp(now, slot, floor) > floor);
+    }
+
+    #[test]
+    fn reserved_stamps_lie_between_their_neighbours() {
+        let (clock, slot) = (HybridClock::default(), Slot::new(5).unwrap());
+        let reserve = |count| clock.reserve(UnixMillis(1_800_000_000_000), slot, Stamp::ZERO, count);
+
+        let [before, last, after] = [1, 10, 1].map(reserve);
+        assert_eq!((stamp_before(last, 9), last.next(slot)), (before.next(slot), after));
     }
 }

@@ -143,7 +143,8 @@ impl<'a> Tracer<'a> {
             }
             Request::Write(write) => {
                 let key = self.keys([write.key.as_bytes()].into_iter());
-                format!("order a {} of {key}, {} copies", name_of(&write.mutation), write.copies)
+                let name = write.mutations.one().map_or_else(|| "batch".to_owned(), name_of);
+                format!("order a {name} of {key}, {} copies", write.copies)
             }
             Request::Replicate(replicate) => format!("replicate {}", self.keys([replicate.key.as_bytes()].into_iter())),
             Request::Fetch(fetch) => format!("fetch from {} partitions", fetch.ranges.len()),
@@ -237,6 +238,7 @@ fn describe_reply(reply: &Reply) -> String {
         Reply::Differences(indexes) | Reply::Invalidations(indexes, _) => format!("{} different", indexes.len()),
         Reply::Write(WriteReply::Done(outcome)) => name_of(outcome),
         Reply::Links(_) => "links".to_owned(),
+        Reply::Batch(outcomes) => format!("{} outcomes", outcomes.len()),
         Reply::PreVote(hears) => format!("pre-vote, hears a leader: {hears}"),
         Reply::LastRun(_) => "last run".to_owned(),
         Reply::Lineage(records) => format!("lineage of {} versions", records.len()),

@@ -52,6 +52,8 @@ impl Features {
     pub const PARTIAL_FAILURES: Self = Self(1 << 18);
     /// The tokens of the keys in short reads, writes and replicate requests.
     pub const KEY_TOKENS: Self = Self(1 << 19);
+    /// Several commands for one key in one write.
+    pub const BATCHES: Self = Self(1 << 20);
 
     // These were released without a bit, so each shares that of another feature of its release.
 
@@ -85,7 +87,7 @@ impl Features {
     /// Release 0.4.0.
     pub const V0_4: Self = Self::V0_3.with(Self::WRITE_IDS).with(Self::RUN_REPORTS).with(Self::PARTIAL_FAILURES);
     /// What this build supports.
-    pub const CURRENT: Self = Self::V0_4.with(Self::KEY_TOKENS);
+    pub const CURRENT: Self = Self::V0_4.with(Self::KEY_TOKENS).with(Self::BATCHES);
 
     /// Whether the set has all of `features`.
     #[inline]

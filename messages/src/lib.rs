@@ -31,4 +31,6 @@ pub use self::links::{LinkReport, PreVote};
 pub use self::message::{Message, ReadRequest, Reply, Request};
 pub use self::runs::{RunQuery, RunReport, SeenMembers};
 pub use self::status::{ClientPorts, FeedAnnouncement, ListVersion, StatsReply};
-pub use self::write::{PartialReplicate, Replicate, ReplicateRef, WriteRequest, WriteSource};
+pub use self::write::{
+    BATCH_MUTATIONS_MAX, Mutations, PartialReplicate, Replicate, ReplicateRef, WriteRequest, WriteSource,
+};

@@ -5,8 +5,8 @@ use memring_protocol::key::Key;
 use memring_protocol::key_report::KeyReport;
 use memring_protocol::message::{
     Acknowledgement, AntiEntropyReply, CompareRequest, ControlReply, ControlRequest, FetchReply, FetchRequest,
-    FlushNotice, HandedValue, Invalidations, PrefixReply, PrefixRequest, ReadMode, ReadResult, RecoveryRequest,
-    RefetchRequest, RequestId, TouchRequest, WriteReply,
+    FlushNotice, HandedValue, Invalidations, MutationOutcome, PrefixReply, PrefixRequest, ReadMode, ReadResult,
+    RecoveryRequest, RefetchRequest, RequestId, TouchRequest, WriteReply,
 };
 use memring_protocol::popularity::PopularItems;
 use memring_protocol::ring::Epoch;
@@ -19,7 +19,7 @@ use crate::lineage::{Lineage, LineageQuery, LineageRecord};
 use crate::links::{LinkReport, PreVote};
 use crate::runs::{RunQuery, RunReport};
 use crate::status::{FeedAnnouncement, StatsReply};
-use crate::write::{Replicate, WriteRequest};
+use crate::write::{Mutations, Replicate, WriteRequest};
 
 /// A request or a reply on a link.
 #[derive(Clone, PartialEq, Debug)]
@@ -92,6 +92,8 @@ pub enum Reply {
     Write(WriteReply),
     /// Like [`WriteReply::Ordered`], with the lineage of the version.
     Ordered(Version, Lineage),
+    /// The outcome of each mutation of a batch, or `None` if it is in doubt. A batch that fails gets a [`Reply::Write`].
+    Batch(Vec<Option<MutationOutcome>>),
     /// The records that the node has, newest first.
     Lineage(Vec<LineageRecord>),
     /// Whether the entry was stored.
@@ -135,10 +137,18 @@ pub struct ReadRequest {
     pub keys: Vec<Key>,
 }
 
+impl From<WriteReply> for Reply {
+    #[inline]
+    fn from(reply: WriteReply) -> Self {
+        Self::Write(reply)
+    }
+}
+
 impl Request {
     /// What a peer must support to act on this request. Any other peer refuses or ignores it, and keeps the link.
     pub fn required_features(&self) -> Features {
         match self {
+            Self::Write(WriteRequest { mutations: Mutations::Batch(_), .. }) => Features::BATCHES,
             Self::Read(_) | Self::Compare(_) | Self::Write(_) | Self::Replicate(_) => Features::NONE,
             Self::Fetch(_) | Self::FlushState(_) => Features::NONE,
             Self::Lineage(_) => Features::WRITE_IDS,

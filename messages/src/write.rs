@@ -1,5 +1,8 @@
 //! The requests of a write: from its coordinator to the leader, and from there to the other replicas.
 
+use std::slice;
+use std::sync::Arc;
+
 use memring_protocol::entry::{Entry, EntryRef};
 use memring_protocol::feed::ChangeKind;
 use memring_protocol::key::{Key, KeyRef};
@@ -9,6 +12,9 @@ use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, Slot};
 
 use crate::lineage::{Lineage, Retry, WriteId};
+
+/// The most mutations in a batch.
+pub const BATCH_MUTATIONS_MAX: usize = 128;
 
 /// One attempt of a write.
 #[derive(Clone, PartialEq, Debug)]
@@ -21,8 +27,8 @@ pub struct WriteRequest {
     pub epoch: Epoch,
     /// The key to write.
     pub key: Key,
-    /// The change to apply.
-    pub mutation: Mutation,
+    /// The changes to apply.
+    pub mutations: Mutations,
     /// How many replicas must hold the result, or [`COPIES_ALL`](memring_protocol::message::COPIES_ALL).
     pub copies: u8,
     /// Whether to relay the write or take the partition over, because the sender cannot reach its leader.
@@ -41,6 +47,42 @@ pub struct WriteRequest {
     pub wants_value: bool,
     /// Whether to redirect a set or delete at level one, if another replica leads.
     pub prefers_leader: bool,
+}
+
+/// What a write does to its key.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Mutations {
+    /// One command.
+    One(Mutation),
+    /// Several commands of one client, which the leader applies in order and in one instant. They make at most one
+    /// version. See "Batches" in docs/design.md.
+    Batch(Arc<[Mutation]>),
+}
+
+impl Mutations {
+    /// Returns the mutation, unless this is a batch.
+    #[inline]
+    pub fn one(&self) -> Option<&Mutation> {
+        match self {
+            Self::One(mutation) => Some(mutation),
+            Self::Batch(_) => None,
+        }
+    }
+
+    /// Returns the mutations in their order.
+    #[inline]
+    pub fn all(&self) -> &[Mutation] {
+        match self {
+            Self::One(mutation) => slice::from_ref(mutation),
+            Self::Batch(mutations) => mutations,
+        }
+    }
+
+    /// Whether this is a read repair.
+    #[inline]
+    pub fn is_confirm(&self) -> bool {
+        matches!(self, Self::One(Mutation::Confirm))
+    }
 }
 
 /// Who has asked for a write.

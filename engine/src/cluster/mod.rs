@@ -6,7 +6,7 @@
 //!
 //! | question | modules |
 //! |---|---|
-//! | What is the result of a request? | [`quorum`], [`read`], [`lookup`], [`lineage`], [`mutation`] |
+//! | What is the result of a request? | [`quorum`], [`read`], [`lookup`], [`lineage`], [`mutation`], [`batch`] |
 //! | Who is alive, and who is a member? | [`membership`], [`ring`], [`departure`], [`availability`] |
 //! | Which peers should this node use? | [`health`], [`links`], [`ping_schedule`] |
 //! | Who should lead a partition? | [`leadership`] |
@@ -15,6 +15,7 @@
 //! | What time is it, and when may a flush be forgotten? | [`clocks`], [`prefix_retention`] |
 
 pub mod availability;
+pub mod batch;
 pub mod clocks;
 pub mod departure;
 pub mod forecast;

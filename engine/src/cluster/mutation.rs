@@ -8,7 +8,7 @@
 //! which is still served until it is refilled.
 
 use bytes::Bytes;
-use memring_protocol::entry::{AccessInfo, Expiry, Item, ItemMarks};
+use memring_protocol::entry::{AccessInfo, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::message::{
     ArithmeticMutation, ArithmeticResult, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation,
     MutationOutcome, NewValue, RemoveMutation, StoreMode, StoreMutation,
@@ -64,6 +64,20 @@ pub fn is_retried(mutation: &Mutation) -> bool {
         Mutation::Confirm | Mutation::Touch(_) | Mutation::GetAndTouch(_) | Mutation::MetaGet(_) => true,
         Mutation::Arithmetic(_) => false,
     }
+}
+
+/// Whether the mutation is meant to remove its item. Some clients use an expiry in the past for that.
+pub fn is_removal(mutation: &Mutation, now: UnixMillis) -> bool {
+    let expiry = match mutation {
+        Mutation::Remove(_) => return true,
+        Mutation::Store(store) => Some(store.new.expiry),
+        Mutation::Touch(expiry) | Mutation::GetAndTouch(expiry) => Some(*expiry),
+        Mutation::MetaGet(GetMutation { expiry, .. }) | Mutation::Arithmetic(ArithmeticMutation { expiry, .. }) => {
+            *expiry
+        }
+        Mutation::Confirm => None,
+    };
+    expiry.is_some_and(|expiry| expiry.is_past(now))
 }
 
 /// Whether an item that the mutation changes still contains all of its old value.

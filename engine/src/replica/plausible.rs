@@ -170,6 +170,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         | Reply::Invalidations(..)
         | Reply::Explain(_)
         | Reply::Stats(_)
+        | Reply::Batch(_)
         | Reply::Lineage(_)
         | Reply::LastRun(_)
         | Reply::Links(_)

@@ -21,9 +21,9 @@ use super::runtime::loads::{PendingLoad, Waiter};
 use super::runtime::ops::OpId;
 use super::runtime::purpose::{Purpose, WriteAttempt};
 use super::runtime::timers::Timer;
+use super::write::WriteTarget;
 use super::write::leader::WriteOrigin;
 use super::write::replay::Replays;
-use super::write::{Delivery, WriteTarget};
 use crate::effect::Effect;
 
 /// A read queries one more replica when the transfer of its large value has stalled for this long.
@@ -45,10 +45,10 @@ impl Dispatcher {
         let Self { commands, replays } = self;
 
         loop {
-            if let Some((write, end)) = commands.writes.ended.pop_front() {
+            if let Some(write) = commands.writes.ended.pop_front() {
                 match &write.parent.requester {
-                    Requester::Replay(missed) => replays.on_read_repair_ended(ctx, missed, &end),
-                    _ => commands.end_write(ctx, write, end),
+                    Requester::Replay(missed) => replays.on_read_repair_ended(ctx, missed, &write.result),
+                    _ => commands.end_write(ctx, write),
                 }
             } else if commands.writes.take_local_reply(ctx) {
                 // The call has handled a reply of this thread's leader side.
@@ -61,9 +61,11 @@ impl Dispatcher {
             } else if let Some(missed) = replays.read_repairs.pop_front() {
                 let target = WriteTarget { source: WriteSource::Repair, ..WriteTarget::of(missed.key.clone()) };
                 commands.start_write(ctx, target, Mutation::Confirm, Requester::Replay(Box::new(missed)), None);
-            } else if commands.has_deferred() && next_effect < ctx.effects.len() {
+            } else if commands.has_deferred()
+                && (next_effect < ctx.effects.len() || !commands.writes.ended_batches.is_empty())
+            {
                 let first_effect = std::mem::replace(&mut next_effect, ctx.effects.len());
-                commands.start_deferred(ctx, first_effect);
+                commands.advance_deferred(ctx, first_effect);
             } else if commands.reads.are_queries_due() {
                 commands.reads.start_held_gets(ctx);
                 commands.reads.send_queries(ctx);
@@ -194,11 +196,7 @@ impl Dispatcher {
             }
             (Purpose::Compare(op, index), reply) => reads.on_compared(ctx, op, index, reply),
             (Purpose::Lookup(op, ballot), reply) => writes.leader.on_lookup_reply(ctx, op, ballot, from, reply),
-            (Purpose::Write(attempt), Some(Reply::Write(reply))) => writes.on_reply(ctx, attempt, from, reply),
-            (Purpose::Write(attempt), Some(Reply::Ordered(version, lineage))) => {
-                writes.on_ordered(ctx, attempt, from, version, Some(lineage))
-            }
-            (Purpose::Write(attempt), _) => writes.on_lost(ctx, attempt, from, Delivery::MayHaveArrived),
+            (Purpose::Write(attempt), reply) => writes.on_answer(ctx, attempt, from, reply),
             (Purpose::Relay(op), reply) => writes.on_relayed(ctx, op, from, reply),
             (Purpose::PreVote(op), reply) => writes.leader.on_pre_vote(ctx, op, from, reply),
             (Purpose::Lineage(op), reply) => writes.leader.on_lineage_reply(ctx, op, reply),

@@ -14,7 +14,7 @@ use super::downgrade::downgrade;
 use super::*;
 use crate::{
     AntiEntropyQuery, AntiEntropyRequest, ClientPorts, DigestKind, DigestQuery, Features, FeedAnnouncement,
-    ListVersion, Replicate, StatsReply, WriteId, WriteRequest, WriteSource,
+    ListVersion, Mutations, Replicate, StatsReply, WriteId, WriteRequest, WriteSource,
 };
 
 const ID: RequestId = RequestId(1);
@@ -39,7 +39,7 @@ fn mirrors_delete() -> WriteRequest {
         retry: None,
         epoch: EPOCH,
         key: key(),
-        mutation: Mutation::Remove(RemoveMutation::default()),
+        mutations: Mutations::One(Mutation::Remove(RemoveMutation::default())),
         copies: 2,
         takeover: false,
         above: Ballot::NONE,
@@ -84,7 +84,8 @@ fn the_options_of_a_write_keep_their_bits() {
     let OldRequest::Write(write) = published_request(Request::Write(mirrors_delete())) else { panic!() };
     assert_eq!((write.timeout_ms, write.is_background), (0xc000_0000 + 3000, true));
 
-    let repair = WriteRequest { mutation: Mutation::Confirm, source: WriteSource::Repair, ..mirrors_delete() };
+    let repair =
+        WriteRequest { mutations: Mutations::One(Mutation::Confirm), source: WriteSource::Repair, ..mirrors_delete() };
     let OldRequest::Write(write) = published_request(Request::Write(WriteRequest { wants_value: true, ..repair }))
     else {
         panic!()

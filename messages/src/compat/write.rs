@@ -4,17 +4,18 @@ use memring_protocol::message::{self as published, Mutation, Resend};
 use memring_protocol::version::Stamp;
 
 use crate::lineage::{Lineage, WriteId};
-use crate::write::{Replicate, ReplicateRef, WriteRequest, WriteSource};
+use crate::write::{Mutations, Replicate, ReplicateRef, WriteRequest, WriteSource};
 
 #[inline(always)]
 pub(super) fn publish(request: WriteRequest) -> published::WriteRequest {
+    let Mutations::One(mutation) = request.mutations else { unreachable!("a batch has a custom frame") };
     let value_flag = if request.wants_value { 0 } else { published::WriteRequest::WITHOUT_VALUE };
     let leader_flag = if request.prefers_leader { published::WriteRequest::PREFER_LEADER } else { 0 };
 
     published::WriteRequest {
         epoch: request.epoch,
         key: request.key,
-        mutation: request.mutation,
+        mutation,
         copies: request.copies,
         takeover: request.takeover,
         above: request.above,
@@ -42,7 +43,7 @@ pub(super) fn interpret(request: published::WriteRequest) -> WriteRequest {
         timeout_ms: request.timeout_ms & !published::WriteRequest::FLAGS,
         epoch: request.epoch,
         key: request.key,
-        mutation: request.mutation,
+        mutations: Mutations::One(request.mutation),
         copies: request.copies,
         takeover: request.takeover,
         above: request.above,

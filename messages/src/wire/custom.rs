@@ -7,8 +7,10 @@ use memring_protocol::key::Key;
 use memring_protocol::limits::READ_KEYS_MAX;
 use memring_protocol::message::{ReadMode, RequestId};
 
+use super::batch;
 use crate::features::Features;
 use crate::message::{Message, ReadRequest, Reply, Request};
+use crate::write::{Mutations, WriteRequest};
 
 const LINEAGE_REQUEST: u8 = 0x30;
 const LINEAGE_REPLY: u8 = 0xb0;
@@ -20,6 +22,8 @@ const PRE_VOTE_REQUEST: u8 = 0x33;
 const PRE_VOTE_REPLY: u8 = 0xb3;
 /// It gets the usual reply of a read.
 const LAST_RESORT_READ: u8 = 0x34;
+const BATCH_REQUEST: u8 = 0x35;
+const BATCH_REPLY: u8 = 0xb5;
 
 /// Appends the message's frame. Returns `None` for a message that the peer gets in a published form.
 #[inline(always)]
@@ -42,6 +46,10 @@ pub(super) fn encode(message: &Message, peer: Features, out: &mut BytesMut) -> O
         {
             Some(encode_last_resort(*id, read, out))
         }
+        Message::Request(id, Request::Write(write @ WriteRequest { mutations: Mutations::Batch(_), .. })) => {
+            Some(batch::encode_request(BATCH_REQUEST, *id, write, out))
+        }
+        Message::Reply(id, Reply::Batch(outcomes)) => Some(batch::encode_reply(BATCH_REPLY, *id, outcomes, out)),
         _ => None,
     }
 }
@@ -64,6 +72,8 @@ pub(super) fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameErro
         PRE_VOTE_REQUEST => Ok(Message::Request(id, Request::PreVote(decode_all(body)?))),
         PRE_VOTE_REPLY => Ok(Message::Reply(id, Reply::PreVote(decode_all(body)?))),
         LAST_RESORT_READ => Ok(Message::Request(id, Request::Read(decode_last_resort(body)?))),
+        BATCH_REQUEST => Ok(Message::Request(id, Request::Write(batch::decode_request(body)?))),
+        BATCH_REPLY => Ok(Message::Reply(id, Reply::Batch(batch::decode_reply(body)?))),
         _ if is_for_requester(buffer) => Err(FrameError::Kind(kind)),
         _ => Err(FrameError::UnknownRequest { id, kind }),
     };

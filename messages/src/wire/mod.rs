@@ -1,5 +1,6 @@
 //! Encodes messages for a peer with given features, and decodes what any release sends.
 
+mod batch;
 mod custom;
 mod extended;
 #[cfg(test)]

@@ -1,18 +1,18 @@
 //! The bytes of the frames that came after 0.3.0, and what that release gets in their place.
 
-use memring_protocol::entry::{Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
+use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks, UnixMillis};
 use memring_protocol::frame::{DecodedFrame, FrameDecoder, HEADER_BYTES};
 use memring_protocol::key::{Key, KeyRef, Partition, Token};
 use memring_protocol::limits::READ_KEYS_MAX;
-use memring_protocol::message::{Mutation, ReadMode, RecoveryRequest, TouchRequest};
+use memring_protocol::message::{ItemResult, Mutation, MutationOutcome, ReadMode, RecoveryRequest, TouchRequest};
 use memring_protocol::ring::{Epoch, NodeName, RingId};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
 use super::*;
 use crate::runs::{RunQuery, RunReport, SeenMembers};
 use crate::{
-    Lineage, LineageQuery, LineageRecord, LinkReport, Parent, PreVote, ReadRequest, Reply, Retry, WriteId,
-    WriteRequest, WriteSource,
+    BATCH_MUTATIONS_MAX, Lineage, LineageQuery, LineageRecord, LinkReport, Mutations, Parent, PreVote, ReadRequest,
+    Reply, Retry, WriteId, WriteRequest, WriteSource,
 };
 
 const ID: RequestId = RequestId(1);
@@ -30,7 +30,7 @@ fn write(retry: Option<Retry>) -> Message {
         retry,
         epoch: Epoch(1),
         key: key(),
-        mutation: Mutation::Touch(Expiry::NEVER),
+        mutations: Mutations::One(Mutation::Touch(Expiry::NEVER)),
         copies: 2,
         takeover: false,
         above: Ballot::NONE,
@@ -257,4 +257,43 @@ fn read_of(key: &[u8], count: usize, is_last_resort: bool) -> Message {
         keys,
     };
     Message::Request(ID, Request::Read(read))
+}
+
+fn batch(mutations: Vec<Mutation>) -> Message {
+    let Message::Request(id, Request::Write(write)) = write(Some(Retry::InDoubt)) else { unreachable!() };
+    Message::Request(id, Request::Write(WriteRequest { mutations: Mutations::Batch(mutations.into()), ..write }))
+}
+
+#[test]
+fn a_batch_keeps_its_bytes_and_its_limits() {
+    let message = batch(vec![Mutation::Confirm, Mutation::Touch(Expiry::NEVER)]);
+    let mut frame = frame_for(Features::CURRENT, &message);
+    assert_eq!(frame[KIND_OFFSET], 0x35);
+    assert_eq!(frame[HEADER_BYTES..], *b"\x07\x01\x01\x02\0\0\x09\xfb\xb8\x0b\x03key\x0a\x06\x04\0\0\0\0\0\0\0\0");
+
+    let mut unknown_mutation = frame.clone();
+    unknown_mutation[frame.len() - 10] = 99;
+    assert!(matches!(decode(&mut unknown_mutation), Err(FrameError::Value { .. })));
+    assert_eq!(decode(&mut frame), Ok(Some(message)));
+
+    for count in [0, BATCH_MUTATIONS_MAX + 1] {
+        let mut frame = frame_for(Features::CURRENT, &batch(vec![Mutation::Confirm; count]));
+        assert!(matches!(decode(&mut frame), Err(FrameError::Count { .. })), "{count}");
+    }
+}
+
+#[test]
+fn the_reply_to_a_batch_carries_a_shared_value_once() {
+    let found = |value_len| {
+        let item = replicate(value_len).entry.unwrap().into_live_item(UnixMillis(0)).unwrap();
+        let access = AccessInfo::default();
+        Some(MutationOutcome::Item(ItemResult { item, access, old_expiry: Expiry::NEVER, won: false, created: false }))
+    };
+    let (first, second) = (found(1000), found(2000));
+    let outcomes = vec![first.clone(), None, first, Some(MutationOutcome::Touched), second.clone(), second];
+
+    let message = Message::Reply(ID, Reply::Batch(outcomes));
+    let mut frame = frame_for(Features::CURRENT, &message);
+    assert_eq!((frame[KIND_OFFSET], frame.len() / 1000), (0xb5, 3));
+    assert_eq!(decode(&mut frame), Ok(Some(message)));
 }

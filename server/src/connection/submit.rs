@@ -170,7 +170,10 @@ impl Connection {
         request: &WorkerRequest<'_>,
         footprint: &Footprint,
     ) -> Result<bool, Stall> {
-        let WorkerRequest::Command(command) = request else { return Err(Stall::InFlight) };
+        // A queued binary touch runs as the `gats` that stands for it, and its reply leaves the value out.
+        let (WorkerRequest::Command(command) | WorkerRequest::BinaryTouch(command)) = request else {
+            return Err(Stall::InFlight);
+        };
         let predecessors = self.mailbox.replies.borrow().predecessors(footprint, command).ok_or(Stall::InFlight)?;
 
         let after = &predecessors.map(|sequence| Ticket { connection: self.id, sequence });

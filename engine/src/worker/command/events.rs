@@ -12,15 +12,15 @@ use crate::effect::{Effect, Ticket};
 use crate::event::{Event, StoreCommand, StoreStatus};
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::watch::{PriorState, WatchedStore, class};
-use crate::worker::write::{WriteOp, WriteResult};
+use crate::worker::write::{EndedWrite, WriteResult};
 
 /// Emits the events for a finished write. A write in doubt emits none.
-pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &WriteOp<WriteParent>, end: &WriteResult) {
+pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &EndedWrite<WriteParent>) {
     if ctx.shared.telemetry.watched() == WatchKinds::NONE {
         return;
     }
     let Some(ticket) = write.parent.requester.ticket() else { return };
-    let WriteResult::Done(outcome) = end else { return };
+    let WriteResult::Done(outcome) = &write.result else { return };
 
     let key = &write.key;
     let before = &write.parent.before;
@@ -70,7 +70,7 @@ pub(crate) fn emit_write(ctx: &mut Context<'_>, write: &WriteOp<WriteParent>, en
 }
 
 /// Emits the events for a delete. An `md` that empties the value also shows as a store.
-fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &WriteOp<WriteParent>, remove: &RemoveMutation) {
+fn emit_removal(ctx: &mut Context<'_>, ticket: Ticket, write: &EndedWrite<WriteParent>, remove: &RemoveMutation) {
     let key = &write.key;
     let before = &write.parent.before;
     ctx.emit_lookup(ticket, key, before);

@@ -3,6 +3,7 @@
 //! Connections are unknown here: a [`Ticket`] identifies the request that a response belongs to.
 
 mod admin;
+mod batch;
 mod call;
 mod cluster_stats;
 mod deferred;
@@ -22,6 +23,7 @@ mod write_queue;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use memring_messages::Mutations;
 use memring_protocol::entry::Expiry;
 use memring_protocol::key::Key;
 use memring_protocol::message::{
@@ -49,7 +51,7 @@ use super::runtime::purpose::KeyReadId;
 use super::runtime::tally::ReadKind;
 use super::runtime::timers::Timer;
 use super::runtime::watch::PriorState;
-use super::write::{WriteOp, WriteResult, WriteTarget, Writes, deadline_after_wait};
+use super::write::{EndedWrite, WriteResult, WriteTarget, Writes, deadline_after_wait};
 use crate::effect::{Effect, Ticket};
 use crate::event::StoreCommand;
 use crate::now::Mono;
@@ -127,15 +129,15 @@ impl Commands {
         deadline: Option<Mono>,
     ) {
         let before = if requester.ticket().is_some() { ctx.prior_state(&target.key) } else { PriorState::Unknown };
-        self.writes.start(ctx, target, mutation, WriteParent { requester, before }, deadline);
+        self.writes.start(ctx, target, Mutations::One(mutation), WriteParent { requester, before }, deadline);
     }
 
     /// Passes the result of a write to its requester: a client, or a read that needed the leader.
-    pub(crate) fn end_write(&mut self, ctx: &mut Context<'_>, write: WriteOp<WriteParent>, end: WriteResult) {
-        count_ended_write(ctx, &write, &end);
-        emit_write(ctx, &write, &end);
+    pub(crate) fn end_write(&mut self, ctx: &mut Context<'_>, write: EndedWrite<WriteParent>) {
+        count_ended_write(ctx, &write);
+        emit_write(ctx, &write);
 
-        let WriteOp { key, mutation, parent, .. } = write;
+        let EndedWrite { key, mutation, parent, result: end } = write;
         match parent.requester {
             Requester::Client(ticket) if self.write_queues.is_empty() => answer_write(ctx, ticket, &mutation, end),
             Requester::Client(ticket) => self.answer_and_advance_queue(ctx, ticket, &mutation, end),
@@ -156,7 +158,7 @@ impl Commands {
                 };
                 self.reads.set_result(ctx, read_id, result);
             }
-            Requester::Replay(_) => debug_assert!(false, "the dispatcher handles replays"),
+            Requester::Replay(_) | Requester::Batch(_) => debug_assert!(false, "replays and batches end elsewhere"),
         }
     }
 
@@ -228,19 +230,15 @@ impl Commands {
         self.deferred.len() > 0
     }
 
-    /// Starts the commands that have waited for the responses among the effects from `first_effect` on.
-    #[inline(never)]
-    pub(crate) fn start_deferred(&mut self, ctx: &mut Context<'_>, first_effect: usize) {
-        for operation in self.deferred.release(&ctx.effects[first_effect..]) {
-            self.start_operation(ctx, operation);
-        }
-    }
-
     #[inline(always)]
     fn start_operation(&mut self, ctx: &mut Context<'_>, operation: KeyOperation) {
         match operation {
             KeyOperation::Get { ticket, key, with_cas } => {
                 self.reads.start_key_by_key(ctx, ticket, KeyReads::from_buf([KeyRead::of(key)]), with_cas);
+            }
+            KeyOperation::GetAndTouch { ticket, key, expiry, with_cas } => {
+                let wants_value = true;
+                self.start_touching_reads(ctx, ticket, vec![key], expiry, with_cas, wants_value);
             }
             KeyOperation::MetaRead { key, call } => self.start_meta_read(ctx, key, call),
             KeyOperation::Write { target, mutation, requester } => {
@@ -256,7 +254,7 @@ impl Commands {
             Command::GetAndTouch { exptime, keys, with_cas } => {
                 let wants_value = true;
                 let expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time())(*exptime);
-                self.start_touching_reads(ctx, ticket, keys, expiry, *with_cas, wants_value);
+                self.start_touching_reads(ctx, ticket, touched_keys(ctx, keys), expiry, *with_cas, wants_value);
             }
             Command::MetaGet(request)
             | Command::MetaSet { request, .. }
@@ -353,7 +351,7 @@ impl Commands {
 
         let expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time())(*exptime);
         let wants_value = is_observed(ctx.shared);
-        self.start_touching_reads(ctx, ticket, keys, expiry, *with_cas, wants_value);
+        self.start_touching_reads(ctx, ticket, touched_keys(ctx, keys), expiry, *with_cas, wants_value);
     }
 
     /// Starts a `gat` or `gats`. Each key is a write, and a gather collects their results.
@@ -361,14 +359,11 @@ impl Commands {
         &mut self,
         ctx: &mut Context<'_>,
         ticket: Ticket,
-        keys: &Keys<'_>,
+        keys: Vec<Key>,
         expiry: Expiry,
         with_cas: bool,
         wants_value: bool,
     ) {
-        let keys: Vec<Key> = keys.iter().map(key_of).collect();
-        ctx.counters.cmd_touch.add(keys.len() as u64);
-
         let reads = keys.iter().cloned().map(KeyRead::of).collect();
         let gather = self.reads.open(ctx, ReplyShape::Values { ticket, with_cas, kind: ReadKind::Touch }, reads);
 
@@ -425,6 +420,10 @@ fn key_operation(ctx: &Context<'_>, ticket: Ticket, command: &Command<'_>) -> Op
         Command::Get { keys, with_cas } if keys.count() == 1 => {
             KeyOperation::Get { ticket, key: key_of(keys.iter().next()?), with_cas: *with_cas }
         }
+        Command::GetAndTouch { exptime, keys, with_cas } if keys.count() == 1 => {
+            let key = touched_keys(ctx, keys).pop()?;
+            KeyOperation::GetAndTouch { ticket, key, expiry: expiry(*exptime), with_cas: *with_cas }
+        }
         Command::Store { verb, key, flags, exptime, value, .. } => {
             let (key, value) = receive_value(ctx, key, value);
             write(key, Mutation::Store(store_of(*verb, *flags, expiry(*exptime), value)))
@@ -448,12 +447,18 @@ fn key_operation(ctx: &Context<'_>, ticket: Ticket, command: &Command<'_>) -> Op
     })
 }
 
+/// Counts the keys of a `gat`, and returns them in owned form.
+fn touched_keys(ctx: &Context<'_>, keys: &Keys<'_>) -> Vec<Key> {
+    ctx.counters.cmd_touch.add(keys.count() as u64);
+    keys.iter().map(key_of).collect()
+}
+
 /// Records a finished write in the counters of cas, the list of failed writes, and the sample.
 #[inline(always)]
-fn count_ended_write(ctx: &Context<'_>, write: &WriteOp<WriteParent>, end: &WriteResult) {
+fn count_ended_write(ctx: &Context<'_>, write: &EndedWrite<WriteParent>) {
     let is_from_client = matches!(write.parent.requester, Requester::Client(_) | Requester::Meta(_));
 
-    match end {
+    match &write.result {
         WriteResult::Done(outcome) => {
             if is_from_client {
                 ctx.tally.count_cas(write.key.len(), &write.mutation, outcome);
@@ -520,9 +525,9 @@ fn answer_merged(ctx: &mut Context<'_>, mut writes: impl ExactSizeIterator<Item 
     let mut previous = None;
 
     while let Some(write) = writes.next() {
-        let end = match *end {
-            WriteResult::Done(ref actual) => WriteResult::Done(write.outcome_after(previous.as_ref(), actual)),
-            WriteResult::Unmet { acknowledged, needed } => WriteResult::Unmet { acknowledged, needed },
+        let end = match end {
+            WriteResult::Done(actual) => WriteResult::Done(write.outcome_after(previous.as_ref(), actual)),
+            WriteResult::Unmet { .. } => end.clone(),
         };
 
         // The leader has counted only the last one in its size class.

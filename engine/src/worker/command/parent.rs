@@ -27,6 +27,8 @@ pub(crate) enum Requester {
     Meta(MetaCall),
     /// A client's value was discarded: the write deletes the old value, and the response gives the reason.
     Refused(Ticket, RejectReason),
+    /// Deferred commands of one key, in their order.
+    Batch(Box<[Ticket]>),
     /// One key of a gat.
     Gather(KeyReadId),
     /// A key of a read whose replicas differ.
@@ -41,6 +43,7 @@ impl Requester {
         match self {
             Self::Client(ticket) | Self::Refused(ticket, _) => Some(*ticket),
             Self::Meta(call) => Some(call.ticket()),
+            Self::Batch(tickets) => tickets.first().copied(),
             Self::Gather(_) | Self::Read(_) | Self::Replay(_) => None,
         }
     }

@@ -13,6 +13,7 @@
 
 use std::collections::VecDeque;
 
+use memring_messages::BATCH_MUTATIONS_MAX;
 use memring_protocol::text::Command;
 
 use super::footprint::{Footprint, removes_item};
@@ -24,16 +25,16 @@ const PIPELINE_REQUESTS_MAX: usize = 256;
 /// The most keys of one connection in flight. With [`PIPELINE_REQUESTS_MAX`] it bounds the size of the replies.
 const PIPELINE_KEYS_MAX: usize = 1024;
 
-/// The most earlier commands of its key that a queued one waits for. They run in turn, so more would only fill the
-/// worker's window.
-const KEY_PREDECESSORS_MAX: usize = 8;
+/// The most earlier commands of its key that a queued one waits for. More than a batch would only fill the worker's
+/// window.
+const KEY_PREDECESSORS_MAX: usize = BATCH_MUTATIONS_MAX;
 
 /// The requests in flight that a queued command follows, by sequence number or by ticket.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Predecessors<T> {
     /// It is a plain set or delete behind only such writes of its key, and can be merged with them. This is the oldest.
     Overwrite(T),
-    /// It starts when all of these are answered.
+    /// It starts when all of these are answered. The last write of its key stands for the commands of that key before it.
     All(Vec<T>),
 }
 
@@ -164,26 +165,41 @@ impl<T: Copy, R> Pipeline<T, R> {
         }
 
         let starts_in_turn = removes_item(command);
-        let mut all = Vec::new();
+        let mut oldest = None;
         let mut of_same_key = 0;
+        let mut since_last_write = Vec::new();
+        let mut all = Vec::new();
         let mut can_merge = footprint.overwritten_key().is_some();
+
         for (sequence, slot) in (self.next_reply()..).zip(&self.slots) {
             let Some(earlier) = &slot.footprint else { continue };
             let conflicts = (footprint.writes() || earlier.writes()) && earlier.has_any_of(footprint.hashes());
             let holds_back = is_other_quiet_write(earlier, footprint) || (starts_in_turn && slot.is_awaited);
 
-            if conflicts || holds_back {
+            if conflicts {
+                oldest.get_or_insert(sequence);
+                of_same_key += 1;
+                if earlier.writes() {
+                    since_last_write.clear();
+                }
+                since_last_write.push(sequence);
+            } else if holds_back {
                 all.push(sequence);
-                of_same_key += usize::from(conflicts);
+            }
+
+            if conflicts || holds_back {
                 can_merge &= !holds_back && !slot.is_deferred && earlier.overwritten_key().is_some();
             }
         }
 
-        match of_same_key {
-            0 => None,
-            _ if can_merge => Some(Predecessors::Overwrite(all[0])),
-            _ => (of_same_key <= KEY_PREDECESSORS_MAX).then_some(Predecessors::All(all)),
+        let oldest = oldest?;
+        if can_merge {
+            return Some(Predecessors::Overwrite(oldest));
         }
+
+        all.append(&mut since_last_write);
+        all.sort_unstable();
+        (of_same_key <= KEY_PREDECESSORS_MAX).then_some(Predecessors::All(all))
     }
 
     /// Whether this request is in flight.
@@ -380,6 +396,7 @@ mod tests {
             ("get a", "touch a 1", "follows [0]"),
             ("get a, touch a 1", "get b", "starts"),
             ("get a, touch a 1", "get a", "follows [1]"),
+            ("get a, touch a 1, incr a 1, get a, get a", "incr a 1", "follows [2, 3, 4]"),
             ("get a, touch a 1", "get a b", "waits"),
             ("get a, touch a 1", "delete b", "waits"),
             ("get a, touch a 1", "cas b 0 -1 1 7", "waits"),

@@ -156,7 +156,10 @@ impl Calls {
         } else {
             self.peers.on_relayed_answer(slot, now);
             // A write that has failed may have waited for a dead replica, which says nothing about its leader's load.
-            if matches!(reply, Some(Reply::Write(WriteReply::Done(_) | WriteReply::Ordered(_)) | Reply::Ordered(..))) {
+            if let Some(
+                Reply::Write(WriteReply::Done(_) | WriteReply::Ordered(_)) | Reply::Ordered(..) | Reply::Batch(_),
+            ) = reply
+            {
                 self.peers.sample_queue(slot, open.sent_at, now);
             }
         }

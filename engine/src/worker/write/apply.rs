@@ -8,7 +8,7 @@
 //!
 //! In this file `held` is the key's entry in the local store.
 
-use memring_messages::{Lineage, Parent, WriteId, WriteRequest};
+use memring_messages::{Lineage, Mutations, Parent, WriteId, WriteRequest};
 use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Mutation, MutationOutcome, Refusal, StoreMode, StoreMutation};
@@ -18,7 +18,9 @@ use memring_store::{CurrentEntry, MissKind, UpdateOutcome};
 
 use super::certainty::{Certainty, Findings, LeaderLookup, knows_newest, local_parent};
 use super::lineage_query::FetchedLineage;
+use super::outcome::Outcome;
 use super::retry::{Resolution, RetriedWrite};
+use crate::cluster::batch::{Batch, BatchEffect, Step};
 use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, keeps_value, mutate, with_token};
 use crate::state::copies::Term;
 use crate::worker::runtime::context::Context;
@@ -37,13 +39,13 @@ pub(super) enum ApplyResult {
     OnDisk,
     /// The key has this new entry, which the other replicas must hold. Even a touch is a change, because a client may
     /// see its effect although a retry then finds no item.
-    Changed(MutationOutcome, ChangedEntry),
+    Changed(Outcome, ChangedEntry),
     /// The other replicas must acknowledge the term, and hold the key's entry if it has one.
-    Unchanged(MutationOutcome, Option<UnchangedEntry>),
+    Unchanged(Outcome, Option<UnchangedEntry>),
     /// A read has found no provable version, although one may exist on a replica that has not answered.
-    Undecided(MutationOutcome),
+    Undecided(Outcome),
     /// No replica has the key. All have just acknowledged the term, so the outcome is final.
-    Absent(MutationOutcome),
+    Absent(Outcome),
 }
 
 /// An entry that a write has made.
@@ -91,7 +93,7 @@ pub(super) fn apply_ordered(
     if matches!(applied, ApplyResult::Changed(..) | ApplyResult::Unchanged(_, Some(_))) {
         ctx.shared.roles.end_change(&request.key);
     }
-    ApplyResult::Unchanged(failure, None)
+    ApplyResult::Unchanged(Outcome::One(failure), None)
 }
 
 /// The part of [`apply_ordered`] that runs under the shard's lock.
@@ -103,6 +105,16 @@ struct OrderedWrite<'a, 'ctx> {
     /// The records that other replicas have sent for a retry.
     fetched: Option<&'a FetchedLineage>,
     term: Term,
+}
+
+/// What the commands of a write do to their key.
+struct WriteEffect {
+    outcome: Outcome,
+    change: KeyChange,
+    /// Whether a new value contains all of the old one.
+    has_old_value: bool,
+    /// The stamp that a new version must get, because cas tokens depend on it.
+    reserved_stamp: Option<Stamp>,
 }
 
 impl<'a> OrderedWrite<'a, '_> {
@@ -120,7 +132,7 @@ impl<'a> OrderedWrite<'a, '_> {
         let is_retry = request.retry.is_some();
         let needs_marks = is_retry && held.version().is_none();
 
-        let ignores_old = is_blind(&request.mutation) && !is_retry;
+        let ignores_old = request.mutations.one().is_some_and(is_blind) && !is_retry;
         let (findings, parent) = if ignores_old || (knows_newest(ctx, &request.key, held, term) && !needs_marks) {
             (Findings::LOCAL, local_parent(ctx, &request.key, held, term))
         } else if let Some(lookup) = self.lookup
@@ -137,7 +149,7 @@ impl<'a> OrderedWrite<'a, '_> {
 
         let uses_old = findings.certainty == Certainty::Newest && !ignores_old;
         // A plain set or delete does not need the old value.
-        if uses_old && held.is_on_disk_only() && !is_unordered_at_one(&request.mutation) {
+        if uses_old && held.is_on_disk_only() && !request.mutations.one().is_some_and(is_unordered_at_one) {
             return (Keep, ApplyResult::OnDisk);
         }
 
@@ -185,8 +197,7 @@ impl<'a> OrderedWrite<'a, '_> {
     /// Returns the version for a change, and records its lineage.
     #[inline]
     fn next_version(&self, held: &CurrentEntry<'_>, findings: &Findings<'_>, lineage: Lineage) -> Version {
-        // The new stamp must be above every version that was found, even an unproven one.
-        let floor = held.version().max(findings.newest_elsewhere).unwrap_or_default().stamp;
+        let floor = newest_stamp(held, findings);
         Version { ballot: self.term.ballot, stamp: next_stamp(self.ctx, self.request, floor, Some(lineage)) }
     }
 
@@ -203,13 +214,16 @@ impl<'a> OrderedWrite<'a, '_> {
         let certainty = findings.certainty;
         debug_assert!(base.is_none() || certainty == Certainty::Newest, "a write builds only on a proven version");
 
-        let now = ctx.cluster_time();
-        let item = base.as_ref().and_then(|entry| entry.live_item(now));
-        let (outcome, change) = mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request));
-        ctx.tally.count_ordered(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
-        note_interest(held, &request.mutation, item.is_some(), &outcome);
+        let item = base.as_ref().and_then(|entry| entry.live_item(ctx.cluster_time()));
+        let effect = match &request.mutations {
+            Mutations::One(mutation) => Some(self.run_one(held, mutation, item)),
+            Mutations::Batch(mutations) => self.run_batch(held, mutations, item, findings),
+        };
+        let Some(WriteEffect { outcome, change, has_old_value, reserved_stamp }) = effect else {
+            return (Keep, ApplyResult::Unchanged(Outcome::One(MutationOutcome::TooLarge), None));
+        };
 
-        let drops_unproven = change == KeyChange::Keep && certainty.must_stay_absent(&request.mutation);
+        let drops_unproven = change == KeyChange::Keep && certainty.must_stay_absent(&request.mutations);
         if drops_unproven && held.version().or(findings.newest_elsewhere).is_some() {
             ctx.counters.unproven_dropped.increment();
         }
@@ -226,15 +240,20 @@ impl<'a> OrderedWrite<'a, '_> {
 
         // Keeping a key absent is no effect of the command.
         let lineage = Lineage { write: if stays_absent { WriteId::NONE } else { request.id }, parent };
-        let next_version = || self.next_version(held, findings, lineage);
+        let next_version = || match reserved_stamp {
+            Some(stamp) => {
+                ctx.shared.lineage.record(request.key.digest().token(), stamp, lineage);
+                Version { ballot: self.term.ballot, stamp }
+            }
+            None => self.next_version(held, findings, lineage),
+        };
 
-        match build_update(&request.mutation, outcome, change, next_version) {
+        match build_update(request.mutations.one(), outcome, change, next_version) {
             KeyUpdate::New { outcome, change, entry } => {
                 if drops_unproven {
                     ctx.shared.telemetry.dropped_keys.note(&request.key, entry.version.stamp);
                 }
 
-                let has_old_value = item.is_some() && keeps_value(&request.mutation);
                 let base = base.as_ref().filter(|_| has_old_value).map(|base| base.version);
                 (change, ApplyResult::Changed(outcome, ChangedEntry { entry, base, lineage: Some(lineage) }))
             }
@@ -243,7 +262,7 @@ impl<'a> OrderedWrite<'a, '_> {
                 (Keep, ApplyResult::Absent(outcome))
             }
             KeyUpdate::Same(outcome) if certainty == Certainty::Incomplete => {
-                debug_assert!(request.mutation == Mutation::Confirm, "only a read repair may stay undecided");
+                debug_assert!(request.mutations.is_confirm(), "only a read repair may stay undecided");
                 (Keep, ApplyResult::Undecided(outcome))
             }
             KeyUpdate::Same(outcome) => {
@@ -253,6 +272,46 @@ impl<'a> OrderedWrite<'a, '_> {
         }
     }
 
+    #[inline]
+    fn run_one(&self, held: &CurrentEntry<'_>, mutation: &Mutation, item: Option<&Item>) -> WriteEffect {
+        let Self { ctx, request, .. } = *self;
+        let (outcome, change) = mutate(mutation, item, held.seen(), value_bytes_max(ctx, request));
+        ctx.tally.count_ordered(request.key.len(), mutation, item.map(|item| item.value.len()), &outcome);
+        note_interest(held, mutation, item.is_some(), &outcome);
+
+        let has_old_value = item.is_some() && keeps_value(mutation);
+        WriteEffect { outcome: Outcome::One(outcome), change, has_old_value, reserved_stamp: None }
+    }
+
+    /// Returns `None` if the values are too large for a batch.
+    #[inline(never)]
+    fn run_batch(
+        &self,
+        held: &CurrentEntry<'_>,
+        mutations: &[Mutation],
+        item: Option<&Item>,
+        findings: &Findings<'_>,
+    ) -> Option<WriteEffect> {
+        let Self { ctx, request, .. } = *self;
+        let now = ctx.cluster_time();
+        let me = ctx.topology.me().expect("only members order writes");
+
+        let floor = newest_stamp(held, findings).max(request.id.0);
+        let stamp = ctx.shared.clock.reserve(now, me, floor, mutations.len());
+        let batch = Batch { mutations, stamp, now, value_bytes_max: value_bytes_max(ctx, request) };
+        let BatchEffect { steps, change, has_old_value } = batch.apply(item, held.seen())?;
+
+        // Eviction must know what was there before the batch, which only its first command has seen.
+        note_interest(held, &mutations[0], item.is_some(), &steps[0].outcome);
+
+        let mut outcomes = Vec::with_capacity(steps.len());
+        for (mutation, Step { outcome, old_len }) in mutations.iter().zip(steps) {
+            ctx.tally.count_ordered(request.key.len(), mutation, old_len, &outcome);
+            outcomes.push(Some(outcome));
+        }
+        Some(WriteEffect { outcome: Outcome::Batch(outcomes), change, has_old_value, reserved_stamp: Some(stamp) })
+    }
+
     /// Gives an unchanged entry this term's ballot. It then replaces older entries on the other replicas, and later
     /// writes need no lookup.
     #[inline]
@@ -260,7 +319,7 @@ impl<'a> OrderedWrite<'a, '_> {
         &self,
         held: &CurrentEntry<'_>,
         base: Option<Entry>,
-        outcome: MutationOutcome,
+        outcome: Outcome,
         counts_as_read: bool,
     ) -> (EntryChange<'a>, ApplyResult) {
         let Some(mut entry) = base else {
@@ -293,8 +352,9 @@ impl<'a> OrderedWrite<'a, '_> {
 pub(super) fn apply_unordered(
     ctx: &Context<'_>,
     request: &WriteRequest,
-) -> Result<(MutationOutcome, Option<ChangedEntry>), Refusal> {
-    debug_assert!(is_unordered_at_one(&request.mutation), "any other write needs the leader");
+) -> Result<(Outcome, Option<ChangedEntry>), Refusal> {
+    let mutation = request.mutations.one().expect("a batch needs the leader");
+    debug_assert!(is_unordered_at_one(mutation), "any other write needs the leader");
 
     let shared = ctx.shared;
     let now = ctx.cluster_time();
@@ -306,14 +366,14 @@ pub(super) fn apply_unordered(
             return (Keep, Err(Refusal::Fenced(held.promised())));
         }
 
-        let entry = if is_blind(&request.mutation) { None } else { held.entry() };
+        let entry = if is_blind(mutation) { None } else { held.entry() };
         let item = entry.as_ref().and_then(|entry| entry.live_item(now));
-        let (outcome, change) = match mutate(&request.mutation, item, held.seen(), value_bytes_max(ctx, request)) {
+        let (outcome, change) = match mutate(mutation, item, held.seen(), value_bytes_max(ctx, request)) {
             // A delete needs no value, and must also reach a keeper that is away.
             (MutationOutcome::NotFound, _) if held.is_witness() => (MutationOutcome::Deleted, KeyChange::Delete),
             result => result,
         };
-        ctx.tally.count_ordered(request.key.len(), &request.mutation, item.map(|item| item.value.len()), &outcome);
+        ctx.tally.count_ordered(request.key.len(), mutation, item.map(|item| item.value.len()), &outcome);
 
         let needs_tombstone = outcome == MutationOutcome::NotFound && may_be_on_new_replica(ctx, request, held);
         let change = if needs_tombstone { KeyChange::Delete } else { change };
@@ -325,7 +385,7 @@ pub(super) fn apply_unordered(
         let before = held.version().unwrap_or_default();
         let ballot = held.promised().max(before.ballot);
         let next_version = || Version { ballot, stamp: next_stamp(ctx, request, before.stamp, lineage) };
-        match build_update(&request.mutation, outcome, change, next_version) {
+        match build_update(Some(mutation), Outcome::One(outcome), change, next_version) {
             KeyUpdate::New { outcome, change, entry } => {
                 (change, Ok((outcome, Some(ChangedEntry { entry, base: None, lineage }))))
             }
@@ -335,8 +395,8 @@ pub(super) fn apply_unordered(
 
     match shared.store.update(now, &request.key, decide) {
         (UpdateOutcome::Kept | UpdateOutcome::Put, applied) => applied,
-        (UpdateOutcome::TooLarge, _) => Ok((MutationOutcome::TooLarge, None)),
-        (UpdateOutcome::OutOfMemory, _) => Ok((MutationOutcome::OutOfMemory, None)),
+        (UpdateOutcome::TooLarge, _) => Ok((Outcome::One(MutationOutcome::TooLarge), None)),
+        (UpdateOutcome::OutOfMemory, _) => Ok((Outcome::One(MutationOutcome::OutOfMemory), None)),
     }
 }
 
@@ -355,7 +415,7 @@ pub(super) fn apply_stamped(ctx: &Context<'_>, key: &Key, mutation: &Mutation, s
         }
 
         let (outcome, change) = mutate(mutation, None, held.seen(), ctx.shared.settings().store.item_bytes_max);
-        match build_update(mutation, outcome, change, || version) {
+        match build_update(Some(mutation), Outcome::One(outcome), change, || version) {
             KeyUpdate::New { change, .. } => (change, ()),
             KeyUpdate::Same(_) => (Keep, ()),
         }
@@ -370,8 +430,8 @@ pub(super) fn entry_of_set(mutation: &Mutation, version: Version) -> Option<(Mut
     let (outcome, change) = mutate(mutation, None, AccessInfo::default(), usize::MAX);
     let KeyChange::Put(put) = change else { return None };
 
-    let (outcome, item) = with_stamp_as_cas(outcome, put, version.stamp);
-    Some((outcome, Entry { version, body: Body::Item(item) }))
+    let item = item_with_stamp(put, version.stamp);
+    Some((with_token(outcome, item.cas), Entry { version, body: Body::Item(item) }))
 }
 
 /// Tells eviction what a command shows about its key, beyond the uses that reads and changes count by themselves.
@@ -408,6 +468,12 @@ fn may_be_on_new_replica(ctx: &Context<'_>, request: &WriteRequest, held: &Curre
     may_be_copied || may_be_written
 }
 
+/// A new stamp must be above every version that was found, even an unproven one.
+#[inline]
+fn newest_stamp(held: &CurrentEntry<'_>, findings: &Findings<'_>) -> Stamp {
+    held.version().max(findings.newest_elsewhere).unwrap_or_default().stamp
+}
+
 fn value_bytes_max(ctx: &Context<'_>, request: &WriteRequest) -> usize {
     ctx.shared.settings().store.item_bytes_max.saturating_sub(request.key.len())
 }
@@ -428,15 +494,16 @@ pub(super) fn next_stamp(ctx: &Context<'_>, request: &WriteRequest, floor: Stamp
 /// A [`KeyChange`] with its version.
 enum KeyUpdate<'a> {
     /// `change` is for the local store, and `entry` for the other replicas.
-    New { outcome: MutationOutcome, change: EntryChange<'a>, entry: Entry },
+    New { outcome: Outcome, change: EntryChange<'a>, entry: Entry },
     /// The key needs no new version.
-    Same(MutationOutcome),
+    Same(Outcome),
 }
 
-/// Gives a change its version. `next_version` advances the clock, so it is called only if the key changes.
+/// Gives a change its version. `next_version` advances the clock, so it is called only if the key changes. `mutation`
+/// is `None` for a batch.
 fn build_update(
-    mutation: &Mutation,
-    outcome: MutationOutcome,
+    mutation: Option<&Mutation>,
+    outcome: Outcome,
     change: KeyChange,
     next_version: impl FnOnce() -> Version,
 ) -> KeyUpdate<'_> {
@@ -448,9 +515,12 @@ fn build_update(
         }
         KeyChange::Put(put) => {
             let version = next_version();
-            let NewItem { is_update, counts_as_read, .. } = put;
-            let (outcome, item) = with_stamp_as_cas(outcome, put, version.stamp);
-            let entry = Entry { version, body: Body::Item(item) };
+            let NewItem { stamped, is_update, counts_as_read, .. } = put;
+            let entry = Entry { version, body: Body::Item(item_with_stamp(put, version.stamp)) };
+            let outcome = match outcome {
+                Outcome::One(outcome) if stamped => Outcome::One(with_token(outcome, version.stamp.0)),
+                outcome => outcome,
+            };
 
             let change = if is_update || counts_as_read {
                 EntryChange::Amend { entry: entry.clone(), bump: counts_as_read }
@@ -464,9 +534,11 @@ fn build_update(
 
 /// Returns the change that stores the entry. If possible it borrows the value from the mutation, so that a plain set
 /// needs no shared reference to it.
-fn borrowing_change<'a>(mutation: &'a Mutation, entry: &Entry) -> EntryChange<'a> {
+fn borrowing_change<'a>(mutation: Option<&'a Mutation>, entry: &Entry) -> EntryChange<'a> {
     match (mutation, &entry.body) {
-        (Mutation::Store(store), Body::Item(item)) if item.value.as_ptr_range() == store.new.value.as_ptr_range() => {
+        (Some(Mutation::Store(store)), Body::Item(item))
+            if item.value.as_ptr_range() == store.new.value.as_ptr_range() =>
+        {
             let Item { flags, cas, expiry, marks, .. } = *item;
             let item = ItemRef { value: ValueRef::Shared(&store.new.value), flags, cas, expiry, marks };
             EntryChange::Write(EntryRef { version: entry.version, body: BodyRef::Item(item) })
@@ -475,13 +547,8 @@ fn borrowing_change<'a>(mutation: &'a Mutation, entry: &Entry) -> EntryChange<'a
     }
 }
 
-fn with_stamp_as_cas(outcome: MutationOutcome, put: NewItem, stamp: Stamp) -> (MutationOutcome, Item) {
-    if !put.stamped {
-        return (outcome, put.item);
-    }
-
-    let cas = stamp.0;
-    (with_token(outcome, cas), Item { cas, ..put.item })
+fn item_with_stamp(put: NewItem, stamp: Stamp) -> Item {
+    if put.stamped { Item { cas: stamp.0, ..put.item } } else { put.item }
 }
 
 fn newer_of(one: Option<Entry>, other: Option<Entry>) -> Option<Entry> {

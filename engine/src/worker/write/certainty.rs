@@ -5,10 +5,9 @@
 //! lookup may prove no version. The key then counts as absent, and a write stores a tombstone so that the unproven copy
 //! cannot return. A key that no replica holds needs no tombstone.
 
-use memring_messages::Parent;
+use memring_messages::{Mutations, Parent};
 use memring_protocol::entry::Entry;
 use memring_protocol::key::Key;
-use memring_protocol::message::Mutation;
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 use memring_store::{CurrentEntry, HeldVersion};
@@ -37,12 +36,12 @@ pub(super) enum Certainty {
 impl Certainty {
     /// Whether a mutation that finds no item must delete the key, so that an unproven copy cannot return.
     #[inline]
-    pub(super) fn must_stay_absent(self, mutation: &Mutation) -> bool {
+    pub(super) fn must_stay_absent(self, mutations: &Mutations) -> bool {
         match self {
             Certainty::Newest | Certainty::NoCopy => false,
             Certainty::Unprovable => true,
             // A read may miss now and hit later, and so may its repair. A write's answer must be final.
-            Certainty::Incomplete => *mutation != Mutation::Confirm,
+            Certainty::Incomplete => !mutations.is_confirm(),
         }
     }
 }

@@ -5,6 +5,7 @@ use memring_protocol::entry::{Entry, EntryRef, Expiry};
 use memring_protocol::feed::ChangeKind;
 use memring_protocol::message::{Invalidate, Mutation, MutationOutcome, RemoveMutation, StoreMode, StoreMutation};
 
+use super::outcome::Outcome;
 use crate::cluster::mutation::is_unordered_at_one;
 use crate::state::feed::Record;
 use crate::worker::runtime::context::Context;
@@ -12,7 +13,7 @@ use crate::worker::runtime::context::Context;
 /// A write that this node has applied.
 pub(super) struct Applied<'a> {
     pub(super) request: &'a WriteRequest,
-    pub(super) outcome: &'a MutationOutcome,
+    pub(super) outcome: &'a Outcome,
     /// The entry that the other replicas get.
     pub(super) entry: Option<&'a Entry>,
     /// Whether the key has a new version.
@@ -20,7 +21,7 @@ pub(super) struct Applied<'a> {
 }
 
 impl<'a> Applied<'a> {
-    pub(super) fn without_entry(request: &'a WriteRequest, outcome: &'a MutationOutcome) -> Self {
+    pub(super) fn without_entry(request: &'a WriteRequest, outcome: &'a Outcome) -> Self {
         Self { request, outcome, entry: None, has_changed: false }
     }
 
@@ -31,7 +32,7 @@ impl<'a> Applied<'a> {
         let now = ctx.cluster_time();
 
         let record = Record::of_entry(now, kind, self.request.key.as_bytes(), self.entry.map(EntryRef::from));
-        let is_single_copy = self.request.copies == 1 && is_unordered_at_one(&self.request.mutation);
+        let is_single_copy = self.request.copies == 1 && self.request.mutations.one().is_some_and(is_unordered_at_one);
         ctx.shared.feed.log(now, &Record { is_single_copy, ..record });
 
         Some(kind)
@@ -45,12 +46,26 @@ impl<'a> Applied<'a> {
         ctx.shared.feed.wants(kind).then_some(kind)
     }
 
+    /// A batch is one change. Its commands differ in kind only if its coordinator did not know of the subscription yet,
+    /// and a delete then leaves no subscriber with an outdated value.
     fn kind(&self, ctx: &Context<'_>) -> Option<ChangeKind> {
+        let commands = self.outcome.of_each(&self.request.mutations);
+        let kinds = commands.filter_map(|(mutation, outcome)| self.kind_of_command(ctx, mutation, outcome));
+
+        kinds.reduce(|one, other| if one == other { one } else { ChangeKind::Delete })
+    }
+
+    fn kind_of_command(
+        &self,
+        ctx: &Context<'_>,
+        mutation: &Mutation,
+        outcome: Option<&MutationOutcome>,
+    ) -> Option<ChangeKind> {
         let has_item = self.entry.is_some_and(|entry| entry.live_item(ctx.cluster_time()).is_some());
         let is_past = |expiry: Expiry| expiry.is_past(ctx.cluster_time());
 
-        match (&self.request.mutation, self.outcome) {
-            (Mutation::Confirm, _) | (_, MutationOutcome::Exists) => None,
+        match (mutation, outcome) {
+            (Mutation::Confirm, _) | (_, Some(MutationOutcome::Exists)) => None,
             (Mutation::Remove(remove), _) => match remove.invalidate {
                 // Only an item can carry the new expiry to the replicas.
                 Some(Invalidate { empty: None, expiry, .. }) if has_item || expiry.is_none() => {
@@ -63,9 +78,9 @@ impl<'a> Applied<'a> {
                 Some(ChangeKind::Delete)
             }
             (Mutation::MetaGet(get), _) if get.expiry.is_some_and(is_past) => Some(ChangeKind::Delete),
-            (Mutation::Store(StoreMutation { mode: StoreMode::Add, .. }), MutationOutcome::NotStored) => None,
+            (Mutation::Store(StoreMutation { mode: StoreMode::Add, .. }), Some(MutationOutcome::NotStored)) => None,
             // The other cluster may hold an item that this one has evicted, and that the client meant to change.
-            (_, MutationOutcome::NotFound | MutationOutcome::NotStored | MutationOutcome::Miss) => {
+            (_, Some(MutationOutcome::NotFound | MutationOutcome::NotStored | MutationOutcome::Miss)) => {
                 Some(ChangeKind::Write)
             }
             _ => self.has_changed.then_some(ChangeKind::Write),
@@ -76,5 +91,6 @@ impl<'a> Applied<'a> {
 /// Whether the replicas log this write when the leader looks its key up. In a full cache, a delete of an absent key
 /// ends with that lookup, and a further round would double its cost.
 pub(super) fn is_logged_by_lookup(request: &WriteRequest) -> bool {
-    request.source == WriteSource::Client && request.mutation == Mutation::Remove(RemoveMutation::default())
+    request.source == WriteSource::Client
+        && request.mutations.one() == Some(&Mutation::Remove(RemoveMutation::default()))
 }

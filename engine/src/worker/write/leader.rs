@@ -25,7 +25,7 @@ use std::time::Duration;
 use memring_messages::{Lineage, Message, Reply, WriteRequest};
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::majority;
-use memring_protocol::message::{MutationOutcome, Refusal, RequestId, WriteReply};
+use memring_protocol::message::{Refusal, RequestId, WriteReply};
 use memring_protocol::version::{Ballot, Slot, Stamp};
 
 use super::apply::{ApplyResult, apply_ordered, apply_unordered};
@@ -34,6 +34,7 @@ use super::feed::{Applied, is_logged_by_lookup};
 use super::flush_sync::FlushSyncQueue;
 use super::lineage_query::FetchedLineage;
 use super::lookup::repair_again_later;
+use super::outcome::Outcome;
 use super::pre_vote::PendingPreVote;
 use super::replication::Replication;
 use super::takeover::{TAKEOVER_POLL, Takeover};
@@ -122,7 +123,7 @@ pub(crate) struct Leader {
     pub(super) takeovers: BTreeMap<Partition, Takeover>,
     pub(super) flush_sync: FlushSyncQueue,
     /// Answers to writes that this thread coordinates itself.
-    pub(super) local_replies: VecDeque<(WriteAttempt, WriteReply)>,
+    pub(super) local_replies: VecDeque<(WriteAttempt, Reply)>,
 }
 
 impl Leader {
@@ -252,7 +253,7 @@ impl Leader {
                 ApplyResult::Absent(outcome) if ctx.shared.feed.is_on() => {
                     return self.conclude_in_feed(ctx, id, term.ballot, outcome);
                 }
-                ApplyResult::Absent(outcome) => return self.conclude(ctx, id, WriteReply::Done(outcome)),
+                ApplyResult::Absent(outcome) => return self.conclude(ctx, id, outcome.into_reply()),
             }
         }
 
@@ -300,7 +301,7 @@ impl Leader {
     }
 
     /// Ends a write that has nothing to replicate, and answers its coordinator.
-    pub(super) fn conclude(&mut self, ctx: &mut Context<'_>, id: OpId, reply: WriteReply) {
+    pub(super) fn conclude(&mut self, ctx: &mut Context<'_>, id: OpId, reply: impl Into<Reply>) {
         if let Some(write) = self.writes.close(id, ctx) {
             self.answer(ctx, write.origin, reply);
         }
@@ -308,7 +309,7 @@ impl Leader {
 
     /// Ends a write of a key that no replica holds. If it belongs in the feed, a majority must log it first.
     #[cold]
-    fn conclude_in_feed(&mut self, ctx: &mut Context<'_>, id: OpId, ballot: Ballot, outcome: MutationOutcome) {
+    fn conclude_in_feed(&mut self, ctx: &mut Context<'_>, id: OpId, ballot: Ballot, outcome: Outcome) {
         let Some(write) = self.writes.get(id) else { return };
         let applied = Applied::without_entry(&write.request, &outcome);
 
@@ -317,7 +318,7 @@ impl Leader {
         } else if applied.wanted_kind(ctx).is_some() {
             return self.replicate_unchanged(ctx, id, ballot, outcome, None);
         }
-        self.conclude(ctx, id, WriteReply::Done(outcome));
+        self.conclude(ctx, id, outcome.into_reply());
     }
 
     /// Applies a set or delete at level one, which needs no term.
@@ -364,7 +365,7 @@ impl Leader {
             if is_only_copy {
                 ctx.shared.roles.end_change(&write.request.key);
             }
-            self.answer(ctx, origin, WriteReply::Done(outcome.clone()));
+            self.answer(ctx, origin, outcome.clone().into_reply());
         }
 
         match entry {
@@ -405,12 +406,11 @@ impl Leader {
         }
     }
 
-    pub(crate) fn answer(&mut self, ctx: &mut Context<'_>, origin: WriteOrigin, reply: WriteReply) {
+    pub(crate) fn answer(&mut self, ctx: &mut Context<'_>, origin: WriteOrigin, reply: impl Into<Reply>) {
+        let reply = reply.into();
         match origin {
             WriteOrigin::Local(attempt) => self.local_replies.push_back((attempt, reply)),
-            WriteOrigin::Remote(link, id) => {
-                ctx.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Write(reply))));
-            }
+            WriteOrigin::Remote(link, id) => ctx.effects.push(Effect::Answer(link, Message::Reply(id, reply))),
         }
     }
 
@@ -438,7 +438,7 @@ impl Leader {
 /// A single replica needs a term only for a retry, to refuse the attempt before it.
 #[inline]
 fn needs_no_term(request: &WriteRequest) -> bool {
-    request.copies == 1 && request.retry.is_none() && is_unordered_at_one(&request.mutation)
+    request.copies == 1 && request.retry.is_none() && request.mutations.one().is_some_and(is_unordered_at_one)
 }
 
 /// Whether a copy that is being verified takes a write at level one, because an outage holds its verification up.

@@ -12,6 +12,7 @@
 
 mod absent_delete;
 mod apply;
+mod batch;
 mod certainty;
 mod feed;
 mod flush_sync;
@@ -21,6 +22,7 @@ mod lookup;
 mod omission;
 mod on_disk;
 mod operation;
+mod outcome;
 mod own_copy;
 pub(crate) mod pre_vote;
 pub(crate) mod replay;
@@ -33,15 +35,18 @@ mod target;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use memring_messages::{Features, Lineage, Reply, Request, Retry, WriteId, WriteRequest};
+use memring_messages::{Features, Lineage, Mutations, Reply, Request, Retry, WriteId, WriteRequest};
+use memring_protocol::key::Key;
 use memring_protocol::level::Level;
-use memring_protocol::message::{COPIES_ALL, Mutation, MutationOutcome, Refusal, WriteReply};
+use memring_protocol::message::{COPIES_ALL, MutationOutcome, Refusal, WriteReply};
 use memring_protocol::version::{Ballot, SLOTS_MAX, Slot, Stamp, Version};
 
 use self::absent_delete::{record_early_reply, redirect_delete, send_to_others};
+pub(crate) use self::batch::{BatchResult, replicas_take_batches};
 use self::leader::{Leader, WRITE_TIMEOUT, WriteOrigin};
-pub(crate) use self::operation::{WriteOp, WriteResult, WriteTarget};
-use self::operation::{after_doubt, extra_timeout, is_unordered};
+pub(crate) use self::operation::{EndedWrite, WriteOp, WriteResult, WriteTarget};
+use self::operation::{after_doubt, extra_timeout, is_unordered, may_retry};
+use self::outcome::Outcome;
 use self::own_copy::OwnCopyFetch;
 use self::short::ShortWrite;
 use self::takeover::round_at;
@@ -51,7 +56,6 @@ use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::{Purpose, WriteAttempt};
 use super::runtime::retry_budget::RetryBudget;
 use super::runtime::timers::Timer;
-use crate::cluster::mutation::is_retried;
 use crate::cluster::quorum::Slots;
 use crate::now::Mono;
 
@@ -83,7 +87,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_millis(3800);
 
 /// How far an attempt got that will have no reply.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Delivery {
+enum Delivery {
     NotSent,
     MayHaveArrived,
 }
@@ -96,8 +100,9 @@ pub(crate) struct Writes<P> {
     pub(super) fetches: Ops<Box<OwnCopyFetch<P>>>,
     pub(crate) leader: Leader,
     retries: RetryBudget,
-    /// Finished writes, which the dispatcher passes to their parent `P`: the client or operation that waits.
-    pub(crate) ended: VecDeque<(WriteOp<P>, WriteResult)>,
+    /// Finished writes, which the dispatcher passes to their parents.
+    pub(crate) ended: VecDeque<EndedWrite<P>>,
+    pub(crate) ended_batches: VecDeque<(P, BatchResult)>,
 }
 
 impl<P> Writes<P> {
@@ -108,6 +113,7 @@ impl<P> Writes<P> {
             leader: Leader::new(),
             retries: RetryBudget::new(SAVED_RETRIES_MAX),
             ended: VecDeque::new(),
+            ended_batches: VecDeque::new(),
         }
     }
 
@@ -120,19 +126,19 @@ impl<P> Writes<P> {
         &mut self,
         ctx: &mut Context<'_>,
         target: WriteTarget,
-        mutation: Mutation,
+        mutations: Mutations,
         parent: P,
         deadline: Option<Mono>,
     ) {
         let WriteTarget { key, level, source, wants_value } = target;
         let replicas = ctx.current_replicas(key.partition()).len();
         let level = level.unwrap_or_else(|| ctx.shared.levels.write_level(ctx.topology, key.as_bytes()));
-        let copies = ctx.shared.copies_needed(ctx.topology, &key, level, &mutation);
-        let deadline = deadline.unwrap_or_else(|| ctx.mono().after(WRITE_TIMEOUT + extra_timeout(&mutation)));
+        let copies = copies_needed(ctx, &key, level, &mutations);
+        let deadline = deadline.unwrap_or_else(|| ctx.mono().after(WRITE_TIMEOUT + extra_timeout(&mutations)));
 
         let mut write = WriteOp {
             key,
-            mutation,
+            mutations,
             parent,
             copies,
             copies_requested: copies_requested(level, copies),
@@ -173,6 +179,11 @@ impl<P> Writes<P> {
         if ctx.mono() >= write.deadline || ctx.shared.peers.is_partition_silent(ctx.topology, write.key.partition()) {
             return self.give_up(ctx, id);
         }
+        if write.mutations.one().is_none() && !replicas_take_batches(ctx, write.key.partition()) {
+            // An older release has become a replica since the batch began. That has the effect of a leader's refusal.
+            let Some(write) = self.writes.close(id, ctx) else { return };
+            return self.end(write, WriteResult::Done(MutationOutcome::TooLarge));
+        }
 
         let Some(destination) = choose_destination(ctx, write) else {
             if has_no_destination(ctx, write) {
@@ -202,9 +213,38 @@ impl<P> Writes<P> {
         }
     }
 
+    /// Handles whatever has answered an attempt. `reply` is `None` if it was lost.
+    #[inline]
+    pub(crate) fn on_answer(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, reply: Option<Reply>) {
+        match reply {
+            Some(Reply::Write(reply)) => self.on_reply(ctx, attempt, from, reply),
+            Some(Reply::Ordered(version, lineage)) => self.on_ordered(ctx, attempt, from, version, Some(lineage)),
+            Some(Reply::Batch(outcomes)) => self.on_batch_reply(ctx, attempt, from, outcomes),
+            _ => self.on_lost(ctx, attempt, from, Delivery::MayHaveArrived),
+        }
+    }
+
+    #[inline(never)]
+    fn on_batch_reply(
+        &mut self,
+        ctx: &mut Context<'_>,
+        attempt: WriteAttempt,
+        from: Slot,
+        outcomes: Vec<Option<MutationOutcome>>,
+    ) {
+        let id = attempt.write;
+        let Some(write) = self.writes.get(id).filter(|write| write.awaits_attempt(attempt, from)) else { return };
+
+        if matches!(&write.mutations, Mutations::Batch(mutations) if mutations.len() == outcomes.len()) {
+            self.on_write_done(ctx, id, from, Outcome::Batch(outcomes));
+        } else {
+            self.on_lost(ctx, attempt, from, Delivery::MayHaveArrived);
+        }
+    }
+
     /// Handles the reply to an attempt. A reply to an abandoned attempt does not count, even a success: a later attempt
     /// is on its way, and would be ordered after the client's next write.
-    pub(crate) fn on_reply(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, reply: WriteReply) {
+    fn on_reply(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, reply: WriteReply) {
         let id = attempt.write;
         let Some(write) = self.writes.get_mut(id) else { return };
         let is_early = write.absent_delete.is_some() && record_early_reply(write, attempt, from, Some(&reply));
@@ -214,7 +254,7 @@ impl<P> Writes<P> {
 
         if matches!(reply, WriteReply::Done(MutationOutcome::NotFound)) {
             if write.absent_delete.as_ref().is_some_and(|delete| delete.has_deleted) {
-                return self.on_write_done(ctx, id, from, MutationOutcome::Deleted);
+                return self.on_write_done(ctx, id, from, Outcome::One(MutationOutcome::Deleted));
             }
             if redirect_delete(ctx, write, from) {
                 return self.attempt(ctx, id);
@@ -222,7 +262,7 @@ impl<P> Writes<P> {
         }
 
         match reply {
-            WriteReply::Done(outcome) => self.on_write_done(ctx, id, from, outcome),
+            WriteReply::Done(outcome) => self.on_write_done(ctx, id, from, Outcome::One(outcome)),
             WriteReply::Ordered(version) => self.on_ordered(ctx, attempt, from, version, None),
             WriteReply::Redirect(slot) => self.on_redirect(ctx, id, from, slot),
             // `from` applied the write, but was replaced as the leader before enough replicas had it.
@@ -238,12 +278,13 @@ impl<P> Writes<P> {
             WriteReply::Refused(Refusal::Fenced(ballot)) => self.on_later_term(ctx, id, from, ballot),
             WriteReply::Refused(refusal) => {
                 write.has_transient_failure |= refusal != Refusal::Recovering;
+                write.sent_to = None;
                 write.tried.push(from);
                 self.attempt(ctx, id);
             }
             // A retry is likely to succeed: two replicas that compete for the leadership do so only briefly.
             WriteReply::InDoubt { .. }
-                if is_retried(&write.mutation) && write.doubts < DOUBTS_MAX && !lacks_replicas(ctx, write) =>
+                if may_retry(&write.mutations) && write.doubts < DOUBTS_MAX && !lacks_replicas(ctx, write) =>
             {
                 write.doubts += 1;
                 write.retry = Some(Retry::InDoubt);
@@ -260,7 +301,7 @@ impl<P> Writes<P> {
     /// Handles the reply to a write that the leader's side has relayed to `from`. `reply` is `None` if it was lost.
     #[cold]
     pub(crate) fn on_relayed(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, reply: Option<Reply>) {
-        let reply = if let Some(Reply::Write(reply)) = reply { Some(reply) } else { None };
+        let reply = reply.filter(|reply| matches!(reply, Reply::Write(_) | Reply::Batch(_)));
         let Some((attempt, reply)) = self.leader.on_relay_reply(ctx, id, reply) else { return };
         let Some(write) = self.writes.get_mut(attempt.write).filter(|write| write.attempt == attempt.number) else {
             return;
@@ -268,28 +309,25 @@ impl<P> Writes<P> {
 
         // This node's own copy lacks the write, as if the attempt had gone to `from` in the first place.
         write.sent_to = Some(from);
-        match reply {
-            Some(reply) => self.on_reply(ctx, attempt, from, reply),
-            None => self.on_lost(ctx, attempt, from, Delivery::MayHaveArrived),
-        }
+        self.on_answer(ctx, attempt, from, reply);
     }
 
     #[inline]
-    fn on_write_done(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, outcome: MutationOutcome) {
+    fn on_write_done(&mut self, ctx: &mut Context<'_>, id: OpId, from: Slot, outcome: Outcome) {
         let Some(write) = self.writes.close(id, ctx) else { return };
         if Some(from) == ctx.topology.me() {
-            return self.end(write, WriteResult::Done(outcome));
+            return self.succeed(write, outcome);
         }
 
         // The last replica that a delete has found empty is not the one that takes the writes.
-        if write.absent_delete.is_none() || outcome != MutationOutcome::NotFound {
+        if write.absent_delete.is_none() || outcome != Outcome::One(MutationOutcome::NotFound) {
             ctx.shared.roles.note_written(write.key.partition(), from, ctx.mono());
         }
         self.end_remote(ctx, write, from, outcome);
     }
 
     /// Completes a short write with this node's copy. If that does not count, has the leader complete it.
-    pub(crate) fn on_ordered(
+    fn on_ordered(
         &mut self,
         ctx: &mut Context<'_>,
         attempt: WriteAttempt,
@@ -300,8 +338,8 @@ impl<P> Writes<P> {
         let id = attempt.write;
         let Some(write) = self.writes.get_mut(id).filter(|write| write.awaits_attempt(attempt, from)) else { return };
 
-        let stored = match write.short {
-            Some(short) => short.store(ctx, &write.key, &write.mutation, version, lineage),
+        let stored = match write.short.zip(write.mutations.one()) {
+            Some((short, mutation)) => short.store(ctx, &write.key, mutation, version, lineage),
             None => None,
         };
         let Some(outcome) = stored else {
@@ -375,7 +413,7 @@ impl<P> Writes<P> {
     }
 
     /// Handles an attempt that will get no reply.
-    pub(crate) fn on_lost(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, delivery: Delivery) {
+    fn on_lost(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, delivery: Delivery) {
         let id = attempt.write;
         let Some(write) = self.writes.get_mut(id) else { return };
         if record_early_reply(write, attempt, from, None) {
@@ -386,7 +424,7 @@ impl<P> Writes<P> {
         }
 
         if delivery == Delivery::MayHaveArrived {
-            if !is_retried(&write.mutation) {
+            if !may_retry(&write.mutations) {
                 return self.give_up(ctx, id);
             }
             // The retry needs a term in which the lost attempt cannot be ordered.
@@ -414,7 +452,7 @@ impl<P> Writes<P> {
         }
 
         let is_silent = Some(slot) != ctx.topology.me() && !ctx.shared.peers.is_usable(ctx.topology, slot);
-        if is_silent && is_retried(&write.mutation) {
+        if is_silent && may_retry(&write.mutations) {
             let attempt = WriteAttempt { write: id, number: write.attempt };
             return self.on_lost(ctx, attempt, slot, Delivery::MayHaveArrived);
         }
@@ -435,7 +473,7 @@ impl<P> Writes<P> {
 
         // Use the slot that this node had when it sent the attempt: it may have left the ring since.
         if let Some(me) = self.writes.get(attempt.write).and_then(|write| write.sent_to) {
-            self.on_reply(ctx, attempt, me, reply);
+            self.on_answer(ctx, attempt, me, Some(reply));
         }
         true
     }
@@ -451,13 +489,41 @@ impl<P> Writes<P> {
         Some(&write.parent)
     }
 
+    #[inline]
+    fn succeed(&mut self, write: WriteOp<P>, outcome: Outcome) {
+        match outcome {
+            Outcome::One(outcome) => self.end(write, WriteResult::Done(outcome)),
+            Outcome::Batch(outcomes) => {
+                let result = BatchResult::of_outcomes(&write, outcomes);
+                self.ended_batches.push_back((write.parent, result));
+            }
+        }
+    }
+
     /// Queues a write's result for its parent.
-    pub(super) fn end(&mut self, write: WriteOp<P>, end: WriteResult) {
-        let end = match end {
-            WriteResult::Done(outcome) if write.retry.is_some() => after_doubt(&write, outcome),
-            end => end,
+    fn end(&mut self, write: WriteOp<P>, result: WriteResult) {
+        let result = match (write.mutations.one(), result) {
+            (None, result) => {
+                let result = BatchResult::of_failure(&write, result);
+                return self.ended_batches.push_back((write.parent, result));
+            }
+            (Some(mutation), WriteResult::Done(outcome)) if write.retry.is_some() => {
+                after_doubt(&write, mutation, outcome)
+            }
+            (Some(_), result) => result,
         };
-        self.ended.push_back((write, end));
+
+        if let WriteOp { key, mutations: Mutations::One(mutation), parent, .. } = write {
+            self.ended.push_back(EndedWrite { key, mutation, parent, result });
+        }
+    }
+}
+
+#[inline]
+fn copies_needed(ctx: &Context<'_>, key: &Key, level: Level, mutations: &Mutations) -> usize {
+    match mutations.one() {
+        Some(mutation) => ctx.shared.copies_needed(ctx.topology, key, level, mutation),
+        None => level.needed(ctx.current_replicas(key.partition()).len()),
     }
 }
 
@@ -470,7 +536,7 @@ pub(crate) fn deadline_after_wait(now: Mono, waited: Duration) -> Mono {
 #[inline]
 fn new_id<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> WriteId {
     let is_below_quorum = is_unordered(write) && (write.level.is_one() || write.replica_count > 1);
-    if is_below_quorum || !is_retried(&write.mutation) || matches!(write.mutation, Mutation::Confirm) {
+    if is_below_quorum || !may_retry(&write.mutations) || write.mutations.is_confirm() {
         return WriteId::NONE;
     }
 
@@ -490,7 +556,7 @@ fn has_replica_without_ids<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
 fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destination: Destination) -> WriteRequest {
     debug_assert!(write.above <= write.upto, "the range of ballots only moves up");
     debug_assert!(
-        write.above == Ballot::NONE || (write.retry.is_some() && is_retried(&write.mutation)),
+        write.above == Ballot::NONE || (write.retry.is_some() && may_retry(&write.mutations)),
         "only a repeatable write goes on after a lost attempt, and it is then in doubt"
     );
 
@@ -502,11 +568,11 @@ fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destination: Dest
     write.upto = write.upto.max(Ballot::end_of(round));
 
     let may_offer = Some(destination.slot) != ctx.topology.me() && write.retry.is_none();
-    write.short =
-        if may_offer { ShortWrite::offer(ctx, &write.key, &write.mutation, write.copies_requested) } else { None };
+    let offered = write.mutations.one().filter(|_| may_offer);
+    write.short = offered.and_then(|mutation| ShortWrite::offer(ctx, &write.key, mutation, write.copies_requested));
 
-    // An older replica keeps no lineage, so a retry could only end in doubt.
-    if write.retry.is_some() && has_replica_without_ids(ctx, write) {
+    // An older replica keeps no lineage, so a retry could only end in doubt. A batch must not run twice even then.
+    if write.mutations.one().is_some() && write.retry.is_some() && has_replica_without_ids(ctx, write) {
         write.id = WriteId::NONE;
     }
 
@@ -515,7 +581,7 @@ fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destination: Dest
         retry: write.retry.filter(|_| write.id != WriteId::NONE),
         epoch: ctx.topology.epoch(),
         key: write.key.clone(),
-        mutation: write.mutation.clone(),
+        mutations: write.mutations.clone(),
         copies: write.copies_requested,
         takeover: destination.must_take_over || write.takeover,
         above: write.above,
@@ -533,7 +599,7 @@ fn follow_replica_count<P>(ctx: &Context<'_>, write: &mut WriteOp<P>) {
     let replicas = ctx.current_replicas(write.key.partition()).len();
     if replicas != 0 && replicas != usize::from(write.replica_count) {
         write.replica_count = replicas as u8;
-        write.copies = ctx.shared.copies_needed(ctx.topology, &write.key, write.level, &write.mutation);
+        write.copies = copies_needed(ctx, &write.key, write.level, &write.mutations);
         write.copies_requested = copies_requested(write.level, write.copies);
     }
 }

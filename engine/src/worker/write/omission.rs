@@ -7,10 +7,11 @@
 use bytes::Bytes;
 use memring_messages::WriteRequest;
 use memring_protocol::entry::{Body, Entry};
-use memring_protocol::message::{GetMutation, ItemResult, Mutation, StoreMode};
+use memring_protocol::message::{GetMutation, Mutation, MutationOutcome, StoreMode};
 use memring_protocol::partial::{ADDED_BYTES_MAX, Omission};
 use memring_protocol::version::{Slot, Version};
 
+use super::outcome::Outcome;
 use crate::cluster::quorum::Slots;
 use crate::worker::runtime::context::Context;
 
@@ -27,6 +28,7 @@ impl OmissionPlan {
     pub(super) fn of(
         ctx: &Context<'_>,
         request: &WriteRequest,
+        outcome: &Outcome,
         entry: &Entry,
         base: Option<Version>,
         copies: usize,
@@ -35,7 +37,7 @@ impl OmissionPlan {
         let len = item.value.len();
 
         // A read repair follows a difference, so some replica is known to lack the entry.
-        if matches!(request.mutation, Mutation::Confirm) {
+        if request.mutations.is_confirm() {
             return None;
         }
 
@@ -45,14 +47,21 @@ impl OmissionPlan {
         }
 
         let is_changed = base.is_some_and(|base| base.stamp != entry.version.stamp);
-        let range = match &request.mutation {
-            Mutation::Store(store) if is_changed && store.mode == StoreMode::Append => 0..len - store.new.value.len(),
-            Mutation::Store(store) if is_changed && store.mode == StoreMode::Prepend => store.new.value.len()..len,
-            _ => 0..len,
-        };
+        let mut range = 0..len;
+        for command in outcome.of_each(&request.mutations).filter(|_| is_changed) {
+            let (Mutation::Store(store), Some(MutationOutcome::Stored { .. })) = command else { continue };
+            match store.mode {
+                StoreMode::Append => range.end -= store.new.value.len(),
+                StoreMode::Prepend => range.start += store.new.value.len(),
+                StoreMode::Set | StoreMode::Add | StoreMode::Replace => {}
+            }
+        }
 
         let is_short = len - range.len() <= ADDED_BYTES_MAX;
-        is_short.then_some(Self { omission: Omission { range, base, allows_witness: false }, witnesses })
+        // Replicas add bytes at one end only.
+        let keeps_one_end = range.start == 0 || range.end == len;
+        (is_short && keeps_one_end)
+            .then_some(Self { omission: Omission { range, base, allows_witness: false }, witnesses })
     }
 
     /// Returns `None` if this replica gets the complete entry.
@@ -62,16 +71,29 @@ impl OmissionPlan {
     }
 }
 
-/// Removes the value from the result of a touch whose coordinator has no use for it.
+/// Removes the value from the result of a touch whose coordinator has no use for it, and counts the touches whose size
+/// class the coordinator cannot tell.
 #[cold]
-pub(super) fn trim_result(ctx: &Context<'_>, request: &WriteRequest, found: &mut ItemResult) {
+pub(super) fn trim_results(ctx: &Context<'_>, request: &WriteRequest, outcome: &mut Outcome) {
+    let outcomes = match outcome {
+        Outcome::One(outcome) => return trim_result(ctx, request, &request.mutations.all()[0], Some(outcome)),
+        Outcome::Batch(outcomes) => outcomes,
+    };
+
+    for (mutation, outcome) in request.mutations.all().iter().zip(outcomes) {
+        trim_result(ctx, request, mutation, outcome.as_mut());
+    }
+}
+
+fn trim_result(ctx: &Context<'_>, request: &WriteRequest, mutation: &Mutation, outcome: Option<&mut MutationOutcome>) {
+    let Some(MutationOutcome::Item(found)) = outcome else { return };
     let value_len = found.item.value.len();
     if !request.wants_value {
         found.item.value = Bytes::new();
     }
 
     let is_touch =
-        matches!(request.mutation, Mutation::GetAndTouch(_) | Mutation::MetaGet(GetMutation { expiry: Some(_), .. }));
+        matches!(mutation, Mutation::GetAndTouch(_) | Mutation::MetaGet(GetMutation { expiry: Some(_), .. }));
     if is_touch && found.item.value.is_empty() {
         ctx.tally.count_touch_in_class(request.key.len(), value_len);
     }

@@ -93,7 +93,7 @@ impl Leader {
 /// Applies a touch to the stub. Returns `None` for any other write, for a retry, or if a newer entry has turned up.
 fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<TouchVersions> {
     let request = &write.request;
-    let Mutation::Touch(expiry) = request.mutation else { return None };
+    let mutation @ &Mutation::Touch(expiry) = request.mutations.one()? else { return None };
     if request.retry.is_some() {
         return None;
     }
@@ -115,6 +115,6 @@ fn touch(ctx: &Context<'_>, write: &LeaderWrite, term: Term) -> Option<TouchVers
         return None;
     }
 
-    ctx.tally.count_ordered(request.key.len(), &request.mutation, Some(value_len), &MutationOutcome::Touched);
+    ctx.tally.count_ordered(request.key.len(), mutation, Some(value_len), &MutationOutcome::Touched);
     Some(TouchVersions { from, to, lineage })
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use memring_messages::{Retry, WriteId, WriteSource};
+use memring_messages::{Mutations, Retry, WriteId, WriteSource};
 use memring_protocol::entry::ItemMarks;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
@@ -10,7 +10,7 @@ use memring_protocol::message::{Mutation, MutationOutcome, RemoveMutation};
 use memring_protocol::version::{Ballot, Slot};
 
 use super::short::ShortWrite;
-use crate::cluster::mutation::is_unordered_at_one;
+use crate::cluster::mutation::{is_retried, is_unordered_at_one};
 use crate::cluster::quorum::Slots;
 use crate::now::Mono;
 use crate::worker::runtime::purpose::WriteAttempt;
@@ -44,7 +44,7 @@ impl WriteTarget {
 #[derive(Debug)]
 pub(crate) struct WriteOp<P> {
     pub(crate) key: Key,
-    pub(crate) mutation: Mutation,
+    pub(crate) mutations: Mutations,
     /// The requester that waits for the result.
     pub(crate) parent: P,
     /// How many replicas must hold the write.
@@ -102,9 +102,23 @@ impl<P> WriteOp<P> {
     pub(super) fn awaits_attempt(&self, attempt: WriteAttempt, replica: Slot) -> bool {
         self.sent_to == Some(replica) && self.attempt == attempt.number
     }
+
+    /// Whether a write that ends without an outcome may have been applied.
+    pub(super) fn may_have_run(&self) -> bool {
+        self.retry.is_some() || self.sent_to.is_some()
+    }
 }
 
+/// A finished write of one command, for its parent: the client or operation that waits.
 #[derive(Debug)]
+pub(crate) struct EndedWrite<P> {
+    pub(crate) key: Key,
+    pub(crate) mutation: Mutation,
+    pub(crate) parent: P,
+    pub(crate) result: WriteResult,
+}
+
+#[derive(Clone, Debug)]
 pub(crate) enum WriteResult {
     Done(MutationOutcome),
     /// In doubt, with how many copies are known and how many are needed.
@@ -116,22 +130,30 @@ pub(crate) enum WriteResult {
 
 /// Whether this is a set or delete at level one, which one replica does alone.
 pub(super) fn is_unordered<P>(write: &WriteOp<P>) -> bool {
-    write.copies == 1 && is_unordered_at_one(&write.mutation)
+    write.copies == 1 && write.mutations.one().is_some_and(is_unordered_at_one)
+}
+
+/// Whether a write is retried after an attempt in doubt. A batch is if any of its commands would be: it goes only to
+/// leaders that apply a retry at most once.
+pub(super) fn may_retry(mutations: &Mutations) -> bool {
+    mutations.all().iter().any(is_retried)
 }
 
 /// Returns how much longer a write waits because of the size of its value.
-pub(super) fn extra_timeout(mutation: &Mutation) -> Duration {
-    match mutation {
-        Mutation::Store(store) => Duration::from_millis(store.new.value.len() as u64 * 1000 / COPY_BYTES_PER_SECOND),
+pub(super) fn extra_timeout(mutations: &Mutations) -> Duration {
+    match mutations.one() {
+        Some(Mutation::Store(store)) => {
+            Duration::from_millis(store.new.value.len() as u64 * 1000 / COPY_BYTES_PER_SECOND)
+        }
         _ => Duration::ZERO,
     }
 }
 
 /// The answer to the client when an earlier attempt may have been applied too.
-pub(super) fn after_doubt<P>(write: &WriteOp<P>, outcome: MutationOutcome) -> WriteResult {
+pub(super) fn after_doubt<P>(write: &WriteOp<P>, mutation: &Mutation, outcome: MutationOutcome) -> WriteResult {
     let is_repeated = write.id == WriteId::NONE;
 
-    match (&write.mutation, outcome) {
+    match (mutation, outcome) {
         // These would claim that nothing was stored.
         (_, MutationOutcome::TooLarge | MutationOutcome::OutOfMemory) => {
             WriteResult::Unmet { acknowledged: 0, needed: write.copies }

@@ -19,7 +19,8 @@ use memring_store::buffer_pool::detach_from_reply;
 use memring_store::{ItemLookup, ItemView};
 
 use super::apply::apply_stamped;
-use super::{WriteOp, WriteResult, Writes, is_unordered};
+use super::outcome::Outcome;
+use super::{WriteOp, Writes, is_unordered};
 use crate::replica::plausible::is_plausible_stamp;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::ops::OpId;
@@ -32,7 +33,7 @@ const FETCH_TIMEOUT: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct OwnCopyFetch<P> {
     write: WriteOp<P>,
-    outcome: MutationOutcome,
+    outcome: Outcome,
     from: Slot,
 }
 
@@ -45,15 +46,9 @@ struct OwnItem {
 
 impl<P> Writes<P> {
     /// Finishes a write that another replica has applied, after updating the local copy if clients read it.
-    pub(crate) fn end_remote(
-        &mut self,
-        ctx: &mut Context<'_>,
-        write: WriteOp<P>,
-        from: Slot,
-        outcome: MutationOutcome,
-    ) {
+    pub(crate) fn end_remote(&mut self, ctx: &mut Context<'_>, write: WriteOp<P>, from: Slot, outcome: Outcome) {
         if !is_read_here(ctx, &write) || ensure_visible(ctx, &write, &outcome) {
-            return self.end(write, WriteResult::Done(outcome));
+            return self.succeed(write, outcome);
         }
 
         let request = Request::Read(ReadRequest {
@@ -103,7 +98,7 @@ impl<P> Writes<P> {
     fn end_fetch(&mut self, ctx: &mut Context<'_>, id: OpId) {
         let Some(fetch) = self.fetches.close(id, ctx) else { return };
         let OwnCopyFetch { write, outcome, .. } = *fetch;
-        self.end(write, WriteResult::Done(outcome));
+        self.succeed(write, outcome);
     }
 }
 
@@ -125,20 +120,22 @@ fn is_read_here<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
 
 /// Returns whether a read through this node would see the write, after storing it here if it is a set at level one.
 /// If the local copy has no item, reads go to the replica that applied the write.
-fn ensure_visible<P>(ctx: &Context<'_>, write: &WriteOp<P>, outcome: &MutationOutcome) -> bool {
+fn ensure_visible<P>(ctx: &Context<'_>, write: &WriteOp<P>, outcome: &Outcome) -> bool {
+    let (Some(mutation), Outcome::One(outcome)) = (write.mutations.one(), outcome) else { return false };
+
     // Unless the client has chosen the cas token, it is the write's stamp.
     if let MutationOutcome::Stored { token, .. } = outcome
-        && let Mutation::Store(StoreMutation { token: None, .. }) = &write.mutation
+        && let Mutation::Store(StoreMutation { token: None, .. }) = mutation
         && is_unordered(write)
         && is_plausible_stamp(ctx.cluster_time(), Stamp(*token))
     {
-        return apply_stamped(ctx, &write.key, &write.mutation, Stamp(*token));
+        return apply_stamped(ctx, &write.key, mutation, Stamp(*token));
     }
 
     let metadata = |item: &ItemView<'_>| Some(OwnItem { cas: item.cas(), expiry: item.expiry(), marks: item.marks() });
     let (_, lookup) = ctx.shared.store.lookup_with_version(ctx.cluster_time(), &write.key, false, metadata);
     match lookup {
-        ItemLookup::Found(own) => shows_outcome(&own, &write.mutation, outcome),
+        ItemLookup::Found(own) => shows_outcome(&own, mutation, outcome),
         ItemLookup::Absent => true,
         // The local value is on disk, and may be the one from before the write.
         ItemLookup::Declined => false,

@@ -8,7 +8,7 @@
 use memring_messages::{Features, Message, PreVote, Reply, Request, WriteRequest};
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
-use memring_protocol::message::{ControlReply, Mutation, Refusal, RequestId};
+use memring_protocol::message::{ControlReply, Refusal, RequestId};
 use memring_protocol::version::Slot;
 
 use crate::cluster::quorum::Slots;
@@ -99,7 +99,7 @@ pub(crate) fn answer_pre_vote(ctx: &mut Context<'_>, link: LinkId, id: RequestId
 /// Whether a write may be ordered elsewhere. At level one, this node has taken the client's sets, and a leader that
 /// lacks them would give an older value a newer version.
 pub(super) fn may_relay(request: &WriteRequest) -> bool {
-    request.copies > 1 || request.mutation == Mutation::Confirm
+    request.copies > 1 || request.mutations.is_confirm()
 }
 
 /// Sends an attempt on to the leader, or to a replica that hears it. Returns false if nothing was sent.

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use memring_messages::{Lineage, Message, Replicate, Reply, Request, WriteRequest};
+use memring_messages::{Lineage, Mutations, Replicate, Reply, Request, WriteRequest};
 use memring_protocol::entry::Entry;
 use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::majority;
@@ -21,9 +21,10 @@ use memring_protocol::version::{Ballot, Slot, Version};
 
 use super::apply::{ChangedEntry, UnchangedEntry};
 use super::feed::Applied;
-use super::leader::{Leader, WriteOrigin, WritePhase, recent_lineage};
-use super::omission::{OmissionPlan, trim_result};
-use crate::cluster::mutation::is_retried;
+use super::leader::{Leader, WritePhase, recent_lineage};
+use super::omission::{OmissionPlan, trim_results};
+use super::operation::may_retry;
+use super::outcome::Outcome;
 use crate::cluster::quorum::{Quorum, QuorumState, Slots};
 use crate::effect::{Effect, PartialSend, Receivers};
 use crate::now::Mono;
@@ -69,7 +70,7 @@ pub(crate) struct Replication {
     quorum: Quorum,
     /// `None` for a write at level one, which needs no leader.
     fence: Option<Ballot>,
-    outcome: MutationOutcome,
+    outcome: Outcome,
     payload: Payload,
     /// Whether the coordinator has its answer. Replication to the remaining replicas goes on after that.
     answered: bool,
@@ -85,7 +86,7 @@ pub(crate) struct Replication {
 }
 
 impl Replication {
-    fn new(quorum: Quorum, fence: Option<Ballot>, outcome: MutationOutcome, payload: Payload) -> Self {
+    fn new(quorum: Quorum, fence: Option<Ballot>, outcome: Outcome, payload: Payload) -> Self {
         Self {
             quorum,
             fence,
@@ -145,7 +146,7 @@ impl Replication {
 
         // A read repair may overtake the first message with its version, and then be the only one to arrive.
         let lineage = match &self.payload {
-            Payload::Unchanged(Some(unchanged)) if request.mutation == Mutation::Confirm => {
+            Payload::Unchanged(Some(unchanged)) if request.mutations.is_confirm() => {
                 recent_lineage(ctx, &request.key, unchanged.base.stamp)
             }
             _ => self.lineage(),
@@ -197,7 +198,7 @@ impl Replication {
 
     /// Returns the coordinator's answer once: as soon as the quorum is reached or impossible.
     #[inline]
-    fn take_write_reply(&mut self, ctx: &Context<'_>, request: &WriteRequest) -> Option<WriteReply> {
+    fn take_write_reply(&mut self, ctx: &Context<'_>, request: &WriteRequest) -> Option<Reply> {
         if self.answered {
             return None;
         }
@@ -207,8 +208,8 @@ impl Replication {
             QuorumState::Pending => None,
             QuorumState::Reached => {
                 self.mark_answered(ctx, &request.key);
-                if let MutationOutcome::Item(found) = &mut self.outcome {
-                    trim_result(ctx, request, found);
+                if matches!(self.outcome, Outcome::One(MutationOutcome::Item(_)) | Outcome::Batch(_)) {
+                    trim_results(ctx, request, &mut self.outcome);
                 }
                 Some(self.success_reply())
             }
@@ -219,7 +220,7 @@ impl Replication {
 
                 let holder = ctx.shared.store.replication().promised(partition).holder();
                 let new_leader = holder.filter(|slot| Some(*slot) != ctx.topology.me());
-                Some(self.failure_reply(&request.mutation, new_leader))
+                Some(self.failure_reply(&request.mutations, new_leader).into())
             }
         }
     }
@@ -248,24 +249,24 @@ impl Replication {
     }
 
     #[inline]
-    fn success_reply(&self) -> WriteReply {
+    fn success_reply(&self) -> Reply {
         // The coordinator of a short write needs only the version.
         if self.stored_by.is_some()
-            && let Some(version) = self.version()
+            && let Some((version, lineage)) = self.version().zip(self.lineage())
         {
-            return WriteReply::Ordered(version);
+            return Reply::Ordered(version, lineage);
         }
-        WriteReply::Done(self.outcome.clone())
+        self.outcome.clone().into_reply()
     }
 
     /// Returns the reply to a write that cannot reach its quorum. If another node leads now, a write that changed
     /// nothing or is repeatable can be retried there.
-    fn failure_reply(&self, mutation: &Mutation, new_leader: Option<Slot>) -> WriteReply {
+    fn failure_reply(&self, mutations: &Mutations, new_leader: Option<Slot>) -> WriteReply {
         match new_leader {
             Some(slot) if matches!(self.payload, Payload::Unchanged(_)) => WriteReply::Redirect(slot),
             // The tombstone for a key that was not found is no effect of the command.
-            Some(slot) if self.outcome == MutationOutcome::NotFound => WriteReply::Redirect(slot),
-            Some(slot) if is_retried(mutation) => WriteReply::Deposed(slot),
+            Some(slot) if self.outcome == Outcome::One(MutationOutcome::NotFound) => WriteReply::Redirect(slot),
+            Some(slot) if may_retry(mutations) => WriteReply::Deposed(slot),
             _ => in_doubt(&self.quorum),
         }
     }
@@ -297,7 +298,7 @@ impl Leader {
         ctx: &mut Context<'_>,
         id: OpId,
         ballot: Ballot,
-        outcome: MutationOutcome,
+        outcome: Outcome,
         entry: ChangedEntry,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
@@ -313,7 +314,7 @@ impl Leader {
         ctx: &mut Context<'_>,
         id: OpId,
         ballot: Ballot,
-        outcome: MutationOutcome,
+        outcome: Outcome,
         newest: Option<UnchangedEntry>,
     ) {
         let Some(quorum) = self.quorum(ctx, id) else { return };
@@ -326,7 +327,7 @@ impl Leader {
         &mut self,
         ctx: &mut Context<'_>,
         id: OpId,
-        outcome: MutationOutcome,
+        outcome: Outcome,
         entry: ChangedEntry,
         answered: bool,
     ) {
@@ -341,7 +342,8 @@ impl Leader {
 
         let Some(quorum) = self.quorum(ctx, id) else { return };
         let payload = Payload::Touched(Box::new(versions));
-        let replication = Replication::new(quorum, Some(versions.to.ballot), MutationOutcome::Touched, payload);
+        let outcome = Outcome::One(MutationOutcome::Touched);
+        let replication = Replication::new(quorum, Some(versions.to.ballot), outcome, payload);
         self.send_replication(ctx, id, replication);
     }
 
@@ -404,7 +406,7 @@ impl Leader {
         let Some(write) = self.writes.get(id) else { return };
         let WritePhase::Replicate(replication) = &write.phase else { return };
         let Payload::Touched(versions) = &replication.payload else { return };
-        let Mutation::Touch(expiry) = write.request.mutation else { return };
+        let Mutations::One(Mutation::Touch(expiry)) = write.request.mutations else { return };
 
         let TouchVersions { from, to, lineage } = **versions;
         let key = write.request.key.clone();
@@ -432,7 +434,8 @@ impl Leader {
         }
 
         let copies = if replication.answered { 1 } else { replication.quorum.needed() };
-        let Some(plan) = OmissionPlan::of(ctx, &write.request, entry, replication.base(), copies) else { return };
+        let plan = OmissionPlan::of(ctx, &write.request, &replication.outcome, entry, replication.base(), copies);
+        let Some(plan) = plan else { return };
 
         // The value stays in memory until the acknowledgement, so it counts towards the replica's lag.
         let bytes = write_bytes(entry.value_len());
@@ -620,17 +623,13 @@ impl Leader {
         let origin = write.origin;
 
         let reply = replication.take_write_reply(ctx, &write.request);
-        let lineage = replication.lineage();
         if replication.has_nothing_left() {
             self.writes.discard(id, ctx);
         }
 
-        let Some(reply) = reply else { return };
-        if let (WriteReply::Ordered(version), WriteOrigin::Remote(link, id), Some(lineage)) = (&reply, origin, lineage)
-        {
-            return ctx.effects.push(Effect::Answer(link, Message::Reply(id, Reply::Ordered(*version, lineage))));
+        if let Some(reply) = reply {
+            self.answer(ctx, origin, reply);
         }
-        self.answer(ctx, origin, reply);
     }
 
     /// Resends after a change of the ring, and keeps hints for silent replicas. A coordinator that still waits is
@@ -690,7 +689,7 @@ impl Leader {
         replication.keep_lineage(ctx, &write.request.key);
 
         let origin = write.origin;
-        let reply = replication.failure_reply(&write.request.mutation, new_leader);
+        let reply = replication.failure_reply(&write.request.mutations, new_leader);
         self.writes.discard(id, ctx);
         self.answer(ctx, origin, reply);
     }

@@ -1,12 +1,14 @@
 //! Decides at the leader what a retry does, so that its write takes effect once: see "Retries" in docs/design.md.
 
-use memring_messages::{LineageRecord, Parent, Retry, WriteRequest};
+use memring_messages::{LineageRecord, Mutations, Parent, Retry, WriteRequest};
 use memring_protocol::entry::{AccessInfo, Item};
 use memring_protocol::message::{Mutation, MutationOutcome};
 use memring_protocol::version::{Ballot, Stamp};
 use memring_store::CurrentEntry;
 
 use super::lineage_query::FetchedLineage;
+use super::outcome::Outcome;
+use crate::cluster::batch::Batch;
 use crate::cluster::lineage::{Ancestor, find_ancestor};
 use crate::cluster::mutation::{is_blind, mutate};
 use crate::cluster::repair::SETTLED_AFTER;
@@ -17,7 +19,7 @@ pub(super) enum Resolution {
     /// No earlier attempt has had an effect, so this one runs.
     Run,
     /// The write has taken effect. This is its answer, once a majority holds the key's present state.
-    Answer(MutationOutcome),
+    Answer(Outcome),
     /// The other replicas may have the records that decide.
     NeedsLineage,
     /// Nobody can tell.
@@ -46,7 +48,7 @@ impl RetriedWrite<'_> {
             _ => None,
         };
         if let Some(stamp) = ordered.filter(|stamp| self.held.eviction_mark().stamp < *stamp) {
-            return self.answer(stamp);
+            return self.answer(ctx, stamp);
         }
 
         // A single replica keeps neither marks nor expired entries, so only its log shows what the key has had.
@@ -62,11 +64,13 @@ impl RetriedWrite<'_> {
         let may_be_settled = now.0 >= id.0.unix_ms() + SETTLED_AFTER.as_millis() as u64;
 
         match (ancestor, ordered) {
-            (Ancestor::Own(stamp), _) => self.answer(stamp),
+            (Ancestor::Own(stamp), _) => self.answer(ctx, stamp),
             (Ancestor::Unrecorded, _) => Resolution::NeedsLineage,
             // What has followed the evicted short write in this term did not build on any older version.
-            (Ancestor::AtMost(bound), Some(stamp)) if bound >= stamp => self.answer(stamp),
-            _ if is_flushed && self.item.is_none() && is_blind(&self.request.mutation) => self.answer_removed_set(ctx),
+            (Ancestor::AtMost(bound), Some(stamp)) if bound >= stamp => self.answer(ctx, stamp),
+            _ if is_flushed && self.item.is_none() && self.request.mutations.one().is_some_and(is_blind) => {
+                self.answer_removed_set(ctx)
+            }
             _ if is_flushed => Resolution::InDoubt,
             (Ancestor::Older, _) => Resolution::Run,
             (Ancestor::AtMost(bound), _) if bound > id.0 => self.after_eviction(ctx),
@@ -80,9 +84,9 @@ impl RetriedWrite<'_> {
     fn after_eviction(&self, ctx: &Context<'_>) -> Resolution {
         let is_evicted = matches!(self.newest, Parent::AtMost(_)) && ctx.shared.settings().store.evict;
 
-        match self.request.mutation {
-            Mutation::Store(_) if is_evicted => self.answer_removed_set(ctx),
-            Mutation::Remove(_) if is_evicted => Resolution::Answer(MutationOutcome::NotFound),
+        match self.request.mutations.one() {
+            Some(Mutation::Store(_)) if is_evicted => self.answer_removed_set(ctx),
+            Some(Mutation::Remove(_)) if is_evicted => Resolution::Answer(Outcome::One(MutationOutcome::NotFound)),
             _ => Resolution::InDoubt,
         }
     }
@@ -96,7 +100,7 @@ impl RetriedWrite<'_> {
 
         let id = self.request.id;
         let attempts = self.records(ctx).into_iter().filter(|record| record.lineage.write == id);
-        self.answer(attempts.map(|record| record.stamp).max().unwrap_or(id.0))
+        self.answer(ctx, attempts.map(|record| record.stamp).max().unwrap_or(id.0))
     }
 
     /// Returns the key's records since the write began: this node's, newest first, and then those of other replicas.
@@ -107,8 +111,19 @@ impl RetriedWrite<'_> {
     }
 
     /// Returns the answer to the attempt whose version has this stamp.
-    fn answer(&self, stamp: Stamp) -> Resolution {
-        Resolution::Answer(match &self.request.mutation {
+    fn answer(&self, ctx: &Context<'_>, stamp: Stamp) -> Resolution {
+        let mutation = match &self.request.mutations {
+            Mutations::One(mutation) => mutation,
+            Mutations::Batch(mutations) => {
+                let value_bytes_max = ctx.shared.settings().store.item_bytes_max.saturating_sub(self.request.key.len());
+                let batch = Batch { mutations, stamp, now: ctx.cluster_time(), value_bytes_max };
+                return batch
+                    .replay()
+                    .map_or(Resolution::InDoubt, |outcomes| Resolution::Answer(Outcome::Batch(outcomes)));
+            }
+        };
+
+        Resolution::Answer(Outcome::One(match mutation {
             Mutation::Store(set) => {
                 MutationOutcome::Stored { token: set.token.unwrap_or(stamp.0), bytes: set.new.value.len() as u32 }
             }
@@ -121,6 +136,6 @@ impl RetriedWrite<'_> {
             Mutation::GetAndTouch(_) | Mutation::MetaGet(_) | Mutation::Arithmetic(_) | Mutation::Confirm => {
                 return Resolution::InDoubt;
             }
-        })
+        }))
     }
 }

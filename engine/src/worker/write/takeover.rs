@@ -127,10 +127,10 @@ impl Leader {
         &mut self,
         ctx: &mut Context<'_>,
         id: OpId,
-        reply: Option<WriteReply>,
-    ) -> Option<(WriteAttempt, Option<WriteReply>)> {
+        reply: Option<Reply>,
+    ) -> Option<(WriteAttempt, Option<Reply>)> {
         // The leader answers, but cannot order the write.
-        if matches!(reply, Some(WriteReply::Refused(Refusal::Recovering | Refusal::NotReplica))) {
+        if matches!(reply, Some(Reply::Write(WriteReply::Refused(Refusal::Recovering | Refusal::NotReplica)))) {
             self.resume_unopposed(ctx, id);
             return None;
         }
@@ -138,7 +138,7 @@ impl Leader {
         match self.writes.close(id, ctx)?.origin {
             WriteOrigin::Local(attempt) => Some((attempt, reply)),
             WriteOrigin::Remote(link, request) => {
-                ctx.effects.push(Effect::Answer(link, Message::Reply(request, reply.map_or(RELAY_LOST, Reply::Write))));
+                ctx.effects.push(Effect::Answer(link, Message::Reply(request, reply.unwrap_or(RELAY_LOST))));
                 None
             }
         }

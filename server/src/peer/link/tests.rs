@@ -17,7 +17,7 @@ use memring_engine::now::{Mono, Now};
 use memring_engine::state::PeerAddresses;
 use memring_launcher::ports::{IN_PROCESS, free_port_in};
 use memring_messages::wire::{decode, encode_for_any_peer as encode};
-use memring_messages::{Message, Replicate, Reply, Request, WriteId, WriteRequest, WriteSource};
+use memring_messages::{Message, Mutations, Replicate, Reply, Request, WriteId, WriteRequest, WriteSource};
 use memring_protocol::entry::{AccessInfo, Body, Entry, Expiry, Item, ItemMarks};
 use memring_protocol::frame::{
     ACKNOWLEDGEMENTS, FRAGMENTS, HEADER_BYTES, PeekedWrite, Preamble, UpcomingWrite, decode_preamble, encode_preamble,
@@ -402,7 +402,7 @@ fn a_write_with_an_unknown_mutation_is_refused_and_the_link_stays_up() {
         let write = WriteRequest {
             epoch: Epoch(1),
             key: Key::copy_from(b"key").expect("legal"),
-            mutation: Mutation::Confirm,
+            mutations: Mutations::One(Mutation::Confirm),
             copies: 1,
             takeover: false,
             above: Ballot::NONE,

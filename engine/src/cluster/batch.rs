@@ -1,0 +1,279 @@
+//! What a batch of commands does to a key: the rules of [`mutate`], applied in order and in one instant.
+//!
+//! Only the last state is stored. Each command still gets the outcome and the cas token that it would get alone.
+
+use memring_protocol::entry::{AccessInfo, Item, UnixMillis};
+use memring_protocol::message::{Mutation, MutationOutcome, RemoveMutation, StoreMode, StoreMutation};
+use memring_protocol::version::Stamp;
+
+use super::mutation::{KeyChange, NewItem, is_blind, keeps_value, mutate, with_token};
+use crate::clock::stamp_before;
+
+/// The most bytes of distinct values that a batch returns, so that its reply fits one frame.
+const RETURNED_BYTES_MAX: usize = 512 * 1024;
+
+/// The most bytes of old values that the commands of a batch copy, because the shard is locked meanwhile.
+const COPIED_BYTES_MAX: usize = 4 << 20;
+
+/// The mutations of one key, and what they run under.
+#[derive(Clone, Copy)]
+pub struct Batch<'a> {
+    /// At least one.
+    pub mutations: &'a [Mutation],
+    /// The stamp of the batch's version. It ends a run of stamps, which are the cas tokens of the commands.
+    pub stamp: Stamp,
+    /// The time at which items expire.
+    pub now: UnixMillis,
+    /// The item size limit minus the key's length.
+    pub value_bytes_max: usize,
+}
+
+/// The effect of a batch.
+#[derive(Debug)]
+pub struct BatchEffect {
+    /// One for each mutation.
+    pub steps: Vec<Step>,
+    /// What all of them together do to the key.
+    pub change: KeyChange,
+    /// Whether the last value contains all of the first.
+    pub has_old_value: bool,
+}
+
+/// The effect of one command of a batch.
+#[derive(Debug)]
+pub struct Step {
+    /// Its answer.
+    pub outcome: MutationOutcome,
+    /// The length of the value that it has found.
+    pub old_len: Option<usize>,
+}
+
+/// A key between two commands.
+#[derive(Default)]
+struct KeyState {
+    item: Option<Item>,
+    access: AccessInfo,
+    is_changed: bool,
+    /// Whether the first item was removed or replaced, and not only changed in place.
+    is_replaced: bool,
+    /// Whether the present item was read.
+    is_read: bool,
+    has_old_value: bool,
+}
+
+impl Batch<'_> {
+    /// Applies the batch to `held`, the newest live item. Returns `None` if its values are too large for a batch.
+    pub fn apply(&self, held: Option<&Item>, access: AccessInfo) -> Option<BatchEffect> {
+        let mut key = KeyState { item: held.cloned(), access, has_old_value: held.is_some(), ..KeyState::default() };
+        let mut steps = Vec::with_capacity(self.mutations.len());
+        let mut copied_bytes = 0;
+
+        for (index, mutation) in self.mutations.iter().enumerate() {
+            let old_len = key.live_item(self.now).map(|item| item.value.len());
+            copied_bytes += old_len.filter(|_| copies_value(mutation)).unwrap_or(0);
+            if copied_bytes > COPIED_BYTES_MAX {
+                return None;
+            }
+
+            steps.push(Step { outcome: self.step(&mut key, index), old_len });
+        }
+
+        let has_old_value = key.has_old_value;
+        let fits_reply = returned_bytes(steps.iter().map(|step| &step.outcome)) <= RETURNED_BYTES_MAX;
+        fits_reply.then(|| BatchEffect { steps, change: key.into_change(), has_old_value })
+    }
+
+    /// Returns the outcomes of a batch that has made a version, from its mutations alone. Those that depend on the item
+    /// before the batch are `None`. Returns `None` if its values are too large for a batch.
+    pub fn replay(&self) -> Option<Vec<Option<MutationOutcome>>> {
+        let needs_item = |mutation| mutate(mutation, None, AccessInfo::default(), usize::MAX).1 == KeyChange::Keep;
+        let mut has_item = self.mutations.iter().all(needs_item);
+        let mut known: Option<KeyState> = None;
+        let mut outcomes = Vec::with_capacity(self.mutations.len());
+
+        for (index, mutation) in self.mutations.iter().enumerate() {
+            if is_blind(mutation) {
+                known.get_or_insert_default();
+            }
+
+            outcomes.push(match (&mut known, mutation) {
+                (Some(key), _) => Some(self.step(key, index)),
+                (None, Mutation::Touch(_)) if has_item => Some(MutationOutcome::Touched),
+                (None, Mutation::Remove(remove)) if *remove == RemoveMutation::default() => {
+                    known = Some(KeyState::default());
+                    has_item.then_some(MutationOutcome::Deleted)
+                }
+                (None, _) => None,
+            });
+
+            has_item &= match mutation {
+                Mutation::Touch(expiry) | Mutation::GetAndTouch(expiry) => !expiry.is_past(self.now),
+                _ => *mutation == Mutation::Confirm,
+            };
+
+            // An item that has expired by now may have been live then, and a set that fails leaves an unknown one.
+            let has_failed = outcomes[index] == Some(MutationOutcome::TooLarge);
+            known.take_if(|key| has_failed || (key.item.is_some() && key.live_item(self.now).is_none()));
+        }
+
+        (returned_bytes(outcomes.iter().flatten()) <= RETURNED_BYTES_MAX).then_some(outcomes)
+    }
+
+    fn step(&self, key: &mut KeyState, index: usize) -> MutationOutcome {
+        let mutation = &self.mutations[index];
+        let item = key.live_item(self.now);
+        let has_item = item.is_some();
+        let (mut outcome, change) = mutate(mutation, item, key.access, self.value_bytes_max);
+
+        match change {
+            // In a batch it stands for a get, which has not counted its read elsewhere.
+            KeyChange::Keep if has_item && *mutation == Mutation::Confirm => key.mark_read(),
+            KeyChange::Keep => {}
+            KeyChange::MarkRead => key.mark_read(),
+            KeyChange::Delete => *key = KeyState { is_changed: true, is_replaced: true, ..KeyState::default() },
+            KeyChange::Put(mut put) => {
+                if put.stamped {
+                    put.item.cas = stamp_before(self.stamp, self.mutations.len() - 1 - index).0;
+                    outcome = with_token(outcome, put.item.cas);
+                }
+
+                key.has_old_value &= has_item && keeps_value(mutation);
+                key.put(put);
+            }
+        }
+        outcome
+    }
+}
+
+impl KeyState {
+    fn live_item(&self, now: UnixMillis) -> Option<&Item> {
+        self.item.as_ref().filter(|item| !item.expiry.is_past(now))
+    }
+
+    fn mark_read(&mut self) {
+        self.is_read = true;
+        self.access = AccessInfo { fetched: true, idle_s: 0 };
+    }
+
+    fn put(&mut self, put: NewItem) {
+        self.item = Some(put.item);
+        self.is_changed = true;
+
+        if !put.is_update {
+            self.is_replaced = true;
+            self.is_read = false;
+            self.access = AccessInfo::default();
+        }
+        if put.counts_as_read {
+            self.mark_read();
+        }
+    }
+
+    fn into_change(self) -> KeyChange {
+        match self.item {
+            Some(item) if self.is_changed => KeyChange::Put(NewItem {
+                item,
+                stamped: false,
+                is_update: !self.is_replaced,
+                counts_as_read: self.is_read,
+            }),
+            None if self.is_changed => KeyChange::Delete,
+            _ if self.is_read => KeyChange::MarkRead,
+            _ => KeyChange::Keep,
+        }
+    }
+}
+
+fn copies_value(mutation: &Mutation) -> bool {
+    matches!(
+        mutation,
+        Mutation::Arithmetic(_) | Mutation::Store(StoreMutation { mode: StoreMode::Append | StoreMode::Prepend, .. })
+    )
+}
+
+/// Consecutive outcomes that share a value count once, as they do in a frame.
+fn returned_bytes<'a>(outcomes: impl Iterator<Item = &'a MutationOutcome>) -> usize {
+    let value_of = |outcome: &MutationOutcome| match outcome {
+        MutationOutcome::Item(found) => Some((found.item.value.as_ptr(), found.item.value.len())),
+        _ => None,
+    };
+
+    let mut values: Vec<_> = outcomes.filter_map(value_of).collect();
+    values.dedup();
+    values.iter().map(|(_, len)| len).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use memring_protocol::entry::{Expiry, ItemMarks};
+    use memring_protocol::message::{ArithmeticMutation, ArithmeticStep, NewValue};
+
+    use super::*;
+
+    const NOW: UnixMillis = UnixMillis(1_800_000_000_000);
+
+    fn store(mode: StoreMode, value: &'static str, expiry: Expiry) -> Mutation {
+        Mutation::Store(StoreMutation::plain(
+            mode,
+            NewValue { value: value.into(), flags: 0, expiry, binary_key: false },
+        ))
+    }
+
+    fn item(value: impl Into<Bytes>) -> Item {
+        Item { value: value.into(), flags: 0, cas: 1, expiry: Expiry::NEVER, marks: ItemMarks::NONE }
+    }
+
+    fn batch(mutations: &[Mutation]) -> Batch<'_> {
+        Batch { mutations, stamp: Stamp(1 << 40), now: NOW, value_bytes_max: 1 << 20 }
+    }
+
+    #[test]
+    fn a_replay_claims_only_outcomes_that_the_batch_has_had_whatever_the_item_was() {
+        let (soon, later) = (Expiry::at_millis(NOW.0 + 1000), UnixMillis(NOW.0 + 2000));
+        let commands = [
+            store(StoreMode::Set, "5", Expiry::NEVER),
+            store(StoreMode::Set, "6", soon),
+            store(StoreMode::Add, "7", Expiry::NEVER),
+            store(StoreMode::Append, "0", Expiry::NEVER),
+            Mutation::Arithmetic(ArithmeticMutation::plain(ArithmeticStep::Up(1))),
+            Mutation::Touch(soon),
+            Mutation::Touch(Expiry::at(1)),
+            Mutation::GetAndTouch(Expiry::NEVER),
+            Mutation::Remove(RemoveMutation::default()),
+            Mutation::Confirm,
+        ];
+
+        for number in 0..10_000 {
+            let mutations = [1, 10, 100, 1000].map(|digit| commands[number / digit % 10].clone());
+
+            for held in [None, Some(item("1")), Some(item("text"))] {
+                let effect = batch(&mutations).apply(held.as_ref(), AccessInfo::default()).unwrap();
+                if matches!(effect.change, KeyChange::Keep | KeyChange::MarkRead) {
+                    continue;
+                }
+
+                for now in [NOW, later] {
+                    let outcomes = Batch { now, ..batch(&mutations) }.replay().unwrap();
+                    for (replayed, step) in outcomes.iter().zip(&effect.steps) {
+                        assert!(replayed.as_ref().is_none_or(|outcome| *outcome == step.outcome), "{mutations:?}");
+                    }
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn a_batch_that_would_copy_or_return_too_much_is_declined() {
+        let fits = |value_len: usize, mutations: Vec<Mutation>| {
+            batch(&mutations).apply(Some(&item(vec![b'x'; value_len])), AccessInfo::default()).is_some()
+        };
+        let append = store(StoreMode::Append, "0", Expiry::NEVER);
+        let gat = Mutation::GetAndTouch(Expiry::NEVER);
+
+        assert!(fits(10_000, vec![append.clone(); 100]));
+        assert!(fits(500_000, vec![gat.clone(); 100]));
+        assert!(!fits(100_000, vec![append.clone(); 100]));
+        assert!(!fits(300_000, vec![gat.clone(), append, gat]));
+    }
+}

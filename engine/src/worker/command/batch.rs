@@ -1,0 +1,191 @@
+//! Starts the deferred commands that are ready. Those of one key go to its leader as one write, a *batch*, because they
+//! would otherwise take a round trip each.
+//!
+//! A batch has what is waiting when its first command becomes ready, so no command waits for one to fill. It begins and
+//! ends with a write: a read that needs no leader must not share the deadline or the failure of one.
+
+use memring_messages::{BATCH_MUTATIONS_MAX, Mutations, WriteSource};
+use memring_protocol::key::Key;
+use memring_protocol::level::{Level, majority};
+use memring_protocol::message::{GetMutation, Mutation};
+
+use super::Commands;
+use super::deferred::{KeyOperation, Plan, Waiting};
+use super::parent::{Requester, WriteParent};
+use crate::cluster::mutation::{is_removal, is_unordered_at_one};
+use crate::effect::Ticket;
+use crate::worker::read::{KeyRead, KeyReads, ReplyShape, is_observed};
+use crate::worker::runtime::context::Context;
+use crate::worker::runtime::purpose::KeyReadId;
+use crate::worker::runtime::tally::ReadKind;
+use crate::worker::runtime::watch::PriorState;
+use crate::worker::write::{BatchResult, EndedWrite, WriteResult, WriteTarget, replicas_take_batches};
+
+/// The most bytes of values in a batch, so that it fits one frame and holds up no other message for long.
+const VALUE_BYTES_MAX: usize = 256 * 1024;
+
+/// The commands that a batch has accepted so far.
+struct BatchBuilder<'a, 'ctx> {
+    ctx: &'a Context<'ctx>,
+    key: &'a Key,
+    level: Level,
+    /// Whether commands for other keys are about to start, which a removal must not overtake.
+    has_others_ready: bool,
+    mutations: Vec<Mutation>,
+    value_bytes: usize,
+}
+
+impl Commands {
+    /// Starts or answers the commands that have waited for the end of a batch, or for the responses among the effects
+    /// from `first_effect` on.
+    #[inline(never)]
+    pub(crate) fn advance_deferred(&mut self, ctx: &mut Context<'_>, first_effect: usize) {
+        while let Some((parent, result)) = self.writes.ended_batches.pop_front() {
+            let Requester::Batch(tickets) = parent.requester else {
+                unreachable!("only deferred commands form batches")
+            };
+            self.end_batch(&tickets, result);
+        }
+        self.deferred.release(&ctx.effects[first_effect..]);
+
+        while let Some(ticket) = self.deferred.next_ready() {
+            if self.start_batch(ctx, ticket) {
+                continue;
+            }
+
+            let Waiting { operation, plan, .. } = self.deferred.remove(ticket);
+            match plan {
+                Plan::Start | Plan::StartAlone => self.start_operation(ctx, operation),
+                Plan::Answer(result) => self.answer_operation(ctx, operation, result),
+            }
+        }
+    }
+
+    /// Returns false, and starts nothing, if no other write can join `first`.
+    fn start_batch(&mut self, ctx: &mut Context<'_>, first: Ticket) -> bool {
+        let operation = self.deferred.operation(first);
+        // Watchers must see the state before each write.
+        if operation.is_read() || !self.deferred.has_followers(first) || is_observed(ctx.shared) {
+            return false;
+        }
+
+        let key = operation.key();
+        let level = write_level(ctx, operation);
+        let has_others_ready = self.deferred.has_ready();
+        let mut builder = BatchBuilder { ctx, key, level, has_others_ready, mutations: Vec::new(), value_bytes: 0 };
+        let mut tickets = self.deferred.chain_from(first, |operation| builder.push(operation));
+
+        let last_write = tickets.iter().rposition(|ticket| !self.deferred.operation(*ticket).is_read());
+        tickets.truncate(last_write.map_or(0, |last| last + 1));
+        if tickets.len() < 2 || !replicas_take_batches(ctx, key.partition()) {
+            return false;
+        }
+
+        let mut mutations = builder.mutations;
+        mutations.truncate(tickets.len());
+        ctx.counters.batched_commands.add(tickets.len() as u64);
+
+        let target = WriteTarget::at(key.clone(), Some(level));
+        let parent = WriteParent { requester: Requester::Batch(tickets.into()), before: PriorState::Unknown };
+        self.writes.start(ctx, target, Mutations::Batch(mutations.into()), parent, None);
+        true
+    }
+
+    fn end_batch(&mut self, tickets: &[Ticket], result: BatchResult) {
+        match result {
+            BatchResult::Ended(results) => {
+                let mut results = results.into_iter();
+                self.deferred.resume(tickets, |_| Plan::Answer(results.next().expect("each command has a result")));
+            }
+            BatchResult::Failed(result) => self.deferred.resume(tickets, |operation| {
+                if operation.is_read() { Plan::StartAlone } else { Plan::Answer(result.clone()) }
+            }),
+            BatchResult::Declined => self.deferred.resume(tickets, |_| Plan::StartAlone),
+        }
+    }
+
+    /// Counts and answers a command of a batch, as if it had been a write by itself.
+    fn answer_operation(&mut self, ctx: &mut Context<'_>, operation: KeyOperation, result: WriteResult) {
+        let mutation = mutation_of(&operation).expect("the command was in a batch");
+        let key = operation.key().clone();
+
+        let mut gather = |ticket, with_cas, kind| {
+            let reads = KeyReads::from_buf([KeyRead::of(key.clone())]);
+            let gather = self.reads.open(ctx, ReplyShape::Values { ticket, with_cas, kind }, reads);
+            Requester::Gather(KeyReadId { gather, index: 0 })
+        };
+        let requester = match operation {
+            KeyOperation::Get { ticket, with_cas, .. } => gather(ticket, with_cas, ReadKind::Get),
+            KeyOperation::GetAndTouch { ticket, with_cas, .. } => gather(ticket, with_cas, ReadKind::Touch),
+            KeyOperation::MetaRead { call, .. } => Requester::Meta(call),
+            KeyOperation::Write { requester, .. } => requester,
+        };
+
+        let parent = WriteParent { requester, before: PriorState::Unknown };
+        self.end_write(ctx, EndedWrite { key, mutation, parent, result });
+    }
+}
+
+impl BatchBuilder<'_, '_> {
+    /// Adds the next command, and returns whether it may be in this batch.
+    fn push(&mut self, operation: &KeyOperation) -> bool {
+        let Some(mutation) = mutation_of(operation) else { return false };
+        if let Mutation::Store(store) = &mutation {
+            self.value_bytes += store.new.value.len();
+        }
+
+        let has_space = self.mutations.len() < BATCH_MUTATIONS_MAX && self.value_bytes <= VALUE_BYTES_MAX;
+        // The feed logs a batch as one change, which cannot be both a write and a delete.
+        let is_held_back =
+            is_removal(&mutation, self.ctx.cluster_time()) && (self.has_others_ready || self.ctx.shared.feed.is_on());
+
+        let is_accepted = has_space && !is_held_back && self.meets_level(operation, &mutation);
+        if is_accepted {
+            self.mutations.push(mutation);
+        }
+        is_accepted
+    }
+
+    /// Whether the batch gives a command its own consistency level.
+    fn meets_level(&self, operation: &KeyOperation, mutation: &Mutation) -> bool {
+        let Context { shared, topology, .. } = *self.ctx;
+        let replicas = self.ctx.current_replicas(self.key.partition()).len();
+
+        let read_level = match operation {
+            KeyOperation::Get { .. } => None,
+            KeyOperation::MetaRead { call, .. } if call.lease_request.is_none() => call.level,
+            _ => {
+                let copies = shared.copies_needed(topology, self.key, self.level, mutation);
+                let is_leaderless = copies == 1 && is_unordered_at_one(mutation);
+                return !is_leaderless && write_level(self.ctx, operation) == self.level;
+            }
+        };
+
+        let read_level = read_level.unwrap_or_else(|| shared.levels.read_level(topology, self.key.as_bytes()));
+        read_level.needed(replicas) <= self.level.needed(replicas).max(majority(replicas))
+    }
+}
+
+/// Returns what the leader does for a command. `None` for those of mirrors and exports, which run by themselves.
+fn mutation_of(operation: &KeyOperation) -> Option<Mutation> {
+    match operation {
+        KeyOperation::Get { .. } => Some(Mutation::Confirm),
+        KeyOperation::GetAndTouch { expiry, .. } => Some(Mutation::GetAndTouch(*expiry)),
+        KeyOperation::MetaRead { call, .. } => {
+            let plain = GetMutation { is_peek: call.is_peek, ..GetMutation::default() };
+            call.takes_lease.then(|| Mutation::MetaGet(call.lease_request.as_deref().copied().unwrap_or(plain)))
+        }
+        KeyOperation::Write { target, mutation, .. } => {
+            (target.source == WriteSource::Client).then(|| mutation.clone())
+        }
+    }
+}
+
+fn write_level(ctx: &Context<'_>, operation: &KeyOperation) -> Level {
+    let named = match operation {
+        KeyOperation::Get { .. } | KeyOperation::GetAndTouch { .. } => None,
+        KeyOperation::MetaRead { call, .. } => call.level,
+        KeyOperation::Write { target, .. } => target.level,
+    };
+    named.unwrap_or_else(|| ctx.shared.levels.write_level(ctx.topology, operation.key().as_bytes()))
+}

@@ -1,0 +1,34 @@
+//! The outcome of a write: that of its command, or one for each command of a batch.
+
+use memring_messages::{Mutations, Reply};
+use memring_protocol::message::{Mutation, MutationOutcome, WriteReply};
+
+#[derive(Clone, PartialEq, Debug)]
+pub(crate) enum Outcome {
+    /// For a batch, this is the reason why none of it was applied.
+    One(MutationOutcome),
+    /// `None` if a retry knows that the batch has taken effect, but not what this command has found.
+    Batch(Vec<Option<MutationOutcome>>),
+}
+
+impl Outcome {
+    #[inline]
+    pub(super) fn into_reply(self) -> Reply {
+        match self {
+            Self::One(outcome) => Reply::Write(WriteReply::Done(outcome)),
+            Self::Batch(outcomes) => Reply::Batch(outcomes),
+        }
+    }
+
+    /// Returns each mutation that has run, with its outcome if that is known.
+    pub(super) fn of_each<'a>(
+        &'a self,
+        mutations: &'a Mutations,
+    ) -> impl Iterator<Item = (&'a Mutation, Option<&'a MutationOutcome>)> {
+        let (one, batch) = match self {
+            Self::One(outcome) => (mutations.one().zip(Some(Some(outcome))), &[][..]),
+            Self::Batch(outcomes) => (None, &outcomes[..]),
+        };
+        one.into_iter().chain(mutations.all().iter().zip(batch.iter().map(Option::as_ref)))
+    }
+}
