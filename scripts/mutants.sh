@@ -900,6 +900,17 @@ mutant wait_not_counted deadlines/queued_writes engine/src/worker/write/mod.rs \
   'ANSWER_TIMEOUT.saturating_sub(waited)' \
   'ANSWER_TIMEOUT'
 
+# Batches.
+mutant retried_batch_applied_twice batches/a_retried_batch_that_has engine/src/worker/write/apply.rs \
+  'let is_retry = request.retry.is_some();' \
+  'let is_retry = request.retry.is_some() && request.mutations.one().is_some();'
+mutant batch_shares_cas_token batches/each_change engine/src/cluster/batch.rs \
+  'self.mutations.len() - 1 - index' \
+  '0'
+mutant batch_beside_older_release batches/nothing_is_batched engine/src/worker/write/batch.rs \
+  'Features::BATCHES' \
+  'Features::NONE'
+
 # The order on a connection.
 mutant quiet_write_overtaken connection_order/no_write engine/src/worker/request/pipeline.rs \
   'Some(quiet) != later.quiet_write()' \

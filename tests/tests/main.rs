@@ -2,6 +2,7 @@
 //!
 //! All files of this folder are modules of one executable, because each executable is linked and run on its own.
 
+mod batches;
 mod client;
 mod clocks;
 mod cold_replicas;

@@ -172,6 +172,70 @@ fn pairs_of_commands_for_forty_keys_overlap() {
 }
 
 #[test]
+fn a_hundred_pipelined_commands_for_one_key_take_at_most_six_round_trips() {
+    const ADD: &str = "add key 0 0 1\r\n1";
+    const APPEND: &str = "append key 0 0 1\r\n1";
+    const MIXED: [&str; 10] = [
+        "incr key 1",
+        "get key",
+        APPEND,
+        "touch key 100",
+        "mg key v",
+        "delete key",
+        ADD,
+        "gat 100 key",
+        SET,
+        "gets key",
+    ];
+
+    let rows: [(Protocol, &[&str], [u64; 3]); 17] = [
+        (Protocol::Text, &[SET], [2, 2, 4]),
+        (Protocol::Text, &[ADD], [2, 4, 4]),
+        (Protocol::Text, &["replace key 0 0 1\r\n1"], [2, 4, 4]),
+        (Protocol::Text, &[APPEND], [2, 4, 4]),
+        (Protocol::Text, &["prepend key 0 0 1\r\n1"], [2, 4, 4]),
+        (Protocol::Text, &["cas key 0 0 1 7\r\n1"], [2, 4, 4]),
+        (Protocol::Text, &["incr key 1"], [2, 4, 4]),
+        (Protocol::Text, &["decr key 1 noreply"], [2, 4, 4]),
+        (Protocol::Text, &["touch key 100"], [2, 4, 4]),
+        (Protocol::Text, &["gat 100 key"], [2, 4, 4]),
+        (Protocol::Text, &["delete key"], [2, 4, 4]),
+        (Protocol::Text, &["mg key v T100"], [2, 4, 4]),
+        (Protocol::Text, &["ms key 1\r\n1", "ma key v", "md key"], [2, 3, 4]),
+        (Protocol::Text, &["incr key 1", "get key"], [4, 6, 6]),
+        (Protocol::Text, &MIXED, [4, 6, 6]),
+        (Protocol::Binary, &["incr key 1"], [2, 4, 4]),
+        (Protocol::Binary, &[SET, "get key", APPEND, "delete key"], [3, 4, 5]),
+    ];
+
+    let mut cluster = fleet(zoned);
+    let nodes = coordinators(&cluster);
+    let mut wrong = Vec::new();
+
+    for (protocol, commands, expected) in rows {
+        let lines: Vec<String> = commands.iter().cycle().take(100).map(|line| (*line).to_owned()).collect();
+        let trips = nodes.map(|node| {
+            cluster.set(node, "key", "1");
+            cluster.run_for(millis(30));
+
+            let began_us = cluster.now_us();
+            let mut client = PipelinedClient::send(&mut cluster, node, protocol, &lines);
+            while client.responses().is_none() {
+                cluster.run_for(millis(1));
+                client.advance(&mut cluster);
+            }
+            assert!(!client.responses().unwrap().iter().any(is_error), "{commands:?}");
+            (cluster.now_us() - began_us) / ROUND_TRIP_US
+        });
+
+        if trips != expected {
+            wrong.push(format!("{commands:?}: {trips:?}"));
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
 fn sixteen_large_values_of_one_peer_come_in_one_round_trip() {
     let options = ClusterOptions {
         replicas: 1,

@@ -44,6 +44,7 @@ use super::data_dir::DataDir;
 use super::disk::SimHintDisk;
 use super::network::{Coverage, Delivery, SimNetwork};
 use super::node_options::NodeOptions;
+use super::pipelined::PipelinedClient;
 use super::pressure::{self, MemoryPressure};
 use super::trace;
 use super::value_disk::{SimValueDisk, SimValueFile};
@@ -837,6 +838,21 @@ impl Cluster {
     /// Like [`Cluster::request_together`], for sets and deletes of one key that one client has pipelined.
     pub fn request_overwrites(&mut self, node: usize, first: u64, lines: &[&str]) -> bool {
         self.serve(node, |iteration| iteration.receive_overwrites(first, lines))
+    }
+
+    /// Like [`Cluster::request_together`], for commands that one client has pipelined. Returns how many of them the
+    /// node has admitted at once. It never gets the others.
+    pub fn request_pipeline(&mut self, node: usize, first: u64, lines: &[String]) -> usize {
+        for (operation, line) in (first..).zip(lines) {
+            if let Some(pressure) = &mut self.pressure {
+                pressure.on_request(line);
+            }
+            self.deadlines.on_request(operation, line);
+        }
+
+        let mut admitted = 0;
+        self.serve(node, |iteration| admitted = PipelinedClient::start_only(iteration, node, first, lines));
+        admitted
     }
 
     /// Runs one loop iteration of a random worker, in which clients' requests arrive.

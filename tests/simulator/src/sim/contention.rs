@@ -37,6 +37,12 @@ const LOCK_EVERY: usize = 4;
 /// The probability that clients race on a new key instead of using one of the pool.
 const RACE_PROBABILITY: f64 = 0.03;
 
+/// The probability that one client pipelines the next operations, so that most of them form a batch.
+const PIPELINE_PROBABILITY: f64 = 0.15;
+
+/// The most commands of a pipeline. All of them can end in doubt, which widens the search for an order.
+const PIPELINED_MAX: u64 = 6;
+
 struct OpenKeyOp {
     operation: KeyOp,
     /// The version of the item that all replicas held when the request was sent.
@@ -83,17 +89,37 @@ impl KeyWorkload {
         }
 
         let slot = self.keys.random_slot(&mut self.random);
+        if self.random.random_bool(PIPELINE_PROBABILITY) {
+            return self.pipeline(cluster, slot, nodes);
+        }
+
         for _ in 0..self.random.random_range(1..5) {
             let node = nodes[self.random.random_range(0..nodes.len())];
-            let (key, token) = self.keys.begin(slot, &mut self.random);
-            let number = self.open.attempts + 1;
-            let action = match key.is_multiple_of(LOCK_EVERY) {
-                true if self.random.random_bool(0.3) => KeyAction::Delete,
-                true => KeyAction::Add(number),
-                false => random_action(&mut self.random, number, token),
-            };
+            let (key, action) = self.choose(slot, self.open.attempts + 1);
             self.start(cluster, key, action, node);
         }
+    }
+
+    fn pipeline(&mut self, cluster: &mut Cluster, slot: usize, nodes: &[usize]) {
+        let node = nodes[self.random.random_range(0..nodes.len())];
+
+        let mut requests = Vec::new();
+        for place in 1..=self.random.random_range(3..=PIPELINED_MAX) {
+            let (key, action) = self.choose(slot, self.open.attempts + place);
+            requests.push(self.request(cluster, key, action, node));
+        }
+        self.open.send_pipeline(cluster, node, requests);
+    }
+
+    /// Returns the key in a slot, and an action on it. A write stores `number`.
+    fn choose(&mut self, slot: usize, number: u64) -> (usize, KeyAction) {
+        let (key, token) = self.keys.begin(slot, &mut self.random);
+        let action = match key.is_multiple_of(LOCK_EVERY) {
+            true if self.random.random_bool(0.3) => KeyAction::Delete,
+            true => KeyAction::Add(number),
+            false => random_action(&mut self.random, number, token),
+        };
+        (key, action)
     }
 
     /// Sets a new key while another client changes it, and reads the result of the last such race.
@@ -147,13 +173,18 @@ impl KeyWorkload {
     }
 
     fn start(&mut self, cluster: &mut Cluster, key: usize, action: KeyAction, node: usize) {
+        let (line, operation) = self.request(cluster, key, action, node);
+        self.open.send(cluster, node, &line, operation);
+    }
+
+    fn request(&mut self, cluster: &Cluster, key: usize, action: KeyAction, node: usize) -> (String, OpenKeyOp) {
         let start_us = cluster.now_us();
         let operation = KeyOp { key, action, node, start_us, end_us: u64::MAX, outcome: KeyOutcome::InDoubt };
         let name = name_of(key);
         let line = if self.random.random_bool(0.5) { meta(&name, action) } else { classic(&name, action) };
         let held_by_all = version_held_by_all(cluster, &operation);
         let evictions = MemoryPressure::evictions_of(cluster, &name);
-        self.open.send(cluster, node, &line, OpenKeyOp { operation, held_by_all, evictions });
+        (line, OpenKeyOp { operation, held_by_all, evictions })
     }
 
     /// Records the replies that have arrived, and the operations that have timed out.

@@ -62,6 +62,18 @@ impl<T> InFlight<T> {
         is_sent
     }
 
+    /// Like [`Self::send`], for requests that one client pipelines.
+    pub(super) fn send_pipeline(&mut self, cluster: &mut Cluster, node: usize, requests: Vec<(String, T)>) {
+        let first = self.numbers.start + self.attempts + 1;
+        self.attempts += requests.len() as u64;
+
+        let (lines, operations): (Vec<_>, Vec<_>) = requests.into_iter().unzip();
+        let admitted = cluster.request_pipeline(node, first, &lines);
+        for (number, operation) in (first..).zip(operations).take(admitted) {
+            self.open.insert(number, (node, cluster.now_us(), operation));
+        }
+    }
+
     /// Takes the operations that have a reply, and then those that have timed out or whose node has exited.
     pub(super) fn take_ended(&mut self, cluster: &mut Cluster) -> Vec<(T, Option<Response>)> {
         let answers = cluster.take_answers_to(self.numbers.clone()).into_iter();

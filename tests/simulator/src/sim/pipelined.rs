@@ -20,6 +20,7 @@ const LIMITS: TextLimits = TextLimits { item_bytes_max: 1 << 20, get_line_bytes_
 pub struct PipelinedClient {
     node: usize,
     protocol: Protocol,
+    first_operation: u64,
     requests: Vec<Bytes>,
     pipeline: Pipeline<(), Response>,
     /// The tickets of the requests that have started, by sequence number.
@@ -30,19 +31,31 @@ pub struct PipelinedClient {
 impl PipelinedClient {
     /// Sends text commands without their last CR LF. In the binary protocol, `noreply` becomes a quiet opcode.
     pub fn send(cluster: &mut Cluster, node: usize, protocol: Protocol, lines: &[String]) -> Self {
-        let requests = lines.iter().map(|line| encode(protocol, line)).collect();
-        let mut client = Self {
-            node,
-            protocol,
-            requests,
-            pipeline: Pipeline::default(),
-            tickets: Vec::new(),
-            responses: Vec::new(),
-        };
+        let mut client = Self::new(node, protocol, FIRST_OPERATION, lines);
 
         client.start_requests(cluster);
         client.advance(cluster);
         client
+    }
+
+    /// Starts those of the first commands that need not wait for a response, and returns how many. Their answers are
+    /// left to the caller.
+    pub(super) fn start_only(iteration: &mut Iteration<'_>, node: usize, first: u64, lines: &[String]) -> usize {
+        let mut client = Self::new(node, Protocol::Text, first, lines);
+        client.start_in(iteration);
+        client.started()
+    }
+
+    fn new(node: usize, protocol: Protocol, first_operation: u64, lines: &[String]) -> Self {
+        Self {
+            node,
+            protocol,
+            first_operation,
+            requests: lines.iter().map(|line| encode(protocol, line)).collect(),
+            pipeline: Pipeline::default(),
+            tickets: Vec::new(),
+            responses: Vec::new(),
+        }
     }
 
     /// Takes the worker's responses, and starts the commands that have waited for them.
@@ -83,13 +96,15 @@ impl PipelinedClient {
     }
 
     fn start_requests(&mut self, cluster: &mut Cluster) {
-        cluster.serve_on(self.node, 0, |iteration| {
-            while !iteration.has_response()
-                && let Some(ticket) = self.start_next(iteration)
-            {
-                self.tickets.push(ticket);
-            }
-        });
+        cluster.serve_on(self.node, 0, |iteration| self.start_in(iteration));
+    }
+
+    fn start_in(&mut self, iteration: &mut Iteration<'_>) {
+        while !iteration.has_response()
+            && let Some(ticket) = self.start_next(iteration)
+        {
+            self.tickets.push(ticket);
+        }
     }
 
     /// Returns `None` if no request is left, or if the next one must wait.
@@ -111,7 +126,7 @@ impl PipelinedClient {
 
         let after = predecessors.as_ref().map(|earlier| earlier.map(|sequence| self.tickets[sequence as usize]));
         let request = after.as_ref().map_or(plain, |after| WorkerRequest::Queued { command: &command, after });
-        let ticket = iteration.receive_pipelined(FIRST_OPERATION + self.pipeline.next_sequence(), &request)?;
+        let ticket = iteration.receive_pipelined(self.first_operation + self.pipeline.next_sequence(), &request)?;
 
         self.pipeline.start((), footprint);
         predecessors.iter().for_each(|earlier| self.pipeline.mark_queued(earlier));
