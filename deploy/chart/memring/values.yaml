@@ -69,6 +69,8 @@ readLevel: ""
 writeLevel: ""
 # -- Levels, copies and shares of `memory` by key prefix. Each entry has `prefix`, and some of `read`, `write`, `coldCopies`, `eviction`, `memoryMin` and `memoryMax`
 namespaces: []
+# -- [Additions and changes to `namespaces`](README.md#namespaces), as a map from the prefix to the other keys of an entry. `enabled: false` removes an entry
+extraNamespaces: {}
 # -- Memory per node for hints: writes that an absent node missed
 hintMemory: 64Mi
 # -- Longest wait of a stopping node until other nodes hold enough copies

@@ -45,7 +45,7 @@
 {{- fail (printf "memring: coldCopies %d is more than copies %d" (int64 .Values.coldCopies) $copies) -}}
 {{- end -}}
 {{- $shares := 0 | int64 -}}
-{{- range .Values.namespaces -}}
+{{- range include "memring.namespaces" . | fromJsonArray -}}
 {{- if gt (int64 .coldCopies) $copies -}}
 {{- fail (printf "memring: namespaces %s: coldCopies %d is more than copies %d" .prefix (int64 .coldCopies) $copies) -}}
 {{- end -}}

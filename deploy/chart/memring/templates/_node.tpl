@@ -37,7 +37,7 @@ number would restart them. So there is no `--expect`: a node reads the number fr
 {{- if .Values.auth.existingSecret -}}
 {{- $_ := set $flags "auth-file" (printf "/etc/memring/auth/%s" .Values.auth.key) -}}
 {{- end -}}
-{{- if .Values.namespaces -}}
+{{- if include "memring.toml" . -}}
 {{- $_ := set $flags "config" "/etc/memring/config/memring.toml" -}}
 {{- end -}}
 {{- if include "memring.hasTls" . -}}
@@ -142,9 +142,32 @@ Addresses for clients. With `tls.allowPlainClients`, each address also has a por
 {{- end }}
 {{- end -}}
 
+{{- /*
+The entries of `namespaces` with the changes of `extraNamespaces`, and then its new prefixes, as a JSON array. Helm replaces a list as
+a whole, but merges maps, so only a map can add to a file of values.
+*/ -}}
+{{- define "memring.namespaces" -}}
+{{- $extra := .Values.extraNamespaces | default dict -}}
+{{- $entries := list -}}
+{{- $listed := dict -}}
+{{- range .Values.namespaces -}}
+{{- $entries = append $entries (deepCopy .) -}}
+{{- $_ := set $listed .prefix true -}}
+{{- end -}}
+{{- range $prefix, $_ := $extra -}}
+{{- if not (hasKey $listed $prefix) -}}{{- $entries = append $entries (dict "prefix" $prefix) -}}{{- end -}}
+{{- end -}}
+{{- $enabled := list -}}
+{{- range $entry := $entries -}}
+{{- range $key, $value := get $extra $entry.prefix | default dict -}}{{- $_ := set $entry $key $value -}}{{- end -}}
+{{- if dig "enabled" true $entry -}}{{- $enabled = append $enabled $entry -}}{{- end -}}
+{{- end -}}
+{{- toJson $enabled -}}
+{{- end -}}
+
 {{- /* Configuration file with the levels, copies and shares by key prefix. JSON strings are valid TOML strings. */ -}}
 {{- define "memring.toml" -}}
-{{- range .Values.namespaces }}
+{{- range include "memring.namespaces" . | fromJsonArray }}
 [[namespace]]
 prefix = {{ .prefix | toJson }}
 {{- with .read }}
@@ -177,7 +200,7 @@ memory_max = {{ include "memring.wholeSize" . | toJson }}
 - name: disk
   mountPath: /disk
 {{- end }}
-{{- if .Values.namespaces }}
+{{- if include "memring.toml" . }}
 - name: config
   mountPath: /etc/memring/config
   readOnly: true
@@ -212,7 +235,7 @@ memory_max = {{ include "memring.wholeSize" . | toJson }}
     type: Directory
 {{- end }}
 {{- end }}
-{{- if .Values.namespaces }}
+{{- if include "memring.toml" . }}
 - name: config
   configMap:
     name: {{ include "memring.fullname" . }}

@@ -1,5 +1,5 @@
 {{- /* Levels by key prefix. All other options are flags. */ -}}
-{{- if .Values.namespaces }}
+{{- if include "memring.toml" . }}
 apiVersion: v1
 kind: ConfigMap
 metadata:

@@ -22,7 +22,7 @@ spec:
       labels:
         {{- merge (dict) (include "memring.selectorLabels" . | fromYaml) .Values.podLabels .Values.commonLabels | toYaml | nindent 8 }}
       {{- $annotations := merge (dict) (tpl (toYaml .Values.podAnnotations) . | fromYaml) .Values.commonAnnotations }}
-      {{- if .Values.namespaces }}
+      {{- if include "memring.toml" . }}
       {{- $_ := set $annotations "checksum/config" (include "memring.toml" . | sha256sum) }}
       {{- end }}
       {{- with $annotations }}
