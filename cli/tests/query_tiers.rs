@@ -80,7 +80,7 @@ fn the_shares_for_mimir_fit_its_keys() {
             (&postings, Some("P2:")),
             (&series, Some("S")),
             (&series_for_postings, Some("S")),
-            (&expanded, None),
+            (&expanded, Some("E2:")),
             (&labels, Some("1@")),
             (&format!("1@{}", hashed("user-1:up:60000:19000")), Some("1@")),
         ],

@@ -10,6 +10,7 @@ import sys
 
 import documents
 import lint
+import namespaces
 import tiers
 import upgrades
 from charts import Chart, ROOT
@@ -24,6 +25,7 @@ def main():
         documents.write(chart)
     documents.check(report, chart)
     tiers.check(report, chart)
+    namespaces.check(report, chart)
     upgrades.check(report, chart)
     lint.check_sets(report, chart, Schemas(ROOT / "deploy/chart/schemas"))
     lint.check_unit_tests(report, chart)

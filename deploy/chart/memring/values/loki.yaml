@@ -10,3 +10,9 @@ eviction: adaptive
 maxItemSize: 5m
 # Clients keep their connections, so a new pod would get few. Each connection that moves costs one request.
 spreadConnections: true
+# Shares of the memory. To add or change one, use `extraNamespaces`. Results have hashed keys, and use what these leave.
+namespaces:
+  # Chunks, in both cache levels. With tenants, their keys begin with the tenant's name instead of "fake".
+  - {prefix: "fake/", memoryMin: 60%}
+  # Lists of bloom blocks.
+  - {prefix: "bloom/", memoryMin: 5%}

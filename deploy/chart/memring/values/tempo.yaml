@@ -13,7 +13,7 @@ spreadConnections: true
 clientPorts:
   - {name: blooms, port: 11221, prefix: "blooms:"}
   - {name: footers, port: 11222, prefix: "footers:"}
-# Pages have no share: they use what the others leave.
+# Shares of the memory. To add or change one, use `extraNamespaces`. Pages use what the others leave.
 namespaces:
   - {prefix: "blooms:", memoryMin: 30%}
   - {prefix: "footers:", memoryMin: 10%}

@@ -10,3 +10,6 @@ eviction: adaptive
 maxItemSize: 5m
 # Clients keep their connections, so a new pod would get few. Each connection that moves costs one request.
 spreadConnections: true
+# Shares of the memory. To add or change one, use `extraNamespaces`. The index and the metadata use what chunks leave.
+namespaces:
+  - {prefix: "subrange:", memoryMin: 50%}
