@@ -7,15 +7,16 @@ eviction: adaptive
 maxItemSize: 5m
 # Clients keep their connections, so a new pod would get few. Each connection that moves costs one request.
 spreadConnections: true
-# Blocks never change, so their rarely read parts keep one copy when memory is full. Metadata, locks and results keep all three.
+# Blocks never change, so their parts use level `one`, and keep one copy if they are rarely read and memory is full.
+# Metadata, locks and results keep all three.
 # To add or change a namespace, use `extraNamespaces`.
 namespaces:
   # Parts of chunks: most of the traffic.
   - {prefix: "subrange:", read: one, write: one, coldCopies: 1, memoryMin: 60%}
   # The index: postings, expanded postings, series (S: and SP2:).
-  - {prefix: "P2:", coldCopies: 1, memoryMin: 10%}
-  - {prefix: "E2:", coldCopies: 1, memoryMin: 2%}
-  - {prefix: "S", coldCopies: 1, memoryMin: 10%}
+  - {prefix: "P2:", read: one, write: one, coldCopies: 1, memoryMin: 10%}
+  - {prefix: "E2:", read: one, write: one, coldCopies: 1, memoryMin: 2%}
+  - {prefix: "S", read: one, write: one, coldCopies: 1, memoryMin: 10%}
   # Bucket indexes and block metadata.
   - {prefix: "content:", memoryMin: 2%}
   # Results.
