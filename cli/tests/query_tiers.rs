@@ -1,4 +1,4 @@
-//! The shares in docs/query-tiers.md fit the keys that Loki, Mimir, Tempo and Thanos really use.
+//! The shares in docs/query-tiers.md fit the keys that Cortex, Loki, Mimir, Tempo and Thanos really use.
 //!
 //! The keys are those of the products' own tests, or made as their sources make them.
 
@@ -36,6 +36,20 @@ fn hold(product: &str, keys: &[(&str, Option<&str>)]) {
     for prefix in &prefixes {
         assert!(keys.iter().any(|(_, expected)| *expected == Some(prefix)), "{product}: no key begins with {prefix}");
     }
+}
+
+/// As Cortex 1.21.1 makes them. The port for results puts its prefix before their hashed keys.
+#[test]
+fn the_shares_for_cortex_fit_its_keys() {
+    hold(
+        "Cortex",
+        &[
+            ("subrange:fake/01KDVDNA00ABYZR1S1G9JMY5HZ/chunks/000001:0:16000", Some("subrange:")),
+            ("content:fake/bucket-index.json.gz", None),
+            ("S:01KDVDNA00ABYZR1S1G9JMY5HZ:2200768", None),
+            (&format!("results:{}", hashed("fake:up:60000:19000")), Some("results:")),
+        ],
+    );
 }
 
 /// As in grafana/loki at 063b4419 (chunks), 1074cdd9 (bloom filters) and 060073b2 (results).
@@ -153,7 +167,7 @@ fn the_chart_s_values_for_tempo_have_the_shares_of_the_page() {
     }
 }
 
-/// Loki's `HashKey` and Mimir's `cacheHashKey`: 64 bits of FNV-1a in hexadecimal digits.
+/// `HashKey` of Cortex and Loki, and Mimir's `cacheHashKey`: 64 bits of FNV-1a in hexadecimal digits.
 fn hashed(key: &str) -> String {
     let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0000_0100_0000_01b3);
     format!("{:016x}", key.bytes().fold(0xcbf2_9ce4_8422_2325, step))

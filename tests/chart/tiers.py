@@ -13,7 +13,7 @@ PAGE = "docs/query-tiers.md"
 CLIENTS_PORT = "memcached-client"
 # All that a reader has to choose.
 CHOSEN = {"memory", "persistence.enabled", "persistence.size", "failureDomain", "image.registry"}
-WITHOUT_TLS = {"Thanos"}
+WITHOUT_TLS = {"Cortex", "Thanos"}
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 # A name in a cluster, with its port if there is one.
 ADDRESS = re.compile(r"[\w-]+\.[\w-]+\.svc\b[\w.]*(?::\d+)?")

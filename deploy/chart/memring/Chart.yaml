@@ -9,6 +9,7 @@ kubeVersion: ">=1.28.0-0"
 keywords:
   - cache
   - memcached
+  - cortex
   - loki
   - mimir
   - tempo

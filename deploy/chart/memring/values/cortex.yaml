@@ -1,0 +1,21 @@
+# One cache for Cortex's chunks, index, metadata and results.
+# Set `memory` by docs/sizing.md. docs/query-tiers.md has Cortex's settings.
+# Blocks never change, and Cortex lets metadata expire instead of deleting it. So two copies at level `one` are enough.
+copies: 2
+# When memory is full, rarely read items keep one copy. A crash then costs reads from the object store.
+coldCopies: 1
+# Everything can be fetched again, so a dropped refill is no reason to switch to LRU.
+eviction: adaptive
+# Parts of chunks have 16 KB, but the postings of a common label grow with the block.
+maxItemSize: 5m
+# Clients keep their connections, so a new pod would get few. Each connection that moves costs one request.
+spreadConnections: true
+# Results have hashed keys, so they get their prefix from a port with a Service of its own.
+clientPorts:
+  - {name: results, port: 11221, prefix: "results:"}
+# Shares of the memory. To add or change one, use `extraNamespaces`. The index and the metadata use what these leave.
+namespaces:
+  # Parts of chunks.
+  - {prefix: "subrange:", memoryMin: 60%}
+  # Results are large, and few are asked for again.
+  - {prefix: "results:", memoryMax: 10%}
