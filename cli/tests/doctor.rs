@@ -2,12 +2,13 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::ops::Range;
 
 use serde_json::Value;
 
 use crate::certificates::{Authority, for_days};
 use crate::operator::{doctor, node, run, sees, three};
-use crate::real::{Node, capture, eventually, memring, nobody, start_node};
+use crate::real::{Node, capture, empty_folder, eventually, memring, nobody, start_node};
 
 /// What it finds there: node and finding.
 fn found(servers: &[&str]) -> Vec<(String, String)> {
@@ -114,6 +115,58 @@ fn the_admin_port_has_the_same_findings() {
     assert_eq!(served("/api/report")["settings"].as_object().map(serde_json::Map::len), Some(10));
     drop(second);
     agree_on(&["the ring has lost its quorum: n2 is down"]);
+}
+
+/// Stores items of 8 KB. A node with `-m 16` holds about 2,000 of them.
+fn fill(node: &Node, numbers: Range<usize>) {
+    let (mut client, value) = (node.client(), "x".repeat(8000));
+    for number in numbers {
+        client.set(&format!("used:{number}"), 0, &value);
+    }
+}
+
+/// Returns the notes of a doctor that finds nothing.
+fn notes(node: &Node) -> String {
+    eventually("doctor finds nothing", || {
+        let (code, _, notes) = capture(&mut doctor(&[node]));
+        (code == Some(0)).then_some(notes)
+    })
+}
+
+#[test]
+fn a_namespace_that_matches_no_key_is_a_note() {
+    let config = empty_folder("unmatched-namespace").join("memring.toml");
+    std::fs::write(&config, "[[namespace]]\nprefix = \"used:\"\n[[namespace]]\nprefix = \"other:\"\n").expect("a file");
+    let node = alone("n1", &["--config", config.to_str().expect("text")]);
+    assert_eq!(notes(&node), "");
+
+    fill(&node, 0..1000);
+    let printed = notes(&node);
+    assert!(printed.starts_with("note: the namespace \"other:\" matches no key"), "{printed}");
+    assert!(node.get("/api/notes").contains("the namespace \\\"other:\\\" matches no key"));
+
+    node.client().set("other:key", 0, "value");
+    assert_eq!(notes(&node), "");
+    assert!(!node.get("/api/notes").contains("matches no key"));
+}
+
+#[test]
+fn a_switch_from_adaptive_eviction_to_lru_is_a_note() {
+    let node = alone("n1", &["--eviction", "adaptive", "--memory-limit", "16m", "--threads", "1"]);
+    assert_eq!(notes(&node), "");
+    fill(&node, 0..3000);
+    assert_eq!(notes(&node), "");
+
+    // An increment of an evicted key is a loss, and the policy reacts to it as new items arrive.
+    let mut client = node.client();
+    for number in 0..3000 {
+        client.request(&format!("incr used:{number} 1\r\n"));
+    }
+    fill(&node, 3000..3500);
+
+    let (note, printed) = ("n1 has switched from adaptive eviction to LRU", notes(&node));
+    assert!(printed.starts_with(&format!("note: {note}")), "{printed}");
+    assert!(node.get("/api/notes").contains(note));
 }
 
 #[test]

@@ -272,6 +272,9 @@ struct StatusJson {
     /// Why this start has not kept saved items.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     saved_item_losses: Vec<String>,
+    /// Whether `adaptive` eviction uses LRU for some of this node's keys.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    has_switched_to_lru: bool,
 }
 
 /// Returns the function that renders `config get status`: the engine's status, plus what only the server knows.
@@ -281,8 +284,9 @@ pub(crate) fn status_text(join_problems: Arc<JoinProblems>, context: Arc<ServerC
         context.resources.publish_stats(shared);
         let recent = context.recent.growth(&stat_lines(shared, context.resources.clock.now().cluster, ""));
         let status = StatusView { cluster, ..status };
-        serde_json::to_string(&StatusJson { status, recent, saved_item_losses: shared.losses.first_descriptions() })
-            .ok()
+        let saved_item_losses = shared.losses.first_descriptions();
+        let has_switched_to_lru = findings::has_switched_to_lru(shared);
+        serde_json::to_string(&StatusJson { status, recent, saved_item_losses, has_switched_to_lru }).ok()
     })
 }
 

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Json;
 use memring_engine::report::{ClusterView, MemberRow, cluster_view, stat_lines};
+use memring_engine::state::{NamespaceReport, Shared};
 use memring_server::telemetry::recent::SAMPLE_PERIOD;
 
 use super::fan_out::QueryError;
 use super::{Admin, fan_out};
 use crate::doctor::{
-    self, DoctorFinding, DoctorNote, NodeReport, NodeResult, ReportedHealth, ReportedMember, RingStatus, SETTINGS,
-    STATS,
+    self, DoctorFinding, DoctorNote, NodeReport, NodeResult, ReportedHealth, ReportedMember, ReportedNamespace,
+    RingStatus, SETTINGS, STATS,
 };
 
 pub(super) async fn report(State(admin): State<Arc<Admin>>) -> Json<NodeReport> {
@@ -36,6 +37,11 @@ pub(super) async fn sample_counters(admin: Arc<Admin>) {
         tokio::time::sleep(SAMPLE_PERIOD).await;
         admin.metrics.context.recent.sample(&stat_lines(&admin.shared, admin.clock.now().cluster, ""));
     }
+}
+
+/// Whether `adaptive` eviction uses LRU in some part of this node's store.
+pub(super) fn has_switched_to_lru(shared: &Shared) -> bool {
+    shared.store.stats().lru_pools > 0
 }
 
 async fn collect_reports(admin: &Admin) -> Vec<NodeResult> {
@@ -84,6 +90,8 @@ fn own_report(admin: &Admin, cluster: &ClusterView) -> NodeReport {
         recent: Some(context.recent.growth(&stats)),
         estimate: cluster.estimate.clone(),
         saved_item_losses: Vec::new(),
+        namespaces: own_namespaces(shared),
+        has_switched_to_lru: has_switched_to_lru(shared),
     };
     let [stats, settings] =
         [(stats, &STATS[..]), (stat_lines(shared, now, "settings"), &SETTINGS[..])].map(|(lines, names)| {
@@ -91,6 +99,21 @@ fn own_report(admin: &Admin, cluster: &ClusterView) -> NodeReport {
             lines.filter(|(name, _)| names.contains(&name.as_str())).collect()
         });
     NodeReport { status, stats, settings, received_at_s: unix_s(admin), unreachable: Vec::new() }
+}
+
+fn own_namespaces(shared: &Shared) -> Vec<ReportedNamespace> {
+    let reported = |namespace: NamespaceReport| {
+        Some(ReportedNamespace {
+            prefix: namespace.prefix?.escape_ascii().to_string(),
+            items: namespace.held.items,
+            evictions: namespace.held.evictions,
+            get_hits: namespace.hits,
+            get_misses: namespace.misses,
+        })
+    };
+
+    // The node's totals would only count for the keys without a namespace, which are left out.
+    shared.namespace_reports((0, 0)).into_iter().filter_map(reported).collect()
 }
 
 fn unix_s(admin: &Admin) -> u64 {

@@ -3,6 +3,7 @@
 //! The rules are pure functions of the nodes' reports. Must not know how those were fetched.
 
 mod failure_domains;
+mod namespaces;
 mod remedy;
 mod report;
 mod rules;
@@ -14,7 +15,7 @@ pub use memring_engine::report::EstimateView;
 use serde::Serialize;
 
 pub use self::remedy::{Remedy, join_names};
-pub use self::report::{NodeReport, NodeResult, ReportedHealth, ReportedMember, RingStatus};
+pub use self::report::{NodeReport, NodeResult, ReportedHealth, ReportedMember, ReportedNamespace, RingStatus};
 pub(crate) use self::report::{SETTINGS, STATS};
 pub use self::rules::findings;
 
@@ -38,16 +39,29 @@ pub struct DoctorNote {
     pub remedy: Option<String>,
 }
 
-/// Returns all notes: those on machines and zones, then the saved items that nodes have lost.
+/// Returns all notes: those on machines and zones, on namespaces, and then those on single nodes.
 pub fn notes(results: &[NodeResult]) -> Vec<DoctorNote> {
     let reports: Vec<&NodeReport> = results.iter().filter_map(|result| result.report.as_ref().ok()).collect();
     let mut notes = failure_domains::notes(&reports);
+    notes.extend(namespaces::unmatched_note(&reports));
 
     for NodeReport { status, .. } in reports {
         for loss in &status.saved_item_losses {
             let note = format!("{} lost saved items at its start: {loss}", status.node);
             notes.push(DoctorNote { note, remedy: None });
         }
+        if status.has_switched_to_lru {
+            notes.push(lru_note(&status.node));
+        }
     }
     notes
+}
+
+fn lru_note(node: &str) -> DoctorNote {
+    let remedy = "Set eviction = \"lru\" in a [[namespace]] for counters, locks and sessions. If clients only drop \
+                  refills, set --eviction adaptive explicitly.";
+    DoctorNote {
+        note: format!("{node} has switched from adaptive eviction to LRU, because clients have lost evicted items"),
+        remedy: Some(remedy.to_owned()),
+    }
 }

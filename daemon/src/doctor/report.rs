@@ -10,10 +10,11 @@ use memring_engine::report::EstimateView;
 use serde::{Deserialize, Serialize};
 
 /// The statistics of `stats` that the rules read, apart from the counters of `recent`.
-pub(crate) const STATS: [&str; 8] = [
+pub(crate) const STATS: [&str; 9] = [
     "pid",
     "time",
     "clock_offset_ms",
+    "curr_items",
     "curr_connections",
     "max_connections",
     "disks_full",
@@ -98,6 +99,26 @@ pub struct RingStatus {
     /// Why its start has not kept saved items. These messages name files, so the admin port leaves them out.
     #[serde(skip_serializing)]
     pub saved_item_losses: Vec<String>,
+    /// The counts of each namespace: the cluster's in `config get status`, and the node's own in `/api/report`.
+    pub namespaces: Vec<ReportedNamespace>,
+    /// Whether the node's `adaptive` eviction uses LRU for some of its keys, because clients have lost items.
+    pub has_switched_to_lru: bool,
+}
+
+/// The counts that show whether a namespace matches any key.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReportedNamespace {
+    /// Its prefix, with bytes other than visible ASCII escaped; empty for all other keys.
+    pub prefix: String,
+    /// The items that are stored.
+    pub items: u64,
+    /// The items that were evicted.
+    pub evictions: u64,
+    /// Gets that found a value.
+    pub get_hits: u64,
+    /// Gets that found none.
+    pub get_misses: u64,
 }
 
 /// The part of the cluster's health that the rules read.

@@ -349,6 +349,8 @@ mod tests {
                     health: Default::default(),
                     estimate: None,
                     saved_item_losses: Vec::new(),
+                    namespaces: Vec::new(),
+                    has_switched_to_lru: false,
                 },
                 stats: map(&[
                     ("pid", "1"),

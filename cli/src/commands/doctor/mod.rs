@@ -24,8 +24,9 @@ pub(crate) fn command() -> Command {
              The exit code is 1 if there are findings.\n\n\
              It checks members, the quorum, ports, names, clocks, limits, disks, versions and the size of the cache. Each finding\n\
              has a remedy. Refusals and disk errors count for five minutes.\n\
-             Notes say what the loss of a machine or a zone would cost, and why a node has lost saved items. They are no findings,\n\
-             and go to stderr.\n\n\
+             Notes say what the loss of a machine or a zone would cost, and why a node has lost saved items. They also name\n\
+             namespaces that match no key, and nodes whose adaptive eviction has switched to LRU. They are no findings, and go\n\
+             to stderr.\n\n\
              Examples:\n  memring doctor\n  memring doctor --server memring-0:11211,memring-1:11211,memring-2:11211",
         )
 }
