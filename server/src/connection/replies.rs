@@ -344,7 +344,8 @@ impl Replies {
             }
 
             let permit = if is_pinned(value) { permits.pop() } else { None };
-            pieces.push(output, value.clone(), permit);
+            let value = permit.as_ref().map_or(value, SendPermit::value).clone();
+            pieces.push(output, value, permit);
         };
         match request {
             None => response.encode_around(&mut self.output, INLINE_VALUE_BYTES_MAX, push_large),

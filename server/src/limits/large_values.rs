@@ -2,7 +2,7 @@
 //!
 //! A value from a client counts in full as soon as it is announced, so every upload that has started can finish.
 //! Clients wait for the budget first come, first served. A value sent to clients counts once however many receive it,
-//! because they share its bytes.
+//! because they share its bytes. A node without a copy gets the value anew for each read, so equal values share them too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,6 +24,9 @@ pub(crate) const PINNED_VALUE_BYTES_MIN: usize = 1024 * 1024;
 /// The budget in each direction is the memory limit divided by this, but at least the largest item.
 const MEMORY_SHARE: usize = 8;
 
+/// A value is compared with at most this many of its length that are being sent.
+const COMPARED_VALUES_MAX: usize = 8;
+
 /// The granularity of the receive budget.
 const UNIT_BYTES: usize = 4096;
 
@@ -40,13 +43,19 @@ pub struct LargeValueBudget {
     pub(crate) missed: SharedCounter,
 }
 
-/// The values that are being sent, by the address of their first byte. The address is unique because each permit keeps
-/// its value alive.
+/// The values that are being sent.
 #[derive(Debug, Default)]
 struct Pinned {
     bytes: usize,
-    /// For the address of each value, how many clients are receiving it.
-    readers: BTreeMap<usize, usize>,
+    /// By the length of each value and the address of its first byte, which is not reused while the value is here.
+    values: BTreeMap<(usize, usize), PinnedValue>,
+}
+
+#[derive(Debug)]
+struct PinnedValue {
+    value: Bytes,
+    /// How many clients are receiving it.
+    readers: usize,
 }
 
 impl LargeValueBudget {
@@ -86,19 +95,37 @@ impl LargeValueBudget {
     }
 
     /// Reserves budget to send a value, if enough is free. It always succeeds if the same value is already being sent.
+    /// The caller must send [`SendPermit::value`] in place of its own.
     pub(crate) fn try_reserve_send(self: &Arc<Self>, value: &Bytes) -> Option<SendPermit> {
+        let value = self.find_equal(value).unwrap_or_else(|| value.clone());
+
         let mut sent = self.sent.lock();
-        let Pinned { bytes, readers } = &mut *sent;
-        let address = value.as_ptr().addr();
-        match readers.get_mut(&address) {
-            Some(readers) => *readers += 1,
+        let Pinned { bytes, values } = &mut *sent;
+        match values.get_mut(&identity(&value)) {
+            Some(pinned) => pinned.readers += 1,
             None if *bytes + value.len() > self.bytes_max => return None,
             None => {
                 *bytes += value.len();
-                readers.insert(address, 1);
+                values.insert(identity(&value), PinnedValue { value: value.clone(), readers: 1 });
             }
         }
-        Some(SendPermit { value: value.clone(), large: Arc::clone(self) })
+        Some(SendPermit { value, large: Arc::clone(self) })
+    }
+
+    /// Returns another copy of a value, if one is being sent.
+    fn find_equal(&self, value: &Bytes) -> Option<Bytes> {
+        let sent = self.sent.lock();
+        if sent.values.contains_key(&identity(value)) {
+            return None;
+        }
+
+        let same_length = sent.values.range((value.len(), 0)..=(value.len(), usize::MAX));
+        let candidates: Vec<Bytes> =
+            same_length.take(COMPARED_VALUES_MAX).map(|(_, pinned)| pinned.value.clone()).collect();
+        // Comparing megabytes must not hold up the other workers.
+        drop(sent);
+
+        candidates.into_iter().find(|candidate| candidate == value)
     }
 
     /// Whether half of the send budget is in use, so that stalled readers must give up their permits.
@@ -145,6 +172,10 @@ impl Drop for WaiterGuard<'_> {
     }
 }
 
+fn identity(value: &Bytes) -> (usize, usize) {
+    (value.len(), value.as_ptr().addr())
+}
+
 /// Converts bytes to permits. Every item's size fits: see `memring_protocol::limits`.
 fn units(bytes: usize) -> u32 {
     u32::try_from(bytes.div_ceil(UNIT_BYTES)).unwrap_or(u32::MAX)
@@ -153,19 +184,24 @@ fn units(bytes: usize) -> u32 {
 /// Reserved budget for a value that is being sent. Dropping it releases the budget.
 #[derive(Debug)]
 pub(crate) struct SendPermit {
-    /// Keeps the value alive, so that its address is not reused.
     value: Bytes,
     large: Arc<LargeValueBudget>,
+}
+
+impl SendPermit {
+    pub(crate) fn value(&self) -> &Bytes {
+        &self.value
+    }
 }
 
 impl Drop for SendPermit {
     fn drop(&mut self) {
         let mut sent = self.large.sent.lock();
-        let address = self.value.as_ptr().addr();
-        let Some(readers) = sent.readers.get_mut(&address) else { return };
-        *readers -= 1;
-        if *readers == 0 {
-            sent.readers.remove(&address);
+        let Some(pinned) = sent.values.get_mut(&identity(&self.value)) else { return };
+
+        pinned.readers -= 1;
+        if pinned.readers == 0 {
+            sent.values.remove(&identity(&self.value));
             sent.bytes -= self.value.len();
         }
     }
@@ -222,6 +258,20 @@ mod tests {
             assert!(waiting.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
         }
         assert!(first.is_some() && !large.has_waiters() && large.try_reserve_receive(4 * UNIT_BYTES).is_some());
+    }
+
+    #[test]
+    fn copies_of_one_value_are_sent_from_the_first() {
+        let large = LargeValueBudget::new(100, 0);
+        let first = large.try_reserve_send(&Bytes::from(vec![1; 60])).expect("there is capacity");
+        let second = large.try_reserve_send(&Bytes::from(vec![1; 60])).expect("it is being sent");
+        assert_eq!((second.value().as_ptr(), large.sent_bytes()), (first.value().as_ptr(), 60));
+
+        let differs_at_the_end = Bytes::from([vec![1; 59], vec![2]].concat());
+        assert!(large.try_reserve_send(&differs_at_the_end).is_none());
+
+        drop((first, second));
+        assert_eq!(large.sent_bytes(), 0);
     }
 
     #[test]
