@@ -171,6 +171,8 @@ counters! {
         /// Inputs that were refused because no correct peer or intact file supplies them.
         ("invalid_inputs", "memring_invalid_inputs_total")
             = Summed(|node| node.shared.telemetry.invalid_inputs.load(Ordering::Relaxed));
+        /// Pipelined commands that were sent to their key's leader in a batch.
+        ("batched_commands", "memring_batched_commands_total") counted in batched_commands;
     } own "" {
         // This table is closed, because collectd reads only 4,096 bytes of plain `stats`.
 
@@ -215,8 +217,6 @@ counters! {
         ("partial_entries", "memring_partial_entries_total") counted in partial_entries;
         /// Those of them for which the replica has asked for the value after all.
         ("partial_entries_refused", "memring_partial_entries_refused_total") counted in partial_entries_refused;
-        /// Pipelined commands that were sent to their key's leader in a batch.
-        ("batched_commands", "memring_batched_commands_total") counted in batched_commands;
         /// Peers that the node avoids after silence or a lost connection.
         ("peers_avoided", _) = PerNode(|node| node.shared.peers.counts().0 as u64);
         /// Peers that answer much later than the others.
