@@ -220,7 +220,7 @@ fn a_use_earns_more_rounds_the_longer_the_item_has_waited() {
     };
 
     assert_eq!(earned(Eviction::Lru, UseKind::FirstRead), [0, 0, 0, 1, 1]);
-    assert_eq!(earned(Eviction::Lru, UseKind::Write), [0, 1, 1, 1, 2]);
+    assert_eq!(earned(Eviction::Lru, UseKind::Write), [0, 0, 1, 1, 2]);
     assert_eq!(earned(Eviction::Lru, UseKind::FurtherRead), [3, 3, 3, 3, 3]);
     assert_eq!(earned(Eviction::Adaptive, UseKind::FurtherRead), [0, 1, 1, 2, 3]);
 }
