@@ -1,4 +1,10 @@
-//! Pipelined gets at quorum on real nodes, which confirm them in batches.
+//! Pipelines at quorum on real nodes, which confirm gets and order the writes of one key in batches.
+
+use std::io::Read;
+
+use bytes::BytesMut;
+use memring_protocol::binary::BinaryRequest;
+use memring_protocol::text::{Direction, StoreVerb};
 
 use crate::real::ring;
 
@@ -49,5 +55,49 @@ fn a_cluster_answers_a_pipeline_of_writes_to_few_keys_like_a_single_node() {
 
     for node in &ring(3, &[]) {
         assert!(node.client().request(&requests) == expected, "through {}", node.address);
+    }
+}
+
+#[test]
+fn a_cluster_batches_binary_commands_for_one_key_and_answers_like_a_single_node() {
+    const ROUNDS: usize = 50;
+
+    let key = b"key";
+    let store = |verb, value| BinaryRequest::Store { verb, key, flags: 7, exptime: 0, value };
+    let commands = [
+        store(StoreVerb::Add, b"5"),
+        BinaryRequest::Arithmetic { direction: Direction::Increase, key, delta: 1 },
+        BinaryRequest::Touch { key, exptime: 100 },
+        store(StoreVerb::Append, b"0"),
+        BinaryRequest::Get { key, exptime: None },
+        BinaryRequest::Get { key, exptime: Some(200) },
+        store(StoreVerb::Add, b"6"),
+        BinaryRequest::Delete { key },
+        BinaryRequest::Touch { key, exptime: 100 },
+    ];
+    let mut requests = BytesMut::new();
+    commands.repeat(ROUNDS).into_iter().for_each(|command| command.put(&mut requests));
+
+    let nodes: Vec<_> = ring(1, &[]).into_iter().chain(ring(3, &[])).collect();
+    let mut expected = None;
+    for node in &nodes {
+        let mut client = node.client();
+        client.send(&requests);
+
+        let mut replies = Vec::new();
+        for _ in 0..ROUNDS * commands.len() {
+            let mut header = [0; 24];
+            client.read_exact(&mut header).expect("answered");
+            let mut body = vec![0; usize::from(header[11])];
+            client.read_exact(&mut body).expect("answered");
+
+            // The header ends with the cas token.
+            replies.push([&header[..16], &body].concat());
+        }
+        assert!(*expected.get_or_insert_with(|| replies.clone()) == replies, "through {}", node.address);
+    }
+
+    for node in &nodes[1..] {
+        assert!(node.client().stats("stats memring").number("batched_commands").expect("reported") > 0);
     }
 }

@@ -154,8 +154,8 @@ impl Worker {
         match *request {
             WorkerRequest::Command(command) => self.on_request(now, ticket, command, effects),
             WorkerRequest::LongGet(command) => return self.on_long_get(now, ticket, command, effects),
-            WorkerRequest::Queued { command, after } => {
-                return self.on_queued(now, ticket, command, after, effects);
+            WorkerRequest::Queued { command, after, is_binary_touch } => {
+                return self.on_queued(now, ticket, command, after, is_binary_touch, effects);
             }
             WorkerRequest::BinaryTouch(command) => self.on_binary_touch(now, ticket, command, effects),
             WorkerRequest::TlsDiscovery(command) => self.on_tls_discovery(now, ticket, command, effects),
@@ -185,13 +185,14 @@ impl Worker {
         ticket: Ticket,
         command: &Command<'_>,
         after: &Predecessors<Ticket>,
+        is_binary_touch: bool,
         effects: &mut Vec<Effect>,
     ) -> bool {
         let mut is_queued = false;
         self.run_step(now, effects, |dispatcher, ctx| {
             is_queued = match after {
                 Predecessors::Overwrite(oldest) => dispatcher.commands.queue_write(ctx, ticket, command, *oldest),
-                Predecessors::All(all) => dispatcher.commands.defer(ctx, ticket, command, all),
+                Predecessors::All(all) => dispatcher.commands.defer(ctx, ticket, command, all, is_binary_touch),
             };
         });
 

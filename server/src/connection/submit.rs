@@ -170,14 +170,14 @@ impl Connection {
         request: &WorkerRequest<'_>,
         footprint: &Footprint,
     ) -> Result<bool, Stall> {
-        // A queued binary touch runs as the `gats` that stands for it, and its reply leaves the value out.
         let (WorkerRequest::Command(command) | WorkerRequest::BinaryTouch(command)) = request else {
             return Err(Stall::InFlight);
         };
         let predecessors = self.mailbox.replies.borrow().predecessors(footprint, command).ok_or(Stall::InFlight)?;
 
         let after = &predecessors.map(|sequence| Ticket { connection: self.id, sequence });
-        if !self.start_operation(now, part, &WorkerRequest::Queued { command, after })? {
+        let is_binary_touch = matches!(request, WorkerRequest::BinaryTouch(_));
+        if !self.start_operation(now, part, &WorkerRequest::Queued { command, after, is_binary_touch })? {
             return Err(Stall::InFlight);
         }
 

@@ -21,7 +21,7 @@ type Tickets = SmallVec<[Ticket; 1]>;
 #[derive(Debug)]
 pub(super) enum KeyOperation {
     Get { ticket: Ticket, key: Key, with_cas: bool },
-    GetAndTouch { ticket: Ticket, key: Key, expiry: Expiry, with_cas: bool },
+    GetAndTouch { ticket: Ticket, key: Key, expiry: Expiry, with_cas: bool, wants_value: bool },
     MetaRead { key: Key, call: MetaCall },
     Write { target: WriteTarget, mutation: Mutation, requester: Requester },
 }

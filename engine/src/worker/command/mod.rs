@@ -212,7 +212,14 @@ impl Commands {
     }
 
     /// Holds a command back until the requests `after` are answered. Returns false if its connection must wait instead.
-    pub(crate) fn defer(&mut self, ctx: &Context<'_>, ticket: Ticket, command: &Command<'_>, after: &[Ticket]) -> bool {
+    pub(crate) fn defer(
+        &mut self,
+        ctx: &Context<'_>,
+        ticket: Ticket,
+        command: &Command<'_>,
+        after: &[Ticket],
+        is_binary_touch: bool,
+    ) -> bool {
         // These are checked when they start: a mirror's write has a deadline.
         let may_be_refused =
             |request: &MetaRequest<'_>| request.mirror_deadline().is_some() || is_level_too_high(ctx, request);
@@ -220,7 +227,11 @@ impl Commands {
             return false;
         }
 
-        let Some(operation) = key_operation(ctx, ticket, command) else { return false };
+        let Some(mut operation) = key_operation(ctx, ticket, command) else { return false };
+        if let KeyOperation::GetAndTouch { wants_value, .. } = &mut operation {
+            *wants_value = !is_binary_touch || is_observed(ctx.shared);
+        }
+
         self.deferred.push(ticket, operation, after);
         true
     }
@@ -236,8 +247,7 @@ impl Commands {
             KeyOperation::Get { ticket, key, with_cas } => {
                 self.reads.start_key_by_key(ctx, ticket, KeyReads::from_buf([KeyRead::of(key)]), with_cas);
             }
-            KeyOperation::GetAndTouch { ticket, key, expiry, with_cas } => {
-                let wants_value = true;
+            KeyOperation::GetAndTouch { ticket, key, expiry, with_cas, wants_value } => {
                 self.start_touching_reads(ctx, ticket, vec![key], expiry, with_cas, wants_value);
             }
             KeyOperation::MetaRead { key, call } => self.start_meta_read(ctx, key, call),
@@ -422,7 +432,7 @@ fn key_operation(ctx: &Context<'_>, ticket: Ticket, command: &Command<'_>) -> Op
         }
         Command::GetAndTouch { exptime, keys, with_cas } if keys.count() == 1 => {
             let key = touched_keys(ctx, keys).pop()?;
-            KeyOperation::GetAndTouch { ticket, key, expiry: expiry(*exptime), with_cas: *with_cas }
+            KeyOperation::GetAndTouch { ticket, key, expiry: expiry(*exptime), with_cas: *with_cas, wants_value: true }
         }
         Command::Store { verb, key, flags, exptime, value, .. } => {
             let (key, value) = receive_value(ctx, key, value);

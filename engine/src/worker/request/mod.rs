@@ -55,6 +55,8 @@ pub enum WorkerRequest<'a> {
         command: &'a Command<'a>,
         /// Those others, which have no answer yet.
         after: &'a Predecessors<Ticket>,
+        /// Whether it would otherwise be a [`WorkerRequest::BinaryTouch`].
+        is_binary_touch: bool,
     },
     /// A command with a large value, which the worker keeps without copying.
     Large {

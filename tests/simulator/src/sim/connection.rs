@@ -190,7 +190,8 @@ impl Iteration<'_> {
         for (operation, line) in (first..).zip(lines).skip(1) {
             let frame = wire::text_request(line);
             self.open(operation);
-            self.submit(&WorkerRequest::Queued { command: &wire::command_of(&frame, &self.limits), after });
+            let command = &wire::command_of(&frame, &self.limits);
+            self.submit(&WorkerRequest::Queued { command, after, is_binary_touch: false });
         }
     }
 

@@ -125,7 +125,11 @@ impl PipelinedClient {
         let predecessors = if may_start { None } else { Some(self.pipeline.predecessors(&footprint, &command)?) };
 
         let after = predecessors.as_ref().map(|earlier| earlier.map(|sequence| self.tickets[sequence as usize]));
-        let request = after.as_ref().map_or(plain, |after| WorkerRequest::Queued { command: &command, after });
+        let request = after.as_ref().map_or(plain, |after| WorkerRequest::Queued {
+            command: &command,
+            after,
+            is_binary_touch: false,
+        });
         let ticket = iteration.receive_pipelined(self.first_operation + self.pipeline.next_sequence(), &request)?;
 
         self.pipeline.start((), footprint);
