@@ -2,9 +2,10 @@
 //! alone, and takes effect at most once.
 
 use bytes::BytesMut;
-use memring_engine::report::node_stats;
+use memring_engine::report::{feed_page, node_stats};
 use memring_messages::Features;
 use memring_protocol::entry::UnixMillis;
+use memring_protocol::feed::{ChangeKind, FeedRequest};
 use memring_protocol::level::Level;
 use memring_protocol::text::Response;
 use memring_tests::sim::connection::Protocol;
@@ -301,4 +302,25 @@ fn at_level_one_sets_and_the_reads_of_a_failed_batch_need_no_quorum() {
     let [old, new] = ["VALUE key 0 1 1 END", "VALUE key 0 1 5 END"];
     assert_eq!(Vec::from_iter(replies.iter().map(shown)), [old, IN_DOUBT, old, IN_DOUBT, "STORED", new]);
     assert_eq!(batched(&cluster, coordinator), 3);
+}
+
+#[test]
+fn the_feed_has_each_batch_of_writes_and_the_delete_between_them() {
+    let Some(FeedRequest::Read(request)) = FeedRequest::parse(b"feed read values * 0 0 65536 *") else { panic!() };
+    let read = |cluster: &Cluster, node| {
+        feed_page(cluster.shared(node).unwrap(), cluster.cluster_time(node), &request, false).unwrap().changes
+    };
+
+    let Ring { mut cluster, coordinator, leader, followers } = Ring::new();
+    read(&cluster, leader);
+    cluster.run_for(seconds(3));
+
+    pipeline(&mut cluster, coordinator, &[GET, INCR, INCR, "delete key", SET, "append key 0 0 2\r\n67"]);
+    cluster.run_for(millis(100));
+    assert_eq!(batched(&cluster, coordinator), 4);
+
+    for node in [leader, followers[0]] {
+        let changes: Vec<_> = read(&cluster, node).iter().map(|change| (change.kind, change.amount)).collect();
+        assert_eq!(changes, [(ChangeKind::Write, 1), (ChangeKind::Delete, 0), (ChangeKind::Write, 3)]);
+    }
 }
