@@ -23,17 +23,17 @@ Examples:
   memring serve -l 0.0.0.0 --join host1,host2   run a node of a cluster, with the same command on each host
   memring memcached -m 1024 -I 2m               run a node in place of memcached, with the options of memcached
   memring status                                show the members of the cluster
-  memring doctor                                look for mistakes in the setup of the cluster
+  memring doctor                                check the cluster for configuration problems
   memring top                                   watch the load of each node
-  memring ring greeting                         show which nodes a key belongs on
+  memring ring greeting                         show the replicas of a key
   memring explain greeting                      show why a key is missing
   memring set greeting hello                    store a value
   memring get greeting                          print a value
-  memring flush --over 10m                      empty the cluster in ten minutes
+  memring flush --over 10m                      flush the cluster over ten minutes
   memring drain --server host2                  remove a node from the cluster without losing items
-  memring remove n3                             remove a member that is down for good
-  memring bench --rate 20k --duration 1m        measure response times at 20,000 requests per second
-  memring certs create tls --cluster-name prod  make TLS certificates and a gossip key
+  memring remove n3                             remove a member that is permanently down
+  memring bench --rate 20k --duration 1m        measure latency at 20,000 requests per second
+  memring certs create tls --cluster-name prod  create TLS certificates and a gossip key
 
 Any memcached client works:
   printf 'set greeting 0 0 5\\r\\nhello\\r\\nget greeting\\r\\nquit\\r\\n' | nc 127.0.0.1 11211";

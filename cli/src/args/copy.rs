@@ -18,7 +18,7 @@ pub(crate) fn rate_argument() -> Arg {
         .value_name("ITEMS")
         .default_value(DEFAULT_RATE)
         .value_parser(value_parser!(u32))
-        .help("Items to copy per second; large values count more; 0 means no limit")
+        .help("Items to copy per second; large values count as several; 0 for no limit")
 }
 
 pub(crate) fn rate_of(matches: &ArgMatches) -> u32 {

@@ -11,7 +11,7 @@ pub(crate) fn argument() -> Arg {
     Arg::new(LEVEL)
         .long(LEVEL)
         .value_name("LEVEL")
-        .help("Copies to wait for: one, quorum, all or a number; memcached ignores it [level of the node]")
+        .help("Consistency level: one, quorum, all or a number; memcached ignores it [level of the node]")
 }
 
 pub(crate) fn from_args(matches: &ArgMatches) -> Result<Option<Level>, Failure> {

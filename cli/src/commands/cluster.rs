@@ -51,10 +51,10 @@ pub(crate) fn command() -> Command {
                 .value_name("PORT")
                 .default_value("11211")
                 .value_parser(value_parser!(u16).range(1..))
-                .help("Client port of the first node; the peer port is 1 higher, the admin port 2, the next node 10"),
+                .help("Client port of the first node; the peer port is +1, the admin port +2, the next node +10"),
         )
         .after_help(
-            "Also takes the options of memring serve, and passes them to each node.\n\n\
+            "The command also accepts the options of memring serve, and passes them to each node.\n\n\
              Examples:\n  memring cluster\n  memring cluster --nodes 5 -m 256m --replicas 3 --read one --write one",
         );
     let command = config::command(command);

@@ -12,16 +12,16 @@ use crate::output::{json, print};
 use crate::remote::servers;
 
 pub(crate) fn increase() -> Command {
-    command("incr", "Increase a number").after_help(
-        "The value must be a whole number in decimal digits, as memring set counter 41 stores it. After 2^64 - 1 it\n\
-         continues at 0. The exit code is 1 if the key does not exist.\n\n\
+    command("incr", "Increment a counter").after_help(
+        "The value must be an unsigned decimal integer, such as memring set counter 41 stores. It wraps around to 0\n\
+         after 2^64 - 1. The exit code is 1 if the key does not exist.\n\n\
          Examples:\n  memring incr counter\n  memring incr counter 10 --server memring-0:11211",
     )
 }
 
 pub(crate) fn decrease() -> Command {
-    command("decr", "Decrease a number").after_help(
-        "Works like memring incr. The number stops at 0.\n\n\
+    command("decr", "Decrement a counter").after_help(
+        "The command works like memring incr, but the value does not go below 0.\n\n\
          Examples:\n  memring decr counter\n  memring decr counter 10 --server memring-0:11211",
     )
 }
@@ -34,7 +34,7 @@ fn command(name: &'static str, about: &'static str) -> Command {
         .arg(by.help("Amount"))
         .arg(level::argument())
         .args(servers::arguments())
-        .arg(json::argument("Print one JSON object with the key and the new number"))
+        .arg(json::argument("Print one JSON object with the key and the new value"))
 }
 
 pub(crate) fn run(direction: Direction, matches: &ArgMatches) -> ExitCode {

@@ -19,7 +19,7 @@ pub(crate) fn command() -> Command {
         .args(servers::arguments())
         .arg(json::argument("Print one JSON object with the keys in the given order, and whether each existed"))
         .after_help(
-            "The exit code is 1 if a key did not exist. The other keys are deleted anyway.\n\n\
+            "The exit code is 1 if a key did not exist. The other keys are still deleted.\n\n\
              Examples:\n  memring delete greeting\n  memring delete user:1 user:2 --server memring-0:11211",
         )
 }

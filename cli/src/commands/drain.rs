@@ -68,15 +68,17 @@ pub(crate) fn command() -> Command {
         .mut_arg("server", |server| {
             server.value_name("HOST[:PORT]").help("Client port of the node to drain, or the path of its Unix socket")
         })
-        .arg(flag("force", "Drain although the other members would have no quorum"))
-        .arg(flag("cancel", "End the drain: the node stays in the ring, or joins it again").conflicts_with("force"))
+        .arg(flag("force", "Drain even if the other members would have no quorum"))
+        .arg(flag("cancel", "Cancel the drain: the node stays in the ring or rejoins it").conflicts_with("force"))
         .arg(tls::token_argument())
-        .arg(json::argument("Print one JSON object per line: one per change; the last one has the state drained"))
+        .arg(json::argument("Print one JSON object per line for each change; the last one has the state drained"))
         .after_help(
-            "The node serves clients until the other nodes hold all its data, so no item is lost that they have room for. Then it leaves\n\
-             the ring, and forwards requests until you stop it. If you start it again with --join, it joins as a new member. The node\n\
-             continues if this command stops. Run the command again to watch the progress. --force and --cancel need the admin port.\n\
-             With --disable-drain on the node, every drain does. To remove a node that is down, use memring remove.\n\n\
+            "The node serves clients until the other nodes hold all its data, so no item is lost if they have the\n\
+             capacity for it. It then leaves the ring, and forwards requests until you stop it. If you restart it\n\
+             with --join, it joins as a new member. The drain continues if this command is interrupted. Run the\n\
+             command again to watch the progress.\n\n\
+             --force and --cancel need the admin port, as does every drain of a node that runs with\n\
+             --disable-drain. To remove a node that is down, use memring remove.\n\n\
              Examples:\n  memring drain\n  memring drain --cancel\n  memring drain --server memring-2:11211 --json",
         )
 }

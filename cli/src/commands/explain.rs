@@ -19,7 +19,7 @@ const HEAD: [&str; 7] = ["NODE", "HOLDS", "VERSION", "SIZE", "TTL", "LOCATION", 
 
 pub(crate) fn command() -> Command {
     Command::new("explain")
-        .about("Show what each replica holds of a key, and why it is missing")
+        .about("Show what each replica holds for a key, and why the key is missing")
         .arg(keys::one())
         .args(servers::arguments())
         .arg(json::argument("Print one JSON object with the reason and the replicas"))

@@ -40,20 +40,23 @@ pub(crate) fn command() -> Command {
                 .value_parser(value_parser!(PathBuf))
                 .help("File to write, or - for standard output; an existing file is replaced when the new one is complete"),
         )
-        .arg(copy::prefix_argument("Write only items whose key begins with this text"))
+        .arg(copy::prefix_argument("Export only items whose keys start with this prefix"))
         .arg(copy::rate_argument())
         .args(servers::arguments())
         .arg(json::argument("Print one JSON object with the number of items"))
         .after_help(
-            "memring import reads the file. It contains each item with its flags and the date when it expires, and only its owner\n\
-             can read it. Clients can continue to write: each item is as it was when the command read it.\n\n\
-             The file has each item of the cluster once, with checksums. In a full cluster the nodes evict different keys, so the\n\
-             command collects the keys of all nodes and reads each item like a get. Items that only a minority of the replicas\n\
-             hold come last, because reading them can copy them to a full node.\n\n\
-             The exit code is 1 if items may be missing, as when a node with the only copies of some is away. An existing FILE then\n\
-             stays as it is, and the new one is FILE.partial.\n\n\
-             With - as FILE, the progress and the result go to standard error, and the list of keys to TMPDIR. If the command\n\
-             fails, an object store still keeps the partial stream. Use set -o pipefail, and a new name for each export.\n\n\
+            "The file is input for memring import. It contains each item with its flags and expiry time, and only\n\
+             its owner can read it. Clients can keep writing during the export: each item is saved as it was when\n\
+             the command read it.\n\n\
+             The file contains each item of the cluster once, with checksums. In a full cluster the nodes evict\n\
+             different keys, so the command collects the keys from all nodes and reads each item as a get would.\n\
+             Items that only a minority of the replicas hold are read last, because reading them can copy them to a\n\
+             full node.\n\n\
+             The exit code is 1 if items may be missing, for example when a node that holds their only copies is\n\
+             unavailable. An existing FILE is then left unchanged, and the new file is named FILE.partial.\n\n\
+             If FILE is -, the progress and the result go to standard error, and the key list is kept in TMPDIR. If\n\
+             the command fails, an object store still keeps the partial stream, so use set -o pipefail and a new\n\
+             name for each export.\n\n\
              Examples:\n  memring export items.memring\n  memring export sessions.memring --prefix session: --server memring-0\n  \
              memring export - | rclone rcat s3:backups/items.memring",
         )

@@ -26,16 +26,17 @@ pub(crate) fn command() -> Command {
     Command::new("flush")
         .about("Remove all items of a cluster, at once or gradually, or those with a key prefix")
         .arg(Arg::new("over").long("over").value_name("TIME").help(
-            "Spread the flush evenly over this time, 1s to 168h, to protect the source of the data",
+            "Spread the flush evenly over this time (1s to 168h) to protect the backing data store",
         ))
         .arg(Arg::new("prefix").long("prefix").value_name("TEXT").conflicts_with("over").help(
-            "Remove only the items whose keys start with this text; * is no wildcard",
+            "Remove only the items whose keys start with this prefix; * is not a wildcard",
         ))
         .args(servers::arguments())
-        .arg(json::argument("Print one JSON object per line: with --over one per percent, and a last one when all is flushed"))
+        .arg(json::argument("Print one JSON object per line: one per percent with --over, and one on completion"))
         .after_help(
-            "Items that you store after the command has started are kept. With --over, the nodes continue by themselves,\n\
-             even if they restart or this command stops. To flush the rest at once, run the command without --over.\n\n\
+            "Items that you store after the command has started are kept. With --over, the nodes continue the flush\n\
+             on their own, even if they restart or this command is interrupted. To flush the rest at once, run the\n\
+             command without --over.\n\n\
              Examples:\n  memring flush\n  memring flush --prefix session:\n  memring flush --over 10m --server memring-0:11211,memring-1:11211",
         )
 }

@@ -20,8 +20,9 @@ pub(crate) fn command() -> Command {
         .args(servers::arguments())
         .arg(json::argument("Print one JSON object; values that are not UTF-8 are in value_base64"))
         .after_help(
-            "The command prints the value of a single key unchanged, with a line end on a terminal. It prints several keys\n\
-             as KEY VALUE, one per line, with unprintable bytes escaped. The exit code is 1 if a key has no value.\n\n\
+            "For a single key, the command prints the value unchanged, followed by a newline on a terminal. For\n\
+             several keys, it prints one KEY VALUE line each, with unprintable bytes escaped. The exit code is 1 if\n\
+             a key has no value.\n\n\
              Examples:\n  memring get greeting\n  memring get page-1 > page-1.bin\n  memring get lock:1 --level all\n  memring get user:1 user:2 --json \
              --server memring-0:11211,memring-1:11211",
         )

@@ -34,7 +34,7 @@ pub(crate) fn command() -> Command {
             Arg::new("prefix")
                 .value_name("PATTERN")
                 .value_parser(value_parser!(OsString))
-                .help("List only keys with this prefix, or that match this pattern, in which * stands for any text"),
+                .help("List only keys that have this prefix or match this pattern, in which * matches any text"),
         )
         .args(servers::arguments())
         .arg(json::argument(
@@ -45,14 +45,14 @@ pub(crate) fn command() -> Command {
                 .long("header")
                 .action(ArgAction::SetTrue)
                 .conflicts_with("json")
-                .help("Start with the line SIZE, TIME LEFT, LAST ACCESS, KEY, also in a pipe or a file"),
+                .help("Print the header (SIZE, TIME LEFT, LAST ACCESS, KEY) even to a pipe or a file"),
         )
         .after_help(
-            "The command queries all nodes and lists each key once, in no particular order. Unprintable bytes are escaped. The size\n\
-             includes the key and what the node stores with it. The exit code is 1 if keys may be missing because nodes do not\n\
-             answer. Without --header, only a terminal gets a header.\n\n\
-             Keys that only a minority of the replicas hold are read like a get. They come last, because such a read can copy an\n\
-             item to a full node.\n\n\
+            "The command queries all nodes and lists each key once, in no particular order. Unprintable bytes are\n\
+             escaped. The size includes the key and the node's per-item overhead. The exit code is 1 if keys may be\n\
+             missing because nodes do not respond. Without --header, the header is printed only on a terminal.\n\n\
+             Keys that only a minority of the replicas hold are read as a get would read them. They are listed\n\
+             last, because such a read can copy an item to a full node.\n\n\
              Examples:\n  memring keys\n  memring keys session: | wc -l\n  memring keys 'user:*:name'\n  \
              memring keys --json --server memring-0:11211",
         )

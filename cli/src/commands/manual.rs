@@ -10,13 +10,13 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 
 pub(crate) fn command() -> Command {
     Command::new("manual")
-        .about("Write manual pages into a folder")
+        .about("Write man pages to a directory")
         .arg(
             Arg::new("folder")
                 .value_name("FOLDER")
                 .required(true)
                 .value_parser(value_parser!(PathBuf))
-                .help("Target folder; created if it does not exist"),
+                .help("Target directory; created if it does not exist"),
         )
         .after_help("Examples:\n  memring manual /usr/local/share/man/man1 && man memring-serve")
 }

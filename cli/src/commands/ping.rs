@@ -12,12 +12,12 @@ use crate::remote::servers;
 
 pub(crate) fn command() -> Command {
     Command::new("ping")
-        .about("Check whether servers answer, and how fast")
+        .about("Check whether servers respond, and how quickly")
         .args(servers::arguments())
         .arg(json::argument("Print one JSON object with the version and response time in ms, or the error, of each server"))
         .after_help(
             "The command queries each server for its version. The response time does not include the time to connect. The exit\n\
-             code is 1 if a server does not answer.\n\n\
+             code is 1 if a server does not respond.\n\n\
              Examples:\n  memring ping\n  memring ping --server memring-0:11211,memring-1:11211",
         )
 }

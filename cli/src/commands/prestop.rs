@@ -46,10 +46,18 @@ pub(crate) fn command() -> Command {
     };
     Command::new("prestop")
         .about("Drain the node of this pod if Kubernetes scales it in (preStop hook)")
-        .arg(option("statefulset", "MEMRING_STATEFULSET", "StatefulSet of this pod; if it is not set, nothing is drained"))
+        .arg(option(
+            "statefulset",
+            "MEMRING_STATEFULSET",
+            "StatefulSet of this pod; if it is not set, nothing is drained",
+        ))
         .arg(option("pod", "POD_NAME", "Name of this pod"))
         .arg(option("namespace", "POD_NAMESPACE", "Namespace of this pod"))
-        .arg(time("wait", "2m", "Maximum time for the API requests and the drain together; if not set, only time without progress counts"))
+        .arg(time(
+            "wait",
+            "2m",
+            "Maximum time for the API requests and the drain together; if not set, only time without progress counts",
+        ))
         .arg(time("linger", "0s", "Minimum run time, so that services stop using the pod before it stops"))
         .arg(
             Arg::new("admin")
@@ -67,14 +75,14 @@ pub(crate) fn command() -> Command {
                 .default_value("443")
                 .value_parser(|text: &str| text.trim().parse::<NonZeroU16>()),
         )
-        .arg(time("api-wait", "30s", "How long to retry if the API server is busy or does not answer"))
+        .arg(time("api-wait", "30s", "How long to retry if the API server is busy or does not respond"))
         .arg(
             Arg::new("credentials")
                 .long("credentials")
                 .value_name("DIR")
                 .default_value(CREDENTIALS)
                 .value_parser(value_parser!(PathBuf))
-                .help("Folder with the files token and ca.crt"),
+                .help("Directory with the files token and ca.crt"),
         )
         .arg(
             Arg::new("refusal-means-deleted")
@@ -82,15 +90,16 @@ pub(crate) fn command() -> Command {
                 .env("PRESTOP_REFUSAL_MEANS_DELETED")
                 .hide_env_values(true)
                 .action(ArgAction::SetTrue)
-                .help("The pod's Role is deleted with the StatefulSet, so a refused request is no failure"),
+                .help("The pod's Role is deleted with the StatefulSet, so a forbidden request is not a failure"),
         )
         .after_help(
-            "The command queries the API server for how many pods the StatefulSet will have. If scaling in removes this pod, the\n\
-             command drains the node, as memring drain does. A pod that will restart waits until a scale-in has ended.\n\
-             Both first remove the members that are down and that the scale-in excludes, as memring remove does without --force.\n\
-             Nothing is drained if the StatefulSet is deleted or scaled to 0, or if the request fails.\n\n\
-             The result is in the log of the node. The exit code is 1 if the request or the drain failed. Kubernetes then\n\
-             records an event for the pod, and stops it anyway.\n\n\
+            "The command queries the API server for the number of pods that the StatefulSet will have. If a\n\
+             scale-in removes this pod, the command drains the node, as memring drain does. A pod that is only\n\
+             restarting waits until any scale-in has finished. In both cases, the command first removes the members\n\
+             that are down and that the scale-in excludes, as memring remove does without --force. Nothing is\n\
+             drained if the StatefulSet is deleted or scaled to 0, or if the API request fails.\n\n\
+             The result is written to the node's log. The exit code is 1 if the request or the drain failed.\n\
+             Kubernetes then records an event for the pod, and stops it anyway.\n\n\
              Examples:\n  memring prestop --wait 5m --linger 5s          in a pod, as its preStop hook",
         )
 }
@@ -104,12 +113,12 @@ fn node_files() -> [Arg; 3] {
         file(
             "tls-cert",
             "MEMRING_TLS_CERT",
-            "Certificate of the node, if it has one; then its admin port is queried over TLS",
+            "Certificate of the node, if it has one; its admin port is then queried over TLS",
         ),
         file(
             "tls-key",
             "MEMRING_TLS_KEY",
-            "Private key of --tls-cert, which the hook shows to the node if there is no --token-file",
+            "Private key of --tls-cert, which the hook presents to the node if there is no --token-file",
         ),
         file("tls-ca", "MEMRING_TLS_CA", "CA certificates of the node"),
     ]

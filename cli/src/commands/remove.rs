@@ -50,12 +50,13 @@ pub(crate) fn command() -> Command {
         ))
         .args(servers::arguments())
         .arg(tls::token_argument())
-        .arg(json::argument("Print one JSON object: who was removed, who remains, and how many partitions are affected"))
+        .arg(json::argument("Print one JSON object: removed and remaining members, and affected partition count"))
         .after_help(
-            "The other members copy the data of a removed member from its replicas, without waiting for --remove-after. If the\n\
-             node returns, it joins empty. To remove a node that is up, use memring drain.\n\n\
-             If the ring has lost its quorum, the command says what --force would lose, and changes nothing. It needs the admin\n\
-             port of a member.\n\n\
+            "The other members restore a removed member's data from the remaining replicas, without waiting for\n\
+             --remove-after. If the node returns, it rejoins without data. To remove a node that is up, use memring\n\
+             drain.\n\n\
+             If the ring has lost its quorum, the command reports what --force would lose, and changes nothing. It\n\
+             needs the admin port of a member.\n\n\
              Examples:\n  memring remove n3\n  memring remove --force n2 n3 --server n1:11211",
         )
 }

@@ -14,21 +14,23 @@ use crate::output::{json, print};
 const EXAMPLES: &str = "\
 You can set the options on the command line, in the environment (MEMRING_MEMORY_LIMIT=1g) or in the configuration
 file (memory-limit = \"1g\"). The command line overrides the environment, and the environment overrides the file.
-The file can also set levels for all keys with a prefix:
+The file can also set consistency levels for all keys with a prefix:
 
   [[namespace]]
   prefix = \"lock:\"
   read = \"all\"
   write = \"quorum\"
 
-SIGHUP applies changes of the memory limit, levels, shares and rate limits in the file, and logs each of them.
+SIGHUP reloads the memory limit, consistency levels, memory shares and rate limits from the file, and logs each
+change.
 
 A TIME is a number of seconds, or has a unit: 500ms, 90s, 5m, 12h, 1d.
 
---check validates all options, and tries the files and addresses that they name. It writes nothing and listens on no
-port. You can save its output as a configuration file. If the start would fail, the command prints one line and exits
-with code 2. Ports and files that a running node holds are no error, so you can check before a restart.
-The first lines of the output name such TCP ports (in_use in JSON). For the file of another host, add --options-only.
+--check validates all options, and tests the files and addresses that they refer to. It writes nothing and listens on
+no port. You can save its output as a configuration file. If the node would fail to start, the command prints one
+line and exits with code 2. Ports and files that a running node holds are not errors, so you can run the check before
+a restart. The first lines of the output list such TCP ports (in_use in JSON). To check the file of another host, add
+--options-only.
 
 Examples:
   memring serve                                           run a single node on 127.0.0.1
@@ -49,7 +51,7 @@ pub(crate) fn command() -> Command {
                 .long("options-only")
                 .action(ArgAction::SetTrue)
                 .requires("check")
-                .help("With --check: do not try addresses, disks, the node's identity or io_uring on this host"),
+                .help("With --check: do not test addresses, disks, the node's identity or io_uring on this host"),
         )
         .arg(json::argument("With --check: print one JSON object").requires("check"))
 }

@@ -27,8 +27,8 @@ pub(crate) fn command() -> Command {
         .args(servers::arguments())
         .arg(json::argument("Print one JSON object with names and values"))
         .after_help(
-            "Takes the same words as the stats command of memcached, including reset. docs/statistics.md explains the\n\
-             names.\n\n\
+            "The command takes the same arguments as memcached's stats command, including reset. docs/statistics.md\n\
+             explains each statistic.\n\n\
              Examples:\n  memring stats\n  memring stats cluster --json\n  memring stats settings --server memring-0:11211",
         )
 }

@@ -15,13 +15,19 @@ pub(crate) fn command() -> Command {
         .about("Show the members of a cluster")
         .args(servers::arguments())
         .arg(json::argument("Print the JSON of /api/cluster, with the items and operations of each node"))
-        .arg(Arg::new("admin").long("admin").value_name("HOST:PORT").help("Query this admin port instead: it answers while a node restores its items"))
+        .arg(
+            Arg::new("admin")
+                .long("admin")
+                .value_name("HOST:PORT")
+                .help("Query this admin port instead; it responds even while a node is restoring its items"),
+        )
         .after_help(
-            "SYNCED is how much of its share of the data a node holds. HIT RATE is the share of gets that found a value.\n\
-             OPERATIONS is the number of client requests since the node started. DISK is the use of its --disk files.\n\
-             EVICTION AGE is how long the last evicted item had not been read. ESTIMATE is the hit rate that recent reads would\n\
-             have had with less or more memory and disk. The exit code is 1 if a member is down, a quorum is lost, or the\n\
-             cluster is split or has no ring yet.\n\n\
+            "SYNCED is how much of its share of the data a node holds. HIT RATE is the hit ratio: the fraction of\n\
+             gets that found a value. OPERATIONS is the number of client requests since the node started. DISK is\n\
+             the usage of its --disk files. EVICTION AGE is how long the last evicted item had gone unread.\n\
+             ESTIMATE is the hit ratio that recent reads would have had with less or more memory and disk.\n\n\
+             The exit code is 1 if a member is down, a quorum is lost, or the cluster has split or has not\n\
+             bootstrapped yet.\n\n\
              Examples:\n  memring status\n  memring status --server memring-0:11211,memring-1:11211 --json\n  \
              memring status --server /run/memring/memring.sock",
         )

@@ -20,7 +20,7 @@ pub(crate) fn command() -> Command {
         .args(servers::arguments())
         .arg(json::argument("Print one JSON object with the keys in the given order, and whether each existed"))
         .after_help(
-            "The time starts now. The exit code is 1 if a key did not exist. The other keys are touched anyway.\n\n\
+            "The TTL counts from now. The exit code is 1 if a key did not exist. The other keys are still touched.\n\n\
              Examples:\n  memring touch greeting --ttl 10m\n  memring touch user:1 user:2 --server memring-0:11211",
         )
 }

@@ -51,7 +51,7 @@ pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
             SERVER,
             "MEMRING_SERVER",
             "HOST[:PORT],…",
-            "Client ports of nodes, or paths of their Unix sockets; the first node that answers is used",
+            "Client ports of nodes, or paths of their Unix sockets; the first node that responds is used",
         )
         .default_value(DEFAULT_SERVER),
         Arg::new(PORT)
@@ -59,8 +59,8 @@ pub(crate) fn arguments() -> impl Iterator<Item = Arg> {
             .long(PORT)
             .value_name("PORT")
             .value_parser(value_parser!(u16).range(1..))
-            .help("Client port on this host, or on the hosts of --server that have no port"),
-        option(USER, "MEMRING_USER", "USER", "User name, if the servers require a login (--auth-file)"),
+            .help("Client port on this host, or on the hosts in --server that specify no port"),
+        option(USER, "MEMRING_USER", "USER", "User name, if the servers require authentication (--auth-file)"),
         option(
             PASSWORD_FILE,
             "MEMRING_PASSWORD_FILE",

@@ -51,19 +51,19 @@ impl Side {
         let servers = format!("the servers of --{name}");
 
         [
-            option(user, "USER", format!("User name, if {servers} require a login")),
+            option(user, "USER", format!("User name, if {servers} require authentication")),
             option(password_file, "FILE", format!("File with the password for --{user}, or with user:password lines")),
             Arg::new(tls.tls)
                 .long(tls.tls)
                 .action(ArgAction::SetTrue)
-                .help(format!("Use TLS to {servers}, and trust the CAs of this system")),
+                .help(format!("Use TLS to {servers}, and trust the system's CAs")),
             option(tls.ca, "FILE", format!("Use TLS to {servers}, and trust the CAs in this file (PEM)")),
-            option(tls.cert, "FILE", format!("Use TLS, and show this certificate (PEM) to {servers}")),
+            option(tls.cert, "FILE", format!("Use TLS, and present this certificate (PEM) to {servers}")),
             option(tls.key, "FILE", format!("Private key of --{name}-cert (PEM) [the file of --{name}-cert]")),
             option(
                 tls.server_name,
                 "NAME",
-                format!("Name in the certificates of {servers}, if it is not the one there"),
+                format!("Name in the certificates of {servers}, if it differs from the host name given there"),
             ),
         ]
     }

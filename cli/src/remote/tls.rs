@@ -48,15 +48,15 @@ pub(crate) fn arguments() -> [Arg; 5] {
             .hide_env_values(true)
             .action(ArgAction::SetTrue)
             .value_parser(FalseyValueParser::new())
-            .help("Use TLS, and trust the CAs of this system; not needed with --ca or --cert"),
+            .help("Use TLS, and trust the system's CAs; not needed with --ca or --cert"),
         option(CA, "ca", "MEMRING_CA", "Use TLS, and trust the CAs in this file (PEM)"),
-        option(CERT, "cert", "MEMRING_CERT", "Use TLS, and show this certificate (PEM) to servers that request one"),
+        option(CERT, "cert", "MEMRING_CERT", "Use TLS, and present this certificate (PEM) if a server requests one"),
         option(KEY, "key", "MEMRING_KEY", "Private key of --cert (PEM) [the file of --cert]"),
         option(
             SERVER_NAME,
             "server-name",
             "MEMRING_SERVER_NAME",
-            "Name in the certificates of the servers, if it is not the one in --server",
+            "Name in the servers' certificates, if it differs from the host name in --server",
         )
         .value_name("NAME"),
     ]

@@ -94,38 +94,38 @@ pub(super) fn command() -> Command {
         if default.is_empty() { argument } else { argument.default_value(default) }
     };
     Command::new("bench")
-        .about("Measure the throughput and response times of servers")
+        .about("Measure the throughput and latency of servers")
         .args(servers::arguments())
         .mut_arg("server", |server| server.help("Client ports of the servers; the connections are spread evenly"))
         .arg(value("keys", "NUMBER", "100k", "Number of keys"))
-        .arg(value("prefix", "TEXT", "bench:", "Prefix of all keys; a number of ten digits follows"))
+        .arg(value("prefix", "TEXT", "bench:", "Prefix of all keys, followed by a ten-digit number"))
         .arg(value("distribution", "HOW", "zipf", "Distribution of the keys: uniform, zipf or zipf:EXPONENT (0.99)"))
         .arg(value("value-size", "SIZE", "100", "Value size in bytes: SIZE, a range FROM..TO, or a list SIZE:WEIGHT,…"))
         .arg(value("ratio", "GETS:SETS", "9:1", "Ratio of gets to sets"))
         .arg(value("multi-get", "NUMBER", "1", "Number of keys in each get"))
         .arg(value("ttl", "TIME", "", "Time until values expire, such as 90, 5m or 1d; at most 30d [never]"))
         .arg(value("protocol", "NAME", "ascii", "Protocol of the requests: ascii or binary"))
-        .arg(value("connections", "NUMBER", "16", "Total number of connections, of all threads to all servers"))
+        .arg(value("connections", "NUMBER", "16", "Total number of connections across all threads and servers"))
         .arg(value("threads", "NUMBER", "1", "Number of threads"))
         .arg(value("pipeline", "NUMBER", "1", "Closed loop: requests in flight on each connection"))
-        .arg(value("rate", "NUMBER", "", "Open loop: requests per second, regardless of the answers [closed loop]"))
+        .arg(value("rate", "NUMBER", "", "Open loop: requests per second, regardless of responses [closed loop]"))
         .arg(
             value("duration", "TIME", "10s", "Length of the measurement, after the warm-up")
                 .conflicts_with("operations"),
         )
         .arg(value("operations", "NUMBER", "", "Number of requests after the warm-up, instead of --duration"))
         .arg(value("warm-up", "TIME", "1s", "Time before the measurement starts"))
-        .arg(Arg::new("fill").long("fill").action(ArgAction::SetTrue).help("First set every key once on every server"))
-        .arg(value("timeout", "TIME", "5s", "Maximum response time, after which the connection is replaced"))
+        .arg(Arg::new("fill").long("fill").action(ArgAction::SetTrue).help("Preload every key once on every server"))
+        .arg(value("timeout", "TIME", "5s", "Request timeout, after which the connection is replaced"))
         .arg(value("seed", "NUMBER", "1", "Random seed; the same seed sends the same requests on each connection"))
-        .arg(json::argument("Print one JSON object at the end: parameters, counts, latencies and a series by seconds"))
+        .arg(json::argument("Print one JSON object at the end: parameters, counts, latencies and a per-second series"))
         .arg(plot::argument())
         .arg(
             Arg::new("csv")
                 .long("csv")
                 .value_name("FILE")
                 .value_parser(value_parser!(PathBuf))
-                .help("Write a row per second to this file, .csv; - prints the rows instead of the tables"),
+                .help("Write one row per second to this .csv file; - prints the rows instead of the tables"),
         )
         .subcommand(plot::command())
         .args_conflicts_with_subcommands(true)
@@ -133,13 +133,14 @@ pub(super) fn command() -> Command {
 }
 
 const EXAMPLES: &str = "\
-Closed loop (default): each connection sends its next request after an answer, so a slow server also lowers the load.
-Open loop (--rate): requests are due at equal intervals, and are sent regardless of the answers. The report shows the
-latency from the time when a request was due, and from the time when it was sent. The first includes the delay that a
-pause of the server causes for all requests that wait (coordinated omission).
+In a closed loop (the default), each connection sends its next request after a response, so a slow server also lowers
+the load. In an open loop (--rate), requests are scheduled at equal intervals and sent regardless of responses. The
+report shows latency measured both from the scheduled time and from the actual send time. The former includes the
+delay that a server pause causes for all waiting requests (coordinated omission).
 
-Errors are counted by kind, and have no latency. Ctrl-C ends the load and prints the results so far, also to the
-files. TLS handshakes are over before the measurement starts. With --protocol binary, logins use SASL.
+Errors are counted by type and excluded from the latencies. Ctrl-C stops the load, prints the results so far and
+writes the output files. TLS handshakes complete before the measurement starts. With --protocol binary,
+authentication uses SASL.
 
 Examples:
   memring bench --fill                                        16 connections, closed loop
@@ -147,8 +148,8 @@ Examples:
   memring bench --pipeline 32 --threads 2 --connections 64    maximum throughput of a server
   memring bench --ratio 1:0 --multi-get 100 --value-size 4k --distribution uniform
   memring bench --server memcached-0:11211,memcached-1:11211 --value-size 100:70,1k:20,10k:10
-  memring bench --rate 20k --plot run.svg --csv run.csv       a picture of the latencies, and a row per second
-  memring bench plot before.json after.json --plot both.svg   two earlier results of --json side by side";
+  memring bench --rate 20k --plot run.svg --csv run.csv       plot the latencies, and write one row per second
+  memring bench plot before.json after.json --plot both.svg   plot two saved --json results side by side";
 
 impl BenchPlan {
     /// Parses and validates the flags. An error names the flag and its value.

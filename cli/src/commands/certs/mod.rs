@@ -34,10 +34,10 @@ const NAME: &str = "name";
 pub(crate) fn command() -> Command {
     let command = |name: &'static str, about: &'static str| Command::new(name).about(about).arg(dir_argument());
     Command::new("certs")
-        .about("Make and renew TLS certificates and gossip keys")
+        .about("Create and renew TLS certificates and gossip keys")
         .subcommand_required(true)
         .subcommand(
-            command("create", "Make a CA, certificates for nodes, and a gossip key; files that exist are kept")
+            command("create", "Create a CA, node certificates and a gossip key; existing files are kept")
                 .arg(value("cluster-name", "NAME", "Name of the cluster (--cluster-name of the nodes) [memring]"))
                 .arg(
                     value("node", "NAME", "Name of a node (--name), or * for one certificate that all nodes share [*]")
@@ -52,45 +52,46 @@ pub(crate) fn command() -> Command {
                 ),
         )
         .subcommand(
-            command("client", "Make a certificate for a client")
+            command("client", "Create a client certificate")
                 .arg(Arg::new(NAME).value_name("NAME").required(true).help("Name of the client"))
                 .arg(days_argument())
                 .after_help("Examples:\n  memring certs client tls billing"),
         )
         .subcommand(
-            command("renew", "Replace certificates by new ones for the same names")
+            command("renew", "Replace certificates with new ones for the same names")
                 .arg(Arg::new(NAME).value_name("NAME").num_args(0..).help("Certificates to renew [all]"))
                 .arg(host_argument())
                 .arg(days_argument())
                 .after_help(
-                    "Nodes read the new files by themselves.\n\n\
+                    "Nodes reload the new files automatically.\n\n\
                      Examples:\n  memring certs renew tls\n  memring certs renew tls n1 --host 10.0.0.1",
                 ),
         )
         .subcommand(
-            command("gossip-key", "Change the gossip keys in three steps: add, use, remove")
+            command("gossip-key", "Rotate the gossip keys in three steps: add, use, remove")
                 .arg(
                     Arg::new("step")
                         .value_name("STEP")
                         .required(true)
                         .value_parser(["add", "use", "remove"])
-                        .help("add a new key, use the last one to send, or remove all others"),
+                        .help("Add a new key, use the last key for sending, or remove all other keys"),
                 )
                 .arg(Arg::new(NAME).value_name("KEY").help("Name of the key to use or remove, such as 1f0c9a2b"))
                 .after_help(
-                    "After each step, all nodes must have the new file before the next step (memring stats tls).\n\
-                     memring certs rotate does all of this.\n\n\
+                    "All nodes must have loaded the new file before you take the next step (see memring stats tls).\n\
+                     memring certs rotate automates this procedure.\n\n\
                      Examples:\n  memring certs gossip-key tls add",
                 ),
         )
         .subcommand(rotate::command())
         .subcommand(
-            command("show", "Show the certificates and gossip keys, and when they end")
+            command("show", "Show the certificates and gossip keys, and when they expire")
                 .arg(json::argument("Print one JSON object"))
                 .after_help("Examples:\n  memring certs show tls"),
         )
         .after_help(
-            "Copy ca.crt, gossip.keys and the own certificate and key to each node. Keep ca.key: it signs new certificates.\n\n\
+            "Copy ca.crt, gossip.keys and the node's own certificate and key to each node. Keep ca.key, because it\n\
+             signs new certificates.\n\n\
              Examples:\n  memring certs create tls --cluster-name prod --node n1 --node n2 --node n3\n  \
              memring certs client tls billing\n  \
              memring certs rotate tls --server n1:11211",
@@ -98,7 +99,7 @@ pub(crate) fn command() -> Command {
 }
 
 fn dir_argument() -> Arg {
-    Arg::new(DIR).value_name("DIR").required(true).value_parser(value_parser!(PathBuf)).help("Folder of the files")
+    Arg::new(DIR).value_name("DIR").required(true).value_parser(value_parser!(PathBuf)).help("Certificate directory")
 }
 
 fn value(name: &'static str, shown: &'static str, help: &'static str) -> Arg {
@@ -110,7 +111,7 @@ fn host_argument() -> Arg {
 }
 
 fn days_argument() -> Arg {
-    value(DAYS, "NUMBER", "Days until the new certificates end")
+    value(DAYS, "NUMBER", "Days until the new certificates expire")
         .default_value("365")
         .value_parser(value_parser!(u32).range(1..=DAYS_MAX))
 }

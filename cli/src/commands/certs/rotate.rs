@@ -29,18 +29,19 @@ const NO_TLS: &str = "no-tls";
 
 pub(super) fn command() -> Command {
     Command::new("rotate")
-        .about("Replace the certificates and the gossip key of a running cluster")
+        .about("Rotate the certificates and the gossip key of a running cluster")
         .arg(dir_argument())
         .arg(days_argument())
         .arg(value("deploy-hook", "COMMAND", "Shell command that copies the files to the nodes, run after each step"))
-        .arg(value("wait", "TIME", "How long the nodes may take to read the files of a step").default_value("5m"))
-        .arg(Arg::new(NO_TLS).long(NO_TLS).action(ArgAction::SetTrue).help("The client ports of the nodes have no TLS"))
+        .arg(value("wait", "TIME", "How long the nodes may take to load each step's files").default_value("5m"))
+        .arg(Arg::new(NO_TLS).long(NO_TLS).action(ArgAction::SetTrue).help("The nodes' client ports do not use TLS"))
         .args(servers::arguments())
         .mut_arg("ca", |ca| ca.help("CA certificates of the nodes [ca.crt of DIR]"))
         .after_help(
-            "The command renews all certificates of DIR. Then it adds a gossip key, uses it, and removes the old one. Before\n\
-             each step it waits until every node has read the files, so the cluster runs on. The nodes must see DIR, or\n\
-             --deploy-hook must copy it to them. If the command stops, run it again.\n\n\
+            "The command renews all certificates in DIR. It then adds a gossip key, switches to it, and removes the\n\
+             old one. Before each step it waits until every node has loaded the files, so the cluster keeps\n\
+             running. The nodes must be able to read DIR, or --deploy-hook must copy it to them. If the command is\n\
+             interrupted, run it again.\n\n\
              Examples:\n  memring certs rotate tls --server n1:11211\n  \
              memring certs rotate tls --server n1:11211 --deploy-hook './copy-to-nodes tls'",
         )

@@ -16,17 +16,17 @@ use crate::remote::servers::{self, Servers};
 
 pub(crate) fn command() -> Command {
     Command::new("doctor")
-        .about("Look for mistakes in the setup of a cluster")
+        .about("Check a cluster for configuration problems")
         .args(servers::arguments())
         .arg(json::argument("Print one JSON array of objects with node, finding and remedy"))
         .after_help(
-            "Queries all servers of --server, and all nodes that they know. Run it where clients run: ports are tried from here.\n\
-             The exit code is 1 if there are findings.\n\n\
-             It checks members, the quorum, ports, names, clocks, limits, disks, versions and the size of the cache. Each finding\n\
-             has a remedy. Refusals and disk errors count for five minutes.\n\
-             Notes say what the loss of a machine or a zone would cost, and why a node has lost saved items. They also name\n\
-             namespaces that match no key, and nodes whose adaptive eviction has switched to LRU. They are no findings, and go\n\
-             to stderr.\n\n\
+            "The command queries all servers in --server and all nodes that they know. Run it where your clients\n\
+             run, because it tests the ports from this host. The exit code is 1 if there are findings.\n\n\
+             It checks members, the quorum, ports, names, clocks, limits, disks, versions and the cache size, and\n\
+             suggests a remedy for each finding. Rejections and disk errors are reported for five minutes.\n\n\
+             Notes describe the impact of losing a machine or a zone, and why a node has lost saved items. They\n\
+             also list namespaces that match no key, and nodes whose adaptive eviction has switched to LRU. Notes\n\
+             do not count as findings, and go to stderr.\n\n\
              Examples:\n  memring doctor\n  memring doctor --server memring-0:11211,memring-1:11211,memring-2:11211",
         )
 }

@@ -18,7 +18,7 @@ use crate::remote::side::FROM;
 
 pub(crate) fn command() -> Command {
     Command::new("import")
-        .about("Copy the items of a running memcached, of another cluster or of a file")
+        .about("Copy items from a running memcached, another cluster or a file")
         .arg(
             Arg::new("file")
                 .value_name("FILE")
@@ -26,11 +26,11 @@ pub(crate) fn command() -> Command {
                 .help("File that memring export wrote, or - for standard input"),
         )
         .arg(FROM.servers_argument(
-            "Running servers to copy from: all of a list of memcached servers, or a node of another cluster",
+            "Running servers to copy from: all servers of a memcached pool, or one node of another cluster",
         ))
         .args(FROM.access_arguments().map(|argument| argument.conflicts_with("file")))
         .group(ArgGroup::new("source").args(["file", "from"]).required(true))
-        .arg(prefix_argument("Copy only keys that begin with this text"))
+        .arg(prefix_argument("Copy only keys that start with this prefix"))
         .arg(rate_argument())
         .arg(
             Arg::new("state")
@@ -38,36 +38,40 @@ pub(crate) fn command() -> Command {
                 .value_name("FILE")
                 .default_value("memring-import.json")
                 .value_parser(value_parser!(PathBuf))
-                .help("With --from: file that keeps the progress, so that an interrupted import can continue"),
+                .help("With --from: file that records the progress, so that an interrupted import can resume"),
         )
         .arg(
             Arg::new("partial")
                 .long("partial")
                 .action(ArgAction::SetTrue)
                 .conflicts_with("from")
-                .help("Of a damaged file, import the whole items before the damage"),
+                .help("If the file is corrupt, import the intact items that precede the corruption"),
         )
         .args(servers::arguments())
-        .arg(json::argument("Print one JSON object with the numbers of items"))
+        .arg(json::argument("Print one JSON object with the item counts"))
         .after_help(
-            "Values keep their flags and their time to live. A key that already has a value keeps that value. If an import from\n\
-             running servers is interrupted, run the same command again in the same folder to continue. The exit code is 1 if an\n\
-             item was refused.\n\n\
-             The last line shows how many items were copied, already there, gone meanwhile, and refused. Standard error has the\n\
-             cause of refusals, most often a value larger than -I of the nodes. If the receiving cache evicts items, the command\n\
-             prints a warning, and the exit code stays 0. The options without from- and the variables are for that cache.\n\n\
-             With --from, a memcached must be 1.6 or newer and list its keys. It cannot with -X, -S or -B binary. If its LRU\n\
-             crawler is off, send it lru_crawler enable. A busy crawler is asked again for two minutes, and a server that\n\
-             restarts or is at a connection or rate limit for 30 seconds. For --rate, each 8 KB of a value count as one item.\n\n\
-             The command lists the keys twice, to find those that were stored during the copy. It does not copy changed values\n\
-             again. It keeps the list in FILE.keys beside the file of --state, and removes both at the end. If several servers\n\
-             hold a key, it is copied only if their values and flags are equal, because memcached does not say which is newer.\n\
-             Standard error has the number of keys that were left out, and --json has it as conflicting.\n\n\
-             Reads count as gets in the old cache, but not as a use of the items. Keys can contain any bytes. Those above 186\n\
-             bytes with a space, line feed or NUL need the binary protocol on both sides, and reading them counts as a use.\n\n\
-             A file is checked first. If it is damaged or cut off, nothing changes without --partial. Expired items are left out.\n\
-             A pipe cannot be checked first: each item is stored after its checksum, so those before the damage stay, and the\n\
-             exit code is 1.\n\n\
+            "Items keep their flags and their time to live. A key that already has a value is not overwritten. If\n\
+             an import from running servers is interrupted, run the same command again in the same directory to\n\
+             resume it. The exit code is 1 if an item was rejected.\n\n\
+             The last line shows how many items were copied, were already there, disappeared in the meantime, or\n\
+             were rejected. The reasons for rejections go to standard error; the most common is a value larger than\n\
+             the nodes' -I. If the target cache evicts items, the command prints a warning, but the exit code stays\n\
+             0. The options without from- and the environment variables apply to the target.\n\n\
+             With --from, a memcached server must be version 1.6 or newer and able to list its keys, which -X, -S\n\
+             and -B binary prevent. If its LRU crawler is disabled, send it lru_crawler enable. The command retries\n\
+             for two minutes if the crawler is busy, and for 30 seconds if a server is restarting or has reached a\n\
+             connection or rate limit. For --rate, every 8 KB of a value count as one item.\n\n\
+             The command lists the keys twice, to find those that were stored during the copy. It does not copy\n\
+             changed values again. It keeps the list in FILE.keys, next to the --state file, and removes both files\n\
+             at the end. If several servers hold a key, it is copied only if their values and flags are equal,\n\
+             because memcached does not report which is newer. The number of skipped keys goes to standard error,\n\
+             and --json reports it as conflicting.\n\n\
+             Reads count as gets in the source cache, but do not mark the items as recently used. Keys can contain\n\
+             any bytes. Keys longer than 186 bytes that contain a space, line feed or NUL need the binary protocol\n\
+             on both sides, and reading them does mark them as used.\n\n\
+             A file is validated first. If it is corrupt or truncated, nothing is imported without --partial.\n\
+             Expired items are skipped. A pipe cannot be validated in advance: each item is stored once its\n\
+             checksum is verified, so the items before the corruption remain, and the exit code is 1.\n\n\
              Examples:\n  memring import --from old-cache\n  memring import --from mc-1:11211,mc-2:11211 --server memring-0 --rate 20000\n  \
              memring import items.memring --prefix session:\n  rclone cat s3:backups/items.memring | memring import -",
         )

@@ -30,10 +30,10 @@ combined (-vM).
 ";
 
 const ENDING: &str = "\
-Without further settings the node is alone: it keeps one copy of each item, and its peer and admin ports are free ports
-on 127.0.0.1. To run a cluster, set MEMRING_JOIN to the names of other nodes (or join in the file that MEMRING_CONFIG
-names). A new cluster needs two nodes. With MEMRING_EXPECT=1, a node that finds no other node for ten seconds starts one
-alone.
+Without further settings, the node runs standalone: it keeps one copy of each item, and uses free ports on 127.0.0.1
+as its peer and admin ports. To run a cluster, set MEMRING_JOIN to the host names of other nodes (or set join in the
+file that MEMRING_CONFIG names). A new cluster needs two nodes. With MEMRING_EXPECT=1, a node that finds no other
+node for ten seconds bootstraps a cluster alone.
 
 MEMRING_NAME, MEMRING_REPLICAS [3], MEMRING_PEER_PORT [11212], MEMRING_ADMIN_PORT [11213] and the other variables
 work as in memring serve --help. The command line overrides the environment, and the environment overrides the file.
@@ -54,7 +54,7 @@ pub(super) fn help() -> String {
         Some(Support::Ignored),
         &ignored,
     );
-    section(&mut text, "Options that are refused:", None, &refused);
+    section(&mut text, "Options that are rejected:", None, &refused);
     let _ = write!(text, "\n{ENDING}");
     text
 }

@@ -33,34 +33,36 @@ pub(crate) fn command() -> Command {
         |name: &'static str, help: &'static str| Arg::new(name).long(name).action(ArgAction::SetTrue).help(help);
 
     Command::new("mirror")
-        .about("Send the deletes or the values of one cluster to another, until it is stopped")
-        .arg(FROM.servers_argument("Nodes of the cluster to follow; the mirror must reach all its nodes").required(true))
-        .arg(TO.servers_argument("Nodes of the cluster to change, or its load balancer").required(true))
+        .about("Continuously replicate deletes or values from one cluster to another")
+        .arg(FROM.servers_argument("Nodes of the source cluster; the mirror must reach all its nodes").required(true))
+        .arg(TO.servers_argument("Nodes of the target cluster, or its load balancer").required(true))
         .arg(
-            option("mode", "MODE", "Send deletes, invalidations and flushes, or copy all values and follow them")
+            option("mode", "MODE", "Send deletes, invalidations and flushes, or copy all values and keep them in sync")
                 .value_parser(Topic::ALL.map(Topic::name))
                 .required(true),
         )
-        .arg(option("prefix", "TEXT", "Only keys that begin with this text; can be repeated").action(ArgAction::Append))
+        .arg(option("prefix", "TEXT", "Mirror only keys with this prefix; can be repeated").action(ArgAction::Append))
         .arg(option("repeat-after", "TIME", "Send each delete again after this time, such as 10s"))
-        .arg(switch("allow-flush-all", "Without --prefix: flush the whole target after a gap"))
-        .arg(switch("acknowledge-gap", "Acknowledge the open gap of the mirror with these options, and exit"))
-        .arg(switch("verify", "Compare the items of both sides, and exit with 1 if they differ").conflicts_with("acknowledge-gap"))
+        .arg(switch("allow-flush-all", "Without --prefix: flush the whole target after a gap in the feed"))
+        .arg(switch("acknowledge-gap", "Acknowledge the open gap of the mirror that has these options, and exit"))
+        .arg(switch("verify", "Compare the items on both sides, and exit with 1 if they differ").conflicts_with("acknowledge-gap"))
         .arg(
-            switch("wait", "At the start, wait for a side that does not answer yet")
+            switch("wait", "At startup, wait for a cluster that does not respond yet")
                 .env("MEMRING_MIRROR_WAIT")
                 .hide_env_values(true)
                 .value_parser(FalseyValueParser::new()),
         )
-        .arg(rate_argument().help("Existing items to copy per second; large values count more; 0 means no limit"))
-        .arg(option("metrics-listen", "IP[:PORT]", "Serve /metrics here [port 11213]").value_parser(metrics_address))
+        .arg(rate_argument().help("Existing items to copy per second; large values count as several; 0 for no limit"))
+        .arg(option("metrics-listen", "IP[:PORT]", "Address for /metrics [port 11213]").value_parser(metrics_address))
         .args(FROM.access_arguments())
         .args(TO.access_arguments())
         .after_help(
-            "The mirror keeps its progress in both clusters, and needs the role admin in each. After an outage that the\n\
-             source's feed does not cover, it flushes its prefixes in the target. A first start never flushes.\n\n\
-             After Ctrl-C or SIGTERM, it sends the changes up to that moment. The exit code is 0 if the target then has them\n\
-             all, and clients can move. cas, incr, add and leases hold within one cluster only.\n\n\
+            "The mirror stores its progress in both clusters, and needs the admin role in each. After an outage\n\
+             that the source's feed (its log of changes) does not cover, the mirror flushes its prefixes in the\n\
+             target. It never flushes on its first start.\n\n\
+             After Ctrl-C or SIGTERM, the mirror sends all changes up to that moment. The exit code is 0 if the\n\
+             target then has all of them, and clients can switch over. The guarantees of cas, incr, add and leases\n\
+             hold only within one cluster.\n\n\
              Examples:\n  memring mirror --from cache.eu --to cache.us --mode deletes --prefix user: --repeat-after 10s\n  \
              memring mirror --from old-cache --to new-cache --mode values --allow-flush-all",
         )

@@ -21,7 +21,7 @@ use crate::remote::servers;
 
 pub(crate) fn command() -> Command {
     Command::new("ring")
-        .about("Show how the ring distributes the data, or which nodes a key belongs on")
+        .about("Show how the ring distributes the data, or which nodes are the replicas of a key")
         .arg(
             Arg::new(keys::KEY)
                 .value_name("KEY")
@@ -31,9 +31,9 @@ pub(crate) fn command() -> Command {
         .args(servers::arguments())
         .arg(json::argument("Print one JSON object with the shares of all members, or the replicas of the key"))
         .after_help(
-            "The fair share of a member depends on its weight. Copies go to distinct zones first, so a small zone can hold\n\
-             as many copies as a large zone. If the ring has no more members than copies, every member holds all data. Then\n\
-             only the first replicas show the distribution.\n\n\
+            "A member's fair share depends on its weight. Replicas are placed in distinct zones if possible, so a\n\
+             small zone can hold as many copies as a large one. If the number of members does not exceed the\n\
+             replication factor, every member holds all data, and only the first replicas show the distribution.\n\n\
              Examples:\n  memring ring\n  memring ring greeting\n  memring ring user:17 --server memring-0:11211 --json",
         )
 }

@@ -60,33 +60,35 @@ pub(crate) fn command() -> Command {
                 .value_name("TIME")
                 .default_value("1s")
                 .value_parser(interval)
-                .help("Time between two updates"),
+                .help("Refresh interval"),
         )
         .arg(
             Arg::new("once")
                 .long("once")
                 .action(ArgAction::SetTrue)
-                .help("Measure for one interval and print a table; default if the output is no terminal"),
+                .help("Measure for one interval and print a table; the default if the output is not a terminal"),
         )
         .arg(
             Arg::new("usage")
                 .long("usage")
                 .action(ArgAction::SetTrue)
-                .help("Show the busiest client addresses, users and key prefixes, as the key u does"),
+                .help("Show the busiest client addresses, users and key prefixes, as the u key does"),
         )
         .arg(json::argument("Measure for one interval and print one JSON object"))
         .after_help(
-            "Press ? for the keys and columns, and q to leave. The servers in --server are the first to be queried. If they are\n\
-             gone, the other nodes are queried.\n\n\
-             Enter shows the hot keys, slow requests and statistics of a node. If users have roles, hot keys, slow requests and\n\
-             usage need the role admin. Servers without a cluster, such as memcached, get a row each.\n\n\
-             ITEMS and MEMORY count the copies of each node. OPS/S is commands for keys, HITS/S gets that found a value, and\n\
-             EVICT/S evicted items, all per second. P99 is the 99th percentile of the latency in the last ten seconds.\n\
-             DISK is the use of the --disk files, or failing.\n\n\
-             A node is failed if it refuses connections or its cluster counts it as failed, and silent after two seconds without\n\
-             an answer. It is unreachable if its cluster sees it alive, but this computer cannot connect or log in. Its row then\n\
-             comes from another node, without P99 and evictions.\n\n\
-             A narrow terminal shows fewer columns, but always the one that sorts. NO_COLOR switches colours off.\n\n\
+            "Press ? for help on keys and columns, and q to quit. The command queries the servers in --server\n\
+             first, and falls back to the other nodes if they become unavailable.\n\n\
+             Enter shows the hot keys, slow requests and statistics of a node. If users have roles, viewing hot\n\
+             keys, slow requests and usage requires the admin role. Standalone servers, such as memcached, get one\n\
+             row each.\n\n\
+             ITEMS and MEMORY count the copies on each node. OPS/S is commands on keys, HITS/S is gets that found a\n\
+             value, and EVICT/S is evicted items, all per second. P99 is the 99th percentile latency over the last\n\
+             ten seconds. DISK shows the usage of the --disk files, or the word failing.\n\n\
+             A node is shown as failed if it refuses connections or its cluster considers it failed, and as silent\n\
+             after two seconds without a response. It is shown as unreachable if its cluster considers it alive,\n\
+             but this host cannot connect or authenticate. Its row then comes from another node, without P99 and\n\
+             evictions.\n\n\
+             A narrow terminal shows fewer columns, but always includes the sort column. NO_COLOR disables colours.\n\n\
              Examples:\n  memring top\n  memring top --server memring-0:11211,memring-1:11211 --interval 5s\n  \
              memring top --once --interval 10s\n  memring top --usage",
         )

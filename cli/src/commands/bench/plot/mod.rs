@@ -44,7 +44,7 @@ pub(super) fn argument() -> Arg {
         .value_name("FILE")
         .action(ArgAction::Append)
         .value_parser(value_parser!(PathBuf))
-        .help("Draw percentiles and a heat map of the latencies to this file, .svg or .png")
+        .help("Plot latency percentiles and a heat map to this .svg or .png file")
 }
 
 /// The files that the flag names; an error names the flag and its value.
@@ -89,22 +89,23 @@ impl Plots {
 
 pub(super) fn command() -> Command {
     Command::new(PLOT)
-        .about("Draw one run, or two runs side by side, from the results of bench --json")
+        .about("Plot one run, or two runs side by side, from the results of bench --json")
         .arg(
             Arg::new("run")
                 .value_name("RUN.json")
                 .required(true)
                 .num_args(1..=chart::RUNS_MAX)
                 .value_parser(value_parser!(PathBuf))
-                .help("Results of memring bench --json; the picture shows the names of the files"),
+                .help("Results of memring bench --json; the plot shows the file names"),
         )
         .arg(argument().required(true))
         .after_help(
-            "Each run has the name of its file. With bench --rate, the latency counts from the time when a request was due, and\n\
-             otherwise from the time when it was sent. The colour of the heat map shows how many of the requests that were\n\
-             answered at a time took so long. An SVG follows the light or dark theme of the reader, and a PNG is always light.\n\
-             Repeat --plot to get both.\n\n\
-             The runs can be from different machines. Both have the same scales.\n\nExamples:\n  \
+            "Each run is labelled with its file name. With bench --rate, latency is measured from the scheduled\n\
+             time of a request, and otherwise from the time when it was sent. The colour in the heat map shows how\n\
+             many of the requests that completed at a given time had that latency. An SVG follows the reader's\n\
+             light or dark theme, and a PNG is always light. Repeat --plot to get both.\n\n\
+             The runs can come from different machines. Both are plotted on the same scales.\n\n\
+             Examples:\n  \
              memring bench --server old:11211 --rate 20k --json > memcached.json\n  \
              memring bench --server new:11211 --rate 20k --json > memring.json\n  \
              memring bench plot memcached.json memring.json --plot both.svg",
