@@ -84,14 +84,14 @@ def check(binary, parts):
         return observe(binary, PARTS[part]) if run else first_runs[part]
 
     changelog = (ROOT / "CHANGELOG.md").read_text()
-    guide = (ROOT / "docs/upgrading.md").read_text()
+    guides = [(ROOT / page).read_text() for page in changed_defaults.GUIDES]
 
     passed = 0
     failures = []
     for release in sorted(RELEASES.glob("*")):
         recorded = {path.stem: facts.read(path) for path in release.glob("*.txt")}
         problems = [f"{part}: no such part" for part in recorded if part not in PARTS]
-        problems += changed_defaults.apply(release, recorded, changelog, guide)
+        problems += changed_defaults.apply(release, recorded, changelog, guides)
 
         for part in parts:
             held, broken = check_part(part, recorded.get(part), observation)

@@ -2,11 +2,15 @@
 
 import re
 import tomllib
+from pathlib import Path
+
+from .facts import Facts
 
 FILE = "changed-defaults.toml"
+GUIDES = ("docs/upgrading.md", "docs/upgrading-old-releases.md")
 
 
-def apply(release, parts, changelog, guide):
+def apply(release: Path, parts: dict[str, Facts], changelog: str, guides: list[str]) -> list[str]:
     """Puts the permitted new values into `parts`, the facts of each part, and returns why the others are refused."""
     if not (release / FILE).exists():
         return []
@@ -16,7 +20,7 @@ def apply(release, parts, changelog, guide):
         return [f"CHANGELOG.md has no row for {release.name} in its table of releases"]
 
     heading = f"From {row[1]}"
-    upgrading = sections_through(heading, guide)
+    upgrading = sections_through(heading, guides)
     defaults = {
         f"{part} [{section}] {name}": (facts, (section, name))
         for part, facts in parts.items()
@@ -27,7 +31,7 @@ def apply(release, parts, changelog, guide):
     refusals = []
     for setting, values in tomllib.loads((release / FILE).read_text()).items():
         if f"`{setting}`" not in upgrading:
-            refusals.append(f'docs/upgrading.md has no `{setting}` under "{heading}" or a later release')
+            refusals.append(f'no `{setting}` under "{heading}" or a later release in {" or ".join(GUIDES)}')
             continue
 
         for label, value in values.items():
@@ -43,12 +47,13 @@ def apply(release, parts, changelog, guide):
     return [f"{FILE}: {refusal}" for refusal in refusals]
 
 
-def sections_through(heading: str, guide: str) -> str:
-    """The guide lists the newest release first. The section of an older one cannot announce a later change."""
+def sections_through(heading: str, guides: list[str]) -> str:
+    """The guides list the newest release first. The section of an older one cannot announce a later change."""
     text = ""
-    for title, body in re.findall(r"(?ms)^## (From [^\n]+)$(.*?)(?=^## |\Z)", guide):
-        text += body
-        if title == heading:
-            return text
+    for guide in guides:
+        for title, body in re.findall(r"(?ms)^## (From [^\n]+)$(.*?)(?=^## |\Z)", guide):
+            text += str(body)
+            if title == heading:
+                return text
 
     return ""
