@@ -280,7 +280,7 @@ service:
   appProtocol: ""
   # -- Give clients the addresses of all nodes instead of one address
   headless: false
-  # -- `PreferClose` keeps clients in their zone, from Kubernetes 1.31. That is [safe only with several pods in each zone](README.md#zones). Empty: no preference
+  # -- `PreferClose` keeps clients in their zone, from Kubernetes 1.31. That is [safe only with several pods in each zone](README.md#machines-and-zones). Empty: no preference
   trafficDistribution: ""
   # -- Labels of the client service
   labels: {}

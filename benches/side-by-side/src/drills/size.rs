@@ -1,4 +1,4 @@
-//! `make bench-size`: operations on three full nodes, at one size and at a tenth of it. docs/performance.md has the
+//! `make bench-size`: operations on three full nodes, at one size and at a tenth of it. benches/README.md has the
 //! method.
 
 use std::io::{Error, Result};

@@ -1,5 +1,5 @@
 //! Repeats faults under mixed load, and checks that a node which never restarts neither grows nor slows down.
-//! docs/performance.md has the method.
+//! benches/README.md has the method.
 
 use std::io::Result;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Judges a peer by this node's own traffic. This file has all verdicts and their limits, and "Judging a peer" in
+//! Judges a peer by this node's own traffic. This file has all verdicts and their limits, and "Peer health" in
 //! docs/design.md says what follows from each.
 //!
 //! Workers measure their calls. The control thread adds its pings in a [`PeerRecord`], and publishes one [`Verdict`] for
