@@ -210,7 +210,7 @@ def write(cells):
 
 def preface(settings):
     """The first lines: the method, and the meaning of the columns."""
-    where = f"on {os.cpu_count()} cores, {platform.machine()}, Linux {platform.release()}"
+    where = f"on {os.cpu_count()} cores, {platform.machine()}, Linux {platform.release().split('-')[0]}"
     facts = settings | {"where": where}
     paragraphs = PREFACE.format(**facts).split("\n\n") + [text for text in [os.environ.get("REMARK", "")] if text]
     return "\n\n".join(textwrap.fill(text, PAGE_WIDTH) for text in paragraphs).splitlines()

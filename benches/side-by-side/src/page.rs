@@ -48,7 +48,7 @@ pub(crate) fn facts(names: &[String], command: &str) -> String {
         model_in(&processors),
         if hashes(&processors) { "with" } else { "without" },
         processors.lines().filter(|line| line.starts_with("processor")).count(),
-        read("/proc/sys/kernel/osrelease").trim(),
+        read("/proc/sys/kernel/osrelease").trim().split('-').next().unwrap_or_default(),
         names.join(", ")
     )
 }
