@@ -16,6 +16,8 @@ use bytes::Bytes;
 use memring_protocol::entry::{Body, Entry};
 use parking_lot::Mutex;
 
+use crate::spare_memory::{self, SpareQuota};
+
 /// The sizes of buffers that may have spare capacity. The allocator keeps smaller ones in slabs. The store adopts larger
 /// ones as they are and accounts only for their length, so those are shrunk to it.
 pub const POOLED_BYTES: Range<usize> = 14 << 10..256 << 10;
@@ -26,11 +28,10 @@ pub(crate) const PAGE_BYTES: usize = 4096;
 /// The sizes in a thread's pool. They include a reply with two chunks of Loki, of about 1.5 MB each.
 const THREAD_POOLED_BYTES: Range<usize> = POOLED_BYTES.start..THREAD_BYTES_MAX;
 
-/// The most bytes that one thread keeps, unless it is a worker of a large node: some buffers of each size.
+/// The most bytes that one thread keeps, unless it is one of few workers: some buffers of each size.
 const THREAD_BYTES_MAX: usize = 4 << 20;
 
-/// The workers of a node may together keep its memory limit divided by this, up to [`WORKERS_BYTES_MAX`].
-const WORKERS_MEMORY_DIVISOR: usize = 64;
+/// What a few workers may keep together, but at most three quarters of the budget for idle buffers.
 const WORKERS_BYTES_MAX: usize = 32 << 20;
 
 /// The sizes in the shared pool. Smaller buffers are not worth its lock.
@@ -49,20 +50,21 @@ static SHARED: OnceLock<Mutex<Pool>> = OnceLock::new();
 static REPLY_BYTES: AtomicUsize = AtomicUsize::new(0);
 
 thread_local! {
-    static THREAD_POOL: RefCell<Pool> = const { RefCell::new(Pool::new(THREAD_BYTES_MAX)) };
+    static THREAD_POOL: RefCell<Pool> = const { RefCell::new(Pool::new(SpareQuota::new(THREAD_BYTES_MAX))) };
 }
 
 /// From now on all threads share their buffers, larger ones too.
 pub fn share_among_threads() {
-    SHARED.get_or_init(|| Mutex::new(Pool::new(SHARED_BYTES_MAX)));
+    // It is never trimmed, so it would take most of the budget from the other pools for good.
+    SHARED.get_or_init(|| Mutex::new(Pool::new(SpareQuota::outside_budget(SHARED_BYTES_MAX))));
 }
 
 /// Sizes this thread's pool as that of one of a node's workers. With mixed sizes, a larger pool more often has a buffer
 /// that fits.
 pub fn size_for_worker(memory_limit_bytes: usize, workers: u16) {
-    let of_all = (memory_limit_bytes / WORKERS_MEMORY_DIVISOR).min(WORKERS_BYTES_MAX);
+    let of_all = (spare_memory::budget_bytes(memory_limit_bytes) / 4 * 3).min(WORKERS_BYTES_MAX);
     let of_one = of_all / usize::from(workers.max(1));
-    THREAD_POOL.with_borrow_mut(|pool| pool.bytes_max = of_one.max(THREAD_BYTES_MAX));
+    THREAD_POOL.set(Pool::new(SpareQuota::new(of_one.max(THREAD_BYTES_MAX))));
 }
 
 /// An empty buffer for this many bytes; `None` if the system has no memory.
@@ -207,7 +209,7 @@ struct Pool {
     spares: Vec<Spare>,
     /// The sum of their capacities.
     bytes: usize,
-    bytes_max: usize,
+    quota: SpareQuota,
     next_sequence: u64,
     /// The value of `next_sequence` at the last trim.
     trimmed_at: u64,
@@ -220,8 +222,8 @@ struct Spare {
 }
 
 impl Pool {
-    const fn new(bytes_max: usize) -> Self {
-        Self { spares: Vec::new(), bytes: 0, bytes_max, next_sequence: 0, trimmed_at: 0 }
+    const fn new(quota: SpareQuota) -> Self {
+        Self { spares: Vec::new(), bytes: 0, quota, next_sequence: 0, trimmed_at: 0 }
     }
 
     /// Takes the smallest buffer with a capacity of at least `bytes` and less than twice that. Among equal ones it takes
@@ -239,7 +241,7 @@ impl Pool {
         self.next_sequence += 1;
 
         let mut removed = Vec::new();
-        while self.bytes > self.bytes_max
+        while !self.quota.allows(self.bytes)
             && let Some(oldest) = (0..self.spares.len()).min_by_key(|at| self.spares[*at].sequence)
         {
             removed.push(self.remove(oldest));
@@ -250,6 +252,7 @@ impl Pool {
     fn trim(&mut self) {
         self.spares.retain(|spare| spare.sequence >= self.trimmed_at);
         self.bytes = self.spares.iter().map(|spare| spare.buffer.capacity()).sum();
+        self.quota.shrink_to(self.bytes);
         self.trimmed_at = self.next_sequence;
     }
 
@@ -277,7 +280,7 @@ mod tests {
 
     #[test]
     fn the_nearest_in_size_is_taken_and_the_oldest_go() {
-        let mut pool = Pool::new(600);
+        let mut pool = Pool::new(SpareQuota::new(600));
         let gone = [110, 190, 120, 90, 200].map(|bytes| pool.put(Vec::with_capacity(bytes)).len());
         assert_eq!(gone, [0, 0, 0, 0, 1]);
 
@@ -308,8 +311,8 @@ mod tests {
     }
 
     #[test]
-    fn a_worker_keeps_its_part_of_a_large_node() {
-        for (memory_mib, workers, kept_mib) in [(64, 1, 4), (1024, 2, 8), (65_536, 2, 16), (65_536, 32, 4)] {
+    fn a_worker_keeps_its_part_of_the_node() {
+        for (memory_mib, workers, kept_mib) in [(64, 1, 24), (1024, 2, 12), (65_536, 2, 16), (65_536, 32, 4)] {
             size_for_worker(memory_mib << 20, workers);
             (0..40).for_each(|_| drop(share(Vec::with_capacity(1 << 20))));
             assert_eq!(pooled_bytes(), kept_mib << 20);

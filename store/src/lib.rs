@@ -25,8 +25,8 @@
 //! | [`Replication`] | compare and copy a [`Partition`], one of the fixed ranges of keys, and fence its writers |
 //! | [`SpareCopies`] | drop the values that another store keeps |
 //!
-//! Three modules are useful without a store: [`policy`] decides what is evicted, [`buffer_pool`] reuses the buffers of
-//! large values, and [`space_saving`] finds the most frequent keys.
+//! Four modules are useful without a store: [`policy`] decides what is evicted, [`buffer_pool`] reuses the buffers of
+//! large values, [`spare_memory`] limits all idle buffers, and [`space_saving`] finds the most frequent keys.
 //!
 //! # Implementation
 //!
@@ -41,7 +41,7 @@
 //!        │    ├─ logs      a small and a main queue for each pool of items, one of tombstones and one of stubs
 //!        │    ├─ segments  equal blocks of memory, each in one log or free
 //!        │    ├─ witnesses entries without key and value, in packed blocks
-//!        │    └─ larges    values too large for a log
+//!        │    └─ larges    values outside the logs
 //!        ├─ memory      its budget, and what it keeps free
 //!        ├─ counters    statistics
 //!        ├─ watermarks  eviction marks and settled stamps of its partitions
@@ -80,6 +80,7 @@ mod replication;
 mod scan;
 mod shard;
 pub mod space_saving;
+pub mod spare_memory;
 mod stats;
 mod sync;
 #[cfg(test)]

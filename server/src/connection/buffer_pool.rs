@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::fmt;
 
 use bytes::BytesMut;
+use memring_store::spare_memory::SpareQuota;
 
 pub(super) trait PooledBuffer: Default {
     fn capacity(&self) -> usize;
@@ -30,19 +31,19 @@ pub(super) struct BufferPool<B> {
     buffers: RefCell<Vec<B>>,
     /// The total capacity of the pooled buffers.
     bytes: Cell<usize>,
-    bytes_max: usize,
+    quota: SpareQuota,
 }
 
 impl<B> fmt::Debug for BufferPool<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("BufferPool").field("bytes_max", &self.bytes_max).finish_non_exhaustive()
+        f.debug_struct("BufferPool").field("quota", &self.quota).finish_non_exhaustive()
     }
 }
 
 impl<B: PooledBuffer> BufferPool<B> {
     /// Creates an empty pool that keeps at most `bytes_max` of capacity.
     pub(super) fn new(bytes_max: usize) -> Self {
-        Self { buffers: RefCell::default(), bytes: Cell::new(0), bytes_max }
+        Self { buffers: RefCell::default(), bytes: Cell::new(0), quota: SpareQuota::new(bytes_max) }
     }
 
     /// Takes a buffer, which has no capacity if the pool is empty.
@@ -57,7 +58,7 @@ impl<B: PooledBuffer> BufferPool<B> {
     #[inline(always)]
     pub(super) fn put(&self, mut buffer: B) {
         let (mut buffers, bytes) = (self.buffers.borrow_mut(), self.bytes.get() + buffer.capacity());
-        if bytes <= self.bytes_max && buffers.len() < BUFFERS_MAX {
+        if buffers.len() < BUFFERS_MAX && self.quota.allows(bytes) {
             buffer.clear();
             buffers.push(buffer);
             self.bytes.set(bytes);
@@ -68,6 +69,7 @@ impl<B: PooledBuffer> BufferPool<B> {
     pub(super) fn trim(&self) {
         self.buffers.borrow_mut().clear();
         self.bytes.set(0);
+        self.quota.shrink_to(0);
     }
 }
 

@@ -14,6 +14,7 @@ use memring_engine::now::Now;
 use memring_engine::worker::{GetLimit, RequestWindow, WindowShare, value_bytes};
 use memring_protocol::text::TextLimits;
 use memring_store::buffer_pool::size_for_worker;
+use memring_store::spare_memory::size_for_node;
 
 use super::admission::Admission;
 use super::buffer_pool::BufferPool;
@@ -112,6 +113,7 @@ impl Clients {
         workers: Arc<[WorkerHandle]>,
     ) -> Self {
         let settings = context.shared.settings();
+        size_for_node(settings.store.memory_limit_bytes);
         size_for_worker(settings.store.memory_limit_bytes, settings.workers);
 
         Self {

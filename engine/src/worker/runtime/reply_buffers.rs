@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 use memring_store::buffer_pool;
+use memring_store::spare_memory::SpareQuota;
 
 /// Each multi-get that waits for a replica holds a buffer, and a new buffer costs page faults.
 const KEPT_MAX: usize = 32;
@@ -18,12 +19,19 @@ const KEPT_BYTES_MAX: usize = 2 << 20;
 const SPARSE_BYTES_MAX: usize = 256 * 1024;
 
 /// A pool of buffers whose bytes may still be in use.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct ReplyBuffers {
     /// The oldest first.
     kept: VecDeque<KeptBuffer>,
     /// The expected size of the next reply: that of the last one, rounded up to what its buffer may have.
     guess: usize,
+    quota: SpareQuota,
+}
+
+impl Default for ReplyBuffers {
+    fn default() -> Self {
+        Self { kept: VecDeque::new(), guess: 0, quota: SpareQuota::new(POOL_BYTES_MAX) }
+    }
 }
 
 #[derive(Debug)]
@@ -79,9 +87,15 @@ impl ReplyBuffers {
         }
     }
 
+    /// Frees the kept buffers.
+    pub(crate) fn trim(&mut self) {
+        self.kept.clear();
+        self.quota.shrink_to(0);
+    }
+
     fn has_space(&self, buffers: usize, bytes: usize) -> bool {
         self.kept.len() + buffers <= KEPT_MAX
-            && self.kept.iter().map(|kept| kept.size).sum::<usize>() + bytes <= POOL_BYTES_MAX
+            && self.quota.allows(self.kept.iter().map(|kept| kept.size).sum::<usize>() + bytes)
     }
 }
 

@@ -253,7 +253,7 @@ impl Channel {
         if is_busy && ready != Readiness::NOTHING && self.outbox.is_two_way() && self.outbox.has_sendable() {
             return Ok(Schedule::Yield);
         }
-        self.outbox.flush(&mut self.socket, || links.count())?;
+        self.outbox.flush(&mut self.socket, |capacity| links.may_keep_send_buffer(capacity))?;
         self.report_sent(sink)?;
         self.unpark(sink)?;
         if self.outbox.is_closed() || self.outbox.unsent_bytes() > LINK_UNSENT_BYTES_MAX {

@@ -8,6 +8,8 @@ use std::io;
 
 use bytes::BytesMut;
 use memring_protocol::limits::FRAGMENT_FRAME_BYTES_MAX;
+use memring_store::buffer_pool::POOLED_BYTES;
+use memring_store::spare_memory::SpareQuota;
 
 use crate::net::reactor::{ReadResult, Socket};
 
@@ -20,15 +22,26 @@ const LARGE_BYTES: usize = FRAGMENT_FRAME_BYTES_MAX + 2 * READ_BYTES;
 /// The most bytes of a read that is likely to begin a long frame. Only these are copied if the rest is read directly.
 pub(super) const SHORT_READ_BYTES: usize = 4 * 1024;
 
-/// The most large buffers that a thread keeps.
-const SPARE_MAX: usize = 4;
+/// The most large buffers that a thread keeps. Each link that is in the middle of a value needs one.
+const SPARE_MAX: usize = 16;
 
-#[derive(Default)]
 pub(super) struct InputBuffers {
     /// One link reads at a time, into this.
     read: RefCell<Vec<u8>>,
     short_read: RefCell<Vec<u8>>,
     spare: RefCell<Vec<BytesMut>>,
+    quota: SpareQuota,
+}
+
+impl Default for InputBuffers {
+    fn default() -> Self {
+        Self {
+            read: RefCell::default(),
+            short_read: RefCell::default(),
+            spare: RefCell::default(),
+            quota: SpareQuota::new(SPARE_MAX * LARGE_BYTES),
+        }
+    }
 }
 
 impl InputBuffers {
@@ -64,11 +77,12 @@ impl InputBuffers {
     /// Frees the large buffers that no link has borrowed.
     pub(super) fn trim(&self) {
         self.spare.borrow_mut().clear();
+        self.quota.shrink_to(0);
     }
 
     fn append(&self, input: &mut BytesMut, bytes: &[u8]) {
         let needed = input.len() + bytes.len();
-        if (READ_BYTES / 2..=LARGE_BYTES).contains(&needed) && !input.try_reclaim(bytes.len()) {
+        if (POOLED_BYTES.start..=LARGE_BYTES).contains(&needed) && !input.try_reclaim(bytes.len()) {
             let mut large = self.spare.borrow_mut().pop().unwrap_or_else(|| BytesMut::with_capacity(LARGE_BYTES));
             large.extend_from_slice(input);
             self.recycle(std::mem::replace(input, large));
@@ -79,7 +93,8 @@ impl InputBuffers {
     fn recycle(&self, mut buffer: BytesMut) {
         buffer.clear();
         let mut spare = self.spare.borrow_mut();
-        if spare.len() < SPARE_MAX && buffer.try_reclaim(LARGE_BYTES) && buffer.capacity() == LARGE_BYTES {
+        let is_large = buffer.try_reclaim(LARGE_BYTES) && buffer.capacity() == LARGE_BYTES;
+        if is_large && self.quota.allows((spare.len() + 1) * LARGE_BYTES) {
             spare.push(buffer);
         }
     }

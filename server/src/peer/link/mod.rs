@@ -44,6 +44,7 @@ use memring_engine::now::Mono;
 use memring_engine::state::PeerAddresses;
 use memring_messages::Message;
 use memring_protocol::message::{Acknowledgement, RequestId};
+use memring_store::spare_memory::SpareQuota;
 use socket2::TcpKeepalive;
 
 pub use self::budget::LinkBudget;
@@ -107,6 +108,8 @@ pub struct Links {
     addresses: Arc<PeerAddresses>,
     security: Arc<Security>,
     input: InputBuffers,
+    /// For the empty send buffers of all links.
+    send_buffer_quota: SpareQuota,
     budget: Arc<LinkBudget>,
     /// The link that carries the requests to each peer, whether dialled or adopted.
     outgoing: RefCell<BTreeMap<SocketAddr, Rc<Outbox>>>,
@@ -137,6 +140,7 @@ impl Links {
             addresses: Arc::default(),
             security,
             input: InputBuffers::default(),
+            send_buffer_quota: SpareQuota::new(outbox::THREAD_SPARE_BYTES_MAX),
             queues: budget.add_queues(),
             queues_reported: Cell::new(None),
             received: budget.traffic.add_thread(),
@@ -191,6 +195,12 @@ impl Links {
         self.input.trim();
         self.outgoing.borrow().values().for_each(|outbox| outbox.trim());
         self.incoming.borrow().values().for_each(|outbox| outbox.trim());
+        self.send_buffer_quota.shrink_to(0);
+    }
+
+    /// Whether each link may keep an empty send buffer of this capacity.
+    fn may_keep_send_buffer(&self, capacity: usize) -> bool {
+        self.send_buffer_quota.allows(capacity * self.count())
     }
 
     fn meter(&self, peer: Option<SocketAddr>) -> Meter {

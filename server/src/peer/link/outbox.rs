@@ -32,7 +32,7 @@ use crate::net::reactor::{LocalWaker, Socket};
 const SPARE_BYTES: usize = 64 * 1024;
 
 /// It may keep more, up to an equal part of this for each link of its thread.
-const THREAD_SPARE_BYTES_MAX: usize = 2 * 1024 * 1024;
+pub(super) const THREAD_SPARE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// A longer reply with large values is queued among the long messages, even if it fits one frame.
 const SHORT_REPLY_BYTES_MAX: usize = 64 * 1024;
@@ -349,9 +349,9 @@ impl Outbox {
         self.waker.remote()
     }
 
-    /// Sends as much as the socket accepts, but at most [`FLUSH_BYTES_MAX`] of long messages. `link_count` counts the
-    /// links of the thread.
-    pub(super) fn flush(&self, socket: &mut Socket, link_count: impl FnOnce() -> usize) -> io::Result<()> {
+    /// Sends as much as the socket accepts, but at most [`FLUSH_BYTES_MAX`] of long messages. `may_keep` says whether
+    /// an empty buffer of some capacity may stay allocated.
+    pub(super) fn flush(&self, socket: &mut Socket, may_keep: impl FnOnce(usize) -> bool) -> io::Result<()> {
         self.will_flush.set(false);
         let mut unsent = self.unsent.borrow_mut();
         self.acknowledgements.borrow_mut().flush(&mut unsent.buffer);
@@ -381,7 +381,7 @@ impl Outbox {
             }
         }
         let capacity = unsent.buffer.capacity();
-        if capacity > SPARE_BYTES && capacity * link_count() > THREAD_SPARE_BYTES_MAX {
+        if capacity > SPARE_BYTES && !may_keep(capacity) {
             unsent.buffer = BytesMut::new();
         }
         Ok(())
