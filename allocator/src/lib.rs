@@ -18,7 +18,9 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 /// Options that jemalloc reads from the program (jemalloc(3), "TUNING"):
 ///
 /// - `oversize_threshold`: memory of 16 KB and more, which means large values and the store's segments, goes back to
-///   the system page by page when it is freed. Each thread keeps some buffers of up to 32 KB.
+///   the system page by page when it is freed.
+/// - `tcache_max`: that includes the sizes up to 32 KB. If threads cached them, they would come from the arenas for
+///   small memory, which keep freed pages for seconds, and a shift of value sizes would exceed the memory limit.
 /// - `thp`: a huge page would keep the memory around a freed value.
 /// - `dirty_decay_ms`, `max_background_threads`: for [`enable_background_purge`].
 ///
@@ -27,10 +29,10 @@ static ALLOCATOR: Jemalloc = Jemalloc;
 #[expect(unsafe_code, reason = "the linker takes this for jemalloc's own variable: it is of the same type")]
 #[unsafe(export_name = "_rjem_malloc_conf")]
 #[used]
-pub static OPTIONS: &[u8; 82] = if cfg!(target_arch = "aarch64") {
-    b"oversize_threshold:0x40000,thp:never,dirty_decay_ms:2000,max_background_threads:1\0"
+pub static OPTIONS: &[u8; 99] = if cfg!(target_arch = "aarch64") {
+    b"oversize_threshold:0x40000,tcache_max:14336,thp:never,dirty_decay_ms:2000,max_background_threads:1\0"
 } else {
-    b"oversize_threshold:0x04000,thp:never,dirty_decay_ms:2000,max_background_threads:1\0"
+    b"oversize_threshold:0x04000,tcache_max:14336,thp:never,dirty_decay_ms:2000,max_background_threads:1\0"
 };
 
 /// More than a thread keeps for itself, so that it comes from the arena for large memory.

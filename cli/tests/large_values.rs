@@ -72,7 +72,7 @@ fn values_of_megabytes_fill_the_memory_and_stay_within_it() {
 #[test]
 fn the_allocator_has_the_options_that_come_with_the_program() {
     let (_, _, output) = capture(memring(&["--version"]).env("_RJEM_MALLOC_CONF", "stats_print:true"));
-    for option in ["opt.oversize_threshold: 16384", "opt.thp: \"never\""] {
+    for option in ["opt.oversize_threshold: 16384", "opt.tcache_max: 14336", "opt.thp: \"never\""] {
         assert!(output.contains(option), "{option}: {output}");
     }
 }
