@@ -16,6 +16,7 @@ use bytes::Bytes;
 use memring_protocol::entry::{Body, Entry};
 use parking_lot::Mutex;
 
+use crate::shared_buffers;
 use crate::spare_memory::{self, SpareQuota};
 
 /// The sizes of buffers that may have spare capacity. The allocator keeps smaller ones in slabs. The store adopts larger
@@ -75,7 +76,7 @@ pub fn buffer(bytes: usize) -> Option<Vec<u8>> {
 
 /// Converts a filled buffer into `Bytes`. A buffer of a pooled size returns to the pool when they are dropped.
 pub fn share(buffer: Vec<u8>) -> Bytes {
-    if is_pooled(buffer.capacity()) { Bytes::from_owner(PooledBuffer(buffer)) } else { buffer.into() }
+    if is_pooled(buffer.capacity()) { Bytes::from_owner(PooledBuffer::new(buffer)) } else { buffer.into() }
 }
 
 /// An empty reply buffer; `None` if the reply is too long for one, or too many are in use.
@@ -175,6 +176,14 @@ fn shared_for(bytes: usize) -> Option<&'static Mutex<Pool>> {
 /// A buffer that returns to the pool when its last reader drops it.
 struct PooledBuffer(Vec<u8>);
 
+impl PooledBuffer {
+    /// Wraps a buffer whose value the store may keep.
+    fn new(buffer: Vec<u8>) -> Self {
+        shared_buffers::remember(&buffer);
+        Self(buffer)
+    }
+}
+
 impl AsRef<[u8]> for PooledBuffer {
     fn as_ref(&self) -> &[u8] {
         &self.0
@@ -183,6 +192,8 @@ impl AsRef<[u8]> for PooledBuffer {
 
 impl Drop for PooledBuffer {
     fn drop(&mut self) {
+        shared_buffers::forget(&self.0);
+
         let oldest = with_pool(self.0.capacity(), |pool| pool.put(std::mem::take(&mut self.0)));
         // They are freed outside the lock, because that takes system calls.
         drop(oldest);

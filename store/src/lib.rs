@@ -79,6 +79,7 @@ mod records;
 mod replication;
 mod scan;
 mod shard;
+mod shared_buffers;
 pub mod space_saving;
 pub mod spare_memory;
 mod stats;

@@ -1,9 +1,14 @@
-//! Values that are too large for the log. They are kept by reference, so they are not copied, and a reply can still
-//! send one after it was replaced.
+//! Values that lie outside the log, each in an allocation of its own. They are kept by reference, so promotion and
+//! compaction move only their heads, replies send them from where they lie, and a reply can still send one after it
+//! was replaced.
+//!
+//! An allocation has whole pages. So a value that also fits the log is kept here only if that wastes little memory:
+//! see [`fills_own_allocation`].
 //!
 //! A value of at least [`OWN_BYTES`] arrives in an allocation of its own, of nearly exact size (the code that receives
-//! it ensures that). A smaller one may be a slice of a larger buffer, and is copied. The buffer of a removed value
-//! returns to the [pool](crate::buffer_pool), so that a full store needs no new pages.
+//! it ensures that). A smaller one may be a slice of a larger buffer, so it is copied unless it
+//! [is known](crate::shared_buffers) to fill its buffer. The buffer of a removed value returns to the
+//! [pool](crate::buffer_pool), so that a full store needs no new pages.
 
 use bytes::Bytes;
 use memring_protocol::entry::ValueRef;
@@ -11,9 +16,16 @@ use memring_protocol::limits::UNFRAGMENTED_BYTES_MAX;
 
 use crate::buffer_pool::{PAGE_BYTES, POOLED_BYTES, exact_copy};
 use crate::memory::allocation;
+use crate::shared_buffers::fills_its_buffer;
 
 /// From this size on, a value is kept as it was received from a client or, in fragments, from another node.
 const OWN_BYTES: usize = UNFRAGMENTED_BYTES_MAX;
+
+/// The unused part of a value's allocation may be its length divided by this. That admits all values from 64 KB on.
+const PADDING_DIVISOR: usize = 16;
+
+/// The allocator's descriptor of an allocation, and the reference count that shares it.
+const DESCRIPTORS_BYTES: usize = 256;
 
 const _: () = assert!(OWN_BYTES >= POOLED_BYTES.end, "a stored value must have no spare capacity");
 
@@ -56,7 +68,11 @@ impl LargeValues {
 
     /// Stores a value and returns its number, which is reused after the value is removed.
     pub(super) fn insert(&mut self, value: ValueRef<'_>) -> u32 {
-        let value = if value.len() < OWN_BYTES { exact_copy(&value) } else { value.to_bytes() };
+        let value = match value {
+            _ if value.len() >= OWN_BYTES => value.to_bytes(),
+            ValueRef::Shared(shared) if fills_its_buffer(shared) => shared.clone(),
+            _ => exact_copy(&value),
+        };
         self.bytes += cost_of(value.len());
 
         if let Some(number) = self.free.pop() {
@@ -96,13 +112,28 @@ impl LargeValues {
     }
 }
 
+/// Whether a value of this length leaves little of its allocation unused.
+pub(super) fn fills_own_allocation(len: usize) -> bool {
+    allocated_bytes(len) - len <= len / PADDING_DIVISOR
+}
+
 fn cost_of(len: usize) -> usize {
-    len.next_multiple_of(PAGE_BYTES) + PAGE_BYTES
+    // A value that is kept as it was received shares its allocation with its command or frame.
+    let overhead = if len < OWN_BYTES { DESCRIPTORS_BYTES } else { PAGE_BYTES };
+    allocated_bytes(len) + overhead
+}
+
+fn allocated_bytes(len: usize) -> usize {
+    // On Arm, the allocator has pages of 64 KB, and packs these sizes into slabs with four size classes for each doubling.
+    let is_in_slab = cfg!(target_arch = "aarch64") && len < OWN_BYTES;
+    let step = if is_in_slab { (len.next_power_of_two() / 8).max(PAGE_BYTES) } else { PAGE_BYTES };
+    len.next_multiple_of(step)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::buffer_pool::share;
 
     #[test]
     fn large_values_are_counted_and_shared_and_small_ones_copied() {
@@ -128,5 +159,33 @@ mod tests {
         assert_eq!(larges.insert(ValueRef::Shared(&own)), numbers[0]);
         numbers.into_iter().for_each(|number| larges.remove(number));
         assert!(larges.bytes() < 1024);
+    }
+
+    #[test]
+    fn a_value_stays_in_its_buffer_only_if_it_fills_it() {
+        const LEN: usize = 16_000;
+        let received = |capacity: usize| {
+            let mut buffer = Vec::with_capacity(capacity);
+            buffer.resize(LEN, 7);
+            share(buffer)
+        };
+        let mut larges = LargeValues::default();
+        let mut is_kept = |value: &Bytes| {
+            let number = larges.insert(ValueRef::Shared(value));
+            assert_eq!(larges.get(number), value);
+            larges.get(number).as_ptr() == value.as_ptr()
+        };
+
+        // The buffer of another test can displace one from the table.
+        assert!((0..3).any(|_| is_kept(&received(4 * PAGE_BYTES))));
+        assert!(!is_kept(&received(5 * PAGE_BYTES)));
+        assert!(!is_kept(&Bytes::from(vec![7; 10 * LEN]).slice(..LEN)));
+    }
+
+    #[test]
+    #[cfg(not(target_arch = "aarch64"))]
+    fn padding_decides_only_below_64_kb() {
+        assert!(fills_own_allocation(16_000) && !fills_own_allocation(17_000));
+        assert!((64 << 10..OWN_BYTES).all(fills_own_allocation));
     }
 }

@@ -3,11 +3,13 @@
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks};
 use memring_protocol::key::KeyRef;
 
+use super::large::fills_own_allocation;
 use super::record::{
     ACCESS_AT, AccessHistory, DISK_ONLY, EXPIRY_MASK, FETCHED, FIXED_BYTES, FREQUENCY_SHIFT, HAS_BALLOT, HAS_CAS,
     HAS_DISK, HAS_EXPIRY, HAS_FLAGS, HAS_LARGE, HAS_LONG, HAS_RARE, KEY_LEN_AT, OPTIONAL_BITS, STAMP_AT, TERM_AT,
     TOKEN_AT, TOMBSTONE, TermRef, VALUE_LEN_AT, optional_len, write_field,
 };
+use crate::buffer_pool::POOLED_BYTES;
 use crate::disk::Extent;
 
 /// Whether a value follows its head in the log, or is so large that it has an allocation of its own.
@@ -20,7 +22,11 @@ pub(crate) enum ValueSize {
 impl ValueSize {
     #[inline(always)]
     pub(crate) fn of(value_len: usize, log_value_max: usize) -> Self {
-        if value_len > log_value_max { Self::Large } else { Self::FitsLog }
+        if value_len < POOLED_BYTES.start {
+            return Self::FitsLog;
+        }
+
+        if value_len > log_value_max || fills_own_allocation(value_len) { Self::Large } else { Self::FitsLog }
     }
 
     #[inline(always)]

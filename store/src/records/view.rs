@@ -85,6 +85,12 @@ impl<'a> ItemView<'a> {
         }
     }
 
+    /// Whether [`ItemView::large_value`] returns its value.
+    #[inline(always)]
+    pub fn is_large(&self) -> bool {
+        self.record.large().is_some()
+    }
+
     /// Its value by reference, if it is one of the large ones that are not copied.
     #[inline]
     pub fn large_value(&self) -> Option<Bytes> {

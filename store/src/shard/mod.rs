@@ -74,7 +74,7 @@ use super::stats::{HotKeys, Removals, ShardCounters};
 use super::sync::Mutex;
 use crate::policy::Policy;
 
-/// Values up to a shard's memory divided by this are stored in the log. Space for moving a few of them is kept free.
+/// Values up to a shard's memory divided by this may be stored in the log. Space for moving a few of them is kept free.
 const LOG_VALUE_DIVISOR: usize = 256;
 
 /// The bounds of that size, in bytes. A small value outside the log has too much overhead, and a large one in it is

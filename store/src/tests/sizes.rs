@@ -2,13 +2,14 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use memring_protocol::key::Partition;
 use memring_protocol::version::Stamp;
 use memring_protocol::version::Version;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use super::{adaptive_config_of, at, check_sound, item, key, store_with_prefixes, version_at};
+use super::{adaptive_config_of, at, check_sound, item, key, store_with_prefixes, value_of, version_at};
 use crate::hash::entry_digest;
 use crate::records::Queue;
 use crate::replication::{KeeperRanks, Rank};
@@ -260,4 +261,33 @@ fn tiny_items_keep_their_place_over_a_restart() {
     }
     read_all(&new, "later", 0..MEMORY / LARGE, LARGE);
     assert_eq!(held(&new, "tiny", 0..2 * GROUPS * TINY_PER_GROUP), 100);
+}
+
+#[test]
+fn chunks_stay_at_their_addresses_while_they_are_promoted_and_outlive_their_eviction() {
+    const CHUNK: usize = 16_000;
+    let store = Store::new(config());
+    let chunks = MEMORY / CHUNK;
+    let hot_values = || -> Vec<Bytes> {
+        let value = |number| value_of(&store, at(0), &key(&format!("hot-{number}"))).expect("a hot item stays");
+        (0..chunks / 10).map(value).collect()
+    };
+
+    read_all(&store, "hot", 0..chunks / 10, CHUNK);
+    let first = hot_values();
+
+    for round in 0..20 {
+        read_all(&store, "scan", round * chunks / 5..(round + 1) * chunks / 5, CHUNK);
+        assert!(hot_values().iter().zip(&first).all(|(now, then)| now.as_ptr() == then.as_ptr()), "round {round}");
+    }
+
+    // Values of another length and content take over the memory.
+    for number in 0..20 * chunks {
+        let name = key(&format!("other-{number}"));
+        store.apply(at(0), &name, None, &item(at(0), &[b'x'; CHUNK + 100]));
+        store.get(at(0), &name);
+        store.get(at(0), &name);
+    }
+    assert_eq!(held(&store, "hot", 0..chunks / 10), 0);
+    assert!(first.iter().all(|value| value[..] == [b'v'; CHUNK]));
 }

@@ -16,6 +16,7 @@ use memring_protocol::entry::{
 };
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition};
+use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
 use memring_protocol::message::FetchReply;
 use memring_protocol::version::{Ballot, Stamp, Version};
 use memring_store::disk::Stub;
@@ -96,9 +97,10 @@ impl PageBuffer {
         &mut self.open
     }
 
-    /// Adds an item, whose head `put_head` writes. A large value is not copied, and gets a page of its own.
+    /// Adds an item, whose head `put_head` writes. A large value is not copied, and gets a page of its own, unless
+    /// the system calls for that page would cost more than the copy.
     pub(super) fn put_item(&mut self, exported: &ExportedItem<'_>, put_head: impl FnOnce(&mut SnapshotPage)) {
-        if let Some(value) = exported.item.large_value() {
+        if let Some(value) = exported.item.large_value().filter(|value| value.len() > COPIED_VALUE_BYTES_MAX) {
             let mut own = SnapshotPage { value, ..SnapshotPage::default() };
             put_head(&mut own);
             return self.full.push(own);

@@ -262,7 +262,9 @@ impl FastPath<'_> {
             let value_len = item.value_len();
             let written = out.len() - get.start;
             let exceeds_reply = written > 0 && written + value_len > self.reply_bytes_max;
-            if value_len > COPIED_VALUE_BYTES_MAX || exceeds_reply {
+            // The general path sends large values without a copy, which pays for it if a reply has several.
+            let is_sent_in_place = value_len > COPIED_VALUE_BYTES_MAX || written > 0 && item.is_large();
+            if is_sent_in_place || exceeds_reply {
                 return None;
             }
             put_block(item, value_len, key, get.with_cas, out);

@@ -191,7 +191,8 @@ pub(super) fn append_value(item: &ItemView<'_>, buffer: &mut BytesMut) -> Option
     })
 }
 
-/// Appends the `VALUE` line too, so that the buffer is the reply to a multi-get. Returns `None` if the value is too large.
+/// Appends the `VALUE` line too, so that the buffer is the reply to a multi-get. Returns `None` for a large value,
+/// which is sent without a copy.
 #[inline(always)]
 pub(super) fn append_block(
     item: &ItemView<'_>,
@@ -199,7 +200,7 @@ pub(super) fn append_block(
     with_cas: bool,
     buffer: &mut BytesMut,
 ) -> Option<BufferedItem> {
-    let value_len = Some(item.value_len()).filter(|len| *len <= COPIED_VALUE_BYTES_MAX)?;
+    let value_len = Some(item.value_len()).filter(|len| *len <= COPIED_VALUE_BYTES_MAX && !item.is_large())?;
     put_block(item, value_len, key, with_cas, buffer);
 
     let value_end = (buffer.len() - b"\r\n".len()) as u32;

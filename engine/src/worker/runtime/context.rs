@@ -65,10 +65,10 @@ impl<'a> Context<'a> {
         owned(self.frame, value)
     }
 
-    /// A key and its value in owned form. If both are copied, they share one allocation.
+    /// A key and its value in owned form. They share one allocation, unless the store may keep that of the value.
     pub(crate) fn owned_with_key(&self, key: &[u8], value: &[u8]) -> (Key, Bytes) {
         let legal = "the grammar lets only keys of 1 to 250 bytes pass";
-        if self.frame.is_some() {
+        if self.frame.is_some() || value.len() >= buffer_pool::POOLED_BYTES.start {
             return (Key::copy_from(key).expect(legal), self.owned(value));
         }
 
