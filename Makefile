@@ -146,7 +146,7 @@ eviction: ## which items survive seeded mixes, beside a memcached that holds as 
 shares: ## a scan beside a namespace with a share of the memory
 	scripts/test-all.sh $@
 
-large-values: ## values of megabytes, and a shard of more than 4 GiB
+large-values: ## values of 16 KB to megabytes: copies, network traffic and memory; a shard of more than 4 GiB
 	scripts/test-all.sh $@
 
 top: ## `memring top` in a terminal

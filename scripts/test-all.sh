@@ -108,6 +108,8 @@ run_part_with_binary() {
     large-values)
       step "a shard of more than 4 GiB" cargo test --locked --lib -- growth::one_shard --ignored
       step "nodes full of large values" env LARGE_MB="1024 2048" cargo test --locked --test cli -- large_values:: --ignored --show-output
+      step "valgrind" scripts/install-tools.sh counting
+      step "copies, network traffic and memory of large values" python3 -uB tests/large_values "$MEMRING_BIN"
       ;;
     busy-restarts) alone "fifty restarts on busy processors" cargo test --locked --test cli -- saturated_processors --ignored ;;
     instructions) step "instruction counts" scripts/instructions.sh ;;
