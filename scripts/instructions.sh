@@ -94,7 +94,7 @@ plain_set_max=4200
 plain_rounds=20000
 # Three full nodes with --cold-replicas 1, as scripts/count-full-cluster.py counts them: the instructions of one request, copies
 # included, and the page faults of 100. Batching and compaction depend on timing, so the limits are about a fifth above the counts.
-declare -A full_cluster_max=([refill]=160000 [delete]=46000 [large_refill]=250000 [forward]=46500)
+declare -A full_cluster_max=([refill]=160000 [delete]=46000 [large_refill]=185000 [forward]=46500)
 # The low limits only allow for the allocator's noise. A value that is mapped anew adds 400 at 16 KB, and 6,300 at 256 KB.
 declare -A full_cluster_faults_max=([refill]=300 [delete]=30 [large_refill]=2000 [forward]=1000)
 # memcached's figure is only shown.
