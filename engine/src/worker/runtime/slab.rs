@@ -1,9 +1,15 @@
 //! A generational slab for short-lived values: a stale key never finds a later value at the same index.
 //!
-//! Entries are allocated in chunks. An empty chunk frees its memory, except for one that is kept for the next values.
+//! Entries are allocated in chunks. An empty chunk frees its memory, except for a few that are kept for the next values.
 
-/// Entries per chunk: one for each bit of a word.
-const CHUNK_ENTRIES: usize = 64;
+use memring_store::buffer_pool::POOLED_BYTES;
+
+/// Chunks come and go with each burst of requests. The allocator returns larger ones to the system at once, so they
+/// would cost page faults each time.
+const CHUNK_BYTES_MAX: usize = POOLED_BYTES.start;
+
+/// The entries of empty chunks that keep their memory, so that a usual burst allocates nothing.
+const SPARE_ENTRIES: usize = 64;
 
 /// The key of a value: its index, and the generation that distinguishes it from other values at that index.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -11,18 +17,6 @@ pub(crate) struct SlabKey {
     pub(crate) index: u32,
     /// Limited to the slab's generation mask.
     pub(crate) generation: u32,
-}
-
-impl SlabKey {
-    #[inline]
-    fn chunk_number(self) -> usize {
-        self.index as usize / CHUNK_ENTRIES
-    }
-
-    #[inline]
-    fn index_in_chunk(self) -> usize {
-        self.index as usize % CHUNK_ENTRIES
-    }
 }
 
 #[derive(Debug)]
@@ -48,15 +42,23 @@ pub(crate) struct Slab<T> {
     /// Counts all insertions, so a key repeats only when this wraps around.
     generation: u32,
     generation_mask: u32,
-    /// The empty chunk that keeps its memory.
-    spare: Option<u32>,
+    /// The empty chunks that keep their memory, in the order in which they became empty.
+    spares: Vec<u32>,
 }
 
 impl<T> Slab<T> {
+    /// A power of two, so that an index is cheap to split, and at most one for each bit of a word.
+    const CHUNK_ENTRIES: usize = {
+        let fitting = 1 << (CHUNK_BYTES_MAX / size_of::<SlabEntry<T>>()).ilog2();
+        if fitting < u64::BITS as usize { fitting } else { u64::BITS as usize }
+    };
+
+    const ALL_VACANT: u64 = u64::MAX >> (u64::BITS as usize - Self::CHUNK_ENTRIES);
+
     /// Creates a slab. `generation_mask` is the highest generation, and must be a power of two minus one.
     pub(crate) fn new(generation_mask: u32) -> Self {
         assert!((generation_mask & generation_mask.wrapping_add(1)) == 0, "a mask: {generation_mask:x}");
-        Self { chunks: Vec::new(), non_full: Vec::new(), len: 0, generation: 0, generation_mask, spare: None }
+        Self { chunks: Vec::new(), non_full: Vec::new(), len: 0, generation: 0, generation_mask, spares: Vec::new() }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -72,10 +74,9 @@ impl<T> Slab<T> {
 
         let chunk = &mut self.chunks[number as usize];
         if chunk.entries.is_empty() {
-            chunk.entries.resize_with(CHUNK_ENTRIES, || SlabEntry { generation: 0, value: None });
-        }
-        if self.spare == Some(number) {
-            self.spare = None;
+            chunk.entries.resize_with(Self::CHUNK_ENTRIES, || SlabEntry { generation: 0, value: None });
+        } else if chunk.vacant == Self::ALL_VACANT {
+            self.spares.retain(|spare| *spare != number);
         }
 
         let at = chunk.vacant.trailing_zeros();
@@ -88,21 +89,21 @@ impl<T> Slab<T> {
         self.generation = self.generation.wrapping_add(1) & self.generation_mask;
         self.len += 1;
         chunk.entries[at as usize] = SlabEntry { generation: self.generation, value: Some(value) };
-        SlabKey { index: number * CHUNK_ENTRIES as u32 + at, generation: self.generation }
+        SlabKey { index: number * Self::CHUNK_ENTRIES as u32 + at, generation: self.generation }
     }
 
     fn add_chunk(&mut self) -> u32 {
         let number = u32::try_from(self.chunks.len()).expect("chunk indexes fit into u32");
-        assert!(number <= u32::MAX / CHUNK_ENTRIES as u32, "entry indexes fit into u32");
-        self.chunks.push(Chunk { vacant: u64::MAX, entries: Vec::new() });
+        assert!(number <= u32::MAX / Self::CHUNK_ENTRIES as u32, "entry indexes fit into u32");
+        self.chunks.push(Chunk { vacant: Self::ALL_VACANT, entries: Vec::new() });
         self.non_full.push(number);
         number
     }
 
     #[inline]
     pub(crate) fn get(&self, key: SlabKey) -> Option<&T> {
-        let chunk = self.chunks.get(key.chunk_number())?;
-        let entry = chunk.entries.get(key.index_in_chunk())?;
+        let (number, at) = Self::locate(key);
+        let entry = self.chunks.get(number)?.entries.get(at)?;
         if entry.generation == key.generation { entry.value.as_ref() } else { None }
     }
 
@@ -126,18 +127,24 @@ impl<T> Slab<T> {
         true
     }
 
+    /// Returns the number of a key's chunk, and its index in that chunk.
+    #[inline]
+    fn locate(key: SlabKey) -> (usize, usize) {
+        (key.index as usize / Self::CHUNK_ENTRIES, key.index as usize % Self::CHUNK_ENTRIES)
+    }
+
     /// Returns the value's place, which is never `None`, unless the key is stale.
     fn find_mut(&mut self, key: SlabKey) -> Option<&mut Option<T>> {
-        let chunk = self.chunks.get_mut(key.chunk_number())?;
-        let entry = chunk.entries.get_mut(key.index_in_chunk())?;
+        let (number, at) = Self::locate(key);
+        let entry = self.chunks.get_mut(number)?.entries.get_mut(at)?;
         (entry.generation == key.generation && entry.value.is_some()).then_some(&mut entry.value)
     }
 
     /// Frees the entry of a value that was just removed.
     fn vacate(&mut self, key: SlabKey) {
-        let number = key.chunk_number() as u32;
-        let chunk = &mut self.chunks[key.chunk_number()];
-        let bit = 1 << key.index_in_chunk();
+        let (number, at) = Self::locate(key);
+        let chunk = &mut self.chunks[number];
+        let (number, bit) = (number as u32, 1 << at);
         debug_assert!(chunk.vacant & bit == 0, "an entry is freed once");
 
         if chunk.vacant == 0 {
@@ -146,13 +153,19 @@ impl<T> Slab<T> {
         chunk.vacant |= bit;
         self.len -= 1;
 
-        // The chunk that became empty last is most likely filled next.
-        if chunk.vacant == u64::MAX
-            && let Some(former) = self.spare.replace(number)
-        {
-            let former = &mut self.chunks[former as usize];
-            debug_assert!(former.vacant == u64::MAX, "the spare chunk is empty");
-            former.entries = Vec::new();
+        if chunk.vacant == Self::ALL_VACANT {
+            self.keep_as_spare(number);
+        }
+    }
+
+    /// Frees the oldest spare chunk if there are too many. The chunk that became empty last is most likely filled next.
+    fn keep_as_spare(&mut self, number: u32) {
+        self.spares.push(number);
+
+        if self.spares.len() * Self::CHUNK_ENTRIES > SPARE_ENTRIES {
+            let oldest = &mut self.chunks[self.spares.remove(0) as usize];
+            debug_assert!(oldest.vacant == Self::ALL_VACANT, "a spare chunk is empty");
+            oldest.entries = Vec::new();
         }
     }
 
@@ -162,7 +175,7 @@ impl<T> Slab<T> {
         for (number, chunk) in self.chunks.iter().enumerate() {
             for (at, entry) in chunk.entries.iter().enumerate() {
                 if entry.value.as_ref().is_some_and(&predicate) {
-                    let index = (number * CHUNK_ENTRIES + at) as u32;
+                    let index = (number * Self::CHUNK_ENTRIES + at) as u32;
                     keys.push(SlabKey { index, generation: entry.generation });
                 }
             }
@@ -202,6 +215,7 @@ mod tests {
 
     #[test]
     fn the_memory_of_a_burst_is_given_back() {
+        const CHUNK_ENTRIES: usize = Slab::<usize>::CHUNK_ENTRIES;
         let mut slab = Slab::new(0xff);
         let keys: Vec<SlabKey> = (0..100 * CHUNK_ENTRIES).map(|number| slab.insert(number)).collect();
         assert_eq!((slab.len(), slab.chunks_with_memory()), (100 * CHUNK_ENTRIES, 100));
@@ -215,6 +229,21 @@ mod tests {
             let key = slab.insert(number);
             assert_eq!((slab.chunks_with_memory(), slab.remove(key)), (2, Some(number)));
         }
+    }
+
+    #[test]
+    fn chunks_of_large_values_have_fewer_entries() {
+        let mut slab = Slab::new(u32::MAX);
+        let keys: Vec<SlabKey> = (0..200).map(|number| slab.insert([number; 500])).collect();
+
+        for chunk in &slab.chunks {
+            assert!(chunk.entries.capacity() * size_of_val(&chunk.entries[0]) <= CHUNK_BYTES_MAX);
+        }
+
+        for (number, key) in (0..200_u8).zip(keys) {
+            assert_eq!(slab.remove(key), Some([number; 500]));
+        }
+        assert_eq!(slab.chunks.iter().map(|chunk| chunk.entries.len()).sum::<usize>(), SPARE_ENTRIES);
     }
 
     proptest! {
