@@ -14,6 +14,9 @@ const VALUE_BYTES: Range<usize> = 1_000_000..5_000_000;
 /// How many times the memory is written.
 const TURNOVERS: usize = 5;
 
+/// What docs/sizing.md allows for the program itself.
+const PROGRAM_BYTES: usize = 22 * MB;
+
 /// Mappings for each GB, or part of one.
 const MAPPINGS_A_GB: usize = 200;
 
@@ -64,7 +67,7 @@ fn values_of_megabytes_fill_the_memory_and_stay_within_it() {
         );
         assert!(first >= limit / 10 * 9 && held_least >= limit / 10 * 9);
         let under_way = VALUE_BYTES.end;
-        assert!(resident_most <= limit / 100 * 105 + 15 * MB + under_way);
+        assert!(resident_most <= limit / 100 * 105 + PROGRAM_BYTES + under_way);
         assert!(mappings_most <= MAPPINGS_A_GB * megabytes.div_ceil(1024));
     }
 }
