@@ -54,8 +54,8 @@ impl Pipeline {
         self.mirror_read(key, Level::Quorum, MetaCommand::Item)
     }
 
-    /// Like [`Pipeline::mirror_get`], at any level. A stale item and the placeholder of a lease are answered with
-    /// [`Answer::Exists`].
+    /// Like [`Pipeline::mirror_get`], at any consistency level. A stale item and the placeholder of a lease are
+    /// answered with [`Answer::Exists`].
     pub fn mirror_get_at(&mut self, key: &[u8], level: Level) -> Result<(), Error> {
         self.mirror_read(key, level, MetaCommand::MirroredItem)
     }

@@ -230,7 +230,7 @@ impl Default for Config {
 const DEFAULT_PEER_PORT: u16 = 11_212;
 
 impl Config {
-    /// Returns how long a planned stop waits. A time that the user has set is a limit for the whole stop.
+    /// Returns how long a graceful shutdown waits. A time that the user has set is a limit for the whole stop.
     pub fn stop_limit(&self) -> StopWait {
         match self.sources.provided.contains_key("stop-wait") {
             true => StopWait::Total(self.stop_wait),

@@ -1,4 +1,5 @@
-//! Levels, memory shares, cold replicas and eviction by key prefix: the `[[namespace]]` tables of the configuration file.
+//! Consistency levels, memory shares, cold replicas and eviction by key prefix: the `[[namespace]]` tables of the
+//! configuration file.
 
 use memring_engine::state::{MemoryPortion, Namespace};
 use memring_protocol::key::KEY_BYTES_MAX;

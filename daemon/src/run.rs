@@ -6,8 +6,8 @@
 //!
 //! The start has four phases. The node binds its sockets and opens only the admin port; restores the items that its
 //! last run saved; starts the workers and the control loop; and then accepts clients and peers and joins the ring. At a
-//! planned stop it waits until other nodes hold its data, ends the workers, and saves its hints (notes of writes that
-//! other replicas have missed) and its items.
+//! graceful shutdown it waits until other nodes hold its data, ends the workers, and saves its hints (notes of writes
+//! that other replicas have missed) and its items.
 
 pub(crate) mod acceptor;
 pub(crate) mod banner;
@@ -328,7 +328,7 @@ impl Process {
         Traces::start(config, self.shared.settings(), &self.context.spans, &self.context.exemplars, self.clock)
     }
 
-    /// Serves until the node stops or fails. Returns when a planned stop was requested, or `None` to stop at once.
+    /// Serves until the node stops or fails. Returns when a graceful shutdown was requested, or `None` to stop at once.
     async fn until_stopped(
         &self,
         config: &Config,

@@ -13,7 +13,7 @@
 //!   replica/  answers from the local copy     report/  statistics and views     disk/  files of values
 //!                │                               │
 //!   state/    what all threads share ────────────┘
-//!                │                               estimate/  the hit rate at other sizes
+//!                │                               estimate/  the hit ratio at other sizes
 //!   cluster/  quorum, read, mutation, membership, ring, hints
 //! ```
 //!

@@ -1,8 +1,8 @@
-//! The plain types of the estimate of the hit rate at other sizes of the cache: what nodes sample, and the result.
+//! The plain types of the estimate of the hit ratio at other sizes of the cache: what nodes sample, and the result.
 
 use crate::key::Token;
 
-/// The sizes for which the hit rate is estimated, as multiples of the cache's own.
+/// The sizes for which the hit ratio is estimated, as multiples of the cache's own.
 pub const SIZE_FACTORS: [f64; SIZES] = [0.25, 0.5, 1.0, 2.0, 4.0, 8.0];
 
 /// The number of [`SIZE_FACTORS`].
@@ -98,7 +98,7 @@ pub struct SampleBatch {
     pub samples: Vec<Sample>,
 }
 
-/// A hit rate in hundredths of a percent.
+/// A hit ratio in hundredths of a percent.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct HitRate(u16);
 
@@ -126,7 +126,7 @@ impl HitRate {
     }
 }
 
-/// The hit rate at each of the [`SIZE_FACTORS`].
+/// The hit ratio at each of the [`SIZE_FACTORS`].
 pub type HitCurve = [HitRate; SIZES];
 
 /// The estimate for a whole cluster.
@@ -140,7 +140,7 @@ pub struct Estimate {
     pub is_settled: bool,
     /// The curve of all reads; `None` while too few were sampled.
     pub curve: Option<HitCurve>,
-    /// The hit rate that one cold replica would give; `None` if that would free no memory.
+    /// The hit ratio that one cold replica would give; `None` if that would free no memory.
     pub with_one_cold_replica: Option<HitRate>,
     /// The curves of the namespaces with enough samples, by the token of their prefix.
     pub namespaces: Vec<(Token, HitCurve)>,

@@ -1,6 +1,6 @@
 //! The first 64 bits of SHA-1: of one key, and of four at a time.
 //!
-//! Where the processor has instructions for SHA-1, the `sha1` crate uses them. Where it has none, the rounds are
+//! Where the CPU has instructions for SHA-1, the `sha1` crate uses them. Where it has none, the rounds are
 //! computed here: for one key with an eighth fewer instructions than by the crate's portable code, and for four keys
 //! with half as many.
 
@@ -63,7 +63,7 @@ pub(crate) fn first_bits_of_each(messages: [&[u8]; LANES]) -> [u64; LANES] {
     [concat_words(a[0], b[0]), concat_words(a[1], b[1]), concat_words(a[2], b[2]), concat_words(a[3], b[3])]
 }
 
-/// Whether the processor has SHA-1 instructions. On other architectures than x86-64, the `sha1` crate is always used.
+/// Whether the CPU has SHA-1 instructions. On other architectures than x86-64, the `sha1` crate is always used.
 fn has_instructions() -> bool {
     #[cfg(target_arch = "x86_64")]
     return std::arch::is_x86_feature_detected!("sha");
@@ -199,7 +199,7 @@ mod tests {
         }
     }
 
-    /// Whatever this processor has.
+    /// Whatever this CPU has.
     #[test]
     fn the_rounds_computed_here_are_those_of_the_crate() {
         for message in [&b"abc"[..], b"", &[0xff; ONE_BLOCK_BYTES_MAX]] {

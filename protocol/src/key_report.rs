@@ -78,7 +78,7 @@ pub enum KeyEventKind {
     Deleted,
     /// A value exceeded the item size limit.
     TooLarge,
-    /// A write did not reach its level.
+    /// A write did not reach its consistency level.
     WriteUnmet,
     /// The leader stored a tombstone on its own, because it could not prove that any remaining copy was the newest.
     Dropped,

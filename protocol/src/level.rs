@@ -1,4 +1,4 @@
-//! Levels: how many replicas a read or a write waits for.
+//! Consistency levels: how many replicas a read or a write waits for.
 
 use std::fmt;
 use std::num::NonZeroU8;
@@ -7,7 +7,7 @@ use std::str::FromStr;
 /// How many replicas must answer: one, a majority, all, or a given number.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Level {
-    /// Any one replica: fastest, last write wins, no promise beyond that.
+    /// Any one replica. This is the fastest level. The last write wins, and there is no guarantee beyond that.
     One,
     /// More than half of the replicas.
     Quorum,
@@ -40,7 +40,7 @@ pub fn majority(replicas: usize) -> usize {
     replicas / 2 + 1
 }
 
-/// Why a word is not a level.
+/// Why a word is not a consistency level.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a level is one, quorum, all or a number from 1 to 255")]
 pub struct LevelError;

@@ -33,7 +33,7 @@ pub const POPULAR_ITEMS_MAX: usize = 8192;
 /// The most values that a stopping node hands to another in one message.
 pub const HANDED_VALUES_MAX: usize = 4096;
 
-/// Samples in one batch for the estimate of the hit rate: 160 KB.
+/// Samples in one batch for the estimate of the hit ratio: 160 KB.
 pub const SAMPLES_MAX: usize = 8192;
 
 /// Namespaces in a message about that estimate: well above what a node can be configured with.

@@ -1,4 +1,4 @@
-//! The `--level` flag: how many replicas a read or write waits for (docs/consistency.md).
+//! The `--level` flag sets the consistency level: how many replicas a read or write waits for (docs/consistency.md).
 
 use clap::{Arg, ArgMatches};
 use memring_client::{Answer, Connection, Error, Level, Pipeline};

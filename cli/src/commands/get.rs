@@ -36,7 +36,7 @@ async fn get(matches: &ArgMatches) -> Result<ExitCode, Failure> {
     let keys = keys::from_args(matches)?;
     let level = level::from_args(matches)?;
     let values = servers::request_any(matches, async |connection| {
-        // One request per key, because with a level they are sent as meta commands.
+        // One request per key, because with a consistency level they are sent as meta commands.
         let answers =
             level::request(connection, level, |requests| keys.iter().try_for_each(|key| requests.get(&[key], false)));
         let values = answers.await?.into_iter().filter_map(|answer| match answer {

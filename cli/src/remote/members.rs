@@ -106,7 +106,7 @@ pub(crate) struct MemberLoad {
 }
 
 impl MemberLoad {
-    /// Formats items, memory, hit rate and operations.
+    /// Formats items, memory, hit ratio and operations.
     fn cells(self) -> [String; 4] {
         [
             self.items.to_string(),
@@ -227,7 +227,7 @@ impl ClusterState {
     }
 }
 
-/// Formats the hit rates at other sizes of the cache: a column for each size, and a row for each namespace.
+/// Formats the hit ratios at other sizes of the cache: a column for each size, and a row for each namespace.
 fn estimate_table(estimate: &EstimateView) -> String {
     let percent = |rate: &f64| format!("{:.1} %", 100.0 * rate);
     let row = |name: &str, cells: Vec<String>| std::iter::once(name.to_owned()).chain(cells).collect::<Vec<_>>();

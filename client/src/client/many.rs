@@ -124,7 +124,8 @@ impl Client {
         let mut pending = Vec::with_capacity(groups.len());
         for (server, group) in groups {
             let link = view.link(server).expect("an available server has a link");
-            // With an explicit level, each key needs its own request. They are all sent before any is awaited.
+            // With an explicit consistency level, each key needs its own request. They are all sent before any is
+            // awaited.
             let size = if self.call_options.level.is_some() { 1 } else { BATCH_KEYS_MAX };
             let mut group = group.into_iter().peekable();
             while group.peek().is_some() {

@@ -122,8 +122,8 @@ impl ClientState {
 }
 
 impl Client {
-    /// Returns a handle whose reads and writes wait for this many replicas. memcached ignores the level. Gets with an
-    /// explicit level are not merged into multi-gets.
+    /// Returns a handle whose reads and writes wait for this many replicas. memcached ignores the consistency level.
+    /// Gets with an explicit level are not merged into multi-gets.
     #[must_use]
     pub fn at(&self, level: Level) -> Self {
         Self { call_options: CallOptions { level: Some(level), ..self.call_options }, ..self.clone() }

@@ -7,10 +7,11 @@
 //! | either | then the other replicas, those with complete copies first; then any node | any node answers for any key |
 //! | either, with memcached servers | the key's only server | |
 //!
-//! A replica with a complete copy answers a read at level one by itself, and saves a message at quorum. Reads go to the
-//! first replica and do not rotate. Every node is first for its share of the partitions, so the load is even, and each
-//! value stays warm on one node instead of three. Writes go there too, so a client reads its own writes even at level
-//! one. The price is that a very popular key loads one node, as in any cache whose clients place the keys.
+//! A replica with a complete copy answers a read at consistency level one by itself, and saves a message at quorum.
+//! Reads go to the first replica and do not rotate. Every node is first for its share of the partitions, so the load is
+//! even, and each value stays warm on one node instead of three. Writes go there too, so a client reads its own writes
+//! even at level one. The price is that a very popular key loads one node, as in any cache whose clients place the
+//! keys.
 
 use crate::topology::{ReplicaIndices, Server, Topology};
 

@@ -55,9 +55,9 @@ impl Pipeline {
         self.expected.clear();
     }
 
-    /// Sets the level of the requests for keys that are added from here on; `None` for the level of the server. With a level
-    /// they are sent as meta commands with one key each, and their answers look like those of the classic ones.
-    /// memcached ignores the level.
+    /// Sets the consistency level of the requests for keys that are added from here on; `None` for the level of the
+    /// server. With a level they are sent as meta commands with one key each, and their answers look like those of the
+    /// classic ones. memcached ignores the level.
     pub fn set_level(&mut self, level: Option<Level>) {
         self.level = level;
     }

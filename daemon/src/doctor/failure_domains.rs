@@ -161,7 +161,7 @@ impl<'a> Ring<'a> {
         loss
     }
 
-    /// The copies that both a get and a set need. Above level one, a write needs at least a majority.
+    /// The copies that both a get and a set need. Above consistency level one, a write needs at least a majority.
     fn copies_needed(&self) -> usize {
         let replicas = self.placement.replicas();
         let needed = |name: &str| {

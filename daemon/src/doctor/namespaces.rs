@@ -1,4 +1,5 @@
-//! Notes on namespaces that match no key. Their levels and shares then apply to nothing, which no error shows.
+//! Notes on namespaces that match no key. Their consistency levels and shares then apply to nothing, which no error
+//! shows.
 
 use std::collections::BTreeSet;
 

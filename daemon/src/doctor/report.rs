@@ -94,7 +94,7 @@ pub struct RingStatus {
     pub health: ReportedHealth,
     /// How much some counters of `stats` have grown in the last minutes. Earlier releases report only totals.
     pub recent: Option<BTreeMap<String, u64>>,
-    /// The hit rate at other sizes of the cache, if the cluster has an estimate.
+    /// The hit ratio at other sizes of the cache, if the cluster has an estimate.
     pub estimate: Option<EstimateView>,
     /// Why its start has not kept saved items. These messages name files, so the admin port leaves them out.
     #[serde(skip_serializing)]
@@ -150,7 +150,7 @@ pub struct ReportedMember {
 }
 
 impl ReportedMember {
-    /// Whether the member has crashed, is partitioned off, or has stopped as planned. It stays a suspect if nobody is
+    /// Whether the member has crashed, is partitioned off, or has shut down gracefully. It stays a suspect if nobody is
     /// left to confirm a failure.
     pub fn is_down(&self) -> bool {
         matches!(self.state.as_str(), "failed" | "suspect" | "restarting")

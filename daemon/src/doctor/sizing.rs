@@ -1,4 +1,4 @@
-//! Derives findings about the size of the cache from its estimate of the hit rate at other sizes.
+//! Derives findings about the size of the cache from its estimate of the hit ratio at other sizes.
 
 use memring_engine::report::EstimateView;
 use memring_protocol::estimate::{OWN_SIZE, SIZES};

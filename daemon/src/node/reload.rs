@@ -1,7 +1,7 @@
 //! Applies a changed configuration file to the running node, and logs each change that it applied or could not apply.
 //!
-//! A file that is not valid changes nothing. A *level* is how many copies a read or write waits for. A *namespace* is a
-//! key prefix with its own levels and its own *share*, a lower and upper bound of memory.
+//! A file that is not valid changes nothing. A *consistency level* is how many copies a read or write waits for. A
+//! *namespace* is a key prefix with its own levels and its own *share*, a lower and upper bound of memory.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

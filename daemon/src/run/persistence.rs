@@ -1,4 +1,4 @@
-//! The order in which a node saves its items at a planned stop, and reads them back at its start.
+//! The order in which a node saves its items at a graceful shutdown, and reads them back at its start.
 //!
 //! Items in memory go to a snapshot file, in the data directory or else beside the first `--disk` file. Values that are
 //! already in a `--disk` file stay there, and the snapshot refers to them.

@@ -1,4 +1,4 @@
-//! Keeps the feed over a planned restart, in two files beside the snapshot: its notes, which hold the progress of
+//! Keeps the feed over a graceful restart, in two files beside the snapshot: its notes, which hold the progress of
 //! mirrors, and its logs.
 //!
 //! They have files of their own because release 0.3.0 refuses any addition to the snapshot of a single node, and a

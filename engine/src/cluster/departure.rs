@@ -23,7 +23,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// How long to wait for a reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long a planned stop waits for the other nodes.
+/// How long a graceful shutdown waits for the other nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StopWait {
     /// At most this long.

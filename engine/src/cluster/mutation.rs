@@ -50,7 +50,7 @@ pub fn is_blind(mutation: &Mutation) -> bool {
     matches!(mutation, Mutation::Store(StoreMutation { mode: StoreMode::Set, compare: None, .. }))
 }
 
-/// Whether any replica may apply the mutation at level one, without the leader: a plain set or delete.
+/// Whether any replica may apply the mutation at consistency level one, without the leader: a plain set or delete.
 pub fn is_unordered_at_one(mutation: &Mutation) -> bool {
     is_blind(mutation) || *mutation == Mutation::Remove(RemoveMutation::default())
 }

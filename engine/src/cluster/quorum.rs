@@ -1,10 +1,10 @@
 //! Counts the votes of replicas, to decide whether a consistency level is reached or can still be.
 //!
-//! Above level one a write needs a majority of the replicas, even if its level is a lower number. Otherwise a new
-//! leader, which queries only a majority, could overwrite an acknowledged write without seeing it. A new leader
-//! likewise needs the promises of a majority. While a member moves (joins, leaves or changes its share), votes are
-//! needed in the current *and* in the next replica set (joint consensus: Ongaro, "Consensus: Bridging Theory and
-//! Practice", 2014, section 4.3).
+//! Above consistency level one, a write needs a majority of the replicas, even if its level is a lower number.
+//! Otherwise a new leader, which queries only a majority, could overwrite an acknowledged write without seeing it. A
+//! new leader likewise needs the promises of a majority. While a member moves (joins, leaves or changes its share),
+//! votes are needed in the current *and* in the next replica set (joint consensus: Ongaro, "Consensus: Bridging Theory
+//! and Practice", 2014, section 4.3).
 
 use memring_protocol::level::majority;
 use memring_protocol::message::COPIES_ALL;

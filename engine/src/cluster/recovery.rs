@@ -14,8 +14,8 @@
 //! kept only if enough sources are [`Vouchers`] for it. To decide that, recovery collects the [`Token`]s of each source
 //! that has evicted.
 //!
-//! A *saved* copy, restored after a planned stop, counts as one of the complete copies. It is *covered* once the other
-//! replicas in its [`SavedCopyQuorum`] have sent what it has missed.
+//! A *saved* copy, restored after a graceful shutdown, counts as one of the complete copies. It is *covered* once the
+//! other replicas in its [`SavedCopyQuorum`] have sent what it has missed.
 
 mod partition_map;
 mod progress;

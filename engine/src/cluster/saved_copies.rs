@@ -1,8 +1,8 @@
 //! Decides which saved copies together contain every acknowledged write of a partition.
 //!
-//! A node saves its copies at a planned stop. Such a copy holds the writes that the node acknowledged, and has missed
-//! the rest. Each write is on a majority of the replicas, so the saved copy and the others that it is compared with
-//! must together overlap every majority. If one replica alone could acknowledge a write, all replicas are needed.
+//! A node saves its copies at a graceful shutdown. Such a copy holds the writes that the node acknowledged, and has
+//! missed the rest. Each write is on a majority of the replicas, so the saved copy and the others that it is compared
+//! with must together overlap every majority. If one replica alone could acknowledge a write, all replicas are needed.
 //!
 //! After a stop of the whole cluster the nodes found a new ring. They need the old ring's last config, because that
 //! names the replicas. Each config is decided by a majority of the voters of the one before. So if a majority stopped

@@ -8,7 +8,7 @@ use memring_store::STEP_ENTRIES;
 
 use crate::now::Mono;
 
-/// About twice as long as a step takes, so that workers find the locks free and keep most of the processor.
+/// About twice as long as a step takes, so that workers find the locks free and keep most of the CPU time.
 const STEP_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Expiry goes on at full speed if a step removes this many entries, and in proportion to them below that.

@@ -56,7 +56,7 @@ pub(super) enum CallKind {
     Handover(Slot),
     /// The ballots with which a leader passes partitions to their successor.
     LeaderTransfer(Vec<(Partition, Ballot)>),
-    /// Samples or an estimate of the hit rate.
+    /// Samples or an estimate of the hit ratio.
     Estimate(Slot),
     /// A query for the number of a member's client connections.
     Connections,

@@ -1,4 +1,4 @@
-//! This node's own departure: the process must stop, or the node leaves the ring for good (a *drain*).
+//! This node's own departure: the process must stop, or the node leaves the ring permanently (a *drain*).
 //!
 //! A node that stops waits until the others have a quorum for everything that it holds, and a majority of the ring's
 //! votes. If a member is absent, that takes its return or its removal, which this node proposes through
@@ -481,7 +481,7 @@ impl Departure {
 }
 
 /// Whether this node leaves a ring of two when it stops. Without `--join` it would not find the ring again. If no
-/// level needs both members, a node that keeps its items can stay.
+/// consistency level needs both members, a node that keeps its items can stay.
 fn leaves_ring_of_two(shared: &Shared, layout: &Layout, me: Slot) -> bool {
     let voters: Vec<Slot> = layout.config.voters().map(|voter| voter.slot).collect();
     let can_stay = || shared.settings().keeps_items && shared.levels.needs_only_one_copy(&shared.topology());

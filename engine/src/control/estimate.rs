@@ -1,4 +1,4 @@
-//! Runs the estimate of the hit rate at other sizes for the whole cluster.
+//! Runs the estimate of the hit ratio at other sizes for the whole cluster.
 //!
 //! One member, the *simulating* one, needs all accesses of a sampled key: the first in the ring config that is up and
 //! has not refused. Every node sends it its samples. It sends the estimate and the sample rate to all members, so each

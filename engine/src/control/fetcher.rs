@@ -181,7 +181,8 @@ impl Fetcher {
         let store = &self.shared.store;
         let epoch = self.shared.topology().epoch();
 
-        // A delta request states once whether its copies were saved at a planned stop, so it cannot mix the two sorts.
+        // A delta request states once whether its copies were saved at a graceful shutdown, so it cannot mix the two
+        // sorts.
         let is_saved = cursors.first().is_some_and(|(partition, _)| saved.is_verifying(*partition));
         cursors.retain(|(partition, _)| saved.is_verifying(*partition) == is_saved);
         let attempts = cursors.iter().map(|(partition, _)| (*partition, recovery.attempt(*partition))).collect();

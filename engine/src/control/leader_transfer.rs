@@ -140,7 +140,7 @@ impl LeaderTransfer {
             goes_on
         });
 
-        // Short writes and those at level one are answered before any other replica has them.
+        // Short writes and those at consistency level one are answered before any other replica has them.
         self.receivers.retain(|slot| {
             self.shared.peers.is_usable(&topology, *slot)
                 && !self.shared.peers.has_received_writes(*slot, self.batch_began)

@@ -87,7 +87,7 @@ const TICK: Duration = Duration::from_millis(50);
 /// machine is above all how often they wake.
 const RESTING_TICK: Duration = Duration::from_millis(100);
 
-/// A tick this late shows that the node itself was paused or has waited for the processor.
+/// A tick this late shows that the node itself was paused or has waited for the CPU.
 const PAUSE_MIN: Duration = Duration::from_millis(200);
 
 /// The state machine that does everything in a process except serving clients. There is one per process.
@@ -422,7 +422,8 @@ impl Control {
     }
 
     /// Returns what a member of a larger ring must save beside its items, and then ignores all input: its copies and
-    /// its ring config must stay as they are saved. Call it at a planned stop, after the workers and all jobs have ended.
+    /// its ring config must stay as they are saved. Call it at a graceful shutdown, after the workers and all jobs have
+    /// ended.
     pub fn halt(&mut self, now: Now) -> Option<SavedCopies> {
         let mut saved = self.copies.to_saved(now, self.peers.majority_seen_at(), self.departure.has_left_for_stop())?;
         saved.record.seen = self.runs.to_saved(&self.shared);

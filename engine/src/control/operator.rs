@@ -131,8 +131,8 @@ impl Control {
         Ok(plan)
     }
 
-    /// Begins a planned stop. The node serves until [`Lifecycle::may_stop`](crate::state::Lifecycle::may_stop), at most
-    /// for `wait`. A node with the only copies leaves the ring, and joins again at its next start.
+    /// Begins a graceful shutdown. The node serves until [`Lifecycle::may_stop`](crate::state::Lifecycle::may_stop), at
+    /// most for `wait`. A node with the only copies leaves the ring, and joins again at its next start.
     pub fn depart(&mut self, now: Now, wait: StopWait, effects: &mut Vec<Effect>) {
         self.departure.begin_stop(now, wait);
         self.consensus.want_replicas(None);
@@ -140,8 +140,8 @@ impl Control {
         self.finish_input(now, effects);
     }
 
-    /// Leaves the ring for good: the others take over this node's share. From then on it forwards clients until it is
-    /// stopped. The last member of a ring stays.
+    /// Leaves the ring permanently: the others take over this node's share. From then on it forwards clients until it
+    /// is stopped. The last member of a ring stays.
     pub fn drain(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.departure.begin_drain();
         self.with_consensus(now, effects, |consensus, out| consensus.leave(now.mono, out));

@@ -1,4 +1,4 @@
-//! Tracks the copies that a member saved at a planned stop, from its next start until each counts or is dropped.
+//! Tracks the copies that a member saved at a graceful shutdown, from its next start until each counts or is dropped.
 //!
 //! A saved copy has missed the writes since the stop, so no client sees its items until it is synced:
 //!

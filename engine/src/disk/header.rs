@@ -35,7 +35,7 @@ const SEGMENT_BYTES_AT: usize = 20;
 const CRC_AT: usize = 24;
 const CLOSED_AT: usize = 28;
 
-/// The record of a planned stop of a ring's only member. Times are wall-clock times.
+/// The record of a graceful shutdown of a ring's only member. Times are wall-clock times.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct CleanShutdown {
     pub(super) run: u64,

@@ -7,7 +7,7 @@
 //! - `file`: the interface of a file, and the read of one value
 //! - `writer`: writes values and footers, and handles failures
 //! - `cleaner`: the writer's regular work, which frees segments
-//! - `restart`, `header`: the start and the planned stop of a run, and their record in the file
+//! - `restart`, `header`: the start and the graceful shutdown of a run, and their record in the file
 
 mod cleaner;
 mod file;

@@ -1,6 +1,6 @@
 //! Keeps the values on a disk across a restart.
 //!
-//! A planned stop rewrites the [footer](memring_store::disk::footer) of each segment with only the live items.
+//! A graceful shutdown rewrites the [footer](memring_store::disk::footer) of each segment with only the live items.
 //!
 //! A node that was alone also records the stop in the header (`closed`), and its next run trusts the footers, because
 //! no key can have changed meanwhile. In all other cases the values are *unverified*: one is used only if recovery
@@ -28,7 +28,7 @@ pub struct DiskScan {
     pub is_trusted: bool,
     /// The number of segments that were lost, fully or in part.
     pub damaged: u64,
-    /// The number of segments that a planned stop had no time to close.
+    /// The number of segments that a graceful shutdown had no time to close.
     pub unclosed: u64,
     /// Whether the file is marked as cleanly closed and could not be marked as in use. The node must not serve then: a
     /// later run would trust the file, and return values that this run has overwritten.
@@ -183,12 +183,12 @@ impl DiskWriter {
         RunRecord::NONE
     }
 
-    /// Records, at a planned stop, which snapshot this run wrote beside the file. Any later run erases the record.
+    /// Records, at a graceful shutdown, which snapshot this run wrote beside the file. Any later run erases the record.
     pub fn record_snapshot(&self, snapshot: u64) -> io::Result<()> {
         self.write_header(&RunRecord { snapshot, ..RunRecord::NONE })
     }
 
-    /// Writes the values that are only in memory, at a planned stop after all changes have ceased. `keep_going`
+    /// Writes the values that are only in memory, at a graceful shutdown after all changes have ceased. `keep_going`
     /// receives the completed and the total steps, and returns false to stop.
     pub fn write_out(&mut self, now: Now, mut keep_going: impl FnMut(u64, u64) -> bool) {
         for partition in Partition::all() {
@@ -203,8 +203,8 @@ impl DiskWriter {
         }
     }
 
-    /// Rewrites the footers, newest first, as the last step of a planned stop. Returns how many segments were skipped
-    /// because `keep_going` returned false.
+    /// Rewrites the footers, newest first, as the last step of a graceful shutdown. Returns how many segments were
+    /// skipped because `keep_going` returned false.
     pub fn close(mut self, now: Now, mut keep_going: impl FnMut(u64, u64) -> bool) -> io::Result<usize> {
         self.flush(now);
 

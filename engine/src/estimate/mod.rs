@@ -1,4 +1,4 @@
-//! Estimates the hit rate that the cache would have with less or more memory.
+//! Estimates the hit ratio that the cache would have with less or more memory.
 //!
 //! A *miniature* is a cache without values that is as much smaller than the real one as the sample of keys is than all
 //! keys. It then misses the same share of its reads (Waldspurger et al.: "Efficient MRC construction with SHARDS",
@@ -9,7 +9,7 @@
 //! samples ── Simulation ─┬─ KeyTable    the sampled keys that some miniature holds or remembers
 //!                        ├─ Miniature   the queues of one size, linked through that table
 //!                        ├─ Window      recent misses, simulated and real, and the curve that follows from them
-//!                        └─ RateControl how many keys can be sampled within the limits of memory and processor time
+//!                        └─ RateControl how many keys can be sampled within the limits of memory and CPU time
 //! ```
 //!
 //! Large values are sampled more often than others, and cost that much less in a miniature. Their misses have no size
@@ -210,7 +210,7 @@ impl Simulation {
         self.window.of(namespace).curve()
     }
 
-    /// The hit rate if a full cache kept one copy of cold items; `None` if that would not let it hold more items.
+    /// The hit ratio if a full cache kept one copy of cold items; `None` if that would not let it hold more items.
     pub fn with_one_cold_replica(&self) -> Option<HitRate> {
         let cost_ratio = self.written_costs.as_configured / self.written_costs.with_one_cold_replica;
         let factor = self.model.gain_of_one_cold_replica(cost_ratio)?;

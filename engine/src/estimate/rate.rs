@@ -1,4 +1,4 @@
-//! Chooses the sample rate: as high as the table of keys, the nodes' buffers and the processor time allow.
+//! Chooses the sample rate: as high as the table of keys, the nodes' buffers and the CPU time allow.
 //!
 //! A sample costs some hundred instructions. So the rate is low, unless a cache holds few items: these are large, and
 //! dearer to serve.

@@ -1,7 +1,7 @@
 //! Counts recent misses, real and simulated, and turns them into curves.
 //!
 //! A few hot keys make most reads, so the share of misses among the sampled reads depends on luck. Misses spread over
-//! many keys, and their number is reliable. The curve therefore passes through the measured hit rate, and the
+//! many keys, and their number is reliable. The curve therefore passes through the measured hit ratio, and the
 //! miniatures only tell how many misses another size would add or save.
 
 use memring_protocol::estimate::{HitCurve, HitRate, OWN_SIZE, ReadCounts, SIZES, SampleRate};
@@ -115,7 +115,7 @@ impl Window {
     }
 }
 
-/// The hit rate at `factor` times the size, on a straight line between two sizes of a logarithmic scale.
+/// The hit ratio at `factor` times the size, on a straight line between two sizes of a logarithmic scale.
 pub(super) fn interpolate(curve: &HitCurve, factor: f64) -> HitRate {
     let position = (OWN_SIZE as f64 + factor.log2()).clamp(0.0, (SIZES - 1) as f64);
     let below = curve[position.floor() as usize].ratio();

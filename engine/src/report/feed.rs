@@ -79,7 +79,7 @@ fn concerns(change: &Change, prefix: &[u8]) -> bool {
     change.key.starts_with(prefix) || (change.kind == ChangeKind::Flush && prefix.starts_with(&change.key))
 }
 
-/// Whether the configured levels let one replica acknowledge a write of a key with one of these prefixes.
+/// Whether the configured consistency levels let one replica acknowledge a write of a key with one of these prefixes.
 fn allows_single_copies(shared: &Shared, topology: &Topology, prefixes: &[Bytes]) -> bool {
     let levels = shared.levels.current();
     let has_level_one = |prefix: &Bytes| {

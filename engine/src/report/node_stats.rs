@@ -38,7 +38,7 @@ pub struct NodeStats {
     pub replica_count: u8,
     /// Whether this node is in a ring whose majority it does not see.
     pub is_in_minority: bool,
-    /// Partitions with too few replicas up for this node's write level; 0 before there is a ring.
+    /// Partitions with too few replicas up for this node's write consistency level; 0 before there is a ring.
     pub partitions_without_quorum: usize,
     /// How many members are in each state; every state is there.
     pub members: Vec<(&'static str, usize)>,

@@ -17,7 +17,7 @@ const SERVED_SHARE_DIVISOR: usize = 10;
 /// One of this many partitions is examined, because each balancer probes several times a second.
 const SAMPLE_STEP: usize = 64;
 
-/// Fails, with the reason, if the node can serve next to no key at its levels.
+/// Fails, with the reason, if the node can serve next to no key at its consistency levels.
 pub fn check_serving(shared: &Shared) -> Result<(), String> {
     let topology = shared.topology();
     let Some(layout) = topology.layout() else { return Err("no ring yet".to_owned()) };

@@ -2,12 +2,12 @@
 //!
 //! | place | owns |
 //! |---|---|
-//! | `settings/` | what the operator has configured: options, levels, namespaces and memory shares |
+//! | `settings/` | what the operator has configured: options, consistency levels, namespaces and memory shares |
 //! | `members/` | the [`Topology`], the health and addresses of peers, and this node's own standing in the ring |
 //! | `copies/` | this node's role in each partition, and what other replicas lack |
 //! | `flush/` | the exchange of flushes, and whether this node may have missed one |
 //! | `feed/` | the changes that mirrors read, and their notes |
-//! | `persistence/` | what a node saves at a planned stop and loads in its next run |
+//! | `persistence/` | what a node saves at a graceful shutdown and loads in its next run |
 //! | `telemetry/` | counters, samples and notes for reports |
 //! | `crawler.rs` | the switches of `lru_crawler` |
 //! | `wall_clock.rs` | the conversion between cluster time and the times of clients |
@@ -84,7 +84,7 @@ pub struct Shared {
     pub crawler: CrawlerState,
     /// Counters and notes for reports.
     pub telemetry: Telemetry,
-    /// The samples for the estimate of the hit rate.
+    /// The samples for the estimate of the hit ratio.
     pub sampler: Sampler,
     /// A random number that peers may learn, unlike the seed from which it is derived.
     pub(crate) process_nonce: u64,

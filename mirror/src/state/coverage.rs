@@ -29,7 +29,7 @@ const RETURN_EPOCHS: u64 = 3;
 /// If the mirror has no news of a stopped member for longer, a process may have started, served and crashed unseen.
 const UNOBSERVED_MAX: Duration = Duration::from_secs(5);
 
-/// After a write at a lower level, further ones are expected for this long.
+/// After a write at a lower consistency level, further ones are expected for this long.
 const LOWER_LEVEL_FOR: Duration = Duration::from_secs(60);
 
 pub(crate) struct Coverage {

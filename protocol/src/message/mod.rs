@@ -93,7 +93,7 @@ pub enum Request {
     /// record of the same version. At most [`crate::limits::HANDED_VALUES_MAX`]. Answered by [`ControlReply::Done`], or
     /// refused if the receiver has no such records at all.
     Values(Vec<HandedValue>),
-    /// Samples for the estimate of the hit rate, or that estimate. Answered by [`ControlReply::Done`].
+    /// Samples for the estimate of the hit ratio, or that estimate. Answered by [`ControlReply::Done`].
     Estimate(Box<EstimateMessage>),
     /// Requests a report on a key, and changes nothing.
     Explain(Key),
@@ -230,7 +230,8 @@ impl WriteRequest {
     /// The bit of `timeout_ms` that asks for an item without its value.
     pub const WITHOUT_VALUE: u32 = 1 << 31;
 
-    /// The bit of `timeout_ms` that asks a replica to redirect a set or delete at level one, if another replica leads.
+    /// The bit of `timeout_ms` that asks a replica to redirect a set or delete at consistency level one, if another
+    /// replica leads.
     pub const PREFER_LEADER: u32 = 1 << 30;
 
     /// The flags in `timeout_ms`. Only peers with [`PARTIAL_ENTRIES`](crate::frame::PARTIAL_ENTRIES) get them.

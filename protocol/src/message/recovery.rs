@@ -1,10 +1,10 @@
 //! The messages by which a recovering replica finds out what it lacks, and how the other members last stopped.
 //!
 //! A replica is recovering until its copy of a partition is complete. It may already hold most entries, for example in
-//! a *saved copy* that it wrote to disk at a planned stop. So it requests only the *delta*: it first sends digests to
-//! learn which buckets (fixed subsets of the keys) differ, and then a fingerprint of each entry that it holds in those
-//! buckets. The answer is a page with the other entries. Pages are in the order of tokens, the 64-bit hashes of the
-//! keys. An *eviction mark* bounds the versions that a replica has evicted.
+//! a *saved copy* that it wrote to disk at a graceful shutdown. So it requests only the *delta*: it first sends digests
+//! to learn which buckets (fixed subsets of the keys) differ, and then a fingerprint of each entry that it holds in
+//! those buckets. The answer is a page with the other entries. Pages are in the order of tokens, the 64-bit hashes of
+//! the keys. An *eviction mark* bounds the versions that a replica has evicted.
 //!
 //! "The sender" is always the recovering replica. A node of an earlier release refuses these requests, and is then sent
 //! plain fetches.
@@ -31,7 +31,7 @@ pub enum RecoveryRequest {
 pub struct DeltaRequest {
     /// The epoch of the sender's ring config.
     pub epoch: Epoch,
-    /// Set if the sender's copies of all these partitions were saved at a planned stop.
+    /// Set if the sender's copies of all these partitions were saved at a graceful shutdown.
     pub saved: Option<Provenance>,
     /// At most [`crate::limits::FETCH_PARTITIONS_MAX`], with [`crate::limits::FINGERPRINTS_MAX`] fingerprints or digests in all.
     pub queries: Vec<(Partition, DeltaQuery)>,

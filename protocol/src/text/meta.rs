@@ -227,7 +227,7 @@ impl<'a> MetaRequest<'a> {
         self.number(b'D').unwrap_or(1)
     }
 
-    /// `L`, which memcached ignores: the level of this request; `None` also for a word that is no level.
+    /// `L`, which memcached ignores: the consistency level of this request; `None` also for a word that is no level.
     pub fn level(&self) -> Option<Level> {
         std::str::from_utf8(self.argument(b'L')?).ok()?.parse().ok()
     }

@@ -2,9 +2,9 @@
 //!
 //! Requests that meet on one worker share its wake-ups, its system calls and its messages to peers. Spread over many
 //! workers that are mostly idle, each pays for its own. So only as many are active as the load needs. Their number
-//! rises within milliseconds and falls within seconds, because too few cost latency and too many only processor time.
+//! rises within milliseconds and falls within seconds, because too few cost latency and too many only CPU time.
 //!
-//! Load is measured in processor time. A worker that waits for a processor gains little from more threads, so that
+//! Load is measured in CPU time. A worker that waits for a CPU gains little from more threads, so that
 //! counts only once its clients wait for admission.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -63,7 +63,7 @@ impl ActiveWorkers {
         self.limit().min(self.workers)
     }
 
-    /// Makes all workers active for good, so that no connection moves.
+    /// Keeps all workers active permanently, so that no connection moves.
     pub(crate) fn keep_all(&self) {
         self.history.lock().is_fixed = true;
         self.set_limit(self.workers);

@@ -38,7 +38,7 @@ const CLOCK_READ_EVERY: Duration = Duration::from_secs(1);
 /// How long a call of the admin port waits for the control loop: less than the command line waits for the admin port.
 const CALL_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// How long a planned stop waits at most for the disk to write the hints that are in memory.
+/// How long a graceful shutdown waits at most for the disk to write the hints that are in memory.
 const SAVE_WAIT: Duration = Duration::from_secs(10);
 
 /// How often the stop checks whether the hints are saved.

@@ -1,4 +1,4 @@
-//! Paces background jobs, so that they take the processor time that the rest of the process leaves free.
+//! Paces background jobs, so that they take the CPU time that the rest of the process leaves free.
 //!
 //! A low thread priority would not do: a descheduled job may hold a shard's lock, and a container's CPU limit throttles
 //! all threads alike.
@@ -22,7 +22,7 @@ pub(super) struct SpareTime {
     /// How many cores jobs may use.
     free_cores: f64,
     measured_at: Mono,
-    /// The processor time of the process at that moment, and that of the jobs since.
+    /// The CPU time of the process at that moment, and that of the jobs since.
     process_time: Duration,
     jobs_time: Duration,
     next_start: Mono,
@@ -45,7 +45,7 @@ impl SpareTime {
         self.next_start
     }
 
-    /// Charges the processor time of a job that has just ended.
+    /// Charges the CPU time of a job that has just ended.
     pub(super) fn charge(&mut self, now: Mono, job_time: Duration, process_time: impl FnOnce() -> Duration) {
         self.jobs_time += job_time;
         if now.since(self.measured_at) >= PERIOD {

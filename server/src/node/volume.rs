@@ -1,4 +1,4 @@
-//! Notices that the volume of the snapshot is too small for the items, before a planned stop loses them.
+//! Notices that the volume of the snapshot is too small for the items, before a graceful shutdown loses them.
 
 use std::sync::Weak;
 use std::sync::atomic::Ordering;

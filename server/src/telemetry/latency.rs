@@ -1,10 +1,10 @@
-//! Histograms of request latency by command, level and outcome.
+//! Histograms of request latency by command, consistency level and outcome.
 //!
 //! The engine has no clock, so the server measures. A *time slice* is one run of a connection by its thread. A
 //! command's latency runs from the slice in which its bytes were read, or in which it could start, to the one in which
 //! its reply is ready. All commands that are answered in one slice share one more reading of the clock. Each worker has
-//! its own histograms, which need no locked instructions, and the reader sums them. A *level* is how many copies a
-//! request waits for. A *series* is the histogram of one command, level and outcome.
+//! its own histograms, which need no locked instructions, and the reader sums them. A *consistency level* is how many
+//! copies a request waits for. A *series* is the histogram of one command, level and outcome.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;

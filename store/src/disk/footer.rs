@@ -35,7 +35,7 @@ const STUB_BYTES: usize = 46;
 pub struct SegmentLabel {
     /// The segment's number.
     pub segment: u64,
-    /// 0, or the id of the run (process lifetime) whose planned stop rewrote the footer to list only live items.
+    /// 0, or the id of the run (process lifetime) whose graceful shutdown rewrote the footer to list only live items.
     pub closed_by: u64,
     /// Whether its values had been read before they were written. Such segments are kept longer.
     pub promoted: bool,

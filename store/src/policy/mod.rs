@@ -1,7 +1,7 @@
 //! The eviction policy: which queue an item enters, what a use earns it, and which queue gives up its oldest item.
 //!
 //! It owns these decisions and what it has learned for them. It must not know segments, replicas, disks or keys. The
-//! store and the estimate of the hit rate each keep the queues and the ghost queue, and ask a [`Policy`].
+//! store and the estimate of the hit ratio each keep the queues and the ghost queue, and ask a [`Policy`].
 //!
 //! Items wait in FIFO queues, each with a *frequency* of two bits. At the tail of its queue, an item without frequency
 //! is evicted, and any other is reinserted. The *ghost queue* remembers evicted keys. The same queues serve two modes:

@@ -217,8 +217,8 @@ impl Index {
 
     /// Adds an entry to its partition's digest and history, and promises its ballot.
     ///
-    /// A write at level one carries a ballot but no fence. Without this promise, the leader of an earlier term would go
-    /// on, and give the key a version below the one that it has.
+    /// A write at consistency level one carries a ballot but no fence. Without this promise, the leader of an earlier
+    /// term would go on, and give the key a version below the one that it has.
     #[inline]
     pub(super) fn on_entry_stored(&mut self, token: Token, version: Version) {
         let local = self.local(token.partition());

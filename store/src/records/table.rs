@@ -33,7 +33,7 @@ use crate::buffer_pool;
 use crate::disk::{Disks, Extent};
 use crate::scan::{ScanMeter, TokenRange};
 
-/// The usual number of keys that are prefetched together, which fit into the first-level cache.
+/// The usual number of keys that are prefetched together, which fit into the CPU's L1 cache.
 pub const PREFETCH_KEYS_MAX: usize = 32;
 
 /// The offsets in a record that are loaded. They cover its head, a key and the start of the value.
@@ -365,7 +365,7 @@ impl RecordTable {
     /// optimised away.
     ///
     /// A lookup reads a table's header, its buckets, a segment's descriptor and a record. Each is probably a cache
-    /// miss, and a single lookup waits for one after the other. Here the processor fetches all headers, then all
+    /// miss, and a single lookup waits for one after the other. Here the CPU fetches all headers, then all
     /// buckets, and so on, and waits for many at once. (Group prefetching: Chen et al., "Improving Hash Join
     /// Performance through Prefetching", 2004; with loads, because there is no safe prefetch.)
     pub(crate) fn prefetch(&self, tokens: impl Iterator<Item = Token> + Clone) -> usize {

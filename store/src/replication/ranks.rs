@@ -39,7 +39,7 @@ pub struct Rank {
     pub among_up: u8,
     /// Those that also have complete copies, and so hold what was written while they were away.
     pub among_complete: u8,
-    /// Those with complete copies, and those that have saved theirs at a planned stop, or are about to.
+    /// Those with complete copies, and those that have saved theirs at a graceful shutdown, or are about to.
     pub among_saving: u8,
 }
 
@@ -99,7 +99,8 @@ impl KeeperRanks {
         self.ranks[partition.index()].among_up == 0
     }
 
-    /// Whether the keepers of an item with this stamp have it, if those count that are away for a planned restart.
+    /// Whether the keepers of an item with this stamp have it, counting also those that are away for a graceful
+    /// restart.
     pub(crate) fn is_saved(&self, partition: Partition, namespace: usize, stamp: Stamp) -> bool {
         let rank = self.ranks[partition.index()];
         let keepers = self.keepers[namespace];

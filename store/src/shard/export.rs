@@ -20,7 +20,7 @@ use crate::scan::TokenRange;
 /// The most bytes of the index for an entry: an address and a control byte, in a table that has just doubled.
 const INDEX_ENTRY_BYTES_MAX: usize = 12;
 
-/// Tables for fewer entries of a partition stay in the processor's cache, where growing them costs little.
+/// Tables for fewer entries of a partition stay in the CPU cache, where growing them costs little.
 const RESERVED_ENTRIES_MIN: usize = 8;
 
 /// The access history of a stored item, as eviction uses it.

@@ -70,7 +70,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the level of all calls, as [`Client::at`] does. The default is the cluster's.
+    /// Sets the consistency level of all calls, as [`Client::at`] does. The default is the cluster's.
     pub fn level(mut self, level: Level) -> Self {
         self.level = Some(level);
         self

@@ -72,8 +72,8 @@ impl Directory {
             return Ok(false);
         }
 
-        // The count is also 1 if the name was a hard link and has been removed since the open. Linux then marks the
-        // descriptor's path as deleted, for good. Reading the directory waits for a removal that is under way.
+        // The count is also 1 if the name was a hard link and has been removed since the open. Linux then permanently
+        // marks the descriptor's path as deleted. Reading the directory waits for a removal that is under way.
         let directory = descriptor_path(&self.file);
         fs::read_dir(&directory)?.next().transpose()?;
         Ok(descriptor_path(file).read_link()? == directory.read_link()?.join(name))

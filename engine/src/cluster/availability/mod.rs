@@ -24,7 +24,7 @@ pub enum Presence {
     Copying,
     /// It is up, and about to stop.
     Stopping,
-    /// It has stopped as planned.
+    /// It has shut down gracefully.
     Stopped,
     /// It has failed, or is cut off.
     Down,
@@ -120,7 +120,7 @@ pub struct RingSnapshot<'a> {
     pub presence: &'a LiteMap<Slot, Presence>,
     /// Who reaches whom.
     pub links: &'a LinkMap,
-    /// The write level.
+    /// The consistency level of writes.
     pub level: Level,
     /// Whether a replica that is copying may need values that only one other has (`--cold-replicas`).
     pub has_spares: bool,

@@ -45,7 +45,7 @@ impl QuorumTotals {
 
     fn add_partitions(&mut self, ring: &RingSnapshot<'_>, replicas: &Group<'_>, count: usize) {
         let up = replicas.most_votes(|slot| replicas.presence(slot).is_up());
-        // Above level one a write always needs a majority, so that the next leader sees it.
+        // Above consistency level one a write always needs a majority, so that the next leader sees it.
         let needed = match ring.level.needed(replicas.slots.len()) {
             1 => 1,
             needed => needed.max(majority(replicas.slots.len())),

@@ -1,7 +1,7 @@
 //! This node's view of the other members: a copy of foca's list, plus failure reports and goodbyes.
 //!
 //! Both arrive as a [`Rumour`]. A failure report counts only for the generation and incarnation that it names. A
-//! goodbye announces a planned stop. `Membership` limits the list's size.
+//! goodbye announces a graceful shutdown. `Membership` limits the list's size.
 
 use std::time::Duration;
 
@@ -30,7 +30,7 @@ pub struct MemberView {
 /// How many reporters of one suspect are remembered. Two decide; the others are kept in case reporters fail.
 const REPORTERS_MAX: usize = 16;
 
-/// A member's state in foca, to which a planned stop and a failure are the same.
+/// A member's state in foca, to which a graceful shutdown and a failure are the same.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Liveness {
     Alive,

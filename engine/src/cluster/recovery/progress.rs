@@ -68,7 +68,8 @@ pub(super) struct PartitionRecovery {
     pub(super) is_incoming: bool,
     /// A cold item's value may be on any one source, so none that can be reached is left out.
     pub(super) needs_values: bool,
-    /// Set if this node restored its copy from a planned stop: the replicas that can send the writes it has missed.
+    /// Set if this node restored its copy from a graceful shutdown: the replicas that can send the writes it has
+    /// missed.
     pub(super) saved_quorum: Option<SavedCopyQuorum>,
     /// Changes when the copy starts again, so that replies to earlier fetches can be recognized.
     pub(super) attempt: u64,

@@ -24,8 +24,8 @@
 //! no longer in flight either. The next comparison handles the entries up to S and leaves younger ones for later.
 //!
 //! One case is not repaired: a replica misses a write, nobody replays it, and all others evict it before the next
-//! comparison (within half a minute). That replica keeps its older value, and reads at level one see it. Higher levels
-//! do not use it, because too few replicas can prove that it is the newest (`cluster::voucher`).
+//! comparison (within half a minute). That replica keeps its older value, and reads at consistency level one see it.
+//! Higher levels do not use it, because too few replicas can prove that it is the newest (`cluster::voucher`).
 
 mod agreements;
 mod difference;

@@ -40,7 +40,7 @@ const ROUND_EVERY: Duration = Duration::from_secs(30);
 /// The partitions of one query for digests, which may request two for each.
 const BATCH_PARTITIONS_MAX: usize = DIGEST_PARTITIONS_MAX / 2;
 
-/// The most entries that a round compares one by one without a reason: about 0.1 % of a processor.
+/// The most entries that a round compares one by one without a reason: about 0.1 % of one CPU core.
 const AUDITED_ENTRIES_PER_ROUND: u64 = 128 << 10;
 
 /// With more passes than this no further digests are compared.

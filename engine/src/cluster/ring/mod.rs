@@ -164,7 +164,7 @@ pub struct RingConsensus {
     leaving: bool,
     /// Whether it is about to stop, and wants absent members removed first.
     replaces_absent: bool,
-    /// Nodes that have stopped as planned and have not returned.
+    /// Nodes that have shut down gracefully and have not returned.
     stopped: BTreeSet<NodeName>,
     replica_count: ReplicaCount,
     /// Peers that were reported as members of another ring.

@@ -21,8 +21,8 @@ const ABORT_AFTER: Duration = Duration::from_secs(10);
 /// and a ring that waited could neither complete the move nor remove the member.
 const UNSYNCED_AFTER: Duration = Duration::from_secs(30);
 
-/// How long a member that stopped as planned may be absent before a stopping node has it removed. A restart takes less,
-/// and a replacement must fit into the ten seconds that Docker allows for a stop.
+/// How long a member that shut down gracefully may be absent before a stopping node has it removed. A restart takes
+/// less, and a replacement must fit into the ten seconds that Docker allows for a stop.
 const REPLACE_STOPPED_AFTER: Duration = Duration::from_secs(3);
 
 /// How long a member that has failed, or is cut off, may be absent before a stopping node has it removed.
@@ -40,7 +40,8 @@ impl RingConsensus {
         self.replaces_absent = is_enabled && self.own.remove_after.is_some();
     }
 
-    /// Sets the nodes that have stopped as planned and have not returned. Call it before [`RingConsensus::on_members`].
+    /// Sets the nodes that have shut down gracefully and have not returned. Call it before
+    /// [`RingConsensus::on_members`].
     pub fn note_stopped(&mut self, stopped: BTreeSet<NodeName>) {
         self.stopped = stopped;
     }
@@ -120,7 +121,7 @@ impl RingConsensus {
             return Some(RingMove::Abort);
         }
 
-        // The move is complete once all members that stay are synced or skipped. A member that stopped as planned
+        // The move is complete once all members that stay are synced or skipped. A member that shut down gracefully
         // catches up when it returns, so it is skipped unless a live mover is about to drop data.
         let skips_stopped = mover.standing == MemberStatus::Joining || ring.absent.contains_key(&mover.name);
         let is_skipped = |name: &NodeName| {

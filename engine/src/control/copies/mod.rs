@@ -15,7 +15,7 @@
 //! 1. [`receive`] fetches pages of entries from the other replicas, the sources, which [`serve`] them. A page also has
 //!    the source's promise and its [`EvictionMark`](memring_protocol::version::EvictionMark). This copy inherits both.
 //! 2. [`Recovery`] waits for so many sources that one of them has stored each acknowledged write. If too few are left
-//!    for good, the partition is re-founded: what they hold becomes the truth, and writes may be lost.
+//!    permanently, the partition is re-founded: what they hold becomes the truth, and writes may be lost.
 //! 3. That one source may have evicted the write, while another sends an older version. So [`completion`] keeps an
 //!    entry only if enough sources are its [`Vouchers`](crate::cluster::voucher::Vouchers). Then the copy is synced.
 //!

@@ -1,4 +1,4 @@
-//! Carries copies across a planned stop: describes them for saving, and keeps or empties them at the next start.
+//! Carries copies across a graceful shutdown: describes them for saving, and keeps or empties them at the next start.
 //!
 //! [`SavedCopyTracker`](super::SavedCopyTracker) decides. This file applies its decisions to the store and to recovery.
 
@@ -24,8 +24,8 @@ use crate::state::{Layout, LossCause};
 const CLOCK_MARGIN: Duration = Duration::from_secs(2);
 
 impl LocalCopies {
-    /// What to save beside the items at a planned stop; `None` unless this node shares a ring with other members, or
-    /// `has_left` one in order to stop. It then has no copies, but its config says who has them. A node that has
+    /// What to save beside the items at a graceful shutdown; `None` unless this node shares a ring with other members,
+    /// or `has_left` one in order to stop. It then has no copies, but its config says who has them. A node that has
     /// found no ring saves again what it has loaded.
     pub(in crate::control) fn to_saved(&self, now: Now, majority_seen_at: Mono, has_left: bool) -> Option<SavedCopies> {
         let topology = Arc::clone(&self.shared.topology());

@@ -99,8 +99,8 @@ pub(crate) struct LastWriter {
 
 impl LastWriter {
     /// Whether the replica has just answered a write of this node's clients, which other replicas may not have yet.
-    /// Reads at level one go there then, even if another replica is nearer or faster. Querying replicas for writes in
-    /// flight would cost every get a message.
+    /// Reads at consistency level one go there then, even if another replica is nearer or faster. Querying replicas for
+    /// writes in flight would cost every get a message.
     pub(crate) fn is_ahead(&self, now: Mono) -> bool {
         self.answered != NEVER_ANSWERED && now.since(self.answered) < AHEAD_FOR
     }
@@ -138,7 +138,7 @@ impl PartitionRoles {
         self.synced[partition.index()].load(Ordering::Acquire)
     }
 
-    /// Brings a partition's state for writes into the processor's cache.
+    /// Brings a partition's state for writes into the CPU cache.
     #[inline]
     pub(crate) fn prefetch(&self, partition: Partition) {
         black_box(self.writes[partition.index()].ballot.load(Ordering::Relaxed));

@@ -12,8 +12,8 @@ impl Shared {
         !topology.was_paused() && self.roles.is_synced(partition)
     }
 
-    /// Whether this node's copy may serve level one although it does not count. It did so throughout the isolation
-    /// after which it is now being verified. The copy of a single replica would also serve the other levels.
+    /// Whether this node's copy may serve consistency level one although it does not count. It did so throughout the
+    /// isolation after which it is now being verified. The copy of a single replica would also serve the other levels.
     #[cold]
     pub(crate) fn serves_unverified(&self, topology: &Topology, partition: Partition) -> bool {
         let has_other_replicas = topology.layout().is_some_and(|layout| layout.replicas(partition).len() > 1);

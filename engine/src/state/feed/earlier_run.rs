@@ -1,5 +1,5 @@
-//! Continues the logs of a node's last run after a planned restart. At level one no other node need have logged its
-//! writes, so a mirror that restarts at the same time would otherwise find a gap.
+//! Continues the logs of a node's last run after a graceful restart. At consistency level one no other node need have
+//! logged its writes, so a mirror that restarts at the same time would otherwise find a gap.
 //!
 //! The logs count only together with the saved items of the same stop: if those are outdated, the node has taken writes
 //! in another run since. Until the control thread has decided that, the node serves no changes.

@@ -1,4 +1,4 @@
-//! The form in which a node keeps its notes over a planned restart.
+//! The form in which a node keeps its notes over a graceful restart.
 //!
 //! ```text
 //! memring snapshot notes 1

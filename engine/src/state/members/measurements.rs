@@ -11,7 +11,7 @@ use memring_protocol::version::{SLOTS_MAX, Slot};
 use crate::cluster::health::{Queue, is_lagging};
 use crate::now::Mono;
 
-/// A worker that checks its waiting calls this much too late is stalled: it is overloaded, or gets no processor.
+/// A worker that checks its waiting calls this much too late is stalled: it is overloaded, or gets no CPU time.
 const STALLED_AFTER: Duration = Duration::from_millis(150);
 
 /// No request is outstanding. Links keep their order: if the latest request was answered, an earlier one without a

@@ -189,7 +189,7 @@ impl Topology {
             || self.peer(slot).is_some_and(|peer| matches!(peer.state, MemberState::Alive | MemberState::Suspect))
     }
 
-    /// Whether a member has announced a planned stop, and has not returned yet.
+    /// Whether a member has announced a graceful shutdown, and has not returned yet.
     pub(crate) fn has_stopped(&self, slot: Slot) -> bool {
         self.peer(slot).is_some_and(|peer| peer.state == MemberState::Restarting)
     }

@@ -1,4 +1,5 @@
-//! Owns the formats in which a node saves its items at a planned stop, and the rules for loading them in its next run.
+//! Owns the formats in which a node saves its items at a graceful shutdown, and the rules for loading them in its next
+//! run.
 //!
 //! It must not know files, checksums or threads: the server writes and reads the pages. Nor does it decide whether a
 //! loaded copy counts again, which is the job of recovery.

@@ -1,4 +1,4 @@
-//! The sections that a ring member saves at a planned stop, and loads in its next run.
+//! The sections that a ring member saves at a graceful shutdown, and loads in its next run.
 //!
 //! ```text
 //! section     tag u8, body. A reader that does not know a tag must not use any of the sections.

@@ -1,4 +1,5 @@
-//! What a member saves beside its entries at a planned stop. Its fields are the format of a snapshot's first section.
+//! What a member saves beside its entries at a graceful shutdown. Its fields are the format of a snapshot's first
+//! section.
 
 use memring_protocol::entry::{UnixMillis, WallOffset};
 use memring_protocol::flush::FlushState;

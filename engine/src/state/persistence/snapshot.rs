@@ -32,7 +32,7 @@ const PAGE_BYTES: usize = 512 << 10;
 /// The bytes of segments in one batch. Items grow when they are encoded, so this is about one page.
 const BATCH_BYTES: usize = PAGE_BYTES * 3 / 4;
 
-/// How many items are decoded before they are stored. They stay in the processor's first-level cache meanwhile.
+/// How many items are decoded before they are stored. They stay in the CPU's L1 cache meanwhile.
 pub(super) const DECODED_ITEMS_MAX: usize = 64;
 
 /// The most bytes of a page with several items. A longer page has one item.

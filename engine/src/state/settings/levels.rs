@@ -1,8 +1,8 @@
 //! Resolves the [`Level`] of a key: how many copies a read or write waits for.
 //!
-//! The request's own level comes first, then that of the key's namespace, then the node's, then the default. With
-//! *sloppy* quorums, hints may stand in for the copies of replicas that are down. An empty key stands for all keys
-//! without a namespace.
+//! The request's own consistency level comes first, then that of the key's namespace, then the node's, then the
+//! default. With *sloppy* quorums, hints may stand in for the copies of replicas that are down. An empty key stands for
+//! all keys without a namespace.
 
 use std::sync::atomic::Ordering;
 

@@ -1,7 +1,7 @@
 //! The configured [`Level`]s, which can be replaced while the node serves.
 //!
-//! Every request reads them, so the node's own levels are single bytes that need no lock. A request that runs during a
-//! change can see some old and some new levels.
+//! Every request reads them, so the node's own consistency levels are single bytes that need no lock. A request that
+//! runs during a change can see some old and some new levels.
 
 use std::num::NonZeroU8;
 use std::sync::Arc;

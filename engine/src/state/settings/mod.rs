@@ -5,7 +5,7 @@
 //! | file | contains |
 //! |---|---|
 //! | `startup` | all settings, as the node was started with them |
-//! | `live_levels` | the configured levels, which a reload can replace |
+//! | `live_levels` | the configured consistency levels, which a reload can replace |
 //! | `levels` | the level of a key, and how many copies that takes in the current ring |
 //! | `memory`, `portion` | changes of the memory limit and the shares of namespaces; a share in bytes or percent |
 //! | `keeper_counts` | how many replicas keep a cold item |

@@ -27,7 +27,7 @@ pub enum UnmetPolicy {
 pub struct Namespace {
     /// The keys' prefix; the longest that matches wins.
     pub prefix: Vec<u8>,
-    /// Instead of the node's read level.
+    /// Instead of the node's read consistency level.
     pub read: Option<Level>,
     /// Instead of the node's write level.
     pub write: Option<Level>,
@@ -105,7 +105,7 @@ pub struct Settings {
     pub cold_replicas: Option<u8>,
     /// `--eviction`; `None`: it follows from the cold replicas. The result replaces the policy in `store`.
     pub eviction: Option<Eviction>,
-    /// Whether it saves its items at a planned stop, and so is expected back.
+    /// Whether it saves its items at a graceful shutdown, and so is expected back.
     pub keeps_items: bool,
     /// The file of memcached's `-e`, if the node keeps its items beside it.
     pub memory_file: Option<String>,
@@ -161,7 +161,7 @@ pub struct Settings {
     pub dump_enabled: bool,
     /// Whether memring's own fields of plain `stats` move to `stats memring`.
     pub has_only_memcached_stats: bool,
-    /// Whether keys are sampled for the estimate of the hit rate. Counts of instructions measure that separately.
+    /// Whether keys are sampled for the estimate of the hit ratio. Counts of instructions measure that separately.
     pub estimates_hit_rate: bool,
     /// Whether watch is allowed (not `-W`).
     pub watch_enabled: bool,

@@ -1,5 +1,5 @@
 //! Owns what a node records about its own work, for `stats`, metrics, `explain`, `watch` and the estimate of the hit
-//! rate.
+//! ratio.
 //!
 //! It must not know how these are formatted, which is the job of `report/`. The result of a read or write never depends
 //! on what is recorded here.

@@ -1,4 +1,4 @@
-//! Collects the accesses of sampled keys for the estimate of the hit rate (`estimate`), and holds its result.
+//! Collects the accesses of sampled keys for the estimate of the hit ratio (`estimate`), and holds its result.
 //!
 //! The node that a client talks to takes the samples, so each read counts once, however many replicas it touches. The
 //! workers share one buffer, which keeps the order of a key's accesses. The control thread empties it.

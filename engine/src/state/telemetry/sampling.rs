@@ -1,4 +1,4 @@
-//! Turns clients' reads and writes into samples for the estimate of the hit rate (`sampler`).
+//! Turns clients' reads and writes into samples for the estimate of the hit ratio (`sampler`).
 
 use memring_protocol::entry::Expiry;
 use memring_protocol::estimate::{Access, Sample};

@@ -1,4 +1,4 @@
-//! The snapshot file, in which a node keeps its items across a planned restart.
+//! The snapshot file, in which a node keeps its items across a graceful restart.
 //!
 //! A stopping node writes it for as long as the stop may take, starting with the items that would be evicted last. The
 //! next start restores and removes it before the node serves, so that no stale items come back after a crash. If that
@@ -102,7 +102,8 @@ impl SnapshotFile {
         Self { path: with_suffix(disk, DISK_SUFFIX), location: SnapshotLocation::BesideDisk { id } }
     }
 
-    /// Whether a planned stop would write items to this file now. A node that is alone writes them to its disk instead.
+    /// Whether a graceful shutdown would write items to this file now. A node that is alone writes them to its disk
+    /// instead.
     pub fn takes_items(&self, shared: &Shared) -> bool {
         matches!(self.location, SnapshotLocation::InDataDir { .. }) || !shared.is_only_member()
     }

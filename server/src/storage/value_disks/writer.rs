@@ -1,5 +1,5 @@
 //! The lifecycle of each disk file's writer: it restores the last run's values, writes new ones, and saves them at a
-//! planned stop.
+//! graceful shutdown.
 //!
 //! A file consists of *segments*, each closed by a *footer* that lists its values. A *snapshot* is a separate file with
 //! the items that were in memory. The engine's `DiskWriter` knows the format; this module gives it threads and

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 
-/// Identifies a bucket among all histograms: command, level, outcome and bucket index.
+/// Identifies a bucket among all histograms: command, consistency level, outcome and bucket index.
 pub(crate) type BucketKey = (&'static str, &'static str, &'static str, usize);
 
 #[derive(Clone, Copy, PartialEq, Debug)]

@@ -185,7 +185,7 @@ impl<const COLUMNS: usize> PackedRows<COLUMNS> {
 /// Returns the likely index of `number` among `len` sorted ones that are spread evenly between the bounds.
 #[inline]
 fn interpolate(number: u64, lowest: u64, highest: u64, len: usize) -> usize {
-    // A division of 64-bit integers takes several times as long on many processors, and a guess need not be exact.
+    // A division of 64-bit integers takes several times as long on many CPUs, and a guess need not be exact.
     let to_float = |difference: u64| (difference >> 1) as i64 as f32;
     let index = to_float(number.saturating_sub(lowest)) / to_float(highest.saturating_sub(lowest)) * len as f32;
 
