@@ -22,6 +22,7 @@ pub(crate) fn check_values(config: &Config, provided: &ProvidedValues) -> Result
         .map_err(ConfigError)
 }
 
+/// Checks that the TLS options fit each other and the listeners, and that the files which they name are valid.
 fn check_security(config: &Config) -> Result<(), ConfigError> {
     let mut security = config.security.clone();
     for address in &config.listen {
@@ -35,6 +36,8 @@ fn check_security(config: &Config) -> Result<(), ConfigError> {
     }
     let tls_options =
         [("tls-verify", security.tls_verify != Verify::None), ("tls-ciphers", security.tls_ciphers.is_some())];
+    // memcached starts with client verification but no CA, and then refuses all clients. `security.check` would reject
+    // that combination, so it gets a copy of the options without `--tls-verify`.
     if security.tls_ca_is_optional && security.tls_ca.is_none() {
         security.tls_verify = Verify::None;
     }
@@ -92,6 +95,7 @@ fn check_limits(config: &Config) -> Result<(), ConfigError> {
     }
 }
 
+/// Checks that no consistency level or number of cold replicas exceeds `--replicas`, for the node or for a namespace.
 fn check_levels(config: &Config, provided: &ProvidedValues) -> Result<(), ConfigError> {
     let replicas = || describe(provided, "replicas", config.engine.replicas, "");
     let too_many = |level: Option<Level>| match level {

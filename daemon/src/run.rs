@@ -88,7 +88,7 @@ const BAD_OPTION: u8 = 2;
 /// How often the control thread checks whether a worker has exited.
 const SUPERVISE_EVERY: Duration = Duration::from_secs(1);
 
-/// The capacity of the queue of stop requests. The first one is enough.
+/// The capacity of the queue of stop requests. It can be small, because the first request already stops the node.
 const STOPS_MAX: usize = 4;
 
 /// Runs a node until it is stopped, on this thread and the configured number of workers.
@@ -162,19 +162,22 @@ struct Process {
     latencies: Vec<Arc<Latencies>>,
     link_budget: Arc<LinkBudget>,
     phase: watch::Sender<Phase>,
-    /// Wake the workers to check the phase and the rate limits.
+    /// The handles that wake the workers, so that they notice a change of the phase or of the rate limits.
     wakers: Rc<RefCell<Vec<Arc<ThreadWaker>>>>,
     stopping: Arc<AtomicBool>,
     restore_progress: Arc<RestoreProgress>,
     /// When loading or saving the items last made progress.
     files_advanced_at: Arc<AtomicU64>,
-    /// Checked at the start, because the disk may hang when the node stops.
+    /// Whether the first `--disk` is a regular file. This is checked at the start, because the disk may hang when the
+    /// node stops.
     is_first_disk_a_file: bool,
     join_problems: Arc<JoinProblems>,
 }
 
 type Listeners = Vec<Rc<ClientListener>>;
 
+/// Starts the node, serves until it must stop, and saves its state after a graceful shutdown. The client listeners are
+/// added to `listeners`, so that the caller can keep them open until the items have been freed.
 async fn run(
     config: &Config,
     identity: Identity,
@@ -236,6 +239,7 @@ async fn run(
         tokio::task::spawn_local(joiner.run());
     }
 
+    // `Ok(Some(_))` means a graceful shutdown. Only then are the hints and the items saved.
     let stopped = process.until_stopped(config, dir.as_ref(), &control, &mut signals, &handles, must_exit).await;
     recovery.stop();
     let all_workers_exited = process.join_workers(handles, matches!(stopped, Ok(Some(_))), &mut signals).await;
@@ -301,7 +305,7 @@ impl Process {
             link_budget,
             clock,
             shared,
-            // The last one is the control thread's.
+            // There is one heartbeat for each worker, and the last one belongs to the control thread.
             heartbeats: (0..=workers).map(|_| heartbeat()).collect(),
             traffic,
             connections,
@@ -328,7 +332,8 @@ impl Process {
         Traces::start(config, self.shared.settings(), &self.context.spans, &self.context.exemplars, self.clock)
     }
 
-    /// Serves until the node stops or fails. Returns when a graceful shutdown was requested, or `None` to stop at once.
+    /// Serves until the node stops or fails. After a graceful shutdown, it returns the time of the request plus
+    /// `--stop-delay`. `None` means that the node must stop at once.
     async fn until_stopped(
         &self,
         config: &Config,
@@ -341,7 +346,7 @@ impl Process {
         tokio::select! {
             stop = signals.next() => {
                 tracing::info!("{stop}");
-                // The delay does not count towards `--stop-wait`.
+                // `--stop-delay` does not count towards `--stop-wait`.
                 let signalled = self.clock.mono().after(config.stop_delay);
                 self.mark_stop(config, dir).await;
 

@@ -5,8 +5,8 @@
 //! packets. Two numbers order the news about a node. Its *generation* rises when it restarts or was declared failed.
 //! Within a generation, it raises its *incarnation* to refute the suspicion that it has failed.
 //!
-//! The engine's membership decides when to send them and whether to believe them. Packets are not authenticated here.
-//! Their size is limited, and decoding them never panics.
+//! The engine's membership module decides when to send these messages and whether to believe them. Packets are not
+//! authenticated here. Their size is limited, and decoding them never panics.
 
 mod envelope;
 mod rings;
@@ -33,17 +33,18 @@ pub struct NodeId {
     pub name: NodeName,
     /// When it started, in unix milliseconds, plus one for each time that others wrongly declared it failed.
     pub generation: u64,
-    /// Where peers reach it, TCP and UDP.
+    /// The address at which peers reach the node, over both TCP and UDP.
     pub peer: SocketAddr,
-    /// Where clients reach it, at the same address.
+    /// The port for clients, at the IP address of `peer`.
     pub client_port: u16,
-    /// Where its admin interface is, at the same address.
+    /// The port of the admin interface, at the IP address of `peer`.
     pub admin_port: u16,
 }
 
 impl NodeId {
-    /// Whether the two ids are different processes with the same name. An address has one process at a time, so two ids
-    /// with the same address are one process that renewed its identity, or its successor.
+    /// Whether the two ids are different processes with the same name. Only one process can use an address at a time,
+    /// so ids with the same address are never rivals: the later one belongs to the same process after it renewed its
+    /// identity, or to its successor.
     pub fn is_rival_of(&self, other: &Self) -> bool {
         self.name == other.name && self.peer != other.peer
     }
@@ -68,16 +69,17 @@ impl foca::Identity for NodeId {
     }
 }
 
-/// What a node that is loading its saved items sends to its `--join`, so that no ring is founded without it.
+/// The notice that a node sends to its `--join` addresses while it loads its saved items, so that the other nodes do
+/// not found a ring without it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LoadingNotice {
     /// The node's name.
     pub name: NodeName,
-    /// Its progress. It starts again at 0 with each kind of file.
+    /// The progress of loading. It starts again at 0 with each kind of file.
     pub percent: u8,
 }
 
-/// foca's codec: bincode within a packet.
+/// The codec for foca's messages. It uses bincode, limited to the size of a packet.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct GossipCodec;
 
@@ -108,9 +110,9 @@ pub struct GossipSummary {
     pub sender: NodeId,
     /// The sender's incarnation.
     pub incarnation: u16,
-    /// Whether it notifies the receiver that it counts as failed (foca's `TurnUndead`).
+    /// Whether the body notifies the receiver that the sender has declared it failed (foca's `TurnUndead`).
     pub declares_failed: bool,
-    /// The members that it has an update about.
+    /// The members about which the body has an update.
     pub mentioned: Vec<NodeId>,
 }
 
@@ -200,7 +202,7 @@ impl foca::Invalidates for Rumour {
 /// A decoded gossip packet.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Packet<'a> {
-    /// foca's bytes.
+    /// A SWIM message, which foca encodes and decodes.
     Gossip(&'a [u8]),
     /// Asks who is at an address. Sent by a node that knows only addresses, and answered by [`Packet::Welcome`].
     Hello(NodeId),

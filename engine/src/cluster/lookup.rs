@@ -1,9 +1,10 @@
 //! A leader's quorum lookup of one key: collects what the other replicas hold, and decides what that proves.
 //!
-//! Replicas evict, so a missing key does not prove that it was never written. A version is *proven* if its
-//! [vouchers](super::voucher) overlap every majority: every acknowledged write was stored on a majority, so none is
-//! newer then. A replica vouches for a version if it holds that version or an older one, or if it lacks the key and its
-//! [`EvictionMark`], which includes its flushes, does not cover the version.
+//! Replicas evict, so a missing key does not prove that it was never written. A version is *proven* to be the newest if
+//! its [vouchers](super::voucher), the replicas that cannot have stored a newer one, overlap every majority. Every
+//! acknowledged write was stored on a majority, so a newer one would have reached a voucher. A replica vouches for a
+//! version if it holds that version or an older one, or if it lacks the key and its [`EvictionMark`], which includes
+//! its flushes, does not cover the version.
 //!
 //! The version of a witness record is of use only if another replica has the value.
 
@@ -35,7 +36,8 @@ pub struct QuorumLookup {
     /// The other replicas that may still answer.
     pending: Slots,
     vouchers_needed: usize,
-    /// For each other replica that has answered: its eviction mark if it lacks the key, and none if it holds a version.
+    /// For each other replica that has answered: its eviction mark if it lacks the key, and `EvictionMark::NONE` if it
+    /// holds a version.
     marks: SmallVec<[EvictionMark; 4]>,
     /// The replicas that have refused, or will not answer.
     failed: Slots,
@@ -100,7 +102,7 @@ impl QuorumLookup {
         !self.pending.is_empty()
     }
 
-    /// Whether every replica has answered, so that none holds an entry unseen.
+    /// Whether every replica has answered, so that none can hold an entry that the leader has not seen.
     pub fn is_complete(&self) -> bool {
         self.unanswered().next().is_none()
     }
@@ -120,15 +122,16 @@ impl QuorumLookup {
         self.witnessed.max(self.newest.as_ref().map(|entry| entry.version))
     }
 
-    /// The mark that covers what the other replicas may have evicted, as far as they lack the key.
+    /// Returns the merged eviction marks of the other replicas that lack the key. The result covers every version that
+    /// they may have evicted.
     pub fn eviction_mark(&self) -> EvictionMark {
         self.marks.iter().copied().fold(EvictionMark::NONE, EvictionMark::merge)
     }
 
-    /// Whether no acknowledged write is newer than the newest entry found, the leader's own included. If none was
-    /// found: whether no write was acknowledged at all.
+    /// Whether no acknowledged write is newer than the newest entry found, the leader's own included. If no entry was
+    /// found, it returns whether it is proven that no write was acknowledged at all.
     pub fn proves_newest(&self, own: LeaderCopy) -> bool {
-        // A witness record above all values shows that they are outdated.
+        // If a witness record is newer than every entry that has a value, all those entries are outdated.
         let own_with_value = if own.is_witness { None } else { own.version };
         let with_value = own_with_value.max(self.newest.as_ref().map(|entry| entry.version));
         if with_value < own.version.max(self.witnessed) {

@@ -1,4 +1,11 @@
-//! Asks the other nodes about earlier runs, until it is clear whether this node's saved copies may be compared.
+//! Asks the other nodes about earlier runs, to decide whether this node's saved copies are still usable.
+//!
+//! A *saved copy* is a partition that this node wrote to disk at a graceful shutdown. It is outdated if another node
+//! has seen a later run of this node. Otherwise the inquiry finds the placement (the replicas of each partition) in
+//! which the last writes were acknowledged, so that recovery knows which replicas to compare each copy with.
+//!
+//! After a shutdown of the whole cluster, the nodes create a new ring. Its first voters are the *founders*, and their
+//! reports of how they last stopped determine that placement.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,23 +18,28 @@ use crate::cluster::saved_copies::{SavedCopyError, SavedPlacement};
 use crate::now::{Mono, Now};
 use crate::state::saved::SavedCopies;
 
-/// How long the nodes have to answer. Founders get `--start-wait` if all items would be lost without them.
+/// How long the inquiry waits for answers. It waits for founders until `--start-wait` has passed if too few earlier
+/// members are back without them, because all saved items would then be dropped.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How soon a node that has not answered is queried again.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 
-/// How long to wait until a new ring's time reaches the stop of the old one. Before that, expired items could return.
+/// If a new ring's time is at most this far behind the time at which the old ring stopped, the inquiry waits for it to
+/// catch up, because expired items could return before then. A larger gap makes the saved copies unusable.
 const CLOCK_WAIT_MAX_MS: u64 = 10_000;
 
+/// The progress of the inquiry: which nodes have answered, and how long it has waited for the others.
 pub(super) struct Inquiry {
-    /// The first config of this run.
+    /// The first ring config that this node has adopted in this run.
     config: Arc<RingConfig>,
-    /// Its voters if the ring is a new one, and otherwise empty.
+    /// The voters of `config`. The list is empty if the copies were saved in the same ring.
     founders: Vec<NodeName>,
     answered: BTreeSet<NodeName>,
+    /// When the next round of queries is due.
     query_at: Mono,
-    /// It grows with each round of queries, so that a hang of this node does not use up the others' time.
+    /// How long the inquiry has waited. It is counted in rounds of queries and not read from the clock, so that a pause
+    /// of this node does not use up the time that the others have to answer.
     waited: Duration,
     start_wait: Duration,
 }
@@ -45,7 +57,7 @@ impl Inquiry {
         }
     }
 
-    /// Returns the nodes to query now. `alive` are those that gossip shows.
+    /// Returns the nodes to query now. `alive` lists the nodes that are alive or suspect according to gossip.
     pub(super) fn next_queries(&mut self, now: Mono, alive: &[NodeName]) -> BTreeSet<NodeName> {
         if now < self.query_at {
             return BTreeSet::new();
@@ -56,13 +68,16 @@ impl Inquiry {
         self.unanswered(alive).cloned().collect()
     }
 
-    /// Returns whether the node is a founder.
+    /// Records that a node has answered, and returns whether it is a founder.
     pub(super) fn on_answer(&mut self, from: &NodeName) -> bool {
         self.answered.insert(from.clone());
         self.founders.contains(from)
     }
 
-    /// The placement of the saved copies, or why they are unusable. `None` while the inquiry must go on.
+    /// Returns the placement of the saved copies, or why they are unusable. Returns `None` while the inquiry must go
+    /// on.
+    ///
+    /// `running` is the current ring config, and `reports` holds the answers so far.
     pub(super) fn outcome(
         &self,
         now: Now,
@@ -81,17 +96,19 @@ impl Inquiry {
             return Some(SavedPlacement::in_same_ring(&saved.config, &self.config));
         }
 
+        // The ring is new, so the founders' reports must show how and when the old one stopped.
         let answered = self.founders.iter().filter(|name| self.answered.contains(name));
-        let current: Vec<_> = answered.filter_map(|name| Some((name, reports.current(name)?))).collect();
+        let founder_reports: Vec<_> = answered.filter_map(|name| Some((name, reports.current(name)?))).collect();
 
-        let last_stop_at = current.iter().filter_map(|(_, report)| report.stopped_at).fold(saved.at, Ord::max);
+        let last_stop_at = founder_reports.iter().filter_map(|(_, report)| report.stopped_at).fold(saved.at, Ord::max);
         match last_stop_at.0.saturating_sub(now.cluster.0) {
             0 => {}
             1..=CLOCK_WAIT_MAX_MS => return None,
             _ => return Some(Err(SavedCopyError::ClockSetBack)),
         }
 
-        let stops = current.into_iter().map(|(name, report)| (name.clone(), report.stop.clone())).collect();
+        let stops = founder_reports.into_iter().map(|(name, report)| (name.clone(), report.stop.clone())).collect();
+        // With an empty list of live nodes, `unanswered` yields only founders.
         let awaits_founder = self.unanswered(&[]).next().is_some() && self.waited < self.start_wait;
         match SavedPlacement::in_new_ring(&saved.config, running, &stops) {
             Err(SavedCopyError::TooFew(..)) if awaits_founder => None,
@@ -99,6 +116,7 @@ impl Inquiry {
         }
     }
 
+    /// Returns the founders and the nodes in `alive` that have not answered yet.
     fn unanswered<'a>(&'a self, alive: &'a [NodeName]) -> impl Iterator<Item = &'a NodeName> {
         self.founders.iter().chain(alive).filter(|name| !self.answered.contains(name))
     }

@@ -83,8 +83,8 @@ use crate::trace::{self, Tracer};
 /// The interval of the periodic work while there is something to do.
 const TICK: Duration = Duration::from_millis(50);
 
-/// The interval of an idle node. Gossip wakes the thread this often anyway, and the cost of a hundred idle nodes on one
-/// machine is above all how often they wake.
+/// The interval of the periodic work on an idle node. Gossip wakes the thread this often anyway, and wake-ups are the
+/// main CPU cost of a hundred idle nodes on one machine.
 const RESTING_TICK: Duration = Duration::from_millis(100);
 
 /// A tick this late shows that the node itself was paused or has waited for the CPU.
@@ -95,7 +95,8 @@ pub struct Control {
     shared: Arc<Shared>,
     membership: Membership,
     consensus: RingConsensus,
-    /// Until this node is a member, if it saves its items.
+    /// Chooses the founders of the new ring after a shutdown of the whole cluster. It is set only on a node that saves
+    /// its items, and only until that node is a member.
     restart: Option<ClusterRestart>,
     runs: KnownRuns,
     rings: RingChanges,
@@ -113,12 +114,12 @@ pub struct Control {
     availability: AvailabilityTracker,
     estimator: Estimator,
     spreader: ConnectionSpreader,
-    /// `None` before the first timer.
+    /// When the periodic work last ran, or `None` before the first timer.
     last_tick: Option<Mono>,
     background: BackgroundSchedule,
     /// Whether the last tick found no work, so that the next is due after [`RESTING_TICK`].
     is_resting: bool,
-    /// Whether [`Control::finish_input`] must pass a change of gossip's members or of the ring on.
+    /// Whether [`Control::finish_input`] must propagate a change of the gossip membership or of the ring config.
     members_changed: bool,
     /// Whether all input is ignored, because the node's copies are being saved: see [`Control::halt`].
     is_halted: bool,
@@ -132,7 +133,7 @@ impl Control {
         Self::starting_at(shared, Mono(0))
     }
 
-    /// Like [`Control::new`], for a process that has been loading its items until `now`. Its waits count from then.
+    /// Like [`Control::new`], for a process that has been loading its items until `now`. Its timeouts start at `now`.
     pub fn starting_at(shared: Arc<Shared>, now: Mono) -> Self {
         let settings = shared.settings();
         let saved = shared.lifecycle.take_saved_copies();
@@ -187,7 +188,7 @@ impl Control {
         }
     }
 
-    /// Sets a `--join` that consists of addresses. [`Control::set_join`] also takes names.
+    /// Sets the `--join` list to these IP addresses. [`Control::set_join`] also takes names.
     pub fn join(&mut self, now: Now, addresses: &[SocketAddr], effects: &mut Vec<Effect>) {
         let addresses = addresses.iter().map(|address| (*address, JoinKind::Address)).collect();
         self.set_join(now, &JoinList { addresses, is_complete: true, digest: 0 }, effects);
@@ -211,8 +212,9 @@ impl Control {
 
     /// Handles gossip packets that have queued up, each with its sender.
     ///
-    /// Their changes of the members are published once, because in a large ring that costs far more than a packet.
-    /// Otherwise a node that lags would answer probes ever later, and the suspicions would cause yet more changes.
+    /// The resulting membership changes are published once for the whole batch, because in a large ring publishing
+    /// costs far more than handling a packet. Otherwise a node that lags would answer probes later and later, and the
+    /// suspicions would cause yet more changes.
     pub fn on_packets(&mut self, now: Now, packets: &[(SocketAddr, &[u8])], effects: &mut Vec<Effect>) {
         if self.is_halted {
             return;
@@ -228,8 +230,9 @@ impl Control {
         self.finish_input(now, effects);
     }
 
-    /// Greets a process whose link was refused because, as far as this node knows, it does not have the name that it
-    /// gives. So a new process becomes known, and a replaced one learns who has its name.
+    /// Sends a gossip greeting to a process whose link was refused because this node does not know it under the name
+    /// that it claims. If the process is new, the greeting makes it known. If it has been replaced, it learns which
+    /// process now has its name.
     pub fn on_unknown_process(&mut self, now: Now, address: SocketAddr, effects: &mut Vec<Effect>) {
         self.with_membership(effects, |membership, out| membership.greet_address(address, out));
         self.finish_input(now, effects);
@@ -251,7 +254,7 @@ impl Control {
         }
     }
 
-    /// Accounts for what this machine's own clocks show. Call it about once a second.
+    /// Passes a reading of this machine's own clocks to the time synchronization. Call it about once a second.
     pub fn read_clock(&mut self, now: Now, clock: LocalClock, effects: &mut Vec<Effect>) {
         self.time.read_clock(now, &self.shared, clock, effects);
     }
@@ -337,7 +340,7 @@ impl Control {
         self.leader_transfer.on_tick(now.mono, &self.membership);
         self.links.set_declines_to_lead(self.leader_transfer.declines_to_lead());
 
-        // Recovery must know of which keys it needs the values.
+        // The keepers are updated before recovery runs, because recovery must know which keys' values this node needs.
         self.keepers.on_tick(now, &self.shared, &self.membership, &mut self.calls, effects);
         self.copies.on_ranks_published();
         self.recover(now, effects);
@@ -421,9 +424,9 @@ impl Control {
         self.with_membership(effects, |membership, out| membership.leave(now.mono, out));
     }
 
-    /// Returns what a member of a larger ring must save beside its items, and then ignores all input: its copies and
-    /// its ring config must stay as they are saved. Call it at a graceful shutdown, after the workers and all jobs have
-    /// ended.
+    /// Returns the state that a member of a ring with several nodes must save beside its items. From then on all input
+    /// is ignored, because the copies and the ring config must not change after they are saved. Call it at a graceful
+    /// shutdown, after the workers and all jobs have ended.
     pub fn halt(&mut self, now: Now) -> Option<SavedCopies> {
         let mut saved = self.copies.to_saved(now, self.peers.majority_seen_at(), self.departure.has_left_for_stop())?;
         saved.record.seen = self.runs.to_saved(&self.shared);
@@ -449,7 +452,8 @@ impl Control {
 }
 
 fn new_consensus(now: Mono, settings: &Settings, has_saved_copies: bool) -> RingConsensus {
-    // A node without `--join` would found a ring alone at once, and lose its saved copies. So it listens first.
+    // A node without `--join` would found a ring alone at once, and lose its saved copies. So it first waits for other
+    // nodes to contact it.
     let awaits_others = has_saved_copies && !settings.joining;
     let config = ConsensusConfig {
         name: settings.name.clone(),

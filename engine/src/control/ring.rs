@@ -98,6 +98,7 @@ impl Control {
         self.membership.members().find(|member| member.id.name == *name).map(|member| member.id.peer)
     }
 
+    /// Adopts a config at once if this node knows the cluster time, and otherwise holds it back until it does.
     pub(super) fn adopt_when_synchronized(&mut self, now: Now, config: Arc<RingConfig>) {
         self.time.hold_config(now, config);
         self.adopt_held(now);
@@ -120,7 +121,8 @@ impl Control {
         let topology = self.shared.topology().with_layout(Arc::clone(&layout), &self.shared.settings().name);
         let me = topology.me();
 
-        // The record of which members have reported their flushes is by slot, so it holds in one ring only.
+        // The record of which members have reported their flushes is indexed by slot, and slots mean other members in
+        // another ring.
         if ring_before != Some(layout.config.ring_id) {
             self.shared.flush_sync.forget();
         }
@@ -132,10 +134,10 @@ impl Control {
         self.publish_topology(now, &topology);
 
         if ring_before.is_some_and(|before| inherits_copies(before, &layout.config)) {
-            // An operator has forced a minority to continue. Its copies are the truth, however long it was cut off.
+            // An operator has forced a minority to continue. Its copies are authoritative, however long it was cut off.
             self.peers.reset_isolation(now);
         } else if ring_before.is_some_and(|before| before != layout.config.ring_id) {
-            // A copy made in another ring is worthless in this one.
+            // Copies that were made in another ring are not valid in this one.
             self.copies.disown_all();
         }
 
@@ -162,7 +164,7 @@ impl Control {
         }
     }
 
-    /// Publishes a topology to all threads, with gossip's members as its peers. Returns these members.
+    /// Publishes a topology to all threads, with the nodes that gossip knows as its peers, and returns those nodes.
     fn publish_topology(&mut self, now: Now, topology: &Topology) -> Vec<MemberView> {
         let members: Vec<_> = self.membership.members().collect();
         // Links check a peer's name against this table, so update it before the topology shows the new addresses.
@@ -175,7 +177,7 @@ impl Control {
         members
     }
 
-    /// Passes a change of gossip's members on to the topology, the clocks and [`RingConsensus`].
+    /// Propagates a change of the gossip membership to the topology, the clocks and [`RingConsensus`].
     pub(super) fn on_members_changed(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let visible = |MemberView { id, state, .. }| {
             let alive = matches!(state, MemberState::Alive | MemberState::Suspect);
@@ -197,7 +199,8 @@ impl Control {
         self.copies.recover_after_name_conflict();
     }
 
-    /// Makes this process exit, because another has its name. Until then it answers no client from its own copies.
+    /// Makes this process exit, because another process has its node name. Until it has exited, it answers no client
+    /// from its own copies.
     fn yield_name(&mut self, to: &NodeId, had_name: bool, effects: &mut Vec<Effect>) {
         self.shared.lifecycle.note_stopping();
         self.shared.set_topology(Topology::default());

@@ -1,7 +1,8 @@
 //! The messages by which a new or restarted replica copies partitions from another replica, one page at a time.
 //!
-//! Besides the entries, it takes over what it needs to judge later writes: the highest ballot (leader's term) that the
-//! source has promised to respect, what the source has evicted, and the flushes. A stamp is a write's logical time.
+//! The replica that asks is the *requester*, and the one that answers is the *source*. Besides the entries, the
+//! requester copies the state that it needs to accept or refuse later writes: the highest ballot (leader's term) that
+//! the source has promised to respect, the source's eviction marks, and its flushes. A stamp is a write's logical time.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use crate::witness::WitnessedValue;
 /// The body of [`super::Request::Fetch`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct FetchRequest {
-    /// The epoch of the sender's ring config.
+    /// The epoch of the requester's ring config.
     pub epoch: Epoch,
     /// The partitions to send, each with a cursor. At most [`crate::limits::FETCH_PARTITIONS_MAX`].
     pub ranges: Vec<FetchRange>,
@@ -31,7 +32,7 @@ pub struct FetchRequest {
 pub struct FetchRange {
     /// The partition to send.
     pub partition: Partition,
-    /// The digest of the sender's copy. If the receiver's is equal, there is nothing to send.
+    /// The digest of the requester's copy. If the source's digest is equal, there is nothing to send.
     pub digest: u64,
     /// Where to resume: the previous page's [`FetchedPartition::cursor`], or 0 at first.
     pub cursor: u64,
@@ -42,17 +43,17 @@ pub struct FetchRange {
 pub struct FetchReply {
     /// The partitions that this page covers, in request order.
     pub partitions: Vec<FetchedPartition>,
-    /// Their entries, tombstones included.
+    /// The entries of those partitions, including tombstones.
     pub entries: Vec<(Key, Entry)>,
-    /// The flushes of all keys that the answering node knows.
+    /// The flushes of the whole cache, as opposed to those of a prefix, that the source knows of.
     pub flush: FlushState,
     /// The popularity of those entries that clients read.
     pub popular: PopularItems,
-    /// Those entries that are witness records, in any order. Their keys may be [placeholders](crate::witness).
+    /// Identifies the entries that are witness records, in any order. Their keys may be [placeholders](crate::witness).
     pub witnesses: Vec<WitnessedValue>,
-    /// The prefix flushes of the answering node, if there ever was one.
+    /// The source's prefix flushes, or `None` if there has never been a prefix flush.
     pub prefixes: Option<Arc<PrefixTable>>,
-    /// Only in the answer to a [`super::DeltaRequest`].
+    /// This is set only in the answer to a [`super::DeltaRequest`].
     pub delta: Option<Box<Delta>>,
 }
 
@@ -70,14 +71,14 @@ pub struct FetchedPartition {
 /// The metadata that is sent with a partition's entries.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PartitionState {
-    /// The highest ballot this replica has promised or seen.
+    /// The highest ballot that the source has promised or seen.
     pub promised: Ballot,
-    /// Digest of the entries it holds.
+    /// The digest of the entries that the source holds.
     pub digest: u64,
     /// Tombstones (records of deletions) up to this stamp were dropped before all replicas were known to have them. A
     /// replica that was down may still hold the deleted items, so it must not trust its entries from before this reply.
     pub dropped: Stamp,
-    /// What this replica has evicted from the partition.
+    /// A bound on the versions that the source has evicted from the partition.
     #[serde(skip)]
     pub eviction_mark: EvictionMark,
 }

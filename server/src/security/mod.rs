@@ -39,7 +39,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10 * 60);
 /// The maximum number of warnings that are remembered for deduplication.
 const WARNINGS_MAX: usize = 1024;
 
-/// A client leaves out a certificate whose key the handshake does not offer, so the server never learns the algorithm.
+/// The hint that is added to the warning about a client without a certificate. A client withholds its certificate if
+/// the server does not offer that key's algorithm, so the server cannot tell this case from a client that has none.
 const WITHHELD_CERTIFICATES: &str = "; if it has one with an unsupported key (P-521, RSA-PSS, Ed448), use P-256, P-384, \
                                      Ed25519 or RSA";
 
@@ -51,9 +52,11 @@ pub struct Security {
     clock: Clock,
     current: Mutex<Arc<LoadedCredentials>>,
     reloads: BlockingCalls,
-    /// Held during a reload, so that a slow one cannot undo a later one. No thread that serves takes it.
+    /// This lock is held during a reload, so that a slow reload cannot undo a later one. Threads that serve requests
+    /// never take it.
     reloading: Mutex<()>,
     plain_peers: Option<PlainPeers>,
+    /// When each warning was last logged, so that repetitions can be suppressed.
     warned: Mutex<BTreeMap<String, Mono>>,
     /// Completed handshakes with clients and peers.
     pub handshakes: SharedCounter,
@@ -66,8 +69,8 @@ pub struct Security {
 
 /// The content of the certificate, key and token files at one time.
 pub(crate) struct LoadedCredentials {
-    /// The client listeners' configurations: as `--tls-verify` says, without client certificates, and with required
-    /// ones.
+    /// The three TLS configurations for client listeners. The first verifies clients as `--tls-verify` says, the second
+    /// asks for no client certificate (`btls`), and the third requires one (`mtls`).
     clients: Option<[Arc<ServerConfig>; 3]>,
     admin: Option<Arc<ServerConfig>>,
     /// The credentials from which `clients` and `admin` were built.
@@ -102,12 +105,13 @@ impl Security {
             refused_peers: SharedCounter::default(),
         };
 
-        // There is nothing better to fall back on, and memcached starts with such files too.
+        // At the start, a certificate that others would refuse only causes a warning. There are no earlier credentials
+        // to fall back on, and memcached starts with such files too.
         security.log_warnings();
         Ok(security)
     }
 
-    /// Describes the problems of files that are used anyway, one in each line.
+    /// Returns one line for each problem of the certificate files that are in use despite it.
     pub fn warnings(&self) -> Vec<String> {
         let current = self.current();
         let unusable = current.credentials.as_ref().and_then(ServerCredentials::unusable_ca);
@@ -159,7 +163,8 @@ impl Security {
     fn replace_current(&self) -> Result<(), String> {
         let _reloading = self.reloading.lock();
         let read = LoadedCredentials::read(&self.options, &self.cluster, &self.node, self.clock.mono())?;
-        // A fault that the previous certificate has too must not hold back a new gossip key or token.
+        // Only a new fault fails the reload. One that the previous certificate already had must not block a new gossip
+        // key or admin token.
         let known: Vec<TlsError> = self.current().refusals().collect();
         if let Some(error) = read.refusals().find(|error| !known.contains(error)) {
             return Err(self.options.describe(&error));
@@ -202,7 +207,8 @@ impl Security {
             ListenTls::Basic => basic,
             ListenTls::Mutual => mutual,
         };
-        // Replies follow the records of their requests (connection/tls_records.rs).
+        // Reads stop at each TLS record boundary, so that replies to requests from different records never share a
+        // record (see connection/tls_records.rs).
         Some(Session::server(config).map(Session::by_record))
     }
 
@@ -252,6 +258,7 @@ impl Security {
         self.current().token.as_ref().is_some_and(|token| token.as_bytes().ct_eq(presented).into())
     }
 
+    /// Returns the names and values that `stats tls` shows.
     pub(crate) fn lines(&self) -> Vec<(&'static str, String)> {
         let current = self.current();
         let expiry = current.certificate_expiry.map(|expiry| ("cert_expires", expiry.to_string()));

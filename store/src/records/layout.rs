@@ -1,4 +1,7 @@
 //! Computes the size of a record and encodes its head. [`super::record`] describes the format, and decodes it.
+//!
+//! The *head* is everything before the value: the fixed fields, the optional fields and the key. Its first field is the
+//! *tag*, whose `HAS_*` bits say which optional fields are present.
 
 use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks};
 use memring_protocol::key::KeyRef;
@@ -20,6 +23,8 @@ pub(crate) enum ValueSize {
 }
 
 impl ValueSize {
+    /// Decides where a value is stored. One that would fit into the log still gets an allocation of its own if it is
+    /// large enough for a pooled buffer and leaves little of that allocation unused.
     #[inline(always)]
     pub(crate) fn of(value_len: usize, log_value_max: usize) -> Self {
         if value_len < POOLED_BYTES.start {
@@ -39,7 +44,7 @@ impl ValueSize {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ValueStorage {
     Log,
-    /// Among the large values, under this number.
+    /// The value has an allocation of its own, which this number identifies among the large values.
     Large(u32),
 }
 
@@ -166,6 +171,7 @@ impl RecordLayout {
         if self.tag & HAS_EXPIRY != 0 {
             put(&(ttl_ms as u32).to_le_bytes());
         }
+        // Two rarely needed things share this field: the item's marks, and the high 16 bits of its time to live.
         if self.tag & HAS_RARE != 0 {
             put(&[item.marks.bits()]);
             put(&((ttl_ms >> u32::BITS) as u16).to_le_bytes());

@@ -1,7 +1,8 @@
 //! Counts the partitions that lack a quorum, and finds the members that a quorum depends on.
 //!
-//! A ring of a hundred has about ten thousand groups of replicas, and each node examines them whenever a member or a link
-//! changes. So a group costs only a few lookups in arrays, unless one of its own links is cut.
+//! A ring of a hundred nodes has about ten thousand groups of replicas, and each node examines them whenever a member
+//! or a link changes. To keep that cheap, a group takes only a few array lookups, unless a link between its own members
+//! is cut.
 
 use memring_protocol::key::Partition;
 use memring_protocol::level::majority;
@@ -38,11 +39,13 @@ impl QuorumTotals {
         totals
     }
 
-    /// Whether others depend on a member for a quorum or for the majority.
+    /// Whether stopping this member would cost a partition its quorum or a source that it needs, or cost the ring its
+    /// majority of voters.
     pub(super) fn is_indispensable(&self, member: Slot) -> bool {
         self.is_indispensable[member.index()]
     }
 
+    /// Adds `count` partitions that have the same replicas to the totals, and marks the replicas that must not stop.
     fn add_partitions(&mut self, ring: &RingSnapshot<'_>, replicas: &Group<'_>, count: usize) {
         let up = replicas.most_votes(|slot| replicas.presence(slot).is_up());
         // Above consistency level one a write always needs a majority, so that the next leader sees it.
@@ -58,6 +61,8 @@ impl QuorumTotals {
         }
         self.note_indispensable(replicas, |presence| presence == Presence::Ready);
 
+        // With `--cold-replicas`, a replica that is still copying may need values that only one other replica has. So
+        // none of the others may stop until it has finished.
         let is_copying = |slot: &Slot| replicas.presence(*slot) == Presence::Copying;
         if ring.has_spares && replicas.slots.iter().any(is_copying) {
             for source in replicas.slots.iter().filter(|slot| !is_copying(slot)) {
@@ -66,7 +71,7 @@ impl QuorumTotals {
         }
     }
 
-    /// Marks the members of `group` without which too few usable ones would reach each other.
+    /// Marks a member of `group` as indispensable if, without it, too few usable members could reach each other.
     fn note_indispensable(&mut self, group: &Group<'_>, is_usable: impl Fn(Presence) -> bool) {
         let needed = needed_to_stop(group.slots.len());
 

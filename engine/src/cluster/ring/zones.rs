@@ -1,7 +1,8 @@
-//! Finds the zones that a ring waits for with `--wait-for-zone`.
+//! Finds the absent zones whose members `--wait-for-zone` protects from automatic removal.
 //!
-//! With no more zones than replicas, each zone holds a copy of every key. Removing such a zone makes the others store
-//! its copies. Its nodes then return one move at a time, so the first must hold every key alone, and evicts.
+//! If there are no more zones than replicas, each zone holds a copy of every key. Removing the members of such a zone
+//! makes the other zones store its copies. When its nodes return, they join one at a time. The first of them must then
+//! hold the zone's copy of every key alone, and has to evict items.
 
 use std::collections::BTreeMap;
 

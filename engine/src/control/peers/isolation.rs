@@ -1,7 +1,8 @@
 //! Tracks whether this node is in contact with a majority of the ring, and for how long members have been absent.
 //!
-//! After `--refound-after`, a majority gives an absent replica up as lost and continues without it. So only a node with
-//! a majority may give a replica up, and a node that was cut off for that long must recover its copies.
+//! When a replica has been absent for `--refound-after`, the majority declares it lost and continues without it. This
+//! has two consequences. Only a node that is in contact with a majority may declare a replica lost. And a node that was
+//! itself cut off for that long must recover its copies, because the others may have continued without it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -42,8 +43,8 @@ impl PeerMonitor {
     }
 
     /// Detects a long pause of this process, at each tick. The others may have continued without it meanwhile, so its
-    /// copies do not count until a majority of the ring has answered it. If too few answer within [`RESUME_TIMEOUT`],
-    /// the pause ends anyway, and the node is treated like any that is cut off.
+    /// copies do not count in quorums until a majority of the ring has answered it. If too few answer within
+    /// [`RESUME_TIMEOUT`], the pause ends anyway, and the node is treated like any that is cut off.
     pub(in crate::control) fn check_pause(&mut self, now: Now) {
         if !self.shared.heartbeat.is_recent(now.mono) {
             self.shared.topologies.note_pause();
@@ -64,6 +65,7 @@ impl PeerMonitor {
         self.shared.heartbeat.note_running(now.mono, has_peers);
     }
 
+    /// Whether a majority of the ring has answered within the last round of pings.
     fn has_recent_majority(&self, now: Now) -> bool {
         let since = Mono(now.mono.0.saturating_sub(self.round_time().as_micros() as u64));
         self.is_majority(|peer| self.answered_at(peer).is_some_and(|at| at >= since))
@@ -95,15 +97,17 @@ impl PeerMonitor {
         self.majority_seen_at = now.mono;
     }
 
-    /// Returns when this node last saw a majority, if it regains one now after as long as the others wait for a missing
-    /// replica. They may have continued without it, so it must recover all its copies.
+    /// Detects that this node has just regained contact with a majority after about `--refound-after` or longer, and
+    /// then returns the time of its previous contact. The others may have continued without it, so it must recover all
+    /// its copies.
     pub(in crate::control) fn poll_long_isolation(&mut self, now: Now) -> Option<Mono> {
         if !self.is_majority(|peer| self.is_responsive(peer)) {
             return None;
         }
 
         // The time counts from the last contact, because a frozen process notices its absence only when it runs again.
-        // A node that is cut off needs a round to notice, so add that. Gaps below `FLUSH_SYNC_TTL` never count.
+        // A node that is cut off needs one round of pings to notice, so that time is added. A gap shorter than
+        // `FLUSH_SYNC_TTL` never counts as isolation.
         let seen_at = std::mem::replace(&mut self.majority_seen_at, now.mono);
         let alone = now.mono.since(seen_at);
         if ring_members(&self.shared.topology()).len() <= 1 {
@@ -115,8 +119,8 @@ impl PeerMonitor {
         is_long.then_some(seen_at)
     }
 
-    /// The status of each member as a source for recovery. If one has been absent for long, all members are pinged from
-    /// now on, because only a node with a majority may give that one up.
+    /// The status of each member as a source for recovery. If one has been absent for `--refound-after`, all members
+    /// are pinged from now on, because only a node in contact with a majority may declare it lost.
     pub(in crate::control) fn source_statuses(&mut self, now: Now) -> LiteMap<Slot, SourceStatus> {
         let topology = Arc::clone(&self.shared.topology());
         let members = ring_members(&topology);
@@ -129,7 +133,7 @@ impl PeerMonitor {
         self.is_proving_majority = false;
     }
 
-    /// Whether a member has been absent for as long as the others wait for a missing replica.
+    /// Whether a member has been absent for at least `--refound-after`.
     fn is_long_absent(&self, now: Now, slot: Slot) -> bool {
         let refound_after = self.shared.settings().refound_after;
         self.absent_since.get(&slot).is_some_and(|since| now.mono.since(*since) >= refound_after)

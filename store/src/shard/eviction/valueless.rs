@@ -1,4 +1,10 @@
-//! Turns evicted spare copies into witness records, and evicts stubs.
+//! Handles the eviction of entries that have no value in memory: it turns evicted spare copies into witness records,
+//! and evicts stubs.
+//!
+//! A *spare copy* is an item on a replica that is not one of its keepers (`--cold-replicas`). Its eviction leaves a
+//! *witness record*, which has the version but neither key nor value, so that this replica still counts in quorums. A
+//! *stub* is what stays in memory of an item whose value is on disk. Stubs have a queue of their own, and share a
+//! memory limit with the witness records.
 
 use memring_protocol::popularity::Popularity;
 
@@ -9,13 +15,15 @@ use crate::shard::Shard;
 use crate::shard::demotion::{STUB_MOVES_MAX, STUBS_DIVISOR};
 
 impl Shard {
-    /// Replaces an item by a witness record. The caller unmaps a segment if their table has outgrown the budget.
+    /// Replaces an item by a witness record. The table of witness records may grow, so the caller must unmap a segment
+    /// if the shard then exceeds its memory budget.
     pub(in crate::shard) fn drop_spare(&mut self, addr: Addr) {
         let record = self.record(addr);
         debug_assert!(record.has_value(), "only an item in memory becomes a witness record");
 
         let popularity = match self.table.queue(addr) {
-            // It was hot here, so the keeper's slower queue has counted as many reads as it can.
+            // The item was hot here. The keeper's queue turns over more slowly, so the item's frequency there has
+            // reached the maximum.
             Queue::SPARE_MAIN => Popularity { frequency: FREQUENCY_MAX, is_promoted: true },
             _ => popularity_of(&self.table, addr),
         };
@@ -39,13 +47,18 @@ impl Shard {
         self.remove(addr);
     }
 
+    /// Returns whether stubs and witness records together exceed the part of the shard's memory that they may take.
     pub(super) fn has_too_many_stubs(&self) -> bool {
         let stub_bytes = self.table.log(Queue::STUBS).segments() * self.table.segments().size();
         stub_bytes + self.table.witnesses().bytes() > self.memory.share() / STUBS_DIVISOR
     }
 
-    /// Evicts the oldest stub, or skips the garbage before it. Stubs of a namespace below its minimum are reinserted
-    /// instead. Witness records go first if there are too many, and else last. Returns false if neither is left.
+    /// Evicts the oldest stub, or skips the garbage before it. Returns false if no stub or witness record can be
+    /// evicted.
+    ///
+    /// A stub whose namespace is below its minimum share is reinserted instead, up to `STUB_MOVES_MAX` times in one
+    /// call. Witness records are evicted before stubs if there are too many of them, and otherwise only once no stub is
+    /// left.
     #[cold]
     pub(super) fn evict_oldest_stub(&mut self, ctx: AccessContext) -> bool {
         if self.has_too_many_witnesses() {
@@ -69,8 +82,8 @@ impl Shard {
         }
     }
 
-    /// Returns whether a key's namespace has a smaller fraction of this shard's items than its minimum is of the
-    /// memory.
+    /// Returns whether a key's namespace is below its minimum share, measured in items and not in bytes. For example, a
+    /// namespace whose minimum is 10 % of the memory is below it while it has less than 10 % of this shard's items.
     fn is_below_minimum(&self, key: &[u8]) -> bool {
         let Some(namespaces) = self.counters.namespaces() else { return false };
         let (namespace, all) = (namespaces.shares().namespace_of(key), self.table.keys());
