@@ -1,6 +1,6 @@
 //! The `memring` command: runs a node or a local cluster, and queries, administers and benchmarks running nodes.
 //!
-//! This crate parses arguments and formats results. Must not know how a node works (`memring_daemon`).
+//! This crate parses arguments and formats results. It must not know how a node works (`memring_daemon`).
 
 mod args;
 mod commands;

@@ -1,5 +1,5 @@
-//! Random numbers that spread the actions of many clients over time. Must not be used where guessing them would help an
-//! attacker.
+//! Random numbers that spread the actions of many clients over time. They must not be used where guessing them would
+//! help an attacker.
 
 use std::hash::{BuildHasher, RandomState};
 

@@ -1,4 +1,4 @@
-//! Finds the commit from which memring is built. Must not know where it is shown.
+//! Finds the commit from which memring is built. This crate must not know where it is shown.
 //!
 //! This is a macro because a build script would recompile every target of its package after each commit. A macro
 //! recompiles only the crate that calls it, which is the `main` function of the binary.

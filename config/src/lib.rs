@@ -1,7 +1,8 @@
 //! A node's configuration, from flags, the environment, a config file and defaults, in that order of precedence.
 //!
 //! It is parsed and validated once, here, so every [`Config`] is valid. A bad value gives a one-line error that names
-//! the flag (or variable, or file key) and the value. Must not know sockets, threads or what the values are used for.
+//! the flag (or variable, or file key) and the value. This crate must not know sockets, threads or what the values are
+//! used for.
 
 mod accounts;
 mod check;

@@ -1,7 +1,7 @@
 //! The I/O of a memring node's request path: sockets, clocks, threads and files.
 //!
-//! The engine decides and returns effects. This crate carries bytes to it and performs its effects. Must not know what
-//! a request means or who owns a key. `make run` optimises this crate, so code that no request runs belongs in
+//! The engine decides and returns effects. This crate carries bytes to it and performs its effects. It must not know
+//! what a request means or who owns a key. `make run` optimises this crate, so code that no request runs belongs in
 //! `memring_daemon`, which assembles a node from these parts.
 //!
 //! A module imports only those below it, which `tests/tests/tidy.rs` checks.

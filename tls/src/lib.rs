@@ -1,8 +1,8 @@
 //! TLS for all of memring's connections, based on rustls, and encryption for gossip packets.
 //!
 //! [`Session`] is a sans-I/O TLS connection: it turns plaintext into ciphertext and back. The rest of the crate loads
-//! certificates and keys from files, and builds the configurations of servers, clients and peers. Must not know sockets
-//! or application protocols.
+//! certificates and keys from files, and builds the configurations of servers, clients and peers. This crate must not
+//! know sockets or application protocols.
 
 mod adapted;
 mod algorithms;

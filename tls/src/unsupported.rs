@@ -1,4 +1,5 @@
-//! Names the extensions that webpki cannot check, because its errors do not. Must not decide whether a chain is valid.
+//! Names the extensions that webpki cannot check, because its errors do not. This module must not decide whether a
+//! chain is valid.
 
 use der::asn1::{AnyRef, ObjectIdentifier};
 use der::{Decode, Tag, Tagged};

@@ -127,7 +127,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// Those of `load`.
+    /// Returns the error of `load` if that fails.
     pub async fn get_or_load<V: Into<Bytes>, E>(
         &self,
         key: impl AsRef<[u8]>,

@@ -1,4 +1,5 @@
-//! The `tracing` span of a call. Must not record keys or values, nor the text of an error, which can quote both.
+//! The `tracing` span of a call. The span must not record keys or values, nor the text of an error, which can quote
+//! both.
 
 use tracing::field::Empty;
 use tracing::{Span, debug, debug_span};

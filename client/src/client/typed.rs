@@ -125,7 +125,7 @@ impl<T: Serialize + DeserializeOwned> Typed<T> {
     ///
     /// # Errors
     ///
-    /// Those of `load`.
+    /// Returns the error of `load` if that fails.
     pub async fn get_or_load<E>(
         &self,
         key: impl AsRef<[u8]>,

@@ -1,5 +1,5 @@
-//! Opens a stream to one server: its address, TLS, the login and the choice of protocol. Must not know the requests
-//! that follow.
+//! Opens a stream to one server: its address, TLS, the login and the choice of protocol. This module must not know the
+//! requests that follow.
 
 pub(crate) mod access;
 pub(crate) mod address;

@@ -1,5 +1,5 @@
-//! Requests as bytes, and replies as answers, in the text and the binary protocol. Must not know how a connection is
-//! opened, or to which server.
+//! Requests as bytes, and replies as answers, in the text and the binary protocol. This module must not know how a
+//! connection is opened, or to which server.
 
 pub(crate) mod answer;
 pub(crate) mod binary;

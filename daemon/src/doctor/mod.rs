@@ -1,6 +1,6 @@
 //! The rules of `memring doctor` and `/api/findings`: what is wrong with a cluster, and what to do about it.
 //!
-//! The rules are pure functions of the nodes' reports. Must not know how those were fetched.
+//! The rules are pure functions of the nodes' reports. They must not know how those were fetched.
 
 mod failure_domains;
 mod namespaces;

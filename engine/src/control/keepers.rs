@@ -59,9 +59,9 @@ struct RankInputs {
 /// The other members that this node can leave values to, sorted.
 #[derive(PartialEq, Eq, Debug, Default)]
 struct OtherMembers {
-    /// Those that are up and not stopping.
+    /// The members that are up and not stopping.
     up: Vec<Slot>,
-    /// Those of them that answer, and have complete copies.
+    /// The members in `up` that answer and have complete copies.
     complete: Vec<Slot>,
     /// See [`Keepers::saving`].
     saving: LiteMap<Slot, Stamp>,

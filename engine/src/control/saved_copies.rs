@@ -40,7 +40,7 @@ pub(super) enum SavedCopyAction {
 /// Decides which saved copies may count again, and which copies may confirm those of other replicas.
 pub(super) struct SavedCopyTracker {
     state: State,
-    /// That of the saved copies, if the last run has left any.
+    /// The provenance of the saved copies, if the last run has left any.
     provenance: Option<Provenance>,
     history: CopyHistory,
     /// Whether a member is known to have acknowledged *single copies*: writes that only one replica held.

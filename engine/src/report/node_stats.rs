@@ -57,9 +57,9 @@ pub struct NodeStats {
 /// Hints, in memory and on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct HintStats {
-    /// Those in memory.
+    /// The hints in memory.
     pub memory: QueueStats,
-    /// Those on disk. The limit is 0 without a disk.
+    /// The hints on disk. The limit is 0 without a disk.
     pub disk: QueueStats,
     /// The age in milliseconds of the oldest write that some member still lacks.
     pub oldest_age_ms: u64,
@@ -79,11 +79,11 @@ pub struct QueueStats {
 /// The partitions of which this node is a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PartitionCounts {
-    /// Those with complete copies.
+    /// The partitions of which this node has a complete copy.
     pub synced: usize,
-    /// Those with incomplete copies.
+    /// The partitions of which this node has an incomplete copy.
     pub recovering: usize,
-    /// Those whose writes this node orders.
+    /// The partitions whose writes this node orders.
     pub led: usize,
 }
 

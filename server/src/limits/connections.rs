@@ -28,7 +28,7 @@ pub struct Connections {
     /// Connections refused by the limit for their address. They also count in `rejected`.
     pub(crate) rejected_by_address: SharedCounter,
     current: AtomicU64,
-    /// Those of the current connections that follow the feed of changes.
+    /// How many of the current connections follow the feed of changes.
     feed_readers: AtomicU64,
     total: SharedCounter,
     rejected: SharedCounter,

@@ -1,8 +1,8 @@
 //! The node's current certificates, keys and admin token, and the TLS sessions that are created from them.
 //!
 //! The files are reloaded when they change, at SIGHUP and at `refresh_certs`. Established connections are unaffected.
-//! An invalid file changes nothing, and neither does a certificate that clients or other nodes would refuse. Must not
-//! know sockets or application protocols.
+//! An invalid file changes nothing, and neither does a certificate that clients or other nodes would refuse. This
+//! module must not know sockets or application protocols.
 
 pub mod auth;
 mod file_watch;

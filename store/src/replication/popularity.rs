@@ -22,7 +22,7 @@ const BYTES_PER_REPORT: usize = 8192;
 /// The reports of a shard that wait to be sent. Empty and without capacity while there is no other replica.
 #[derive(Debug, Default)]
 pub(crate) struct PopularityReports {
-    /// Those without a frequency come first.
+    /// The items to report. Those without a frequency come first.
     items: VecDeque<(Token, Popularity)>,
     bytes: usize,
 }

@@ -35,11 +35,12 @@ const NOTICES_MAX: usize = 32 << 10;
 /// How many of a partition's replicas come before this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Rank {
-    /// Those that are up, and so receive writes.
+    /// Counts the replicas that are up, and so receive writes.
     pub among_up: u8,
-    /// Those that also have complete copies, and so hold what was written while they were away.
+    /// Counts the replicas that are up and have complete copies, and so hold what was written while they were away.
     pub among_complete: u8,
-    /// Those with complete copies, and those that have saved theirs at a graceful shutdown, or are about to.
+    /// Counts the replicas with complete copies, and those that have saved theirs at a graceful shutdown, or are about
+    /// to.
     pub among_saving: u8,
 }
 

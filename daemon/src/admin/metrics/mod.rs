@@ -1,7 +1,7 @@
 //! The `/metrics` endpoint: the metrics of memcached_exporter, and memring's own.
 //!
 //! Metrics are gathered on each scrape, and nothing is kept in between. Only the configuration and the ring's members
-//! add series, never what clients send. Must not count anything itself.
+//! add series, never what clients send. This module must not count anything itself.
 
 mod exporter;
 mod families;

@@ -19,9 +19,9 @@ pub enum Founders {
     Awaited(Awaited),
     /// The members of the ring that has stopped. The other nodes join afterwards.
     Earlier {
-        /// Those that are up.
+        /// The earlier members that are up.
         present: BTreeSet<NodeName>,
-        /// Those that become members although they are down.
+        /// The earlier members that stay in the ring although they are down.
         absent: LiteMap<NodeName, Share>,
     },
 }
@@ -29,7 +29,7 @@ pub enum Founders {
 /// The nodes for which the founding of a ring waits.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Awaited {
-    /// Those that are loading their items, with their progress in per cent.
+    /// The nodes that are loading their items, with their progress in per cent.
     pub loading: LiteMap<NodeName, u8>,
     /// The members of the earlier ring that have not been heard of.
     pub missing: Vec<NodeName>,

@@ -27,17 +27,17 @@ pub enum UnmetPolicy {
 pub struct Namespace {
     /// The keys' prefix; the longest that matches wins.
     pub prefix: Vec<u8>,
-    /// Instead of the node's read consistency level.
+    /// Overrides the node's consistency level for reads.
     pub read: Option<Level>,
-    /// Instead of the node's write level.
+    /// Overrides the node's consistency level for writes.
     pub write: Option<Level>,
     /// While the namespace holds less memory than this, other items are evicted first.
     pub memory_min: Option<MemoryPortion>,
     /// While the namespace holds more memory than this, its items are evicted first.
     pub memory_max: Option<MemoryPortion>,
-    /// Instead of the node's number of replicas that keep a cold item.
+    /// Overrides the node's number of replicas that keep a cold item.
     pub cold_replicas: Option<u8>,
-    /// Instead of the node's eviction policy.
+    /// Overrides the node's eviction policy.
     pub eviction: Option<Eviction>,
 }
 

@@ -19,11 +19,11 @@ pub struct ProcessStats {
     pub curr_connections: u64,
     /// The limit for open client connections.
     pub max_connections: u64,
-    /// Accepted since the start.
+    /// The connections that were accepted since the start.
     pub total_connections: u64,
-    /// Refused because there were too many.
+    /// The connections that were refused because too many were open.
     pub rejected_connections: u64,
-    /// Those of them that were too many from one address.
+    /// The part of `rejected_connections` that was refused because too many came from one address.
     pub rejected_by_address: u64,
     /// Clients closed because they were idle.
     pub idle_kicks: u64,
