@@ -9,6 +9,10 @@
 //! tasks, so none can starve the rest. A task is taken out of its slot while it runs, so it can register and wake
 //! others.
 //!
+//! *Senders*, which are links with queued messages, run last. If the iteration had several things to do, more have
+//! probably arrived meanwhile, so they also wait for the next ones, up to [`SEND_DELAY_MAX`]. The thread never sleeps
+//! while a sender waits. A TCP segment costs more CPU time than handling the messages in it.
+//!
 //! The reactor waits with epoll or with io_uring. In the latter case io_uring also receives and sends, and epoll
 //! handles only wake-ups from other threads.
 
@@ -49,6 +53,12 @@ const DEFERRED_MAX: usize = 32;
 /// With at least this many ready sockets, it pays to defer tasks and batch their work.
 const BUSY_SOCKETS_MIN: usize = 4;
 
+/// With at least this many ready sockets and woken tasks in an iteration, senders wait for the next one.
+const SEND_DELAY_WORK_MIN: usize = 2;
+
+/// Senders wait for no iteration that would begin later than this after the one that has woken them.
+const SEND_DELAY_MAX: Duration = Duration::from_micros(300);
+
 /// The epoll token for wake-ups from other threads.
 const REMOTE: Token = Token(usize::MAX);
 
@@ -70,6 +80,8 @@ pub(crate) enum Schedule {
     Yield,
     /// Later in this iteration, in a batch with the other deferred tasks.
     Defer,
+    /// When the other tasks have added to what it is about to send.
+    Send,
     /// Never: the task has ended.
     Done,
 }
@@ -104,6 +116,9 @@ pub struct Reactor {
     /// Whether several sockets are ready in this iteration.
     is_busy: Cell<bool>,
     deferred: RefCell<Vec<usize>>,
+    /// When the iteration began, or the earliest one whose senders still wait.
+    unsent_since: Cell<Mono>,
+    are_senders_delayed: Cell<bool>,
     tasks: RefCell<Tasks>,
     run_queue: Rc<RunQueue>,
     remote: Arc<ThreadWaker>,
@@ -121,6 +136,8 @@ impl Reactor {
             events: RefCell::new(Events::with_capacity(EVENTS_MAX)),
             is_busy: Cell::new(false),
             deferred: RefCell::default(),
+            unsent_since: Cell::new(Mono(0)),
+            are_senders_delayed: Cell::new(false),
             tasks: RefCell::default(),
             run_queue: Rc::default(),
             remote,
@@ -218,10 +235,10 @@ impl Reactor {
         } else {
             Duration::ZERO
         };
-        match self.uring.get() {
+        let ready = match self.uring.get() {
             Some(uring) => self.poll_uring(uring, wait)?,
             None => self.poll_epoll(wait)?,
-        }
+        };
         if self.is_busy.replace(false) {
             self.run_deferred();
             end_batch();
@@ -231,12 +248,47 @@ impl Reactor {
         }
         // The count is fixed here: a task that is woken or yields during this loop waits until the sockets have been
         // polled again.
-        for _ in 0..self.run_queue.len() {
+        let woken = self.run_queue.len();
+        for _ in 0..woken {
             if let Some(index) = self.run_queue.next() {
                 self.run(index, Readiness::NOTHING);
             }
         }
+
+        if self.run_queue.sender_count() > 0 {
+            self.run_or_delay_senders(ready + woken);
+        }
         Ok(())
+    }
+
+    /// Ends an iteration that had `work` ready sockets and woken tasks.
+    fn run_or_delay_senders(&self, work: usize) {
+        let is_delayed =
+            work >= SEND_DELAY_WORK_MIN && self.read_clock().mono < self.unsent_since.get().after(SEND_DELAY_MAX);
+        self.are_senders_delayed.set(is_delayed);
+        if is_delayed {
+            return;
+        }
+
+        for _ in 0..self.run_queue.sender_count() {
+            if let Some(index) = self.run_queue.next_sender() {
+                self.run(index, Readiness::NOTHING);
+            }
+        }
+    }
+
+    /// Records that a wait has ended with `ready` sockets.
+    #[inline]
+    fn begin_iteration(&self, ready: usize) {
+        let now = self.read_clock().mono;
+        steps::begin_at(now, Work::Messages);
+
+        // A link that is read while senders wait must not send ahead of them.
+        let are_senders_delayed = self.are_senders_delayed.get();
+        self.is_busy.set(self.is_busy.get() || are_senders_delayed || ready >= BUSY_SOCKETS_MIN);
+        if !are_senders_delayed {
+            self.unsent_since.set(now);
+        }
     }
 
     /// Runs these tasks between two iterations. Meanwhile the reactor [is busy](Reactor::is_busy).
@@ -250,33 +302,36 @@ impl Reactor {
         self.run_deferred();
     }
 
-    fn poll_epoll(&self, wait: Duration) -> io::Result<()> {
+    /// Runs the tasks whose sockets are ready, and returns their number.
+    fn poll_epoll(&self, wait: Duration) -> io::Result<usize> {
         let mut events = self.events.borrow_mut();
         if let Err(error) = self.poll.borrow_mut().poll(&mut events, Some(wait))
             && error.kind() != io::ErrorKind::Interrupted
         {
             return Err(error);
         }
-        steps::begin_at(self.read_clock().mono, Work::Messages);
-        self.is_busy.set(self.is_busy.get() || events.iter().count() >= BUSY_SOCKETS_MIN);
+
+        let ready = events.iter().count();
+        self.begin_iteration(ready);
         for event in events.iter() {
             match event.token() {
                 REMOTE => self.remote.take_woken().into_iter().for_each(|index| self.run(index, Readiness::NOTHING)),
                 Token(index) => self.run(index, Readiness::of(event)),
             }
         }
-        Ok(())
+        Ok(ready)
     }
 
-    fn poll_uring(&self, uring: &RefCell<Ring>, wait: Duration) -> io::Result<()> {
-        self.is_busy.set(uring.borrow_mut().wait(wait)? >= BUSY_SOCKETS_MIN);
-        steps::begin_at(self.read_clock().mono, Work::Messages);
+    fn poll_uring(&self, uring: &RefCell<Ring>, wait: Duration) -> io::Result<usize> {
+        let ready = uring.borrow_mut().wait(wait)?;
+        self.begin_iteration(ready);
+
         loop {
             // A separate statement ends the borrow, because the task uses the ring.
             let event = uring.borrow_mut().next_event();
             match event {
-                None => return Ok(()),
-                Some(RingEvent::Others) => self.poll_epoll(Duration::ZERO)?,
+                None => return Ok(ready),
+                Some(RingEvent::Others) => drop(self.poll_epoll(Duration::ZERO)?),
                 Some(RingEvent::Writable(index)) => self.run(index, Readiness::WRITE),
                 Some(RingEvent::Readable(index)) => {
                     self.run(index, Readiness::READ);
@@ -341,6 +396,7 @@ impl Reactor {
                 tasks.put_back(index, task, deadline);
             }
             Schedule::Yield => tasks.put_back(index, task, None).wake(),
+            Schedule::Send => tasks.put_back(index, task, None).wake_to_send(),
             Schedule::Defer => {
                 tasks.put_back(index, task, None);
                 drop(tasks);

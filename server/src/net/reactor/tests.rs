@@ -174,3 +174,55 @@ fn a_task_is_woken_from_its_thread_and_from_others() {
     waker.wake();
     run_once(&reactor);
 }
+
+/// Notes its name at each run, and returns the same schedule.
+struct Repeater {
+    _socket: Socket,
+    name: &'static str,
+    notes: Notes,
+    schedule: Schedule,
+}
+
+impl Task for Repeater {
+    fn run(&mut self, _now: Now, _ready: Readiness) -> Schedule {
+        self.notes.borrow_mut().push(self.name.to_owned());
+        self.schedule
+    }
+}
+
+/// Registers a repeater, and returns its waker and the other end of its socket.
+fn repeater(reactor: &Reactor, notes: &Notes, name: &'static str, schedule: Schedule) -> (Rc<LocalWaker>, UnixStream) {
+    let (ours, theirs) = UnixStream::pair().expect("two sockets");
+    let mut waker = None;
+    let registered = reactor.register(RawStream::Unix(ours), |socket, its_waker| {
+        waker = Some(its_waker);
+        Box::new(Repeater { _socket: socket, name, notes: Rc::clone(notes), schedule })
+    });
+
+    registered.expect("it is registered");
+    (waker.expect("it has one"), theirs)
+}
+
+#[test]
+fn a_sender_runs_last_in_a_quiet_iteration_and_is_not_starved_by_busy_ones() {
+    let (reactor, notes) = (reactor(), Notes::default());
+    let (sender, _end) = repeater(&reactor, &notes, "sender", Schedule::Wait(None));
+    let (other, _end) = repeater(&reactor, &notes, "other", Schedule::Wait(None));
+    run_once(&reactor);
+    take(&notes);
+
+    sender.wake_to_send();
+    other.wake();
+    run_once(&reactor);
+    assert_eq!(take(&notes), ["other", "sender"]);
+
+    let _busy = [(); SEND_DELAY_WORK_MIN].map(|()| repeater(&reactor, &notes, "busy", Schedule::Yield));
+    sender.wake_to_send();
+    run_once(&reactor);
+    let latest = reactor.read_clock().mono.after(SEND_DELAY_MAX);
+    while reactor.read_clock().mono < latest {
+        run_once(&reactor);
+    }
+    run_once(&reactor);
+    assert_eq!(take(&notes).iter().filter(|name| *name == "sender").count(), 1);
+}

@@ -13,6 +13,8 @@ use parking_lot::Mutex;
 #[derive(Default)]
 pub(crate) struct RunQueue {
     queue: RefCell<VecDeque<Rc<LocalWaker>>>,
+    /// The tasks that were woken to send. They run after the others.
+    senders: RefCell<VecDeque<Rc<LocalWaker>>>,
     /// The tokio task that drives the reactor, on the control thread.
     driver: RefCell<Option<Waker>>,
     is_notified: Cell<bool>,
@@ -21,9 +23,10 @@ pub(crate) struct RunQueue {
 impl RunQueue {
     #[inline]
     pub(super) fn is_empty(&self) -> bool {
-        self.queue.borrow().is_empty()
+        self.queue.borrow().is_empty() && self.senders.borrow().is_empty()
     }
 
+    /// Returns the number of woken tasks, without the senders.
     #[inline]
     pub(super) fn len(&self) -> usize {
         self.queue.borrow().len()
@@ -32,6 +35,17 @@ impl RunQueue {
     pub(super) fn next(&self) -> Option<usize> {
         let waker = self.queue.borrow_mut().pop_front()?;
         waker.is_woken.set(false);
+        Some(waker.index)
+    }
+
+    #[inline]
+    pub(super) fn sender_count(&self) -> usize {
+        self.senders.borrow().len()
+    }
+
+    pub(super) fn next_sender(&self) -> Option<usize> {
+        let waker = self.senders.borrow_mut().pop_front()?;
+        waker.is_sender.set(false);
         Some(waker.index)
     }
 
@@ -62,13 +76,20 @@ impl RunQueue {
 pub struct LocalWaker {
     index: usize,
     is_woken: Cell<bool>,
+    is_sender: Cell<bool>,
     run_queue: Rc<RunQueue>,
     remote: Arc<ThreadWaker>,
 }
 
 impl LocalWaker {
     pub(super) fn new(index: usize, run_queue: &Rc<RunQueue>, remote: &Arc<ThreadWaker>) -> Self {
-        Self { index, is_woken: Cell::new(false), run_queue: Rc::clone(run_queue), remote: Arc::clone(remote) }
+        Self {
+            index,
+            is_woken: Cell::new(false),
+            is_sender: Cell::new(false),
+            run_queue: Rc::clone(run_queue),
+            remote: Arc::clone(remote),
+        }
     }
 
     pub(super) fn index(&self) -> usize {
@@ -79,6 +100,14 @@ impl LocalWaker {
     pub(crate) fn wake(self: &Rc<Self>) {
         if !self.is_woken.replace(true) {
             self.run_queue.queue.borrow_mut().push_back(Rc::clone(self));
+            self.run_queue.notify_driver();
+        }
+    }
+
+    /// Like [`Self::wake`], with the meaning of [`Schedule::Send`](super::Schedule::Send).
+    pub(crate) fn wake_to_send(self: &Rc<Self>) {
+        if !self.is_sender.replace(true) {
+            self.run_queue.senders.borrow_mut().push_back(Rc::clone(self));
             self.run_queue.notify_driver();
         }
     }
