@@ -320,11 +320,6 @@ impl Worker {
         self.dispatcher.commands.reads.hold_queries(true);
     }
 
-    /// Frees the buffers that are kept for reuse.
-    pub fn trim_buffers(&mut self) {
-        self.dispatcher.commands.reads.trim_buffers();
-    }
-
     /// Sends the queries held back since [`Worker::hold_queries`]. Similar queries to one peer share a message.
     pub fn release_queries(&mut self, now: Now, effects: &mut Vec<Effect>) {
         self.dispatcher.commands.reads.hold_queries(false);

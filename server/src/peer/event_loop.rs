@@ -304,7 +304,6 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         }
         self.next_trim.set(now.after(TRIM_INTERVAL));
 
-        self.machine.borrow_mut().trim_buffers();
         self.handler.trim_buffers();
         self.links.trim_buffers();
         buffer_pool::trim();

@@ -79,9 +79,6 @@ pub trait Machine: 'static {
     /// Sends the requests to peers that were held back so that they share messages.
     fn release_queries(&mut self, _now: Now, _fx: &mut Vec<Effect>) {}
 
-    /// Frees the buffers that are kept for reuse.
-    fn trim_buffers(&mut self) {}
-
     /// Loads the memory that these writes will need into the CPU cache.
     fn prefetch_writes(&self, _writes: &[PeekedWrite<'_>]) {}
 
@@ -97,10 +94,6 @@ pub trait Machine: 'static {
 }
 
 impl Machine for Worker {
-    fn trim_buffers(&mut self) {
-        Self::trim_buffers(self);
-    }
-
     fn on_peer_request(&mut self, now: Now, link: LinkId, id: RequestId, request: Request, fx: &mut Vec<Effect>) {
         Self::on_peer_request(self, now, link, id, request, fx);
     }

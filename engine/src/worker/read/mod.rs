@@ -127,10 +127,6 @@ impl<M> Reads<M> {
         self.gathers.len() + self.comparisons.len() + self.held_gets.gets.len()
     }
 
-    pub(crate) fn trim_buffers(&mut self) {
-        self.reply_buffers.trim();
-    }
-
     pub(crate) fn shape(&self, gather: OpId) -> Option<&ReplyShape<M>> {
         self.gathers.get(gather).map(|gather| &gather.shape)
     }
