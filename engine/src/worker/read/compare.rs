@@ -108,12 +108,12 @@ impl<M> Reads<M> {
         match self.held_gets.gets[..] {
             [] => return,
             [only] => {
-                let key = Key::share_copy_of(&self.held_gets.keys).expect("the grammar lets only legal keys pass");
+                let key = Key::new(self.held_gets.take_keys()).expect("the grammar lets only legal keys pass");
                 self.start_alone(ctx, only, KeyRead::of(key));
             }
             _ => {
-                let held = std::mem::take(&mut self.held_gets);
-                self.start_together(ctx, &held);
+                let mut held = std::mem::take(&mut self.held_gets);
+                self.start_together(ctx, &mut held);
                 self.held_gets = held;
             }
         }
@@ -121,11 +121,12 @@ impl<M> Reads<M> {
         self.held_gets.clear();
     }
 
-    fn start_together(&mut self, ctx: &mut Context<'_>, held: &HeldGets) {
+    fn start_together(&mut self, ctx: &mut Context<'_>, held: &mut HeldGets) {
+        let keys = held.take_keys();
         let mut gets = &held.gets[..];
-        let mut copies = LocalCopies::new(Bytes::copy_from_slice(&held.keys), gets.len(), self.reply_buffers.take());
+        let mut copies = LocalCopies::new(keys.clone(), gets.len(), self.reply_buffers.take());
 
-        let mut rest = held.each_key();
+        let mut rest = held.each_key(&keys);
         let mut group = KeyGroup::default();
         while group.refill(ctx, &mut rest) {
             for (key, confirmation) in group.prefetched(ctx) {
@@ -227,8 +228,8 @@ impl<M> Reads<M> {
         }
 
         gathered.resize(gets.rows.len(), None);
-        for (row, read) in rows.iter().zip(reads) {
-            gathered[usize::from(*row)] = read.state.into_hit().map(|(item, _)| item);
+        for (row, mut read) in rows.iter().zip(reads) {
+            gathered[usize::from(*row)] = read.state.take_hit().map(|(item, _)| item);
         }
         self.end_part(ctx, id);
     }

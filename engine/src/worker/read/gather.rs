@@ -355,13 +355,10 @@ impl<'a> KeyReader<'a> {
         let topology = self.topology;
         let all_usable = candidates.iter().all(|slot| self.shared.peers.is_usable(topology, *slot));
         if topology.has_far() || !all_usable || !self.shared.peers.none_is_slow() {
-            candidates.sort_by_key(|slot| {
-                let is_me = Some(*slot) == topology.me();
-                let usable = self.shared.peers.is_usable(topology, *slot);
-                let slow = self.shared.peers.is_slow(topology, *slot);
-                // `false` sorts first. A `far` replica is in another zone.
-                (!is_me, !usable, !topology.is_up(*slot), slow, topology.is_far(*slot))
-            });
+            let mut ranked: SmallVec<[(u8, Slot); 4]> =
+                candidates.iter().map(|slot| (self.rank(*slot), *slot)).collect();
+            ranked.sort_by_key(|(rank, _)| *rank);
+            candidates.iter_mut().zip(ranked).for_each(|(candidate, (_, slot))| *candidate = slot);
         }
 
         if !all_usable {
@@ -369,14 +366,27 @@ impl<'a> KeyReader<'a> {
         }
         candidates
     }
+
+    /// Ranks a replica by its drawbacks, of which the first counts most. The best replica has the lowest rank.
+    fn rank(&self, slot: Slot) -> u8 {
+        let Self { shared, topology, .. } = *self;
+        let drawbacks = [
+            Some(slot) != topology.me(),
+            !shared.peers.is_usable(topology, slot),
+            !topology.is_up(slot),
+            shared.peers.is_slow(topology, slot),
+            topology.is_far(slot),
+        ];
+        drawbacks.into_iter().fold(0, |rank, has_drawback| rank << 1 | u8::from(has_drawback))
+    }
 }
 
 impl KeyReadState {
-    /// Returns the item that the read has found. A read that has not ended has none.
+    /// Takes the item that the read has found. A read that has not ended has none.
     #[inline(always)]
-    pub(super) fn into_hit(self) -> ReadHit {
+    pub(super) fn take_hit(&mut self) -> ReadHit {
         match self {
-            Self::Done(found) => found,
+            Self::Done(found) => found.take(),
             _ => None,
         }
     }

@@ -383,29 +383,34 @@ impl<M> Reads<M> {
 
     /// Answers the client, or queues the result for its meta command. A key without a result is a miss.
     fn finish_gather(&mut self, ctx: &mut Context<'_>, id: OpId) {
-        let Some(gather) = self.gathers.close(id, ctx) else { return };
-        let Gather { shape, mut reads, miss_reasons, unmet, started_at, .. } = gather;
+        let Some(gather) = self.gathers.get_mut(id) else { return };
+        let Gather { ref shape, ref mut reads, ref miss_reasons, unmet, started_at, .. } = *gather;
         if let Some(started_at) = started_at {
             self.hedging.on_ended(ctx.mono().since(started_at));
         }
 
-        match shape {
-            ReplyShape::Values { ticket, with_cas, kind } => {
-                for (read, why) in reads.iter().zip(&miss_reasons) {
-                    let size = read.found().map(|(item, _)| item.value.len());
-                    ctx.emit_fetch(ticket, &read.key, size.ok_or(*why));
-                }
-
-                let response = match unmet_error(ctx, unmet) {
-                    Some(error) => error,
-                    None => values_response(ctx, reads, with_cas, kind),
-                };
-                ctx.effects.push(Effect::Respond(ticket, response));
+        // A gather is large, so the usual one is answered where it lies.
+        if let ReplyShape::Values { ticket, with_cas, kind } = *shape {
+            for (read, why) in reads.iter().zip(miss_reasons) {
+                let size = read.found().map(|(item, _)| item.value.len());
+                ctx.emit_fetch(ticket, &read.key, size.ok_or(*why));
             }
+
+            let response = match unmet_error(ctx, unmet) {
+                Some(error) => error,
+                None => values_response(ctx, reads, with_cas, kind),
+            };
+            ctx.effects.push(Effect::Respond(ticket, response));
+            return self.gathers.discard(id, ctx);
+        }
+
+        let Some(Gather { shape, mut reads, .. }) = self.gathers.close(id, ctx) else { return };
+        match shape {
+            ReplyShape::Values { .. } => unreachable!("it was answered above"),
             ReplyShape::Compared(get, rows) => self.on_gathered(ctx, get, &rows, reads, unmet_error(ctx, unmet)),
             ReplyShape::Meta(call) => {
-                if let Some(KeyRead { key, state, .. }) = reads.pop() {
-                    let result = if unmet { Err(ReadUnmet) } else { Ok(state.into_hit()) };
+                if let Some(KeyRead { key, mut state, .. }) = reads.pop() {
+                    let result = if unmet { Err(ReadUnmet) } else { Ok(state.take_hit()) };
                     self.ended.push_back((key, call, result));
                 }
             }

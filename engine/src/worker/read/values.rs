@@ -17,13 +17,13 @@ const GATHERED_BYTES_MAX: usize = 256 << 20;
 const KEY_IS_LEGAL: &str = "the grammar lets only keys of 1 to 250 bytes pass";
 
 /// Counts the results of a get or gat, and returns its response.
-pub(super) fn values_response(ctx: &Context<'_>, reads: KeyReads, with_cas: bool, kind: ReadKind) -> Response {
+pub(super) fn values_response(ctx: &Context<'_>, reads: &mut [KeyRead], with_cas: bool, kind: ReadKind) -> Response {
     ctx.shared.telemetry.details.note_reads(reads.iter().map(|read| (&read.key, read.found().is_some())));
 
     let count = reads.len() as u64;
     let mut values: Vec<(Bytes, Item)> = Vec::with_capacity(reads.len());
     for KeyRead { key, state, .. } in reads {
-        let found = state.into_hit();
+        let found = state.take_hit();
         let value_len = found.as_ref().map(|(item, _)| item.value.len());
         if kind == ReadKind::Get {
             count_answered_key(ctx, key.digest().token(), key.as_bytes(), value_len);
@@ -32,7 +32,7 @@ pub(super) fn values_response(ctx: &Context<'_>, reads: KeyReads, with_cas: bool
         }
 
         if let Some((item, _)) = found {
-            values.push((key.into_bytes(), item));
+            values.push((key.to_bytes(), item));
         }
     }
 
