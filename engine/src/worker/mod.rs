@@ -52,8 +52,8 @@ pub use self::fast_path::{AnswerStatus, FastAnswer};
 use self::fast_path::{FastPath, is_available};
 use self::read::is_observed;
 pub use self::request::{
-    Footprint, GetLimit, LongGet, LongGetBatch, OUTPUT_BYTES_MAX, Pipeline, Predecessors, RequestSource, RequestWindow,
-    WindowShare, WorkerRequest, needs_large_block, value_bytes,
+    Footprint, GetLimit, LongGet, LongGetBatch, OUTPUT_BYTES_MAX, Pipeline, PipelineMemory, Predecessors,
+    RequestSource, RequestWindow, WindowShare, WorkerRequest, needs_large_block, value_bytes,
 };
 use self::runtime::calls::Calls;
 use self::runtime::context::Context;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use hashbrown::HashMap;
 use memring_engine::effect::{Effect, Ticket};
 use memring_engine::now::Now;
 use memring_engine::worker::{GetLimit, RequestWindow, WindowShare, value_bytes};
@@ -17,13 +17,14 @@ use memring_store::buffer_pool::size_for_worker;
 use memring_store::spare_memory::size_for_node;
 
 use super::admission::Admission;
-use super::buffer_pool::BufferPool;
 use super::handoff::WorkerHandle;
 use super::input::SPARE_INPUT_BYTES_MAX;
 use super::prefetch::PrefetchBatch;
 use super::read_buffer::ReadBuffer;
-use super::replies::{Replies, SPARE_OUTPUT_BYTES_MAX};
+use super::replies::Replies;
+use super::reply_pools::ReplyPools;
 use crate::limits::connections::Traffic;
+use crate::net::buffer_pool::BufferPool;
 use crate::net::reactor::LocalWaker;
 use crate::node::context::ServerContext;
 use crate::peer::event_loop::EffectHandler;
@@ -79,7 +80,7 @@ impl Mailbox {
 }
 
 pub(crate) struct Clients {
-    mailboxes: RefCell<BTreeMap<u64, Rc<Mailbox>>>,
+    mailboxes: RefCell<HashMap<u64, Rc<Mailbox>>>,
     /// The requests in flight of closed connections, by connection and sequence number. They keep their share of the
     /// window, or clients that reconnect would have no limit.
     orphans: RefCell<BTreeMap<(u64, u64), WindowShare>>,
@@ -89,7 +90,7 @@ pub(crate) struct Clients {
     /// The keys that clients have requested in this loop iteration.
     pub(super) prefetch: PrefetchBatch,
     pub(super) input_pool: BufferPool<ReadBuffer>,
-    pub(super) output_pool: Rc<BufferPool<BytesMut>>,
+    pub(super) reply_pools: Rc<ReplyPools>,
     pub(super) traffic: Arc<Traffic>,
     pub(super) latency: LatencyRecorder,
     /// Requests that may become slow.
@@ -124,7 +125,7 @@ impl Clients {
             get_limit: GetLimit::new(item_bytes_max),
             prefetch: PrefetchBatch::default(),
             input_pool: BufferPool::new(SPARE_INPUT_BYTES_MAX),
-            output_pool: Rc::new(BufferPool::new(SPARE_OUTPUT_BYTES_MAX)),
+            reply_pools: Rc::default(),
             traffic,
             latency,
             slow_candidates: SlowRequestTracker::new(Arc::clone(&context.slow)),
@@ -165,7 +166,7 @@ impl Clients {
             return;
         }
 
-        for (_, mailbox) in self.mailboxes.borrow().range(first..=last) {
+        for (_, mailbox) in self.mailboxes.borrow().iter().filter(|(id, _)| (first..=last).contains(id)) {
             mailbox.is_retired.set(true);
             mailbox.notify_change();
         }
@@ -175,7 +176,7 @@ impl Clients {
         let mailbox = Rc::new(Mailbox {
             replies: RefCell::new(Replies::new(
                 Arc::clone(&self.context.resources.large),
-                Rc::clone(&self.output_pool),
+                Rc::clone(&self.reply_pools),
             )),
             waker,
             notice: Cell::new(Notice::None),
@@ -240,6 +241,6 @@ impl EffectHandler for Clients {
 
     fn trim_buffers(&self) {
         self.input_pool.trim();
-        self.output_pool.trim();
+        self.reply_pools.trim();
     }
 }

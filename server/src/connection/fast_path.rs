@@ -63,9 +63,9 @@ impl Connection {
         // A key's token is the hash by which the store finds it. The prefetch has computed it, so it is reused.
         let token = prefetch.and_then(|index| clients.prefetch.token(index, |keys| self.thread.prefetch(keys)));
         let key = token.and_then(|token| KeyRef::of_token(peek_key(bytes)?, token).ok());
-        let mut reply = clients.output_pool.take();
+        let mut reply = clients.reply_pools.output.take();
         if !self.answer_now(now, &command, key, &mut reply) {
-            clients.output_pool.put(reply);
+            clients.reply_pools.output.put(reply);
             return Ok(None);
         }
         self.send_fast(now, input, consumed, reply)
@@ -74,7 +74,7 @@ impl Connection {
     fn answer_binary_fast(&mut self, now: Now, input: &mut Input) -> io::Result<Option<Schedule>> {
         let (bytes, clients) = (input.bytes(), &self.thread.handler);
         let Some(request) = parse_fast(bytes) else { return Ok(None) };
-        let mut reply = clients.output_pool.take();
+        let mut reply = clients.reply_pools.output.take();
         clients.latency.begin_slice(now.mono);
         let answered = self.answer_binary_locally(now, &request, &mut reply);
         if let Some(answered) = answered {
@@ -82,7 +82,7 @@ impl Connection {
         }
         clients.latency.end_slice(|| self.thread.reactor.read_clock().mono);
         if answered.is_none() {
-            clients.output_pool.put(reply);
+            clients.reply_pools.output.put(reply);
             return Ok(None);
         }
         let consumed = bytes.len();
@@ -110,7 +110,7 @@ impl Connection {
             return Ok(None);
         }
         clients.traffic.count_written(sent);
-        clients.output_pool.put(reply);
+        clients.reply_pools.output.put(reply);
         input.release_buffer(&clients.input_pool);
         self.is_idle = true;
         if self.socket.is_readable() {

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use memring_engine::now::Mono;
 use memring_store::buffer_pool;
 
-use super::buffer_pool::{BufferPool, PooledBuffer};
 use super::read_buffer::ReadBuffer;
 use crate::limits::large_values::ReceivePermit;
+use crate::net::buffer_pool::{BufferPool, PooledBuffer};
 use crate::net::reactor::{ReadResult, Socket};
 
 /// The minimum buffer size for one read: enough for several pipelined requests, or for an item of the default `-I`.

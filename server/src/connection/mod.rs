@@ -15,7 +15,6 @@
 
 mod admission;
 mod binary;
-mod buffer_pool;
 mod clients;
 mod closing;
 mod commands;
@@ -37,6 +36,7 @@ mod prefetch;
 mod read_buffer;
 mod replies;
 mod reply_filter;
+mod reply_pools;
 mod server_commands;
 mod submit;
 mod timeouts;

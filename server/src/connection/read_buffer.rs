@@ -2,7 +2,7 @@
 //!
 //! All of its memory is initialised once. So a read needs no unsafe code, and reusing a pooled buffer costs nothing.
 
-use super::buffer_pool::PooledBuffer;
+use crate::net::buffer_pool::PooledBuffer;
 
 /// Received bytes in `memory[start..end]`, followed by free space.
 #[derive(Debug, Default)]

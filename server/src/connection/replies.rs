@@ -14,24 +14,23 @@ use std::sync::Arc;
 
 use bytes::{Buf, Bytes, BytesMut};
 use memring_engine::now::Mono;
-use memring_engine::worker::{Footprint, OUTPUT_BYTES_MAX, Pipeline, Predecessors, WindowShare, WorkerRequest};
+use memring_engine::worker::{
+    Footprint, OUTPUT_BYTES_MAX, Pipeline, PipelineMemory, Predecessors, WindowShare, WorkerRequest,
+};
 use memring_protocol::binary::BinaryResponder as Request;
 use memring_protocol::limits::INLINE_VALUE_BYTES_MAX;
 use memring_protocol::text::{Command, ErrorReply, Response, miss_line};
 use smallvec::{SmallVec, smallvec};
 
-use super::buffer_pool::BufferPool;
 use super::pending::{BinaryRequests, PendingReply, ReplyPart};
 use super::reply_filter::{Meter, Payers, ReplyFilter};
+use super::reply_pools::ReplyPools;
 use super::tls_records::RecordBoundaries;
 use crate::limits::large_values::{
     LARGE_VALUE_BYTES, LargeValueBudget, PINNED_VALUE_BYTES_MIN, ReceivePermit, SendPermit,
 };
 use crate::net::listener::KeyPrefix;
 use crate::net::pieces::Pieces;
-
-/// The capacity of a worker's pool of output buffers. It fits a full output, so a busy thread does not allocate.
-pub(super) const SPARE_OUTPUT_BYTES_MAX: usize = 2 * OUTPUT_BYTES_MAX;
 
 /// The terminator of a get's reply. It is removed from all batches of a long get but the last.
 const END: &[u8] = b"END\r\n";
@@ -48,7 +47,7 @@ pub(super) struct Replies {
     /// The large values that belong into `output`, with the large value budget that they hold.
     pieces: Pieces<Option<SendPermit>>,
     output: BytesMut,
-    pool: Rc<BufferPool<BytesMut>>,
+    pools: Rc<ReplyPools>,
     large: Arc<LargeValueBudget>,
     /// The permits of received large values, by the sequence number of their request. Each is held until that is
     /// answered.
@@ -68,12 +67,12 @@ pub(super) struct Replies {
 }
 
 impl Replies {
-    pub(super) fn new(large: Arc<LargeValueBudget>, pool: Rc<BufferPool<BytesMut>>) -> Self {
+    pub(super) fn new(large: Arc<LargeValueBudget>, pools: Rc<ReplyPools>) -> Self {
         Self {
             pipeline: Pipeline::default(),
             pieces: Pieces::default(),
             output: BytesMut::new(),
-            pool,
+            pools,
             large,
             permits: Vec::new(),
             output_limit: OUTPUT_BYTES_MAX,
@@ -207,7 +206,7 @@ impl Replies {
     /// Returns an empty output buffer to the pool before a wait. Quiet commands can leave one unused.
     pub(super) fn release_buffer(&mut self) {
         if self.output.is_empty() && self.output.capacity() > 0 {
-            self.pool.put(std::mem::take(&mut self.output));
+            self.pools.output.put(std::mem::take(&mut self.output));
         }
     }
 
@@ -221,6 +220,7 @@ impl Replies {
     /// Adds a request that will be answered later.
     pub(super) fn start(&mut self, pending: PendingReply, footprint: Footprint) {
         self.binary.iter_mut().for_each(|requests| requests.start_next());
+        self.acquire_pipeline();
         self.pipeline.start(pending, footprint);
     }
 
@@ -234,6 +234,7 @@ impl Replies {
         let bytes = response_bytes(&response);
         let pending =
             PendingReply { part: ReplyPart::Whole, label: None, started: Mono(0), share: WindowShare::default() };
+        self.acquire_pipeline();
         self.pipeline.push_answered(pending, response, bytes);
         self.encode_ready();
     }
@@ -266,6 +267,16 @@ impl Replies {
         while let Some((pending, response)) = self.pipeline.take_next() {
             self.encode(pending.part, &response);
             self.update_record_ends();
+        }
+
+        if self.pipeline.is_idle() {
+            self.pools.pipelines.put(self.pipeline.replace_memory(PipelineMemory::default()));
+        }
+    }
+
+    fn acquire_pipeline(&mut self) {
+        if self.pipeline.is_idle() {
+            self.pipeline.replace_memory(self.pools.pipelines.take());
         }
     }
 
@@ -325,7 +336,7 @@ impl Replies {
 
     fn acquire_buffer(&mut self) {
         if self.output.capacity() == 0 {
-            self.output = self.pool.take();
+            self.output = self.pools.output.take();
         }
     }
 
@@ -514,7 +525,7 @@ mod tests {
     }
 
     fn replies(permit: usize) -> Replies {
-        Replies::new(LargeValueBudget::new(permit, 0), Rc::new(BufferPool::new(SPARE_OUTPUT_BYTES_MAX)))
+        Replies::new(LargeValueBudget::new(permit, 0), Rc::default())
     }
 
     /// Takes all there is to send, `most` bytes a write.

@@ -20,6 +20,7 @@ use memring_engine::worker::{
 use memring_protocol::binary::FastRequest;
 use memring_protocol::key::{KeyRef, Token};
 use memring_protocol::text::Command;
+use smallvec::SmallVec;
 
 use super::demand::RequiredAccess;
 use super::pending::{PendingReply, ReplyPart};
@@ -154,7 +155,7 @@ impl Connection {
                     replies.start(pending, footprint);
                     clients
                         .slow_candidates
-                        .on_start(now.mono, ticket, || RequiredAccess::of(timed_command?).first_key());
+                        .on_start(now.mono, ticket, || timed_command?.keys().map_first(SmallVec::from_slice));
                 }
             },
         );

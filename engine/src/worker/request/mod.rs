@@ -30,7 +30,7 @@ use memring_protocol::text::{Command, CommandKeys, MetaKey};
 
 pub use self::footprint::Footprint;
 pub use self::long_get::{GetLimit, LongGet, LongGetBatch};
-pub use self::pipeline::{Pipeline, Predecessors};
+pub use self::pipeline::{Pipeline, PipelineMemory, Predecessors};
 pub use self::window::{RequestWindow, WindowShare, value_bytes};
 use super::command::{Extension, RejectReason};
 use crate::effect::Ticket;

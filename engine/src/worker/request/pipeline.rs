@@ -61,6 +61,23 @@ struct PipelineSlot<T, R> {
     is_awaited: bool,
 }
 
+/// The memory of an empty [`Pipeline`]. Connections share it through a pool, so that an idle one holds none.
+#[derive(Debug)]
+pub struct PipelineMemory<T, R>(VecDeque<PipelineSlot<T, R>>);
+
+impl<T, R> Default for PipelineMemory<T, R> {
+    fn default() -> Self {
+        Self(VecDeque::new())
+    }
+}
+
+impl<T, R> PipelineMemory<T, R> {
+    /// Returns the size of the allocation.
+    pub fn bytes(&self) -> usize {
+        self.0.capacity() * size_of::<PipelineSlot<T, R>>()
+    }
+}
+
 /// The requests of one connection whose replies have not been taken yet. Each carries a tag of type `T` for the caller.
 #[derive(Debug)]
 pub struct Pipeline<T, R> {
@@ -107,6 +124,12 @@ impl<T: Copy, R> Pipeline<T, R> {
     /// Whether every request has been answered and its reply taken.
     pub fn is_idle(&self) -> bool {
         self.slots.is_empty()
+    }
+
+    /// Replaces the memory of an idle pipeline, and returns what it had.
+    pub fn replace_memory(&mut self, memory: PipelineMemory<T, R>) -> PipelineMemory<T, R> {
+        debug_assert!(self.is_idle(), "requests would be lost");
+        PipelineMemory(std::mem::replace(&mut self.slots, memory.0))
     }
 
     /// The number of requests without an answer.
@@ -266,10 +289,6 @@ impl<T: Copy, R> Pipeline<T, R> {
         self.slots.front()?.reply.as_ref()?;
         let slot = self.slots.pop_front()?;
         self.waiting_bytes -= slot.reply_bytes;
-        if self.slots.is_empty() {
-            // An idle connection keeps no memory for a burst that it once had.
-            self.slots = VecDeque::new();
-        }
         slot.reply.map(|reply| (slot.tag, reply))
     }
 

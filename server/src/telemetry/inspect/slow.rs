@@ -12,6 +12,7 @@ use bytes::Bytes;
 use memring_engine::effect::Ticket;
 use memring_engine::now::{Mono, Now};
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 
 pub(crate) const SLOW_THRESHOLD: Duration = Duration::from_millis(10);
 
@@ -20,6 +21,9 @@ const LOG_ENTRIES_MAX: usize = 128;
 /// The number of requests that a worker tracks at once. More are in flight if a node hangs, but these are enough to
 /// show that.
 const TRACKED_MAX: usize = 64;
+
+/// The first key of a tracked request. One of the usual length needs no allocation.
+pub(crate) type TrackedKey = SmallVec<[u8; 64]>;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SlowRequest {
@@ -55,7 +59,7 @@ pub struct SlowRequestTracker {
     /// The time of the last loop iteration in which a request was sampled.
     sampled_at: Cell<Mono>,
     count: Cell<usize>,
-    waiting: RefCell<Vec<(Ticket, Bytes)>>,
+    waiting: RefCell<Vec<(Ticket, TrackedKey)>>,
 }
 
 impl SlowRequestTracker {
@@ -64,7 +68,7 @@ impl SlowRequestTracker {
     }
 
     /// Starts tracking a request that was not answered at once, unless one was already sampled in this iteration.
-    pub(crate) fn on_start(&self, now: Mono, ticket: Ticket, key: impl FnOnce() -> Option<Bytes>) {
+    pub(crate) fn on_start(&self, now: Mono, ticket: Ticket, key: impl FnOnce() -> Option<TrackedKey>) {
         if self.sampled_at.replace(now) == now {
             return;
         }
@@ -95,7 +99,7 @@ impl SlowRequestTracker {
         let latency = now.mono.since(started);
         if latency >= SLOW_THRESHOLD {
             let ([command, outcome], us) = (names(), latency.as_micros() as u64);
-            self.log.add(SlowRequest { at_ms: now.cluster.0, us, command, outcome, key });
+            self.log.add(SlowRequest { at_ms: now.cluster.0, us, command, outcome, key: Bytes::copy_from_slice(&key) });
         }
     }
 
@@ -124,7 +128,7 @@ mod tests {
         let log = Arc::new(SlowRequests::default());
         let suspects = SlowRequestTracker::new(Arc::clone(&log));
         let ticket = |connection, sequence| Ticket { connection, sequence };
-        let begin = |at: u64, ticket, key| suspects.on_start(Mono(at), ticket, || Some(Bytes::from_static(key)));
+        let begin = |at: u64, ticket, key: &[u8]| suspects.on_start(Mono(at), ticket, || Some(key.into()));
         begin(0, ticket(1, 1), b"a");
         suspects.on_start(Mono(0), ticket(1, 2), || panic!("one per iteration is enough"));
         begin(5, ticket(2, 1), b"b");

@@ -1,4 +1,4 @@
-//! A pool of buffers for the connections of one thread. The last one used stays in the CPU cache, and an idle
+//! A pool of buffers for the connections or links of one thread. The last one used stays in the CPU cache, and an idle
 //! connection holds none.
 
 use std::cell::{Cell, RefCell};
@@ -7,7 +7,7 @@ use std::fmt;
 use bytes::BytesMut;
 use memring_store::spare_memory::SpareQuota;
 
-pub(super) trait PooledBuffer: Default {
+pub(crate) trait PooledBuffer: Default {
     fn capacity(&self) -> usize;
     /// Discards the content and keeps the memory.
     fn clear(&mut self);
@@ -27,7 +27,7 @@ impl PooledBuffer for BytesMut {
 const BUFFERS_MAX: usize = 32;
 
 /// A bounded stack of reusable buffers.
-pub(super) struct BufferPool<B> {
+pub(crate) struct BufferPool<B> {
     buffers: RefCell<Vec<B>>,
     /// The total capacity of the pooled buffers.
     bytes: Cell<usize>,
@@ -42,13 +42,13 @@ impl<B> fmt::Debug for BufferPool<B> {
 
 impl<B: PooledBuffer> BufferPool<B> {
     /// Creates an empty pool that keeps at most `bytes_max` of capacity.
-    pub(super) fn new(bytes_max: usize) -> Self {
+    pub(crate) fn new(bytes_max: usize) -> Self {
         Self { buffers: RefCell::default(), bytes: Cell::new(0), quota: SpareQuota::new(bytes_max) }
     }
 
     /// Takes a buffer, which has no capacity if the pool is empty.
     #[inline]
-    pub(super) fn take(&self) -> B {
+    pub(crate) fn take(&self) -> B {
         let buffer = self.buffers.borrow_mut().pop().unwrap_or_default();
         self.bytes.set(self.bytes.get() - buffer.capacity());
         buffer
@@ -56,7 +56,7 @@ impl<B: PooledBuffer> BufferPool<B> {
 
     /// Clears a buffer and returns it to the pool, or frees it if the pool is full.
     #[inline(always)]
-    pub(super) fn put(&self, mut buffer: B) {
+    pub(crate) fn put(&self, mut buffer: B) {
         let (mut buffers, bytes) = (self.buffers.borrow_mut(), self.bytes.get() + buffer.capacity());
         if buffers.len() < BUFFERS_MAX && self.quota.allows(bytes) {
             buffer.clear();
@@ -66,7 +66,7 @@ impl<B: PooledBuffer> BufferPool<B> {
     }
 
     /// Frees all buffers in the pool.
-    pub(super) fn trim(&self) {
+    pub(crate) fn trim(&self) {
         self.buffers.borrow_mut().clear();
         self.bytes.set(0);
         self.quota.shrink_to(0);
