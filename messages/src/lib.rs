@@ -28,7 +28,7 @@ pub use self::compat::{COMPARED_KEYS_MIN, may_report_progress};
 pub use self::features::{Features, RELEASES};
 pub use self::lineage::{LINEAGE_RECORDS_MAX, Lineage, LineageQuery, LineageRecord, Parent, Retry, WriteId};
 pub use self::links::{LinkReport, PreVote};
-pub use self::message::{Message, ReadRequest, Reply, Request};
+pub use self::message::{Message, ReadKeys, ReadRequest, ReadResults, Reply, Request};
 pub use self::runs::{RunQuery, RunReport, SeenMembers};
 pub use self::status::{ClientPorts, FeedAnnouncement, ListVersion, StatsReply};
 pub use self::write::{

@@ -12,6 +12,7 @@ use memring_protocol::popularity::PopularItems;
 use memring_protocol::ring::Epoch;
 use memring_protocol::ring_message::RingMessage;
 use memring_protocol::version::{Slot, Version};
+use smallvec::SmallVec;
 
 use crate::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest};
 use crate::features::Features;
@@ -20,6 +21,12 @@ use crate::links::{LinkReport, PreVote};
 use crate::runs::{RunQuery, RunReport};
 use crate::status::{FeedAnnouncement, StatsReply};
 use crate::write::{Mutations, Replicate, WriteRequest};
+
+/// The keys of a read. A single one needs no allocation.
+pub type ReadKeys = SmallVec<[Key; 1]>;
+
+/// The results of a read, one for each key.
+pub type ReadResults = SmallVec<[ReadResult; 1]>;
 
 /// A request or a reply on a link.
 #[derive(Clone, PartialEq, Debug)]
@@ -81,7 +88,7 @@ pub enum Request {
 #[derive(Clone, PartialEq, Debug)]
 pub enum Reply {
     /// One result for each key.
-    Read(Vec<ReadResult>),
+    Read(ReadResults),
     /// Whether the receiver holds the same versions of all keys.
     Compare(bool),
     /// Answers a comparison with the indexes of the keys that differ.
@@ -134,7 +141,7 @@ pub struct ReadRequest {
     /// Whether a copy that is being verified may answer, because a read at level one has found no complete one.
     pub is_last_resort: bool,
     /// At least one key.
-    pub keys: Vec<Key>,
+    pub keys: ReadKeys,
 }
 
 impl From<WriteReply> for Reply {

@@ -97,7 +97,7 @@ fn a_small_value_on_the_disk_of_a_replica_does_not_extend_the_deadline_of_a_get(
     let Some(Effect::Send(peer, Message::Request(id, _))) = effects.pop() else { panic!("no query") };
 
     now.mono = now.mono.after(seconds(1));
-    worker.on_peer_reply(now, peer, id, Reply::Read(vec![ReadResult::Absent, ReadResult::Later]), &mut effects);
+    worker.on_peer_reply(now, peer, id, Reply::Read(vec![ReadResult::Absent, ReadResult::Later].into()), &mut effects);
     assert!(matches!(effects[..], [Effect::Send(..)]), "{effects:?}");
 
     now.mono = now.mono.after(millis(900));

@@ -27,7 +27,14 @@ fn worker_of(cluster: &Cluster, node: usize) -> Worker {
 
 fn read_request(cluster: &Cluster, mode: ReadMode, keys: Vec<Key>) -> Request {
     let epoch = cluster.shared(0).unwrap().topology().epoch();
-    Request::Read(ReadRequest { epoch, mode, is_access: false, logs_delete: false, is_last_resort: false, keys })
+    Request::Read(ReadRequest {
+        epoch,
+        mode,
+        is_access: false,
+        logs_delete: false,
+        is_last_resort: false,
+        keys: keys.into(),
+    })
 }
 
 /// A request that repeats the entry that node 0 has of `key`.
@@ -46,7 +53,7 @@ fn read_in_place(worker: &mut Worker, now: Now, request: Request) -> Vec<ReadRes
         reply.extend(pieces.into_frame().unwrap());
     }
     match wire::decode(&mut reply) {
-        Ok(Some(Message::Reply(ID, Reply::Read(results)))) => results,
+        Ok(Some(Message::Reply(ID, Reply::Read(results)))) => results.into_vec(),
         other => panic!("{other:?}"),
     }
 }
@@ -73,7 +80,7 @@ fn a_read_in_place_has_the_results_of_an_ordinary_read() {
 
         let mut effects = Vec::new();
         worker.on_peer_request(now, LinkId(1), ID, request, &mut effects);
-        assert!(effects == [Effect::Answer(LinkId(1), Message::Reply(ID, Reply::Read(results)))], "{mode:?}");
+        assert!(effects == [Effect::Answer(LinkId(1), Message::Reply(ID, Reply::Read(results.into())))], "{mode:?}");
     }
 }
 

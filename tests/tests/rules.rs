@@ -175,7 +175,7 @@ fn look_up_in_next_term(cluster: &Cluster, term: Ballot, leader: usize, replica:
         is_access: false,
         logs_delete: false,
         is_last_resort: false,
-        keys: vec![key],
+        keys: [key].into(),
     });
 
     let mut worker = Worker::new(Arc::clone(shared), 0);

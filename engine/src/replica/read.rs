@@ -5,8 +5,8 @@
 //! older release.
 
 use bytes::BytesMut;
-use memring_messages::ReadRequest;
 use memring_messages::wire::Encoded;
+use memring_messages::{ReadRequest, ReadResults};
 use memring_protocol::entry::{AccessInfo, Body, Entry, ItemRef, UnixMillis, ValueRef};
 use memring_protocol::feed::ChangeKind;
 use memring_protocol::frame::{FrameError, ReadReplyWriter, ReadRequestRef};
@@ -46,14 +46,9 @@ impl ReadOptions {
 }
 
 /// Reads the keys of a request. Those beyond [`READ_REPLY_BYTES`] get the result `Later`.
-pub(crate) fn answer_read(
-    shared: &Shared,
-    topology: &Topology,
-    now: UnixMillis,
-    read: &ReadRequest,
-) -> Vec<ReadResult> {
+pub(crate) fn answer_read(shared: &Shared, topology: &Topology, now: UnixMillis, read: &ReadRequest) -> ReadResults {
     let options = ReadOptions::of(read);
-    let mut results = Vec::with_capacity(read.keys.len());
+    let mut results = ReadResults::with_capacity(read.keys.len());
     let mut budget = READ_REPLY_BYTES;
 
     for batch in read.keys.chunks(PREFETCH_KEYS_MAX) {
@@ -87,8 +82,12 @@ pub(crate) fn write_read_reply(
     let mut keys = read.keys();
 
     read.encode_reply(out, |reply| {
+        let mut batch = SmallVec::<[KeyRef<'_>; PREFETCH_KEYS_MAX]>::new();
         loop {
-            let batch: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = keys.by_ref().take(PREFETCH_KEYS_MAX).collect();
+            batch.clear();
+            for key in keys.by_ref().take(PREFETCH_KEYS_MAX) {
+                batch.push(key);
+            }
             if batch.len() > 1 && budget > 0 {
                 shared.store.prefetch(&batch);
             }
@@ -166,9 +165,9 @@ fn log_deletes(shared: &Shared, now: UnixMillis, keys: &[Key], results: &[ReadRe
 }
 
 /// Brings the records of the first keys into the processor's cache together, so that their reads do not wait in turn.
-pub(crate) fn prefetch<'a>(store: &Store, keys: impl Iterator<Item = &'a Key>) {
-    let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = keys.take(PREFETCH_KEYS_MAX).map(KeyRef::from).collect();
+pub(crate) fn prefetch<'a>(store: &Store, keys: impl ExactSizeIterator<Item = &'a Key>) {
     if keys.len() > 1 {
+        let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = keys.take(PREFETCH_KEYS_MAX).map(KeyRef::from).collect();
         store.prefetch(&keys);
     }
 }

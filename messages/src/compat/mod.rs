@@ -29,15 +29,15 @@ mod status;
 mod tests;
 pub(crate) mod write;
 
-use memring_protocol::frame::FromFrame;
+use memring_protocol::frame::{FrameError, FromFrame, OutgoingRead};
 use memring_protocol::message::{
-    self as published, ControlReply, ControlRequest, FetchRequest, FlushNotice, ReadMode, RecoveryRequest,
+    self as published, ControlReply, ControlRequest, FetchRequest, FlushNotice, ReadMode, ReadResult, RecoveryRequest,
     Reply as OldReply, Request as OldRequest, RequestId,
 };
 
 pub use self::frames::{COMPARED_KEYS_MIN, may_report_progress, needs_features};
 pub(crate) use self::frames::{encode_oldest_form, encode_published};
-use crate::message::{Message, ReadRequest, Reply, Request};
+use crate::message::{Message, ReadRequest, ReadResults, Reply, Request};
 
 /// Marks a `Prepare` as an offer to lead. The rounds of real ballots follow the clock.
 const OFFER_ROUND: u64 = 1;
@@ -49,9 +49,9 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
         Message::Request(id, request) => {
             let with_id = |request| then(published::Message::Request(id, request));
             match request {
-                Request::Read(read) => with_id(OldRequest::Read(publish_read(read))),
+                Request::Read(read) => with_id(OldRequest::Read(publish_read(&read).to_request())),
                 Request::Compare(compare) => with_id(OldRequest::Compare(compare)),
-                Request::Write(request) => with_id(OldRequest::Write(write::publish(request))),
+                Request::Write(request) => with_id(OldRequest::Write(write::publish(&request).to_request())),
                 Request::Replicate(request) => with_id(OldRequest::Replicate(write::publish_replicate(request))),
                 Request::Touch(touch, _) => with_id(OldRequest::Touch(touch)),
                 Request::Fetch(fetch) => with_id(OldRequest::Fetch(fetch)),
@@ -74,7 +74,7 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
             let id = if matches!(reply, Reply::FeedAnnouncement(_)) { status::ANNOUNCEMENT_ID } else { id };
             let with_id = |reply| then(published::Message::Reply(id, reply));
             match reply {
-                Reply::Read(results) => with_id(OldReply::Read(results)),
+                Reply::Read(results) => with_id(OldReply::Read(results.into_vec())),
                 Reply::Compare(is_same) => with_id(OldReply::Compare(is_same)),
                 Reply::Differences(indexes) => with_id(OldReply::Differences(indexes)),
                 Reply::Invalidations(indexes, log) => with_id(OldReply::Invalidations(indexes, log)),
@@ -134,7 +134,7 @@ impl FromFrame for Message {
     fn reply(id: RequestId, reply: OldReply) -> Self {
         let with_id = |reply| Message::Reply(id, reply);
         match reply {
-            OldReply::Read(results) => with_id(Reply::Read(results)),
+            OldReply::Read(results) => with_id(Reply::Read(results.into())),
             OldReply::Compare(is_same) => with_id(Reply::Compare(is_same)),
             OldReply::Differences(indexes) => with_id(Reply::Differences(indexes)),
             OldReply::Invalidations(indexes, log) => with_id(Reply::Invalidations(indexes, log)),
@@ -148,12 +148,25 @@ impl FromFrame for Message {
             OldReply::Control(reply) => with_id(Reply::Control(reply)),
         }
     }
+
+    #[inline]
+    fn read_reply(
+        id: RequestId,
+        count: usize,
+        mut next: impl FnMut() -> Result<ReadResult, FrameError>,
+    ) -> Result<Self, FrameError> {
+        let mut results = ReadResults::with_capacity(count);
+        for _ in 0..count {
+            results.push(next()?);
+        }
+        Ok(Message::Reply(id, Reply::Read(results)))
+    }
 }
 
 #[inline]
-fn publish_read(read: ReadRequest) -> published::ReadRequest {
-    let ReadRequest { epoch, mode, is_access, logs_delete, keys, .. } = read;
-    published::ReadRequest { epoch, mode, is_access: is_access || logs_delete, keys }
+pub(crate) fn publish_read(read: &ReadRequest) -> OutgoingRead<'_> {
+    let ReadRequest { epoch, mode, is_access, logs_delete, ref keys, .. } = *read;
+    OutgoingRead { epoch, mode, is_access: is_access || logs_delete, keys }
 }
 
 #[inline]
@@ -161,7 +174,14 @@ pub(crate) fn interpret_read(read: published::ReadRequest) -> ReadRequest {
     let published::ReadRequest { epoch, mode, is_access, keys } = read;
     let is_lookup = matches!(mode, ReadMode::Lookup(_));
     let logs_delete = is_access && is_lookup;
-    ReadRequest { epoch, mode, is_access: is_access && !is_lookup, logs_delete, is_last_resort: false, keys }
+    ReadRequest {
+        epoch,
+        mode,
+        is_access: is_access && !is_lookup,
+        logs_delete,
+        is_last_resort: false,
+        keys: keys.into(),
+    }
 }
 
 /// Only 0.3.0 offers to lead for a slow node, and it ignores the reply. The offer must not be taken for a proposal.

@@ -112,7 +112,7 @@ fn messages_for_the_feed_keep_their_forms() {
         is_access: false,
         logs_delete: true,
         is_last_resort: false,
-        keys: vec![key()],
+        keys: [key()].into(),
     };
     assert!(matches!(published_request(Request::Read(lookup)), OldRequest::Read(read) if read.is_access));
 

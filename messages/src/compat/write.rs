@@ -1,5 +1,6 @@
 //! The published forms of write and replicate requests.
 
+use memring_protocol::frame::OutgoingWrite;
 use memring_protocol::message::{self as published, Mutation, Resend};
 use memring_protocol::version::Stamp;
 
@@ -7,14 +8,14 @@ use crate::lineage::{Lineage, WriteId};
 use crate::write::{Mutations, Replicate, ReplicateRef, WriteRequest, WriteSource};
 
 #[inline(always)]
-pub(super) fn publish(request: WriteRequest) -> published::WriteRequest {
-    let Mutations::One(mutation) = request.mutations else { unreachable!("a batch has a custom frame") };
+pub(crate) fn publish(request: &WriteRequest) -> OutgoingWrite<'_> {
+    let Mutations::One(mutation) = &request.mutations else { unreachable!("a batch has a custom frame") };
     let value_flag = if request.wants_value { 0 } else { published::WriteRequest::WITHOUT_VALUE };
     let leader_flag = if request.prefers_leader { published::WriteRequest::PREFER_LEADER } else { 0 };
 
-    published::WriteRequest {
+    OutgoingWrite {
         epoch: request.epoch,
-        key: request.key,
+        key: &request.key,
         mutation,
         copies: request.copies,
         takeover: request.takeover,

@@ -6,18 +6,20 @@ mod extended;
 #[cfg(test)]
 mod tests;
 
-use bytes::BytesMut;
+use bytes::{Buf, BytesMut};
 use memring_protocol::frame::{
     self, Acknowledgements, CompareRequestRef, Extension, FragmentedMessage, FrameError, ReadRequestRef, ValueBuffers,
 };
-use memring_protocol::message::{self as published, RequestId};
+use memring_protocol::message::{self as published, RequestId, WriteReply};
 use memring_protocol::partial::Omission;
 
 pub use crate::compat::needs_features;
-use crate::compat::write::{interpret_borrowed, publish_borrowed};
-use crate::compat::{encode_oldest_form, encode_published, from_published, interpret_read, with_published};
+use crate::compat::write::{interpret_borrowed, publish, publish_borrowed};
+use crate::compat::{
+    encode_oldest_form, encode_published, from_published, interpret_read, publish_read, with_published,
+};
 use crate::features::Features;
-use crate::message::{Message, Request};
+use crate::message::{Message, Reply, Request};
 use crate::write::{PartialReplicate, Replicate, ReplicateRef};
 
 /// `None` if a complete frame was appended. A long message, or one with large values, is returned instead.
@@ -32,13 +34,43 @@ pub enum BorrowedMessage<'a> {
     Partial(&'a PartialReplicate<'a>),
     /// A borrowed [`Request::Compare`].
     Compare(RequestId, &'a CompareRequestRef<'a>),
-    /// Many replies of the kind [`Reply::Replicate`](crate::Reply::Replicate).
+    /// Many replies of the kind [`Reply::Replicate`].
     Acknowledgements(Acknowledgements<'a>),
 }
 
 /// Encodes a message in the form that the peer understands.
 #[inline]
 pub fn encode(message: Message, peer: Features, out: &mut BytesMut) -> Encoded {
+    match encode_directly(&message, peer, out) {
+        Some(encoded) => encoded,
+        None => encode_converted(message, peer, out),
+    }
+}
+
+/// Encodes a read, a write or its reply from where it lies. Returns `None` for other messages, and for an older peer.
+fn encode_directly(message: &Message, peer: Features, out: &mut BytesMut) -> Option<Encoded> {
+    if !peer.takes_entries_unchanged() {
+        return None;
+    }
+
+    let extension = || with_key_tokens(extended::of_message(message, peer), peer);
+    Some(match message {
+        Message::Request(id, Request::Read(read)) if !read.is_last_resort => {
+            frame::encode_read(*id, &publish_read(read), &extension(), out)
+        }
+        Message::Request(id, Request::Write(write)) if write.mutations.one().is_some() => {
+            frame::encode_write(*id, &publish(write), &extension(), out)
+        }
+        Message::Reply(id, Reply::Write(reply)) => frame::encode_write_reply(*id, reply, &extension(), out),
+        Message::Reply(id, Reply::Ordered(version, _)) => {
+            frame::encode_write_reply(*id, &WriteReply::Ordered(*version), &extension(), out)
+        }
+        _ => return None,
+    })
+}
+
+/// Encodes a message as a custom frame, or by way of the published type.
+fn encode_converted(message: Message, peer: Features, out: &mut BytesMut) -> Encoded {
     if let Some(encoded) = custom::encode(&message, peer, out) {
         return encoded.map(|()| None);
     }
@@ -127,34 +159,33 @@ pub fn to_owned_read(read: &ReadRequestRef<'_>) -> Request {
 /// Decodes and consumes a message that is one frame. Returns `None` if that is incomplete.
 #[inline]
 pub fn decode(buffer: &mut BytesMut) -> Result<Option<Message>, FrameError> {
-    decode_into(buffer, ValueBuffers::ALLOCATOR)
+    let mut rest = &buffer[..];
+    let decoded = decode_slice(&mut rest, ValueBuffers::ALLOCATOR);
+
+    buffer.advance(buffer.len() - rest.len());
+    decoded
 }
 
-/// Like [`decode`]. Large values go into `buffers`.
-#[inline(always)]
-pub fn decode_into(buffer: &mut BytesMut, buffers: &'static ValueBuffers) -> Result<Option<Message>, FrameError> {
+/// Like [`decode`], and shortens the slice by the frame. Large values go into `buffers`.
+#[inline]
+pub fn decode_slice(buffer: &mut &[u8], buffers: &'static ValueBuffers) -> Result<Option<Message>, FrameError> {
     if frame::is_custom(buffer) {
-        custom::decode(buffer)
-    } else if Extension::of_frame(buffer).is_empty() {
-        decode_published(buffer, buffers)
-    } else {
-        decode_extended(buffer, buffers)
+        return custom::decode(buffer);
     }
-}
 
-#[inline(never)]
-fn decode_published(buffer: &mut BytesMut, buffers: &'static ValueBuffers) -> Result<Option<Message>, FrameError> {
-    frame::decode_into(buffer, buffers)
-}
-
-fn decode_extended(buffer: &mut BytesMut, buffers: &'static ValueBuffers) -> Result<Option<Message>, FrameError> {
     let extension = Extension::of_frame(buffer);
-
     let mut decoded = decode_published(buffer, buffers);
-    if let Ok(Some(message)) = &mut decoded {
+    if !extension.is_empty()
+        && let Ok(Some(message)) = &mut decoded
+    {
         extended::complete(message, &extension);
     }
     decoded
+}
+
+#[inline(never)]
+fn decode_published(buffer: &mut &[u8], buffers: &'static ValueBuffers) -> Result<Option<Message>, FrameError> {
+    frame::decode_slice(buffer, buffers)
 }
 
 /// Returns what a message from a [`FrameDecoder`](frame::FrameDecoder) means.

@@ -107,7 +107,14 @@ fn borrowed_and_partial_entries_keep_their_lineage() {
 
 fn read(keys: Vec<Key>) -> Message {
     let mode = ReadMode::Value;
-    let read = ReadRequest { epoch: Epoch(1), mode, is_access: true, logs_delete: false, is_last_resort: false, keys };
+    let read = ReadRequest {
+        epoch: Epoch(1),
+        mode,
+        is_access: true,
+        logs_delete: false,
+        is_last_resort: false,
+        keys: keys.into(),
+    };
     Message::Request(ID, Request::Read(read))
 }
 
@@ -254,7 +261,7 @@ fn read_of(key: &[u8], count: usize, is_last_resort: bool) -> Message {
         is_access: true,
         logs_delete: false,
         is_last_resort,
-        keys,
+        keys: keys.into(),
     };
     Message::Request(ID, Request::Read(read))
 }
@@ -296,4 +303,26 @@ fn the_reply_to_a_batch_carries_a_shared_value_once() {
     let mut frame = frame_for(Features::CURRENT, &message);
     assert_eq!((frame[KIND_OFFSET], frame.len() / 1000), (0xb5, 3));
     assert_eq!(decode(&mut frame), Ok(Some(message)));
+}
+
+#[test]
+fn a_directly_encoded_message_has_the_bytes_of_a_converted_one() {
+    let stored = WriteReply::Done(MutationOutcome::Touched);
+    let messages = [
+        read_of(b"k", 1, false),
+        read_of(&[b'k'; 250], 200, false),
+        write(None),
+        write(Some(Retry::Ordered(VERSION))),
+        Message::Reply(ID, Reply::Write(stored)),
+        Message::Reply(ID, Reply::Ordered(VERSION, LINEAGE)),
+    ];
+
+    for message in messages {
+        for peer in [Features::V0_3, Features::V0_4, Features::CURRENT] {
+            let (mut direct, mut converted) = (BytesMut::new(), BytesMut::new());
+            assert!(matches!(encode_directly(&message, peer, &mut direct), Some(Ok(None))));
+            assert!(matches!(encode_converted(message.clone(), peer, &mut converted), Ok(None)));
+            assert_eq!(direct, converted, "{message:?}");
+        }
+    }
 }

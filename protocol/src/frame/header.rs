@@ -139,8 +139,19 @@ impl FrameKind {
         Self::ExtendedWriteReply,
     ];
 
+    const BY_NUMBER: [Option<Self>; 256] = {
+        let mut kinds = [None; 256];
+        let mut index = 0;
+        while index < Self::ALL.len() {
+            kinds[Self::ALL[index] as usize] = Some(Self::ALL[index]);
+            index += 1;
+        }
+        kinds
+    };
+
+    #[inline]
     pub(super) fn from_number(number: u8) -> Option<Self> {
-        Self::ALL.into_iter().find(|&known| known as u8 == number)
+        Self::BY_NUMBER[usize::from(number)]
     }
 
     pub(super) fn is_reply(self) -> bool {
@@ -338,6 +349,13 @@ impl OpenFrame {
         out[self.start..self.start + 4].copy_from_slice(&(body_len as u32).to_le_bytes());
         Ok(())
     }
+}
+
+/// Whether `buffer` has bytes after its first frame.
+#[inline]
+pub fn has_several_frames(buffer: &[u8]) -> bool {
+    let body_len = buffer.first_chunk().map(|length| u32::from_le_bytes(*length) as usize);
+    body_len.is_some_and(|body_len| buffer.len().saturating_sub(HEADER_BYTES) > body_len)
 }
 
 pub(super) fn put_header(version: u8, body_len: u32, kind: u8, id: RequestId, out: &mut BytesMut) {

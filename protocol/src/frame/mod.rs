@@ -62,6 +62,7 @@ mod buffers;
 mod compare;
 mod context;
 mod control;
+mod direct;
 mod estimate;
 mod explain;
 mod extension;
@@ -92,7 +93,7 @@ use self::reader::Reader;
 use crate::codec::CodecError;
 use crate::key::KeyLengthError;
 use crate::limits::{FRAME_BYTES_MAX, INLINE_VALUE_BYTES_MAX, MESSAGE_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
-use crate::message::{Message, ReplicateRef, Reply, Request, RequestId};
+use crate::message::{Message, ReadResult, ReplicateRef, Reply, Request, RequestId};
 
 pub use self::acknowledgements::{AckBatch, Acknowledgements};
 pub use self::batch::{decode_mutations, decode_outcomes, encode_mutations, encode_outcomes};
@@ -100,11 +101,12 @@ pub use self::borrowed::{BorrowedMessage, decode_borrowed};
 pub use self::buffers::ValueBuffers;
 pub use self::compare::CompareRequestRef;
 pub use self::context::{TraceContext, put_context};
+pub use self::direct::{OutgoingRead, OutgoingWrite, encode_read, encode_write, encode_write_reply};
 pub use self::extension::{CustomFrame, Extension, decode_custom, encode_custom, is_custom};
 pub use self::fetch::fetched_entry_len;
 pub use self::fields::ExpiryFormat;
 pub use self::fragment::{FRAGMENT_FIELDS_BYTES, Fragment, FragmentedMessage, SendCredit, put_credit};
-pub use self::header::{HEADER_BYTES, is_for_requester};
+pub use self::header::{HEADER_BYTES, has_several_frames, is_for_requester};
 pub use self::partial::{PartialReplicate, decode_partial, encode_extended_partial, encode_partial};
 pub use self::preamble::{
     ACKNOWLEDGEMENTS, CONTEXTS, DIFFERENCES, EVICTIONS, FRAGMENTS, INVALIDATIONS, KEYLESS_WITNESSES, MILLISECONDS,
@@ -207,6 +209,22 @@ pub trait FromFrame {
     fn request(id: RequestId, request: Request) -> Self;
     /// Makes a reply.
     fn reply(id: RequestId, reply: Reply) -> Self;
+
+    /// Makes the reply to a read. Each call of `next` decodes one of its `count` results.
+    fn read_reply(
+        id: RequestId,
+        count: usize,
+        mut next: impl FnMut() -> Result<ReadResult, FrameError>,
+    ) -> Result<Self, FrameError>
+    where
+        Self: Sized,
+    {
+        let mut results = Vec::with_capacity(count);
+        for _ in 0..count {
+            results.push(next()?);
+        }
+        Ok(Self::reply(id, Reply::Read(results)))
+    }
 }
 
 impl FromFrame for Message {
@@ -365,6 +383,15 @@ pub fn decode_into<T: FromFrame>(
     buffer: &mut BytesMut,
     buffers: &'static ValueBuffers,
 ) -> Result<Option<T>, FrameError> {
+    let mut rest = &buffer[..];
+    let decoded = decode_slice(&mut rest, buffers);
+
+    buffer.advance(buffer.len() - rest.len());
+    decoded
+}
+
+/// Like [`decode_into`], for bytes that the caller does not own. It consumes the frame by shortening the slice.
+pub fn decode_slice<T: FromFrame>(buffer: &mut &[u8], buffers: &'static ValueBuffers) -> Result<Option<T>, FrameError> {
     let Some(header) = FrameHeader::peek(buffer, FRAME_BYTES_MAX)? else { return Ok(None) };
     header.check_version_and_flags()?;
     let kind = header.known_kind();
@@ -372,16 +399,14 @@ pub fn decode_into<T: FromFrame>(
     if let Err(error @ FrameError::Kind(_)) = kind {
         return Err(error);
     }
-    let Some(body) = buffer.get(HEADER_BYTES..HEADER_BYTES + header.body_len) else { return Ok(None) };
-    let message = kind.and_then(|kind| {
-        let reader = Reader::new(body).with_millis(kind.has_millis()).with_buffers(buffers);
-        let mut reader = reader.with_key_tokens(header.has_key_tokens());
-        let message = take_body(kind, header.id, &mut reader)?;
-        reader.finish()?;
-        Ok(message)
-    });
-    buffer.advance(HEADER_BYTES + header.body_len);
-    message.map(Some)
+    let Some(frame) = buffer.split_off(..HEADER_BYTES + header.body_len) else { return Ok(None) };
+
+    let kind = kind?;
+    let reader = Reader::new(&frame[HEADER_BYTES..]).with_millis(kind.has_millis()).with_buffers(buffers);
+    let mut reader = reader.with_key_tokens(header.has_key_tokens());
+    let message = take_body(kind, header.id, &mut reader)?;
+    reader.finish()?;
+    Ok(Some(message))
 }
 
 fn kind_and_id(message: &Message) -> (FrameKind, RequestId) {
@@ -394,9 +419,9 @@ fn kind_and_id(message: &Message) -> (FrameKind, RequestId) {
 fn put_body(message: &Message, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     match message {
         Message::Request(_, request) => match request {
-            Request::Read(request) => read::put_request(request, writer),
+            Request::Read(request) => read::put_request(&request.into(), writer),
             Request::Compare(request) => compare::put_request(request, writer),
-            Request::Write(request) => write::put_request(request, writer),
+            Request::Write(request) => write::put_request(&request.into(), writer),
             Request::Replicate(request) => replicate::put_request(&request.into(), writer),
             Request::Fetch(request) => fetch::put_request(request, writer),
             Request::Refetch(request) => valueless::put_refetch(request, writer),
@@ -459,7 +484,7 @@ fn take_body<T: FromFrame>(kind: FrameKind, id: RequestId, reader: &mut Reader<'
             T::request(id, Request::Control(control::take_request(reader)?))
         }
         FrameKind::AntiEntropyRequest => T::request(id, Request::AntiEntropy(anti_entropy::take_request(reader)?)),
-        FrameKind::ReadReply | FrameKind::ReadReplyMs => T::reply(id, Reply::Read(read::take_reply(reader)?)),
+        FrameKind::ReadReply | FrameKind::ReadReplyMs => read::take_reply(id, reader)?,
         FrameKind::CompareReply => T::reply(id, Reply::Compare(reader.bool()?)),
         FrameKind::InvalidationsReply => T::reply(id, compare::take_invalidations(reader)?),
         FrameKind::DifferencesReply => T::reply(id, Reply::Differences(compare::take_differences(reader)?)),

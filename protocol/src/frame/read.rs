@@ -12,7 +12,7 @@ use bytes::BytesMut;
 use super::fields::{ExpiryFormat, Writer, check_count, invalid_value};
 use super::header::{FrameHeader, FrameKind, HEADER_BYTES, KIND_OFFSET};
 use super::reader::Reader;
-use super::{FragmentedMessage, FrameError, encode_or_fragment_body};
+use super::{FragmentedMessage, FrameError, FromFrame, OutgoingRead, encode_or_fragment_body};
 use crate::entry::{AccessInfo, BodyRef, EntryRef, ItemRef};
 use crate::key::KeyRef;
 use crate::limits::{FRAME_BYTES_MAX, READ_KEYS_MAX};
@@ -143,7 +143,7 @@ impl ReadReplyWriter<'_, '_> {
     }
 }
 
-pub(super) fn put_request(request: &ReadRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
+pub(super) fn put_request(request: &OutgoingRead<'_>, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     check_key_count(request.keys.len())?;
     writer.u64(request.epoch.0);
     match request.mode {
@@ -156,7 +156,7 @@ pub(super) fn put_request(request: &ReadRequest, writer: &mut Writer<'_>) -> Res
     }
     writer.bool(request.is_access);
     writer.u16(request.keys.len() as u16);
-    for key in &request.keys {
+    for key in request.keys {
         writer.key(key)?;
     }
     Ok(())
@@ -218,23 +218,26 @@ fn put_result(result: &ReadResult, writer: &mut Writer<'_>) -> Result<(), FrameE
     Ok(())
 }
 
-pub(super) fn take_reply(reader: &mut Reader<'_>) -> Result<Vec<ReadResult>, FrameError> {
+pub(super) fn take_reply<T: FromFrame>(id: RequestId, reader: &mut Reader<'_>) -> Result<T, FrameError> {
     let count = usize::from(reader.u16()?);
     check_count("results of a read", count, READ_KEYS_MAX)?;
-    let mut results = reader.list(count, 1)?;
-    for _ in 0..count {
-        results.push(match reader.u8()? {
-            ABSENT => ReadResult::Absent,
-            DIGEST_ONLY => ReadResult::Digest(reader.version()?),
-            FOUND => ReadResult::Found(reader.entry()?, reader.access_info()?),
-            REFUSED => ReadResult::Refused(reader.refusal()?),
-            LATER => ReadResult::Later,
-            WITNESS => ReadResult::Witness(reader.version()?),
-            MAYBE_EVICTED => ReadResult::MaybeEvicted(EvictionMark::of(reader.version()?)),
-            other => return Err(invalid_value("result of a read", other)),
-        });
-    }
-    Ok(results)
+    reader.check_count(count, 1)?;
+
+    T::read_reply(id, count, || take_result(reader))
+}
+
+#[inline]
+fn take_result(reader: &mut Reader<'_>) -> Result<ReadResult, FrameError> {
+    Ok(match reader.u8()? {
+        ABSENT => ReadResult::Absent,
+        DIGEST_ONLY => ReadResult::Digest(reader.version()?),
+        FOUND => ReadResult::Found(reader.entry()?, reader.access_info()?),
+        REFUSED => ReadResult::Refused(reader.refusal()?),
+        LATER => ReadResult::Later,
+        WITNESS => ReadResult::Witness(reader.version()?),
+        MAYBE_EVICTED => ReadResult::MaybeEvicted(EvictionMark::of(reader.version()?)),
+        other => return Err(invalid_value("result of a read", other)),
+    })
 }
 
 fn check_key_count(count: usize) -> Result<(), FrameError> {
@@ -258,7 +261,7 @@ mod tests {
             let keys: Vec<Key> = words[..count].iter().map(|word| Key::copy_from(word).unwrap()).collect();
             let request = ReadRequest { epoch: Epoch(7), mode: ReadMode::Digest, is_access: true, keys };
             let mut body = BytesMut::new();
-            put_request(&request, &mut Writer::new(&mut body)).unwrap();
+            put_request(&(&request).into(), &mut Writer::new(&mut body)).unwrap();
             assert_eq!(take_request(&mut Reader::new(&body)), Ok(request));
             for length in 0..body.len() {
                 assert_eq!(take_request(&mut Reader::new(&body[..length])), Err(FrameError::Short), "{count} {length}");

@@ -6,7 +6,7 @@
 //! The receiver does not check a token. With a wrong one, a read misses, and a write stores an entry that no key finds.
 
 use crate::entry::{BodyRef, EntryRef};
-use crate::key::KEY_BYTES_MAX;
+use crate::key::{KEY_BYTES_MAX, Key};
 use crate::limits::{INLINE_VALUE_BYTES_MAX, UNFRAGMENTED_BYTES_MAX};
 use crate::message::{Message, Mutation, ReplicateRef, Request};
 
@@ -18,13 +18,23 @@ const KEYS_WITH_TOKENS_MAX: usize = UNFRAGMENTED_BYTES_MAX / (1 + KEY_BYTES_MAX 
 #[inline]
 pub(super) fn suit_message(message: &Message) -> bool {
     match message {
-        Message::Request(_, Request::Read(read)) => read.keys.len() <= KEYS_WITH_TOKENS_MAX,
-        Message::Request(_, Request::Write(write)) => match &write.mutation {
-            Mutation::Store(store) => store.new.value.len() <= INLINE_VALUE_BYTES_MAX,
-            _ => true,
-        },
+        Message::Request(_, Request::Read(read)) => suit_read(&read.keys),
+        Message::Request(_, Request::Write(write)) => suit_write(&write.mutation),
         Message::Request(_, Request::Replicate(replicate)) => suit_replicate(&replicate.into()),
         _ => false,
+    }
+}
+
+#[inline]
+pub(super) fn suit_read(keys: &[Key]) -> bool {
+    keys.len() <= KEYS_WITH_TOKENS_MAX
+}
+
+#[inline]
+pub(super) fn suit_write(mutation: &Mutation) -> bool {
+    match mutation {
+        Mutation::Store(store) => store.new.value.len() <= INLINE_VALUE_BYTES_MAX,
+        _ => true,
     }
 }
 

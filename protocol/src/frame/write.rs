@@ -17,9 +17,9 @@
 //! writes them. An option is a byte 0, or 1 and the value. `compare` is the cas token that the item must have, and
 //! `token` is the cas token that it gets.
 
-use super::FrameError;
 use super::fields::{Writer, invalid_value};
 use super::reader::{KeyField, Reader};
+use super::{FrameError, OutgoingWrite};
 use crate::entry::ValueRef;
 use crate::message::{
     ArithmeticMutation, ArithmeticResult, ArithmeticStep, GetMutation, Invalidate, ItemResult, Mutation,
@@ -76,7 +76,7 @@ const BACKGROUND: u8 = 2;
 /// The sender offers to store the entry itself.
 const OFFER: u8 = 4;
 
-pub(super) fn put_request(request: &WriteRequest, writer: &mut Writer<'_>) -> Result<(), FrameError> {
+pub(super) fn put_request(request: &OutgoingWrite<'_>, writer: &mut Writer<'_>) -> Result<(), FrameError> {
     writer.u64(request.epoch.0);
     writer.u8(request.copies);
     let options = (u8::from(request.takeover) * TAKEOVER) | (u8::from(request.is_background) * BACKGROUND);
@@ -90,8 +90,8 @@ pub(super) fn put_request(request: &WriteRequest, writer: &mut Writer<'_>) -> Re
     writer.u64(request.above.0);
     writer.u64(request.upto.0);
     writer.u32(request.timeout_ms);
-    writer.key(&request.key)?;
-    put_mutation(&request.mutation, writer)
+    writer.key(request.key)?;
+    put_mutation(request.mutation, writer)
 }
 
 pub(super) fn take_request(id: RequestId, reader: &mut Reader<'_>) -> Result<WriteRequest, FrameError> {

@@ -61,7 +61,7 @@ impl PendingLookup {
     /// Answers the lookup. Returns whether the leader has stored an entry.
     fn answer(&mut self, result: ReadResult) -> bool {
         let SingleNode { shared, node, now, .. } = &mut self.leader;
-        node.on_peer_reply(*now, self.address, self.id, Reply::Read(vec![result]), &mut Vec::new());
+        node.on_peer_reply(*now, self.address, self.id, Reply::Read([result].into()), &mut Vec::new());
         shared.store.peek(now.cluster, &self.key).is_some()
     }
 }

@@ -3,7 +3,7 @@
 //! Queries are sent at the end of the worker's step. A caller that runs many commands at once holds them back until the
 //! last one (`Worker::hold_queries`), so that each peer gets one message.
 
-use memring_messages::{ReadRequest, Request};
+use memring_messages::{ReadKeys, ReadRequest, Request};
 use memring_protocol::key::Key;
 use memring_protocol::limits::READ_KEYS_MAX;
 use memring_protocol::message::ReadMode;
@@ -18,6 +18,9 @@ use crate::worker::runtime::purpose::{KeyReadId, KeyReadIds, Purpose};
 /// The most queries that are held back: a few messages' worth, and far more than one read of a socket brings.
 const HELD_MAX: usize = 4 * READ_KEYS_MAX;
 
+/// A message that gets a second key makes room for so many, because growing from one key takes several copies.
+const FIRST_GROWTH_KEYS: usize = 15;
+
 /// The queries of one message.
 #[derive(Debug)]
 struct QueryBatch {
@@ -25,7 +28,7 @@ struct QueryBatch {
     options: ReadOptions,
     /// Whether the replica has deferred these keys before.
     is_retry: bool,
-    keys: Vec<Key>,
+    keys: ReadKeys,
     read_ids: KeyReadIds,
 }
 
@@ -77,12 +80,16 @@ impl QueryBatches {
             |keys| keys < READ_KEYS_MAX && (options.mode != ReadMode::Value || self.history.fits_reply(keys));
         match batch.filter(|batch| has_space(batch.keys.len())) {
             Some(batch) => {
+                if batch.keys.len() == 1 {
+                    batch.keys.reserve(FIRST_GROWTH_KEYS);
+                }
                 batch.keys.push(key.clone());
                 batch.read_ids.push(read_id);
             }
             None => {
                 let read_ids = KeyReadIds::from_slice(&[read_id]);
-                self.batches.push(QueryBatch { slot, options, is_retry, keys: vec![key.clone()], read_ids });
+                let keys = ReadKeys::from_buf([key.clone()]);
+                self.batches.push(QueryBatch { slot, options, is_retry, keys, read_ids });
             }
         }
     }

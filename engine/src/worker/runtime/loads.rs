@@ -4,8 +4,9 @@
 
 use std::collections::BTreeMap;
 
+use memring_messages::ReadResults;
 use memring_protocol::key::Key;
-use memring_protocol::message::{ReadResult, RequestId};
+use memring_protocol::message::RequestId;
 use memring_protocol::version::Slot;
 use memring_store::disk::DiskRead;
 
@@ -38,7 +39,7 @@ pub(crate) struct PeerRead {
     pub(crate) link: LinkId,
     pub(crate) id: RequestId,
     pub(crate) options: ReadOptions,
-    pub(crate) results: Vec<ReadResult>,
+    pub(crate) results: ReadResults,
     pub(crate) loads_left: usize,
 }
 

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use memring_messages::{ReadRequest, Reply, Request};
+use memring_messages::{ReadKeys, ReadRequest, Reply, Request};
 use memring_protocol::entry::Entry;
 use memring_protocol::key::Key;
 use memring_protocol::message::{ReadMode, ReadResult, Refusal};
@@ -59,7 +59,7 @@ impl Leader {
                 is_access: false,
                 logs_delete: is_logged,
                 is_last_resort: false,
-                keys: vec![key.clone()],
+                keys: ReadKeys::from_buf([key.clone()]),
             });
             let is_sent =
                 ctx.shared.peers.can_answer(ctx.topology, slot) && ctx.call(slot, Purpose::Lookup(id, ballot), request);

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use memring_messages::{ReadRequest, Reply, Request};
+use memring_messages::{ReadKeys, ReadRequest, Reply, Request};
 use memring_protocol::entry::{Expiry, ItemMarks};
 use memring_protocol::level::majority;
 use memring_protocol::message::{
@@ -57,7 +57,7 @@ impl<P> Writes<P> {
             is_access: false,
             logs_delete: false,
             is_last_resort: false,
-            keys: vec![write.key.clone()],
+            keys: ReadKeys::from_buf([write.key.clone()]),
         });
         let id = self.fetches.insert(Box::new(OwnCopyFetch { write, outcome, from }));
 

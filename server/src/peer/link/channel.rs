@@ -7,17 +7,16 @@
 //! many large replies of this process are unsent, received requests are *parked* in a queue.
 
 use std::collections::VecDeque;
-use std::io;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf, BytesMut};
 use memring_engine::now::{Mono, Now};
-use memring_messages::wire::{self, BorrowedMessage};
+use memring_messages::wire;
 use memring_messages::{Features, Message, Reply};
 use memring_protocol::frame::{
-    DecodedFrame, FrameError, PeekedWrite, Preamble, ReadRequestRef, TWO_WAY, TraceContext, decode_preamble,
+    DecodedFrame, FrameError, PeekedWrite, ReadRequestRef, TWO_WAY, decode_preamble, has_several_frames,
     is_for_requester, is_preamble, needs_decoder, peek_writes,
 };
 use memring_protocol::message::{ControlReply, Refusal, RequestId};
@@ -25,23 +24,18 @@ use memring_store::PREFETCH_KEYS_MAX;
 use smallvec::SmallVec;
 
 use super::budget::LinkBudget;
+use super::event::{EventSink, LinkError, LinkEvent};
 use super::inbox::{Acceptance, Inbox, VALUE_BUFFERS};
 use super::input::{READ_BYTES, SHORT_READ_BYTES};
 use super::outbox::Outbox;
 use super::role::{ByRole, Role};
 use super::traffic::Meter;
+use super::transfers::Transfers;
 use super::{LINK_REPLY_BYTES_MAX, LINK_UNSENT_BYTES_MAX, Links};
 use crate::net::reactor::{ReadResult, Readiness, Schedule, Socket};
 
 /// How long a long message waits for the peer's feature bits. A peer that has any sends them first.
 const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// A peer that has credit for a message and sends no fragment for this long has stalled.
-const FRAGMENT_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A peer that grants no credit to any waiting message, or does not read, for this long has stalled. It exceeds the
-/// peer's own wait for its budget, as long as the messages that hold the budget make progress.
-const SEND_CREDIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How often a link that waits for the peer checks its timeouts.
 const TIMEOUT_POLL: Duration = Duration::from_secs(1);
@@ -60,84 +54,6 @@ const SMALL_FRAME_BYTES_MAX: usize = 1024;
 
 /// How many reads after a long frame are short. Requests, credits and first fragments arrive between long frames.
 const SHORT_READS: u8 = 8;
-
-#[derive(Debug, thiserror::Error)]
-pub(super) enum LinkError {
-    #[error("{0}")]
-    Socket(#[from] io::Error),
-    #[error("closed by the peer")]
-    Closed,
-    #[error("it is not who it says it is: {0}")]
-    Unauthenticated(io::Error),
-    #[error("{0}")]
-    Frame(#[from] FrameError),
-    #[error("unexpected message for this side")]
-    WrongSide,
-    #[error("another process has taken the node name, or a node has changed its ring")]
-    Replaced,
-    #[error("gave up: too much unsent data, or another link to the peer has closed")]
-    Overflowed,
-    #[error("gave up: a message has stalled")]
-    Stalled,
-}
-
-impl LinkError {
-    /// Logs that the link is down, as a warning if the peer has done what no memring node does.
-    pub(super) fn log(&self, peer: impl std::fmt::Display, direction: &str) {
-        match self {
-            Self::Frame(_) | Self::WrongSide | Self::Stalled => {
-                tracing::warn!(%peer, end = %self, "{direction} link down")
-            }
-            // Unauthenticated peers are logged once, where they are refused.
-            Self::Socket(_) | Self::Closed | Self::Replaced | Self::Overflowed | Self::Unauthenticated(_) => {
-                tracing::debug!(%peer, end = %self, "{direction} link down")
-            }
-        }
-    }
-}
-
-/// What a link delivers to its thread.
-pub(super) enum LinkEvent<'a> {
-    Message(Message),
-    /// A message that borrows from the read buffer.
-    InPlace(BorrowedMessage<'a>),
-    /// A read that borrows from the read buffer, and may be answered at once.
-    Read(&'a ReadRequestRef<'a>),
-    /// A request to refuse: one of a newer version, or one too many.
-    Refusable(RequestId),
-    /// A write to refuse, because only a newer release knows its mutation.
-    UnknownMutation(RequestId),
-    /// More of this request was sent, or more of its reply has arrived.
-    Progress(RequestId),
-    /// The trace context of the request with this id, which arrives next.
-    Trace(RequestId, TraceContext),
-    /// The writes of the next few messages, whose memory is worth prefetching.
-    Upcoming(&'a [PeekedWrite<'a>]),
-    /// The preamble of the peer that has accepted the link.
-    Preamble(&'a Preamble),
-    /// That peer will send requests on it too.
-    Adopted(&'a Preamble),
-}
-
-impl LinkEvent<'_> {
-    /// Returns the role that handles this event, or `None` if it concerns the entire link.
-    pub(super) fn role(&self) -> Option<Role> {
-        match self {
-            Self::Message(Message::Reply(..))
-            | Self::InPlace(BorrowedMessage::Acknowledgements(_))
-            | Self::Progress(_) => Some(Role::Requester),
-            Self::Message(Message::Request(..))
-            | Self::InPlace(
-                BorrowedMessage::Replicate(..) | BorrowedMessage::Partial(_) | BorrowedMessage::Compare(..),
-            )
-            | Self::Read(_)
-            | Self::Refusable(_)
-            | Self::UnknownMutation(_)
-            | Self::Trace(..) => Some(Role::Server),
-            Self::Upcoming(_) | Self::Preamble(_) | Self::Adopted(_) => None,
-        }
-    }
-}
 
 /// What a side does while more than [`LINK_REPLY_BYTES_MAX`] of its replies are unsent. Only one of the two stops
 /// reading, so they cannot wait for each other.
@@ -169,31 +85,14 @@ pub(super) struct Channel {
     input: BytesMut,
     read_mode: ReadMode,
     transfers: ByRole<Transfers>,
+    /// Whether a long message may be under way. Most links never have one, and skip all that tends to them.
+    has_transfers: bool,
     /// Received requests that wait until earlier replies are sent.
     parked: VecDeque<Message>,
     /// The peer has not sent its preamble or a first reply yet.
     is_negotiating: bool,
     started: Mono,
     meter: Meter,
-}
-
-/// The long messages of one role, in both directions.
-struct Transfers {
-    inbox: Inbox,
-    /// When the peer last sent a fragment of a long message.
-    last_fragment: Mono,
-    /// The count of started frames of long messages, and when it last changed. `None` if no long message is waiting.
-    send_progress: Option<(u64, Mono)>,
-}
-
-pub(super) trait EventSink {
-    fn deliver(&mut self, incoming: LinkEvent<'_>) -> Result<(), LinkError>;
-}
-
-impl<F: FnMut(LinkEvent<'_>) -> Result<(), LinkError>> EventSink for F {
-    fn deliver(&mut self, incoming: LinkEvent<'_>) -> Result<(), LinkError> {
-        self(incoming)
-    }
 }
 
 impl Channel {
@@ -216,11 +115,10 @@ impl Channel {
             side,
             input,
             read_mode: ReadMode::Bulk,
-            transfers: ByRole::new(|role| Transfers {
-                inbox: Inbox::new(budget, outbox, role == Role::Requester),
-                last_fragment: now.mono,
-                send_progress: None,
+            transfers: ByRole::new(|role| {
+                Transfers::new(Inbox::new(budget, outbox, role == Role::Requester), now.mono)
             }),
+            has_transfers: false,
             parked: VecDeque::new(),
             is_negotiating: side == Side::Dialled,
             started: now.mono,
@@ -243,22 +141,27 @@ impl Channel {
         }
         self.socket.add_readiness(ready);
         self.outbox.expect_flush();
-        for role in Role::BOTH {
-            if self.transfers[role].inbox.has_waiting() {
-                self.admit(role, sink)?;
-            }
+        if self.has_transfers {
+            self.admit(sink)?;
         }
-        let decode_was_paused = self.receive(now, links, sink)?;
+
+        let has_input = self.socket.is_readable() || !self.input.is_empty();
+        let decode_was_paused = has_input && self.receive(now, links, sink)?;
+
         // The other sockets will add requests. The link runs again at the end of this iteration, and sends all together.
         if is_busy && ready != Readiness::NOTHING && self.outbox.is_two_way() && self.outbox.has_sendable() {
-            return Ok(Schedule::Yield);
+            return Ok(Schedule::Send);
         }
         self.outbox.flush(&mut self.socket, |capacity| links.may_keep_send_buffer(capacity))?;
-        self.report_sent(sink)?;
+
+        if self.outbox.has_long() {
+            self.report_sent(sink)?;
+        }
         self.unpark(sink)?;
         if self.outbox.is_closed() || self.outbox.unsent_bytes() > LINK_UNSENT_BYTES_MAX {
             return Err(LinkError::Overflowed);
         }
+
         let has_timeout = self.check_timeouts(now.mono)?;
         let is_paused = self.has_too_much_unsent();
         // The flush may have made space to decode buffered frames, and there may be more to read or send.
@@ -278,7 +181,7 @@ impl Channel {
         loop {
             let mut has_more = false;
             if self.socket.is_readable() && !self.has_too_much_unsent() {
-                match self.read(links)? {
+                match self.read(links, sink)? {
                     ReadResult::Eof => return Err(LinkError::Closed),
                     // With io_uring, only a full read shows that more is waiting.
                     ReadResult::Bytes(count) if count >= READ_BYTES || self.socket.is_readable() => {
@@ -290,7 +193,8 @@ impl Channel {
                 }
             }
 
-            let was_paused = self.decode(now, links, sink)?;
+            let is_decoded = self.input.is_empty() && !matches!(self.read_mode, ReadMode::Direct(_));
+            let was_paused = !is_decoded && self.decode(now, links, sink)?;
             if !has_more || !self.is_inside_value() {
                 return Ok(was_paused);
             }
@@ -303,21 +207,38 @@ impl Channel {
         matches!(self.read_mode, ReadMode::Direct(_)) || self.input.len() > SMALL_FRAME_BYTES_MAX
     }
 
-    fn read(&mut self, links: &Links) -> io::Result<ReadResult> {
+    fn read(&mut self, links: &Links, sink: &mut impl EventSink) -> Result<ReadResult, LinkError> {
         let read = match self.read_mode {
-            ReadMode::Bulk => links.input.read(&mut self.socket, &mut self.input),
-            ReadMode::Direct(role) => self.transfers[role].inbox.read_direct(&mut self.socket),
+            ReadMode::Bulk => self.read_bulk(links, sink)?,
+            ReadMode::Direct(role) => self.transfers[role].inbox.read_direct(&mut self.socket)?,
             ReadMode::Short(left) => {
                 let read = links.input.read_short(&mut self.socket, &mut self.input)?;
                 // After a full read, either a long frame begins or many short ones are waiting.
                 let is_last = left == 1 || read == ReadResult::Bytes(SHORT_READ_BYTES);
                 self.read_mode = if is_last { ReadMode::Bulk } else { ReadMode::Short(left - 1) };
-                Ok(read)
+                read
             }
-        }?;
+        };
 
         if let ReadResult::Bytes(count) = read {
             self.meter.count(count);
+        }
+        Ok(read)
+    }
+
+    /// Reads into the thread's buffer, and delivers messages from there. Only the rest is copied into the link's input.
+    #[inline]
+    fn read_bulk(&mut self, links: &Links, sink: &mut impl EventSink) -> Result<ReadResult, LinkError> {
+        let mut buffer = links.input.read_buffer();
+        let read = self.socket.read_bulk(&mut buffer)?;
+        let ReadResult::Bytes(count) = read else { return Ok(read) };
+
+        let mut rest = &buffer[..count];
+        if self.input.is_empty() && !self.is_negotiating {
+            self.deliver_frames(&mut rest, sink)?;
+        }
+        if !rest.is_empty() {
+            links.input.append(&mut self.input, rest);
         }
         Ok(read)
     }
@@ -334,33 +255,21 @@ impl Channel {
             self.read_mode = ReadMode::Short(SHORT_READS);
             self.on_frame(now, role, frame, sink)?;
         }
-        let mut announced_frames = 0;
+
         while !self.input.is_empty() {
+            let mut input = std::mem::take(&mut self.input);
+            let mut rest = &input[..];
+            self.deliver_frames(&mut rest, sink)?;
+            input.advance(input.len() - rest.len());
+            self.input = input;
+
+            if self.input.is_empty() {
+                break;
+            }
             if self.has_too_much_unsent() {
                 return Ok(true);
             }
-            if announced_frames == 0 {
-                announced_frames = self.announce_writes(sink)?;
-            }
-            announced_frames = announced_frames.saturating_sub(1);
-            // These messages have short replies, so they are not parked behind large unsent replies.
-            if let Some((frame_len, delivered)) =
-                wire::decode_borrowed(&self.input, |message| sink.deliver(LinkEvent::InPlace(message)))?
-            {
-                delivered?;
-                self.input.advance(frame_len);
-                continue;
-            }
-
-            if let Some((read, frame_len)) = ReadRequestRef::decode(&self.input)?
-                && !self.must_park()
-            {
-                sink.deliver(LinkEvent::Read(&read))?;
-                self.input.advance(frame_len);
-                continue;
-            }
-
-            if !self.decode_owned(now, sink)? {
+            if !self.decode_in_inbox(now, sink)? {
                 break;
             }
         }
@@ -368,29 +277,64 @@ impl Channel {
         Ok(false)
     }
 
-    /// Handles a frame that cannot be borrowed. Returns false if it is incomplete.
-    fn decode_owned(&mut self, now: Now, sink: &mut impl EventSink) -> Result<bool, LinkError> {
-        let role = if is_for_requester(&self.input) { Role::Requester } else { Role::Server };
-        let frame = if needs_decoder(&self.input) {
-            self.transfers[role].inbox.take(&mut self.input).transpose()
-        } else {
-            match wire::decode_into(&mut self.input, &VALUE_BUFFERS) {
-                Ok(Some(message)) => return self.deliver_or_park(role, message, sink).map(|()| true),
-                Ok(None) => None,
-                Err(error) => Some(Err(error)),
+    /// Delivers and consumes the messages at the front of `bytes` that are one complete frame each. It stops at any other
+    /// frame, and when too much is unsent.
+    fn deliver_frames(&mut self, bytes: &mut &[u8], sink: &mut impl EventSink) -> Result<(), LinkError> {
+        let mut announced_frames = 0;
+        while !bytes.is_empty() && !self.has_too_much_unsent() {
+            if announced_frames == 0 && has_several_frames(bytes) {
+                announced_frames = announce_writes(bytes, sink)?;
             }
-        };
+            announced_frames = announced_frames.saturating_sub(1);
 
-        let Some(frame) = frame else {
-            if self.transfers[role].inbox.begin_direct(&mut self.input) {
-                self.read_mode = ReadMode::Direct(role);
+            // These messages have short replies, so they are not parked behind large unsent replies.
+            if let Some((frame_len, delivered)) =
+                wire::decode_borrowed(bytes, |message| sink.deliver(LinkEvent::InPlace(message)))?
+            {
+                delivered?;
+                bytes.advance(frame_len);
+                continue;
             }
-            return Ok(false);
-        };
-        self.on_frame(now, role, frame, sink).map(|()| true)
+
+            if let Some((read, frame_len)) = ReadRequestRef::decode(bytes)?
+                && !self.must_park()
+            {
+                sink.deliver(LinkEvent::Read(&read))?;
+                bytes.advance(frame_len);
+                continue;
+            }
+
+            if needs_decoder(bytes) {
+                break;
+            }
+            let role = role_of(bytes);
+            match wire::decode_slice(bytes, &VALUE_BUFFERS) {
+                Ok(Some(message)) => self.deliver_or_park(role, message, sink)?,
+                Ok(None) => break,
+                Err(error) => self.refuse_unknown(role, error, sink)?,
+            }
+        }
+        Ok(())
     }
 
-    #[inline(always)]
+    /// Handles the frame at which [`Self::deliver_frames`] has stopped. Returns false if it is incomplete.
+    fn decode_in_inbox(&mut self, now: Now, sink: &mut impl EventSink) -> Result<bool, LinkError> {
+        let role = role_of(&self.input);
+        let inbox = &mut self.transfers[role].inbox;
+        self.has_transfers = true;
+
+        if needs_decoder(&self.input)
+            && let Some(frame) = inbox.take(&mut self.input).transpose()
+        {
+            return self.on_frame(now, role, frame, sink).map(|()| true);
+        }
+
+        if inbox.begin_direct(&mut self.input) {
+            self.read_mode = ReadMode::Direct(role);
+        }
+        Ok(false)
+    }
+
     fn on_frame(
         &mut self,
         now: Now,
@@ -424,34 +368,34 @@ impl Channel {
                 }
             }
             Ok(DecodedFrame::Context(id, context)) => sink.deliver(LinkEvent::Trace(id, context))?,
-            Err(FrameError::UnknownRequest { id, .. }) => sink.deliver(LinkEvent::Refusable(id))?,
-            Err(FrameError::UnknownMutation { id, .. }) => {
-                inbox.release(id);
-                sink.deliver(LinkEvent::UnknownMutation(id))?;
-            }
-            Err(error) => return Err(error.into()),
+            Err(error) => self.refuse_unknown(role, error, sink)?,
         }
         Ok(())
     }
 
+    /// Has a request refused that only a newer release knows. Any other error closes the link.
     #[cold]
-    fn admit(&mut self, role: Role, sink: &mut impl EventSink) -> Result<(), LinkError> {
-        self.transfers[role].inbox.admit().into_iter().try_for_each(|id| refuse_arrival(role, id, sink))
+    fn refuse_unknown(&mut self, role: Role, error: FrameError, sink: &mut impl EventSink) -> Result<(), LinkError> {
+        match error {
+            FrameError::UnknownRequest { id, .. } => sink.deliver(LinkEvent::Refusable(id)),
+            FrameError::UnknownMutation { id, .. } => {
+                self.transfers[role].inbox.release(id);
+                sink.deliver(LinkEvent::UnknownMutation(id))
+            }
+            error => Err(error.into()),
+        }
     }
 
-    /// Announces the writes of the next frames if there are several, and returns how many frames that covers.
-    fn announce_writes(&self, sink: &mut impl EventSink) -> Result<usize, LinkError> {
-        let (mut frames, mut writes) = (0, SmallVec::<[PeekedWrite<'_>; PREFETCH_KEYS_MAX]>::new());
-        for write in peek_writes(&self.input).take(PREFETCH_KEYS_MAX) {
-            frames += 1;
-            if let Some(write) = write {
-                writes.push(write);
+    /// Grants credit to the long messages that have waited for memory.
+    #[cold]
+    fn admit(&mut self, sink: &mut impl EventSink) -> Result<(), LinkError> {
+        for role in Role::BOTH {
+            let inbox = &mut self.transfers[role].inbox;
+            if inbox.has_waiting() {
+                inbox.admit().into_iter().try_for_each(|id| refuse_arrival(role, id, sink))?;
             }
         }
-        if writes.len() > 1 {
-            sink.deliver(LinkEvent::Upcoming(&writes))?;
-        }
-        Ok(frames)
+        Ok(())
     }
 
     /// Learns the peer's features. A peer that supports fragments first sends its preamble, an older one a reply.
@@ -528,14 +472,25 @@ impl Channel {
 
     /// Fails if a long message has stalled in either direction. A peer that sends no feature bits in time has none.
     /// Returns whether any timeout is running.
+    #[inline]
     fn check_timeouts(&mut self, now: Mono) -> Result<bool, LinkError> {
-        let mut has_timeout = self.outbox.awaits_features();
-        if has_timeout && now.since(self.started) >= NEGOTIATION_TIMEOUT {
+        let awaits_features = self.outbox.awaits_features();
+        if awaits_features && now.since(self.started) >= NEGOTIATION_TIMEOUT {
             self.outbox.set_features(Features::NONE);
         }
+
+        let may_stall = self.has_transfers || self.outbox.has_long();
+        Ok((may_stall && self.check_transfers(now)?) || awaits_features)
+    }
+
+    fn check_transfers(&mut self, now: Mono) -> Result<bool, LinkError> {
+        let mut has_timeout = false;
         for role in Role::BOTH {
             has_timeout |= self.transfers[role].check_timeouts(now, self.outbox.long_frames(role))?;
         }
+
+        self.has_transfers = has_timeout || self.transfers.iter().any(|transfers| transfers.inbox.has_waiting());
+        self.outbox.review_long();
         Ok(has_timeout)
     }
 
@@ -554,23 +509,25 @@ impl Channel {
     }
 }
 
-impl Transfers {
-    /// Fails if a message has stalled, and returns whether any is under way. `frames` is [`Outbox::long_frames`].
-    #[inline]
-    fn check_timeouts(&mut self, now: Mono, frames: Option<u64>) -> Result<bool, LinkError> {
-        // Restart the send timeout whenever another frame of a long message has been started.
-        self.send_progress = frames.map(|frames| match self.send_progress {
-            Some((before, since)) if before == frames => (before, since),
-            _ => (frames, now),
-        });
-        let expects_fragments = self.inbox.expects_fragments();
-        if self.send_progress.is_some_and(|(_, since)| now.since(since) >= SEND_CREDIT_TIMEOUT)
-            || expects_fragments && now.since(self.last_fragment) >= FRAGMENT_TIMEOUT
-        {
-            return Err(LinkError::Stalled);
+/// Returns the role that handles the frame at the front of `bytes`.
+fn role_of(bytes: &[u8]) -> Role {
+    if is_for_requester(bytes) { Role::Requester } else { Role::Server }
+}
+
+/// Announces the writes of the next frames if there are several, and returns how many frames that covers.
+fn announce_writes(bytes: &[u8], sink: &mut impl EventSink) -> Result<usize, LinkError> {
+    let (mut frames, mut writes) = (0, SmallVec::<[PeekedWrite<'_>; PREFETCH_KEYS_MAX]>::new());
+    for write in peek_writes(bytes).take(PREFETCH_KEYS_MAX) {
+        frames += 1;
+        if let Some(write) = write {
+            writes.push(write);
         }
-        Ok(frames.is_some() || expects_fragments)
     }
+
+    if writes.len() > 1 {
+        sink.deliver(LinkEvent::Upcoming(&writes))?;
+    }
+    Ok(frames)
 }
 
 /// Handles a long message that this node has no memory for. If it is a reply, the waiting request gets `Busy` instead,

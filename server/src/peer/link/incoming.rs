@@ -19,7 +19,8 @@ use memring_protocol::message::{ControlReply, ControlRequest, Refusal, WriteRepl
 use memring_tls::Session;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::channel::{Channel, LinkError, LinkEvent, Side};
+use super::channel::{Channel, Side};
+use super::event::{LinkError, LinkEvent};
 use super::handshake::with_ring;
 use super::outbox::Outbox;
 use super::role::Role;

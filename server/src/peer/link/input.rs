@@ -3,14 +3,14 @@
 //! A link keeps only a small buffer of its own, because a large cluster has many links. For a long frame it borrows a
 //! large one. Allocating that anew would cost a page fault for each of its pages.
 
-use std::cell::RefCell;
+use std::cell::{RefCell, RefMut};
 use std::io;
 
 use bytes::BytesMut;
 use memring_protocol::limits::FRAGMENT_FRAME_BYTES_MAX;
 use memring_store::buffer_pool::POOLED_BYTES;
-use memring_store::spare_memory::SpareQuota;
 
+use crate::net::buffer_pool::BufferPool;
 use crate::net::reactor::{ReadResult, Socket};
 
 /// The most bytes of one read, and of the buffer that an idle link keeps.
@@ -29,8 +29,7 @@ pub(super) struct InputBuffers {
     /// One link reads at a time, into this.
     read: RefCell<Vec<u8>>,
     short_read: RefCell<Vec<u8>>,
-    spare: RefCell<Vec<BytesMut>>,
-    quota: SpareQuota,
+    spare: BufferPool<BytesMut>,
 }
 
 impl Default for InputBuffers {
@@ -38,26 +37,22 @@ impl Default for InputBuffers {
         Self {
             read: RefCell::default(),
             short_read: RefCell::default(),
-            spare: RefCell::default(),
-            quota: SpareQuota::new(SPARE_MAX * LARGE_BYTES),
+            spare: BufferPool::new(SPARE_MAX * LARGE_BYTES),
         }
     }
 }
 
 impl InputBuffers {
-    /// Reads once, and appends the bytes to a link's `input`.
-    pub(super) fn read(&self, socket: &mut Socket, input: &mut BytesMut) -> io::Result<ReadResult> {
+    /// Lends the buffer for one read.
+    #[inline]
+    pub(super) fn read_buffer(&self) -> RefMut<'_, Vec<u8>> {
         let mut read = self.read.borrow_mut();
         // Allocates once, and never on a thread without links.
         read.resize(READ_BYTES, 0);
-        let arrived = socket.read_bulk(&mut read)?;
-        if let ReadResult::Bytes(count) = arrived {
-            self.append(input, &read[..count]);
-        }
-        Ok(arrived)
+        read
     }
 
-    /// Like [`Self::read`], for at most [`SHORT_READ_BYTES`]. It keeps io_uring from receiving more.
+    /// Reads at most [`SHORT_READ_BYTES`], and appends them to a link's `input`. It keeps io_uring from receiving more.
     pub(super) fn read_short(&self, socket: &mut Socket, input: &mut BytesMut) -> io::Result<ReadResult> {
         let mut read = self.short_read.borrow_mut();
         read.clear();
@@ -76,14 +71,15 @@ impl InputBuffers {
 
     /// Frees the large buffers that no link has borrowed.
     pub(super) fn trim(&self) {
-        self.spare.borrow_mut().clear();
-        self.quota.shrink_to(0);
+        self.spare.trim();
     }
 
-    fn append(&self, input: &mut BytesMut, bytes: &[u8]) {
+    /// Appends received bytes to a link's `input`.
+    pub(super) fn append(&self, input: &mut BytesMut, bytes: &[u8]) {
         let needed = input.len() + bytes.len();
         if (POOLED_BYTES.start..=LARGE_BYTES).contains(&needed) && !input.try_reclaim(bytes.len()) {
-            let mut large = self.spare.borrow_mut().pop().unwrap_or_else(|| BytesMut::with_capacity(LARGE_BYTES));
+            let mut large = self.spare.take();
+            large.reserve(LARGE_BYTES);
             large.extend_from_slice(input);
             self.recycle(std::mem::replace(input, large));
         }
@@ -92,10 +88,8 @@ impl InputBuffers {
 
     fn recycle(&self, mut buffer: BytesMut) {
         buffer.clear();
-        let mut spare = self.spare.borrow_mut();
-        let is_large = buffer.try_reclaim(LARGE_BYTES) && buffer.capacity() == LARGE_BYTES;
-        if is_large && self.quota.allows((spare.len() + 1) * LARGE_BYTES) {
-            spare.push(buffer);
+        if buffer.try_reclaim(LARGE_BYTES) && buffer.capacity() == LARGE_BYTES {
+            self.spare.put(buffer);
         }
     }
 }
@@ -105,6 +99,11 @@ mod tests {
     use bytes::Buf;
 
     use super::*;
+
+    fn spares(buffers: &InputBuffers) -> usize {
+        let taken: Vec<_> = (0..SPARE_MAX).map(|_| buffers.spare.take()).filter(|spare| spare.capacity() > 0).collect();
+        taken.into_iter().rev().map(|spare| buffers.spare.put(spare)).count()
+    }
 
     #[test]
     fn links_take_turns_with_a_large_buffer_and_keep_none() {
@@ -116,7 +115,7 @@ mod tests {
             addresses.push(input.as_ptr());
             input.advance(input.len());
             buffers.release(&mut input);
-            assert_eq!((input.capacity(), buffers.spare.borrow().len()), (0, 1));
+            assert_eq!((input.capacity(), spares(&buffers)), (0, 1));
         }
         assert_eq!(addresses, [addresses[0]; 3]);
     }
@@ -127,16 +126,16 @@ mod tests {
         (0..64).for_each(|_| buffers.append(&mut input, &[7; READ_BYTES]));
         input.advance(input.len());
         buffers.release(&mut input);
-        assert_eq!((input.capacity(), buffers.spare.borrow().len()), (0, 0));
+        assert_eq!((input.capacity(), spares(&buffers)), (0, 0));
     }
 
     #[test]
     fn a_trim_frees_the_spare_buffers() {
         let buffers = InputBuffers::default();
         buffers.release(&mut BytesMut::with_capacity(LARGE_BYTES));
-        assert_eq!(buffers.spare.borrow().len(), 1);
+        assert_eq!(spares(&buffers), 1);
 
         buffers.trim();
-        assert!(buffers.spare.borrow().is_empty());
+        assert_eq!(spares(&buffers), 0);
     }
 }

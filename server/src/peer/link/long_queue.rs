@@ -129,6 +129,11 @@ impl LongQueue {
         self.bytes == 0 && self.frame.is_empty()
     }
 
+    /// Whether it is empty, and the link's task has taken all that it had to report.
+    pub(super) fn is_idle(&self) -> bool {
+        self.is_empty() && self.refused.is_empty() && self.progressed.is_empty()
+    }
+
     /// Whether a message is being sent in fragments, or any frame is incomplete.
     pub(super) fn is_sending(&self) -> bool {
         !self.started.is_empty() || self.is_inside_frame()

@@ -15,10 +15,12 @@
 //! handshake  checks the preamble           inbox       incoming fragments and credit
 //! channel    the I/O of both sides         budget      the process's memory for large messages
 //! input      the thread's read buffers     role        the two directions of a link
+//! event      what a link delivers          transfers   the timeouts of long messages
 //! ```
 
 mod budget;
 mod channel;
+mod event;
 mod frame_queue;
 pub mod handshake;
 mod inbox;
@@ -30,6 +32,7 @@ mod outgoing;
 mod role;
 mod saturation;
 mod traffic;
+mod transfers;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -39,6 +42,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hashbrown::HashMap;
 use memring_engine::effect::LinkId;
 use memring_engine::now::Mono;
 use memring_engine::state::PeerAddresses;
@@ -112,10 +116,10 @@ pub struct Links {
     send_buffer_quota: SpareQuota,
     budget: Arc<LinkBudget>,
     /// The link that carries the requests to each peer, whether dialled or adopted.
-    outgoing: RefCell<BTreeMap<SocketAddr, Rc<Outbox>>>,
-    retired: RefCell<BTreeMap<SocketAddr, Rc<Outbox>>>,
+    outgoing: RefCell<HashMap<SocketAddr, Rc<Outbox>>>,
+    retired: RefCell<HashMap<SocketAddr, Rc<Outbox>>>,
     backoffs: RefCell<BTreeMap<SocketAddr, Backoff>>,
-    incoming: RefCell<BTreeMap<LinkId, Rc<Outbox>>>,
+    incoming: RefCell<HashMap<LinkId, Rc<Outbox>>>,
     next_link: Cell<u64>,
     has_backlog: Cell<bool>,
     queues: Arc<PeerQueues>,

@@ -48,6 +48,8 @@ pub(crate) struct Outbox {
     /// An upper bound for the bytes of replies in `unsent`, without acknowledgements.
     reply_bytes: Cell<usize>,
     long: RefCell<ByRole<LongQueue>>,
+    /// False if both queues of `long` are idle, so that a link without long messages need not look at them.
+    has_long: Cell<bool>,
     /// The role whose long messages have priority for the next frame. The roles take turns.
     next_long: Cell<Role>,
     saturation: Saturation,
@@ -89,6 +91,7 @@ impl Outbox {
             acknowledgements: RefCell::default(),
             reply_bytes: Cell::new(0),
             long: RefCell::new(long),
+            has_long: Cell::new(false),
             next_long: Cell::new(Role::Requester),
             saturation: Saturation::default(),
             is_two_way: Cell::new(false),
@@ -209,6 +212,7 @@ impl Outbox {
             Role::Requester => !message.fits_one_frame(),
         };
         if is_long {
+            self.has_long.set(true);
             return self.long.borrow_mut()[role].push(message);
         }
 
@@ -267,6 +271,17 @@ impl Outbox {
         self.long.borrow_mut()[Role::Requester].take_progressed()
     }
 
+    /// Whether a long message may be queued, or news of one may wait to be taken.
+    #[inline]
+    pub(super) fn has_long(&self) -> bool {
+        self.has_long.get()
+    }
+
+    /// Makes [`Self::has_long`] exact.
+    pub(super) fn review_long(&self) {
+        self.has_long.set(!self.long.borrow().iter().all(LongQueue::is_idle));
+    }
+
     /// Returns how many frames of long messages have been started, or `None` if none is waiting.
     pub(super) fn long_frames(&self, role: Role) -> Option<u64> {
         let long = &self.long.borrow()[role];
@@ -309,7 +324,7 @@ impl Outbox {
     pub(super) fn has_sendable(&self) -> bool {
         let is_sendable =
             |long: &LongQueue| !long.is_empty() && long.has_sendable(self.peer_features().takes_fragments());
-        self.unsent_bytes() > 0 || self.long.borrow().iter().any(is_sendable)
+        self.unsent_bytes() > 0 || (self.has_long() && self.long.borrow().iter().any(is_sendable))
     }
 
     /// Frees the buffer for complete frames if it is empty.
@@ -337,7 +352,7 @@ impl Outbox {
 
     fn wake_to_send(&self) {
         if !self.will_flush.get() {
-            self.waker.wake();
+            self.waker.wake_to_send();
         }
     }
 
@@ -355,36 +370,59 @@ impl Outbox {
         self.will_flush.set(false);
         let mut unsent = self.unsent.borrow_mut();
         self.acknowledgements.borrow_mut().flush(&mut unsent.buffer);
-        let mut long = self.long.borrow_mut();
-        let mut remaining = FLUSH_BYTES_MAX;
-        loop {
-            // Frames must not interleave, so a started frame is finished first.
-            let sent = if let Some(role) = Role::BOTH.into_iter().find(|role| long[*role].is_inside_frame()) {
-                let long = &mut long[role];
-                let sent = long.with_frame(|slices| socket.write_vectored(slices))?;
-                remaining = remaining.saturating_sub(sent.unwrap_or(0));
-                long.advance(sent.unwrap_or(0));
-                self.saturation.on_sent(socket, FLUSH_BYTES_MAX - remaining);
-                sent
-            } else if !unsent.is_empty() {
-                let sent = unsent.write(socket)?;
-                self.reply_bytes.set(self.reply_bytes.get().min(unsent.len()));
-                sent
-            } else if remaining > 0 && self.begin_long_frame(&mut long) {
-                continue;
-            } else {
-                break;
-            };
-            if sent.is_none() {
-                self.saturation.on_blocked(socket, long.iter().any(LongQueue::is_sending));
-                return Ok(());
-            }
+
+        let is_blocked = if self.has_long() {
+            self.send_with_long(socket, &mut unsent)?
+        } else {
+            self.send_frames(socket, &mut unsent)?
+        };
+        if is_blocked {
+            self.saturation.on_blocked(socket, self.long.borrow().iter().any(LongQueue::is_sending));
+            return Ok(());
         }
+
         let capacity = unsent.buffer.capacity();
         if capacity > SPARE_BYTES && !may_keep(capacity) {
             unsent.buffer = BytesMut::new();
         }
         Ok(())
+    }
+
+    /// Sends the complete frames. Returns true if the socket would block.
+    #[inline]
+    fn send_frames(&self, socket: &mut Socket, unsent: &mut FrameQueue) -> io::Result<bool> {
+        while !unsent.is_empty() {
+            if unsent.write(socket)?.is_none() {
+                return Ok(true);
+            }
+            self.reply_bytes.set(self.reply_bytes.get().min(unsent.len()));
+        }
+        Ok(false)
+    }
+
+    /// Like [`Self::send_frames`], and also sends frames of long messages.
+    #[inline(never)]
+    fn send_with_long(&self, socket: &mut Socket, unsent: &mut FrameQueue) -> io::Result<bool> {
+        let mut long = self.long.borrow_mut();
+        let mut remaining = FLUSH_BYTES_MAX;
+        loop {
+            // Frames must not interleave, so a started frame is finished first.
+            if let Some(role) = Role::BOTH.into_iter().find(|role| long[*role].is_inside_frame()) {
+                let long = &mut long[role];
+                let sent = long.with_frame(|slices| socket.write_vectored(slices))?;
+                remaining = remaining.saturating_sub(sent.unwrap_or(0));
+                long.advance(sent.unwrap_or(0));
+                self.saturation.on_sent(socket, FLUSH_BYTES_MAX - remaining);
+
+                if sent.is_none() {
+                    return Ok(true);
+                }
+            } else if self.send_frames(socket, unsent)? {
+                return Ok(true);
+            } else if remaining == 0 || !self.begin_long_frame(&mut long) {
+                return Ok(false);
+            }
+        }
     }
 
     /// Starts the next frame of a long message. Returns false if nothing may be sent.

@@ -15,7 +15,8 @@ use memring_messages::wire::BorrowedMessage;
 use memring_messages::{Features, Message};
 use mio::net::TcpStream;
 
-use super::channel::{Channel, LinkError, LinkEvent, Side};
+use super::channel::{Channel, Side};
+use super::event::{LinkError, LinkEvent};
 use super::handshake::with_ring;
 use super::outbox::Outbox;
 use super::role::Role;

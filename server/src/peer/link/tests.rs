@@ -80,13 +80,13 @@ impl Machine for Echo {
                     self.0.borrow_mut().values.push((id, item.value.clone()));
                     self.0.borrow_mut().ends.push(item.expiry);
                 }
-                Reply::Read(vec![ReadResult::Found(entry, AccessInfo::default())])
+                Reply::Read([ReadResult::Found(entry, AccessInfo::default())].into())
             }
             Request::Explain(_) => {
                 let value = Bytes::from_static(&[0; REPORT_BYTES]);
                 let item = Item { value, flags: 0, cas: 0, expiry: Expiry::NEVER, marks: ItemMarks::NONE };
                 let entry = Entry { version: Version::default(), body: Body::Item(item) };
-                Reply::Read(vec![ReadResult::Found(entry, AccessInfo::default())])
+                Reply::Read([ReadResult::Found(entry, AccessInfo::default())].into())
             }
             _ => Reply::Control(ControlReply::Done),
         };

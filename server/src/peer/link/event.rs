@@ -1,0 +1,98 @@
+//! What a link delivers to its thread, and why it closes.
+
+use std::io;
+
+use memring_messages::Message;
+use memring_messages::wire::BorrowedMessage;
+use memring_protocol::frame::{FrameError, PeekedWrite, Preamble, ReadRequestRef, TraceContext};
+use memring_protocol::message::RequestId;
+
+use super::role::Role;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LinkError {
+    #[error("{0}")]
+    Socket(#[from] io::Error),
+    #[error("closed by the peer")]
+    Closed,
+    #[error("it is not who it says it is: {0}")]
+    Unauthenticated(io::Error),
+    #[error("{0}")]
+    Frame(#[from] FrameError),
+    #[error("unexpected message for this side")]
+    WrongSide,
+    #[error("another process has taken the node name, or a node has changed its ring")]
+    Replaced,
+    #[error("gave up: too much unsent data, or another link to the peer has closed")]
+    Overflowed,
+    #[error("gave up: a message has stalled")]
+    Stalled,
+}
+
+impl LinkError {
+    /// Logs that the link is down, as a warning if the peer has done what no memring node does.
+    pub(super) fn log(&self, peer: impl std::fmt::Display, direction: &str) {
+        match self {
+            Self::Frame(_) | Self::WrongSide | Self::Stalled => {
+                tracing::warn!(%peer, end = %self, "{direction} link down")
+            }
+            // Unauthenticated peers are logged once, where they are refused.
+            Self::Socket(_) | Self::Closed | Self::Replaced | Self::Overflowed | Self::Unauthenticated(_) => {
+                tracing::debug!(%peer, end = %self, "{direction} link down")
+            }
+        }
+    }
+}
+
+/// What a link delivers to its thread.
+pub(super) enum LinkEvent<'a> {
+    Message(Message),
+    /// A message that borrows from the read buffer.
+    InPlace(BorrowedMessage<'a>),
+    /// A read that borrows from the read buffer, and may be answered at once.
+    Read(&'a ReadRequestRef<'a>),
+    /// A request to refuse: one of a newer version, or one too many.
+    Refusable(RequestId),
+    /// A write to refuse, because only a newer release knows its mutation.
+    UnknownMutation(RequestId),
+    /// More of this request was sent, or more of its reply has arrived.
+    Progress(RequestId),
+    /// The trace context of the request with this id, which arrives next.
+    Trace(RequestId, TraceContext),
+    /// The writes of the next few messages, whose memory is worth prefetching.
+    Upcoming(&'a [PeekedWrite<'a>]),
+    /// The preamble of the peer that has accepted the link.
+    Preamble(&'a Preamble),
+    /// That peer will send requests on it too.
+    Adopted(&'a Preamble),
+}
+
+impl LinkEvent<'_> {
+    /// Returns the role that handles this event, or `None` if it concerns the entire link.
+    pub(super) fn role(&self) -> Option<Role> {
+        match self {
+            Self::Message(Message::Reply(..))
+            | Self::InPlace(BorrowedMessage::Acknowledgements(_))
+            | Self::Progress(_) => Some(Role::Requester),
+            Self::Message(Message::Request(..))
+            | Self::InPlace(
+                BorrowedMessage::Replicate(..) | BorrowedMessage::Partial(_) | BorrowedMessage::Compare(..),
+            )
+            | Self::Read(_)
+            | Self::Refusable(_)
+            | Self::UnknownMutation(_)
+            | Self::Trace(..) => Some(Role::Server),
+            Self::Upcoming(_) | Self::Preamble(_) | Self::Adopted(_) => None,
+        }
+    }
+}
+
+pub(super) trait EventSink {
+    fn deliver(&mut self, incoming: LinkEvent<'_>) -> Result<(), LinkError>;
+}
+
+impl<F: FnMut(LinkEvent<'_>) -> Result<(), LinkError>> EventSink for F {
+    fn deliver(&mut self, incoming: LinkEvent<'_>) -> Result<(), LinkError> {
+        self(incoming)
+    }
+}
