@@ -498,50 +498,6 @@ mutant short_write_ignores_recovery short_writes/a_late_version_does_not_count_a
   'shared.roles.note_consultation(partition);' \
   ''
 
-# Reads that the invalidation log confirms.
-mutant removal_not_logged sim store/src/records/index.rs \
-  'self.invalidations.record(digest);' \
-  ''
-mutant log_not_searched invalidations/a_changed engine/src/worker/read/confirmed.rs \
-  'digests.binary_search(&digest).is_err()' \
-  'true'
-mutant log_not_applied invalidations/an_eviction engine/src/worker/read/confirmed.rs \
-  '.skip(applied)' \
-  '.skip(applied + 1)'
-mutant gap_keeps_confirmations invalidations/a_gap engine/src/worker/read/confirmed.rs \
-  'self.last_salt.wrapping_add(SALT_STEP)' \
-  'SALT_STEP'
-mutant missing_log_confirms invalidations/an_earlier engine/src/worker/read/confirmed.rs \
-  'invalidated.as_ref().is_some_and(' \
-  'invalidated.as_ref().is_none_or('
-mutant overtaken_reply_remembered invalidations/an_overtaken engine/src/worker/read/confirmed.rs \
-  'if is_overtaken {' \
-  'if is_overtaken { return Some(cursor.salt); } else if false {'
-mutant log_ignores_new_flush invalidations/a_flush engine/src/worker/read/confirmed.rs \
-  'log.flushed <= self.cursor.flushed && ' \
-  ''
-mutant log_ignores_known_flush invalidations/a_flush engine/src/worker/read/confirmed.rs \
-  'version.stamp > cursor.flushed' \
-  'true'
-mutant log_ignores_expiry invalidations/an_expiry engine/src/worker/read/confirmed.rs \
-  ' && log.now < self.expiry.0' \
-  ''
-mutant paused_replica_sends_log invalidations/a_paused engine/src/replica/compare.rs \
-  'topology.was_paused() || ' \
-  ''
-mutant log_sent_to_any_epoch invalidations/a_paused engine/src/replica/compare.rs \
-  ' || epoch != topology.epoch()' \
-  ''
-mutant log_outlives_process invalidations/a_restart engine/src/replica/compare.rs \
-  'shared.process_nonce ^ ' \
-  ''
-mutant log_outlives_epoch invalidations/a_restart engine/src/replica/compare.rs \
-  ' ^ epoch.0.rotate_left(32)' \
-  ''
-mutant log_outlives_copy invalidations/a_restart engine/src/replica/compare.rs \
-  ' ^ shared.roles.lost_copies()' \
-  ''
-
 # Comparisons after a replica is gone.
 mutant failure_starts_no_repair repair/the_last_writes engine/src/control/repair.rs \
   'self.mark_partitions_of_failed(&topology);' \

@@ -234,8 +234,7 @@ fn describe_reply(reply: &Reply) -> String {
             format!("{} of {} found, {} refused", found.count(), results.len(), refused.count())
         }
         Reply::Compare(same) => (if *same { "the same" } else { "different" }).to_owned(),
-        Reply::Invalidations(indexes, _) if indexes.is_empty() => "the same".to_owned(),
-        Reply::Differences(indexes) | Reply::Invalidations(indexes, _) => format!("{} different", indexes.len()),
+        Reply::Differences(indexes) => format!("{} different", indexes.len()),
         Reply::Write(WriteReply::Done(outcome)) => name_of(outcome),
         Reply::Links(_) => "links".to_owned(),
         Reply::Batch(outcomes) => format!("{} outcomes", outcomes.len()),

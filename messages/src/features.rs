@@ -38,7 +38,7 @@ impl Features {
     pub const SHORT_WRITES: Self = Self(frame::SHORT_WRITES);
     /// Requests in both directions of a link.
     pub const TWO_WAY: Self = Self(frame::TWO_WAY);
-    /// A log position in a comparison.
+    /// A log position in a comparison. Since 0.5.0 it is decoded and ignored.
     pub const INVALIDATIONS: Self = Self(frame::INVALIDATIONS);
     /// Witness records without keys.
     pub const KEYLESS_WITNESSES: Self = Self(frame::KEYLESS_WITNESSES);

@@ -24,7 +24,7 @@ pub mod wire;
 mod write;
 
 pub use self::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest, DigestKind, DigestQuery};
-pub use self::compat::{COMPARED_KEYS_MIN, may_report_progress};
+pub use self::compat::may_report_progress;
 pub use self::features::{Features, RELEASES};
 pub use self::lineage::{LINEAGE_RECORDS_MAX, Lineage, LineageQuery, LineageRecord, Parent, Retry, WriteId};
 pub use self::links::{LinkReport, PreVote};

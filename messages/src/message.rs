@@ -5,8 +5,8 @@ use memring_protocol::key::Key;
 use memring_protocol::key_report::KeyReport;
 use memring_protocol::message::{
     Acknowledgement, AntiEntropyReply, CompareRequest, ControlReply, ControlRequest, FetchReply, FetchRequest,
-    FlushNotice, HandedValue, Invalidations, MutationOutcome, PrefixReply, PrefixRequest, ReadMode, ReadResult,
-    RecoveryRequest, RefetchRequest, RequestId, TouchRequest, WriteReply,
+    FlushNotice, HandedValue, MutationOutcome, PrefixReply, PrefixRequest, ReadMode, ReadResult, RecoveryRequest,
+    RefetchRequest, RequestId, TouchRequest, WriteReply,
 };
 use memring_protocol::popularity::PopularItems;
 use memring_protocol::ring::Epoch;
@@ -93,8 +93,6 @@ pub enum Reply {
     Compare(bool),
     /// Answers a comparison with the indexes of the keys that differ.
     Differences(Vec<u16>),
-    /// Like `Differences`, with the log that the comparison has requested.
-    Invalidations(Vec<u16>, Box<Invalidations>),
     /// The result of the write.
     Write(WriteReply),
     /// Like [`WriteReply::Ordered`], with the lineage of the version.

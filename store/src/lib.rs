@@ -31,7 +31,7 @@
 //! # Implementation
 //!
 //! ```text
-//! Store ── flush register, invalidation log
+//! Store ── flush register
 //!   ├─ account       the part of the memory limit that is in no shard's budget
 //!   ├─ shares        each namespace's use of memory, and its minimum and maximum
 //!   ├─ disks         values that were evicted from memory
@@ -110,10 +110,9 @@ pub use self::operations::{
 };
 pub use self::policy::Eviction;
 pub use self::records::WitnessState;
-use self::records::{AccessContext, EvictionWatch, InvalidationLog};
+use self::records::{AccessContext, EvictionWatch};
 pub use self::records::{
-    CLASSES, Evictions, ItemMetadata, ItemView, LogExcerpt, MissReason, PREFETCH_KEYS_MAX, class_bytes, class_of,
-    item_size,
+    CLASSES, Evictions, ItemMetadata, ItemView, MissReason, PREFETCH_KEYS_MAX, class_bytes, class_of, item_size,
 };
 pub use self::replication::Heat;
 pub use self::replication::{KeeperRanks, Rank};
@@ -167,7 +166,6 @@ impl std::ops::Deref for PaddedShard {
 pub struct Store {
     shards: Box<[PaddedShard]>,
     flush: FlushRegister,
-    invalidations: Arc<InvalidationLog>,
     account: Arc<MemoryAccount>,
     /// The memory shares of the namespaces, if there are any.
     shares: Option<Arc<NamespaceShares>>,
@@ -192,11 +190,10 @@ impl Store {
         let count = shard_count(&config, limit_bytes);
         let account = Arc::new(MemoryAccount::new(limit_bytes));
         let shares = (!namespaces.is_empty()).then(|| Arc::new(NamespaceShares::new(config.eviction, namespaces)));
-        let invalidations = Arc::new(InvalidationLog::new());
         let meter = ScanMeter::default();
 
         let new_shard = || {
-            let mut shard = Shard::new(&config, &account, &invalidations, &meter, count);
+            let mut shard = Shard::new(&config, &account, &meter, count);
             if let Some(shares) = &shares {
                 shard.set_namespaces(ShardNamespaces::new(shares));
             }
@@ -207,7 +204,6 @@ impl Store {
             shards: std::iter::repeat_with(new_shard).take(count).collect(),
             shares,
             flush: FlushRegister::new(),
-            invalidations,
             account,
             repaying: Mutex::new(()),
             sweeps: SweepState::new(),

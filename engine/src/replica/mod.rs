@@ -83,8 +83,8 @@ fn take_values(shared: &Shared, now: UnixMillis, values: &[HandedValue]) -> Cont
 pub fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Request) -> Option<Reply> {
     match request {
         Request::Compare(compare) => {
-            let CompareRequest { epoch, is_access, since, versions } = &compare;
-            Some(compare_versions(shared, topology, now, *epoch, *is_access, *since, versions.iter()))
+            let CompareRequest { epoch, is_access, versions, .. } = &compare;
+            Some(compare_versions(shared, topology, now, *epoch, *is_access, versions.iter()))
         }
         Request::Read(read) => Some(Reply::Read(answer_read(shared, topology, now, &read))),
         Request::Replicate(replicate) => {

@@ -167,7 +167,6 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         | Reply::Control(ControlReply::LastStop(_))
         | Reply::Compare(_)
         | Reply::Differences(_)
-        | Reply::Invalidations(..)
         | Reply::Explain(_)
         | Reply::Stats(_)
         | Reply::Batch(_)

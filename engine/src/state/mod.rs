@@ -31,7 +31,6 @@ mod wall_clock;
 use std::sync::Arc;
 
 use arc_swap::Guard;
-use memring_protocol::key::Token;
 use memring_store::{NamespaceConfig, Store, StoreConfig};
 use parking_lot::Mutex;
 
@@ -86,8 +85,6 @@ pub struct Shared {
     pub telemetry: Telemetry,
     /// The samples for the estimate of the hit ratio.
     pub sampler: Sampler,
-    /// A random number that peers may learn, unlike the seed from which it is derived.
-    pub(crate) process_nonce: u64,
     pub(crate) keepers: KeeperCounts,
     pub(crate) roles: PartitionRoles,
     pub(crate) lineage: LineageLog,
@@ -117,7 +114,6 @@ impl Shared {
             .collect();
 
         let shared = Self {
-            process_nonce: Token::of(&settings.seed.to_le_bytes()).0,
             store: Store::with_namespaces(config, &namespaces),
             shares: Mutex::default(),
             keepers: KeeperCounts::new(&settings),

@@ -186,8 +186,8 @@ impl Worker {
         effects: &mut Vec<Effect>,
     ) {
         let topology = topology_at(now, &self.shared, &mut self.topology);
-        let CompareRequestRef { epoch, is_access, since, .. } = *compare;
-        let reply = compare_versions(&self.shared, topology, now.cluster, epoch, is_access, since, compare.versions());
+        let CompareRequestRef { epoch, is_access, .. } = *compare;
+        let reply = compare_versions(&self.shared, topology, now.cluster, epoch, is_access, compare.versions());
         effects.push(Effect::Answer(link, Message::Reply(id, reply)));
 
         if trace::is_on() {

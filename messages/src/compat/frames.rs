@@ -11,9 +11,6 @@ use crate::lineage::WriteId;
 use crate::message::{Message, Request};
 use crate::write::WriteSource;
 
-/// The fewest keys in a comparison, because earlier releases refuse an empty one.
-pub const COMPARED_KEYS_MIN: usize = 1;
-
 /// Whether a node with this item limit may tell a coordinator that it is still `Working`. A release that does not know
 /// that reply has no items beyond one frame either, and so cannot be in its ring.
 pub fn may_report_progress(item_bytes_max: usize) -> bool {

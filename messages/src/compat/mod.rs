@@ -35,8 +35,8 @@ use memring_protocol::message::{
     Reply as OldReply, Request as OldRequest, RequestId,
 };
 
-pub use self::frames::{COMPARED_KEYS_MIN, may_report_progress, needs_features};
 pub(crate) use self::frames::{encode_oldest_form, encode_published};
+pub use self::frames::{may_report_progress, needs_features};
 use crate::message::{Message, ReadRequest, ReadResults, Reply, Request};
 
 /// Marks a `Prepare` as an offer to lead. The rounds of real ballots follow the clock.
@@ -77,7 +77,6 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
                 Reply::Read(results) => with_id(OldReply::Read(results.into_vec())),
                 Reply::Compare(is_same) => with_id(OldReply::Compare(is_same)),
                 Reply::Differences(indexes) => with_id(OldReply::Differences(indexes)),
-                Reply::Invalidations(indexes, log) => with_id(OldReply::Invalidations(indexes, log)),
                 Reply::Write(reply) => with_id(OldReply::Write(reply)),
                 Reply::Ordered(version, _) => with_id(OldReply::Write(published::WriteReply::Ordered(version))),
                 Reply::Replicate(acknowledgement) => with_id(OldReply::Replicate(acknowledgement)),
@@ -137,7 +136,9 @@ impl FromFrame for Message {
             OldReply::Read(results) => with_id(Reply::Read(results.into())),
             OldReply::Compare(is_same) => with_id(Reply::Compare(is_same)),
             OldReply::Differences(indexes) => with_id(Reply::Differences(indexes)),
-            OldReply::Invalidations(indexes, log) => with_id(Reply::Invalidations(indexes, log)),
+            // Only releases up to 0.4.0 request the log in such a reply.
+            OldReply::Invalidations(indexes, _) if indexes.is_empty() => with_id(Reply::Compare(true)),
+            OldReply::Invalidations(indexes, _) => with_id(Reply::Differences(indexes)),
             OldReply::Write(reply) => with_id(Reply::Write(reply)),
             OldReply::Replicate(acknowledgement) => with_id(Reply::Replicate(acknowledgement)),
             OldReply::Fetch(page) => with_id(Reply::Fetch(page)),

@@ -31,11 +31,6 @@ impl Store {
         self.flush.floors(now).everywhere
     }
 
-    /// The stamp above which no key is flushed.
-    pub fn highest_flushed(&self, now: UnixMillis) -> Stamp {
-        self.flush.floors(now).highest
-    }
-
     /// The flushed prefixes.
     pub fn prefixes(&self) -> Arc<Prefixes> {
         self.flush.prefixes()

@@ -18,7 +18,7 @@ use memring_protocol::witness::WitnessedValue;
 use super::bulk::RecoveredEntry;
 use crate::Store;
 use crate::hash::entry_digest;
-use crate::records::{LogExcerpt, WitnessState};
+use crate::records::WitnessState;
 use crate::replication::Heat;
 use crate::scan::{STEP_ENTRIES, TokenRange};
 use crate::shard::{EntryPage, KnownEntries, PageRequest, bucket_of};
@@ -361,12 +361,5 @@ impl Replication<'_> {
         let key = key.into();
         let flushed = self.store.flush.floors(now).register.floor_of(key.partition(), key.as_bytes());
         self.eviction_mark(key.partition()).merge(EvictionMark { stamp: flushed, ..EvictionMark::NONE })
-    }
-
-    /// Returns the [digests](entry_digest) of the entries that have left the store since an offset of an earlier call.
-    /// The store logs them only while somebody keeps calling.
-    #[inline]
-    pub fn invalidations(self, since: Option<u64>) -> LogExcerpt {
-        self.store.invalidations.read(since)
     }
 }

@@ -14,13 +14,11 @@
 mod bulk;
 
 use std::ops::RangeInclusive;
-use std::sync::Arc;
 
 use memring_protocol::key::{PARTITIONS, Partition, Token};
 use memring_protocol::version::{Ballot, Version};
 
 use super::addr_table::AddrTable;
-use super::invalidations::InvalidationLog;
 use super::segments::{Addr, Segments};
 use crate::hash::{entry_digest, table_hash};
 use crate::memory::allocation;
@@ -73,19 +71,12 @@ pub(crate) struct Index {
     /// 64 less log2 of the number of tables.
     table_shift: u32,
     seed: u64,
-    invalidations: Arc<InvalidationLog>,
     meter: ScanMeter,
 }
 
 impl Index {
     /// The index of one of `shards` (a power of two) shards, each with `share` bytes.
-    pub(crate) fn new(
-        shards: usize,
-        share: usize,
-        seed: u64,
-        invalidations: Arc<InvalidationLog>,
-        meter: ScanMeter,
-    ) -> Self {
+    pub(crate) fn new(shards: usize, share: usize, seed: u64, meter: ScanMeter) -> Self {
         let partitions = usize::from(PARTITIONS) / shards;
         let tables = (share / BYTES_PER_TABLE_MIN).clamp(2, partitions).max(share / BYTES_PER_TABLE_MAX);
         let tables = tables.next_power_of_two();
@@ -101,7 +92,6 @@ impl Index {
             high_bits: !(u64::MAX >> partitions.ilog2()),
             table_shift: u64::BITS - tables.ilog2(),
             seed,
-            invalidations,
             meter,
         }
     }
@@ -206,13 +196,11 @@ impl Index {
         self.insert(segments, to);
     }
 
-    /// Takes an entry out of its partition's digest, and logs that the store no longer holds it.
+    /// Takes an entry out of its partition's digest.
     #[inline]
     pub(super) fn on_entry_removed(&mut self, token: Token, version: Version) {
         let local = self.local(token.partition());
-        let digest = entry_digest(token.0, version);
-        self.partitions[local].digest ^= digest;
-        self.invalidations.record(digest);
+        self.partitions[local].digest ^= entry_digest(token.0, version);
     }
 
     /// Adds an entry to its partition's digest and history, and promises its ballot.

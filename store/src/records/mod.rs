@@ -7,7 +7,7 @@
 //! - `record`, `layout`: decode and encode one record
 //! - `queue`, `log/`, `segments`: the queues, the log of each, and the blocks of memory in a log
 //! - `expiries`: when the bytes of a segment expire
-//! - `index`, `addr_table`, `invalidations`: from a key to its record; the entries that have left the store
+//! - `index`, `addr_table`: from a key to its record
 //! - `large`, `terms`: the values and ballots that a record refers to by number
 //! - `witnesses/`: the entries that have neither key nor value
 //! - `prefetch`: loads records before a scan or a copy
@@ -18,7 +18,6 @@ mod addr_table;
 mod context;
 mod expiries;
 mod index;
-mod invalidations;
 mod large;
 mod layout;
 mod log;
@@ -36,8 +35,6 @@ mod witnesses;
 
 pub(super) use self::context::AccessContext;
 pub(super) use self::index::Index;
-pub(super) use self::invalidations::InvalidationLog;
-pub use self::invalidations::LogExcerpt;
 pub(super) use self::layout::{RecordLayout, ValueSize};
 pub(super) use self::log::{Log, Run, Tail};
 pub use self::metadata::{ItemMetadata, MissReason};

@@ -67,7 +67,7 @@ use self::witness_removal::WitnessSweep;
 pub use self::witnesses::{RestoreOutcome, ValueOrigin};
 use super::config::StoreConfig;
 use super::memory::{Budget, MemoryAccount};
-use super::records::{Addr, Evictions, Index, InvalidationLog, Record, RecordTable, Segments};
+use super::records::{Addr, Evictions, Index, Record, RecordTable, Segments};
 use super::replication::{PopularityReports, Spares, WatermarkTable};
 use super::scan::ScanMeter;
 use super::stats::{HotKeys, Removals, ShardCounters};
@@ -125,16 +125,10 @@ pub(super) struct Shard {
 
 impl Shard {
     /// Creates one of `shards` equal shards of a store, with a small initial budget from the account.
-    pub(super) fn new(
-        config: &StoreConfig,
-        account: &Arc<MemoryAccount>,
-        invalidations: &Arc<InvalidationLog>,
-        meter: &ScanMeter,
-        shards: usize,
-    ) -> Self {
+    pub(super) fn new(config: &StoreConfig, account: &Arc<MemoryAccount>, meter: &ScanMeter, shards: usize) -> Self {
         let share = account.limit_bytes() / shards;
 
-        let index = Index::new(shards, share, config.hash_seed, Arc::clone(invalidations), meter.clone());
+        let index = Index::new(shards, share, config.hash_seed, meter.clone());
         let table = RecordTable::new(Segments::new(share), index);
         let watermarks = WatermarkTable::new(shards);
         let policies = PoolPolicies::new(config.eviction);

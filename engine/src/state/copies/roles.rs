@@ -56,7 +56,6 @@ pub(crate) struct PartitionRoles {
     /// By token, and not by partition: a missing key in heavy use must not delay the lookups of its neighbours.
     absences: Box<[AtomicU32]>,
     key_changes: Box<[ChangeCounter]>,
-    lost_copies: AtomicU64,
     terms_begun: AtomicU64,
 }
 
@@ -128,7 +127,6 @@ impl PartitionRoles {
             writes: (0..PARTITIONS).map(write_state).collect(),
             absences: (0..KEY_COUNTERS).map(|_| AtomicU32::new(0)).collect(),
             key_changes: (0..KEY_COUNTERS).map(|_| ChangeCounter::default()).collect(),
-            lost_copies: AtomicU64::new(0),
             terms_begun: AtomicU64::new(0),
         }
     }
@@ -145,10 +143,7 @@ impl PartitionRoles {
     }
 
     pub(crate) fn set_synced(&self, partition: Partition, synced: bool) {
-        let was_synced = self.synced[partition.index()].swap(synced, Ordering::AcqRel);
-        if was_synced && !synced {
-            self.lost_copies.fetch_add(1, Ordering::Release);
-        }
+        self.synced[partition.index()].store(synced, Ordering::Release);
     }
 
     pub(crate) fn is_unverified(&self, partition: Partition) -> bool {
@@ -157,11 +152,6 @@ impl PartitionRoles {
 
     pub(crate) fn set_unverified(&self, partition: Partition, is_unverified: bool) {
         self.unverified[partition.index()].store(is_unverified, Ordering::Release);
-    }
-
-    /// How often a copy has ceased to be synced. A thread that sees the new count also sees the copy's new state.
-    pub(crate) fn lost_copies(&self) -> u64 {
-        self.lost_copies.load(Ordering::Acquire)
     }
 
     /// Marks the copy as synced under a new id, by which other replicas notice that it was rebuilt.

@@ -8,14 +8,14 @@
 //! differs, refuses or is slow. That holds up no other single get, and repeats no other key of a multi-get.
 
 use bytes::Bytes;
-use memring_messages::Reply;
+use memring_messages::{Reply, Request};
 use memring_protocol::entry::Item;
 use memring_protocol::key::Key;
+use memring_protocol::message::CompareRequest;
 use memring_protocol::text::{Keys, Response};
 use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
-use super::confirmed::Comparison;
 use super::gather::{KeyRead, KeyReadState, KeyReads};
 use super::hedging::{BUSY_WAIT_MAX, HEDGE_AFTER_MAX};
 use super::held_gets::{GetRequest, HeldGets};
@@ -62,7 +62,7 @@ enum Clients {
 
 #[derive(Debug)]
 struct PendingRequest {
-    comparison: Comparison,
+    replica: Slot,
     /// The row of each key. Those that are hedged leave from the end, so that the indexes of a reply fit the others.
     rows: Vec<u16>,
 }
@@ -148,7 +148,7 @@ impl<M> Reads<M> {
 
     /// Sends the requests. `reads` are those of a multi-get's rows that are gathered from the start.
     fn compare(&mut self, ctx: &mut Context<'_>, copies: LocalCopies, clients: Clients, reads: KeyReads) {
-        let LocalCopies { keys, buffer, rows, batches, expiry, .. } = copies;
+        let LocalCopies { keys, buffer, rows, batches, .. } = copies;
         if batches.is_empty() {
             return self.reply_buffers.put_back(buffer);
         }
@@ -181,9 +181,9 @@ impl<M> Reads<M> {
                 self.hedging.on_begun(rows.len());
             }
 
-            let (comparison, request) = self.confirmed.request(ctx, replica, versions, expiry);
-            gets.requests.push(Some(PendingRequest { comparison, rows }));
-            if !ctx.call(replica, Purpose::Compare(id, index), request) {
+            gets.requests.push(Some(PendingRequest { replica, rows }));
+            let request = CompareRequest { epoch: ctx.topology.epoch(), is_access: true, since: None, versions };
+            if !ctx.call(replica, Purpose::Compare(id, index), Request::Compare(request)) {
                 self.on_compared(ctx, id, index, None);
             }
         }
@@ -192,17 +192,19 @@ impl<M> Reads<M> {
     /// Handles the reply to the request number `index`. `reply` is `None` if it was lost.
     pub(crate) fn on_compared(&mut self, ctx: &mut Context<'_>, id: OpId, index: u32, reply: Option<Reply>) {
         let Some(gets) = self.comparisons.get_mut(id) else { return };
-        let Some(PendingRequest { comparison, rows }) = gets.requests[index as usize].take() else { return };
+        let Some(PendingRequest { replica, rows }) = gets.requests[index as usize].take() else { return };
         if matches!(gets.clients, Clients::Single(_)) {
             self.hedging.on_ended(ctx.mono().since(gets.sent_at));
         }
 
-        match reply.and_then(|reply| self.confirmed.on_reply(ctx, &comparison, reply)) {
-            Some(indexes) => {
+        match reply {
+            Some(Reply::Compare(true)) => {}
+            Some(Reply::Compare(false)) => self.gather(ctx, id, rows.clone(), None),
+            Some(Reply::Differences(indexes)) => {
                 let differing = indexes.iter().filter_map(|index| rows.get(usize::from(*index)).copied()).collect();
                 self.gather(ctx, id, differing, None);
             }
-            None => self.gather(ctx, id, rows.clone(), Some(comparison.replica)),
+            _ => self.gather(ctx, id, rows.clone(), Some(replica)),
         }
 
         if let Some(gets) = self.comparisons.get(id) {
@@ -243,7 +245,7 @@ impl<M> Reads<M> {
         let hedged_until = gets.sent_at.after(2 * HEDGE_AFTER_MAX);
         let is_hedged = matches!(gets.clients, Clients::Single(_)) && now < hedged_until;
 
-        let replicas = gets.requests.iter().map(|request| Some(request.as_ref()?.comparison.replica));
+        let replicas = gets.requests.iter().map(|request| Some(request.as_ref()?.replica));
         for (index, replica) in (0..).zip(replicas.collect::<Vec<_>>()) {
             let Some(replica) = replica else { continue };
 
@@ -272,7 +274,7 @@ impl<M> Reads<M> {
 
     fn hedge_request(&mut self, ctx: &mut Context<'_>, id: OpId, index: u32) {
         let Some(gets) = self.comparisons.get_mut(id) else { return };
-        let Some(PendingRequest { comparison, rows }) = &mut gets.requests[index as usize] else { return };
+        let Some(PendingRequest { replica, rows }) = &mut gets.requests[index as usize] else { return };
 
         let has_third_replica = ctx.topology.layout().is_some_and(|layout| layout.replica_count() > 2);
         let wanted = if has_third_replica { rows.len() } else { 0 };
@@ -281,7 +283,7 @@ impl<M> Reads<M> {
         ctx.counters.hedges_refused.add((wanted - allowed) as u64);
 
         let hedged = rows.split_off(rows.len() - allowed);
-        let replica = comparison.replica;
+        let replica = *replica;
         self.gather(ctx, id, hedged, Some(replica));
     }
 

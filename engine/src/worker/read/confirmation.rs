@@ -5,7 +5,6 @@ use memring_protocol::key::KeyRef;
 use memring_protocol::version::{Slot, Version};
 use memring_store::{ItemLookup, ItemView};
 
-use super::confirmed::EarliestExpiry;
 use crate::cluster::quorum::Slots;
 use crate::worker::runtime::context::Context;
 
@@ -27,20 +26,14 @@ pub(super) struct LocalCopy<T> {
 }
 
 impl<T> LocalCopy<T> {
-    /// Passes the key's live item to `copy`, and includes it in `expiry`. Returns `None` if `copy` declines the item,
-    /// or its value is not in memory.
+    /// Passes the key's live item to `copy`. Returns `None` if `copy` declines the item, or its value is not in memory.
     #[inline(always)]
     pub(super) fn read(
         ctx: &Context<'_>,
         key: KeyRef<'_>,
-        expiry: &mut EarliestExpiry,
         copy: impl FnOnce(&ItemView<'_>) -> Option<T>,
     ) -> Option<Self> {
-        let (version, lookup) = ctx.shared.store.lookup_with_version(ctx.cluster_time(), key, true, |item| {
-            let hit = copy(item)?;
-            expiry.include(item.expiry());
-            Some(hit)
-        });
+        let (version, lookup) = ctx.shared.store.lookup_with_version(ctx.cluster_time(), key, true, copy);
 
         match lookup {
             ItemLookup::Found(hit) => Some(Self { version, hit: Some(hit) }),
@@ -104,7 +97,7 @@ impl<'a> Confirmation<'a> {
         while chosen.len() < self.others {
             let is_free =
                 |slot: &Slot| *slot != self.me && !chosen.contains(slot) && shared.peers.is_usable(topology, *slot);
-            // Always preferring the next member spreads the load, and lets one replica's confirmations be reused.
+            // Always preferring the next member spreads the load, and lets more keys share a message.
             let distance = |slot: &Slot| slot.number().wrapping_sub(self.me.number());
             let cost = |slot: &Slot| (shared.peers.is_slow(topology, *slot), topology.is_far(*slot), distance(slot));
 

@@ -9,16 +9,11 @@ struct Bucket([u64; 4]);
 #[derive(Debug, Default)]
 pub(super) struct DigestSet {
     buckets: Box<[Bucket]>,
-    limit_bytes: usize,
 }
 
 impl DigestSet {
     pub(super) fn new(limit_bytes: usize) -> Self {
-        Self { buckets: vec![Bucket::default(); limit_bytes / size_of::<Bucket>()].into(), limit_bytes }
-    }
-
-    pub(super) fn limit_bytes(&self) -> usize {
-        self.limit_bytes
+        Self { buckets: vec![Bucket::default(); limit_bytes / size_of::<Bucket>()].into() }
     }
 
     /// Compares all four members without a branch, so that the cache misses of successive calls overlap.
@@ -36,15 +31,6 @@ impl DigestSet {
         }
     }
 
-    pub(super) fn remove(&mut self, digest: u64) {
-        if let Some(Bucket(members)) = self.buckets.get_mut(self.index_of(digest))
-            && let Some(at) = members.iter().position(|member| *member == digest)
-        {
-            members.copy_within(at + 1.., at);
-            members[3] = 0;
-        }
-    }
-
     /// Scales the upper half of the digest to the number of buckets, which needs no division.
     #[inline]
     fn index_of(&self, digest: u64) -> usize {
@@ -57,15 +43,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_bucket_drops_its_oldest_member_and_a_removal_leaves_no_duplicate() {
+    fn a_full_bucket_drops_its_oldest_member_and_holds_no_duplicate() {
         let mut set = DigestSet::new(32);
         let members = |set: &DigestSet| (0..9).filter(|digest| set.contains(*digest)).collect::<Vec<_>>();
         [1, 2, 3, 4, 4, 5].into_iter().for_each(|digest| set.insert(digest));
         assert_eq!(members(&set), [2, 3, 4, 5]);
-        set.remove(4);
-        assert_eq!(members(&set), [2, 3, 5]);
-        set.insert(6);
-        assert_eq!(members(&set), [2, 3, 5, 6]);
         assert_eq!(members(&DigestSet::default()), [0; 0]);
     }
 }

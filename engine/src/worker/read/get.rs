@@ -40,8 +40,6 @@
 //! | It can be compared if the level needs more and the key is not moving. | `Confirmation::of` | 2 |
 //! | A local miss is final only if there is no other replica. | `rules::is_only_copy` | 1, 3 |
 //! | The store returns no expired or flushed item. | `AccessContext::is_dead` | all |
-//! | A comparison knows the earliest expiry of its items. | `LocalCopy::read` | 2 |
-//! | A replica's log confirms nothing after that expiry, or a new flush. | `Comparison::is_covered_by` | 2 |
 //! | A peer's item may be expired or flushed on this node. | `KeyReader::live_hit` | 3 |
 
 use memring_protocol::key::KeyRef;

@@ -12,7 +12,6 @@ use memring_store::ItemView;
 use smallvec::SmallVec;
 
 use super::confirmation::{Confirmation, LocalCopy};
-use super::confirmed::EarliestExpiry;
 use super::gather::KeyRead;
 use crate::cluster::quorum::Slots;
 use crate::worker::runtime::block::put_block;
@@ -65,7 +64,6 @@ pub(super) struct LocalCopies {
     pub(super) batches: SmallVec<[CompareBatch; 2]>,
     /// The replicas of `batches`, each once.
     queried: Slots,
-    pub(super) expiry: EarliestExpiry,
 }
 
 impl LocalCopies {
@@ -77,7 +75,6 @@ impl LocalCopies {
             rows: Vec::with_capacity(count),
             batches: SmallVec::new(),
             queried: Slots::new(),
-            expiry: EarliestExpiry::NEVER,
         }
     }
 
@@ -116,7 +113,7 @@ impl LocalCopies {
     ) -> Option<RowResult> {
         let confirmation = confirmation?;
         let copy = |item: &ItemView<'_>| append(item, &mut self.buffer);
-        let LocalCopy { version, hit } = LocalCopy::read(ctx, key, &mut self.expiry, copy)?;
+        let LocalCopy { version, hit } = LocalCopy::read(ctx, key, copy)?;
 
         for replica in &confirmation.choose(ctx, key, version, &self.queried)? {
             self.add_to_request(*replica, key, version);

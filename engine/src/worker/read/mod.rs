@@ -8,7 +8,6 @@
 mod batches;
 mod compare;
 mod confirmation;
-mod confirmed;
 mod digest_set;
 mod gather;
 mod get;
@@ -35,7 +34,6 @@ use memring_store::PREFETCH_KEYS_MAX;
 
 use self::batches::QueryBatches;
 use self::compare::ComparedGets;
-use self::confirmed::ConfirmedVersions;
 use self::gather::{Gather, KeyReadState, KeyReader, NextStep};
 pub(crate) use self::gather::{KeyRead, KeyReads, ReadHit};
 use self::hedging::{HEDGE_AFTER_MAX, Hedging};
@@ -98,7 +96,6 @@ pub(crate) struct Reads<M> {
     pub(super) gathers: Ops<Gather<M>>,
     pub(super) comparisons: Ops<ComparedGets>,
     held_gets: HeldGets,
-    confirmed: ConfirmedVersions,
     hedging: Hedging,
     queries: QueryBatches,
     reply_buffers: ReplyBuffers,
@@ -114,7 +111,6 @@ impl<M> Reads<M> {
             gathers: Ops::new(Timer::Gather),
             comparisons: Ops::new(Timer::Compare),
             held_gets: HeldGets::default(),
-            confirmed: ConfirmedVersions::default(),
             hedging: Hedging::new(),
             queries: QueryBatches::new(),
             reply_buffers: ReplyBuffers::default(),

@@ -290,7 +290,7 @@ fn name_of(request: &Request) -> &'static str {
 fn name_of_reply(reply: &Reply) -> &'static str {
     match reply {
         Reply::Read(_) => "read",
-        Reply::Compare(_) | Reply::Differences(_) | Reply::Invalidations(..) => "compare",
+        Reply::Compare(_) | Reply::Differences(_) => "compare",
         Reply::Write(_) | Reply::Ordered(..) | Reply::Batch(_) => "write",
         Reply::Links(_) => "links",
         Reply::PreVote(_) => "pre-vote",

@@ -403,8 +403,7 @@ fn verify_leases(seed: u64, cluster: &mut Cluster, state: &FinalState, leases: &
 fn total_coverage(cluster: &mut Cluster, state: &FinalState) -> Coverage {
     let dropped = state.members.iter().filter_map(|node| cluster.stat(*node, "hints_dropped")).sum();
     let evictions = state.members.iter().filter_map(|node| cluster.stat(*node, "evictions")).sum();
-    let by_log = state.members.iter().filter_map(|node| cluster.stat(*node, "reads_confirmed_by_log")).sum();
-    let counted = [("hints dropped", dropped), ("evictions", evictions), ("reads confirmed by log", by_log)];
+    let counted = [("hints dropped", dropped), ("evictions", evictions)];
     [&state.coverage, &cluster.network.coverage, cluster.entry_points()]
         .into_iter()
         .flat_map(Coverage::clone)

@@ -1,4 +1,4 @@
-//! Reads that a replica confirms by its invalidation log. The tests carry the messages of an extra worker on node 0
+//! Reads that a replica confirms by comparing versions. The tests carry the messages of an extra worker on node 0
 //! themselves, so that they choose what happens between a request, its answer and the answer's arrival.
 
 use std::sync::Arc;
@@ -8,13 +8,11 @@ use memring_engine::now::{Mono, Now};
 use memring_engine::worker::Worker;
 use memring_messages::{Message, Reply, Request};
 use memring_protocol::flush::FlushState;
-use memring_protocol::limits::INVALIDATIONS_MAX;
-use memring_protocol::message::{CompareRequest, RequestId};
+use memring_protocol::message::{CompareRequest, LogPosition, RequestId};
 use memring_protocol::text::{ParseStep, Response, TextLimits, parse};
 use memring_tests::sim::steps::{ALL, millis, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
-/// A comparison never omits its first key, so only `key` is confirmed by the log.
 const GET: &[&str] = &["get first key"];
 const BATCH: &[&str] = &["get first", "get key"];
 
@@ -28,7 +26,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Returns a reader for which the replica has confirmed `key` by its log.
+    /// Returns a reader for which the replica has confirmed `key`.
     fn warm() -> Self {
         let mut cluster = Cluster::started(ClusterOptions::default(), 1);
         assert_eq!(cluster.call(0, "set key 0 1000 3\r\nold"), Some(Response::Stored));
@@ -37,8 +35,7 @@ impl Reader {
         cluster.run_for(seconds(1));
         let worker = Worker::new(Arc::clone(cluster.shared(0).expect("it runs")), 0);
         let mut reader = Self { cluster, worker, replica: 0, commands: 0 };
-        (0..3).for_each(|_| assert!(reader.confirms(GET)));
-        assert_eq!(reader.cluster.count(0, "reads_confirmed_by_log"), 1);
+        assert!(reader.confirms(GET));
         reader
     }
 
@@ -90,20 +87,6 @@ impl Reader {
 }
 
 #[test]
-fn a_repeated_get_of_many_keys_sends_one_key() {
-    let mut reader = Reader::warm();
-    let keys: Vec<String> = (0..50).map(|key| format!("key-{key}")).collect();
-    keys.iter().for_each(|key| reader.cluster.set(0, key, "value"));
-    for expected in [51, 1, 1] {
-        reader.cluster.set(0, "other", "writes of other keys do not matter");
-        reader.cluster.run_for(millis(10));
-        let request = reader.send(&[&format!("get first {}", keys.join(" "))]);
-        assert_eq!(request.1.versions.len(), expected);
-        assert!(reader.complete(request));
-    }
-}
-
-#[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn a_changed_entry_is_not_confirmed() {
     for change in ["set key 0 1000 3\r\nnew", "append key 0 0 10\r\n0123456789", "touch key 5", "delete key"] {
@@ -117,31 +100,11 @@ fn a_changed_entry_is_not_confirmed() {
 }
 
 #[test]
-fn an_eviction_that_another_get_has_learned_of_is_not_forgotten() {
+fn an_evicted_entry_is_not_confirmed() {
     let mut reader = Reader::warm();
     reader.cluster.evict(reader.replica, "key");
     assert!(reader.confirms(&["get first other"]));
     assert!(!reader.confirms(GET));
-    assert!(!reader.confirms(GET), "a key that differs is not remembered");
-}
-
-#[test]
-fn a_gap_in_the_log_revokes_all_confirmations() {
-    let mut reader = Reader::warm();
-    reader.cluster.evict(reader.replica, "key");
-    (0..2 * INVALIDATIONS_MAX).for_each(|_| reader.cluster.set(0, "other", "new"));
-    (0..3).for_each(|_| assert!(!reader.confirms(GET)));
-}
-
-#[test]
-fn an_overtaken_reply_is_not_remembered() {
-    let mut reader = Reader::warm();
-    let request = reader.send(&["get first other"]);
-    let late = reader.answer_at(reader.now(), request);
-    reader.cluster.evict(reader.replica, "other");
-    assert!(reader.confirms(GET));
-    assert!(reader.receive(late));
-    assert!(!reader.confirms(&["get first other"]));
 }
 
 #[test]
@@ -165,41 +128,20 @@ fn an_expiry_by_the_replicas_clock_counts() {
 }
 
 #[test]
-fn an_earlier_release_confirms_no_omitted_key() {
+fn an_earlier_release_that_requests_a_log_gets_only_the_comparison() {
     let mut reader = Reader::warm();
     let (id, request) = reader.send(GET);
-    assert!(!reader.complete((id, CompareRequest { since: None, ..request })));
+    let request = CompareRequest { since: Some(LogPosition::default()), ..request };
+    assert_eq!(reader.answer_at(reader.now(), (id, request)).1, Reply::Compare(true));
 }
 
 #[test]
-fn a_paused_replica_and_one_of_another_epoch_send_no_log() {
+fn a_paused_replica_and_one_of_another_epoch_confirm_nothing() {
     let mut reader = Reader::warm();
     let mut request = reader.send(GET);
     request.1.epoch.0 += 1;
-    assert_eq!(reader.answer_at(reader.now(), request).1, Reply::Differences(vec![0]));
-    let (request, after_pause) = (reader.send(GET), Now { mono: Mono(1 << 40), ..reader.now() });
-    assert_eq!(reader.answer_at(after_pause, request).1, Reply::Differences(vec![0]));
-}
+    assert_eq!(reader.answer_at(reader.now(), request).1, Reply::Differences(vec![0, 1]));
 
-#[test]
-#[ignore = "slow: make test-all PARTS=slow-tests"]
-fn a_restart_a_recovery_and_a_ring_change_revoke_all_confirmations() {
-    let restart = |cluster: &mut Cluster, replica| {
-        cluster.crash(replica);
-        cluster.start(replica);
-    };
-    let isolate = |cluster: &mut Cluster, replica| {
-        cluster.isolate(replica);
-        cluster.run_for(seconds(40));
-        cluster.network.heal();
-    };
-    let drain = |cluster: &mut Cluster, replica| cluster.drain(3 - replica);
-    let events: [fn(&mut Cluster, usize); 3] = [restart, isolate, drain];
-    for (number, event) in events.into_iter().enumerate() {
-        let mut reader = Reader::warm();
-        event(&mut reader.cluster, reader.replica);
-        reader.cluster.run_for(seconds(20));
-        assert!(!reader.confirms(GET), "event {number}");
-        assert!(reader.confirms(GET), "event {number}");
-    }
+    let (request, after_pause) = (reader.send(GET), Now { mono: Mono(1 << 40), ..reader.now() });
+    assert_eq!(reader.answer_at(after_pause, request).1, Reply::Differences(vec![0, 1]));
 }
