@@ -143,7 +143,9 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
             self.follow(now, &effects);
         }
         take(&mut effects);
-        self.perform(now, &mut effects);
+        if !effects.is_empty() {
+            self.perform(now, &mut effects);
+        }
         self.spare_effects.set(effects);
     }
 
@@ -220,6 +222,8 @@ impl<M: Machine, S: EffectHandler> EventLoop<M, S> {
         )]
         let readable = AsyncFd::with_interest(self.reactor.as_raw_fd(), Interest::READABLE)?;
         loop {
+            // Waking this task while it runs would cost tokio a system call, and this loop an empty iteration.
+            self.reactor.run_queue().forget_driver();
             self.run_until(Mono(0))?;
             steps::begin(Work::Other);
 

@@ -58,6 +58,11 @@ impl RunQueue {
         }
     }
 
+    /// Stops waking the driver until it waits again.
+    pub(crate) fn forget_driver(&self) {
+        self.driver.take();
+    }
+
     pub(crate) fn clear_notified(&self) {
         self.is_notified.set(false);
     }
