@@ -541,8 +541,8 @@ mutant multi_get_ignores_differences sim engine/src/worker/read/compare.rs \
   'self.gather(ctx, id, differing, None);' \
   'drop::<Vec<u16>>(differing);'
 mutant multi_get_trusts_a_refusal sim engine/src/worker/read/compare.rs \
-  'None => self.gather(ctx, id, rows.clone(), Some(comparison.replica)),' \
-  'None => {}'
+  '_ => self.gather(ctx, id, rows.clone(), Some(replica)),' \
+  '_ => {}'
 mutant long_get_omits_cas_tokens entry_points/all_forms_of_a_get_agree_at_quorum engine/src/worker/mod.rs \
   'start_long_get(ctx, ticket, keys, *with_cas);' \
   'start_long_get(ctx, ticket, keys, false);'

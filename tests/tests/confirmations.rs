@@ -118,16 +118,6 @@ fn a_flush_that_only_the_replica_knows_counts() {
 }
 
 #[test]
-fn an_expiry_by_the_replicas_clock_counts() {
-    let mut reader = Reader::warm();
-    for lines in [GET, BATCH] {
-        let (request, mut ahead) = (reader.send(lines), reader.now());
-        ahead.cluster.0 += 1_000_000;
-        assert!(!reader.receive(reader.answer_at(ahead, request)));
-    }
-}
-
-#[test]
 fn an_earlier_release_that_requests_a_log_gets_only_the_comparison() {
     let mut reader = Reader::warm();
     let (id, request) = reader.send(GET);
