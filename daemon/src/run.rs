@@ -239,11 +239,11 @@ async fn run(
         tokio::task::spawn_local(joiner.run());
     }
 
-    // `Ok(Some(_))` means a graceful shutdown. Only then are the hints and the items saved.
     let stopped = process.until_stopped(config, dir.as_ref(), &control, &mut signals, &handles, must_exit).await;
     recovery.stop();
-    let all_workers_exited = process.join_workers(handles, matches!(stopped, Ok(Some(_))), &mut signals).await;
-    if let Ok(Some(signalled_at)) = stopped {
+    let all_workers_exited =
+        process.join_workers(handles, matches!(stopped, Ok(Shutdown::Graceful { .. })), &mut signals).await;
+    if let Ok(Shutdown::Graceful { signalled_at }) = stopped {
         control::save_hints(&control, &process.shared).await;
         let saved = async {
             // A worker that still runs could acknowledge a write that the saved items lack.
@@ -254,6 +254,14 @@ async fn run(
         tokio::join!(saved, Traces::flush(traces));
     }
     stopped.map(drop)
+}
+
+/// How a node stops.
+enum Shutdown {
+    /// The node saves its hints and items. `signalled_at` is the time of the request plus `--stop-delay`.
+    Graceful { signalled_at: Mono },
+    /// The node saves nothing.
+    Immediate,
 }
 
 /// Starts the tasks that report on the node while it restores its items: to systemd, on the admin port and in the log.
@@ -323,7 +331,7 @@ impl Process {
 
     /// Starts the periodic work on statistics, the spread of connections and the free space for a snapshot.
     fn spawn_monitors(&self, config: &Config, control: &Rc<control::ControlLoop>, dir: Option<&DataDir>) {
-        self.spawn_stats_publisher();
+        self.spawn_load_monitors();
         self.spawn_spreader(config, control);
         self.watch_volume(config, dir);
     }
@@ -332,8 +340,7 @@ impl Process {
         Traces::start(config, self.shared.settings(), &self.context.spans, &self.context.exemplars, self.clock)
     }
 
-    /// Serves until the node stops or fails. After a graceful shutdown, it returns the time of the request plus
-    /// `--stop-delay`. `None` means that the node must stop at once.
+    /// Serves until the node stops or fails.
     async fn until_stopped(
         &self,
         config: &Config,
@@ -342,20 +349,20 @@ impl Process {
         signals: &mut Signals,
         handles: &[JoinHandle<io::Result<()>>],
         must_exit: oneshot::Receiver<String>,
-    ) -> Result<Option<Mono>, String> {
+    ) -> Result<Shutdown, String> {
         tokio::select! {
             stop = signals.next() => {
                 tracing::info!("{stop}");
                 // `--stop-delay` does not count towards `--stop-wait`.
-                let signalled = self.clock.mono().after(config.stop_delay);
+                let signalled_at = self.clock.mono().after(config.stop_delay);
                 self.mark_stop(config, dir).await;
 
                 let wait = config.stop_limit();
-                let is_planned = stop.is_graceful() && self.stop_gracefully(control, config.stop_delay, wait, signals).await;
-                if !is_planned && self.shared.settings().keeps_items {
+                let is_graceful = stop.is_graceful() && self.stop_gracefully(control, config.stop_delay, wait, signals).await;
+                if !is_graceful && self.shared.settings().keeps_items {
                     tracing::error!("the items are not saved, because the node stops at once; one SIGTERM saves them");
                 }
-                Ok(is_planned.then_some(signalled))
+                Ok(if is_graceful { Shutdown::Graceful { signalled_at } } else { Shutdown::Immediate })
             }
             () = until_one_exits(handles) => Err("a worker thread has ended".to_owned()),
             Ok(reason) = must_exit => Err(reason),
@@ -367,7 +374,7 @@ impl Process {
         self.wakers.borrow().iter().for_each(|waker| waker.notify());
     }
 
-    fn spawn_stats_publisher(&self) {
+    fn spawn_load_monitors(&self) {
         let context = Arc::clone(&self.context);
         tokio::task::spawn_local(async move { context.resources.publish_stats_periodically(&context.shared).await });
         tokio::task::spawn_local(crate::node::overload::watch(Arc::clone(&self.context)));

@@ -93,7 +93,7 @@ impl QuorumLookup {
     }
 
     /// Whether a majority has answered.
-    pub fn verdict(&self) -> QuorumState {
+    pub fn state(&self) -> QuorumState {
         self.quorum.state()
     }
 

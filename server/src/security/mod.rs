@@ -69,9 +69,7 @@ pub struct Security {
 
 /// The content of the certificate, key and token files at one time.
 pub(crate) struct LoadedCredentials {
-    /// The three TLS configurations for client listeners. The first verifies clients as `--tls-verify` says, the second
-    /// asks for no client certificate (`btls`), and the third requires one (`mtls`).
-    clients: Option<[Arc<ServerConfig>; 3]>,
+    clients: Option<ClientConfigs>,
     admin: Option<Arc<ServerConfig>>,
     /// The credentials from which `clients` and `admin` were built.
     credentials: Option<ServerCredentials>,
@@ -81,6 +79,17 @@ pub(crate) struct LoadedCredentials {
     /// The earliest expiry of the certificates, in Unix seconds.
     certificate_expiry: Option<u64>,
     loaded_at: Mono,
+}
+
+/// The TLS configurations of the client listeners.
+#[derive(Clone)]
+struct ClientConfigs {
+    /// It verifies clients as `--tls-verify` says.
+    as_set: Arc<ServerConfig>,
+    /// It asks for no client certificate (`btls`).
+    basic: Arc<ServerConfig>,
+    /// It requires a client certificate (`mtls`).
+    mutual: Arc<ServerConfig>,
 }
 
 impl Security {
@@ -200,7 +209,7 @@ impl Security {
 
     /// Creates a session for a client of `listener`, or returns `None` if that is plaintext.
     pub fn client_session(&self, listener: ListenTls) -> Option<Result<Session, TlsError>> {
-        let [as_set, basic, mutual] = self.current().clients.clone()?;
+        let ClientConfigs { as_set, basic, mutual } = self.current().clients.clone()?;
         let config = match listener {
             ListenTls::Inherit => as_set,
             ListenTls::Disabled => return None,
@@ -327,7 +336,11 @@ impl LoadedCredentials {
         if let Some(credentials) = &credentials {
             let (min, suites) = (options.tls_min_version, options.tls_ciphers.as_deref());
             let read = |verify| credentials.config(verify, min, suites).map_err(describe);
-            clients = Some([read(options.tls_verify)?, read(Verify::None)?, read(Verify::Require)?]);
+            clients = Some(ClientConfigs {
+                as_set: read(options.tls_verify)?,
+                basic: read(Verify::None)?,
+                mutual: read(Verify::Require)?,
+            });
             admin = Some(read(Verify::Request)?);
         }
         let (peers, keys) = options.read_peers(cluster, node)?.unzip();

@@ -25,7 +25,7 @@ impl LocalCopies {
     ) -> Option<Epoch> {
         let epoch = self.shared.topology().epoch();
         if self.recovery.is_empty() {
-            peers.stop_counting_majority();
+            peers.stop_proving_majority();
             self.changed.clear();
         } else if !self.saved.is_inquiring() {
             let statuses = peers.source_statuses(now);

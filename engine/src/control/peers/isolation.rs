@@ -129,7 +129,7 @@ impl PeerMonitor {
     }
 
     /// Ends the additional pings that [`PeerMonitor::source_statuses`] has started.
-    pub(in crate::control) fn stop_counting_majority(&mut self) {
+    pub(in crate::control) fn stop_proving_majority(&mut self) {
         self.is_proving_majority = false;
     }
 

@@ -129,7 +129,7 @@ impl Leader {
         let Some(write) = self.writes.get_mut(id) else { return };
         let WritePhase::Lookup(lookup) = &write.phase else { return };
 
-        match lookup.replies.verdict() {
+        match lookup.replies.state() {
             QuorumState::Pending => {}
             QuorumState::Reached if grace == Grace::Allowed && lookup.can_learn_more(ctx, &write.request.key) => {
                 let at = ctx.mono().after(LOOKUP_GRACE).min(write.deadline);
