@@ -89,6 +89,8 @@ impl WorkerThread {
         }
         steps::measure_thread(ThreadKind::Worker, thread.clock);
         let result = self.serve(&thread);
+        thread.reactor.run_senders();
+
         // The tasks and the loop refer to each other, so the cycle must be broken.
         thread.reactor.drop_tasks();
         result

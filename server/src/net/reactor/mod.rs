@@ -266,10 +266,13 @@ impl Reactor {
         let is_delayed =
             work >= SEND_DELAY_WORK_MIN && self.read_clock().mono < self.unsent_since.get().after(SEND_DELAY_MAX);
         self.are_senders_delayed.set(is_delayed);
-        if is_delayed {
-            return;
+        if !is_delayed {
+            self.run_senders();
         }
+    }
 
+    /// Runs the senders without further delay, as a thread must before it exits.
+    pub(crate) fn run_senders(&self) {
         for _ in 0..self.run_queue.sender_count() {
             if let Some(index) = self.run_queue.next_sender() {
                 self.run(index, Readiness::NOTHING);
