@@ -26,12 +26,12 @@ from harness.cluster import wait_until_synced
 
 # The limits of requests are about a tenth above the least counts, which depend a little on how the nodes are scheduled.
 LIMITS = {
-    "get through a replica": Counts(instructions=23_000, allocations=8.1),
-    "get through a non-replica": Counts(instructions=32_300, allocations=10.2),
-    "set through a replica": Counts(instructions=39_000, allocations=8.2),
-    "set through a non-replica": Counts(instructions=49_200, allocations=9.2),
-    "20 sets in a pipeline, on one link": Counts(instructions=760_000, allocations=143),
-    "get of 20 keys, half of which miss": Counts(instructions=216_000, allocations=51),
+    "get through a replica": Counts(instructions=20_200, allocations=2.2),
+    "get through a non-replica": Counts(instructions=27_200, allocations=2.2),
+    "set through a replica": Counts(instructions=34_800, allocations=5.6),
+    "set through a non-replica": Counts(instructions=42_600, allocations=6.8),
+    "20 sets in a pipeline, on one link": Counts(instructions=650_000, allocations=133),
+    "get of 20 keys, half of which miss": Counts(instructions=190_000, allocations=40),
     "idle second of the workers": Counts(instructions=90_000, allocations=24),
     # The control thread compares copies and reviews leaders in bursts, so this count varies severalfold between rounds.
     "idle second of all threads": Counts(instructions=12_000_000, allocations=2_600),

@@ -25,7 +25,7 @@ store_get_max=490
 store_overwrite_max=1020
 # A new key pushes an old one out, so it finds two keys, and changes table, queues and accounts for both. It also
 # counts the item's size and the eviction, to which the queues adapt, and the refills, by which the policy is chosen.
-store_evict_max=3350
+store_evict_max=3280
 # Nothing is allocated but the tables of partitions, which in a full store grow and shrink from time to time: less than once in
 # two calls.
 store_get_allocations=0
@@ -52,7 +52,7 @@ alone_mget_max=235000
 # What a set of 1 KB at quorum on three nodes costs, twenty at a time, as busy links carry them; its copies told apart too.
 # About 1250 are the key's SHA-1, on the node that is asked: valgrind has no instructions for it, processors do.
 # All of it: the asked node leads a third of the keys; the others are short writes.
-cluster_quorum_max=18700
+cluster_quorum_max=18300
 # The asked node leads: two operations, two calls, their timers, the store's part, two frames, two acknowledgements.
 cluster_coordinator_max=11600
 # Another home: a frame read in place, the store's part, two bytes of a frame. Beside it, putting it on the link copies.
@@ -67,24 +67,22 @@ cluster_replica_allocations=0
 # them a few dozen. The coordinator reads its own copy (about 1,000, with the value's allocation), asks one peer for the
 # version, and puts both together; the rest is frames, the operation, the call, the timer and the reply's lists. The peer
 # does as much as for a get, and no copy of the value. In a pipeline, 32 gets are confirmed like one get of 32 keys.
-quorum_get_max=10100
+quorum_get_max=9800
 quorum_get_replica_max=1700
 quorum_pipelined_max=4900
 # A get of many keys is compared: values come from the coordinator's copies, a key is hashed there alone, and the peer says in
 # one word whether it holds the same. Both sides touch what 32 keys at a time will want before they look: 100 instructions a
-# key, for waiting less. The first limit is for repeated gets, which the peer confirms by its log; the second is for its
-# part in a first get.
-quorum_mget_max=268000
-quorum_mget_replica_max=112000
-# Coordinator: the key's bytes, the message's keys, its own copy of the value, the lists of results and of values. The peer
-# answers in place.
-quorum_get_allocations=5
+# key, for waiting less. The second limit is for the peer's part.
+quorum_mget_max=375000
+quorum_mget_replica_max=105000
+# Coordinator: the key's bytes, its own copy of the value, and the list of values. The peer answers in place.
+quorum_get_allocations=3
 quorum_get_replica_allocations=0
 quorum_pipelined_allocations=1
-# The keys' bytes, their being shared, the list of keys, that of the message, its rows, the digests, and the reply on each side. The
-# values' buffer comes back.
-quorum_mget_allocations=8
-quorum_mget_replica_allocations=1
+# The keys' bytes, their being shared, the list of keys, that of the message, and its rows. The values' buffer comes back, but
+# sharing it and taking it from the pool allocate once each.
+quorum_mget_allocations=7
+quorum_mget_replica_allocations=0
 
 # What a plain request may cost a real server in all, SHA-1 in software included: reading it, the store's part above, the value's
 # copy, three system calls through the C library, and the way between them.
@@ -94,7 +92,7 @@ plain_set_max=4200
 plain_rounds=20000
 # Three full nodes with --cold-replicas 1, as scripts/count-full-cluster.py counts them: the instructions of one request, copies
 # included, and the page faults of 100. Batching and compaction depend on timing, so the limits are about a fifth above the counts.
-declare -A full_cluster_max=([refill]=160000 [delete]=46000 [large_refill]=185000 [forward]=46500)
+declare -A full_cluster_max=([refill]=145000 [delete]=43000 [large_refill]=180000 [forward]=43000)
 # The low limits only allow for the allocator's noise. A value that is mapped anew adds 400 at 16 KB, and 6,300 at 256 KB.
 declare -A full_cluster_faults_max=([refill]=300 [delete]=30 [large_refill]=2000 [forward]=1000)
 # memcached's figure is only shown.
