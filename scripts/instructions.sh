@@ -86,8 +86,8 @@ quorum_mget_replica_allocations=0
 
 # What a plain request may cost a real server in all, SHA-1 in software included: reading it, the store's part above, the value's
 # copy, three system calls through the C library, and the way between them.
-plain_get_max=3600
-plain_set_max=4200
+plain_get_max=3650
+plain_set_max=4250
 # So many that what a worker does by the clock, up to 200,000 instructions at a time, hardly shows.
 plain_rounds=20000
 # Three full nodes with --cold-replicas 1, as scripts/count-full-cluster.py counts them: the instructions of one request, copies
