@@ -158,7 +158,7 @@ impl<'a> Tracer<'a> {
             Request::Lineage(query) => format!("lineage of #{:016x}", query.token),
             Request::Touch(..) => "keep a new expiry".to_owned(),
             Request::Values(values) => format!("take {} values", values.len()),
-            Request::Estimate(_) => "note samples or the estimate of the hit rate".to_owned(),
+            Request::Estimate(_) => "note samples or the estimate of the hit ratio".to_owned(),
             Request::Popular(items) => format!("note {} popular items", items.len()),
             Request::Explain(key) => format!("explain {}", self.keys([key.as_bytes()].into_iter())),
             Request::Prefixes(request) => format!("merge {} flushed prefixes", request.table.len()),

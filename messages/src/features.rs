@@ -61,7 +61,7 @@ impl Features {
     pub const DISKS: Self = Self::CONTEXTS;
     /// Recovery by differences, and the query for a node's last stop.
     pub const DELTAS: Self = Self::PREFIX_FLUSHES;
-    /// Reports on a key, and estimates of the hit rate.
+    /// Reports on a key, and estimates of the hit ratio.
     pub const REPORTS: Self = Self::PREFIX_FLUSHES;
     /// Votes on cancelling a drain, and on the number of replicas.
     pub const RING_VOTES: Self = Self::PREFIX_FLUSHES;

@@ -76,7 +76,7 @@ pub enum Request {
     Popular(PopularItems),
     /// Hands over the values that only the sender holds, which is about to stop.
     Values(Vec<HandedValue>),
-    /// Samples for the estimate of the hit rate, or that estimate.
+    /// Samples for the estimate of the hit ratio, or that estimate.
     Estimate(Box<EstimateMessage>),
     /// Requests a report on a key.
     Explain(Key),

@@ -39,7 +39,7 @@ memcached servers do not share keys, so two of three gets would miss behind such
 servers, which they look up every {refresh:.0f} s (*list*).
 The difference in failed requests comes from these setups: a client with a list also keeps sending to a memring node that is away.
 
-The hit rate is that of the worst 5 s from the start of the event, among the answered gets. Failed requests are single operations and
+The hit ratio is that of the worst 5 s from the start of the event, among the answered gets. Failed requests are single operations and
 multi-gets that got an error or timed out. The table was measured with `RUNS={runs}`; several runs give their median.
 `make survive` also prints latencies, memory and the figures of other setups.
 """
@@ -201,7 +201,7 @@ def write(cells):
         if groups:
             plots.draw(folder / f"{event}.png", {names: runs[0] for names, runs in groups.items()})
             table.append(f"| {' | '.join([title, *summary(groups)])} |")
-            charts += ["", f"## {title}", "", f"![Hit rate and p99 over time](survive/{event}.png)"]
+            charts += ["", f"## {title}", "", f"![Hit ratio and p99 over time](survive/{event}.png)"]
     page = pathlib.Path("docs/survive.md")
     _, heading, rest = page.read_text().partition("\n## Applications\n")
     page.write_text("\n".join(preface(cells[0]["settings"]) + table + charts) + "\n" + heading + rest)

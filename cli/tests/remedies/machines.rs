@@ -115,7 +115,7 @@ pub(super) fn a_volume_that_is_too_small_for_the_items_is_enlarged() -> Prescrib
     let mut node = machine.start(&["-m", "64", "-I", "1m", "--data-dir", "data"]);
     fill(&node);
     let remedy = prescribed(|| doctor(&[&node]), Remedy::GrowVolume);
-    assert!(node.follow_log().any(|line| line.contains("a planned stop would not save all of them")));
+    assert!(node.follow_log().any(|line| line.contains("a graceful shutdown would not save all of them")));
 
     machine.set("volume-small", false);
     are_healthy(&[&node]);

@@ -25,7 +25,7 @@ use super::quorum::{REPLICAS_MAX, Slots};
 /// How many staying replicas must agree in a read, while a key moves from `current` replicas to `next`.
 ///
 /// The move may have ended unknown to the reader and to those it queries. Writes then go only to a majority of the next
-/// set, which the answers must overlap. A read of a majority also promises that no later read returns an older version,
+/// set, which the answers must overlap. A read of a majority also guarantees that no later read returns an older version,
 /// so its version must be on a majority of the next set. If that set has an even size, this takes one answer more.
 pub fn staying_answers_needed(level: Level, current: usize, next: usize) -> usize {
     let needed = level.needed(current);

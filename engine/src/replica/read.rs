@@ -164,7 +164,7 @@ fn log_deletes(shared: &Shared, now: UnixMillis, keys: &[Key], results: &[ReadRe
     }
 }
 
-/// Brings the records of the first keys into the processor's cache together, so that their reads do not wait in turn.
+/// Brings the records of the first keys into the CPU cache together, so that their reads do not wait in turn.
 pub(crate) fn prefetch<'a>(store: &Store, keys: impl ExactSizeIterator<Item = &'a Key>) {
     if keys.len() > 1 {
         let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = keys.take(PREFETCH_KEYS_MAX).map(KeyRef::from).collect();

@@ -1,4 +1,4 @@
-//! The cluster's estimate of the hit rate at other sizes, as `stats estimate` and `/api/cluster` give it.
+//! The cluster's estimate of the hit ratio at other sizes, as `stats estimate` and `/api/cluster` give it.
 
 use std::borrow::Cow;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::state::Shared;
 
-/// The `estimate` of `/api/cluster`. Hit rates are numbers from 0 to 1.
+/// The `estimate` of `/api/cluster`. Hit ratios are numbers from 0 to 1.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct EstimateView {
@@ -19,9 +19,9 @@ pub struct EstimateView {
     pub is_settled: bool,
     /// The sizes of the curves, as multiples of the capacity.
     pub sizes: [f64; SIZES],
-    /// The hit rate of all recent reads at each size. That at size 1 is measured.
+    /// The hit ratio of all recent reads at each size. That at size 1 is measured.
     pub hit_rates: [f64; SIZES],
-    /// The hit rate with `--cold-replicas 1`, if that would free memory.
+    /// The hit ratio with `--cold-replicas 1`, if that would free memory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub with_one_cold_replica: Option<f64>,
     /// The curves of the namespaces with enough sampled reads.
@@ -29,7 +29,7 @@ pub struct EstimateView {
     pub namespaces: Vec<NamespaceCurve>,
 }
 
-/// The hit rate of one namespace at each size of the whole cache.
+/// The hit ratio of one namespace at each size of the whole cache.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NamespaceCurve {
@@ -38,7 +38,7 @@ pub struct NamespaceCurve {
     number: usize,
     /// The beginning of its keys, bytes other than visible ASCII escaped; empty for all other keys.
     pub prefix: String,
-    /// The hit rate of its recent reads at each size.
+    /// The hit ratio of its recent reads at each size.
     pub hit_rates: [f64; SIZES],
 }
 

@@ -64,7 +64,7 @@ pub struct ClusterView {
     pub other_rings: Vec<OtherRing>,
     /// The ring's members, by name.
     pub members: Vec<MemberRow>,
-    /// The hit rate at other sizes of the cache, once enough reads are sampled.
+    /// The hit ratio at other sizes of the cache, once enough reads are sampled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub estimate: Option<EstimateView>,
 }

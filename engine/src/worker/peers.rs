@@ -82,7 +82,7 @@ impl Worker {
         let key_of = |peeked: &PeekedWrite<'k>| match (peeked.write, peeked.token) {
             (UpcomingWrite::Key(key), Some(token)) => KeyRef::of_token(key, token).ok(),
             (UpcomingWrite::Key(key), None) => KeyRef::new(key).ok(),
-            // The reply to a short write has no key, but makes this node store one.
+            // The reply to a short write (`write/short.rs`) has no key, but makes this node store an entry.
             (UpcomingWrite::Ordered(id), _) => self.key_of_write(id),
         };
         let keys: SmallVec<[KeyRef<'_>; PREFETCH_KEYS_MAX]> = writes.iter().filter_map(key_of).collect();

@@ -1,12 +1,12 @@
-//! The bodies of the messages about the estimate of the hit rate.
+//! The bodies of the messages about the estimate of the hit ratio.
 //!
 //! ```text
 //! samples   tag 0, rate, overflowed u8, reset u8, count u16, for each namespace: token u64, hits u64, misses u64,
 //!           count u32, for each sample: token u64, access u8, namespace u16, key length u8, value length u32, expiry u32
-//! estimate  tag 1, rate, capacity u64, settled u8, optional curve, optional hit rate with one cold replica,
+//! estimate  tag 1, rate, capacity u64, settled u8, optional curve, optional hit ratio with one cold replica,
 //!           count u16, for each namespace: token u64, curve
 //! rate      base u32, size bits u8
-//! curve     six hit rates, each a u16
+//! curve     six hit ratios, each a u16
 //! ```
 
 use super::FrameError;
@@ -150,5 +150,5 @@ fn take_curve(reader: &mut Reader<'_>) -> Result<HitCurve, FrameError> {
 
 fn take_hit_rate(reader: &mut Reader<'_>) -> Result<HitRate, FrameError> {
     let hundredths = reader.u16()?;
-    HitRate::new(hundredths).ok_or(FrameError::Value { what: "hit rate", value: hundredths.into() })
+    HitRate::new(hundredths).ok_or(FrameError::Value { what: "hit ratio", value: hundredths.into() })
 }

@@ -2,6 +2,9 @@
 //!
 //! A function that returns a `Stall` says why the connection must wait. A finished request yields
 //! `(consumed, swallow)`: its bytes in the input, and the bytes of a refused value to discard after them.
+//!
+//! A request with a large value waits (`block_wait`) until the budget for such values has space. A *guard* checks the
+//! rights of a restricted client.
 
 use memring_engine::now::Now;
 use memring_engine::worker::{RejectReason, WorkerRequest, needs_large_block};
@@ -31,6 +34,7 @@ impl Connection {
             return if is_idle { self.advance_sasl(now, input) } else { Some(Stall::InFlight) };
         }
         self.mailbox.replies.borrow_mut().set_next_request(BinaryResponder::of(bytes));
+        // memcached flushes its replies at a no-op, so the next request does not count as pipelined.
         let (mut meta_flags, mut is_meta_noop) = (MetaFlagBuffer::new(), false);
         let done = match parse(bytes, &self.thread.handler.limits, &mut meta_flags) {
             BinaryStep::Incomplete { needed } => {

@@ -1,5 +1,5 @@
 //! Serves `feed read`. When the node stops, a reader stays until the other clients have finished and it has read their
-//! writes, so that a planned stop leaves no gap even if no other node has logged them.
+//! writes, so that a graceful shutdown leaves no gap even if no other node has logged them.
 
 use memring_engine::now::Now;
 use memring_engine::report::{feed_page, feed_response};

@@ -4,8 +4,9 @@
 //! start, and writes once. A command's *footprint* is the keys that it reads or writes; it waits for earlier commands
 //! that conflict with it. Memory is bounded: the parser limits the input, [`SLICE_OUTPUT_BYTES`] the unsent replies,
 //! and the engine's `Pipeline` the commands in flight. `admission` limits those of all connections. At a limit the
-//! connection stops reading. This layer must not know what
-//! commands do. The command *at the front* is the oldest one in the input. A *data block* is the value that follows a
+//! connection stops reading. This layer must not know what commands do.
+//!
+//! The command *at the front* is the oldest one in the input. A *data block* is the value that follows a
 //! storage command's line. A *long get* has so many keys that it runs in batches.
 //!
 //! ```text

@@ -154,7 +154,7 @@ impl Connection {
     }
 
     /// Starts a command that can empty the cache and logs who has sent it, so that an operator can explain a sudden
-    /// fall of the hit rate. A command that has to wait is logged when it starts.
+    /// fall of the hit ratio. A command that has to wait is logged when it starts.
     #[cold]
     fn start_logged(&mut self, now: Now, command: &Command<'_>) -> Result<(), Stall> {
         self.start(now, ReplyPart::of(command), &WorkerRequest::Command(command))?;

@@ -33,13 +33,13 @@ pub fn watch(file: &SnapshotFile, context: &Weak<ServerContext>) {
         let limit = shared.settings().store.memory_limit_bytes as u64;
         if missing > 0 && !std::mem::replace(&mut has_warned_of_items, true) {
             tracing::warn!(
-                "{directory} has {} MiB free, and the items need {} MiB: a planned stop would not save all of them",
+                "{directory} has {} MiB free, and the items need {} MiB: a graceful shutdown would not save all of them",
                 available / MIB,
                 needed.div_ceil(MIB)
             );
         } else if is_used && available < limit && !std::mem::replace(&mut has_warned_of_limit, true) {
             tracing::warn!(
-                "{directory} has {} MiB free, and the items of a full cache need up to {} MiB at a planned stop",
+                "{directory} has {} MiB free, and the items of a full cache need up to {} MiB at a graceful shutdown",
                 available / MIB,
                 limit / MIB
             );

@@ -132,12 +132,12 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Returns the processor time of all threads of this process.
+/// Returns the CPU time of all threads of this process.
 pub(crate) fn process_cpu_time() -> Duration {
     cpu_time(ClockId::ProcessCPUTime)
 }
 
-/// Returns the processor time that the calling thread has used. Unlike the other clocks, it takes a system call.
+/// Returns the CPU time that the calling thread has used. Unlike the other clocks, it takes a system call.
 pub(crate) fn thread_cpu_time() -> Duration {
     cpu_time(ClockId::ThreadCPUTime)
 }

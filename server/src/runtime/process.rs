@@ -13,7 +13,7 @@ pub struct CpuTime {
 /// Clock ticks of /proc/self/stat in a second: 100 on every Linux that Rust runs on (USER_HZ).
 const TICKS_PER_S: u64 = 100;
 
-/// Processor time of all threads.
+/// CPU time of all threads.
 pub fn cpu_time() -> CpuTime {
     std::fs::read_to_string("/proc/self/stat").ok().and_then(|stat| parse_cpu_time(&stat)).unwrap_or_default()
 }
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn processor_time_stands_behind_any_command() {
+    fn cpu_time_stands_behind_any_command() {
         let stat = "42 (a (b) c) S 1 42 42 0 -1 4194304 100 0 0 0 250 50 0 0 20 0 4 0 100 1000 10";
         assert_eq!(parse_cpu_time(stat), Some(CpuTime { user_us: 2_500_000, system_us: 500_000 }));
         assert_eq!(parse_cpu_time("42 (memring) S"), None);

@@ -1,7 +1,7 @@
 //! Measures the steps of the threads that lock the store while a node serves, and reports threads that stall.
 //!
 //! A *step* is what a thread does before it can turn to something else, such as one run over its ready sockets. Steps
-//! are measured in the thread's processor time, which other programs on the machine do not change.
+//! are measured in the thread's CPU time, which other programs on the machine do not change.
 //!
 //! Reading that clock is a system call. So a thread reads it only at the first step after each `SAMPLE_INTERVAL`, and
 //! charges the time since the last reading to the step that has just ended. That misses no long step, and overstates
@@ -18,7 +18,7 @@ use super::clock::{Clock, thread_cpu_time};
 /// A fifth of the 10 ms that a step should take at most.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(2);
 
-/// A step of this much processor time is a stall: it is a common timeout of clients.
+/// A step of this much CPU time is a stall: it is a common timeout of clients.
 const BUSY_STALL: Duration = Duration::from_millis(100);
 
 /// Timers that are this late are a stall. A CPU limit causes shorter delays in each of its periods of 100 ms.
@@ -107,7 +107,7 @@ impl StepStats {
         }
     }
 
-    /// Returns the processor time of the longest step since the start or `stats reset`.
+    /// Returns the CPU time of the longest step since the start or `stats reset`.
     pub fn longest(&self, work: Work) -> Duration {
         Duration::from_micros(self.longest_us[work as usize].load(Ordering::Relaxed))
     }
@@ -145,7 +145,7 @@ pub(crate) fn begin(work: Work) {
     }
 }
 
-/// Begins a step for timers that were due at `due`. Their delay reveals a stall that took no processor time.
+/// Begins a step for timers that were due at `due`. Their delay reveals a stall that took no CPU time.
 pub(crate) fn begin_timers(due: Mono) {
     begin(Work::Timers);
     with_timer(|timer| timer.on_timers(timer.clock.mono().since(due)));
@@ -173,7 +173,7 @@ struct StepTimer {
     kind: ThreadKind,
     stats: &'static StepStats,
     clock: Clock,
-    /// The thread's processor time at the last sample.
+    /// The thread's CPU time at the last sample.
     cpu_time: Duration,
     /// The stalls that were reported since timers last ran. They explain that much of the timers' delay.
     reported: Duration,
@@ -196,7 +196,7 @@ impl StepTimer {
         self.stats.busy_stalls.fetch_add(1, Ordering::Relaxed);
         tracing::warn!(
             work = work.name(),
-            "{} thread stalled: one step took {} ms of processor time",
+            "{} thread stalled: one step took {} ms of CPU time",
             self.kind.name(),
             step.as_millis()
         );
@@ -210,7 +210,7 @@ impl StepTimer {
 
         self.stats.blocked_stalls.fetch_add(1, Ordering::Relaxed);
         tracing::warn!(
-            "{} thread stalled: it waited at least {} ms for a processor, for memory or for a lock",
+            "{} thread stalled: it waited at least {} ms for a CPU, for memory or for a lock",
             self.kind.name(),
             blocked.as_millis()
         );

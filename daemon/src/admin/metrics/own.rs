@@ -88,7 +88,7 @@ const ALWAYS: &[Metric] = &[
             split(kind.name(), [("busy", kind.stats().busy_stalls()), ("blocked", kind.stats().blocked_stalls())])
         }).collect()
     })),
-    Metric("memring_thread_longest_step_seconds", "Processor time of the longest step since the start or stats reset.",
+    Metric("memring_thread_longest_step_seconds", "CPU time of the longest step since the start or stats reset.",
         Any(&["thread", "work"], |_| ThreadKind::ALL.into_iter().flat_map(longest_steps).collect())),
 
     // Clients.
@@ -161,10 +161,10 @@ const ALWAYS: &[Metric] = &[
         }).collect())),
 
     // The estimate is the cluster's, and the same on all nodes.
-    Metric("memring_estimated_hit_ratio", "Hit rate of the cluster's recent reads at a multiple of its size.",
+    Metric("memring_estimated_hit_ratio", "Hit ratio of the cluster's recent reads at a multiple of its size.",
         Any(&["size"], |s| s.estimate.iter().flat_map(|it| per_size(None, it.hit_rates)).collect())),
     Metric("memring_namespace_estimated_hit_ratio",
-        "Hit rate of the cluster's recent reads at a multiple of its size, by configured key prefix.",
+        "Hit ratio of the cluster's recent reads at a multiple of its size, by configured key prefix.",
         Any(&["prefix", "size"], |s| s.estimate.iter().flat_map(|it| &it.namespaces).flat_map(|it| {
             let prefix = if it.prefix.is_empty() { "default".to_owned() } else { format!("{}*", it.prefix) };
             per_size(Some(prefix), it.hit_rates)

@@ -44,9 +44,9 @@ pub(crate) fn draw(profile: &Profile, node: &str) -> String {
     format!(
         r##"<?xml version="1.0" encoding="UTF-8"?>
 <svg xmlns="http://www.w3.org/2000/svg" width="100%" height="{height}" font-family="ui-monospace, monospace" font-size="12">
-<title>{node}: processor time</title>
+<title>{node}: CPU time</title>
 <rect width="100%" height="100%" fill="#ffffff"/>
-<text x="8" y="20" font-size="15">{node}: processor time by function</text>
+<text x="8" y="20" font-size="15">{node}: CPU time by function</text>
 <text x="8" y="38">{samples} samples in {seconds:.1} s. Boxes are as wide as their share, below their caller. Point at one for its name.</text>
 <text x="8" y="54"><tspan fill="{ours}">■</tspan> memring <tspan fill="{rust}">■</tspan> other Rust code <tspan fill="{others}">■</tspan> C and the system</text>
 {boxes}</svg>
@@ -85,7 +85,7 @@ impl FlameGraph {
         let drawn = writeln!(
             self.boxes,
             r##"<svg x="{:.3}%" y="{}" width="{:.3}%" height="{ROW_HEIGHT}"><title>{}
-{:.1} % of the processor time, {:.1} % in itself</title><rect width="100%" height="100%" fill="{colour}" stroke="#ffffff"/><text x="4" y="13">{}</text></svg>"##,
+{:.1} % of the CPU time, {:.1} % in itself</title><rect width="100%" height="100%" fill="{colour}" stroke="#ffffff"/><text x="4" y="13">{}</text></svg>"##,
             share(before),
             HEAD_HEIGHT + row * ROW_HEIGHT,
             share(call.samples),
@@ -152,9 +152,9 @@ mod tests {
             draw(&profile(&[(&["worker", "a::b::c"], 60), (&["worker", "memcpy"], 39_940), (&["x"], 10)]), "n<1>");
         for part in [
             "40010 samples in 2.0 s. ",
-            "n&lt;1&gt;: processor time",
-            "<svg x=\"0.000%\" y=\"64\" width=\"99.975%\" height=\"18\"><title>worker\n100.0 % of the processor time, 0.0 % in itself<",
-            "<svg x=\"0.150%\" y=\"82\" width=\"99.825%\" height=\"18\"><title>memcpy\n99.8 % of the processor time, 99.8 % in itself<",
+            "n&lt;1&gt;: CPU time",
+            "<svg x=\"0.000%\" y=\"64\" width=\"99.975%\" height=\"18\"><title>worker\n100.0 % of the CPU time, 0.0 % in itself<",
+            "<svg x=\"0.150%\" y=\"82\" width=\"99.825%\" height=\"18\"><title>memcpy\n99.8 % of the CPU time, 99.8 % in itself<",
             ">b::c</text>",
         ] {
             assert!(text.contains(part), "{part} in {text}");

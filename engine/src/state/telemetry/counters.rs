@@ -238,7 +238,7 @@ counters! {
         ("overload_threads_seconds", _) = SinceReset(|process| process.overload_threads_s);
         /// Seconds of overload in which the cluster had too few nodes.
         ("overload_nodes_seconds", _) = SinceReset(|process| process.overload_nodes_s);
-        /// Bytes that the volume lacks for saving the present items at a planned stop.
+        /// Bytes that the volume lacks for saving the present items at a graceful shutdown.
         ("snapshot_missing_bytes", "memring_snapshot_missing_bytes")
             = PerNode(|node| node.shared.telemetry.process().snapshot_missing_bytes);
         /// Partitions declared complete although too few complete copies were left.

@@ -35,7 +35,7 @@ const OVERSHOOT_BYTES: usize = 256 * 1024;
 /// So many requests may exceed the window, so that a few long transfers hold up nobody.
 const REQUESTS_MIN: usize = 8;
 
-/// The weight of a key without its value. It stands for the memory and the processor time of the operation.
+/// The weight of a key without its value. It stands for the memory and the CPU time of the operation.
 const READ_KEY_BYTES: usize = 512;
 const WRITE_KEY_BYTES: usize = 2048;
 

@@ -532,7 +532,7 @@ pub(crate) fn deadline_after_wait(now: Mono, waited: Duration) -> Mono {
     now.after(ANSWER_TIMEOUT.saturating_sub(waited).min(WRITE_TIMEOUT))
 }
 
-/// Returns an id for a write that may be retried, and must take effect once. Level one and sloppy quorums promise less.
+/// Returns an id for a write that may be retried, and must take effect once. Level one and sloppy quorums guarantee less.
 #[inline]
 fn new_id<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> WriteId {
     let is_below_quorum = is_unordered(write) && (write.level.is_one() || write.replica_count > 1);

@@ -60,7 +60,7 @@ impl FrameQueue {
         Ok(Some(sent))
     }
 
-    /// A buffer that is sent completely is filled from its start again, which is still in the processor's cache.
+    /// A buffer that is sent completely is filled from its start again, which is still in the CPU cache.
     #[inline]
     fn advance_buffer(&mut self, sent: usize) {
         if sent == self.buffer.len() { self.buffer.clear() } else { self.buffer.advance(sent) }

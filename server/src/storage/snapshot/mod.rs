@@ -189,7 +189,7 @@ impl SnapshotFile {
                     if matches!(location, SnapshotLocation::InDataDir { was_used: true }) && !settings.joining =>
                 {
                     let dir = path.parent().unwrap_or(&path).display();
-                    tracing::info!("{dir} has no saved items; a node saves them at a planned stop (SIGTERM)");
+                    tracing::info!("{dir} has no saved items; a node saves them at a graceful shutdown (SIGTERM)");
                 }
                 OpenedSnapshot::Missing | OpenedSnapshot::Rejected => {}
             }

@@ -23,7 +23,7 @@ struct SharedColumn {
 }
 
 pub(super) const QUANTITIES: [Quantity; 6] = [
-    Quantity { title: "Hit ratio in %: calm / after a crash", shared: None, cell: hit_ratios },
+    Quantity { title: "Hit ratio in %: steady state / after a crash", shared: None, cell: hit_ratios },
     Quantity {
         title: "CPU time of all servers for a request, with memcached = 1",
         shared: Some(SharedColumn { title: "memcached, µs", cell: memcached_micros }),
