@@ -29,6 +29,7 @@ mod examples;
 mod explain;
 mod export;
 mod feed;
+mod figures;
 mod flush;
 mod hung_files;
 mod import;
