@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs, once, what the tests need beyond Rust: scripts/install-tools.sh
 # [clients|fuzzing|counting|memcached|memcached-tls|memcached-proxy|charts|debian-memcached|nutcracker|redis|valkey|prometheus|tracing|faults|survive|container|packages|lintian|
-# applications|dskit|licences|browser|qemu|terminal|linters|kubernetes|semver|interface|helm|java|arm|musl|macos]…, by default the first five.
+# applications|dskit|licences|browser|qemu|terminal|linters|kubernetes|semver|interface|helm|java|llvm|arm|musl|macos]…, by default the first five.
 #   clients  libmemcached, its tools and a C compiler, php-memcached, iproute2, Node where there is none (Debian),
 #            Dalli, and the caches of Rails and Symfony (Debian), pymemcache, pylibmc, python-binary-memcached and PyYAML (PyPI, in a
 #            venv of our own), Go (the machine's, else from conda-forge), memcached and memjs (npm), memcached_exporter (Go), mtop (crates.io),
@@ -41,6 +41,7 @@
 #   interface  PyYAML (PyPI, in .tools/interface), and Helm 3 as for charts
 #   helm     only Helm 3, as for charts
 #   java     a JDK and Maven (Debian) where there are none; they are large, so clients does not install them
+#   llvm     the tools of the LLVM version that rustc uses (conda-forge), in .tools/llvm, for scripts/pgo.sh
 #   arm      a C compiler for Arm, qemu's user mode and faketime (Debian), and the source of Rust's standard library (conda-forge)
 #   musl     musl and a C++ compiler (Debian), and that source
 #   macos    Zig, as a C compiler for macOS (conda-forge), and that source
@@ -567,7 +568,7 @@ install_rust_components() {
 
 for part in $parts; do
   case $part in
-    clients | fuzzing | counting | memcached | memcached-tls | memcached-proxy | charts | debian-memcached | nutcracker | redis | valkey | prometheus | tracing | faults | survive | applications | container | packages | lintian | dskit | licences | browser | qemu | terminal | linters | kubernetes | semver | interface | helm | java | arm | musl | macos) ;;
+    clients | fuzzing | counting | memcached | memcached-tls | memcached-proxy | charts | debian-memcached | nutcracker | redis | valkey | prometheus | tracing | faults | survive | applications | container | packages | lintian | dskit | licences | browser | qemu | terminal | linters | kubernetes | semver | interface | helm | java | llvm | arm | musl | macos) ;;
     *)
       echo "install-tools: unknown part $part: see the head of scripts/install-tools.sh" >&2
       exit 2
@@ -644,6 +645,9 @@ if wants interface; then
 fi
 if wants kubernetes; then
   install_kubernetes
+fi
+if wants llvm; then
+  install_conda "$tools/llvm" "llvm-tools=$(rustc --version --verbose | sed -nE 's/^LLVM version: ([0-9]+).*/\1/p')"
 fi
 if wants prometheus; then
   install_prometheus

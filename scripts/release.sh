@@ -56,8 +56,8 @@ pack_binary() {
 }
 
 check_tree
-if [ -z "${MEMRING_BIN:-}" ]; then cargo build --profile dist --locked --package memring; fi
-binary=$(realpath -m "${MEMRING_BIN:-$target/dist/memring}")
+binary=${MEMRING_BIN:-$(scripts/pgo.sh)}
+binary=$(realpath -m "$binary")
 check_binary
 
 scripts/install-tools.sh container helm
