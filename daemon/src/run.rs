@@ -34,6 +34,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use memring_engine::cluster::hints::HintDiskResult;
+use memring_engine::effect::FinishedJob;
 use memring_engine::now::Mono;
 use memring_engine::state::Shared;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -190,6 +192,7 @@ async fn run(
         .map_err(|error| format!("cannot watch signals: {error}"))?;
     let hangups = Hangups::new().map_err(|error| format!("cannot watch for SIGHUP: {error}"))?;
     let (clock, security) = (identity.clock, Arc::clone(&identity.security));
+
     // Phase 1: bind all sockets. Only the admin port listens, so that probes are answered during the restore.
     let sockets = sockets::bind(config).await?;
     let _pid_file = config.pid_file.as_deref().and_then(PidFile::write_or_warn);
@@ -200,6 +203,7 @@ async fn run(
     process.spawn_reloader(config, hangups).map_err(|error| format!("cannot start a thread: {error}"))?;
     let gossip = SecureGossipSocket::new(sockets.gossip, Arc::clone(&security), clock, &config.engine.cluster);
     let gossip = gossip.map_err(|error| format!("cannot seal gossip: {error}"))?;
+
     // Phase 2: restore. A stop signal during it ends the process.
     let is_restored = tokio::select! {
         restored = process.restore_items(config, dir.as_ref(), &mut signals) => restored?,
@@ -208,6 +212,7 @@ async fn run(
     if !is_restored {
         return Ok(());
     }
+
     // Phase 3: start the threads. Connections queue in the listen backlog meanwhile.
     let (clients, peers) = sockets::open(sockets.clients, sockets.peers, config.engine.compat.backlog)?;
     banner::log_banner(config, process.shared.settings(), &clients, sockets.local_addresses);
@@ -219,12 +224,9 @@ async fn run(
     let (recovery, finished_jobs) = RecoveryThreads::new(Arc::clone(&process.shared), clock);
     let effects = ControlEffects::new(Rc::new(gossip), disk, Arc::clone(&recovery), Arc::clone(&process.context), exit);
     let control = control_loop(&process, effects)?;
-    if let Some(hint_answers) = hint_answers {
-        tokio::task::spawn_local(control::receive_hint_results(Rc::clone(&control), hint_answers));
-    }
-    tokio::task::spawn_local(control::receive_values(Rc::clone(&control), Arc::clone(&process.context)));
-    tokio::task::spawn_local(control::receive_jobs(Rc::clone(&control), finished_jobs));
+    spawn_receivers(&control, &process.context, hint_answers, finished_jobs);
     log::flush_before_serving();
+
     // Phase 4: accept clients and peers, and look for the ring.
     let dispatcher = Rc::new(Dispatcher::new(workers));
     listeners.extend(clients.into_iter().map(Rc::new));
@@ -241,8 +243,9 @@ async fn run(
 
     let stopped = process.until_stopped(config, dir.as_ref(), &control, &mut signals, &handles, must_exit).await;
     recovery.stop();
-    let all_workers_exited =
-        process.join_workers(handles, matches!(stopped, Ok(Shutdown::Graceful { .. })), &mut signals).await;
+
+    let is_graceful = matches!(stopped, Ok(Shutdown::Graceful { .. }));
+    let all_workers_exited = process.join_workers(handles, is_graceful, &mut signals).await;
     if let Ok(Shutdown::Graceful { signalled_at }) = stopped {
         control::save_hints(&control, &process.shared).await;
         let saved = async {
@@ -262,6 +265,20 @@ enum Shutdown {
     Graceful { signalled_at: Mono },
     /// The node saves nothing.
     Immediate,
+}
+
+/// Starts the tasks that pass the results of the disk and recovery threads to the control thread.
+fn spawn_receivers(
+    control: &Rc<control::ControlLoop>,
+    context: &Arc<ServerContext>,
+    hint_answers: Option<mpsc::UnboundedReceiver<HintDiskResult>>,
+    finished_jobs: mpsc::UnboundedReceiver<FinishedJob>,
+) {
+    if let Some(hint_answers) = hint_answers {
+        tokio::task::spawn_local(control::receive_hint_results(Rc::clone(control), hint_answers));
+    }
+    tokio::task::spawn_local(control::receive_values(Rc::clone(control), Arc::clone(context)));
+    tokio::task::spawn_local(control::receive_jobs(Rc::clone(control), finished_jobs));
 }
 
 /// Starts the tasks that report on the node while it restores its items: to systemd, on the admin port and in the log.
