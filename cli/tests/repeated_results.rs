@@ -31,13 +31,13 @@ fn cells(line: &str) -> Vec<&str> {
 }
 
 /// Returns the figures in one cell of a table of the production workloads. A cell with a dash has none.
-fn figures(page: &str, title: &str, workload: &str, cluster: &str) -> Vec<String> {
+fn numbers(page: &str, title: &str, workload: &str, cluster: &str) -> Vec<String> {
     let (_, rest) = page.split_once(&format!("\n**{title}")).expect(title);
     let mut rows = rest.lines().skip(2).take_while(|line| line.starts_with('|')).map(cells);
 
     let column = rows.next().and_then(|head| head.iter().position(|name| *name == cluster)).expect(cluster);
     let row = rows.find(|row| row[0] == workload).expect(workload);
-    row[column].split(" / ").filter(|figure| *figure != "-").map(str::to_owned).collect()
+    row[column].split(" / ").filter(|number| *number != "-").map(str::to_owned).collect()
 }
 
 fn assert_contains(path: &str, text: &str) {
@@ -46,13 +46,13 @@ fn assert_contains(path: &str, text: &str) {
 }
 
 #[test]
-fn the_readme_compares_with_the_figures_of_the_production_workloads() {
+fn the_readme_compares_with_the_results_of_the_production_workloads() {
     let page = read("docs/performance.md");
     let mut table = String::new();
 
     for workload in ["web", "mimir"] {
         for cluster in ["memcached", "twemproxy", "memcached's proxy", MEMRING, COLD] {
-            let of = |title| figures(&page, title, workload, cluster);
+            let of = |title| numbers(&page, title, workload, cluster);
             let hits = of(HIT_RATIO);
 
             let label = if cluster == "memcached" { workload } else { "" };
@@ -71,7 +71,7 @@ fn the_readme_compares_with_the_figures_of_the_production_workloads() {
 fn the_summary_of_the_costs_has_the_ranges_of_the_production_workloads() {
     let page = read("docs/performance.md");
     let number = |title, workload, cluster, index: usize| -> Option<f64> {
-        figures(&page, title, workload, cluster).get(index).map(|figure| figure.parse().expect("a number"))
+        numbers(&page, title, workload, cluster).get(index).map(|text| text.parse().expect("a number"))
     };
     let range = |values: Vec<f64>| values.iter().fold((f64::MAX, f64::MIN), |(min, max), x| (x.min(min), x.max(max)));
     let all = [&SMALL_CLUSTERS[..], &LARGE_CLUSTERS].concat();
