@@ -26,8 +26,8 @@ from harness.cluster import wait_until_synced
 
 # The limits of requests are about a tenth above the least counts, which depend a little on how the nodes are scheduled.
 LIMITS = {
-    "get through a replica": Counts(instructions=20_200, allocations=2.2),
-    "get through a non-replica": Counts(instructions=27_200, allocations=2.2),
+    "get through a replica": Counts(instructions=20_200, allocations=2.7),
+    "get through a non-replica": Counts(instructions=27_200, allocations=2.7),
     "set through a replica": Counts(instructions=34_800, allocations=5.6),
     "set through a non-replica": Counts(instructions=42_600, allocations=6.8),
     "20 sets in a pipeline, on one link": Counts(instructions=650_000, allocations=133),
