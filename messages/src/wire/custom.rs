@@ -57,7 +57,7 @@ pub(super) fn encode(message: &Message, peer: Features, out: &mut BytesMut) -> O
 /// Decodes and consumes a custom frame, or returns `None` if it is incomplete.
 #[cold]
 pub(super) fn decode(buffer: &mut &[u8]) -> Result<Option<Message>, FrameError> {
-    let Some(CustomFrame { kind, id, body, .. }) = decode_custom(*buffer)? else { return Ok(None) };
+    let Some(CustomFrame { kind, id, body, .. }) = decode_custom(buffer)? else { return Ok(None) };
 
     let message = match kind {
         LINEAGE_REQUEST => Ok(Message::Request(id, Request::Lineage(decode_all(body)?))),

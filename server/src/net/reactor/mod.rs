@@ -10,7 +10,7 @@
 //! others.
 //!
 //! *Senders*, which are links with queued messages, run last. If the iteration had several things to do, more have
-//! probably arrived meanwhile, so they also wait for the next ones, up to [`SEND_DELAY_MAX`]. The thread never sleeps
+//! probably arrived meanwhile, so they also wait for the next ones, up to `SEND_DELAY_MAX`. The thread never sleeps
 //! while a sender waits. A TCP segment costs more CPU time than handling the messages in it.
 //!
 //! The reactor waits with epoll or with io_uring. In the latter case io_uring also receives and sends, and epoll
