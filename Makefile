@@ -222,7 +222,7 @@ cycles: ## count the cycles of imports and calls between files of the engine
 
 ##@ Benchmarks
 
-bench: bench-production ## bench-production, then the processor time of single commands, written into docs/performance.md, and latency (QUICK=1: a look, not written)
+bench: bench-production ## bench-production, then the CPU time of single commands, written into docs/performance.md, and latency (QUICK=1: a look, not written)
 	scripts/side-by-side.sh speed --write docs/performance.md
 	scripts/latency.py "$${MEMRING_BIN:-$${CARGO_TARGET_DIR:-target}/dist/memring}" .tools/bin/memcached
 
@@ -235,7 +235,7 @@ bench-regressions: ## the production workloads with the default settings, beside
 bench-memory: ## memring's memory beside memcached's, through the protocol (QUICK=1: smaller figures)
 	scripts/side-by-side.sh memory
 
-bench-hits: ## memring's hit rates beside memcached's, of one node and of clusters (QUICK=1: smaller figures; TRACES: recorded ones; OPTIONS choose rows)
+bench-hits: ## memring's hit ratios beside memcached's, of one node and of clusters (QUICK=1: smaller figures; TRACES: recorded ones; OPTIONS choose rows)
 	scripts/side-by-side.sh hits $(OPTIONS)
 
 bench-overload: ## throughput, errors and memory with 15 to 5,000 connections, beside memcached and twemproxy (QUICK=1: fewer steps; OPTIONS choose rows)
@@ -244,7 +244,7 @@ bench-overload: ## throughput, errors and memory with 15 to 5,000 connections, b
 bench-size: ## three full nodes of 3 GB through crash, restart, join, drain, flush and expiry (OPTIONS="--megabytes 500 --phases crash")
 	scripts/side-by-side.sh size $(OPTIONS)
 
-bench-disk: ## values on disk beside memcached's: hits, processor time, writes; one file, one memory
+bench-disk: ## values on disk beside memcached's: hits, CPU time, writes; one file, one memory
 	$(CARGO) build --profile dist --locked --package memring
 	scripts/install-tools.sh memcached
 	scripts/bench-disk.py "$${CARGO_TARGET_DIR:-target}/dist/memring" .tools/bin/memcached
@@ -255,10 +255,10 @@ bench-micro: ## criterion benchmarks of the parser, the frames, the ring and the
 instructions: ## the instructions of requests, against their limits
 	scripts/test-all.sh $@
 
-tls-cost: ## the processor time of TLS, beside memcached
+tls-cost: ## the CPU time of TLS, beside memcached
 	scripts/test-all.sh $@
 
-io-cost: ## the processor time of io_uring and epoll with 8,000 ready connections
+io-cost: ## the CPU time of io_uring and epoll with 8,000 ready connections
 	scripts/test-all.sh $@
 
 mirror-bench: ## the lag and the cost of a mirror (root)

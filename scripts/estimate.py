@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares the estimate of the hit rate with real runs at half and at twice the memory, on one node and on three.
+"""Compares the estimate of the hit ratio with real runs at half and at twice the memory, on one node and on three.
 
     scripts/estimate.py target/release/memring --keys orm-night.trace.xz 4 8192 --blocks tempo-sizes.txt
 
@@ -22,7 +22,7 @@ from harness import Client, measured_cluster, meta_set
 
 ERROR_POINTS_MAX = 3.0
 KEYS_PER_STEP = 50
-# The keys of a block hit or miss together. With 3 reads of each, chance alone moves a hit rate by 2 points.
+# The keys of a block hit or miss together. With 3 reads of each, chance alone moves a hit ratio by 2 points.
 READS_PER_BLOCK = 12
 VALUE = bytes(2 << 20)
 
@@ -50,7 +50,7 @@ def read_all(clients: list[Client], steps: list[Step], seconds: float) -> int:
 
 
 def replay(clients: list[Client], steps: list[Step], seconds: float) -> tuple[float, dict[str, str]]:
-    """Returns the hit rate of the second half in percent, and `stats estimate` if the run is paced."""
+    """Returns the hit ratio of the second half in percent, and `stats estimate` if the run is paced."""
     # Samples travel, and the estimate is renewed, once a second.
     settle_s = 2.5 if seconds else 0
     half = len(steps) // 2

@@ -13,7 +13,7 @@ fn usage(client: &mut Client) -> UsageReport {
     UsageReport::from_stats(&stats.map(|(name, value)| (name.to_owned(), value.to_owned())).collect::<Vec<_>>())
 }
 
-/// Each row's name, hit rate in percent, and bytes per operation. Unlike rates, these do not depend on the test's speed.
+/// Each row's name, hit ratio in percent, and bytes per operation. These do not depend on the test's speed.
 fn ratios(rows: &[UsageRow]) -> Vec<(&str, Option<f64>, f64)> {
     let bytes = |row: &UsageRow| (row.bytes_per_second / row.operations_per_second).round();
     rows.iter().map(|row| (&*row.name, row.hit_rate.map(|rate| (rate * 100.0).round()), bytes(row))).collect()
@@ -34,7 +34,7 @@ fn a_cluster_sums_what_the_clients_of_its_nodes_do() {
     let report: UsageReport = serde_json::from_value(json).expect("a report");
     let prefixes = ratios(&report.prefixes);
     assert_eq!(prefixes[1..], [("loki/", Some(0.0), 6.0), ("(no prefix)", None, 5.0)]);
-    // The hit rate is between those of the two nodes, whose windows differ because they have started at different times.
+    // The hit ratio is between those of the two nodes, whose windows differ because they started at different times.
     assert!(prefixes[0].0 == "user:" && prefixes[0].1 > Some(50.0) && prefixes[0].1 < Some(67.0), "{prefixes:?}");
     assert_eq!((report.clients.len(), &*report.clients[0].name, report.users.len()), (1, "127.0.0.1", 0));
 

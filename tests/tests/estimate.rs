@@ -1,4 +1,4 @@
-//! The estimate of the hit rate at other sizes, in a cluster whose clients spread each key's reads over all nodes.
+//! The estimate of the hit ratio at other sizes, in a cluster whose clients spread each key's reads over all nodes.
 
 use std::collections::BTreeMap;
 

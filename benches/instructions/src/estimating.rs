@@ -1,4 +1,4 @@
-//! Gets of a lone node together with its control thread, with and without the estimate of the hit rate. The difference
+//! Gets of a lone node together with its control thread, with and without the estimate of the hit ratio. The difference
 //! is what sampling and simulating cost.
 
 use std::sync::Arc;

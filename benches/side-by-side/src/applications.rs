@@ -3,7 +3,7 @@
 //! ```text
 //! workloads   the rows                  turn    what an actor sees of a server
 //! actors      the parts of a workload   agenda  what an actor will do later
-//! run         a workload on one cache   table   hit rates and their bars
+//! run         a workload on one cache   table   hit ratios and their bars
 //! ```
 //!
 //! Time is counted in *steps*. All servers take a step before any takes the next. They therefore see the same workload
@@ -53,7 +53,7 @@ pub(crate) fn run(contestants: &[Contestant], plan: Plan, selection: &Selection)
 
     let Plan { warm_up_steps, measured_steps } = plan;
     println!(
-        "\nHit rates of applications at -m {CAP_MIB} with one thread, in % of the reads of {measured_steps} steps after a warm-up of\n\
+        "\nHit ratios of applications at -m {CAP_MIB} with one thread, in % of the reads of {measured_steps} steps after a warm-up of\n\
          {warm_up_steps}. A step writes up to about 1 % of the memory. Unless a kind of key is refilled, only reads of items that\n\
          should exist count. \"Above\" is memring's rate less memcached's, in points, and the bar that it must reach.\n"
     );

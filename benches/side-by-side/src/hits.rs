@@ -1,4 +1,4 @@
-//! `hits`: every server and the offline policies read through the same traces; the table shows their hit rates.
+//! `hits`: every server and the offline policies read through the same traces; the table shows their hit ratios.
 
 use std::io::{Error, Result};
 use std::time::Duration;
@@ -184,7 +184,7 @@ fn compare(contestants: &[Contestant], cap_mib: u64, traces: impl Iterator<Item 
         table.row(row(&trace, &columns, above));
     }
     println!(
-        "Hit rates at -m {cap_mib}, read-through in steps of {STEP_KEYS} keys: % of all requests / of the second half.\n\
+        "Hit ratios at -m {cap_mib}, read-through in steps of {STEP_KEYS} keys: % of all requests / of the second half.\n\
          Offline policies keep {cap_mib} MiB of keys and values and have no overhead. \"Above\" is memring's second half less\n\
          the other's, in points, and the bar that it must reach.\n"
     );

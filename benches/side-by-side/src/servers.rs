@@ -12,7 +12,7 @@ use crate::protocols::ServerProtocol;
 /// A node that takes longer for a probe counts as not ready.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// In the hit rates of one node, memring with adaptive eviction follows memring and memcached.
+/// In the hit ratios of one node, memring with adaptive eviction follows memring and memcached.
 pub(crate) const ADAPTIVE_COLUMN: usize = 2;
 
 /// Which command line a binary has.

@@ -1,10 +1,10 @@
-//! `speed`: what an operation costs memring and memcached, by their processor time, under the same load.
+//! `speed`: what an operation costs memring and memcached, by their CPU time, under the same load.
 //!
 //! ```text
 //! workloads   the requests of each row     rounds        interleaved measuring, medians, ratios
 //! generator   connections and their loop   compared      rows of targets, their table
 //! requests    written once, patched        targets       servers, clusters, proxies
-//! replies     checked as they come         processes     processor time, cores
+//! replies     checked as they come         processes     CPU time, cores
 //! syscalls    by strace                    idle          memory of idle connections
 //!                                          instructions  of real servers
 //! ```

@@ -1,7 +1,7 @@
-//! The five traces whose hit rates are compared: invented, each from one seed, the same for every column.
+//! The five traces whose hit ratios are compared: invented, each from one seed, the same for every column.
 //!
-//! Their parameters are tuned so that offline LRU on 128 MiB of keys and values lands near these hit rates, in % of all
-//! requests and of the second half: zipf 65.9 / 66.8, scans 47.7 / 47.6, mixed 71.8 / 72.4, one-hit 40.1 / 40.6,
+//! Their parameters are tuned so that offline LRU on 128 MiB of keys and values lands near these hit ratios, in % of
+//! all requests and of the second half: zipf 65.9 / 66.8, scans 47.7 / 47.6, mixed 71.8 / 72.4, one-hit 40.1 / 40.6,
 //! shifting 71.5 / 72.6; the bars were set for traces of that pressure.
 
 use crate::items::Sizes;

@@ -17,7 +17,7 @@ fn alone(megabytes: &str) -> Node {
     node
 }
 
-/// Reads these keys, fifty at a time, and stores those that are missing. Returns the hit rate.
+/// Reads these keys, fifty at a time, and stores those that are missing. Returns the hit ratio.
 fn read_through(node: &Node, keys: Range<usize>) -> f64 {
     let (mut client, value) = (node.client(), "v".repeat(VALUE_BYTES));
     let mut hits = 0;
@@ -31,7 +31,7 @@ fn read_through(node: &Node, keys: Range<usize>) -> f64 {
     hits as f64 / keys.len() as f64
 }
 
-/// Reads 12 MB in a loop until the estimate shows that twice the size holds it. Returns the last round's hit rate.
+/// Reads 12 MB in a loop until the estimate shows that twice the size holds it. Returns the last round's hit ratio.
 fn loops(node: &Node) -> f64 {
     eventually("the estimate has seen the loop", || {
         let hit_rate = read_through(node, 0..1200);

@@ -28,12 +28,12 @@ const MEMORY: &str = "12m";
 /// Items that fill the cache at the start, also with two copies.
 const FILLERS: usize = 12_000;
 
-/// Reads that warm the cache up. Half as many then measure the baseline hit rate.
+/// Reads that warm the cache up. Half as many then measure the baseline hit ratio.
 const BASELINE_READS: u64 = 20_000;
 
 const STEP_WITHIN: Duration = Duration::from_secs(90);
 
-/// How far the hit rate may fall, in points.
+/// How far the hit ratio may fall, in points.
 const HIT_LOSS_MAX: f64 = 2.0;
 
 /// What the client has seen since the last step.
@@ -98,7 +98,7 @@ pub fn copies(options: &FaultOptions) -> Result<(), String> {
     })
 }
 
-/// Runs `steps` on a full cluster under load, and passes them the baseline hit rate.
+/// Runs `steps` on a full cluster under load, and passes them the baseline hit ratio.
 fn under_load(
     name: &str,
     replicas: &str,
@@ -191,7 +191,7 @@ impl BackgroundLoad {
         Ok(())
     }
 
-    /// Checks the client's hit rate and errors since the last call.
+    /// Checks the client's hit ratio and errors since the last call.
     fn check(&self, step: &str, baseline: f64) -> Result<(), String> {
         let counts = std::mem::take(&mut *self.counts.lock());
         let ReadCounts { reads, interrupted, errors, .. } = &counts;

@@ -1,5 +1,5 @@
-//! Compares a node's estimate of the hit rate with what nodes of half and twice its memory really hit. This fails if the
-//! store's eviction and its miniature drift apart.
+//! Compares a node's estimate of the hit ratio with what nodes of half and twice its memory really hit. This fails if
+//! the store's eviction and its miniature drift apart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +49,7 @@ impl ReadThrough {
         self.control.on_timer(self.now, &mut Vec::new());
     }
 
-    /// Reads keys of skewed popularity, and stores those that are missing. Returns the hit rate.
+    /// Reads keys of skewed popularity, and stores those that are missing. Returns the hit ratio.
     fn run(&mut self, keys: u32, value_len: fn(u32) -> usize) -> f64 {
         let (mut random, mut hits) = (SmallRng::seed_from_u64(1), 0);
         for read in 0..READS {

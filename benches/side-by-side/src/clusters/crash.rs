@@ -1,4 +1,4 @@
-//! Hit rates of clusters while all nodes run, and right after one of them is killed.
+//! Hit ratios of clusters while all nodes run, and right after one of them is killed.
 
 use std::io::{Error, Result};
 
@@ -62,7 +62,7 @@ pub(crate) fn run(comparison: &Comparison, recordings: &[Recording]) -> Result<(
     }
     let Plan { calm, after_kill, .. } = plan;
     println!(
-        "\nHit rates of clusters with {TOTAL_MIB} MiB in all, in % of the reads: calm / after one node is killed. After the warm-up,\n\
+        "\nHit ratios of clusters with {TOTAL_MIB} MiB in all, in % of the reads: steady state / after one node is killed. After the warm-up,\n\
          {calm} requests are counted. Then a node is killed, and {after_kill} more are counted when the others have noticed.\n\
          The client of {} hashes keys over the servers, and a dead server's keys miss. The client of\n\
          {} takes the nodes in turn; it has three copies and quorums. \"Above\" is --cold-replicas 1 less\n\

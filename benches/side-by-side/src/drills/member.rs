@@ -39,7 +39,7 @@ impl Member {
         self.server.get_ok("/metrics").unwrap_or_default().lines().filter_map(step_in).collect()
     }
 
-    /// Returns the processor time since the last call. It works until the process is reaped.
+    /// Returns the CPU time since the last call. It works until the process is reaped.
     pub(super) fn take_cpu_seconds(&mut self) -> Result<f64> {
         let total = lifetime_cpu_seconds(self.server.pid())?;
         Ok(total - std::mem::replace(&mut self.counted_cpu_s, total))

@@ -14,7 +14,7 @@ pub(super) struct Cost {
     pub(super) phase: &'static str,
     /// The time for each item.
     pub(super) time_us: f64,
-    /// The processor time for each item.
+    /// The CPU time for each item.
     pub(super) cpu_us: f64,
     /// The longest step of any worker.
     pub(super) worker_step_ms: f64,

@@ -11,7 +11,7 @@ use crate::speed::rounds::{Plan, Sample, Samples, interleaved, median, ratio};
 use crate::speed::targets::Target;
 use crate::speed::workloads::Workload;
 
-/// A load, and the most that our processor time an operation should be, as a share of the yardstick's.
+/// A load, and the most that our CPU time an operation should be, as a share of the yardstick's.
 #[derive(Clone, Debug)]
 pub(crate) struct Row {
     pub(crate) name: String,
@@ -87,7 +87,7 @@ pub(crate) fn table(names: &[String], rows: &[MeasuredRow]) -> String {
     table.to_string()
 }
 
-/// The yardstick's processor time, and the median ratio of every other target to it.
+/// The yardstick's CPU time, and the median ratio of every other target to it.
 pub(crate) fn summary_table(names: &[String], rows: &[MeasuredRow]) -> String {
     let compared = || (0..names.len()).filter(|at| *at != 1);
     let mut header = vec!["load".to_owned(), format!("{}, µs", names[1])];

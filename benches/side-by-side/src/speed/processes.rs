@@ -1,4 +1,4 @@
-//! What the kernel knows of processes: the processor time they have used. And where they may run.
+//! What the kernel knows of processes: the CPU time they have used. And where they may run.
 
 use std::io::{Error, ErrorKind, Result};
 use std::process::{Command, Stdio};
@@ -19,7 +19,7 @@ fn cpu_seconds_of(pid: u32) -> Result<f64> {
     }
 }
 
-/// Returns the processor time of a process, including its threads that have ended, to the tick.
+/// Returns the CPU time of a process, including its threads that have ended, to the tick.
 pub(crate) fn lifetime_cpu_seconds(pid: u32) -> Result<f64> {
     let path = format!("/proc/{pid}/stat");
     let ticks = ticks_in(&std::fs::read_to_string(&path)?).ok_or_else(|| Error::other(format!("{path}: odd")))?;

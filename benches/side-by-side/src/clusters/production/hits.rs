@@ -139,7 +139,7 @@ impl Row {
 
 fn print_header(memring: &str, memcached: &str) {
     println!(
-        "\nHit rates of three full nodes that hold half of the data, in % of the reads: calm / after one node is killed.\n\
+        "\nHit ratios of three full nodes that hold half of the data, in % of the reads: steady state / after one node is killed.\n\
          \"MiB\" is what a node of {memcached} took for items and hash table. It is the -m of {memring},\n\
          which has --cold-replicas 1. The keys of a dead memcached miss; its rate is computed as the mean of the three possible\n\
          kills. \"Above\" is memring less memcached, in points. \"Refused\" counts the writes that failed: memcached / memring.\n"

@@ -1,4 +1,4 @@
-//! Hit rates while the nodes of a full cluster restart one after the other, under a steady load.
+//! Hit ratios while the nodes of a full cluster restart one after the other, under a steady load.
 
 use std::io::{Error, Result};
 use std::path::PathBuf;
@@ -21,7 +21,7 @@ use crate::report::{Table, percent};
 const READS_PER_SECOND: usize = 4_000;
 const STEPS_PER_SECOND: usize = READS_PER_SECOND / WEB.get_keys;
 
-/// The hit rate of so many reads has a standard deviation of at most 0.6 points.
+/// The hit ratio of so many reads has a standard deviation of at most 0.6 points.
 const WINDOW_READS: usize = 8_000;
 const WINDOW_STEPS: usize = WINDOW_READS / WEB.get_keys;
 
@@ -80,7 +80,7 @@ pub(crate) fn run(comparison: &Comparison) -> Result<()> {
     }
 
     println!(
-        "\nHit rates during a rolling restart of full nodes, in %: of all reads / of the worst {WINDOW_READS} in a row. Each node gets\n\
+        "\nHit ratios during a rolling restart of full nodes, in %: of all reads / of the worst {WINDOW_READS} in a row. Each node gets\n\
          SIGTERM, and starts again when it has exited. The next one follows when all copies are complete, but {NODE_SECONDS_MIN} s after it\n\
          at the earliest. The client reads up to {READS_PER_SECOND} keys a second. It leaves a node when the connection fails, and returns\n\
          when the node is ready. Failed reads count as misses. Counting ends one such window after the last restart.\n"
@@ -127,7 +127,7 @@ fn overall(steps: &[Counts]) -> f64 {
     steps.iter().copied().sum::<Counts>().hit_rate()
 }
 
-/// The lowest hit rate of any `window` steps in a row.
+/// The lowest hit ratio of any `window` steps in a row.
 fn lowest(steps: &[Counts], window: usize) -> f64 {
     steps.windows(window).map(overall).fold(f64::NAN, f64::min)
 }

@@ -43,7 +43,7 @@ pub(super) fn mean_time_ratio(rows: &[Row], level: Option<Level>, setup: Setup, 
 
 #[cfg(test)]
 impl Row {
-    /// Returns a row with the processor times of two setups in each run, which all its rounds repeat.
+    /// Returns a row with the CPU times of two setups in each run, which all its rounds repeat.
     pub(super) fn of_times(name: &str, level: Level, setups: [Setup; 2], runs: &[[f64; 2]]) -> Self {
         let run = |times: &[f64; 2]| {
             let turns = |cpu_seconds| {

@@ -44,7 +44,7 @@ const STEPS_PER_SECOND: u32 = 200;
 /// The fill has no reads, so its steps can be long.
 const FILL_STEP_REQUESTS: usize = 2_000;
 
-/// The hit rate of so many reads has a standard deviation of at most 0.7 points.
+/// The hit ratio of so many reads has a standard deviation of at most 0.7 points.
 const CALM_READS_MIN: f64 = 5_000.0;
 
 /// Large values take long, so the calm phase ends at this volume if it has enough reads. A longer plan has more.

@@ -1,4 +1,4 @@
-//! Limits the processor time and the bandwidth of simulated nodes, so that load makes queues.
+//! Limits the CPU time and the bandwidth of simulated nodes, so that load makes queues.
 //!
 //! A worker handles its frames and its clients' requests one after the other. Requests wait until the server's
 //! [`RequestWindow`] admits them. The frames of all workers share the node's outgoing bandwidth. The control thread has
@@ -20,13 +20,13 @@ const TURN_REQUESTS_MAX: usize = 64;
 /// How often a worker with a full window checks it again.
 const WINDOW_POLL_US: u64 = 500;
 
-/// So many bytes of a frame or a request take as much processor time as one more message.
+/// So many bytes of a frame or a request take as much CPU time as one more message.
 const BYTES_PER_MESSAGE: u64 = 2048;
 
 /// What a node's machine can do.
 #[derive(Clone, Copy, Debug)]
 pub struct Capacity {
-    /// The processor time of a worker for one short frame or request, in microseconds.
+    /// The CPU time of a worker for one short frame or request, in microseconds.
     pub message_us: u64,
     /// The outgoing bandwidth, in megabytes a second.
     pub megabytes_per_s: u64,
