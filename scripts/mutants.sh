@@ -272,7 +272,7 @@ mutant lease_not_marked rules/of_many_readers engine/src/cluster/mutation.rs \
   'let marks = item.marks;'
 mutant lease_answered_at_once leases engine/src/worker/write/replication.rs \
   'let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));' \
-  'let me = ctx.topology.me().expect("a home"); let mut alone = Quorum::for_writes(&[me], None, 1); alone.yes(me); let quorum = if matches!(outcome, MutationOutcome::Item(_)) { alone } else { quorum }; let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));'
+  'let me = ctx.topology.me().expect("a home"); let mut alone = Quorum::for_writes(&[me], None, 1); alone.yes(me); let quorum = if matches!(outcome, Outcome::One(MutationOutcome::Item(_))) { alone } else { quorum }; let stored_by = self.writes.get(id).and_then(|write| accepted_offer(ctx, &write.request));'
 mutant stale_lost_on_copy leases engine/src/replica/mod.rs \
   'let applied = match replicate.resend {' \
   'let mut entry = *entry; if let memring_protocol::entry::BodyRef::Item(item) = &mut entry.body { item.marks = item.marks.without(memring_protocol::entry::ItemMarks::STALE); } let entry = &entry; let applied = match replicate.resend {'
@@ -293,7 +293,7 @@ mutant loser_waits_for_itself retries/a_client_whose_lease engine/src/worker/wri
   'return Resolution::Run;'
 mutant deposed_lease_not_in_doubt leases engine/src/worker/write/replication.rs \
   'if matches!(self.payload, Payload::Unchanged(_)) =>' \
-  'if matches!(self.payload, Payload::Unchanged(_)) || matches!(self.outcome, MutationOutcome::Item(_)) =>'
+  'if matches!(self.payload, Payload::Unchanged(_)) || matches!(self.outcome, Outcome::One(MutationOutcome::Item(_))) =>'
 mutant invalidation_tried_again leases engine/src/cluster/mutation.rs \
   'Mutation::Remove(remove) => *remove == RemoveMutation::default(),' \
   'Mutation::Remove(_) => true,'
