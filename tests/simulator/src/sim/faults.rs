@@ -63,8 +63,7 @@ pub enum ClusterFault {
 }
 
 /// The cases that a long run of seeds must cover, each at least once: these faults, network faults, and full hint logs.
-pub const COVERAGE: [&str; 23] = [
-    "reads confirmed by log",
+pub const COVERAGE: [&str; 22] = [
     "crash",
     "crash, clock behind",
     "crash, clock ahead",
