@@ -1,7 +1,7 @@
 //! Checks a history of writes, reads and prefix flushes: no flushed value reappears, and no other write is lost.
 //!
-//! A value must not follow a miss either. The one exception is a known gap: while a flush spreads, a read can miss an
-//! item that a later read still finds.
+//! A value must not follow a miss either, except as docs/consistency.md states under "A flush is not atomic": while a
+//! flush spreads, a read can miss an item that a later read still finds, and an append can make the item survive.
 //!
 //! Each write stores its own index in the history, and an append adds its index to the value.
 
@@ -90,8 +90,8 @@ pub fn check_flushes(history: &[FlushOp], memory: Memory) -> FlushReport {
     checked
 }
 
-/// Checks that no read has missed the value between its set and this read, unless one of the key's `flushes` was spreading
-/// all the time from that miss to this read.
+/// Checks that no read has missed the value between its set and this read, unless one of the key's `flushes` was
+/// spreading all the time from that miss to this read, or the value has survived that flush by an append.
 fn check_earlier_misses<'a>(
     history: &[FlushOp],
     read: &FlushOp,
@@ -103,11 +103,21 @@ fn check_earlier_misses<'a>(
     let is_between = |miss: &&FlushOp| set.precedes(miss) && miss.precedes(read) && miss.key == read.key;
     let is_excused = |miss: &FlushOp| {
         let may_cover = |flush: &&FlushOp| set.began <= flush.covers_until && !miss.precedes(flush);
-        flushes.clone().filter(may_cover).any(|flush| read.began <= flush.spreads_until)
+        let mut covering = flushes.clone().filter(may_cover);
+
+        covering.any(|flush| {
+            let mut appends = parts[1..].iter().map(|part| &history[*part]);
+            read.began <= flush.spreads_until || appends.any(|append| may_restore(append, flush, miss))
+        })
     };
 
     let miss = history[parts[0]..].iter().filter(is_miss).filter(is_between).find(|miss| !is_excused(miss))?;
     Some(Violation(format!("{read:?} saw {set:?} after {miss:?}")))
+}
+
+/// Whether `append` may have run on a node that `flush` had not reached yet, and taken effect only after `miss`.
+fn may_restore(append: &FlushOp, flush: &FlushOp, miss: &FlushOp) -> bool {
+    append.began <= flush.spreads_until && !append.precedes(flush) && !append.precedes(miss)
 }
 
 /// Checks that a value has each append between its set and the read, and none twice.
@@ -172,6 +182,28 @@ mod tests {
             check_flushes(&Vec::from_iter((0..).step_by(10).zip(actions).map(operation)), Memory::Free).violations.len()
         };
         assert_eq!([29, 30].map(violations), [1, 0]);
+    }
+
+    #[test]
+    fn a_value_may_survive_a_flush_only_by_an_append_that_was_pending_while_it_spread() {
+        let operation = |action, began, succeeded: Option<u64>| {
+            let end = succeeded.unwrap_or(u64::MAX);
+            FlushOp { action, key: "a".to_owned(), began, succeeded, covers_until: end, spreads_until: end }
+        };
+        let is_accepted = |began, succeeded| {
+            let history = [
+                operation(FlushAction::Set, 0, Some(1)),
+                operation(FlushAction::Flush, 10, Some(20)),
+                operation(FlushAction::Append, began, succeeded),
+                operation(FlushAction::Read(vec![]), 30, Some(31)),
+                operation(FlushAction::Read(vec![0, 2]), 40, Some(41)),
+            ];
+            check_flushes(&history, Memory::Free).violations.is_empty()
+        };
+
+        assert!(is_accepted(15, None), "in doubt since the flush was spreading");
+        assert!(!is_accepted(15, Some(16)), "acknowledged before the miss");
+        assert!(!is_accepted(21, None), "sent after the flush was acknowledged");
     }
 
     #[test]
