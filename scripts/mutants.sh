@@ -294,7 +294,7 @@ mutant loser_waits_for_itself retries/a_client_whose_lease engine/src/worker/wri
 mutant deposed_lease_not_in_doubt leases engine/src/worker/write/replication.rs \
   'if matches!(self.payload, Payload::Unchanged(_)) =>' \
   'if matches!(self.payload, Payload::Unchanged(_)) || matches!(self.outcome, Outcome::One(MutationOutcome::Item(_))) =>'
-mutant invalidation_tried_again leases engine/src/cluster/mutation.rs \
+mutant invalidation_tried_again retries/an_invalidation_in_doubt engine/src/cluster/mutation.rs \
   'Mutation::Remove(remove) => *remove == RemoveMutation::default(),' \
   'Mutation::Remove(_) => true,'
 

@@ -182,6 +182,16 @@ fn a_client_whose_lease_was_lost_does_not_wait_for_itself() {
     assert!(is_error(&answer), "{answer:?}");
 }
 
+/// An older release would apply a retry again, and a second client would then win the lease for the stale item.
+#[test]
+fn an_invalidation_in_doubt_is_not_retried() {
+    let mut ring = Ring::with_replicas(3);
+    ring.lose_answer("md key I");
+
+    let (answer, _) = ring.finish();
+    assert!(is_error(&answer), "{answer:?}");
+}
+
 #[test]
 fn a_client_can_repeat_a_delete_with_a_cas_token_but_not_a_plain_one() {
     let mut ring = Ring::with_replicas(3);
