@@ -583,33 +583,31 @@ fn the_first_read_of_an_item_says_so_though_a_replica_has_missed_it() {
 fn an_incr_builds_on_a_set_at_level_one_that_has_a_later_ballot_than_the_leader() {
     const KEY: &str = "fast:counter";
 
-    let mut has_met_later_ballot = false;
-    for wait_ms in [200, 300, 400] {
-        let mut cluster = Cluster::started(ClusterOptions::default(), 1);
+    // The seed decides which link reconnects first. In about half of the seeds, the set arrives before the leader has
+    // learned of the ballot in another way.
+    for seed in 1..=8 {
+        let mut cluster = Cluster::started(ClusterOptions::default(), seed);
         let [leader, _, cut_off] = cluster.replicas_of(0, KEY)[..] else { panic!("three replicas") };
+        let ballot_on_leader = |cluster: &Cluster| cluster.held(leader, KEY).expect("the counter").0.ballot;
+
         cluster.set(leader, KEY, "0");
         assert_eq!(cluster.call(leader, &format!("incr {KEY} 1")), Some(Response::Number(1)));
-        let (counted, _) = cluster.held(leader, KEY).expect("the leader has the counter");
+        let first_ballot = ballot_on_leader(&cluster);
 
         cluster.isolate(cut_off);
         cluster.request_line(cut_off, 0, &format!("touch {KEY} 0"));
         cluster.run_for(seconds(2));
         cluster.network.heal();
-        cluster.run_for(millis(wait_ms));
 
-        cluster.set(cut_off, KEY, "10");
-        cluster.run_for(millis(10));
-        let (held, _) = cluster.held(leader, KEY).expect("the leader has the counter");
-        if held.ballot > counted.ballot {
-            has_met_later_ballot = true;
-            assert_eq!(
-                cluster.call(leader, &format!("incr {KEY} 1")),
-                Some(Response::Number(11)),
-                "after {wait_ms} ms"
-            );
-        }
+        let has_arrived = (0..400).any(|_| {
+            cluster.set(cut_off, KEY, "10");
+            cluster.run_for(millis(5));
+            ballot_on_leader(&cluster) > first_ballot
+        });
+        assert!(has_arrived, "seed {seed}: the set has never reached the leader with a later ballot");
+
+        assert_eq!(cluster.call(leader, &format!("incr {KEY} 1")), Some(Response::Number(11)), "seed {seed}");
     }
-    assert!(has_met_later_ballot, "the set has never reached the leader with a later ballot");
 }
 
 #[test]
