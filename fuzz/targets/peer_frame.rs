@@ -101,8 +101,16 @@ fn check_stream(bytes: &[u8]) {
                 encode_unfragmented(&message, expiry_format(&before), &mut again)
                     .expect("what was decoded can be encoded");
                 assert!(again.len() <= consumed, "a decoded message grew");
-                assert_eq!(decode(&mut again), Ok(Some(message)));
+
+                let returned = decode(&mut again).expect("a frame").expect("a whole frame");
+                if has_key_tokens(&before) {
+                    // The decoder trusts these tokens, and `again` has none. `Debug` shows everything else.
+                    assert_eq!(format!("{returned:?}"), format!("{message:?}"));
+                } else {
+                    assert_eq!(returned, message);
+                }
                 assert!(again.is_empty());
+
                 check_split(&before, consumed);
             }
             Ok(None) => {
@@ -181,4 +189,9 @@ fn check_preamble(bytes: &[u8]) {
         Ok(None) => assert!(buffer == bytes && bytes.len() < PREAMBLE_BYTES_MAX),
         Err(error) => assert!(error.is_fatal()),
     }
+}
+
+/// Whether a frame has the flag 0x0100, which says that a token follows each key.
+fn has_key_tokens(frame: &[u8]) -> bool {
+    frame[7] & 0x01 != 0
 }
