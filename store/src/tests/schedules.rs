@@ -83,7 +83,7 @@ fn a_reader_of_two_writers_never_goes_back_while_a_sweep_passes() {
         };
         let mut threads = vec![writer(1), writer(2)];
         let sweeper = Arc::clone(&store);
-        threads.push(thread::spawn(move || (0..3).map(|_| sweeper.sweep(at(6), 1) as u64).sum()));
+        threads.push(thread::spawn(move || (0..3).map(|_| sweeper.maintenance().sweep(at(6), 1) as u64).sum()));
         let mut last = None;
         (0..3).for_each(|_| read(&store, at(6), &key("a"), &mut last));
         let swept: Vec<u64> = threads.into_iter().map(|thread| thread.join().expect("ends")).collect();
