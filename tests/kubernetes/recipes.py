@@ -55,7 +55,8 @@ def check_rollout(release: Release, product: str, prefix: bytes, value_bytes: in
 @scenario()
 def loki(release: Release) -> None:
     """Loki's recipe keeps a full cache through a rollout."""
-    check_rollout(release, "loki", b"fake/", 1_500_000, 128)
+    # A full pod can lose one item in a rollout, so it must hold well over a hundred for that to be less than 1 %.
+    check_rollout(release, "loki", b"fake/", 1_500_000, 256)
 
 
 @scenario()
