@@ -7,13 +7,14 @@ use memring_protocol::frame;
 pub struct Features(pub u64);
 
 /// The commit and the features of each release, oldest first.
-pub const RELEASES: [(&str, Features); 6] = [
+pub const RELEASES: [(&str, Features); 7] = [
     ("d0da5be", Features::V0_1),
     ("c1ad7e1", Features::V0_1),
     ("b9dcb62", Features::V0_2_DECEMBER_26),
     ("8cb21fc", Features::V0_2_DECEMBER_29),
     ("03e0584", Features::V0_3),
     ("ea33a45", Features::V0_4),
+    ("33f0fed", Features::V0_5),
 ];
 
 impl Features {
@@ -86,8 +87,10 @@ impl Features {
     pub const V0_3: Self = Self::V0_2_DECEMBER_29.with(Self::KEYLESS_WITNESSES).with(Self::PARTIAL_ENTRIES);
     /// Release 0.4.0.
     pub const V0_4: Self = Self::V0_3.with(Self::WRITE_IDS).with(Self::RUN_REPORTS).with(Self::PARTIAL_FAILURES);
+    /// Release 0.5.0.
+    pub const V0_5: Self = Self::V0_4.with(Self::KEY_TOKENS).with(Self::BATCHES);
     /// What this build supports.
-    pub const CURRENT: Self = Self::V0_4.with(Self::KEY_TOKENS).with(Self::BATCHES);
+    pub const CURRENT: Self = Self::V0_5;
 
     /// Whether the set has all of `features`.
     #[inline]
