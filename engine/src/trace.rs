@@ -154,6 +154,7 @@ impl<'a> Tracer<'a> {
             Request::Recovery(_) => "recovery".to_owned(),
             Request::Links(..) => "links".to_owned(),
             Request::PreVote(_) => "pre-vote".to_owned(),
+            Request::Refound(refounding) => format!("consent to re-found {} partitions", refounding.partitions.len()),
             Request::LastRun(_) => "last run".to_owned(),
             Request::Lineage(query) => format!("lineage of #{:016x}", query.token),
             Request::Touch(..) => "keep a new expiry".to_owned(),

@@ -55,6 +55,8 @@ impl Features {
     pub const KEY_TOKENS: Self = Self(1 << 19);
     /// Several commands for one key in one write.
     pub const BATCHES: Self = Self(1 << 20);
+    /// The consent of the remaining replicas to a re-founding.
+    pub const REFOUNDINGS: Self = Self(1 << 21);
 
     // These were released without a bit, so each shares that of another feature of its release.
 
@@ -90,7 +92,7 @@ impl Features {
     /// Release 0.5.0.
     pub const V0_5: Self = Self::V0_4.with(Self::KEY_TOKENS).with(Self::BATCHES);
     /// What this build supports.
-    pub const CURRENT: Self = Self::V0_5;
+    pub const CURRENT: Self = Self::V0_5.with(Self::REFOUNDINGS);
 
     /// Whether the set has all of `features`.
     #[inline]

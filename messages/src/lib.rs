@@ -18,6 +18,7 @@ mod features;
 mod lineage;
 mod links;
 mod message;
+mod refounding;
 mod runs;
 mod status;
 pub mod wire;
@@ -29,6 +30,7 @@ pub use self::features::{Features, RELEASES};
 pub use self::lineage::{LINEAGE_RECORDS_MAX, Lineage, LineageQuery, LineageRecord, Parent, Retry, WriteId};
 pub use self::links::{LinkReport, PreVote};
 pub use self::message::{Message, ReadKeys, ReadRequest, ReadResults, Reply, Request};
+pub use self::refounding::Refounding;
 pub use self::runs::{RunQuery, RunReport, SeenMembers};
 pub use self::status::{ClientPorts, FeedAnnouncement, ListVersion, StatsReply};
 pub use self::write::{

@@ -18,6 +18,7 @@ use crate::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest};
 use crate::features::Features;
 use crate::lineage::{Lineage, LineageQuery, LineageRecord};
 use crate::links::{LinkReport, PreVote};
+use crate::refounding::Refounding;
 use crate::runs::{RunQuery, RunReport};
 use crate::status::{FeedAnnouncement, StatsReply};
 use crate::write::{Mutations, Replicate, WriteRequest};
@@ -58,6 +59,8 @@ pub enum Request {
     Refetch(Box<RefetchRequest>),
     /// Requests the entries that a recovering copy lacks, or how the receiver last stopped.
     Recovery(Box<RecoveryRequest>),
+    /// Asks a source of recovery to consent to a re-founding.
+    Refound(Box<Refounding>),
     /// Requests what the receiver knows about earlier runs. An older peer is asked only how it last stopped.
     LastRun(Box<RunQuery>),
     /// Requests the receiver's flushes. Answered by a page without entries.
@@ -160,6 +163,7 @@ impl Request {
             Self::Links(..) | Self::PreVote(_) => Features::PARTIAL_FAILURES,
             Self::Touch(..) | Self::Refetch(_) => Features::DISKS,
             Self::Recovery(_) | Self::LastRun(_) => Features::DELTAS,
+            Self::Refound(_) => Features::REFOUNDINGS,
             Self::Prefixes(_) => Features::PREFIX_FLUSHES,
             Self::LogFlush(_) => Features::NOTICES,
             Self::Popular(_) | Self::Values(_) => Features::EVICTIONS,

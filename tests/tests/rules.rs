@@ -540,7 +540,7 @@ fn what_was_deleted_is_remembered_until_every_replica_knows() {
 }
 
 #[test]
-fn who_returns_begins_anew_where_what_was_deleted_has_found_no_space() {
+fn who_returns_drops_the_items_whose_tombstones_have_found_no_space() {
     let options = ClusterOptions { memory_limit_bytes: 1 << 20, ..ClusterOptions::without_hints() };
     for seed in 0..often(4) as u64 {
         let mut cluster = Cluster::started(options.clone(), seed);
@@ -549,7 +549,7 @@ fn who_returns_begins_anew_where_what_was_deleted_has_found_no_space() {
         delete_while_asleep(&mut cluster, asleep, awake[0], MANY_KEYS, seconds(60));
         assert!(cluster.stat(awake[0], "tombstones_dropped") > Some(0), "no tombstone was dropped");
         cluster.await_healthy(&ALL, seconds(90));
-        assert!(cluster.stat(asleep, "partitions_emptied") > Some(0));
+        assert_eq!(cluster.count(asleep, "curr_items"), 0);
         for node in ALL {
             assert_eq!(count(&mut cluster, node, MANY_KEYS), 0, "through node {node}");
         }

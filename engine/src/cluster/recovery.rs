@@ -9,13 +9,16 @@
 //! If all sources have answered and too few have complete copies, or if the missing ones have been down for too long,
 //! the complete copies that are left become the truth, even if there are none. That is a *re-founding*. A node that
 //! becomes a replica only when the current ring change ends never re-founds: it waits for the present replicas.
+//! Before a re-founding excludes a lost replica, the sources must consent, so that none of them confirms its copy later.
 //!
 //! A source that has evicted a key's newest version cannot correct an outdated one from another source. So an entry is
 //! kept only if enough sources are [`Vouchers`] for it. To decide that, recovery collects the [`Token`]s of each source
 //! that has evicted.
 //!
 //! A *saved* copy, restored after a graceful shutdown, counts as one of the complete copies. It is *covered* once the
-//! other replicas in its [`SavedCopyQuorum`] have sent what it has missed.
+//! other replicas in its [`SavedCopyQuorum`] have sent what it has missed. So does an *isolated* copy, which has
+//! stopped counting because this node was long cut off. If it stays uncovered, it re-founds the partition, unless a source
+//! has done so without it.
 
 mod partition_map;
 mod progress;
@@ -34,8 +37,9 @@ pub use self::progress::{AttemptWatch, SourceStatus};
 use self::progress::{PartitionRecovery, RecoverySource, Transfer};
 pub use self::stream::FetchStream;
 use self::stream::StreamState;
+use super::quorum::Slots;
 use super::saved_copies::SavedCopyQuorum;
-use super::voucher::Vouchers;
+use super::voucher::{Vouchers, vouchers_needed, vouchers_to_copy};
 use crate::now::Mono;
 
 /// How long to wait before retrying a replica that could not answer.
@@ -58,6 +62,8 @@ pub struct RecoveredPartition {
     pub partition: Partition,
     /// Whether fewer replicas than needed had a complete copy.
     pub refounded: bool,
+    /// Whether it was re-founded without replicas that may yet return with their copies.
+    pub excludes_lost: bool,
     /// How many replicas sent a complete copy.
     pub sources: usize,
     /// The sources' copies, which prove the recovered entries to be the newest.
@@ -100,7 +106,6 @@ impl Recovery {
 
         let before = self.pending.get(partition);
         if let Some(before) = before {
-            progress.is_stale = before.is_stale;
             progress.attempt = before.attempt;
             progress.watched.clone_from(&before.watched);
             progress.claimed_by = before.claimed_by;
@@ -131,33 +136,19 @@ impl Recovery {
         }
     }
 
-    /// Makes a pending partition wait for all reachable sources, because any may have the only copy of a value. Call it
-    /// after each [`Recovery::begin`].
-    pub fn require_values(&mut self, partition: Partition) {
+    /// Makes a pending partition wait for all reachable sources. Call it after each [`Recovery::begin`].
+    pub fn require_all_reachable(&mut self, partition: Partition) {
         if let Some(progress) = self.pending.get_mut(partition) {
-            progress.needs_values = true;
+            progress.needs_all_reachable = true;
         }
     }
 
-    /// Marks this node's copy of a pending partition as dating from before this node was offline. The others may have
-    /// dropped tombstones since, so it may hold deleted items.
-    pub fn mark_stale(&mut self, partition: Partition) {
-        if let Some(progress) = self.pending.get_mut(partition) {
-            progress.is_stale = true;
-        }
-    }
-
-    /// Whether this node must empty its copy if a source has dropped tombstones early.
-    pub fn must_empty(&self, partition: Partition) -> bool {
-        self.pending.get(partition).is_some_and(|progress| progress.is_stale)
-    }
-
-    /// Starts a partition again after this node has emptied its copy. Each entry then needs this many `vouchers`.
-    pub fn restart(&mut self, partition: Partition, vouchers: usize) {
+    /// Starts a partition with this many `replicas` again, after this node has emptied its copy.
+    pub fn restart(&mut self, partition: Partition, replicas: usize) {
         let Some(progress) = self.pending.get_mut(partition) else { return };
         self.attempts += 1;
         self.tokens -= progress.token_count();
-        progress.restart(self.attempts, vouchers);
+        progress.restart(self.attempts, vouchers_needed(replicas), vouchers_to_copy(replicas));
     }
 
     /// A number that changes when the copy of a pending partition starts again.
@@ -177,10 +168,41 @@ impl Recovery {
 
     /// Records the buckets in which a source differs.
     pub fn on_differing(&mut self, partition: Partition, from: Slot, buckets: u64) {
-        let Some(progress) = self.pending.get_mut(partition) else { return };
-        if let Some(source) = progress.source_mut(from) {
+        if let Some(source) = self.source_mut(partition, from) {
             source.differing = Some(buckets);
         }
+    }
+
+    /// Records that a source does not confirm this node's isolated copy, because its own is younger.
+    pub fn on_rebuilt(&mut self, partition: Partition, from: Slot) {
+        if let Some(source) = self.source_mut(partition, from) {
+            source.transfer = Transfer::Unavailable;
+            source.is_rebuilt = true;
+        }
+    }
+
+    /// The sources whose consent a partition needs before it is re-founded.
+    pub fn missing_consents(&self, partition: Partition, status: impl Fn(Slot) -> SourceStatus) -> Slots {
+        self.pending.get(partition).map_or_else(Slots::new, |progress| progress.missing_consents(&status))
+    }
+
+    /// Records a source's consent to the re-founding of a partition.
+    pub fn on_consent(&mut self, partition: Partition, from: Slot) {
+        if let Some(source) = self.source_mut(partition, from) {
+            source.has_consented = true;
+        }
+    }
+
+    /// Forgets all consents, because other sources may be lost now.
+    pub fn forget_consents(&mut self) {
+        for partition in Partition::all() {
+            let sources = self.pending.get_mut(partition).into_iter().flat_map(|progress| &mut progress.sources);
+            sources.for_each(|source| source.has_consented = false);
+        }
+    }
+
+    fn source_mut(&mut self, partition: Partition, slot: Slot) -> Option<&mut RecoverySource> {
+        self.pending.get_mut(partition)?.source_mut(slot)
     }
 
     /// Stops recovering a partition.
@@ -395,8 +417,8 @@ impl Recovery {
         }
     }
 
-    /// Whether this is a saved copy that will never be covered: too few sources have finished, and no other is expected
-    /// to. `single_copies` means that one replica alone may have acknowledged writes, so that all of them are needed.
+    /// Whether this is a saved or isolated copy that must be emptied, because too few sources will confirm
+    /// it. `single_copies` means that one replica alone may have acknowledged writes, so that all of them are needed.
     pub fn is_uncovered(
         &self,
         partition: Partition,
@@ -424,6 +446,7 @@ impl Recovery {
         Some(RecoveredPartition {
             partition,
             refounded: completion.is_refounded,
+            excludes_lost: completion.excludes_lost,
             sources: completion.finished_sources,
             vouchers: progress.vouchers(completion.vouchers_needed),
             unchecked_from: progress.checked_until.unwrap_or(partition.first_token()),
@@ -473,7 +496,7 @@ mod tests {
     use memring_protocol::version::{Ballot, Stamp};
 
     use super::*;
-    use crate::cluster::voucher::{SourceCopy, vouchers_needed};
+    use crate::cluster::voucher::SourceCopy;
 
     impl Recovery {
         fn take_recovered(
@@ -521,6 +544,7 @@ mod tests {
         RecoveredPartition {
             partition: partition(),
             refounded,
+            excludes_lost: false,
             sources,
             vouchers,
             unchecked_from: partition().first_token(),
@@ -594,7 +618,7 @@ mod tests {
     #[test]
     fn an_attempt_outlasts_a_change_of_sources_and_nothing_else() {
         let ends: [fn(&mut Recovery); 3] = [
-            |recovery| recovery.restart(partition(), 0),
+            |recovery| recovery.restart(partition(), 3),
             |recovery| recovery.forget(partition()),
             |recovery| drop(recovery.take_recovered(false, |_| SourceStatus::Lost)),
         ];
@@ -626,7 +650,41 @@ mod tests {
         page(&mut recovery, 1, Ok(()), None);
         assert_eq!(recovery.take_recovered(false, |_| SourceStatus::Down), []);
         let recovered = recovery.take_recovered(false, |_| SourceStatus::Lost);
-        assert_eq!(recovered, [recovered_from(1, true)]);
+        assert_eq!(recovered, [RecoveredPartition { excludes_lost: true, ..recovered_from(1, true) }]);
+    }
+
+    #[test]
+    fn a_lost_replica_is_excluded_only_with_the_consent_of_the_source() {
+        let status = |source| if source == slot(2) { SourceStatus::Lost } else { SourceStatus::Reachable };
+        let mut recovery = recovery_of_three();
+        page(&mut recovery, 1, Ok(()), None);
+
+        recovery.on_consent(partition(), slot(1));
+        recovery.forget_consents();
+        assert_eq!(recovery.missing_consents(partition(), status)[..], [slot(1)]);
+        assert_eq!(recovery.take_recovered(false, status), []);
+
+        recovery.on_consent(partition(), slot(1));
+        assert_eq!(recovery.take_recovered(false, status).len(), 1);
+    }
+
+    #[test]
+    fn an_isolated_copy_is_emptied_only_if_one_source_has_continued_and_none_confirms_it() {
+        for (is_rebuilt, other, is_emptied) in
+            [(true, Err(Refusal::Recovering), true), (true, Ok(()), false), (false, Err(Refusal::Recovering), false)]
+        {
+            let mut recovery = Recovery::default();
+            recovery.begin(partition(), &[slot(1), slot(2)], 1, false);
+            page(&mut recovery, 1, Err(Refusal::Recovering), None);
+            if is_rebuilt {
+                recovery.on_rebuilt(partition(), slot(1));
+            }
+            assert!(!recovery.is_uncovered(partition(), false, reachable), "the other source may confirm it");
+
+            page(&mut recovery, 2, other, None);
+            assert_eq!(recovery.is_uncovered(partition(), false, reachable), is_emptied);
+            assert_eq!(recovery.take_recovered(false, reachable).is_empty(), is_emptied);
+        }
     }
 
     #[test]

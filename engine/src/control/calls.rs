@@ -9,7 +9,7 @@ use memring_protocol::message::{FetchRange, RequestId};
 use memring_protocol::ring::NodeName;
 use memring_protocol::version::{Ballot, Slot, Version};
 
-use crate::cluster::recovery::FetchStream;
+use crate::cluster::recovery::{FetchStream, Recovery};
 use crate::effect::Effect;
 use crate::now::{Mono, Now};
 use crate::state::members::CALL_TIMEOUT;
@@ -33,6 +33,13 @@ pub(super) struct PendingFetch {
     pub(super) known: Vec<(u64, Version)>,
 }
 
+impl PendingFetch {
+    /// Whether the request had this partition at `index`, and its recovery has not restarted since.
+    pub(super) fn is_current(&self, index: usize, partition: Partition, recovery: &Recovery) -> bool {
+        self.attempts.get(index) == Some(&(partition, recovery.attempt(partition)))
+    }
+}
+
 /// The purpose of an open request, which decides who handles the reply.
 #[derive(Debug)]
 pub(super) enum CallKind {
@@ -44,6 +51,8 @@ pub(super) enum CallKind {
     Links(Slot),
     /// A fetch for recovery.
     Fetch(FetchStream, PendingFetch),
+    /// A request for a source's consent to the re-founding of these partitions.
+    Refound(Slot, Vec<Partition>),
     /// A query for how a founder of the ring last stopped.
     LastStop(NodeName),
     /// An anti-entropy query.

@@ -1,10 +1,10 @@
-//! Remembers when each of this node's copies was complete, so that it can confirm the saved copies of other replicas.
+//! Remembers when each of this node's copies was complete, so that it can confirm the copies of returning replicas.
 //!
-//! A saved copy's [`Provenance`] says until when the others cannot have given it up as lost. A copy that was rebuilt
-//! after that may lack the tombstones of items that the saved copy would bring back, so it must not confirm it.
+//! A returning copy's [`Provenance`] says until when the others cannot have continued without it. A copy that was rebuilt
+//! or re-founded after that must not confirm it: clients may have found items absent that it would bring back.
 //!
-//! A node that was long without a majority must recover its own copies too. These *isolated* copies are as good as if
-//! it had saved them when it lost the majority, so they have a provenance as well.
+//! A returning copy was saved at a graceful shutdown, or is *isolated*: its node was cut off for so long that it has
+//! stopped counting.
 
 use std::collections::BTreeMap;
 
@@ -16,15 +16,22 @@ use memring_protocol::ring::RingId;
 use crate::replica::delta::Denial;
 
 pub(super) struct CopyHistory {
-    /// By partition: since when the copy has been complete without a break.
+    /// By partition: when the copy was last rebuilt, or took part in a re-founding.
     complete_since: Vec<UnixMillis>,
-    /// The copies that were synced before a long isolation, until each is synced again or emptied.
-    isolated: BTreeMap<Partition, Provenance>,
+    /// Until when each isolated copy has counted, until it is synced again or emptied.
+    isolated: BTreeMap<Partition, UnixMillis>,
+    /// The ring that the isolated copies belong to. Its id changes if an operator forces it to continue.
+    ring: RingId,
 }
 
 impl CopyHistory {
     pub(super) fn new() -> Self {
-        Self { complete_since: vec![UnixMillis(0); usize::from(PARTITIONS)], isolated: BTreeMap::new() }
+        let complete_since = vec![UnixMillis(0); usize::from(PARTITIONS)];
+        Self { complete_since, isolated: BTreeMap::new(), ring: RingId(0) }
+    }
+
+    pub(super) fn set_ring(&mut self, ring: RingId) {
+        self.ring = ring;
     }
 
     pub(super) fn complete_since(&self, partition: Partition) -> UnixMillis {
@@ -33,31 +40,43 @@ impl CopyHistory {
 
     /// Returns `None` unless the partition's copy is isolated.
     pub(super) fn of_isolated(&self, partition: Partition) -> Option<Provenance> {
-        self.isolated.get(&partition).copied()
+        let counted_until = *self.isolated.get(&partition)?;
+        Some(Provenance { ring: self.ring, complete_since: self.complete_since(partition), counted_until })
     }
 
+    pub(super) fn is_isolated(&self, partition: Partition) -> bool {
+        self.isolated.contains_key(&partition)
+    }
+
+    /// Records that a copy counts, and was complete no earlier than `since`.
     pub(super) fn on_complete(&mut self, partition: Partition, since: UnixMillis) {
         self.isolated.remove(&partition);
-        self.complete_since[partition.index()] = since;
+        self.complete_since[partition.index()] = self.complete_since(partition).max(since);
+    }
+
+    /// Records that a copy takes part in a re-founding. If it is isolated, the other copies that do still confirm it.
+    pub(super) fn on_refounded(&mut self, partition: Partition, now: UnixMillis, counted_until: UnixMillis) {
+        self.complete_since[partition.index()] = now;
+        self.isolated.entry(partition).and_modify(|until| *until = counted_until);
     }
 
     pub(super) fn on_cleared(&mut self, partition: Partition) {
         self.isolated.remove(&partition);
+        self.complete_since[partition.index()] = UnixMillis(0);
     }
 
-    /// Records that a copy that was complete stops counting, because this node was long without a majority.
-    pub(super) fn on_isolated(&mut self, partition: Partition, ring: RingId, counted_until: UnixMillis) {
-        let complete_since = self.complete_since(partition);
-        self.isolated.insert(partition, Provenance { ring, complete_since, counted_until });
+    /// Records that a copy that was complete stops counting, because this node was long cut off.
+    pub(super) fn on_isolated(&mut self, partition: Partition, counted_until: UnixMillis) {
+        self.isolated.insert(partition, counted_until);
     }
 
-    /// Records that the isolated copies no longer confirm saved ones.
+    /// Records that the isolated copies no longer confirm those of other replicas.
     pub(super) fn forget_isolated(&mut self) {
         self.isolated.clear();
     }
 }
 
-/// An incomplete copy may serve a saved one only if each was already complete while the other still counted.
+/// An incomplete copy may serve a returning one only if each was already complete while the other still counted.
 pub(super) fn check_periods_overlap(own: Provenance, requester: Provenance) -> Result<(), Denial> {
     if own.ring != requester.ring || own.complete_since > requester.counted_until {
         Err(Denial::Rebuilt)

@@ -181,17 +181,20 @@ impl Fetcher {
         let store = &self.shared.store;
         let epoch = self.shared.topology().epoch();
 
-        // A delta request states once whether its copies were saved at a graceful shutdown, so it cannot mix the two
-        // sorts.
-        let is_saved = cursors.first().is_some_and(|(partition, _)| saved.is_verifying(*partition));
-        cursors.retain(|(partition, _)| saved.is_verifying(*partition) == is_saved);
+        // A delta request has one provenance, so its copies must have stopped counting at the same time.
+        let counted_until = |partition| saved.provenance(partition).map(|provenance| provenance.counted_until);
+        let first = cursors.first().and_then(|(partition, _)| counted_until(*partition));
+        cursors.retain(|(partition, _)| counted_until(*partition) == first);
+
+        let provenances = cursors.iter().filter_map(|(partition, _)| saved.provenance(*partition));
+        let provenance = provenances.max_by_key(|provenance| provenance.complete_since);
         let attempts = cursors.iter().map(|(partition, _)| (*partition, recovery.attempt(*partition))).collect();
 
         let has_unverified =
             |(partition, _): &(Partition, u64)| !store.disk_values().unverified(*partition, Token(0), 1).is_empty();
         let source_lacks_deltas = self.source_lacks(to, Features::DELTAS);
         // A delta request cannot name unverified values. Those of a saved copy were verified when it was loaded.
-        if source_lacks_deltas || (!is_saved && cursors.iter().any(has_unverified)) {
+        if source_lacks_deltas || (provenance.is_none() && cursors.iter().any(has_unverified)) {
             let range =
                 |(partition, cursor)| FetchRange { partition, digest: store.replication().digest(partition), cursor };
             let ranges: Vec<FetchRange> = cursors.into_iter().map(range).collect();
@@ -201,7 +204,7 @@ impl Fetcher {
 
         let position =
             |(partition, cursor)| DeltaPosition { partition, cursor, differing: recovery.differing(partition, to) };
-        let request = DeltaRequest { epoch, saved: saved.provenance().filter(|_| is_saved), queries: Vec::new() };
+        let request = DeltaRequest { epoch, saved: provenance, queries: Vec::new() };
         let plan = FetchPlan::Delta(request, cursors.into_iter().map(position).collect());
         (plan, PendingFetch { attempts, ..PendingFetch::default() })
     }

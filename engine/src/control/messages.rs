@@ -71,6 +71,7 @@ impl Control {
                 self.copies.send_page(now, reply_to, &refetch.fetch, known, effects);
                 return self.finish_input(now, effects);
             }
+            Request::Refound(request) => Reply::Control(self.copies.answer_refounding(now, &request, &self.peers)),
             Request::LastRun(query) => Reply::LastRun(Box::new(self.runs.answer(&self.shared, &query))),
             Request::Recovery(request) => match *request {
                 RecoveryRequest::Delta(request) => {
@@ -166,6 +167,9 @@ impl Control {
                 self.copies.send_fetches(now, &mut self.calls, effects);
             }
             (CallKind::Fetch(stream, _), _) => self.copies.on_fetch_lost(now, stream),
+            (CallKind::Refound(source, partitions), Some(Reply::Control(ControlReply::Done))) => {
+                self.copies.on_consent(source, &partitions);
+            }
             (CallKind::LastStop(name), Some(Reply::Control(ControlReply::LastStop(stop)))) => {
                 self.on_run_report(now, &name, (*stop).into(), effects);
             }
@@ -199,7 +203,7 @@ impl Control {
                 self.estimator.on_refused(slot)
             }
             (CallKind::Connections, Some(Reply::Stats(stats))) => self.spreader.on_stats(&stats.counts),
-            (CallKind::Estimate(_) | CallKind::Connections | CallKind::Links(_), _) => {}
+            (CallKind::Estimate(_) | CallKind::Connections | CallKind::Links(_) | CallKind::Refound(..), _) => {}
             (CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::Wanted | CallKind::Notification, _) => {}
         }
     }
@@ -227,6 +231,7 @@ impl Control {
                 CallKind::Ping { .. }
                 | CallKind::Prefixes { .. }
                 | CallKind::Links(_)
+                | CallKind::Refound(..)
                 | CallKind::LastStop(_)
                 | CallKind::Wanted
                 | CallKind::Handover(_)

@@ -405,16 +405,17 @@ impl Control {
 
     /// Advances the recovery of this node's copies, and reports to [`RingConsensus`] when all are complete.
     fn recover(&mut self, now: Now, effects: &mut Vec<Effect>) {
-        if let Some(majority_seen_at) = self.peers.poll_long_isolation(now) {
-            tracing::warn!("this node was cut off from the ring for too long: comparing all copies");
-            self.copies.recover_after_isolation(now, majority_seen_at);
+        if let Some(isolation) = self.peers.poll_isolation(now) {
+            self.copies.isolate(now, &isolation);
         }
+        self.copies.set_may_be_removed(self.peers.may_be_removed());
 
         self.advance_inquiry(now, effects);
         self.copies.send_fetches(now, &mut self.calls, effects);
-        if let Some(epoch) = self.copies.poll_synced(now, &mut self.peers, &mut self.repair) {
+        if let Some(epoch) = self.copies.poll_synced(now, &mut self.peers, &mut self.repair, &mut self.calls) {
             self.with_consensus(now, effects, |consensus, out| consensus.on_synced(now.mono, epoch, out));
         }
+        self.copies.request_consents(now, &mut self.calls, effects);
         self.copies.drop_unverified();
     }
 

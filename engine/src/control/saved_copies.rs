@@ -7,8 +7,8 @@
 //!    └───────────┴─────────────┴───────► Absent: all are dropped
 //! ```
 //!
-//! While it verifies a saved copy, a replica answers ordinary fetches with "busy" (retry) instead of "recovering". So
-//! no other replica starts the partition empty, and no item returns after a client has seen a miss.
+//! While it verifies a saved or isolated copy, a replica answers ordinary fetches with "busy" (retry) instead of
+//! "recovering". So no other replica starts the partition empty, and no item returns after a client has seen a miss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -218,11 +218,13 @@ impl SavedCopyTracker {
 
     /// Whether a copy that is not synced may still count without being fetched.
     pub(super) fn may_keep(&self, partition: Partition) -> bool {
-        self.is_inquiring() || self.is_verifying(partition)
+        self.is_inquiring() || self.provenance(partition).is_some()
     }
 
-    pub(super) fn provenance(&self) -> Option<Provenance> {
-        self.provenance
+    /// Returns `None` unless the partition's copy is isolated, or is saved and being verified.
+    pub(super) fn provenance(&self, partition: Partition) -> Option<Provenance> {
+        let saved = || self.provenance.filter(|_| self.is_verifying(partition));
+        self.history.of_isolated(partition).or_else(saved)
     }
 
     pub(super) fn history(&self) -> &CopyHistory {
@@ -241,11 +243,10 @@ impl SavedCopyTracker {
 
     /// Records that a copy that did not count is complete from now on. Returns whether it is a saved one.
     pub(super) fn on_complete(&mut self, now: UnixMillis, partition: Partition) -> bool {
-        let was_saved = self.end_verifying(partition);
+        let since = self.provenance(partition).map_or(now, |kept| kept.complete_since);
+        self.history.on_complete(partition, since);
 
-        let provenance = self.provenance.filter(|_| was_saved);
-        self.history.on_complete(partition, provenance.map_or(now, |saved| saved.complete_since));
-        was_saved
+        self.end_verifying(partition)
     }
 
     /// Returns whether the partition's copy was being verified.
@@ -254,7 +255,7 @@ impl SavedCopyTracker {
         quorums.remove(&partition).is_some()
     }
 
-    /// Whether this node may send its copy to a replica whose own is empty, or was saved with this provenance.
+    /// Whether this node may send its copy to a replica whose own is empty, or returns with this provenance.
     pub(super) fn check_can_serve(
         &self,
         partition: Partition,
@@ -267,9 +268,8 @@ impl SavedCopyTracker {
             return if is_rebuilt { Err(Denial::Rebuilt) } else { Ok(()) };
         }
 
-        // An incomplete copy serves only to confirm a saved one.
-        let saved = self.provenance.filter(|_| self.is_verifying(partition));
-        if let Some(own) = self.history.of_isolated(partition).or(saved)
+        // An incomplete copy serves only to confirm a saved or isolated one.
+        if let Some(own) = self.provenance(partition)
             && let Some(requester) = requester
         {
             return check_periods_overlap(own, requester);

@@ -135,6 +135,7 @@ pub fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Re
         Request::Write(_)
         | Request::Refetch(_)
         | Request::Recovery(_)
+        | Request::Refound(_)
         | Request::LastRun(_)
         | Request::Estimate(_)
         | Request::Links(..)

@@ -67,7 +67,9 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
                 Request::Estimate(message) => with_id(OldRequest::Estimate(message)),
                 Request::Explain(key) => with_id(OldRequest::Explain(key)),
                 Request::Control(request) => with_id(OldRequest::Control(request)),
-                Request::Lineage(_) | Request::Links(..) | Request::PreVote(_) => unreachable!("it has a custom frame"),
+                Request::Lineage(_) | Request::Links(..) | Request::PreVote(_) | Request::Refound(_) => {
+                    unreachable!("it has a custom frame")
+                }
             }
         }
         Message::Reply(id, reply) => {

@@ -24,6 +24,8 @@ const PRE_VOTE_REPLY: u8 = 0xb3;
 const LAST_RESORT_READ: u8 = 0x34;
 const BATCH_REQUEST: u8 = 0x35;
 const BATCH_REPLY: u8 = 0xb5;
+/// It gets the reply of a control request.
+const REFOUND_REQUEST: u8 = 0x36;
 
 /// Appends the message's frame. Returns `None` for a message that the peer gets in a published form.
 #[inline(always)]
@@ -50,6 +52,9 @@ pub(super) fn encode(message: &Message, peer: Features, out: &mut BytesMut) -> O
             Some(batch::encode_request(BATCH_REQUEST, *id, write, out))
         }
         Message::Reply(id, Reply::Batch(outcomes)) => Some(batch::encode_reply(BATCH_REPLY, *id, outcomes, out)),
+        Message::Request(id, Request::Refound(refounding)) => {
+            Some(encode_custom(REFOUND_REQUEST, *id, refounding, out))
+        }
         _ => None,
     }
 }
@@ -74,6 +79,7 @@ pub(super) fn decode(buffer: &mut &[u8]) -> Result<Option<Message>, FrameError> 
         LAST_RESORT_READ => Ok(Message::Request(id, Request::Read(decode_last_resort(body)?))),
         BATCH_REQUEST => Ok(Message::Request(id, Request::Write(batch::decode_request(body)?))),
         BATCH_REPLY => Ok(Message::Reply(id, Reply::Batch(batch::decode_reply(body)?))),
+        REFOUND_REQUEST => Ok(Message::Request(id, Request::Refound(decode_all(body)?))),
         _ if is_for_requester(buffer) => Err(FrameError::Kind(kind)),
         _ => Err(FrameError::UnknownRequest { id, kind }),
     };

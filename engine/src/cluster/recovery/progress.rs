@@ -7,6 +7,7 @@ use memring_protocol::version::Slot;
 use smallvec::SmallVec;
 
 use super::stream::FetchStream;
+use crate::cluster::quorum::Slots;
 use crate::cluster::saved_copies::SavedCopyQuorum;
 use crate::cluster::voucher::{SourceCopy, Vouchers};
 use crate::now::Mono;
@@ -17,7 +18,7 @@ pub(super) enum Transfer {
     /// Nothing yet, or a part. The next fetch continues at this cursor, a position in the source's copy.
     Upto(u64),
     Finished,
-    /// Nothing, because the source's own copy is incomplete.
+    /// Nothing, because the source's own copy is incomplete or [rebuilt](RecoverySource::is_rebuilt).
     Unavailable,
 }
 
@@ -32,11 +33,23 @@ pub(super) struct RecoverySource {
     pub(super) request_at: Mono,
     /// What it has evicted and, if it has evicted anything, the tokens of the keys that it holds.
     pub(super) copy: SourceCopy,
+    /// Whether its copy was rebuilt or re-founded after this node's isolated copy had stopped counting.
+    pub(super) is_rebuilt: bool,
+    /// Whether it has consented to a re-founding without the sources that are lost now.
+    pub(super) has_consented: bool,
 }
 
 impl RecoverySource {
     pub(super) fn new(slot: Slot) -> Self {
-        Self { slot, transfer: Transfer::Upto(0), differing: None, request_at: Mono(0), copy: SourceCopy::default() }
+        Self {
+            slot,
+            transfer: Transfer::Upto(0),
+            differing: None,
+            request_at: Mono(0),
+            copy: SourceCopy::default(),
+            is_rebuilt: false,
+            has_consented: false,
+        }
     }
 
     /// The cursor of the next fetch; `None` when the transfer has finished.
@@ -53,6 +66,7 @@ impl RecoverySource {
 pub(super) struct Completion {
     pub(super) finished_sources: usize,
     pub(super) is_refounded: bool,
+    pub(super) excludes_lost: bool,
     pub(super) vouchers_needed: usize,
 }
 
@@ -62,12 +76,10 @@ pub(super) struct PartitionRecovery {
     pub(super) sources_needed: usize,
     /// How many sources must vouch for each entry.
     pub(super) vouchers_needed: usize,
-    /// This node's copy is from before its absence, so it may hold items whose deletion the others have forgotten.
-    pub(super) is_stale: bool,
     /// This node becomes a replica only when the current ring change ends, so it can wait for sources that recover too.
     pub(super) is_incoming: bool,
-    /// A cold item's value may be on any one source, so none that can be reached is left out.
-    pub(super) needs_values: bool,
+    /// Whether no source that can be reached is left out.
+    pub(super) needs_all_reachable: bool,
     /// Set if this node restored its copy from a graceful shutdown: the replicas that can send the writes it has
     /// missed.
     pub(super) saved_quorum: Option<SavedCopyQuorum>,
@@ -100,10 +112,10 @@ impl PartitionRecovery {
     }
 
     /// Starts again with an empty copy.
-    pub(super) fn restart(&mut self, attempt: u64, vouchers_needed: usize) {
+    pub(super) fn restart(&mut self, attempt: u64, sources_needed: usize, vouchers_needed: usize) {
         debug_assert!(attempt > self.attempt, "replies to earlier fetches must not count for the emptied copy");
 
-        self.is_stale = false;
+        self.sources_needed = sources_needed;
         self.saved_quorum = None;
         self.checked_until = None;
         self.vouchers_needed = vouchers_needed;
@@ -114,9 +126,12 @@ impl PartitionRecovery {
         }
     }
 
-    /// Whether this is a saved copy for which too few sources have finished, and no other is expected to.
+    /// Whether this copy must be emptied, because too few sources have confirmed it and no other is expected to. An
+    /// isolated copy is kept even then, unless a source has continued without it.
     pub(super) fn is_uncovered(&self, single_copies: bool, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
-        let Some(quorum) = &self.saved_quorum else { return false };
+        let Some(quorum) = &self.saved_quorum else {
+            return self.sources.iter().any(|source| source.is_rebuilt) && self.must_refound(status_of);
+        };
 
         self.finished_sources().count() < quorum.needed(single_copies)
             && !self.awaits(SourceStatus::Reachable, status_of)
@@ -138,10 +153,16 @@ impl PartitionRecovery {
             }
             // A saved copy is a voucher itself, because the store refuses entries that it may have evicted before.
             // `needed` already leaves that copy out, so it is both the number of sources and of other vouchers.
-            return Some(Completion { finished_sources, is_refounded: false, vouchers_needed: needed });
+            return Some(Completion {
+                finished_sources,
+                is_refounded: false,
+                excludes_lost: false,
+                vouchers_needed: needed,
+            });
         }
 
-        if !self.is_fetch_over(status_of) {
+        let is_over = self.is_fetch_over(status_of) && !self.is_uncovered(single_copies, status_of);
+        if !is_over || !self.missing_consents(status_of).is_empty() {
             return None;
         }
         let is_refounded = finished_sources < self.sources_needed;
@@ -149,7 +170,26 @@ impl PartitionRecovery {
             !is_refounded || !self.awaits(SourceStatus::Reachable, status_of),
             "a partition is re-founded only when no reachable source has more"
         );
-        Some(Completion { finished_sources, is_refounded, vouchers_needed: self.vouchers_needed })
+        let excludes_lost = is_refounded && self.awaits(SourceStatus::Lost, status_of);
+        Some(Completion { finished_sources, is_refounded, excludes_lost, vouchers_needed: self.vouchers_needed })
+    }
+
+    /// The sources that have yet to consent to a re-founding without lost replicas. Their copies will count together
+    /// with this one, so they must know that those of the lost replicas no longer do.
+    pub(super) fn missing_consents(&self, status_of: &impl Fn(Slot) -> SourceStatus) -> Slots {
+        if !self.awaits(SourceStatus::Lost, status_of) || !self.must_refound(status_of) {
+            return Slots::new();
+        }
+
+        let undecided = self.finished_sources().filter(|source| !source.has_consented);
+        undecided.map(|source| source.slot).filter(|slot| status_of(*slot) != SourceStatus::Lost).collect()
+    }
+
+    /// Whether too few sources have finished, and no other will. A saved copy is emptied instead.
+    fn must_refound(&self, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
+        self.saved_quorum.is_none()
+            && self.finished_sources().count() < self.sources_needed
+            && self.is_fetch_over(status_of)
     }
 
     pub(super) fn vouchers(&self, needed: usize) -> Vouchers {
@@ -170,7 +210,7 @@ impl PartitionRecovery {
         self.sources.iter().filter(move |source| source.transfer == Transfer::Finished && is_eligible(source.slot))
     }
 
-    /// Whether to stop fetching a copy that started empty: enough sources have finished, or none can send any more. In
+    /// Whether to stop fetching a copy that is not a saved one: enough sources have finished, or none can send any more. In
     /// the second case writes may be lost, but waiting would keep the partition unavailable for ever.
     fn is_fetch_over(&self, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
         debug_assert!(self.saved_quorum.is_none(), "a saved copy is covered or emptied, and never re-founded");
@@ -178,14 +218,14 @@ impl PartitionRecovery {
         let are_sources_exhausted = self.sources.iter().all(|source| {
             let has_answered = match source.transfer {
                 Transfer::Finished => true,
-                Transfer::Unavailable => !self.is_incoming,
+                Transfer::Unavailable => !self.is_incoming || source.is_rebuilt,
                 Transfer::Upto(_) => false,
             };
             has_answered || status_of(source.slot) == SourceStatus::Lost
         });
 
         // Tokens exist only if a source has evicted. It cannot vouch for some entries then, so the others are needed.
-        let needs_all = self.token_count() > 0 || self.needs_values;
+        let needs_all = self.token_count() > 0 || self.needs_all_reachable;
         let awaits_source = needs_all && self.awaits(SourceStatus::Reachable, status_of);
         let has_enough_sources = self.finished_sources().count() >= self.sources_needed;
         (has_enough_sources && !awaits_source) || are_sources_exhausted

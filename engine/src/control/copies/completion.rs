@@ -8,6 +8,7 @@ use memring_store::ScanBudget;
 
 use super::LocalCopies;
 use crate::cluster::recovery::{RecoveredPartition, SourceStatus};
+use crate::control::calls::ControlCalls;
 use crate::control::peers::PeerMonitor;
 use crate::control::repair::AntiEntropy;
 use crate::now::Now;
@@ -22,6 +23,7 @@ impl LocalCopies {
         now: Now,
         peers: &mut PeerMonitor,
         repair: &mut AntiEntropy,
+        calls: &mut ControlCalls,
     ) -> Option<Epoch> {
         let epoch = self.shared.topology().epoch();
         if self.recovery.is_empty() {
@@ -29,6 +31,9 @@ impl LocalCopies {
             self.changed.clear();
         } else if !self.saved.is_inquiring() {
             let statuses = peers.source_statuses(now);
+            if !lost_in(&statuses).eq(lost_in(&self.last_statuses)) {
+                self.forget_consents(calls);
+            }
             if std::mem::take(&mut self.must_check_all) || statuses != self.last_statuses {
                 self.changed = Partition::all().collect();
                 self.fetched.clear();
@@ -48,15 +53,17 @@ impl LocalCopies {
         Some(epoch)
     }
 
-    /// Empties the saved copies that can no longer get their quorum, and finds the copies that enough sources have sent.
+    /// Empties the copies that can no longer be confirmed, and finds the copies that enough sources have sent.
     fn check_changed(&mut self) {
         let single_copies = self.saved.knows_single_copies();
         for partition in std::mem::take(&mut self.changed) {
             if self.recovery.is_uncovered(partition, single_copies, status_in(&self.last_statuses)) {
-                self.discard_saved(partition);
+                self.discard(partition);
             }
             if self.recovery.is_fetched(partition, single_copies, status_in(&self.last_statuses)) {
                 self.fetched.push_back(partition);
+            } else if !self.missing_consents(partition).is_empty() {
+                self.refoundings.insert(partition);
             }
         }
     }
@@ -126,6 +133,9 @@ impl LocalCopies {
                 self.log.on_kept();
             }
         }
+        if recovered.excludes_lost {
+            self.note_refounding(now, partition);
+        }
 
         // What earlier comparisons with other replicas established does not hold for the new copy. Forget it before the
         // copy gets its new id (the latest stamp), by which the others notice the change. `reset_settled` keeps
@@ -154,6 +164,10 @@ impl LocalCopies {
 }
 
 /// A source without a status has left the ring. It counts as down until the next config names other sources.
-fn status_in(statuses: &LiteMap<Slot, SourceStatus>) -> impl Fn(Slot) -> SourceStatus {
+pub(super) fn status_in(statuses: &LiteMap<Slot, SourceStatus>) -> impl Fn(Slot) -> SourceStatus {
     |slot| statuses.get(&slot).copied().unwrap_or(SourceStatus::Down)
+}
+
+pub(super) fn lost_in(statuses: &LiteMap<Slot, SourceStatus>) -> impl Iterator<Item = Slot> {
+    statuses.iter().filter(|(_, status)| **status == SourceStatus::Lost).map(|(slot, _)| *slot)
 }

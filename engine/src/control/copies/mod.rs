@@ -6,7 +6,7 @@
 //! |---|---|---|---|
 //! | absent | no | no | no |
 //! | incomplete: it is new or saved, or may have missed writes | yes | no | yes |
-//! | unverified: this node was long cut off | yes | only as the last resort of level one | yes |
+//! | isolated: this node is or was long cut off | yes | only as the last resort of level one | yes |
 //! | synced | yes | yes | no |
 //! | synced, and compared before a move ends | yes | yes | yes |
 //!
@@ -19,7 +19,8 @@
 //! 3. That one source may have evicted the write, while another sends an older version. So [`completion`] keeps an
 //!    entry only if enough sources are its [`Vouchers`](crate::cluster::voucher::Vouchers). Then the copy is synced.
 //!
-//! [`clearing`] removes the entries of dropped and emptied copies.
+//! [`refounding`] gets the sources' consent to continue without lost replicas. [`clearing`] removes the entries of dropped
+//! and emptied copies.
 //!
 //! [`planned_stop`] saves the copies, and keeps or empties them at the next start. No file here knows of clients, or of
 //! how the ring is agreed.
@@ -29,6 +30,7 @@ mod completion;
 mod jobs;
 mod planned_stop;
 mod receive;
+mod refounding;
 mod serve;
 
 use std::collections::VecDeque;
@@ -36,19 +38,22 @@ use std::sync::Arc;
 
 use litemap::LiteMap;
 use memring_protocol::key::{PARTITIONS, Partition};
+use memring_protocol::level::majority;
 use memring_protocol::ring::Epoch;
 use memring_protocol::version::Slot;
 
 use self::jobs::{JobContext, RunningJobs};
+use self::refounding::PendingRefoundings;
 use super::calls::ControlCalls;
 use super::copy_log::CopyLog;
 use super::fetcher::Fetcher;
+use super::peers::Isolation;
 use super::saved_copies::SavedCopyTracker;
 use crate::cluster::quorum::Slots;
 use crate::cluster::recovery::{Recovery, SourceStatus};
 use crate::cluster::voucher::{vouchers_needed, vouchers_to_copy};
 use crate::effect::{Effect, FinishedJob};
-use crate::now::{Mono, Now};
+use crate::now::Now;
 use crate::replica::job::{JobOutput, JobWork};
 use crate::replica::pages::PendingPages;
 use crate::state::saved::SavedCopies;
@@ -61,6 +66,7 @@ pub(super) struct LocalCopies {
     fetcher: Fetcher,
     jobs: RunningJobs,
     saved: SavedCopyTracker,
+    refoundings: PendingRefoundings,
     log: CopyLog,
     /// Pages for other replicas that wait for values from this node's disk.
     pages: PendingPages,
@@ -74,6 +80,8 @@ pub(super) struct LocalCopies {
     must_check_all: bool,
     /// Whether the store has yet to learn which values it keeps in a new layout. A fetch would leave those out.
     awaits_ranks: bool,
+    /// Whether the others may have removed this node. The replicas that it still reaches then cannot confirm its copies.
+    may_be_removed: bool,
     /// The statuses of the sources (reachable, down or lost) at that check.
     last_statuses: LiteMap<Slot, SourceStatus>,
     /// The last epoch for which this node has reported that all its copies are synced.
@@ -104,6 +112,7 @@ impl LocalCopies {
             fetcher: Fetcher::new(Arc::clone(&shared)),
             saved: SavedCopyTracker::new(saved),
             jobs: RunningJobs::default(),
+            refoundings: PendingRefoundings::default(),
             log: CopyLog::default(),
             pages: PendingPages::default(),
             states: vec![CopyState::default(); usize::from(PARTITIONS)],
@@ -111,6 +120,7 @@ impl LocalCopies {
             changed: Vec::new(),
             must_check_all: false,
             awaits_ranks: false,
+            may_be_removed: false,
             last_statuses: LiteMap::new(),
             reported_epoch: Epoch(0),
             shared,
@@ -172,6 +182,7 @@ impl LocalCopies {
     /// Starts to recover the partitions that a new layout gives this node, and drops those that it takes away. `me` is
     /// `None` if this node is no member.
     pub(super) fn set_layout(&mut self, layout: &Layout, me: Option<Slot>) {
+        self.saved.history_mut().set_ring(layout.config.ring_id);
         for partition in Partition::all() {
             if me.is_some_and(|me| layout.all_replicas(partition).contains(&me)) {
                 self.own(layout, partition);
@@ -273,17 +284,21 @@ impl LocalCopies {
         let replicas = layout.replicas(partition);
         let sources: Slots = replicas.iter().copied().filter(|slot| Some(*slot) != me).collect();
 
-        // A synced local copy replaces one source. So recovery can end even if the leaving member dies meanwhile.
-        let is_complete = self.shared.roles.is_synced(partition);
-        let sources_needed = (vouchers_needed(replicas.len()) - usize::from(is_complete)).max(1);
         // An incoming node becomes a replica only when the current ring change ends.
         let is_incoming = !me.is_some_and(|me| replicas.contains(&me));
+        let is_isolated = self.saved.history().is_isolated(partition);
+
+        // A local copy with all writes that this replica has acknowledged replaces one source. So recovery can end even
+        // if a leaving member dies meanwhile.
+        let is_complete = self.shared.roles.is_synced(partition) || (is_isolated && !is_incoming);
+        let sources_needed = (vouchers_needed(replicas.len()) - usize::from(is_complete)).max(1);
         self.recovery.begin(partition, &sources, sources_needed, is_incoming);
 
-        // A copy that was synced once has vetted its entries. It needs vouchers only for a move.
+        // A copy that was synced once is a voucher itself. If it has been away, another one must show that no item was
+        // deleted meanwhile whose tombstone is gone.
         let vouchers = if self.states[partition.index()].was_synced {
             match cause {
-                RecoveryCause::Incomplete => 0,
+                RecoveryCause::Incomplete => (vouchers_needed(replicas.len()) - 1).max(1),
                 RecoveryCause::Move => vouchers_needed(replicas.len()) - 1,
             }
         } else {
@@ -291,47 +306,69 @@ impl LocalCopies {
         };
         self.recovery.require_vouchers(partition, vouchers);
 
-        if self.shared.keepers.has_spares() {
-            self.recovery.require_values(partition);
+        // Any source may have the only value of a cold item, or a write at level one that an isolated copy has missed.
+        if self.shared.keepers.has_spares() || is_isolated {
+            self.recovery.require_all_reachable(partition);
         }
         if let Some(quorum) = self.saved.quorum(partition) {
             self.recovery.require_cover(partition, quorum.clone());
         }
     }
 
-    /// Recovers all copies again, because the others may have continued without this node. The copies still hold every
-    /// write that it has acknowledged, so the saved copies of returning replicas can be compared with them.
-    pub(super) fn recover_after_isolation(&mut self, now: Now, majority_seen_at: Mono) {
-        let Some(ring) = self.shared.topology().layout().map(|layout| layout.config.ring_id) else { return };
-        let counted_until = self.counted_until(now, majority_seen_at);
-        for partition in Partition::all().filter(|partition| self.shared.roles.is_synced(*partition)) {
-            self.saved.history_mut().on_isolated(partition, ring, counted_until);
-            self.shared.roles.set_unverified(partition, true);
+    /// Stops the copies counting that the others may have continued without, and verifies them. They still hold every
+    /// write that this node has acknowledged, so they confirm the copies of other returning replicas.
+    pub(super) fn isolate(&mut self, now: Now, isolation: &Isolation) {
+        let Some(layout) = self.shared.topology().layout().cloned() else { return };
+        let counted_until = self.counted_until(now, isolation.since());
+
+        let is_affected = |replicas: &[Slot]| match isolation {
+            Isolation::Ongoing { silent, .. } => {
+                replicas.iter().filter(|slot| silent.contains(slot)).count() >= majority(replicas.len())
+            }
+            // The only copy also serves the levels above one, so it has no last resort.
+            Isolation::MayBeRemoved { .. } => replicas.len() > 1,
+            Isolation::Ended { .. } => true,
+        };
+
+        let mut count = 0;
+        for partition in Partition::all() {
+            if self.shared.roles.is_synced(partition) && is_affected(layout.replicas(partition)) {
+                self.saved.history_mut().on_isolated(partition, counted_until);
+                self.shared.roles.set_unverified(partition, true);
+                self.recover_again(&layout, partition);
+                count += 1;
+            }
         }
-        self.recover_all();
+
+        if count > 0 {
+            tracing::warn!("this node was cut off from the ring for too long: verifying {count} copies");
+        }
+        self.publish_synced_share();
+    }
+
+    pub(super) fn set_may_be_removed(&mut self, may_be_removed: bool) {
+        self.may_be_removed = may_be_removed;
     }
 
     /// Recovers all copies again, because they lack the writes that another process has acknowledged in this name.
     pub(super) fn recover_after_name_conflict(&mut self) {
-        self.saved.history_mut().forget_isolated();
-        Partition::all().for_each(|partition| self.shared.roles.set_unverified(partition, false));
-        self.recover_all();
-    }
-
-    /// Starts to recover all copies. They do not count meanwhile.
-    fn recover_all(&mut self) {
         let Some(layout) = self.shared.topology().layout().cloned() else { return };
+        self.saved.history_mut().forget_isolated();
 
         for partition in Partition::all() {
+            self.shared.roles.set_unverified(partition, false);
             if self.is_owned(partition) {
-                self.shared.roles.set_synced(partition, false);
-                self.recovery.forget(partition);
-                self.own(&layout, partition);
-                self.recovery.mark_stale(partition);
+                self.recover_again(&layout, partition);
             }
         }
-
         self.publish_synced_share();
+    }
+
+    /// Starts the recovery of an owned copy from the beginning. It does not count meanwhile.
+    fn recover_again(&mut self, layout: &Layout, partition: Partition) {
+        self.shared.roles.set_synced(partition, false);
+        self.recovery.forget(partition);
+        self.own(layout, partition);
         self.must_check_all = true;
     }
 
@@ -341,7 +378,7 @@ impl LocalCopies {
 
         // This comes first, so that no job of the last attempt stores an entry in the emptied copy.
         let replicas = topology.layout().map_or(1, |layout| layout.replicas(partition).len());
-        self.recovery.restart(partition, vouchers_to_copy(replicas));
+        self.recovery.restart(partition, replicas);
 
         let promised = self.shared.store.replication().promised(partition);
         self.begin_clearing(partition);
@@ -392,6 +429,7 @@ mod tests {
 
     use super::*;
     use crate::control::Control;
+    use crate::now::Mono;
     use crate::replica::delta::Denial;
     use crate::state::Settings;
 
@@ -446,7 +484,7 @@ mod tests {
             let confirm = |copies: &LocalCopies| {
                 copies.saved.check_can_serve(partition, shared.roles.is_synced(partition), saved)
             };
-            control.copies.recover_after_isolation(now, now.mono);
+            control.copies.isolate(now, &Isolation::Ended { since: now.mono });
             assert_eq!(confirm(&control.copies), Ok(()));
             invalidate(&mut control.copies);
             assert_eq!(confirm(&control.copies), Err(Denial::Refused(Refusal::Recovering)));

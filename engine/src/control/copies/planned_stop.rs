@@ -35,10 +35,14 @@ impl LocalCopies {
             return None;
         }
 
-        let partitions: Vec<_> = Partition::all().filter(|owned| self.shared.roles.is_synced(*owned)).collect();
-        let counted_until = self.counted_until(now, majority_seen_at);
-        let complete_since =
-            partitions.iter().map(|saved| self.saved.history().complete_since(*saved)).max().unwrap_or_default();
+        let history = self.saved.history();
+        let is_saved =
+            |partition: &Partition| self.shared.roles.is_synced(*partition) || history.is_isolated(*partition);
+        let partitions: Vec<_> = Partition::all().filter(is_saved).collect();
+
+        let isolated = partitions.iter().filter_map(|saved| Some(history.of_isolated(*saved)?.counted_until));
+        let counted_until = isolated.fold(self.counted_until(now, majority_seen_at), UnixMillis::min);
+        let complete_since = partitions.iter().map(|saved| history.complete_since(*saved)).max().unwrap_or_default();
 
         let unsaved_partitions = self.saved.unconfirmed();
         if unsaved_partitions > 0 {
@@ -171,13 +175,17 @@ impl LocalCopies {
             .report(cause, format!("dropping the saved items of {} partitions: {reason}", partitions.len()));
     }
 
-    /// Empties a copy if it is a saved one that is being verified.
-    pub(super) fn discard_saved(&mut self, partition: Partition) {
+    /// Empties a saved or isolated copy that too few replicas confirm.
+    pub(super) fn discard(&mut self, partition: Partition) {
+        let counters = &self.shared.telemetry.counters.control;
         if self.saved.is_verifying(partition) {
             self.log.on_dropped();
-            self.shared.telemetry.counters.control.saved_partitions_dropped.increment();
-            self.start_empty(partition);
+            counters.saved_partitions_dropped.increment();
+        } else {
+            counters.partitions_emptied.increment();
         }
+
+        self.start_empty(partition);
     }
 
     /// Whether this node's settings allow single copies, or did so before a stop whose saved copies are undecided.

@@ -6,7 +6,7 @@ use memring_protocol::entry::Body;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::limits::FETCH_REPLY_BYTES;
 use memring_protocol::message::{DeltaResult, FetchRange, FetchReply, Refusal};
-use memring_protocol::version::{EvictionMark, Slot, Stamp, Version};
+use memring_protocol::version::{EvictionMark, Slot, Version};
 use memring_protocol::witness::WitnessedValue;
 
 use super::LocalCopies;
@@ -23,7 +23,7 @@ const QUEUED_PAGE_BYTES_MAX: usize = 8 * FETCH_REPLY_BYTES;
 
 impl LocalCopies {
     pub(in crate::control) fn send_fetches(&mut self, now: Now, calls: &mut ControlCalls, effects: &mut Vec<Effect>) {
-        if !self.is_recovering() || self.jobs.is_full() || self.awaits_ranks {
+        if !self.is_recovering() || self.jobs.is_full() || self.awaits_ranks || self.may_be_removed {
             return;
         }
 
@@ -67,7 +67,7 @@ impl LocalCopies {
 
         // Collect the keys that the source holds, whether it sent them or not: it is a voucher of those.
         let mut tokens = self.tokens_held_by_source(now, &mut page, &fetch.ranges);
-        tokens.extend(self.apply_delta(stream.source, &page, &fetch.listed));
+        tokens.extend(self.apply_delta(stream.source, &page, &fetch));
         tokens.sort_unstable();
 
         page.witnesses.sort_unstable_by_key(|witnessed| witnessed.token);
@@ -92,7 +92,7 @@ impl LocalCopies {
 
         self.inherit_promises(&page);
         self.recovery.on_page(now.mono, stream, &page.partitions, &tokens);
-        self.empty_outdated(&page);
+        self.empty_unconfirmed(&page);
         self.changed.extend(page.partitions.iter().map(|fetched| fetched.partition));
     }
 
@@ -174,27 +174,31 @@ impl LocalCopies {
     /// node held then and has dropped since. It may also come from a saved copy, which counted only together with ours.
     fn refuse_restarted_partitions(&self, page: &mut FetchReply, fetch: &PendingFetch) {
         for (index, fetched) in page.partitions.iter_mut().enumerate() {
-            let current = (fetched.partition, self.recovery.attempt(fetched.partition));
-            if fetch.attempts.get(index) != Some(&current) {
+            if !fetch.is_current(index, fetched.partition, &self.recovery) {
                 fetched.state = Err(Refusal::Busy);
                 page.entries.retain(|(key, _)| key.partition() != fetched.partition);
             }
         }
     }
 
-    /// Applies the per-partition results of a delta request, which described the `listed` tokens of each partition.
-    /// Returns the tokens that the source holds but did not send.
-    fn apply_delta(&mut self, from: Slot, page: &FetchReply, listed: &[Vec<Token>]) -> Vec<Token> {
+    /// Applies the per-partition results of a delta request. Returns the tokens that the source holds but did not send.
+    fn apply_delta(&mut self, from: Slot, page: &FetchReply, fetch: &PendingFetch) -> Vec<Token> {
         let Some(delta) = &page.delta else { return Vec::new() };
         self.must_check_all |= delta.acknowledges_single_copies && !self.saved.knows_single_copies();
         self.saved.note_single_copies(delta.acknowledges_single_copies);
 
         let mut tokens = Vec::new();
-        for ((fetched, result), listed) in page.partitions.iter().zip(&delta.results).zip(listed) {
+        for (index, ((fetched, result), listed)) in
+            page.partitions.iter().zip(&delta.results).zip(&fetch.listed).enumerate()
+        {
             let partition = fetched.partition;
             match result {
                 // The source's copy was made after this node was given up, so it may not know of all deletes since.
-                DeltaResult::Rebuilt => self.discard_saved(partition),
+                DeltaResult::Rebuilt if self.saved.is_verifying(partition) => self.discard(partition),
+                DeltaResult::Rebuilt if fetch.is_current(index, partition, &self.recovery) => {
+                    self.recovery.on_rebuilt(partition, from)
+                }
+                DeltaResult::Rebuilt => {}
                 _ if fetched.state.is_err() => continue,
                 // Only these buckets differ. The next request lists their entries.
                 DeltaResult::Differing(buckets) => self.recovery.on_differing(partition, from, *buckets),
@@ -268,21 +272,12 @@ impl LocalCopies {
         }
     }
 
-    /// Empties copies that might bring deleted items back. That is so if a source had to drop tombstones early, for
-    /// lack of memory, while this node was absent. A saved copy is also emptied if the reply is no delta, because only
-    /// a delta says whether the source's copy is old enough to know of all deletes.
-    fn empty_outdated(&mut self, page: &FetchReply) {
-        for fetched in &page.partitions {
-            let partition = fetched.partition;
-            let Ok(state) = fetched.state else { continue };
-            if page.delta.is_none() {
-                self.discard_saved(partition);
-            }
-
-            let has_dropped = state.dropped > Stamp::ZERO;
-            if has_dropped && self.recovery.must_empty(partition) {
-                self.start_empty(partition);
-                self.shared.telemetry.counters.control.partitions_emptied.increment();
+    /// Empties the saved copies in a page that is no delta. Only a delta says whether the source's copy is old enough to
+    /// know of all deletes.
+    fn empty_unconfirmed(&mut self, page: &FetchReply) {
+        for fetched in page.partitions.iter().filter(|fetched| fetched.state.is_ok()) {
+            if page.delta.is_none() && self.saved.is_verifying(fetched.partition) {
+                self.discard(fetched.partition);
             }
         }
     }

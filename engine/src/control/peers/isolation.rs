@@ -1,8 +1,8 @@
 //! Tracks whether this node is in contact with a majority of the ring, and for how long members have been absent.
 //!
 //! When a replica has been absent for `--refound-after`, the majority declares it lost and continues without it. This
-//! has two consequences. Only a node that is in contact with a majority may declare a replica lost. And a node that was
-//! itself cut off for that long must recover its copies, because the others may have continued without it.
+//! has two consequences. Only a node that is in contact with a majority may declare a replica lost. And the copies of a node
+//! that is itself cut off must stop counting before then, until other replicas have confirmed them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,6 +20,26 @@ use crate::state::flush::FLUSH_SYNC_TTL;
 
 /// A process that resumes after a pause, and gets too few replies within this time, counts as cut off.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Why the others may have continued without this node. `since` is when it was last in contact with them.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(in crate::control) enum Isolation {
+    /// A majority of the ring has been `silent` for nearly `--refound-after`. It may re-found the partitions of which it
+    /// has most replicas.
+    Ongoing { since: Mono, silent: Vec<Slot> },
+    /// The same for nearly `--remove-after`, so it may give all partitions to other members.
+    MayBeRemoved { since: Mono },
+    /// This node has just regained a majority after about `--refound-after` or longer. A replica may have restarted
+    /// meanwhile, or have had to drop tombstones.
+    Ended { since: Mono },
+}
+
+impl Isolation {
+    pub(in crate::control) fn since(&self) -> Mono {
+        let (Self::Ongoing { since, .. } | Self::MayBeRemoved { since } | Self::Ended { since }) = self;
+        *since
+    }
+}
 
 impl PeerMonitor {
     /// Records since when each member that is not up has been absent.
@@ -40,6 +60,7 @@ impl PeerMonitor {
     /// Forgets which members are absent, because their slots belong to a ring that this node has left.
     pub(in crate::control) fn forget_absent(&mut self) {
         self.absent_since.clear();
+        self.contacts.clear();
     }
 
     /// Detects a long pause of this process, at each tick. The others may have continued without it meanwhile, so its
@@ -97,17 +118,79 @@ impl PeerMonitor {
         self.majority_seen_at = now.mono;
     }
 
+    /// Returns this node's isolation when it begins, changes or ends. Runs at each tick.
+    pub(in crate::control) fn poll_isolation(&mut self, now: Now) -> Option<Isolation> {
+        // This comes first, because a process that was paused still takes its peers for responsive.
+        let ongoing = self.ongoing_isolation(now);
+        self.update_contacts(now);
+
+        let has_changed = ongoing != self.isolation;
+        self.isolation = ongoing;
+
+        match self.poll_regained_majority(now) {
+            Some(since) => Some(Isolation::Ended { since }),
+            None if has_changed => self.isolation.clone(),
+            None => None,
+        }
+    }
+
+    pub(in crate::control) fn may_be_removed(&self) -> bool {
+        matches!(self.isolation, Some(Isolation::MayBeRemoved { .. }))
+    }
+
+    fn ongoing_isolation(&self, now: Now) -> Option<Isolation> {
+        let settings = self.shared.settings();
+
+        if let Some((since, _)) = settings.remove_after.and_then(|limit| self.silent_majority(now, limit)) {
+            return Some(Isolation::MayBeRemoved { since });
+        }
+        let (since, silent) = self.silent_majority(now, settings.refound_after)?;
+        Some(Isolation::Ongoing { since, silent })
+    }
+
+    /// Returns the members that have been silent for nearly `limit`, and the last contact with any of them, if they are a
+    /// majority of the ring.
+    fn silent_majority(&self, now: Now, limit: Duration) -> Option<(Mono, Vec<Slot>)> {
+        let is_long = self.is_nearly(limit);
+        let silent = || self.contacts.iter().filter(|(_, at)| is_long(now.mono.since(**at)));
+        if silent().count() < majority(self.contacts.len() + 1) {
+            return None;
+        }
+
+        Some((silent().map(|(_, at)| *at).max()?, silent().map(|(slot, _)| *slot).collect()))
+    }
+
+    /// Returns the test whether the others may find an absence as long as `limit`. A node that is cut off needs one round
+    /// of pings to notice, so that time is added. A gap shorter than [`FLUSH_SYNC_TTL`] never counts.
+    fn is_nearly(&self, limit: Duration) -> impl Fn(Duration) -> bool + use<> {
+        let least = limit.saturating_sub(self.round_time()).max(FLUSH_SYNC_TTL);
+        move |absence| absence >= least
+    }
+
+    fn update_contacts(&mut self, now: Now) {
+        let topology = Arc::clone(&self.shared.topology());
+        let Some(layout) = topology.layout().filter(|_| topology.me().is_some()) else { return self.contacts.clear() };
+        self.contacts.retain(|slot, _| layout.config.member(*slot).is_some());
+
+        for member in layout.config.members.iter().filter(|member| Some(member.slot) != topology.me()) {
+            let peer = topology.peer(member.slot).filter(|_| topology.is_up(member.slot)).map(|peer| peer.address);
+            let answered_at = peer.and_then(|peer| self.answered_at(peer)).unwrap_or_default();
+
+            // An idle peer is seldom pinged, so its last answer holds until a ping fails or this process is paused.
+            let is_current = peer.is_some_and(|peer| self.is_responsive(peer)) && answered_at >= self.awake_since;
+            let contact = self.contacts.entry(member.slot).or_insert(now.mono);
+            *contact = if is_current { now.mono } else { answered_at.max(*contact) };
+        }
+    }
+
     /// Detects that this node has just regained contact with a majority after about `--refound-after` or longer, and
-    /// then returns the time of its previous contact. The others may have continued without it, so it must recover all
-    /// its copies.
-    pub(in crate::control) fn poll_long_isolation(&mut self, now: Now) -> Option<Mono> {
+    /// then returns the time of its previous contact.
+    fn poll_regained_majority(&mut self, now: Now) -> Option<Mono> {
         if !self.is_majority(|peer| self.is_responsive(peer)) {
             return None;
         }
 
         // The time counts from the last contact, because a frozen process notices its absence only when it runs again.
-        // A node that is cut off needs one round of pings to notice, so that time is added. A gap shorter than
-        // `FLUSH_SYNC_TTL` never counts as isolation.
         let seen_at = std::mem::replace(&mut self.majority_seen_at, now.mono);
         let alone = now.mono.since(seen_at);
         if ring_members(&self.shared.topology()).len() <= 1 {
@@ -115,7 +198,7 @@ impl PeerMonitor {
             return None;
         }
 
-        let is_long = alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after;
+        let is_long = self.is_nearly(self.shared.settings().refound_after)(alone);
         is_long.then_some(seen_at)
     }
 
@@ -134,7 +217,7 @@ impl PeerMonitor {
     }
 
     /// Whether a member has been absent for at least `--refound-after`.
-    fn is_long_absent(&self, now: Now, slot: Slot) -> bool {
+    pub(in crate::control) fn is_long_absent(&self, now: Now, slot: Slot) -> bool {
         let refound_after = self.shared.settings().refound_after;
         self.absent_since.get(&slot).is_some_and(|since| now.mono.since(*since) >= refound_after)
     }

@@ -22,6 +22,7 @@ use memring_protocol::message::{ControlRequest, NodeStatus};
 use memring_protocol::ring::{MemberState, RingMember};
 use memring_protocol::version::Slot;
 
+pub(super) use self::isolation::Isolation;
 use super::calls::{CallKind, ControlCalls};
 use super::clocks::TimeSync;
 use crate::cluster::health::{LATENCY_WINDOW, PING_EVERY, PeerRecord, Verdict, compare_latencies};
@@ -102,6 +103,10 @@ pub(super) struct PeerMonitor {
     status_version: u64,
     /// Ring members that are not up, and since when.
     absent_since: LiteMap<Slot, Mono>,
+    /// When this node was last in contact with each other member.
+    contacts: LiteMap<Slot, Mono>,
+    /// The isolation at the last tick, unless it has ended.
+    isolation: Option<Isolation>,
     /// When a majority of the ring last answered, as far as this node knows.
     majority_seen_at: Mono,
     /// Whether all members must be pinged to prove a majority, because recovery waits for long-absent replicas.
@@ -121,6 +126,8 @@ impl PeerMonitor {
             advertised: None,
             status_version: 0,
             absent_since: LiteMap::new(),
+            contacts: LiteMap::new(),
+            isolation: None,
             majority_seen_at: Mono(0),
             is_proving_majority: false,
         }
@@ -239,6 +246,11 @@ impl PeerMonitor {
         self.record_status(status, time);
         let topology = self.shared.topology();
         let member = topology.layout().and_then(|layout| layout.config.member_named(&status.name));
+
+        // The answer tells the member that it is not cut off from this node, even if gossip has yet to learn that.
+        if let Some(since) = member.and_then(|member| self.absent_since.get_mut(&member.slot)) {
+            *since = now.mono;
+        }
         if let Some(peer) = member.and_then(|member| topology.peer(member.slot)) {
             self.shared.peers.note_heard(peer.address, now.mono);
             self.note_exchange(peer.address, self.status_version);

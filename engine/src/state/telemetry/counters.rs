@@ -270,7 +270,7 @@ counters! {
         (_, "memring_saved_partitions_dropped_total") counted in saved_partitions_dropped;
         /// Merges into another ring, in which this node dropped its items.
         (_, "memring_ring_merges_total") counted in ring_merges;
-        /// Copies emptied on return, because others had forgotten deletions.
+        /// Copies emptied on return, because their partitions were re-founded without them.
         ("partitions_emptied", "memring_partitions_emptied_total") counted in partitions_emptied;
         /// Entries that wait to be sent to replicas that lack them.
         ("repairs", "memring_repairs_queued") = Summed(|node| node.shared.repair.lock_queue().unsaved_count() as u64);

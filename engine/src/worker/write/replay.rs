@@ -247,8 +247,8 @@ impl Replays {
         }
 
         let is_mine = ctx.topology.me().is_some_and(is_replica);
-        if missed.inherited && is_mine && !ctx.shared.roles.is_synced(partition) {
-            // The local copy is incomplete, so the hint waits until it has recovered.
+        if is_mine && !ctx.shared.counts_in_quorum(ctx.topology, partition) {
+            // The local copy is incomplete, or the others may have continued without it. So the hint waits.
             return self.end(ctx, &missed, ReplayEnd::Retry);
         }
 
@@ -276,6 +276,8 @@ impl Replays {
             // entry. It must also decide on a hint `inherited` from an earlier run of this node, because that write may
             // have reached no replica, and then the value before it is still current.
             _ if missed.inherited || !is_mine || promised > missed.version.ballot => self.request_read_repair(missed),
+            // The same holds for a write from before this copy was emptied.
+            _ if missed.version.stamp.0 <= ctx.shared.roles.copy_id(partition) => self.request_read_repair(missed),
             _ => {
                 let tombstone = covering_tombstone(missed.version);
                 self.send_to_target(ctx, missed, tombstone);

@@ -275,6 +275,7 @@ fn name_of(request: &Request) -> &'static str {
         Request::Touch(..) => "touch",
         Request::Links(..) => "links",
         Request::PreVote(_) => "pre-vote",
+        Request::Refound(_) => "re-found",
         Request::LastRun(_) => "last run",
         Request::Lineage(_) => "lineage",
         Request::Estimate(_) => "estimate",
