@@ -161,12 +161,11 @@ pub(crate) fn accept_replicate(
         log_in_feed(shared, now, replicate);
 
         let Some(fence) = replicate.fence else { return held };
-        let promised = shared.store.replication().promised(partition);
-        if promised > fence {
-            return Acknowledgement::Fenced(promised);
-        }
-        shared.store.replication().raise_promised(partition, fence);
-        return held;
+        return shared
+            .store
+            .replication()
+            .follow_term(partition, fence)
+            .map_or_else(Acknowledgement::Fenced, |()| held);
     };
 
     note_version(shared, replicate.key, entry.version.stamp, replicate.lineage);

@@ -186,11 +186,9 @@ pub(crate) fn read_key(
 
     // A leader's lookup is fenced like its writes.
     if let ReadMode::Lookup(ballot) = options.mode {
-        let promised = shared.store.replication().promised(key.partition());
-        if promised > ballot {
+        if let Err(promised) = shared.store.replication().follow_term(key.partition(), ballot) {
             return ReadResult::Refused(Refusal::Fenced(promised));
         }
-        shared.store.replication().raise_promised(key.partition(), ballot);
         shared.roles.note_consultation(key.partition());
     }
 

@@ -70,6 +70,16 @@ impl Replication<'_> {
         Ok(shard.table().index().digest(partition) ^ shard.watermarks().eviction_mark(partition).stamp.0)
     }
 
+    /// Promises the ballot of a term that a majority has established. Fails with the higher ballot if one was promised.
+    pub fn follow_term(self, partition: Partition, ballot: Ballot) -> Result<(), Ballot> {
+        self.store.lock(partition).follow_term(partition, ballot)
+    }
+
+    /// See [`CurrentEntry::established`](crate::CurrentEntry::established).
+    pub fn established(self, partition: Partition) -> Ballot {
+        self.store.lock(partition).established(partition)
+    }
+
     /// The highest ballot that a partition has promised; [`Ballot::NONE`] if none.
     pub fn promised(self, partition: Partition) -> Ballot {
         self.store.lock(partition).table().index().promised(partition)

@@ -52,6 +52,15 @@ struct PartitionSummary {
     promised: Ballot,
 }
 
+/// What a partition with other replicas remembers of entries that it may no longer hold.
+#[derive(Clone, Copy)]
+struct PartitionHistory {
+    /// See [`CopyDigests::history`](crate::CopyDigests::history).
+    sum: u64,
+    /// See [`CurrentEntry::established`](crate::CurrentEntry::established).
+    established: Ballot,
+}
+
 pub(crate) struct Index {
     /// Their number is a power of two.
     tables: Vec<AddrTable>,
@@ -59,9 +68,9 @@ pub(crate) struct Index {
     split_from: usize,
     is_crowded: bool,
     partitions: Box<[PartitionSummary]>,
-    /// The [history](crate::CopyDigests::history) of each partition. Empty until there is another replica.
-    /// Like the rest of repair's state, these 128 KiB of a store are outside the limit, which may be a single megabyte.
-    histories: Box<[u64]>,
+    /// Empty until there is another replica.
+    /// Like the rest of repair's state, these 256 KiB of a store are outside the limit, which may be a single megabyte.
+    histories: Box<[PartitionHistory]>,
     /// Bytes of the tables' contents.
     tables_bytes: usize,
     /// This many low bits of a partition's number select the shard. The rest is its index in `partitions`.
@@ -216,12 +225,16 @@ impl Index {
         summary.promised = summary.promised.max(version.ballot);
 
         if let Some(history) = self.histories.get_mut(local) {
-            *history = history.wrapping_add(digest);
+            history.sum = history.sum.wrapping_add(digest);
+            history.established = history.established.max(version.ballot);
         }
     }
 
     pub(super) fn begin_histories(&mut self) {
-        self.histories = vec![HISTORY_START; self.partitions.len()].into();
+        // So far this was the only replica, so each of its promises was that of a majority.
+        let history =
+            |summary: &PartitionSummary| PartitionHistory { sum: HISTORY_START, established: summary.promised };
+        self.histories = self.partitions.iter().map(history).collect();
     }
 
     /// Subtracts an entry from its partition's history.
@@ -229,7 +242,7 @@ impl Index {
     pub(super) fn remove_from_history(&mut self, token: Token, version: Version) {
         let local = self.local(token.partition());
         if let Some(history) = self.histories.get_mut(local) {
-            *history = history.wrapping_sub(entry_digest(token.0, version));
+            history.sum = history.sum.wrapping_sub(entry_digest(token.0, version));
         }
     }
 
@@ -262,7 +275,21 @@ impl Index {
     }
 
     pub(crate) fn history(&self, partition: Partition) -> u64 {
-        self.histories.get(self.local(partition)).copied().unwrap_or(HISTORY_START)
+        self.histories.get(self.local(partition)).map_or(HISTORY_START, |history| history.sum)
+    }
+
+    #[inline]
+    pub(crate) fn established(&self, partition: Partition) -> Ballot {
+        self.histories
+            .get(self.local(partition))
+            .map_or_else(|| self.promised(partition), |history| history.established)
+    }
+
+    pub(super) fn set_established(&mut self, partition: Partition, ballot: Ballot) {
+        let local = self.local(partition);
+        if let Some(history) = self.histories.get_mut(local) {
+            history.established = ballot;
+        }
     }
 
     pub(crate) fn promised(&self, partition: Partition) -> Ballot {

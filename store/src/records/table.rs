@@ -462,7 +462,14 @@ impl RecordTable {
         Ok(())
     }
 
+    /// Like [`RecordTable::promise`], for the ballot of a term that has begun.
+    pub(crate) fn follow_term(&mut self, partition: Partition, ballot: Ballot) -> Result<(), Ballot> {
+        self.index.set_established(partition, self.index.established(partition).max(ballot));
+        self.promise(partition, ballot)
+    }
+
     pub(crate) fn forget_promise(&mut self, partition: Partition) {
+        self.index.set_established(partition, Ballot::NONE);
         self.index.set_promised(partition, Ballot::NONE);
     }
 

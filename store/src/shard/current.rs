@@ -96,6 +96,13 @@ impl CurrentEntry<'_> {
         self.shard.table.index().promised(self.partition)
     }
 
+    /// Returns the highest ballot that a majority is known to have promised: this replica has stored an entry of that
+    /// term, or has heard from its leader. [`CurrentEntry::promised`] may belong to a takeover that has failed.
+    #[inline]
+    pub fn established(&self) -> Ballot {
+        self.shard.established(self.partition)
+    }
+
     /// Tells eviction that the key is in use although the command leaves it alone, like an `add` that fails.
     pub fn note_use(&self) {
         self.interest.set(Interest::Used);

@@ -19,6 +19,15 @@ impl Shard {
         self.table.promise(partition, ballot)
     }
 
+    #[inline]
+    pub(crate) fn established(&self, partition: Partition) -> Ballot {
+        self.table.index().established(partition).max(self.watermarks.eviction_mark(partition).ballot)
+    }
+
+    pub(crate) fn follow_term(&mut self, partition: Partition, ballot: Ballot) -> Result<(), Ballot> {
+        self.table.follow_term(partition, ballot)
+    }
+
     /// Forgets a partition's promised ballot, and makes [`Shard::clear_next`] remove its entries.
     pub(crate) fn begin_clearing(&mut self, partition: Partition) {
         self.table.forget_promise(partition);

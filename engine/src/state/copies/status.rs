@@ -28,6 +28,16 @@ impl Shared {
         is_holder && self.roles.term(partition).is_none_or(|term| term.ballot != promised)
     }
 
+    /// The ballot of the term in which this node leads a partition, as far as it knows.
+    pub fn led_term(&self, partition: Partition) -> Option<Ballot> {
+        self.roles.term(partition).map(|term| term.ballot)
+    }
+
+    /// The id that this node's copy of a partition got when it last became synced; `None` while it is not synced.
+    pub fn synced_copy_id(&self, partition: Partition) -> Option<u64> {
+        self.roles.is_synced(partition).then(|| self.roles.copy_id(partition))
+    }
+
     /// The digest of this node's copy of a partition, by keys and versions; `None` if this node is not a replica.
     /// Complete copies with the same entries have the same digest.
     pub fn digest(&self, partition: Partition) -> Option<u64> {

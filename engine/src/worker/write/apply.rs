@@ -12,7 +12,7 @@ use memring_messages::{Lineage, Mutations, Parent, WriteId, WriteRequest};
 use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
 use memring_protocol::key::Key;
 use memring_protocol::message::{Mutation, MutationOutcome, Refusal, StoreMode, StoreMutation};
-use memring_protocol::version::{EvictionMark, Stamp, Version};
+use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
 use memring_store::EntryChange::{self, Keep};
 use memring_store::{CurrentEntry, MissKind, UpdateOutcome};
 
@@ -23,6 +23,7 @@ use super::retry::{Resolution, RetriedWrite};
 use crate::cluster::batch::{Batch, BatchEffect, Step};
 use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, keeps_value, mutate, with_token};
 use crate::state::copies::Term;
+use crate::worker::read::is_only_copy;
 use crate::worker::runtime::context::Context;
 
 /// What the leader must do next with a write.
@@ -383,7 +384,7 @@ pub(super) fn apply_unordered(
         let lineage = has_id.then_some(Lineage { write, parent });
 
         let before = held.version().unwrap_or_default();
-        let ballot = held.promised().max(before.ballot);
+        let ballot = unordered_ballot(ctx, &request.key, held);
         let next_version = || Version { ballot, stamp: next_stamp(ctx, request, before.stamp, lineage) };
         match build_update(Some(mutation), Outcome::One(outcome), change, next_version) {
             KeyUpdate::New { outcome, change, entry } => {
@@ -409,7 +410,7 @@ pub(super) fn apply_stamped(ctx: &Context<'_>, key: &Key, mutation: &Mutation, s
 
     let decide = |held: &CurrentEntry<'_>| {
         let before = held.version().unwrap_or_default();
-        let version = Version { ballot: held.promised().max(before.ballot), stamp };
+        let version = Version { ballot: unordered_ballot(ctx, key, held), stamp };
         if version <= before {
             return (Keep, ());
         }
@@ -423,6 +424,13 @@ pub(super) fn apply_stamped(ctx: &Context<'_>, key: &Key, mutation: &Mutation, s
 
     let (updated, ()) = ctx.shared.store.update(ctx.cluster_time(), key, decide);
     matches!(updated, UpdateOutcome::Kept | UpdateOutcome::Put)
+}
+
+/// Returns the ballot for a write that no leader orders. The ballot of a failed takeover would put it above the later
+/// writes of other replicas. The only replica is a majority by itself, so each of its promises counts.
+#[inline]
+fn unordered_ballot(ctx: &Context<'_>, key: &Key, held: &CurrentEntry<'_>) -> Ballot {
+    if is_only_copy(ctx.topology, key.partition()) { held.promised() } else { held.established() }
 }
 
 /// Returns the outcome and the entry that the leader has made of a plain set with this version.

@@ -77,7 +77,7 @@ impl<P> Writes<P> {
         {
             // The store refuses an entry whose fence is outdated. Replication sends the same entry with the same fence,
             // so this has the effect of that message arriving early.
-            let fence = Some(entry.version.ballot);
+            let fence = (!is_unordered(&fetch.write)).then_some(entry.version.ballot);
             ctx.shared.clock.observe(entry.version.stamp);
             ctx.shared.store.apply(ctx.cluster_time(), &fetch.write.key, fence, &detach_from_reply(entry));
         }

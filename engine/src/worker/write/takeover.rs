@@ -260,6 +260,9 @@ impl Leader {
             QuorumState::Reached => {
                 let term = Term { ballot: takeover.ballot, digests_match: takeover.digests_match };
                 ctx.shared.roles.set_term(partition, term, ctx.shared.clock.latest());
+                // If a higher ballot is promised by now, the term's first write finds out.
+                let _ = ctx.shared.store.replication().follow_term(partition, term.ballot);
+
                 ctx.counters.takeovers.increment();
                 self.end_takeover(ctx, partition, Duration::ZERO);
             }
