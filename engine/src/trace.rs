@@ -238,6 +238,7 @@ fn describe_reply(reply: &Reply) -> String {
         Reply::Differences(indexes) => format!("{} different", indexes.len()),
         Reply::Write(WriteReply::Done(outcome)) => name_of(outcome),
         Reply::Links(_) => "links".to_owned(),
+        Reply::Outdated(_) => "outdated stamp".to_owned(),
         Reply::Batch(outcomes) => format!("{} outcomes", outcomes.len()),
         Reply::PreVote(hears) => format!("pre-vote, hears a leader: {hears}"),
         Reply::LastRun(_) => "last run".to_owned(),

@@ -57,6 +57,8 @@ impl Features {
     pub const BATCHES: Self = Self(1 << 20);
     /// The consent of the remaining replicas to a re-founding.
     pub const REFOUNDINGS: Self = Self(1 << 21);
+    /// The coordinator's stamp in a set or delete at level one.
+    pub const ATTEMPT_STAMPS: Self = Self(1 << 22);
 
     // These were released without a bit, so each shares that of another feature of its release.
 
@@ -92,7 +94,7 @@ impl Features {
     /// Release 0.5.0.
     pub const V0_5: Self = Self::V0_4.with(Self::KEY_TOKENS).with(Self::BATCHES);
     /// What this build supports.
-    pub const CURRENT: Self = Self::V0_5.with(Self::REFOUNDINGS);
+    pub const CURRENT: Self = Self::V0_5.with(Self::REFOUNDINGS).with(Self::ATTEMPT_STAMPS);
 
     /// Whether the set has all of `features`.
     #[inline]

@@ -34,5 +34,5 @@ pub use self::refounding::Refounding;
 pub use self::runs::{RunQuery, RunReport, SeenMembers};
 pub use self::status::{ClientPorts, FeedAnnouncement, ListVersion, StatsReply};
 pub use self::write::{
-    BATCH_MUTATIONS_MAX, Mutations, PartialReplicate, Replicate, ReplicateRef, WriteRequest, WriteSource,
+    AttemptStamp, BATCH_MUTATIONS_MAX, Mutations, PartialReplicate, Replicate, ReplicateRef, WriteRequest, WriteSource,
 };

@@ -11,7 +11,7 @@ use memring_protocol::message::{
 use memring_protocol::popularity::PopularItems;
 use memring_protocol::ring::Epoch;
 use memring_protocol::ring_message::RingMessage;
-use memring_protocol::version::{Slot, Version};
+use memring_protocol::version::{Slot, Stamp, Version};
 use smallvec::SmallVec;
 
 use crate::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest};
@@ -100,6 +100,9 @@ pub enum Reply {
     Write(WriteReply),
     /// Like [`WriteReply::Ordered`], with the lineage of the version.
     Ordered(Version, Lineage),
+    /// The attempt has had no effect, because the key may have a later version than its
+    /// [stamp](crate::AttemptStamp). A new attempt needs a stamp above this one.
+    Outdated(Stamp),
     /// The outcome of each mutation of a batch, or `None` if it is in doubt. A batch that fails gets a [`Reply::Write`].
     Batch(Vec<Option<MutationOutcome>>),
     /// The records that the node has, newest first.

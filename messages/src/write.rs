@@ -9,7 +9,7 @@ use memring_protocol::key::{Key, KeyRef};
 use memring_protocol::message::{Mutation, RequestId, Resend};
 use memring_protocol::partial::PartialValue;
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::{Ballot, Slot};
+use memring_protocol::version::{Ballot, Slot, Stamp};
 
 use crate::lineage::{Lineage, Retry, WriteId};
 
@@ -23,6 +23,8 @@ pub struct WriteRequest {
     pub id: WriteId,
     /// Set if the leader must first find out whether an earlier attempt has taken effect.
     pub retry: Option<Retry>,
+    /// Set for a set or delete at level one that another node coordinates. Such a write has no id.
+    pub stamp: Option<AttemptStamp>,
     /// The epoch of the sender's ring config.
     pub epoch: Epoch,
     /// The key to write.
@@ -45,8 +47,19 @@ pub struct WriteRequest {
     pub offered_by: Option<Slot>,
     /// Whether the sender needs the value of an item in the reply.
     pub wants_value: bool,
-    /// Whether to redirect a set or delete at level one, if another replica leads.
+    /// Whether to redirect a set or delete at level one, if another replica leads, and to refuse it if the copy is isolated.
     pub prefers_leader: bool,
+}
+
+/// The stamp of a write's version, if its coordinator chooses it. An attempt that is delayed then keeps its place in the
+/// order of writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct AttemptStamp {
+    /// The coordinator's clock when it sent the attempt.
+    pub stamp: Stamp,
+    /// Whether the stamp is above that of the receiver's last [`Reply::Outdated`](crate::Reply::Outdated) for this write. A
+    /// later version is then that of a concurrent write, which may overwrite this one.
+    pub is_renewed: bool,
 }
 
 /// What a write does to its key.

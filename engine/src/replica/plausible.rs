@@ -86,7 +86,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
             proposals.iter().all(|(_, ballot)| horizon.ballot(*ballot))
         }
         Request::Touch(touch, _) => horizon.version(touch.to),
-        Request::Write(write) => horizon.ballot(write.above) && horizon.stamp(write.id.0),
+        Request::Write(write) => horizon.ballot(write.above) && horizon.stamp(write.id.0) && write.stamp.is_none_or(|attempt| horizon.stamp(attempt.stamp)),
         Request::Control(ControlRequest::FlushCommit(flush)) => horizon.flush(*flush),
         Request::Control(ControlRequest::Ping(status)) => horizon.flush(status.flush),
         Request::Prefixes(request) => horizon.prefixes(&request.table),
@@ -153,7 +153,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
                 && states.all(|state| horizon.ballot(state.promised) && horizon.mark(state.eviction_mark))
         }
         Reply::Control(ControlReply::Promises(promises)) => promises.iter().all(|promise| horizon.promise(promise)),
-        Reply::Control(ControlReply::FlushStamp(stamp)) => horizon.stamp(*stamp),
+        Reply::Control(ControlReply::FlushStamp(stamp)) | Reply::Outdated(stamp) => horizon.stamp(*stamp),
         Reply::Control(ControlReply::Pong(status)) => horizon.flush(status.flush),
         Reply::Prefixes(reply) => {
             horizon.prefixes(&reply.table) && horizon.flush(reply.flush) && horizon.stamp(reply.latest)

@@ -24,7 +24,9 @@ pub fn needs_features(message: &Message) -> bool {
             replicate.logged_as.is_some() || replicate.lineage.is_some()
         }
         Message::Request(_, Request::Touch(_, lineage)) => lineage.is_some(),
-        Message::Request(_, Request::Write(write)) => write.source == WriteSource::Mirror || write.id != WriteId::NONE,
+        Message::Request(_, Request::Write(write)) => {
+            write.source == WriteSource::Mirror || write.id != WriteId::NONE || write.stamp.is_some()
+        }
         Message::Request(_, Request::Read(read)) => read.is_last_resort,
         Message::Request(_, Request::LastRun(_)) => true,
         Message::Request(..) | Message::Reply(..) => false,

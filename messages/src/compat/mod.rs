@@ -89,7 +89,12 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
                 Reply::Stats(stats) => with_id(status::publish_stats(stats)),
                 Reply::FeedAnnouncement(announcement) => with_id(status::publish_announcement(&announcement)),
                 Reply::Control(reply) => with_id(OldReply::Control(reply)),
-                Reply::Batch(_) | Reply::Lineage(_) | Reply::LastRun(_) | Reply::Links(_) | Reply::PreVote(_) => {
+                Reply::Batch(_)
+                | Reply::Outdated(_)
+                | Reply::Lineage(_)
+                | Reply::LastRun(_)
+                | Reply::Links(_)
+                | Reply::PreVote(_) => {
                     unreachable!("it has a custom frame")
                 }
             }

@@ -37,6 +37,7 @@ fn mirrors_delete() -> WriteRequest {
     WriteRequest {
         id: WriteId::NONE,
         retry: None,
+        stamp: None,
         epoch: EPOCH,
         key: key(),
         mutations: Mutations::One(Mutation::Remove(RemoveMutation::default())),

@@ -38,6 +38,7 @@ pub(super) fn interpret(request: published::WriteRequest) -> WriteRequest {
     WriteRequest {
         id: WriteId::NONE,
         retry: None,
+        stamp: None,
         source,
         wants_value: request.wants_value(),
         prefers_leader: request.prefers_leader(),

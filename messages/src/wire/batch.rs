@@ -67,6 +67,7 @@ pub(super) fn decode_request(body: &[u8]) -> Result<WriteRequest, FrameError> {
     Ok(WriteRequest {
         id,
         retry: is_retry.then_some(Retry::InDoubt),
+        stamp: None,
         epoch,
         key: Key::copy_from(&key)?,
         mutations: Mutations::Batch(mutations.into()),

@@ -26,6 +26,8 @@ const BATCH_REQUEST: u8 = 0x35;
 const BATCH_REPLY: u8 = 0xb5;
 /// It gets the reply of a control request.
 const REFOUND_REQUEST: u8 = 0x36;
+/// It answers a write, which has a published request.
+const OUTDATED_REPLY: u8 = 0xb7;
 
 /// Appends the message's frame. Returns `None` for a message that the peer gets in a published form.
 #[inline(always)]
@@ -55,6 +57,7 @@ pub(super) fn encode(message: &Message, peer: Features, out: &mut BytesMut) -> O
         Message::Request(id, Request::Refound(refounding)) => {
             Some(encode_custom(REFOUND_REQUEST, *id, refounding, out))
         }
+        Message::Reply(id, Reply::Outdated(stamp)) => Some(encode_custom(OUTDATED_REPLY, *id, stamp, out)),
         _ => None,
     }
 }
@@ -80,6 +83,7 @@ pub(super) fn decode(buffer: &mut &[u8]) -> Result<Option<Message>, FrameError> 
         BATCH_REQUEST => Ok(Message::Request(id, Request::Write(batch::decode_request(body)?))),
         BATCH_REPLY => Ok(Message::Reply(id, Reply::Batch(batch::decode_reply(body)?))),
         REFOUND_REQUEST => Ok(Message::Request(id, Request::Refound(decode_all(body)?))),
+        OUTDATED_REPLY => Ok(Message::Reply(id, Reply::Outdated(decode_all(body)?))),
         _ if is_for_requester(buffer) => Err(FrameError::Kind(kind)),
         _ => Err(FrameError::UnknownRequest { id, kind }),
     };

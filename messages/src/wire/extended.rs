@@ -3,6 +3,7 @@
 //!
 //! ```text
 //! write    id; for a retry also 1, or 2 and the ballot and the stamp of the short write
+//!          at level one, with `Features::ATTEMPT_STAMPS`: the stamp and 3, or 4 if it is renewed
 //! lineage  id, stamp of the parent, 1 if that is exact or else 0
 //! ```
 
@@ -13,11 +14,13 @@ use memring_protocol::version::{Ballot, Stamp, Version};
 use crate::features::Features;
 use crate::lineage::{Lineage, Parent, Retry, WriteId};
 use crate::message::{Message, Reply, Request};
-use crate::write::WriteRequest;
+use crate::write::{AttemptStamp, WriteRequest};
 
 const FIRST_ATTEMPT: u64 = 0;
 const IN_DOUBT: u64 = 1;
 const ORDERED: u64 = 2;
+const STAMPED: u64 = 3;
+const RENEWED: u64 = 4;
 
 #[inline(always)]
 pub(super) fn of_message(message: &Message, peer: Features) -> Extension {
@@ -67,6 +70,9 @@ pub(super) fn to_lineage(extension: &Extension) -> Option<Lineage> {
 
 #[inline(always)]
 fn of_write(write: &WriteRequest, peer: Features) -> Extension {
+    if let Some(AttemptStamp { stamp, is_renewed }) = write.stamp.filter(|_| peer.supports(Features::ATTEMPT_STAMPS)) {
+        return Extension::new([stamp.0, if is_renewed { RENEWED } else { STAMPED }]);
+    }
     if write.id == WriteId::NONE || !peer.supports(Features::WRITE_IDS) {
         return Extension::NONE;
     }
@@ -82,6 +88,10 @@ fn of_write(write: &WriteRequest, peer: Features) -> Extension {
 #[inline(always)]
 fn complete_write(write: &mut WriteRequest, extension: &Extension) {
     let [id, retry, ballot, stamp] = extension.numbers();
+    if matches!(retry, STAMPED | RENEWED) {
+        write.stamp = Some(AttemptStamp { stamp: Stamp(id), is_renewed: retry == RENEWED });
+        return;
+    }
 
     write.id = WriteId(Stamp(id));
     write.retry = match retry {

@@ -28,6 +28,7 @@ fn write(retry: Option<Retry>) -> Message {
     let write = WriteRequest {
         id: LINEAGE.write,
         retry,
+        stamp: None,
         epoch: Epoch(1),
         key: key(),
         mutations: Mutations::One(Mutation::Touch(Expiry::NEVER)),

@@ -3,7 +3,7 @@
 //! Any of them may still have what the first has evicted, and a later read would find it. This node comes first, and
 //! the others get the delete together. The client's answer waits for all, or its next set could be deleted.
 
-use memring_messages::{Request, WriteRequest};
+use memring_messages::{AttemptStamp, Request, WriteRequest};
 use memring_protocol::message::{MutationOutcome, Refusal, WriteReply};
 use memring_protocol::version::Slot;
 
@@ -11,6 +11,27 @@ use super::operation::{WriteOp, is_unordered};
 use crate::cluster::quorum::Slots;
 use crate::worker::runtime::context::Context;
 use crate::worker::runtime::purpose::{Purpose, WriteAttempt};
+
+/// What one of several replicas has made of the same attempt.
+#[derive(Clone, Copy)]
+pub(super) enum EarlyReply {
+    Done {
+        has_deleted: bool,
+    },
+    /// It needs another attempt: with a later stamp or term, or once all have the same ring.
+    AskAgain,
+    Failed,
+}
+
+impl From<&WriteReply> for EarlyReply {
+    fn from(reply: &WriteReply) -> Self {
+        match reply {
+            WriteReply::Done(outcome) => Self::Done { has_deleted: *outcome == MutationOutcome::Deleted },
+            WriteReply::Refused(Refusal::Epoch(_) | Refusal::Fenced(_)) => Self::AskAgain,
+            _ => Self::Failed,
+        }
+    }
+}
 
 /// Redirects a delete at level one that found nothing to another replica. Returns false if none is left to try.
 pub(super) fn redirect_delete<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, from: Slot) -> bool {
@@ -37,6 +58,10 @@ pub(super) fn send_to_others<P>(
     let mut others = if write.sent_to == me { Slots::new() } else { remaining_replicas(ctx, write) };
 
     others.retain(|slot| Some(*slot) != write.sent_to && Some(*slot) != me);
+
+    // A stamp is renewed only for the replica that has found the last one outdated.
+    let stamp = request.stamp.map(|attempt| AttemptStamp { is_renewed: false, ..attempt });
+    let request = WriteRequest { stamp, ..request.clone() };
     others.retain(|slot| ctx.call(*slot, Purpose::Write(attempt), Request::Write(request.clone())));
     write.absent_delete.get_or_insert_default().also_awaited = others;
 }
@@ -48,7 +73,7 @@ pub(super) fn record_early_reply<P>(
     write: &mut WriteOp<P>,
     attempt: WriteAttempt,
     from: Slot,
-    reply: Option<&WriteReply>,
+    reply: EarlyReply,
 ) -> bool {
     let Some(delete) = &mut write.absent_delete else { return false };
     if write.attempt != attempt.number || delete.also_awaited.is_empty() {
@@ -62,13 +87,12 @@ pub(super) fn record_early_reply<P>(
     }
 
     match reply {
-        Some(WriteReply::Done(outcome)) => {
-            delete.has_deleted |= *outcome == MutationOutcome::Deleted;
+        EarlyReply::Done { has_deleted } => {
+            delete.has_deleted |= has_deleted;
             delete.answered.push(from);
         }
-        // It is asked again once all have the same ring.
-        Some(WriteReply::Refused(Refusal::Epoch(_))) => {}
-        _ => write.tried.push(from),
+        EarlyReply::AskAgain => {}
+        EarlyReply::Failed => write.tried.push(from),
     }
     true
 }

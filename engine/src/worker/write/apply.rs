@@ -1,18 +1,12 @@
-//! Applies a write to this node's store, under the shard's lock, and gives the change its [`Version`].
-//!
-//! | function | runs at | for |
-//! |---|---|---|
-//! | [`apply_ordered`] | the leader | every write that needs a [`Term`] |
-//! | [`apply_unordered`] | any replica | a plain set or delete at level one |
-//! | [`apply_stamped`] | the coordinator | its own copy of such a set |
+//! Applies a write to the leader's store, under the shard's lock, and gives the change a [`Version`] of its [`Term`].
+//! `unordered.rs` has the writes that need no leader.
 //!
 //! In this file `held` is the key's entry in the local store.
 
 use memring_messages::{Lineage, Mutations, Parent, WriteId, WriteRequest};
 use memring_protocol::entry::{AccessInfo, Body, BodyRef, Entry, EntryRef, Item, ItemRef, ValueRef};
-use memring_protocol::key::Key;
-use memring_protocol::message::{Mutation, MutationOutcome, Refusal, StoreMode, StoreMutation};
-use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
+use memring_protocol::message::{Mutation, MutationOutcome, StoreMode, StoreMutation};
+use memring_protocol::version::{Stamp, Version};
 use memring_store::EntryChange::{self, Keep};
 use memring_store::{CurrentEntry, MissKind, UpdateOutcome};
 
@@ -23,7 +17,6 @@ use super::retry::{Resolution, RetriedWrite};
 use crate::cluster::batch::{Batch, BatchEffect, Step};
 use crate::cluster::mutation::{KeyChange, NewItem, is_blind, is_unordered_at_one, keeps_value, mutate, with_token};
 use crate::state::copies::Term;
-use crate::worker::read::is_only_copy;
 use crate::worker::runtime::context::Context;
 
 /// What the leader must do next with a write.
@@ -348,91 +341,6 @@ impl<'a> OrderedWrite<'a, '_> {
     }
 }
 
-/// Applies a set or delete at level one. This replica makes the stamp, and versions alone decide between writes.
-/// Returns the entry that the others must hold, if anything changed.
-pub(super) fn apply_unordered(
-    ctx: &Context<'_>,
-    request: &WriteRequest,
-) -> Result<(Outcome, Option<ChangedEntry>), Refusal> {
-    let mutation = request.mutations.one().expect("a batch needs the leader");
-    debug_assert!(is_unordered_at_one(mutation), "any other write needs the leader");
-
-    let shared = ctx.shared;
-    let now = ctx.cluster_time();
-    // Only a write to a single replica has an id here.
-    let has_id = request.id != WriteId::NONE;
-
-    let decide = |held: &CurrentEntry<'_>| {
-        if has_id && held.promised() > request.upto {
-            return (Keep, Err(Refusal::Fenced(held.promised())));
-        }
-
-        let entry = if is_blind(mutation) { None } else { held.entry() };
-        let item = entry.as_ref().and_then(|entry| entry.live_item(now));
-        let (outcome, change) = match mutate(mutation, item, held.seen(), value_bytes_max(ctx, request)) {
-            // A delete needs no value, and must also reach a keeper that is away.
-            (MutationOutcome::NotFound, _) if held.is_witness() => (MutationOutcome::Deleted, KeyChange::Delete),
-            result => result,
-        };
-        ctx.tally.count_ordered(request.key.len(), mutation, item.map(|item| item.value.len()), &outcome);
-
-        let needs_tombstone = outcome == MutationOutcome::NotFound && may_be_on_new_replica(ctx, request, held);
-        let change = if needs_tombstone { KeyChange::Delete } else { change };
-
-        let parent = held.version().map_or(Parent::AtMost(Stamp::MAX), |version| Parent::Exactly(version.stamp));
-        let write = if needs_tombstone { WriteId::NONE } else { request.id };
-        let lineage = has_id.then_some(Lineage { write, parent });
-
-        let before = held.version().unwrap_or_default();
-        let ballot = unordered_ballot(ctx, &request.key, held);
-        let next_version = || Version { ballot, stamp: next_stamp(ctx, request, before.stamp, lineage) };
-        match build_update(Some(mutation), Outcome::One(outcome), change, next_version) {
-            KeyUpdate::New { outcome, change, entry } => {
-                (change, Ok((outcome, Some(ChangedEntry { entry, base: None, lineage }))))
-            }
-            KeyUpdate::Same(outcome) => (Keep, Ok((outcome, None))),
-        }
-    };
-
-    match shared.store.update(now, &request.key, decide) {
-        (UpdateOutcome::Kept | UpdateOutcome::Put, applied) => applied,
-        (UpdateOutcome::TooLarge, _) => Ok((Outcome::One(MutationOutcome::TooLarge), None)),
-        (UpdateOutcome::OutOfMemory, _) => Ok((Outcome::One(MutationOutcome::OutOfMemory), None)),
-    }
-}
-
-/// Stores a set at level one that another replica has applied, with the stamp that it chose. The entry also arrives
-/// from there. Returns false if the store cannot hold it.
-pub(super) fn apply_stamped(ctx: &Context<'_>, key: &Key, mutation: &Mutation, stamp: Stamp) -> bool {
-    debug_assert!(is_blind(mutation), "only a plain set has the same result on every replica");
-
-    ctx.shared.clock.observe(stamp);
-
-    let decide = |held: &CurrentEntry<'_>| {
-        let before = held.version().unwrap_or_default();
-        let version = Version { ballot: unordered_ballot(ctx, key, held), stamp };
-        if version <= before {
-            return (Keep, ());
-        }
-
-        let (outcome, change) = mutate(mutation, None, held.seen(), ctx.shared.settings().store.item_bytes_max);
-        match build_update(Some(mutation), Outcome::One(outcome), change, || version) {
-            KeyUpdate::New { change, .. } => (change, ()),
-            KeyUpdate::Same(_) => (Keep, ()),
-        }
-    };
-
-    let (updated, ()) = ctx.shared.store.update(ctx.cluster_time(), key, decide);
-    matches!(updated, UpdateOutcome::Kept | UpdateOutcome::Put)
-}
-
-/// Returns the ballot for a write that no leader orders. The ballot of a failed takeover would put it above the later
-/// writes of other replicas. The only replica is a majority by itself, so each of its promises counts.
-#[inline]
-fn unordered_ballot(ctx: &Context<'_>, key: &Key, held: &CurrentEntry<'_>) -> Ballot {
-    if is_only_copy(ctx.topology, key.partition()) { held.promised() } else { held.established() }
-}
-
 /// Returns the outcome and the entry that the leader has made of a plain set with this version.
 pub(super) fn entry_of_set(mutation: &Mutation, version: Version) -> Option<(MutationOutcome, Entry)> {
     let (outcome, change) = mutate(mutation, None, AccessInfo::default(), usize::MAX);
@@ -464,25 +372,13 @@ fn note_interest(held: &CurrentEntry<'_>, mutation: &Mutation, has_item: bool, o
     }
 }
 
-/// Whether a key that this node lacks may be on a replica to which its partition is moving.
-fn may_be_on_new_replica(ctx: &Context<'_>, request: &WriteRequest, held: &CurrentEntry<'_>) -> bool {
-    let partition = request.key.partition();
-    let Some(layout) = ctx.topology.layout() else { return false };
-    let Some(next) = layout.next_replicas(partition) else { return false };
-
-    let may_be_copied = held.eviction_mark() != EvictionMark::NONE;
-    // The move may have ended there. If no replica stays, none of the present ones gets the writes since then.
-    let may_be_written = !layout.replicas(partition).iter().any(|replica| next.contains(replica));
-    may_be_copied || may_be_written
-}
-
 /// A new stamp must be above every version that was found, even an unproven one.
 #[inline]
 fn newest_stamp(held: &CurrentEntry<'_>, findings: &Findings<'_>) -> Stamp {
     held.version().max(findings.newest_elsewhere).unwrap_or_default().stamp
 }
 
-fn value_bytes_max(ctx: &Context<'_>, request: &WriteRequest) -> usize {
+pub(super) fn value_bytes_max(ctx: &Context<'_>, request: &WriteRequest) -> usize {
     ctx.shared.settings().store.item_bytes_max.saturating_sub(request.key.len())
 }
 
@@ -500,7 +396,7 @@ pub(super) fn next_stamp(ctx: &Context<'_>, request: &WriteRequest, floor: Stamp
 }
 
 /// A [`KeyChange`] with its version.
-enum KeyUpdate<'a> {
+pub(super) enum KeyUpdate<'a> {
     /// `change` is for the local store, and `entry` for the other replicas.
     New { outcome: Outcome, change: EntryChange<'a>, entry: Entry },
     /// The key needs no new version.
@@ -509,7 +405,7 @@ enum KeyUpdate<'a> {
 
 /// Gives a change its version. `next_version` advances the clock, so it is called only if the key changes. `mutation`
 /// is `None` for a batch.
-fn build_update(
+pub(super) fn build_update(
     mutation: Option<&Mutation>,
     outcome: Outcome,
     change: KeyChange,

@@ -28,7 +28,7 @@ use memring_protocol::level::majority;
 use memring_protocol::message::{Refusal, RequestId, WriteReply};
 use memring_protocol::version::{Ballot, Slot, Stamp};
 
-use super::apply::{ApplyResult, apply_ordered, apply_unordered};
+use super::apply::{ApplyResult, apply_ordered};
 use super::certainty::LeaderLookup;
 use super::feed::{Applied, is_logged_by_lookup};
 use super::flush_sync::FlushSyncQueue;
@@ -38,6 +38,7 @@ use super::outcome::Outcome;
 use super::pre_vote::PendingPreVote;
 use super::replication::Replication;
 use super::takeover::{TAKEOVER_POLL, Takeover};
+use super::unordered::apply_unordered;
 use crate::cluster::mutation::is_unordered_at_one;
 use crate::effect::{Effect, LinkId};
 use crate::now::Mono;
@@ -346,11 +347,11 @@ impl Leader {
         }
         let (outcome, entry) = match apply_unordered(ctx, &write.request) {
             Ok(applied) => applied,
-            Err(refusal) => {
+            Err(rejection) => {
                 if is_only_copy {
                     ctx.shared.roles.end_change(&write.request.key);
                 }
-                return self.refuse(ctx, id, refusal);
+                return self.conclude(ctx, id, rejection);
             }
         };
         if entry.is_none() && ctx.shared.feed.is_on() {

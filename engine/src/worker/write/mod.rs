@@ -12,6 +12,7 @@
 
 mod absent_delete;
 mod apply;
+mod attempt;
 mod batch;
 mod certainty;
 mod feed;
@@ -31,26 +32,26 @@ mod retry;
 mod short;
 mod takeover;
 mod target;
+mod unordered;
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use memring_messages::{Features, Lineage, Mutations, Reply, Request, Retry, WriteId, WriteRequest};
+use memring_messages::{Lineage, Mutations, Reply, Request, Retry, WriteId};
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
 use memring_protocol::message::{COPIES_ALL, MutationOutcome, Refusal, WriteReply};
-use memring_protocol::version::{Ballot, SLOTS_MAX, Slot, Stamp, Version};
+use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 
-use self::absent_delete::{record_early_reply, redirect_delete, send_to_others};
+use self::absent_delete::{EarlyReply, record_early_reply, redirect_delete, send_to_others};
+use self::attempt::{begin_attempt, new_id};
 pub(crate) use self::batch::{BatchResult, replicas_take_batches};
 use self::leader::{Leader, WRITE_TIMEOUT, WriteOrigin};
 pub(crate) use self::operation::{EndedWrite, WriteOp, WriteResult, WriteTarget};
 use self::operation::{after_doubt, extra_timeout, is_unordered, may_retry};
 use self::outcome::Outcome;
 use self::own_copy::OwnCopyFetch;
-use self::short::ShortWrite;
-use self::takeover::round_at;
-use self::target::{Destination, choose_destination, has_no_destination, lacks_replicas, prefers_leader};
+use self::target::{choose_destination, has_no_destination, lacks_replicas};
 use super::runtime::context::Context;
 use super::runtime::ops::{OpId, Ops};
 use super::runtime::purpose::{Purpose, WriteAttempt};
@@ -76,10 +77,6 @@ const REDIRECTS_AT_ONCE: u8 = 4;
 
 /// How often a repeatable write is retried after the leader has reported it in doubt.
 const DOUBTS_MAX: u8 = 3;
-
-/// A ballot's round is the time in milliseconds at which its term began. An attempt accepts rounds up to this far ahead
-/// of this node's clock, which covers the duration of a takeover and the difference between clocks.
-const ROUNDS_AHEAD: u64 = 500;
 
 /// A write ends this long after its admission, even if it has waited for something else first. With a delayed retry,
 /// that is within the four seconds of docs/consistency.md.
@@ -159,6 +156,8 @@ impl<P> Writes<P> {
             upto: Ballot::NONE,
             retry: None,
             id: WriteId::NONE,
+            stamp: Stamp::ZERO,
+            outdated_at: None,
             short: None,
             deadline,
         };
@@ -219,6 +218,7 @@ impl<P> Writes<P> {
         match reply {
             Some(Reply::Write(reply)) => self.on_reply(ctx, attempt, from, reply),
             Some(Reply::Ordered(version, lineage)) => self.on_ordered(ctx, attempt, from, version, Some(lineage)),
+            Some(Reply::Outdated(stamp)) => self.on_outdated(ctx, attempt, from, stamp),
             Some(Reply::Batch(outcomes)) => self.on_batch_reply(ctx, attempt, from, outcomes),
             _ => self.on_lost(ctx, attempt, from, Delivery::MayHaveArrived),
         }
@@ -247,7 +247,7 @@ impl<P> Writes<P> {
     fn on_reply(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, reply: WriteReply) {
         let id = attempt.write;
         let Some(write) = self.writes.get_mut(id) else { return };
-        let is_early = write.absent_delete.is_some() && record_early_reply(write, attempt, from, Some(&reply));
+        let is_early = write.absent_delete.is_some() && record_early_reply(write, attempt, from, (&reply).into());
         if is_early || !write.awaits_attempt(attempt, from) {
             return;
         }
@@ -383,6 +383,22 @@ impl<P> Writes<P> {
         self.retry_redirected(ctx, id);
     }
 
+    /// Repeats a write at level one with a stamp above the one that `from` has named.
+    #[cold]
+    fn on_outdated(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, stamp: Stamp) {
+        ctx.shared.clock.observe(stamp);
+
+        let Some(write) = self.writes.get_mut(attempt.write) else { return };
+        if record_early_reply(write, attempt, from, EarlyReply::AskAgain) || !write.awaits_attempt(attempt, from) {
+            return;
+        }
+
+        write.outdated_at = Some(from);
+        write.sent_to = None;
+        write.redirect = Some(from);
+        self.attempt(ctx, attempt.write);
+    }
+
     /// Retries after a redirect, with a delay after every few: two replicas that name each other must not keep a thread
     /// busy.
     fn retry_redirected(&mut self, ctx: &mut Context<'_>, id: OpId) {
@@ -416,7 +432,7 @@ impl<P> Writes<P> {
     fn on_lost(&mut self, ctx: &mut Context<'_>, attempt: WriteAttempt, from: Slot, delivery: Delivery) {
         let id = attempt.write;
         let Some(write) = self.writes.get_mut(id) else { return };
-        if record_early_reply(write, attempt, from, None) {
+        if record_early_reply(write, attempt, from, EarlyReply::Failed) {
             return self.writes.set_timer(ctx.mono(), id, ctx);
         }
         if !write.awaits_attempt(attempt, from) {
@@ -530,68 +546,6 @@ fn copies_needed(ctx: &Context<'_>, key: &Key, level: Level, mutations: &Mutatio
 /// Returns the deadline of a write that starts now, `waited` after its admission.
 pub(crate) fn deadline_after_wait(now: Mono, waited: Duration) -> Mono {
     now.after(ANSWER_TIMEOUT.saturating_sub(waited).min(WRITE_TIMEOUT))
-}
-
-/// Returns an id for a write that may be retried, and must take effect once. Level one and sloppy quorums guarantee less.
-#[inline]
-fn new_id<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> WriteId {
-    let is_below_quorum = is_unordered(write) && (write.level.is_one() || write.replica_count > 1);
-    if is_below_quorum || !may_retry(&write.mutations) || write.mutations.is_confirm() {
-        return WriteId::NONE;
-    }
-
-    // A node outside the ring has no number. The last one is in use only in a ring that can grow no more.
-    let slot = ctx.topology.me().or(Slot::new(SLOTS_MAX - 1)).expect("the last slot exists");
-    WriteId(ctx.shared.clock.stamp(ctx.cluster_time(), slot, Stamp::ZERO))
-}
-
-#[cold]
-fn has_replica_without_ids<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
-    let replicas = ctx.current_replicas(write.key.partition());
-    replicas.iter().any(|slot| ctx.shared.features.lacks(ctx.topology, *slot, Features::WRITE_IDS))
-}
-
-/// Records a new attempt in the write, and returns its request.
-#[inline]
-fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destination: Destination) -> WriteRequest {
-    debug_assert!(write.above <= write.upto, "the range of ballots only moves up");
-    debug_assert!(
-        write.above == Ballot::NONE || (write.retry.is_some() && may_retry(&write.mutations)),
-        "only a repeatable write goes on after a lost attempt, and it is then in doubt"
-    );
-
-    write.sent_to = Some(destination.slot);
-    write.attempt = write.attempt.wrapping_add(1);
-
-    // Rounds follow the clock, so this covers all current terms. If it does not, the leader refuses with `Fenced`.
-    let round = round_at(ctx.cluster_time()).max(write.above.round()) + ROUNDS_AHEAD;
-    write.upto = write.upto.max(Ballot::end_of(round));
-
-    let may_offer = Some(destination.slot) != ctx.topology.me() && write.retry.is_none();
-    let offered = write.mutations.one().filter(|_| may_offer);
-    write.short = offered.and_then(|mutation| ShortWrite::offer(ctx, &write.key, mutation, write.copies_requested));
-
-    // An older replica keeps no lineage, so a retry could only end in doubt. A batch must not run twice even then.
-    if write.mutations.one().is_some() && write.retry.is_some() && has_replica_without_ids(ctx, write) {
-        write.id = WriteId::NONE;
-    }
-
-    WriteRequest {
-        id: write.id,
-        retry: write.retry.filter(|_| write.id != WriteId::NONE),
-        epoch: ctx.topology.epoch(),
-        key: write.key.clone(),
-        mutations: write.mutations.clone(),
-        copies: write.copies_requested,
-        takeover: destination.must_take_over || write.takeover,
-        above: write.above,
-        source: write.source,
-        offered_by: write.short.and(ctx.topology.me()),
-        upto: write.upto,
-        timeout_ms: write.deadline.since(ctx.mono()).as_millis() as u32,
-        wants_value: write.wants_value,
-        prefers_leader: prefers_leader(write),
-    }
 }
 
 /// Recomputes the copies that a retry needs if the number of replicas has changed: one replica cannot make two copies.

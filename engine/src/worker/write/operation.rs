@@ -7,7 +7,7 @@ use memring_protocol::entry::ItemMarks;
 use memring_protocol::key::Key;
 use memring_protocol::level::Level;
 use memring_protocol::message::{Mutation, MutationOutcome, RemoveMutation};
-use memring_protocol::version::{Ballot, Slot};
+use memring_protocol::version::{Ballot, Slot, Stamp};
 
 use super::short::ShortWrite;
 use crate::cluster::mutation::{is_retried, is_unordered_at_one};
@@ -81,6 +81,10 @@ pub(crate) struct WriteOp<P> {
     pub(super) retry: Option<Retry>,
     /// Without an id, the leader applies a retry like a first attempt.
     pub(super) id: WriteId,
+    /// The stamp of the last attempt that had one: see `unordered.rs`.
+    pub(super) stamp: Stamp,
+    /// The replica that has last found that stamp outdated.
+    pub(super) outdated_at: Option<Slot>,
     /// Set if the present attempt offers to store the entry on this node.
     pub(super) short: Option<ShortWrite>,
     pub(crate) deadline: Mono,

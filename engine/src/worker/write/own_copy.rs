@@ -2,24 +2,22 @@
 //!
 //! The coordinator then answers reads from its own copy. If another replica has applied a write, its reply may arrive
 //! here before the replicated entry, and the client's next read would see the old value. So this node updates its copy
-//! before it answers the write. It stores a set at level one itself, with the same [`Stamp`], which the reply carries
-//! as the cas token. For any other write it fetches the entry from that replica, unless it has already arrived.
+//! before it answers the write. It stores a set or delete at level one itself, with the same [`Stamp`].
+//! For any other write it fetches the entry from that replica, unless it has already arrived.
 //! Querying a replica before every get, or waiting for both copies on every set, would cost more.
 
 use std::time::Duration;
 
-use memring_messages::{ReadKeys, ReadRequest, Reply, Request};
+use memring_messages::{Features, ReadKeys, ReadRequest, Reply, Request};
 use memring_protocol::entry::{Expiry, ItemMarks};
 use memring_protocol::level::majority;
-use memring_protocol::message::{
-    ArithmeticResult, ItemResult, Mutation, MutationOutcome, ReadMode, ReadResult, StoreMutation,
-};
+use memring_protocol::message::{ArithmeticResult, ItemResult, Mutation, MutationOutcome, ReadMode, ReadResult};
 use memring_protocol::version::{Slot, Stamp};
 use memring_store::buffer_pool::detach_from_reply;
 use memring_store::{ItemLookup, ItemView};
 
-use super::apply::apply_stamped;
 use super::outcome::Outcome;
+use super::unordered::{apply_stamped, chosen_token};
 use super::{WriteOp, Writes, is_unordered};
 use crate::replica::plausible::is_plausible_stamp;
 use crate::worker::runtime::context::Context;
@@ -47,7 +45,7 @@ struct OwnItem {
 impl<P> Writes<P> {
     /// Finishes a write that another replica has applied, after updating the local copy if clients read it.
     pub(crate) fn end_remote(&mut self, ctx: &mut Context<'_>, write: WriteOp<P>, from: Slot, outcome: Outcome) {
-        if !is_read_here(ctx, &write) || ensure_visible(ctx, &write, &outcome) {
+        if !is_read_here(ctx, &write) || ensure_visible(ctx, &write, from, &outcome) {
             return self.succeed(write, outcome);
         }
 
@@ -118,18 +116,27 @@ fn is_read_here<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> bool {
         && ctx.shared.levels.read_level(ctx.topology, write.key.as_bytes()).needed(replicas.len()) == 1
 }
 
-/// Returns whether a read through this node would see the write, after storing it here if it is a set at level one.
+/// Returns whether a read through this node would see the write, after storing it here if it is one at level one.
 /// If the local copy has no item, reads go to the replica that applied the write.
-fn ensure_visible<P>(ctx: &Context<'_>, write: &WriteOp<P>, outcome: &Outcome) -> bool {
+fn ensure_visible<P>(ctx: &Context<'_>, write: &WriteOp<P>, from: Slot, outcome: &Outcome) -> bool {
     let (Some(mutation), Outcome::One(outcome)) = (write.mutations.one(), outcome) else { return false };
 
     // Unless the client has chosen the cas token, it is the write's stamp.
     if let MutationOutcome::Stored { token, .. } = outcome
-        && let Mutation::Store(StoreMutation { token: None, .. }) = mutation
         && is_unordered(write)
+        && chosen_token(mutation).is_none()
         && is_plausible_stamp(ctx.cluster_time(), Stamp(*token))
     {
         return apply_stamped(ctx, &write.key, mutation, Stamp(*token));
+    }
+
+    // An earlier release makes its own stamp.
+    let has_attempt_stamp = || {
+        is_unordered(write) && ctx.shared.features.supports(ctx.topology, from, Features::ATTEMPT_STAMPS) == Some(true)
+    };
+    let has_changed = matches!(outcome, MutationOutcome::Stored { .. } | MutationOutcome::Deleted);
+    if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {
+        return apply_stamped(ctx, &write.key, mutation, write.stamp);
     }
 
     let metadata = |item: &ItemView<'_>| Some(OwnItem { cas: item.cas(), expiry: item.expiry(), marks: item.marks() });
@@ -148,7 +155,8 @@ fn shows_outcome(own: &OwnItem, mutation: &Mutation, outcome: &MutationOutcome) 
     match (outcome, mutation) {
         (_, Mutation::Confirm) => true, // part of a read: the client has written nothing
         (MutationOutcome::Stored { token, .. } | MutationOutcome::Number(ArithmeticResult { token, .. }), _) => {
-            own.cas == *token
+            // A client may choose the same token again.
+            own.cas == *token && chosen_token(mutation).is_none()
         }
         (MutationOutcome::Item(ItemResult { item, .. }), _) => {
             own.cas == item.cas && own.expiry == item.expiry && own.marks == item.marks

@@ -400,6 +400,7 @@ fn a_message_over_the_peers_budget_is_refused_and_the_link_stays_up() {
 fn a_write_with_an_unknown_mutation_is_refused_and_the_link_stays_up() {
     on_one_thread(async {
         let write = WriteRequest {
+            stamp: None,
             epoch: Epoch(1),
             key: Key::copy_from(b"key").expect("legal"),
             mutations: Mutations::One(Mutation::Confirm),

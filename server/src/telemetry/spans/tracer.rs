@@ -292,7 +292,7 @@ fn name_of_reply(reply: &Reply) -> &'static str {
     match reply {
         Reply::Read(_) => "read",
         Reply::Compare(_) | Reply::Differences(_) => "compare",
-        Reply::Write(_) | Reply::Ordered(..) | Reply::Batch(_) => "write",
+        Reply::Write(_) | Reply::Ordered(..) | Reply::Outdated(_) | Reply::Batch(_) => "write",
         Reply::Links(_) => "links",
         Reply::PreVote(_) => "pre-vote",
         Reply::LastRun(_) => "last run",
