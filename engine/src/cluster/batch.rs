@@ -75,7 +75,12 @@ impl Batch<'_> {
                 return None;
             }
 
-            steps.push(Step { outcome: self.step(&mut key, index), old_len });
+            // The coordinator follows such a refusal with a delete, which must precede the later commands.
+            let outcome = self.step(&mut key, index);
+            if outcome == MutationOutcome::TooLarge {
+                return None;
+            }
+            steps.push(Step { outcome, old_len });
         }
 
         let has_old_value = key.has_old_value;

@@ -68,6 +68,8 @@ pub struct RecoveredPartition {
     pub sources: usize,
     /// The sources' copies, which prove the recovered entries to be the newest.
     pub vouchers: Vouchers,
+    /// Covers what the sources have evicted, and what this node could not store.
+    pub eviction_mark: EvictionMark,
     /// The first token whose entry has not been checked against them.
     pub unchecked_from: Token,
 }
@@ -107,6 +109,7 @@ impl Recovery {
         let before = self.pending.get(partition);
         if let Some(before) = before {
             progress.attempt = before.attempt;
+            progress.refused = before.refused;
             progress.watched.clone_from(&before.watched);
             progress.claimed_by = before.claimed_by;
         } else {
@@ -170,6 +173,13 @@ impl Recovery {
     pub fn on_differing(&mut self, partition: Partition, from: Slot, buckets: u64) {
         if let Some(source) = self.source_mut(partition, from) {
             source.differing = Some(buckets);
+        }
+    }
+
+    /// Records that this node could not store fetched entries up to this mark, so that they count as evicted.
+    pub fn on_refused(&mut self, partition: Partition, mark: EvictionMark) {
+        if let Some(progress) = self.pending.get_mut(partition) {
+            progress.refused = progress.refused.merge(mark);
         }
     }
 
@@ -442,13 +452,15 @@ impl Recovery {
     ) -> Option<RecoveredPartition> {
         let progress = self.unless_suspended(partition)?;
         let completion = progress.completion(single_copies, &status)?;
+        let vouchers = progress.vouchers(completion.vouchers_needed);
 
         Some(RecoveredPartition {
             partition,
             refounded: completion.is_refounded,
             excludes_lost: completion.excludes_lost,
             sources: completion.finished_sources,
-            vouchers: progress.vouchers(completion.vouchers_needed),
+            eviction_mark: vouchers.eviction_mark().merge(progress.refused),
+            vouchers,
             unchecked_from: progress.checked_until.unwrap_or(partition.first_token()),
         })
     }
@@ -547,6 +559,7 @@ mod tests {
             excludes_lost: false,
             sources,
             vouchers,
+            eviction_mark: EvictionMark::NONE,
             unchecked_from: partition().first_token(),
         }
     }

@@ -7,7 +7,7 @@ use memring_protocol::entry::{Entry, UnixMillis};
 use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::message::{DeltaQuery, FetchReply};
 use memring_protocol::popularity::PopularItems;
-use memring_protocol::version::Stamp;
+use memring_protocol::version::{EvictionMark, Stamp};
 use memring_protocol::witness::WitnessedValue;
 use memring_store::{MissingValue, RecoveredEntry};
 
@@ -40,8 +40,11 @@ pub(crate) enum JobWork {
 pub(crate) enum JobOutput {
     Described { queries: Vec<(Partition, DeltaQuery)>, listed: Vec<Vec<Token>> },
     Built { page: Box<FetchReply>, holes: Vec<MissingValue> },
-    Stored,
+    Stored { refused: RefusedEntries },
 }
+
+/// For each partition, a mark that covers the fetched entries that this node could not store.
+pub(crate) type RefusedEntries = Vec<(Partition, EvictionMark)>;
 
 /// The part of a page that goes into the store.
 #[derive(Clone, PartialEq, Debug)]
@@ -84,16 +87,13 @@ impl JobWork {
                 let (page, holes) = delta::answer(shared, now, &queries, &verdicts);
                 JobOutput::Built { page: Box::new(page), holes }
             }
-            Self::Store(fetched) => {
-                fetched.store(shared, now);
-                JobOutput::Stored
-            }
+            Self::Store(fetched) => JobOutput::Stored { refused: fetched.store(shared, now) },
         }
     }
 }
 
 impl FetchedEntries {
-    fn store(mut self, shared: &Shared, now: UnixMillis) {
+    pub(crate) fn store(mut self, shared: &Shared, now: UnixMillis) -> RefusedEntries {
         self.popular.sort_unstable_by_key(|(token, _)| *token);
 
         // Tokens are random, so the entries of a page are a sample of the ages of all.
@@ -103,13 +103,18 @@ impl FetchedEntries {
             shared.clock.observe(*latest);
         }
 
+        let mut refused = RefusedEntries::new();
         for entries in self.entries.chunk_by(|(one, _), (other, _)| one.partition() == other.partition()) {
             let partition = entries[0].0.partition();
             let Some((_, attempt)) = self.attempts.iter().find(|(watched, _)| *watched == partition) else { continue };
 
             let recovered: Vec<_> = entries.iter().map(|(key, entry)| self.recovered(key, entry, &stamps)).collect();
-            shared.store.replication().apply_recovered(now, &recovered, || attempt.is_current());
+            let mark = shared.store.replication().apply_recovered(now, &recovered, || attempt.is_current());
+            if mark != EvictionMark::NONE {
+                refused.push((partition, mark));
+            }
         }
+        refused
     }
 
     fn recovered<'a>(&self, key: &'a Key, entry: &'a Entry, sorted_stamps: &[Stamp]) -> RecoveredEntry<'a> {

@@ -17,6 +17,7 @@ use memring_protocol::witness::WitnessedValue;
 
 use super::bulk::RecoveredEntry;
 use crate::Store;
+use crate::change::ApplyOutcome;
 use crate::hash::entry_digest;
 use crate::records::WitnessState;
 use crate::replication::Heat;
@@ -346,7 +347,16 @@ impl Replication<'_> {
     ///
     /// `is_wanted` runs under the shard's lock. So if a thread makes it false and then clears the partition, no entry
     /// stays behind.
-    pub fn apply_recovered(self, now: UnixMillis, entries: &[RecoveredEntry<'_>], is_wanted: impl Fn() -> bool) {
+    ///
+    /// Returns a mark that covers the entries that are too large or have found no memory. The caller must raise the
+    /// partition's mark to it before the copy counts. Doing so now would refuse the older entries that are yet to come.
+    pub fn apply_recovered(
+        self,
+        now: UnixMillis,
+        entries: &[RecoveredEntry<'_>],
+        is_wanted: impl Fn() -> bool,
+    ) -> EvictionMark {
+        let mut refused = EvictionMark::NONE;
         self.store.in_groups(now, entries, |shard, ctx, recovered| {
             if !is_wanted() {
                 return;
@@ -359,10 +369,15 @@ impl Replication<'_> {
                 return;
             }
 
-            shard.apply_recovered(ctx, &key, recovered.entry, popularity);
+            let outcome = shard.apply_recovered(ctx, &key, recovered.entry, popularity);
+            if matches!(outcome, ApplyOutcome::TooLarge | ApplyOutcome::OutOfMemory) {
+                refused = refused.merge(EvictionMark::of(recovered.entry.version));
+            }
+
             // Raise the popularity now, because storing the rest of the page may evict the item.
             shard.restore_use(&key, recovered.popularity, recovered.newer_quarters);
         });
+        refused
     }
 
     /// Returns a mark that covers every version that an absent key may have had here: what was evicted from its

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use memring_protocol::key::Token;
-use memring_protocol::version::Slot;
+use memring_protocol::version::{EvictionMark, Slot};
 use smallvec::SmallVec;
 
 use super::stream::FetchStream;
@@ -87,6 +87,8 @@ pub(super) struct PartitionRecovery {
     pub(super) attempt: u64,
     /// Dropped when the attempt ends, which each [`AttemptWatch`] sees.
     pub(super) watched: Option<Arc<()>>,
+    /// Covers the fetched entries that this node could not store.
+    pub(super) refused: EvictionMark,
     /// The stream with a fetch in flight.
     pub(super) claimed_by: Option<FetchStream>,
     /// The token below which the entries have been checked against the present vouchers, if any have.

@@ -98,8 +98,7 @@ impl LocalCopies {
 
     /// Evicts the entries that have too few vouchers. Returns false if the budget has ended before the partition.
     fn drop_unproven(&mut self, recovered: &RecoveredPartition, budget: &ScanBudget) -> bool {
-        let RecoveredPartition { partition, ref vouchers, .. } = *recovered;
-        let mark = vouchers.eviction_mark();
+        let RecoveredPartition { partition, ref vouchers, eviction_mark: mark, .. } = *recovered;
         if mark == EvictionMark::NONE {
             return true;
         }

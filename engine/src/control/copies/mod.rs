@@ -170,7 +170,7 @@ impl LocalCopies {
             (JobContext::Build(admitted), JobOutput::Built { page, holes }) => {
                 self.on_built(&admitted, *page, holes, effects)
             }
-            (JobContext::Store(received), JobOutput::Stored) => self.on_stored(now, received),
+            (JobContext::Store(received), JobOutput::Stored { refused }) => self.on_stored(now, received, refused),
             _ => unreachable!("a job's output is of the kind of its work"),
         }
     }

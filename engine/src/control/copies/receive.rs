@@ -16,7 +16,7 @@ use crate::control::calls::{ControlCalls, PendingFetch};
 use crate::effect::Effect;
 use crate::now::Now;
 use crate::replica::delta;
-use crate::replica::job::{FetchedEntries, JobWork};
+use crate::replica::job::{FetchedEntries, JobWork, RefusedEntries};
 
 /// A larger page is mostly one value. It does not wait for a job, because no memory limit would cover it meanwhile.
 const QUEUED_PAGE_BYTES_MAX: usize = 8 * FETCH_REPLY_BYTES;
@@ -74,21 +74,25 @@ impl LocalCopies {
         self.verify_known_values(now, &mut page, &fetch.known);
         self.restore_witnessed_values(now, &page);
 
-        let work = JobWork::Store(self.take_entries(&mut page));
+        let entries = self.take_entries(&mut page);
         let received = ReceivedPage { stream, page: Box::new(page), fetch, tokens };
-        if work.is_trivial(&self.shared) || bytes > QUEUED_PAGE_BYTES_MAX {
-            work.run(&self.shared, now.cluster);
-            self.on_stored(now, received);
+        if entries.entries.is_empty() || bytes > QUEUED_PAGE_BYTES_MAX {
+            let refused = entries.store(&self.shared, now.cluster);
+            self.on_stored(now, received, refused);
         } else {
             self.recovery.on_progress(now.mono, stream);
-            effects.push(self.jobs.start(work, JobContext::Store(received)));
+            effects.push(self.jobs.start(JobWork::Store(entries), JobContext::Store(received)));
         }
     }
 
     /// Lets a page count, now that its entries are in the store.
-    pub(super) fn on_stored(&mut self, now: Now, received: ReceivedPage) {
+    pub(super) fn on_stored(&mut self, now: Now, received: ReceivedPage, refused: RefusedEntries) {
         let ReceivedPage { stream, mut page, fetch, tokens } = received;
         self.refuse_restarted_partitions(&mut page, &fetch);
+
+        for (partition, mark) in refused {
+            self.recovery.on_refused(partition, mark);
+        }
 
         self.inherit_promises(&page);
         self.recovery.on_page(now.mono, stream, &page.partitions, &tokens);

@@ -71,7 +71,7 @@ pub(super) fn meta_set(
     mode: StoreMode,
     value: &[u8],
 ) -> KeyOperation {
-    let target = WriteTarget::at(request.key().to_key(), request.level());
+    let target = WriteTarget { is_meta_set: true, ..WriteTarget::at(request.key().to_key(), request.level()) };
     ctx.tally.count_store(target.key.len(), value.len());
     let to_expiry = ctx.shared.wall_clock.exptimes(ctx.cluster_time());
     let call = MetaCall::new(ticket, MetaKind::Set { value_len: value.len() }, request, to_expiry);

@@ -127,7 +127,7 @@ impl<P> Writes<P> {
         parent: P,
         deadline: Option<Mono>,
     ) {
-        let WriteTarget { key, level, source, wants_value } = target;
+        let WriteTarget { key, level, source, wants_value, is_meta_set } = target;
         let replicas = ctx.current_replicas(key.partition()).len();
         let level = level.unwrap_or_else(|| ctx.shared.levels.write_level(ctx.topology, key.as_bytes()));
         let copies = copies_needed(ctx, &key, level, &mutations);
@@ -148,6 +148,8 @@ impl<P> Writes<P> {
             absent_delete: None,
             source,
             wants_value,
+            is_meta_set,
+            too_large: None,
             redirects: 0,
             takeover: false,
             attempt: 0,
@@ -262,6 +264,10 @@ impl<P> Writes<P> {
         }
 
         match reply {
+            WriteReply::Done(MutationOutcome::TooLarge) if write.replace_by_delete() => {
+                write.id = new_id(ctx, write);
+                self.attempt(ctx, id);
+            }
             WriteReply::Done(outcome) => self.on_write_done(ctx, id, from, Outcome::One(outcome)),
             WriteReply::Ordered(version) => self.on_ordered(ctx, attempt, from, version, None),
             WriteReply::Redirect(slot) => self.on_redirect(ctx, id, from, slot),
@@ -517,7 +523,18 @@ impl<P> Writes<P> {
     }
 
     /// Queues a write's result for its parent.
-    fn end(&mut self, write: WriteOp<P>, result: WriteResult) {
+    fn end(&mut self, mut write: WriteOp<P>, result: WriteResult) {
+        if let Some(mutation) = write.too_large.take() {
+            let is_deleted = matches!(result, WriteResult::Done(_));
+            let result = if is_deleted { WriteResult::Done(MutationOutcome::TooLarge) } else { result };
+            return self.ended.push_back(EndedWrite {
+                key: write.key,
+                mutation: *mutation,
+                parent: write.parent,
+                result,
+            });
+        }
+
         let result = match (write.mutations.one(), result) {
             (None, result) => {
                 let result = BatchResult::of_failure(&write, result);

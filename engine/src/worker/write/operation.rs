@@ -10,7 +10,7 @@ use memring_protocol::message::{Mutation, MutationOutcome, RemoveMutation};
 use memring_protocol::version::{Ballot, Slot, Stamp};
 
 use super::short::ShortWrite;
-use crate::cluster::mutation::{is_retried, is_unordered_at_one};
+use crate::cluster::mutation::{is_blind, is_retried, is_unordered_at_one};
 use crate::cluster::quorum::Slots;
 use crate::now::Mono;
 use crate::worker::runtime::purpose::WriteAttempt;
@@ -27,6 +27,8 @@ pub(crate) struct WriteTarget {
     pub(crate) source: WriteSource,
     /// False for a touch whose client does not get the item's value.
     pub(crate) wants_value: bool,
+    /// Whether a value that is too large removes the old one, even if the write is no plain set.
+    pub(crate) is_meta_set: bool,
 }
 
 impl WriteTarget {
@@ -36,7 +38,7 @@ impl WriteTarget {
     }
 
     pub(crate) fn at(key: Key, level: Option<Level>) -> Self {
-        Self { key, level, source: WriteSource::Client, wants_value: true }
+        Self { key, level, source: WriteSource::Client, wants_value: true, is_meta_set: false }
     }
 }
 
@@ -65,6 +67,9 @@ pub(crate) struct WriteOp<P> {
     pub(super) absent_delete: Option<Box<AbsentDelete>>,
     pub(super) source: WriteSource,
     pub(super) wants_value: bool,
+    pub(super) is_meta_set: bool,
+    /// The client's command, once a replica has found its value too large. The write is then a delete.
+    pub(super) too_large: Option<Box<Mutation>>,
     /// Counts the redirects, and wraps around.
     pub(super) redirects: u8,
     /// Whether the next replica must relay the write or take over, because the leader seems unreachable.
@@ -105,6 +110,22 @@ impl<P> WriteOp<P> {
     #[inline]
     pub(super) fn awaits_attempt(&self, attempt: WriteAttempt, replica: Slot) -> bool {
         self.sent_to == Some(replica) && self.attempt == attempt.number
+    }
+
+    /// Turns a set whose value is too large for a replica into a delete. As in memcached, a client must not read the value
+    /// that it has tried to replace. Returns false for other writes, and for one that is in doubt.
+    #[cold]
+    pub(super) fn replace_by_delete(&mut self) -> bool {
+        let Mutations::One(mutation) = &mut self.mutations else { return false };
+        if !(self.is_meta_set || is_blind(mutation)) || self.retry.is_some() || self.too_large.is_some() {
+            return false;
+        }
+
+        let refused = std::mem::replace(mutation, Mutation::Remove(RemoveMutation::default()));
+        self.too_large = Some(Box::new(refused));
+        self.sent_to = None;
+        self.outdated_at = None;
+        true
     }
 
     /// Whether a write that ends without an outcome may have been applied.
