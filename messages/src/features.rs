@@ -55,7 +55,7 @@ impl Features {
     pub const KEY_TOKENS: Self = Self(1 << 19);
     /// Several commands for one key in one write.
     pub const BATCHES: Self = Self(1 << 20);
-    /// The consent of the remaining replicas to a re-founding.
+    /// The consent of the remaining replicas to a re-founding, and the query for a member's timeouts.
     pub const REFOUNDINGS: Self = Self(1 << 21);
     /// The coordinator's stamp in a set or delete at level one.
     pub const ATTEMPT_STAMPS: Self = Self(1 << 22);

@@ -30,7 +30,7 @@ pub use self::features::{Features, RELEASES};
 pub use self::lineage::{LINEAGE_RECORDS_MAX, Lineage, LineageQuery, LineageRecord, Parent, Retry, WriteId};
 pub use self::links::{LinkReport, PreVote};
 pub use self::message::{Message, ReadKeys, ReadRequest, ReadResults, Reply, Request};
-pub use self::refounding::Refounding;
+pub use self::refounding::{AbsenceTimeouts, Refounding};
 pub use self::runs::{RunQuery, RunReport, SeenMembers};
 pub use self::status::{ClientPorts, FeedAnnouncement, ListVersion, StatsReply};
 pub use self::write::{

@@ -18,7 +18,7 @@ use crate::anti_entropy::{AntiEntropyQuery, AntiEntropyRequest};
 use crate::features::Features;
 use crate::lineage::{Lineage, LineageQuery, LineageRecord};
 use crate::links::{LinkReport, PreVote};
-use crate::refounding::Refounding;
+use crate::refounding::{AbsenceTimeouts, Refounding};
 use crate::runs::{RunQuery, RunReport};
 use crate::status::{FeedAnnouncement, StatsReply};
 use crate::write::{Mutations, Replicate, WriteRequest};
@@ -61,6 +61,8 @@ pub enum Request {
     Recovery(Box<RecoveryRequest>),
     /// Asks a source of recovery to consent to a re-founding.
     Refound(Box<Refounding>),
+    /// Asks how long the receiver waits for an absent member.
+    Timeouts,
     /// Requests what the receiver knows about earlier runs. An older peer is asked only how it last stopped.
     LastRun(Box<RunQuery>),
     /// Requests the receiver's flushes. Answered by a page without entries.
@@ -117,6 +119,8 @@ pub enum Reply {
     Links(Box<LinkReport>),
     /// Whether the node hears a leader, and so can relay writes to it.
     PreVote(bool),
+    /// Answers [`Request::Timeouts`].
+    Timeouts(AbsenceTimeouts),
     /// The node's prefix flushes.
     Prefixes(Box<PrefixReply>),
     /// The differences between the copies.
@@ -166,7 +170,7 @@ impl Request {
             Self::Links(..) | Self::PreVote(_) => Features::PARTIAL_FAILURES,
             Self::Touch(..) | Self::Refetch(_) => Features::DISKS,
             Self::Recovery(_) | Self::LastRun(_) => Features::DELTAS,
-            Self::Refound(_) => Features::REFOUNDINGS,
+            Self::Refound(_) | Self::Timeouts => Features::REFOUNDINGS,
             Self::Prefixes(_) => Features::PREFIX_FLUSHES,
             Self::LogFlush(_) => Features::NOTICES,
             Self::Popular(_) | Self::Values(_) => Features::EVICTIONS,

@@ -1,4 +1,4 @@
-//! The request by which a recovering replica asks a source to continue without lost replicas.
+//! What nodes tell each other so that they agree on when the ring may continue without a member.
 
 use memring_protocol::key::Partition;
 use memring_protocol::ring::Epoch;
@@ -15,4 +15,13 @@ pub struct Refounding {
     pub lost: Vec<Slot>,
     /// The partitions that the sender is about to re-found.
     pub partitions: Vec<Partition>,
+}
+
+/// How long a node waits for an absent member, in milliseconds. The body of [`Reply::Timeouts`](crate::Reply::Timeouts).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct AbsenceTimeouts {
+    /// Until it re-founds a partition without the member.
+    pub refound_after_ms: u64,
+    /// Until it removes the member; `None` if it never does.
+    pub remove_after_ms: Option<u64>,
 }

@@ -11,6 +11,7 @@ use memring_protocol::version::Slot;
 use memring_store::KnownEntries;
 
 use super::calls::CallKind;
+use super::peers::own_timeouts;
 use super::prefixes::Pong;
 use super::{Control, keepers};
 use crate::effect::{Effect, LinkId};
@@ -72,6 +73,7 @@ impl Control {
                 return self.finish_input(now, effects);
             }
             Request::Refound(request) => Reply::Control(self.copies.answer_refounding(now, &request, &self.peers)),
+            Request::Timeouts => Reply::Timeouts(own_timeouts(self.shared.settings())),
             Request::LastRun(query) => Reply::LastRun(Box::new(self.runs.answer(&self.shared, &query))),
             Request::Recovery(request) => match *request {
                 RecoveryRequest::Delta(request) => {
@@ -149,16 +151,13 @@ impl Control {
     ) {
         match (call, reply) {
             (CallKind::Ping { sent, status_version }, Some(Reply::Control(ControlReply::Pong(status)))) => {
-                self.peers.note_exchange(from, status_version);
-                self.time.record_clock(now, sent, &status);
-                self.peers.record_status(&status, &self.time);
-                self.runs.on_status(&self.shared, &status);
-                self.peers.on_pong(now, from, sent);
-                let pong = Pong { peer: from, sent, status: &status };
-                self.prefix_sync.on_pong(now, &self.shared, pong, &mut self.calls, effects);
+                self.on_pong(now, Pong { peer: from, sent, status: &status }, status_version, effects);
             }
             (CallKind::Prefixes { sent }, Some(Reply::Prefixes(reply))) => {
                 self.prefix_sync.on_reply(&self.shared, from, sent, &reply);
+            }
+            (CallKind::Timeouts { member, generation }, Some(Reply::Timeouts(timeouts))) => {
+                self.peers.timeouts.on_reply(member, generation, timeouts);
             }
             (CallKind::Links(slot), Some(Reply::Links(report))) => self.links.on_reply(slot, &report),
 
@@ -203,9 +202,26 @@ impl Control {
                 self.estimator.on_refused(slot)
             }
             (CallKind::Connections, Some(Reply::Stats(stats))) => self.spreader.on_stats(&stats.counts),
-            (CallKind::Estimate(_) | CallKind::Connections | CallKind::Links(_) | CallKind::Refound(..), _) => {}
+            (
+                CallKind::Estimate(_)
+                | CallKind::Connections
+                | CallKind::Links(_)
+                | CallKind::Refound(..)
+                | CallKind::Timeouts { .. },
+                _,
+            ) => {}
             (CallKind::Ping { .. } | CallKind::Prefixes { .. } | CallKind::Wanted | CallKind::Notification, _) => {}
         }
+    }
+
+    fn on_pong(&mut self, now: Now, pong: Pong<'_>, status_version: u64, effects: &mut Vec<Effect>) {
+        self.peers.note_exchange(pong.peer, status_version);
+        self.time.record_clock(now, pong.sent, pong.status);
+        self.peers.record_status(pong.status, &self.time);
+        self.runs.on_status(&self.shared, pong.status);
+
+        self.peers.on_pong(now, pong.peer, pong.sent);
+        self.prefix_sync.on_pong(now, &self.shared, pong, &mut self.calls, effects);
     }
 
     fn on_departure_reply(&mut self, now: Now, from: Slot, reply: Option<AntiEntropyReply>, effects: &mut Vec<Effect>) {
@@ -232,6 +248,7 @@ impl Control {
                 | CallKind::Prefixes { .. }
                 | CallKind::Links(_)
                 | CallKind::Refound(..)
+                | CallKind::Timeouts { .. }
                 | CallKind::LastStop(_)
                 | CallKind::Wanted
                 | CallKind::Handover(_)

@@ -405,6 +405,7 @@ impl Control {
 
     /// Advances the recovery of this node's copies, and reports to [`RingConsensus`] when all are complete.
     fn recover(&mut self, now: Now, effects: &mut Vec<Effect>) {
+        self.peers.timeouts.on_tick(now, &self.shared, &mut self.calls, effects);
         if let Some(isolation) = self.peers.poll_isolation(now) {
             self.copies.isolate(now, &isolation);
         }

@@ -136,6 +136,7 @@ pub fn answer(shared: &Shared, topology: &Topology, now: UnixMillis, request: Re
         | Request::Refetch(_)
         | Request::Recovery(_)
         | Request::Refound(_)
+        | Request::Timeouts
         | Request::LastRun(_)
         | Request::Estimate(_)
         | Request::Links(..)

@@ -102,7 +102,7 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
             };
             horizon.stamp(request.latest) && is_plausible
         }
-        Request::FlushState(_) | Request::LogFlush(_) | Request::Links(..) | Request::Refound(_) => true,
+        Request::FlushState(_) | Request::LogFlush(_) | Request::Links(..) | Request::Refound(_) | Request::Timeouts => true,
         Request::Control(ControlRequest::FlushProbe | ControlRequest::Ring { .. } | ControlRequest::Stats)
         // These versions are only compared, and not stored.
         | Request::Compare(_)
@@ -174,6 +174,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
         | Reply::LastRun(_)
         | Reply::Links(_)
         | Reply::PreVote(_)
+        | Reply::Timeouts(_)
         | Reply::FeedAnnouncement(_)
         | Reply::Write(_) => true,
     }

@@ -67,7 +67,11 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
                 Request::Estimate(message) => with_id(OldRequest::Estimate(message)),
                 Request::Explain(key) => with_id(OldRequest::Explain(key)),
                 Request::Control(request) => with_id(OldRequest::Control(request)),
-                Request::Lineage(_) | Request::Links(..) | Request::PreVote(_) | Request::Refound(_) => {
+                Request::Lineage(_)
+                | Request::Links(..)
+                | Request::PreVote(_)
+                | Request::Refound(_)
+                | Request::Timeouts => {
                     unreachable!("it has a custom frame")
                 }
             }
@@ -91,6 +95,7 @@ pub(crate) fn with_published<T>(message: Message, then: impl FnOnce(published::M
                 Reply::Control(reply) => with_id(OldReply::Control(reply)),
                 Reply::Batch(_)
                 | Reply::Outdated(_)
+                | Reply::Timeouts(_)
                 | Reply::Lineage(_)
                 | Reply::LastRun(_)
                 | Reply::Links(_)

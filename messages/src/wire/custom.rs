@@ -28,6 +28,8 @@ const BATCH_REPLY: u8 = 0xb5;
 const REFOUND_REQUEST: u8 = 0x36;
 /// It answers a write, which has a published request.
 const OUTDATED_REPLY: u8 = 0xb7;
+const TIMEOUTS_REQUEST: u8 = 0x38;
+const TIMEOUTS_REPLY: u8 = 0xb8;
 
 /// Appends the message's frame. Returns `None` for a message that the peer gets in a published form.
 #[inline(always)]
@@ -58,6 +60,8 @@ pub(super) fn encode(message: &Message, peer: Features, out: &mut BytesMut) -> O
             Some(encode_custom(REFOUND_REQUEST, *id, refounding, out))
         }
         Message::Reply(id, Reply::Outdated(stamp)) => Some(encode_custom(OUTDATED_REPLY, *id, stamp, out)),
+        Message::Request(id, Request::Timeouts) => Some(encode_custom(TIMEOUTS_REQUEST, *id, &(), out)),
+        Message::Reply(id, Reply::Timeouts(timeouts)) => Some(encode_custom(TIMEOUTS_REPLY, *id, timeouts, out)),
         _ => None,
     }
 }
@@ -84,6 +88,10 @@ pub(super) fn decode(buffer: &mut &[u8]) -> Result<Option<Message>, FrameError> 
         BATCH_REPLY => Ok(Message::Reply(id, Reply::Batch(batch::decode_reply(body)?))),
         REFOUND_REQUEST => Ok(Message::Request(id, Request::Refound(decode_all(body)?))),
         OUTDATED_REPLY => Ok(Message::Reply(id, Reply::Outdated(decode_all(body)?))),
+        TIMEOUTS_REQUEST => {
+            decode_all(body).map(|()| Message::Request(id, Request::Timeouts)).map_err(FrameError::from)
+        }
+        TIMEOUTS_REPLY => Ok(Message::Reply(id, Reply::Timeouts(decode_all(body)?))),
         _ if is_for_requester(buffer) => Err(FrameError::Kind(kind)),
         _ => Err(FrameError::UnknownRequest { id, kind }),
     };

@@ -11,8 +11,8 @@ use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 use super::*;
 use crate::runs::{RunQuery, RunReport, SeenMembers};
 use crate::{
-    BATCH_MUTATIONS_MAX, Lineage, LineageQuery, LineageRecord, LinkReport, Mutations, Parent, PreVote, ReadRequest,
-    Reply, Retry, WriteId, WriteRequest, WriteSource,
+    AbsenceTimeouts, AttemptStamp, BATCH_MUTATIONS_MAX, Lineage, LineageQuery, LineageRecord, LinkReport, Mutations,
+    Parent, PreVote, ReadRequest, Refounding, Reply, Retry, WriteId, WriteRequest, WriteSource,
 };
 
 const ID: RequestId = RequestId(1);
@@ -242,6 +242,39 @@ fn the_messages_of_partial_failures_keep_their_bytes() {
     ] {
         let mut frame = frame_for(Features::CURRENT, &message);
         assert_eq!((frame[KIND_OFFSET], &frame[HEADER_BYTES..]), (kind, body));
+        assert_eq!(decode(&mut frame), Ok(Some(message)));
+    }
+}
+
+#[test]
+fn the_messages_of_long_outages_keep_their_bytes() {
+    let (lost, partitions) = (vec![Slot::new(2).unwrap()], vec![Partition::new(5).unwrap()]);
+    let refounding = Box::new(Refounding { epoch: Epoch(3), lost, partitions });
+    let timeouts = AbsenceTimeouts { refound_after_ms: 30, remove_after_ms: Some(60) };
+
+    for (message, kind, body) in [
+        (Message::Request(ID, Request::Refound(refounding)), 0x36, &[3, 1, 2, 1, 5][..]),
+        (Message::Reply(ID, Reply::Outdated(Stamp(9))), 0xb7, &[9]),
+        (Message::Request(ID, Request::Timeouts), 0x38, &[]),
+        (Message::Reply(ID, Reply::Timeouts(timeouts)), 0xb8, &[30, 1, 60]),
+    ] {
+        let mut frame = frame_for(Features::CURRENT, &message);
+        assert_eq!((frame[KIND_OFFSET], &frame[HEADER_BYTES..]), (kind, body));
+        assert_eq!(decode(&mut frame), Ok(Some(message)));
+    }
+}
+
+#[test]
+fn an_attempts_stamp_precedes_the_write_and_the_last_release_gets_none() {
+    let Message::Request(_, Request::Write(plain)) = write(None) else { unreachable!("it is a write") };
+    let with = |stamp| Message::Request(ID, Request::Write(WriteRequest { id: WriteId::NONE, stamp, ..plain.clone() }));
+
+    for (is_renewed, code) in [(false, 3_u64), (true, 4)] {
+        let message = with(Some(AttemptStamp { stamp: Stamp(9), is_renewed }));
+        assert_eq!(decode(&mut frame_for(Features::V0_5, &message)), Ok(Some(with(None))));
+
+        let mut frame = frame_for(Features::CURRENT, &message);
+        assert!(frame[HEADER_BYTES..].starts_with(&[&[2][..], &9_u64.to_le_bytes(), &code.to_le_bytes()].concat()));
         assert_eq!(decode(&mut frame), Ok(Some(message)));
     }
 }

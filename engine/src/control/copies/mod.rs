@@ -331,18 +331,25 @@ impl LocalCopies {
         };
 
         let mut count = 0;
-        for partition in Partition::all() {
-            if self.shared.roles.is_synced(partition) && is_affected(layout.replicas(partition)) {
+        for partition in Partition::all().filter(|partition| is_affected(layout.replicas(*partition))) {
+            if self.shared.roles.is_synced(partition) {
                 self.saved.history_mut().on_isolated(partition, counted_until);
                 self.shared.roles.set_unverified(partition, true);
-                self.recover_again(&layout, partition);
                 count += 1;
+            }
+
+            // What a recovery has fetched so far may be from before a re-founding, too.
+            if self.saved.may_keep(partition) && self.is_owned(partition) {
+                self.recover_again(&layout, partition);
+            } else if self.is_owned(partition) {
+                self.start_empty(partition);
             }
         }
 
         if count > 0 {
             tracing::warn!("this node was cut off from the ring for too long: verifying {count} copies");
         }
+        self.must_check_all = true;
         self.publish_synced_share();
     }
 

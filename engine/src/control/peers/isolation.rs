@@ -24,10 +24,11 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(1);
 /// Why the others may have continued without this node. `since` is when it was last in contact with them.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(in crate::control) enum Isolation {
-    /// A majority of the ring has been `silent` for nearly `--refound-after`. It may re-found the partitions of which it
-    /// has most replicas.
+    /// This node has no majority, and the `silent` members have not answered for nearly `--refound-after`. They may
+    /// re-found the partitions of which they are most replicas.
     Ongoing { since: Mono, silent: Vec<Slot> },
-    /// The same for nearly `--remove-after`, so it may give all partitions to other members.
+    /// They are a majority, and one has not answered for nearly `--remove-after`. They may give all of this node's
+    /// partitions to other members.
     MayBeRemoved { since: Mono },
     /// This node has just regained a majority after about `--refound-after` or longer. A replica may have restarted
     /// meanwhile, or have had to drop tombstones.
@@ -139,32 +140,32 @@ impl PeerMonitor {
     }
 
     fn ongoing_isolation(&self, now: Now) -> Option<Isolation> {
-        let settings = self.shared.settings();
+        let silent_for = |least: Duration| self.contacts.iter().filter(move |(_, at)| now.mono.since(**at) >= least);
+        let is_majority = |members: usize| members >= majority(self.contacts.len() + 1);
 
-        if let Some((since, _)) = settings.remove_after.and_then(|limit| self.silent_majority(now, limit)) {
-            return Some(Isolation::MayBeRemoved { since });
-        }
-        let (since, silent) = self.silent_majority(now, settings.refound_after)?;
-        Some(Isolation::Ongoing { since, silent })
-    }
-
-    /// Returns the members that have been silent for nearly `limit`, and the last contact with any of them, if they are a
-    /// majority of the ring.
-    fn silent_majority(&self, now: Now, limit: Duration) -> Option<(Mono, Vec<Slot>)> {
-        let is_long = self.is_nearly(limit);
-        let silent = || self.contacts.iter().filter(|(_, at)| is_long(now.mono.since(**at)));
-        if silent().count() < majority(self.contacts.len() + 1) {
+        // A member needs a majority only at the moment when it continues without this node.
+        if !is_majority(silent_for(FLUSH_SYNC_TTL).count()) {
             return None;
         }
 
-        Some((silent().map(|(_, at)| *at).max()?, silent().map(|(slot, _)| *slot).collect()))
+        let settings = self.shared.settings();
+        let long_silent = || silent_for(self.nearly(self.timeouts.refound_after(settings)));
+        let since = long_silent().map(|(_, at)| *at).max()?;
+        let silent: Vec<Slot> = long_silent().map(|(slot, _)| *slot).collect();
+
+        // One member proposes a removal, and the new replicas then wait for this node's side until it is lost.
+        let remove_after = self.timeouts.remove_after(settings);
+        let may_be_proposed = remove_after.is_some_and(|limit| silent_for(self.nearly(limit)).next().is_some());
+        if may_be_proposed && is_majority(silent.len()) {
+            return Some(Isolation::MayBeRemoved { since });
+        }
+        Some(Isolation::Ongoing { since, silent })
     }
 
-    /// Returns the test whether the others may find an absence as long as `limit`. A node that is cut off needs one round
-    /// of pings to notice, so that time is added. A gap shorter than [`FLUSH_SYNC_TTL`] never counts.
-    fn is_nearly(&self, limit: Duration) -> impl Fn(Duration) -> bool + use<> {
-        let least = limit.saturating_sub(self.round_time()).max(FLUSH_SYNC_TTL);
-        move |absence| absence >= least
+    /// Returns the shortest absence that the others may find as long as `limit`. A node that is cut off needs one round of
+    /// pings to notice. A gap shorter than [`FLUSH_SYNC_TTL`] never counts.
+    fn nearly(&self, limit: Duration) -> Duration {
+        limit.saturating_sub(self.round_time()).max(FLUSH_SYNC_TTL)
     }
 
     fn update_contacts(&mut self, now: Now) {
@@ -198,7 +199,7 @@ impl PeerMonitor {
             return None;
         }
 
-        let is_long = self.is_nearly(self.shared.settings().refound_after)(alone);
+        let is_long = alone >= self.nearly(self.timeouts.refound_after(self.shared.settings()));
         is_long.then_some(seen_at)
     }
 

@@ -8,6 +8,7 @@
 //! with gossip they also show whether this node is in contact with a majority of the ring: see [`isolation`].
 
 mod isolation;
+mod timeouts;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -23,6 +24,8 @@ use memring_protocol::ring::{MemberState, RingMember};
 use memring_protocol::version::Slot;
 
 pub(super) use self::isolation::Isolation;
+use self::timeouts::MemberTimeouts;
+pub(super) use self::timeouts::own_timeouts;
 use super::calls::{CallKind, ControlCalls};
 use super::clocks::TimeSync;
 use crate::cluster::health::{LATENCY_WINDOW, PING_EVERY, PeerRecord, Verdict, compare_latencies};
@@ -107,6 +110,7 @@ pub(super) struct PeerMonitor {
     contacts: LiteMap<Slot, Mono>,
     /// The isolation at the last tick, unless it has ended.
     isolation: Option<Isolation>,
+    pub(super) timeouts: MemberTimeouts,
     /// When a majority of the ring last answered, as far as this node knows.
     majority_seen_at: Mono,
     /// Whether all members must be pinged to prove a majority, because recovery waits for long-absent replicas.
@@ -128,6 +132,7 @@ impl PeerMonitor {
             absent_since: LiteMap::new(),
             contacts: LiteMap::new(),
             isolation: None,
+            timeouts: MemberTimeouts::default(),
             majority_seen_at: Mono(0),
             is_proving_majority: false,
         }

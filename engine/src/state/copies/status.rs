@@ -1,7 +1,7 @@
 //! Whether this node's copy of a partition counts, and how it compares with those of the other replicas.
 
 use memring_protocol::key::Partition;
-use memring_protocol::version::{Slot, Stamp};
+use memring_protocol::version::{Ballot, Slot, Stamp};
 
 use crate::state::{Shared, Topology};
 
@@ -36,6 +36,16 @@ impl Shared {
     /// The id that this node's copy of a partition got when it last became synced; `None` while it is not synced.
     pub fn synced_copy_id(&self, partition: Partition) -> Option<u64> {
         self.roles.is_synced(partition).then(|| self.roles.copy_id(partition))
+    }
+
+    /// Whether this node's copy of a partition has stopped counting because the node was long cut off.
+    pub fn is_isolated(&self, partition: Partition) -> bool {
+        self.roles.is_unverified(partition)
+    }
+
+    /// How many copies this node has emptied because their partitions were re-founded without it.
+    pub fn partitions_emptied(&self) -> u64 {
+        self.telemetry.counters.control.partitions_emptied.value()
     }
 
     /// The digest of this node's copy of a partition, by keys and versions; `None` if this node is not a replica.

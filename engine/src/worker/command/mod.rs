@@ -142,6 +142,10 @@ impl Commands {
             Requester::Client(ticket) if self.write_queues.is_empty() => answer_write(ctx, ticket, &mutation, end),
             Requester::Client(ticket) => self.answer_and_advance_queue(ctx, ticket, &mutation, end),
             Requester::Meta(call) => self.answer_meta(ctx, &key, &mutation, &call, end),
+            // The refusal tells the client that the old value is gone.
+            Requester::Refused(ticket, _) if matches!(end, WriteResult::Unmet { .. }) => {
+                answer_write(ctx, ticket, &mutation, end)
+            }
             Requester::Refused(ticket, reason) => answer_rejected(ctx, ticket, reason),
             Requester::Read(read_id) => {
                 let outcome = match end {
