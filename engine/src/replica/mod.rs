@@ -37,7 +37,7 @@ use memring_protocol::message::{
 };
 use memring_protocol::partial::PartialValue;
 use memring_protocol::ring::Epoch;
-use memring_protocol::version::{Ballot, Stamp};
+use memring_protocol::version::{Ballot, EvictionMark, Stamp};
 use memring_store::{ApplyOutcome, KnownEntries, PREFETCH_KEYS_MAX, RestoreOutcome, Store, ValueOrigin};
 
 use self::compare::compare_versions;
@@ -249,7 +249,7 @@ fn apply_resent(
     let ReplicateRef { key, fence, .. } = *replicate;
     let store = &shared.store;
 
-    match resend {
+    let applied = match resend {
         Resend::Restore(newest_at) => store.apply_as_of(now, key, fence, entry, begin_restore(store, key, newest_at)),
         Resend::Replay(popularity) => {
             let applied = if store.has_disks() {
@@ -260,7 +260,14 @@ fn apply_resent(
             store.replication().raise_popularity(key.digest().token(), popularity);
             applied
         }
+    };
+
+    // With a smaller `-I` than the sender's, this replica would refuse the entry for ever, and fail each read repair.
+    if applied == ApplyOutcome::TooLarge {
+        store.replication().raise_eviction_mark(key.partition(), EvictionMark::of(entry.version));
+        return ApplyOutcome::Superseded;
     }
+    applied
 }
 
 /// Applies the leader's change of an item's expiry. Refuses with `Busy` unless this copy has the version `from`.

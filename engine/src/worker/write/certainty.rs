@@ -109,9 +109,15 @@ impl LeaderLookup {
     /// Compares the replies with `held`, the leader's own entry.
     #[cold]
     pub(super) fn findings(&self, ctx: &Context<'_>, key: &Key, held: &CurrentEntry<'_>) -> Findings<'_> {
+        let better_entry = self.replies.newest().filter(|entry| adds_to(held, entry));
+
+        // A leader with a smaller `-I` than another replica's cannot build on that one's value.
+        let item_bytes_max = ctx.shared.settings().store.item_bytes_max;
+        let is_too_large = better_entry.is_some_and(|entry| key.len() + entry.value_len() > item_bytes_max);
+
         Findings {
-            better_entry: self.replies.newest().filter(|entry| adds_to(held, entry)),
-            certainty: self.certainty(ctx, key, held),
+            better_entry,
+            certainty: if is_too_large { Certainty::Unprovable } else { self.certainty(ctx, key, held) },
             newest_elsewhere: self.replies.newest_version(),
         }
     }
