@@ -23,7 +23,7 @@ use std::time::Duration;
 use litemap::LiteMap;
 use memring_protocol::gossip::{MergeNotice, NodeId, Packet, Probe, RingListing, RingReport, RingTag};
 use memring_protocol::level::majority;
-use memring_protocol::ring::{Epoch, LinkRing, RingConfig, RingId};
+use memring_protocol::ring::{Epoch, LinkRing, MemberState, RingConfig, RingId};
 
 use super::discovery::{ANSWER_TTL, ProbeAnswer};
 use super::identity::PeerRelease;
@@ -172,8 +172,13 @@ impl Membership {
 
         let live = self.active_peers();
         let answered = self.discovery.all_answers().map(|answer| answer.probe.via);
+
+        // A node that is alone declares no suspect failed, although another ring may have its address by now.
+        let alive = self.members().filter(|member| member.state == MemberState::Alive);
+        let alive: BTreeSet<SocketAddr> = alive.map(|member| member.id.peer).collect();
+        let is_known = |address: &SocketAddr| live.contains(address) && alive.contains(address);
         let targets: BTreeSet<SocketAddr> =
-            self.discovery.others().filter(|address| !live.contains(address)).chain(answered).collect();
+            self.discovery.others().filter(|address| !is_known(address)).chain(answered).collect();
         for address in targets {
             self.send_probe(now, address, out);
         }
