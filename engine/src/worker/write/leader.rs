@@ -38,7 +38,7 @@ use super::outcome::Outcome;
 use super::pre_vote::PendingPreVote;
 use super::replication::Replication;
 use super::takeover::{TAKEOVER_POLL, Takeover};
-use super::unordered::apply_unordered;
+use super::unordered::{apply_unordered, is_last_resort};
 use crate::cluster::mutation::is_unordered_at_one;
 use crate::effect::{Effect, LinkId};
 use crate::now::Mono;
@@ -194,7 +194,8 @@ impl Leader {
         if !layout.replicas(partition).contains(&me) {
             return Err(Refusal::NotReplica);
         }
-        if !ctx.shared.counts_in_quorum(ctx.topology, partition) && !is_last_resort(ctx, request) {
+        let takes_it_anyway = || needs_no_term(request) && is_last_resort(ctx, origin, request);
+        if !ctx.shared.counts_in_quorum(ctx.topology, partition) && !takes_it_anyway() {
             return Err(Refusal::Recovering);
         }
         if matches!(origin, WriteOrigin::Remote(..)) && self.writes.len() >= WRITES_MAX {
@@ -440,15 +441,6 @@ impl Leader {
 #[inline]
 fn needs_no_term(request: &WriteRequest) -> bool {
     request.copies == 1 && request.retry.is_none() && request.mutations.one().is_some_and(is_unordered_at_one)
-}
-
-/// Whether a copy that is being verified takes a write at level one, because an outage holds its verification up.
-#[cold]
-fn is_last_resort(ctx: &Context<'_>, request: &WriteRequest) -> bool {
-    let partition = request.key.partition();
-    needs_no_term(request)
-        && ctx.shared.serves_unverified(ctx.topology, partition)
-        && ctx.shared.peers.has_outage(ctx.topology, partition)
 }
 
 /// Returns the holder of the highest ballot that this node has promised, if that is another replica and usable.

@@ -151,6 +151,7 @@ impl<P> Writes<P> {
             is_meta_set,
             too_large: None,
             redirects: 0,
+            is_last_resort: false,
             takeover: false,
             attempt: 0,
             doubts: 0,

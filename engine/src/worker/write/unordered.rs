@@ -10,13 +10,14 @@
 //! In this file `held` is the key's entry in the local store.
 
 use memring_messages::{AttemptStamp, Lineage, Parent, Reply, WriteId, WriteRequest};
-use memring_protocol::key::Key;
+use memring_protocol::key::{Key, Partition};
 use memring_protocol::message::{Mutation, MutationOutcome, Refusal, WriteReply};
-use memring_protocol::version::{Ballot, EvictionMark, Stamp, Version};
+use memring_protocol::version::{Ballot, EvictionMark, Slot, Stamp, Version};
 use memring_store::EntryChange::Keep;
 use memring_store::{CurrentEntry, UpdateOutcome};
 
 use super::apply::{ChangedEntry, KeyUpdate, build_update, next_stamp, value_bytes_max};
+use super::leader::WriteOrigin;
 use super::outcome::Outcome;
 use crate::cluster::mutation::{KeyChange, is_blind, is_unordered_at_one, mutate, with_token};
 use crate::worker::read::is_only_copy;
@@ -38,6 +39,28 @@ impl From<Rejection> for Reply {
             Rejection::Outdated(stamp) => Self::Outdated(stamp),
         }
     }
+}
+
+/// Whether a copy that is being verified takes a write at level one, because an outage holds its verification up. Reads
+/// prefer the other replicas, so the coordinator must have tried those first. An earlier release does not come back.
+#[cold]
+pub(super) fn is_last_resort(ctx: &Context<'_>, origin: WriteOrigin, request: &WriteRequest) -> bool {
+    let partition = request.key.partition();
+    let will_come_back = request.prefers_leader && (matches!(origin, WriteOrigin::Local(_)) || request.stamp.is_some());
+
+    !will_come_back
+        && ctx.shared.serves_unverified(ctx.topology, partition)
+        && ctx.shared.peers.has_outage(ctx.topology, partition)
+        && !has_successor_in_reach(ctx, partition)
+}
+
+/// Whether reads go to a node that takes over a leaving member's copy, and so could overtake a write's replication.
+fn has_successor_in_reach(ctx: &Context<'_>, partition: Partition) -> bool {
+    let Some(layout) = ctx.topology.layout().filter(|layout| layout.is_leave()) else { return false };
+    let is_successor = |slot: &&Slot| !layout.replicas(partition).contains(slot);
+
+    let mut successors = layout.next_replicas(partition).into_iter().flatten().filter(is_successor);
+    successors.any(|slot| ctx.shared.peers.may_query(ctx.topology, *slot))
 }
 
 /// Applies a write to this replica. Returns the entry that the others must hold, if anything changed.
@@ -157,7 +180,8 @@ fn check_attempt(
     let newest = held.version().map_or_else(|| held.eviction_mark().stamp, |version| version.stamp);
 
     // A version that was evicted here may never reach the other replicas, so it does not stand in for this write.
-    let is_overwritten = is_renewed && held.version().is_some();
+    // Two coordinators can choose the same stamp, which must not stand for both writes.
+    let is_overwritten = is_renewed && held.version().is_some() && stamp != newest;
     if (stamp <= newest && !is_overwritten) || ctx.shared.store.is_flushed(ctx.cluster_time(), &request.key, stamp) {
         return Err(Rejection::Outdated(next_stamp(ctx, request, newest, None)));
     }
