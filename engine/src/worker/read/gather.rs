@@ -313,7 +313,10 @@ impl<'a> KeyReader<'a> {
         let needed = level.needed(replicas.len());
         let Some(next) = next else { return ReadOp::new(candidates, needed) };
 
-        candidates.sort_by_key(|slot| (!self.shared.peers.is_usable(self.topology, *slot), !next.contains(slot)));
+        // At level one, the first candidate may be the only replica with the client's last write, even if it is leaving.
+        let others = candidates.get_mut(usize::from(needed == 1)..).unwrap_or_default();
+        others.sort_by_key(|slot| (!self.shared.peers.is_usable(self.topology, *slot), !next.contains(slot)));
+
         let staying_needed = staying_answers_needed(level, replicas.len(), next.len());
         let op = ReadOp::new(candidates, needed).during_move(next, staying_needed);
 
