@@ -182,6 +182,16 @@ fn a_client_whose_lease_was_lost_does_not_wait_for_itself() {
     assert!(is_error(&answer), "{answer:?}");
 }
 
+#[test]
+fn a_client_that_has_won_the_lease_of_a_stale_item_learns_so_from_the_retry() {
+    let mut ring = Ring::with_replicas(3);
+    ring.meanwhile("md key I");
+    ring.lose_answer("mg key L2");
+
+    let (answer, _) = ring.finish();
+    assert!(matches!(&answer, Response::Meta(line, _) if line.contains(&b'W')), "{answer:?}");
+}
+
 /// An older release would apply a retry again, and a second client would then win the lease for the stale item.
 #[test]
 fn an_invalidation_in_doubt_is_not_retried() {

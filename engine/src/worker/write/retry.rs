@@ -2,7 +2,7 @@
 
 use memring_messages::{LineageRecord, Mutations, Parent, Retry, WriteRequest};
 use memring_protocol::entry::{AccessInfo, Item};
-use memring_protocol::message::{Mutation, MutationOutcome};
+use memring_protocol::message::{GetMutation, ItemResult, Mutation, MutationOutcome};
 use memring_protocol::version::{Ballot, Stamp};
 use memring_store::CurrentEntry;
 
@@ -131,6 +131,14 @@ impl RetriedWrite<'_> {
             Mutation::Touch(_) => MutationOutcome::Touched,
             Mutation::GetAndTouch(_) if self.newest == Parent::Exactly(stamp) => {
                 mutate(&Mutation::Confirm, self.item, AccessInfo::default(), 0).0
+            }
+            // Such an `mg` changes an item only by winning its lease.
+            Mutation::MetaGet(GetMutation { expiry: None, create: None, .. })
+                if self.newest == Parent::Exactly(stamp)
+                    && let Some(item) = self.item =>
+            {
+                let (access, old_expiry) = (self.held.seen(), item.expiry);
+                MutationOutcome::Item(ItemResult { item: item.clone(), access, old_expiry, won: true, created: false })
             }
             // These answers describe an item that has changed since.
             Mutation::GetAndTouch(_) | Mutation::MetaGet(_) | Mutation::Arithmetic(_) | Mutation::Confirm => {
