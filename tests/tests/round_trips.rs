@@ -29,9 +29,15 @@ fn zoned_at_one(settings: &mut Settings) {
 }
 
 fn distant(options: ClusterOptions) -> Cluster {
-    let mut cluster = Cluster::started(ClusterOptions { workers: 1, ..options }, 1);
+    let nodes: Vec<usize> = (0..options.nodes).collect();
+    let mut cluster = Cluster::new(ClusterOptions { workers: 1, ..options }, 1);
+
+    // If the delay rose later, the peers that are pinged first would seem slower than the others.
     cluster.network.conditions.delay_min_us = ROUND_TRIP_US / 2;
     cluster.network.conditions.delay_max_us = ROUND_TRIP_US / 2;
+
+    cluster.start_all(&nodes);
+    cluster.await_healthy(&nodes, seconds(60));
     cluster
 }
 
@@ -117,7 +123,7 @@ fn each_command_at_level_one_keeps_its_round_trips_and_messages() {
         (SET, "mg key v N30 R30", [1, 1, 1], [1, 1, 2]),
         (SET, SET, [0, 1, 1], [2, 3, 3]),
         (SET, "incr key 1", [1, 2, 2], [2, 3, 3]),
-        (SET, "delete key", [0, 2, 1], [2, 4, 3]),
+        (SET, "delete key", [0, 1, 1], [2, 3, 3]),
         ("delete key", "get key", [1, 1, 1], [1, 1, 2]),
         ("delete key", "delete key", [1, 2, 2], [2, 2, 3]),
     ];

@@ -4,11 +4,12 @@
 use memring_messages::RELEASES;
 use memring_protocol::key::TokenMask;
 use memring_tests::sim::availability::Outage;
-use memring_tests::sim::configurations::{self, run_any_configuration};
+use memring_tests::sim::configurations::{self, run_any_configuration, run_any_configuration_through_outage};
 use memring_tests::sim::connection::ENTRY_POINTS;
 use memring_tests::sim::disk_runs::{self, run_on_bad_disks, run_on_disks};
 use memring_tests::sim::duplicate_names::{self, one_name_twice};
 use memring_tests::sim::faults::COVERAGE;
+use memring_tests::sim::outages::{self, run_outage};
 use memring_tests::sim::planned_operations::{self, operate_without_loss};
 use memring_tests::sim::planned_stops::{self, stop_and_return};
 use memring_tests::sim::prefix_flushes::{self, flush_prefixes_through_faults};
@@ -38,6 +39,20 @@ fn no_configuration_aborts_a_node_or_returns_a_value_that_nobody_wrote() {
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = run_seeds("sim configurations", count, run_any_configuration);
     assert_coverage("sim configurations", &met, &configurations::COVERAGE, count >= MEETS_ALL);
+}
+
+#[test]
+fn a_long_outage_loses_only_what_no_reachable_replica_has_kept_and_the_later_write_wins_at_level_one() {
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
+    let met = run_seeds("sim outages", count, run_outage);
+    assert_coverage("sim outages", &met, &outages::COVERAGE, count >= MEETS_ALL);
+}
+
+#[test]
+#[ignore = "slow: make sim"]
+fn every_configuration_heals_after_a_long_outage() {
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS).div_ceil(4);
+    run_seeds("sim outages of any configuration", count, run_any_configuration_through_outage);
 }
 
 #[test]

@@ -204,6 +204,12 @@ impl Linearizable for KeyOp {
     }
 }
 
+impl From<ObservedItem> for ModelItem {
+    fn from(item: ObservedItem) -> Self {
+        Self { value: item.value, flags: item.flags, token: Some(item.token), expires: item.expires == Some(true) }
+    }
+}
+
 impl ModelItem {
     fn is_shown_by(&self, saw: &ObservedItem) -> bool {
         (&self.value, self.flags) == (&saw.value, saw.flags)

@@ -6,6 +6,8 @@
 //! lease_order  linearizability of leases
 //! order        the linearizability search that these two use
 //! evictable    the same search for keys that may be evicted
+//! losses       the same search across a re-founding, which may lose the newest writes
+//! last_write   sets and deletes at level one: the later one wins, and clients read their own
 //! histories    runs that search on each key, and limits the undecided ones
 //! flushes      keys whose prefixes are flushed
 //! provenance   any commands at any level: each value comes from the commands for its key
@@ -19,7 +21,9 @@ pub mod evictable;
 pub mod flushes;
 pub mod histories;
 pub mod key_order;
+pub mod last_write;
 pub mod lease_order;
+pub mod losses;
 pub mod order;
 pub mod provenance;
 pub mod registers;

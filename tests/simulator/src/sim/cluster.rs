@@ -3,6 +3,8 @@
 mod capacity;
 mod deadlines;
 mod interception;
+mod retransmission;
+mod terms;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -29,7 +31,7 @@ use memring_protocol::level::Level;
 use memring_protocol::message::{ControlReply, ControlRequest, Refusal};
 use memring_protocol::ring::NodeName;
 use memring_protocol::text::{Command, Response};
-use memring_protocol::version::{Slot, Version};
+use memring_protocol::version::{Ballot, Slot, Version};
 use memring_store::disk::{DiskRead, LoadOutcome};
 use memring_store::{STEP_ENTRIES, StoreConfig};
 use rand::rngs::StdRng;
@@ -39,6 +41,7 @@ pub use self::capacity::Capacity;
 use self::capacity::Queues;
 use self::deadlines::AnswerDeadlines;
 pub(super) use self::interception::InterceptedFrame;
+use self::retransmission::Retransmission;
 use super::connection::{Connections, Iteration, Protocol};
 use super::data_dir::DataDir;
 use super::disk::SimHintDisk;
@@ -200,6 +203,7 @@ enum SimEvent {
     Pressure,
     Turn { to: ThreadAddr },
     Processed(Box<SimEvent>),
+    Retransmission(Box<Retransmission>),
 }
 
 /// A node's reply to a client.
@@ -245,6 +249,8 @@ pub struct Cluster {
     gossip: (u64, u64),
     /// How often each version of a key has reached each node, after [`Cluster::count_arrivals`].
     arrivals: Option<BTreeMap<(Key, Version, usize), u32>>,
+    /// The ballots of the terms of each watched partition.
+    terms: BTreeMap<Partition, BTreeSet<Ballot>>,
     /// Each node's wall clock offset in milliseconds. A running node notices a change within a second.
     pub skew_ms: Vec<i64>,
     /// What each node supports. With the features of a release, it sends and accepts only that release's messages.
@@ -319,6 +325,7 @@ impl Cluster {
             last_frame_lost_us: None,
             gossip: (0, 0),
             arrivals: None,
+            terms: BTreeMap::new(),
             skew_ms: vec![0; options.nodes],
             features: vec![Features::CURRENT; options.nodes],
             drift_ppm: vec![0; options.nodes],
@@ -926,6 +933,11 @@ impl Cluster {
         std::mem::take(&mut self.answers)
     }
 
+    /// Whether a reply to one of these operations waits to be taken.
+    pub fn has_answer_to(&self, operations: std::ops::Range<u64>) -> bool {
+        self.answers.iter().any(|answer| operations.contains(&answer.operation))
+    }
+
     /// Takes the replies to the operations with these numbers.
     pub fn take_answers_to(&mut self, operations: std::ops::Range<u64>) -> Vec<ClientReply> {
         self.answers.extract_if(.., |answer| operations.contains(&answer.operation)).collect()
@@ -982,6 +994,7 @@ impl Cluster {
         let receiver = match event {
             SimEvent::Processed(event) => return self.dispatch(*event),
             SimEvent::Pressure => return self.on_pressure(),
+            SimEvent::Retransmission(frame) => return self.on_retransmission(frame),
             SimEvent::Wake { node, .. }
             | SimEvent::Join { node, .. }
             | SimEvent::Clock { node, .. }
@@ -1031,7 +1044,8 @@ impl Cluster {
                 self.lost_name.push((node, self.now_us));
                 self.crash(node);
             }
-            SimEvent::Exit { .. } | SimEvent::NameLost { .. } | SimEvent::Pressure | SimEvent::Processed(_) => {}
+            SimEvent::Exit { .. } | SimEvent::NameLost { .. } => {}
+            SimEvent::Pressure | SimEvent::Processed(_) | SimEvent::Retransmission(_) => {}
             SimEvent::Turn { to } => self.on_turn(to),
             SimEvent::Frame { link, from, ring, to, to_generation, bytes } => {
                 self.on_frame(link, (from, ring), to, to_generation, bytes)
@@ -1203,6 +1217,7 @@ impl Cluster {
         let Ok(Some(Message::Reply(id, reply))) = wire::decode(&mut bytes) else {
             panic!("a reply that does not decode")
         };
+        let is_promise = matches!(reply, Reply::Control(ControlReply::Promises(_)));
         self.on_thread(to, |machine, now, effects| match machine {
             ThreadMachine::Control(control) => {
                 if let Some((name, features)) = preamble {
@@ -1212,6 +1227,9 @@ impl Cluster {
             }
             ThreadMachine::Worker(node) => node.on_peer_reply(now, from, id, reply, effects),
         });
+        if is_promise {
+            self.note_terms(to.node);
+        }
     }
 
     fn on_thread(&mut self, thread: ThreadAddr, action: impl FnOnce(ThreadMachine<'_>, Now, &mut Vec<Effect>)) {
@@ -1349,6 +1367,9 @@ impl Cluster {
             }
             Delivery::Dropped => self.last_frame_lost_us = Some(self.now_us),
             Delivery::Resets(delay) => self.push(delay, SimEvent::LinkLost { to, peer: node }),
+            Delivery::Retransmitted => {
+                self.retransmit(node, to.node, SimEvent::Answer { to, from: node, bytes: bytes.clone() });
+            }
         }
     }
 
@@ -1384,7 +1405,7 @@ impl Cluster {
         let delivery = self.network.frame(from.node, to);
         if self.hosts[to].running.is_none() {
             // The connection is refused, if the network delivers the refusal.
-            if delivery != Delivery::Dropped {
+            if !matches!(delivery, Delivery::Dropped | Delivery::Retransmitted) {
                 let delay = self.network.delay();
                 self.push(delay, SimEvent::LinkLost { to: from, peer: to });
             }
@@ -1405,6 +1426,9 @@ impl Cluster {
             }
             Delivery::Dropped => self.last_frame_lost_us = Some(self.now_us),
             Delivery::Resets(delay) => self.push(delay, SimEvent::LinkLost { to: from, peer: to }),
+            Delivery::Retransmitted => {
+                self.retransmit(from.node, to, SimEvent::Frame { link, from, ring, to, to_generation, bytes });
+            }
         }
     }
 

@@ -20,7 +20,10 @@ use super::disk_runs::inject_disk_fault;
 use super::faults::FaultInjector;
 use super::network::Coverage;
 use super::node_options::{NodeOptions, random_levels};
+use super::outages::plan::{OutageClients, OutagePlan, TIMEOUTS_MIN};
+use super::outages::{HEALS_WITHIN, look_up_join};
 use super::pressure::{MemoryPressure, check_agreement, memory_of};
+use super::removals::are_the_ring;
 use super::runs::{
     COMPARED_WITHIN, FinalState, LARGE_ITEM_BYTES_MAX, SimReport, await_end_of_losses, check_bounds, check_convergence,
     convergence_time, print_violations, random_hint_disk, random_hint_memory, run_episodes, start_members,
@@ -54,6 +57,9 @@ const FINAL_COMMANDS: usize = 200;
 /// How often the disks and the levels may change.
 const CHANGE_INTERVAL: Duration = millis(100);
 
+/// An outage is long, so its clients work only for a part of the time.
+const OUTAGE_PAUSE: Duration = millis(400);
+
 /// The configuration of one run.
 #[derive(Debug)]
 struct Configuration {
@@ -67,31 +73,83 @@ struct Configuration {
     flush_probability: f64,
 }
 
+/// The clients of one run, and what changes its disks and levels.
+struct ConfiguredClients<'a> {
+    configuration: &'a Configuration,
+    clients: AllCommandsClients,
+    changes: StdRng,
+    /// How long the clients rest after each [`CHANGE_INTERVAL`].
+    pause: Duration,
+}
+
+impl OutageClients for ConfiguredClients<'_> {
+    fn run(&mut self, cluster: &mut Cluster, mut time: Duration) {
+        while !time.is_zero() {
+            self.configuration.change(cluster, &mut self.changes);
+
+            let part = time.min(CHANGE_INTERVAL);
+            self.clients.run(cluster, part);
+
+            let pause = self.pause.min(time - part);
+            cluster.run_for(pause);
+            time -= part + pause;
+        }
+    }
+}
+
 /// Runs the configuration and the faults that `seed` chooses.
 pub fn run_any_configuration(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x636f_6e66);
     let configuration = Configuration::random(&mut random, memory_of(seed));
-    let replicas = usize::from(configuration.options.replicas);
 
     let mut cluster = configuration.build(seed);
     let members = start_members(&mut cluster, &mut random);
+    let replicas = usize::from(configuration.options.replicas);
     let mut faults = FaultInjector::new(&mut cluster, members, replicas).allowing_losses();
-    let mut clients = AllCommandsClients::new(seed, replicas, configuration.flush_probability);
-    clients.commands.padding_bytes = configuration.options.item_bytes_max / 2;
 
-    let mut changes = StdRng::seed_from_u64(seed ^ 0x6368_6e67);
-    run_episodes(&mut cluster, &mut faults, &mut random, &mut |cluster, mut time| {
-        while !time.is_zero() {
-            configuration.change(cluster, &mut changes);
-
-            let part = time.min(CHANGE_INTERVAL);
-            clients.run(cluster, part);
-            time -= part;
-        }
-    });
+    let mut clients = configuration.clients(seed, Duration::ZERO);
+    run_episodes(&mut cluster, &mut faults, &mut random, &mut |cluster, time| clients.run(cluster, time));
 
     let state = FinalState { with_tombstones: false, ..FinalState::of(&faults) };
-    let violations = configuration.verify(&mut cluster, &state, &mut clients, &mut random);
+    report(seed, &mut cluster, state, clients, &mut random)
+}
+
+/// Like [`run_any_configuration`], through an outage that lasts longer than every timer.
+pub fn run_any_configuration_through_outage(seed: u64) -> SimReport {
+    let mut random = StdRng::seed_from_u64(seed ^ 0x6c6f_6e67);
+    let mut configuration = Configuration::random(&mut random, memory_of(seed));
+    configuration.options.expect = Some(configuration.options.nodes);
+    configuration.nodes.iter_mut().for_each(|node| node.timeouts = Some(TIMEOUTS_MIN));
+
+    let mut cluster = configuration.build(seed);
+    let members = start_members(&mut cluster, &mut random);
+    let plan = OutagePlan::random(&mut random, cluster.size());
+
+    let mut clients = configuration.clients(seed, OUTAGE_PAUSE);
+    plan.run(&mut cluster, &mut clients);
+
+    let log = format!("{plan:?}");
+    let until_us = cluster.now_us() + HEALS_WITHIN.as_micros() as u64;
+    while !are_the_ring(&cluster, &members) {
+        assert!(cluster.now_us() < until_us, "not healthy {HEALS_WITHIN:?} after {log} with {configuration:?}");
+        look_up_join(&mut cluster);
+        clients.run(&mut cluster, OUTAGE_PAUSE);
+    }
+
+    let state = FinalState { members, with_tombstones: false, log, coverage: plan.coverage() };
+    report(seed, &mut cluster, state, clients, &mut random)
+}
+
+fn report(
+    seed: u64,
+    cluster: &mut Cluster,
+    state: FinalState,
+    clients: ConfiguredClients<'_>,
+    random: &mut StdRng,
+) -> SimReport {
+    let ConfiguredClients { configuration, mut clients, .. } = clients;
+
+    let violations = configuration.verify(cluster, &state, &mut clients, random);
     if !violations.is_empty() {
         eprintln!("seed {seed} ran {configuration:?}");
     }
@@ -151,6 +209,13 @@ impl Configuration {
         let cold_replicas = self.nodes.iter().map(|node| node.cold_replicas.unwrap_or(self.options.replicas)).max();
         cluster.cold_replicas = cold_replicas.filter(|copies| *copies < self.options.replicas);
         cluster
+    }
+
+    fn clients(&self, seed: u64, pause: Duration) -> ConfiguredClients<'_> {
+        let mut clients = AllCommandsClients::new(seed, usize::from(self.options.replicas), self.flush_probability);
+        clients.commands.padding_bytes = self.options.item_bytes_max / 2;
+
+        ConfiguredClients { configuration: self, clients, changes: StdRng::seed_from_u64(seed ^ 0x6368_6e67), pause }
     }
 
     /// Now and then moves a node's values to its disk, changes the disk's fault, or reloads the node's levels.

@@ -3,7 +3,7 @@
 //! They stay within the cluster's guarantees: fewer than a majority of a key's replicas lose their memory before all
 //! copies are complete again, and no fault lasts until a missing replica is given up. Anything else may overlap: a
 //! partition while a node recovers, a crash while another node is slow, a join on a degraded network. A run that
-//! checks no durability can [allow losses](FaultInjector::allowing_losses).
+//! checks no durability can [allow losses](FaultInjector::allowing_losses). `outages` goes beyond the guarantees.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -63,7 +63,7 @@ pub enum ClusterFault {
 }
 
 /// The cases that a long run of seeds must cover, each at least once: these faults, network faults, and full hint logs.
-pub const COVERAGE: [&str; 22] = [
+pub const COVERAGE: [&str; 23] = [
     "crash",
     "crash, clock behind",
     "crash, clock ahead",
@@ -83,6 +83,7 @@ pub const COVERAGE: [&str; 22] = [
     "links reset",
     "messages doubled",
     "frames overtaken",
+    "frames retransmitted",
     "hints dropped",
     "evictions",
     "stable reads that had to hit",
@@ -170,6 +171,7 @@ impl FaultInjector {
     /// Injects one to four faults that may overlap, then runs until all copies are complete.
     pub fn run_episode(&mut self, cluster: &mut Cluster, random: &mut StdRng, run_clients: &mut ClientRunner<'_>) {
         self.emptied.clear();
+        cluster.network.retransmits = random.random_bool(0.5);
         let plan = self.plan(random, cluster.size());
         let began = cluster.now_us() / 1000;
         self.log.extend(plan.iter().map(|(begins, ends, fault)| (began + begins, began + ends, *fault)));

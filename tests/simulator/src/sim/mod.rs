@@ -14,7 +14,7 @@
 //! faults     faults (overlapping faults, chosen by seed), runs (the main scenarios and their final checks)
 //! scenarios  events, duplicate_names, neighbours, splits, removals, reconfiguration, planned_stops, prefix_flushes,
 //!            disk_runs, single_copy, planned_operations, collisions, mixed_releases, connection_order, availability,
-//!            configurations
+//!            configurations, outages (longer than every timer, of any number of nodes)
 //! runners    seeds (checks many seeds), measurements (collects a result from each), trace (logs one seed),
 //!            races (tries the schedules of two commands systematically)
 //! ```
@@ -43,6 +43,7 @@ pub mod mixed_releases;
 pub mod neighbours;
 pub mod network;
 pub mod node_options;
+pub mod outages;
 pub mod pipelined;
 pub mod planned_operations;
 pub mod planned_stops;

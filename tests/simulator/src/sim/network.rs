@@ -64,12 +64,16 @@ pub enum Delivery {
     Dropped,
     /// It is lost, and the sender's link is reset after this many microseconds.
     Resets(u64),
+    /// A cut drops it, and TCP sends it again until the cut ends or the link is given up.
+    Retransmitted,
 }
 
 /// The simulated network, with its cuts and delays.
 pub struct SimNetwork {
     /// The delays and fault rates for all messages.
     pub conditions: NetConditions,
+    /// Whether a cut delays frames, as it does with TCP. Otherwise they are lost, as if their link had been given up.
+    pub retransmits: bool,
     cut: BTreeSet<(usize, usize)>,
     /// The extra delay of all messages to and from a node, in microseconds.
     slow: BTreeMap<usize, u64>,
@@ -89,6 +93,7 @@ impl SimNetwork {
     pub fn new(seed: u64) -> Self {
         Self {
             conditions: NetConditions::good(),
+            retransmits: false,
             cut: BTreeSet::new(),
             slow: BTreeMap::new(),
             slow_links: BTreeMap::new(),
@@ -160,7 +165,7 @@ impl SimNetwork {
     pub fn frame(&mut self, from: usize, to: usize) -> Delivery {
         let conditions = self.conditions.clone();
         if !self.hears(from, to) {
-            return Delivery::Dropped;
+            return if self.retransmits { Delivery::Retransmitted } else { Delivery::Dropped };
         }
         if self.random.random_bool(conditions.frame_loss) {
             self.record("frames lost");
@@ -188,7 +193,7 @@ impl SimNetwork {
         }
     }
 
-    fn record(&mut self, what: &'static str) {
+    pub(super) fn record(&mut self, what: &'static str) {
         *self.coverage.entry(what).or_default() += 1;
     }
 

@@ -1,6 +1,7 @@
 //! The options in which simulated nodes may differ, and a random choice of them.
 
 use std::num::NonZeroU8;
+use std::time::Duration;
 
 use memring_engine::state::{Levels, MemoryPortion, Namespace, Settings, UnmetPolicy};
 use memring_protocol::level::Level;
@@ -21,6 +22,19 @@ pub struct NodeOptions {
     pub eviction: Option<Eviction>,
     /// False with `-M`.
     pub evicts: bool,
+    /// `-I` in bytes, if it is not that of the cluster.
+    pub item_bytes_max: Option<usize>,
+    /// `--refound-after` and `--remove-after`, if they are not the defaults.
+    pub timeouts: Option<AbsenceTimeouts>,
+}
+
+/// How long a node waits for absent members.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct AbsenceTimeouts {
+    /// `--refound-after`.
+    pub refound_after: Duration,
+    /// `--remove-after`.
+    pub remove_after: Duration,
 }
 
 impl NodeOptions {
@@ -37,7 +51,7 @@ impl NodeOptions {
         }
 
         let cold_replicas = random.random_bool(0.4).then(|| random.random_range(1..=replicas.div_ceil(2)));
-        Self { levels, cold_replicas, eviction: random_eviction(random), evicts }
+        Self { levels, cold_replicas, eviction: random_eviction(random), evicts, item_bytes_max: None, timeouts: None }
     }
 
     pub(super) fn apply(&self, settings: &mut Settings) {
@@ -48,6 +62,11 @@ impl NodeOptions {
         settings.cold_replicas = self.cold_replicas;
         settings.eviction = self.eviction;
         settings.store.evict = self.evicts;
+        settings.store.item_bytes_max = self.item_bytes_max.unwrap_or(settings.store.item_bytes_max);
+
+        if let Some(AbsenceTimeouts { refound_after, remove_after }) = self.timeouts {
+            (settings.refound_after, settings.remove_after) = (refound_after, Some(remove_after));
+        }
     }
 }
 
@@ -77,6 +96,6 @@ fn random_level(random: &mut StdRng, copies_max: u8) -> Option<Level> {
     }
 }
 
-fn random_eviction(random: &mut StdRng) -> Option<Eviction> {
+pub(super) fn random_eviction(random: &mut StdRng) -> Option<Eviction> {
     [None, None, Some(Eviction::Lru), Some(Eviction::Adaptive)][random.random_range(0..4)]
 }

@@ -123,7 +123,8 @@ impl MemoryPressure {
 
     /// Records the watched key, if any, in a client's command.
     pub(super) fn on_request(&mut self, line: &str) {
-        let is_watched = |word: &&str| ["register-", "contest-", "lease"].iter().any(|name| word.contains(name));
+        let is_watched =
+            |word: &&str| ["register-", "contest-", "lease", "ordered-"].iter().any(|name| word.contains(name));
         let Some(name) = line.split_ascii_whitespace().find(is_watched) else { return };
         if !self.recent.iter().any(|recent| recent == name) {
             self.watched.entry(name.to_owned()).or_default();

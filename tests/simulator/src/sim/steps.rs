@@ -138,6 +138,11 @@ impl Cluster {
         self.view(node).map_or(0, |view| view.epoch)
     }
 
+    /// Whether a node that does not run has saved its items.
+    pub fn has_saved_items(&self, node: usize) -> bool {
+        !self.data_dirs[node].is_empty()
+    }
+
     /// Whether a node runs and has recovered its copies.
     pub fn is_synced(&self, node: usize) -> bool {
         self.shared(node).is_some_and(|shared| shared.is_synced())
