@@ -101,8 +101,8 @@ mutant outbid_looks_go_on rules/a_deposed_leader_that_has_to_look engine/src/wor
   'ReadResult::Refused(Refusal::Fenced(ballot)) => Some(*ballot),' \
   'ReadResult::Refused(Refusal::Fenced(_)) => None,'
 mutant confirmations_not_fenced rules/a_deposed_leader engine/src/replica/mod.rs \
-  'return Acknowledgement::Fenced(promised);' \
-  'return held;'
+  '.map_or_else(Acknowledgement::Fenced, |()| held);' \
+  '.map_or(held, |()| held);'
 mutant own_deposition_ignored sim engine/src/worker/write/apply.rs \
   'if held.promised() != term.ballot {' \
   'if held.promised() < term.ballot {'
@@ -118,8 +118,8 @@ mutant always_whole sim engine/src/worker/write/takeover.rs \
   'takeover.digests_match &= digest == takeover.digest;' \
   'let _ = digest;'
 mutant looks_without_promise rules/a_replica_that_is_looked_at engine/src/replica/read.rs \
-  'shared.store.replication().raise_promised(key.partition(), ballot);' \
-  'let _ = ballot;'
+  'if let Err(promised) = shared.store.replication().follow_term(key.partition(), ballot) {' \
+  'if let Some(promised) = Some(shared.store.replication().promised(key.partition())).filter(|promised| *promised > ballot) {'
 
 # A leader that takes "evicted here" for "does not exist".
 mutant evicted_is_absent evictions/a_quorum_read_finds engine/src/worker/write/certainty.rs \
@@ -133,7 +133,7 @@ mutant write_in_flight_unnoticed evictions/a_write_in_flight engine/src/worker/w
   'if is_only_copy { ctx.shared.roles.end_change(&write.request.key); } let (outcome, entry) = match apply_unordered(ctx, &write.request) {' \
   'if answers_now || entry.is_none() {' \
   'if answers_now || entry.is_none() { let is_only_copy = false;'
-mutant delete_skips_joining_replica evictions/a_delete_that_finds_nothing engine/src/worker/write/apply.rs \
+mutant delete_skips_joining_replica evictions/a_delete_that_finds_nothing engine/src/worker/write/unordered.rs \
   'may_be_copied || may_be_written' \
   'may_be_written'
 mutant single_copy_is_proof evictions/a_leader_does_not engine/src/cluster/lookup.rs \
@@ -152,8 +152,8 @@ mutant recovery_needs_no_witness evictions/recovery_does_not engine/src/cluster/
   '.count() >= self.needed' \
   '.count() >= self.needed.min(1)'
 mutant saved_copy_needs_no_witness planned_stops/a_member_keeps engine/src/cluster/recovery/progress.rs \
-  'vouchers_needed: needed }' \
-  'vouchers_needed: 0 }'
+  'vouchers_needed: needed,' \
+  'vouchers_needed: 0,'
 mutant saved_copies_ignore_level_one planned_stops/two_of_three engine/src/cluster/saved_copies.rs \
   'if single_copies {' \
   'if false && single_copies {'
@@ -167,8 +167,8 @@ mutant isolated_copy_confirms_nothing planned_stops/a_node_that_outlasts engine/
   'self.isolated.get(&partition)' \
   'self.isolated.get(&partition).filter(|_| false)'
 mutant isolated_copy_hides_its_rebuild planned_stops/an_isolated_replica engine/src/control/copy_history.rs \
-  'let complete_since = self.complete_since(partition);' \
-  'let complete_since = UnixMillis(0);'
+  'complete_since: self.complete_since(partition), counted_until' \
+  'complete_since: UnixMillis(0), counted_until'
 # Witness records.
 mutant witnessed_version_ignored cold_replicas/a_leader_does_not_append engine/src/cluster/lookup.rs \
   'if with_value < own.version.max(self.witnessed) {' \
@@ -203,7 +203,7 @@ mutant recovering_reads rules/a_recovering_replica_does_not engine/src/replica/r
   'shared.counts_in_quorum(topology, partition) || is_last_resort()' \
   'true || is_last_resort()'
 mutant recovering_orders rules/a_recovering_replica_orders engine/src/worker/write/leader.rs \
-  'if !ctx.shared.counts_in_quorum(ctx.topology, partition) && !is_last_resort(ctx, request) {' \
+  'if !ctx.shared.counts_in_quorum(ctx.topology, partition) && !takes_it_anyway() {' \
   'if false {' \
   'if !ctx.shared.counts_in_quorum(ctx.topology, partition) {' \
   'if false {'
@@ -380,12 +380,12 @@ mutant tombstones_for_a_moment rules/what_was_deleted_does_not store/src/shard/r
 mutant expired_forgotten rules/what_has_expired store/src/shard/removal.rs \
   'if !record.is_tombstone() && !is_flushed && !self.watermarks.is_settled(record)' \
   'if false && !is_flushed'
-mutant outdated_copy_kept rules/who_returns engine/src/control/copies/receive.rs \
-  'if has_dropped && self.recovery.must_empty(partition)' \
-  'if false && has_dropped && self.recovery.must_empty(partition)'
+mutant outdated_copy_kept rules/who_returns engine/src/control/copies/mod.rs \
+  'RecoveryCause::Incomplete => (vouchers_needed(replicas.len()) - 1).max(1),' \
+  'RecoveryCause::Incomplete => 0,'
 mutant sleeper_counts rules/who_returns engine/src/control/peers/isolation.rs \
-  'alone >= FLUSH_SYNC_TTL && alone + self.round_time() >= self.shared.settings().refound_after' \
-  'false && alone >= FLUSH_SYNC_TTL'
+  'limit.saturating_sub(self.round_time()).max(FLUSH_SYNC_TTL)' \
+  'limit * 1000'
 mutant flush_not_told rules/what_was_flushed engine/src/control/peers/mod.rs \
   'self.shared.flushes().merge(status.flush);' \
   ''
@@ -562,7 +562,7 @@ mutant search_gives_up sim/contested_keys tests/simulator/src/check/order.rs \
 mutant former_replica_resends single_copy/ engine/src/worker/write/replication.rs \
   'if successor.is_some() && !replication.answered {' \
   'if false {'
-mutant delete_ignores_ended_move single_copy/a_delete engine/src/worker/write/apply.rs \
+mutant delete_ignores_ended_move single_copy/a_delete engine/src/worker/write/unordered.rs \
   'may_be_copied || may_be_written' \
   'may_be_copied'
 mutant paused_replica_not_notified repair/a_paused_replica engine/src/control/repair.rs \
@@ -648,9 +648,9 @@ mutant served_miss_is_a_loss uses/a_miss_is_no_loss engine/src/worker/read/gathe
   'if !self.is_access {'
 
 # Planned operations that lose values.
-mutant keeper_asks_one_source sim/no_planned_operation engine/src/cluster/recovery/progress.rs \
-  '|| self.needs_values' \
-  '|| (false && self.needs_values)'
+mutant keeper_asks_one_source sim/no_planned_operation engine/src/control/copies/mod.rs \
+  'if self.shared.keepers.has_spares() || is_isolated {' \
+  'if is_isolated {'
 mutant stand_in_fetches_nothing cold_replicas/a_drain_gives_the_values engine/src/control/copies/mod.rs \
   'Some(slot) == me || topology.is_up(slot)' \
   'Some(slot) == me || true'
@@ -803,24 +803,24 @@ mutant level_one_avoids_slow_leader own_writes/a_touch_does_not_undo engine/src/
 mutant voided_set_repeated short_writes/a_set_that_a_lookup engine/src/worker/write/mod.rs \
   'write.retry = Some(Retry::Ordered(version));' \
   'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
-mutant lost_write_repeated retries/a_retried_delete engine/src/worker/write/mod.rs \
+mutant lost_write_repeated retries/a_retried_delete engine/src/worker/write/attempt.rs \
   'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
-  'write.retry == Some(Retry::InDoubt)'
+  'write.retry == Some(memring_messages::Retry::InDoubt)'
 mutant retry_leaves_no_tombstone retries/a_retried_delete_that_finds engine/src/worker/write/apply.rs \
   'change == KeyChange::Keep && may_have_attempt' \
   'change == KeyChange::Keep && may_have_attempt && request.retry.is_none()'
 mutant voided_set_in_seeds sim engine/src/worker/write/mod.rs \
   'write.retry = Some(Retry::Ordered(version));' \
   'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
-mutant lost_write_in_seeds sim engine/src/worker/write/mod.rs \
+mutant lost_write_in_seeds sim engine/src/worker/write/attempt.rs \
   'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
-  'write.retry == Some(Retry::InDoubt)'
+  'write.retry == Some(memring_messages::Retry::InDoubt)'
 mutant voided_set_in_races races/a_set engine/src/worker/write/mod.rs \
   'write.retry = Some(Retry::Ordered(version));' \
   'write.retry = Some(Retry::Ordered(version)); write.id = WriteId::NONE;'
-mutant lost_write_in_races races/a_set engine/src/worker/write/mod.rs \
+mutant lost_write_in_races races/a_set engine/src/worker/write/attempt.rs \
   'write.retry.is_some() && has_replica_without_ids(ctx, write)' \
-  'write.retry == Some(Retry::InDoubt)'
+  'write.retry == Some(memring_messages::Retry::InDoubt)'
 mutant lineage_not_kept short_writes/a_voided_set_succeeds engine/src/state/copies/lineage.rs \
   'self.push(RETRY_GROUP, token, LineageRecord { stamp, lineage })' \
   'drop((token, stamp, lineage))'
@@ -965,5 +965,86 @@ mutant awaited_zone_removed zones/a_ring_waits engine/src/cluster/ring/state.rs 
 mutant late_nodes_of_zone_removed zones/a_ring_waits engine/src/cluster/ring/next_move.rs \
   'awaited_at.unwrap_or(since)' \
   'awaited_at.unwrap_or(since).min(since)'
+
+# Long outages.
+mutant isolated_copy_not_awaited outages/two_empty_nodes engine/src/control/saved_copies.rs \
+  'self.is_inquiring() || self.provenance(partition).is_some()' \
+  'self.is_inquiring() || self.is_verifying(partition)'
+mutant isolated_copy_not_awaited_in_seeds sim/a_long_outage engine/src/control/saved_copies.rs \
+  'self.is_inquiring() || self.provenance(partition).is_some()' \
+  'self.is_inquiring() || self.is_verifying(partition)'
+mutant isolated_copy_confirms_none outages/one_crash_beside_a_hang engine/src/control/saved_copies.rs \
+  'self.history.of_isolated(partition).or_else(saved)' \
+  'saved()'
+mutant isolated_copy_confirms_none_in_seeds sim/a_long_outage engine/src/control/saved_copies.rs \
+  'self.history.of_isolated(partition).or_else(saved)' \
+  'saved()'
+mutant excluded_copy_confirmed outages/a_copy_that_the_others engine/src/control/copy_history.rs \
+  'self.complete_since[partition.index()] = now;' \
+  'let _ = now;'
+mutant excluded_copy_confirmed_in_seeds sim/a_long_outage engine/src/control/copy_history.rs \
+  'self.complete_since[partition.index()] = now;' \
+  'let _ = now;'
+mutant refounding_without_consent sim/a_long_outage engine/src/cluster/recovery/progress.rs \
+  'if !self.awaits(SourceStatus::Lost, status_of) || !self.must_refound(status_of) {' \
+  'if true {'
+mutant cut_off_copy_counts sim/a_long_outage engine/src/control/peers/isolation.rs \
+  'None if has_changed => self.isolation.clone(),' \
+  'None if has_changed => None,'
+mutant removable_minority_serves sim/a_long_outage engine/src/control/peers/isolation.rs \
+  'if may_be_proposed && is_majority(silent.len()) {' \
+  'if false {'
+mutant outdated_progress_kept sim/a_long_outage engine/src/control/copies/mod.rs \
+  '} else if self.is_owned(partition) {' \
+  '} else if false {'
+mutant shorter_timeouts_ignored outages/a_node_that_waits_longer engine/src/control/peers/timeouts.rs \
+  'others.fold(own.refound_after, Duration::min)' \
+  'own.refound_after'
+mutant shorter_timeouts_ignored_in_seeds sim/a_long_outage engine/src/control/peers/timeouts.rs \
+  'others.fold(own.refound_after, Duration::min)' \
+  'own.refound_after'
+mutant suspects_not_probed sim/a_long_outage engine/src/cluster/membership/rings.rs \
+  'live.contains(address) && alive.contains(address)' \
+  'live.contains(address)'
+
+# Level one.
+mutant failed_takeover_wins level_one/a_failed_takeover engine/src/worker/write/unordered.rs \
+  '{ held.promised() } else { held.established() }' \
+  '{ held.promised() } else { held.promised() }'
+mutant failed_takeover_wins_in_seeds sim/a_long_outage engine/src/worker/write/unordered.rs \
+  '{ held.promised() } else { held.established() }' \
+  '{ held.promised() } else { held.promised() }'
+mutant late_attempt_wins level_one/an_attempt_that_arrives_late engine/src/worker/write/attempt.rs \
+  'Some(AttemptStamp { stamp: write.stamp, is_renewed: write.outdated_at == Some(to) })' \
+  'None'
+mutant late_attempt_wins_in_seeds sim/a_long_outage engine/src/worker/write/attempt.rs \
+  'Some(AttemptStamp { stamp: write.stamp, is_renewed: write.outdated_at == Some(to) })' \
+  'None'
+mutant same_token_hides_write level_one/a_client_reads_a_value engine/src/worker/write/own_copy.rs \
+  'if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {' \
+  'if chosen_token(mutation).is_some() { return true; } if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {'
+mutant same_token_hides_write_in_seeds sim/a_long_outage engine/src/worker/write/own_copy.rs \
+  'if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {' \
+  'if chosen_token(mutation).is_some() { return true; } if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {'
+mutant delete_skips_absent_replica sim/a_long_outage engine/src/worker/write/unordered.rs \
+  'if replicas.iter().any(|slot| !ctx.shared.peers.is_usable(ctx.topology, *slot)) {' \
+  'if false {'
+mutant isolated_copy_writes_first sim/a_long_outage engine/src/worker/write/unordered.rs \
+  '    !will_come_back' \
+  '    true'
+
+# Replicas with different -I.
+mutant refused_set_keeps_old_value outages/a_set_that_only_some engine/src/worker/write/mod.rs \
+  'if write.replace_by_delete() =>' \
+  'if false =>'
+mutant refused_set_keeps_old_value_in_seeds sim/a_long_outage engine/src/worker/write/mod.rs \
+  'if write.replace_by_delete() =>' \
+  'if false =>'
+mutant large_value_fails_reads sim/a_long_outage engine/src/replica/mod.rs \
+  'if applied == ApplyOutcome::TooLarge {' \
+  'if false {'
+mutant unstored_entry_not_marked sim/a_long_outage engine/src/cluster/recovery.rs \
+  'progress.refused = progress.refused.merge(mark);' \
+  'let _ = (progress, mark);'
 
 run_mutants

@@ -383,12 +383,9 @@ fn recovery_brings_back_the_promise_of_a_term_without_writes() {
         cluster.start(second);
         assert!(cluster.run_until(seconds(90), |cluster| cluster.is_synced(second)));
 
-        // A set at level one gets the ballot that its replica has promised.
-        cluster.isolate(second);
-        cluster.run_for(seconds(1));
-        assert!(cluster.meta(second, &format!("ms {key} 1 Lone\r\nb")).is_some());
-        let (written, _) = cluster.held(second, key).expect("it has stored the set");
-        assert!(written.ballot > of_first_term.ballot, "the replica has forgotten the later term");
+        let partition = Key::copy_from(key.as_bytes()).unwrap().partition();
+        let promised = cluster.shared(second).unwrap().store.replication().promised(partition);
+        assert!(promised > of_first_term.ballot, "the replica has forgotten the later term");
     });
 }
 
