@@ -8,6 +8,7 @@
 #   failover    kill -9 and SIGSTOP of one node: no set or delete may fail unless its key has several writers
 #   own         six nodes, two copies: WRITES writes on one connection, each read back at once (100000)
 #   kills       kill -9, restart, SIGSTOP, at the default levels, until WRITES writes are acknowledged (100000)
+#   outages     two of three nodes crash or hang for longer than --refound-after: only what the third lacks may be lost
 #   restarts    SIGTERM and restart, node by node, with one copy: how much of the cache is kept
 #   replace     all nodes replaced under new names, with a client at work: hits and failed requests
 #   copies      the same while the ring goes from two copies to three and back

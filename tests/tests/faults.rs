@@ -87,6 +87,12 @@ fn real_nodes_that_are_killed_and_stopped_lose_nothing_and_serve_nothing_stale()
 
 #[test]
 #[ignore = "real processes: scripts/faults.sh"]
+fn a_long_outage_of_most_real_nodes_loses_only_what_the_survivor_lacks() {
+    run_scenario("outages");
+}
+
+#[test]
+#[ignore = "real processes: scripts/faults.sh"]
 fn overloaded_real_nodes_keep_serving_through_a_kill() {
     run_scenario("overload");
 }

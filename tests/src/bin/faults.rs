@@ -22,6 +22,7 @@ use memring_tests::real::kills;
 use memring_tests::real::locks;
 use memring_tests::real::mixed_levels;
 use memring_tests::real::namespaces::{NamespaceGuard, NetNamespaces};
+use memring_tests::real::outages;
 use memring_tests::real::overload;
 use memring_tests::real::own_writes;
 use memring_tests::real::races;
@@ -33,7 +34,7 @@ use memring_tests::real::tls_migration;
 use memring_tests::real::upgrade;
 
 /// The scenarios in the order in which they run, and whether each needs network namespaces.
-const SCENARIOS: [(&str, bool); 20] = [
+const SCENARIOS: [(&str, bool); 21] = [
     ("calm", false),
     ("weak", false),
     ("control", false),
@@ -43,6 +44,7 @@ const SCENARIOS: [(&str, bool); 20] = [
     ("failover", false),
     ("own", false),
     ("kills", false),
+    ("outages", false),
     ("restarts", false),
     ("replace", false),
     ("copies", false),
@@ -57,7 +59,7 @@ const SCENARIOS: [(&str, bool); 20] = [
 ];
 
 /// The scenarios that run if none is named.
-const BY_DEFAULT: std::ops::Range<usize> = 1..18;
+const BY_DEFAULT: std::ops::Range<usize> = 1..19;
 
 struct FaultArgs {
     options: FaultOptions,
@@ -168,6 +170,7 @@ fn run_scenario(scenario: &str, options: &FaultOptions, namespaces: Option<&NetN
         ("failover", _) => failover::failover(options),
         ("own", _) => own_writes::own_writes(options),
         ("kills", _) => kills::kills(options),
+        ("outages", _) => outages::outages(options),
         ("overload", _) => overload::overload(options),
         ("upgrade", _) => upgrade::upgrade(options),
         ("witnesses", _) => saved_witnesses::upgrade_and_roll_back(options),

@@ -11,8 +11,8 @@
 //!            transcript (records requests and replies)
 //! checks     history (runs the simulator's checkers), porcupine, copies (compares the replicas)
 //! scenarios  scenarios (the runner and the short ones), kills, minority, upgrade, restarts, disks, own_writes,
-//!            overload, tls_migration, reconfiguration, saved_witnesses, races, locks, failover, mixed_levels;
-//!            routing and loading test the client library
+//!            overload, tls_migration, reconfiguration, saved_witnesses, races, locks, failover, mixed_levels,
+//!            outages; routing and loading test the client library
 //! ```
 
 pub mod cluster;
@@ -29,6 +29,7 @@ pub mod minority;
 pub mod mixed_levels;
 pub mod monitor;
 pub mod namespaces;
+pub mod outages;
 pub mod overload;
 pub mod own_writes;
 mod porcupine;
