@@ -97,7 +97,7 @@ impl Admin {
     async fn record_history(&self) {
         loop {
             tokio::time::sleep(HISTORY_INTERVAL).await;
-            self.metrics.end_interval(self.clock.now());
+            self.metrics.end_interval(self.clock.report_time());
         }
     }
 }

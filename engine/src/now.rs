@@ -23,13 +23,24 @@ impl Mono {
     }
 }
 
+/// What cluster time shows until the node has learned it. It is earlier than every expiry and every flush, so nothing
+/// that reads it can remove an item.
+pub const TIME_UNKNOWN: UnixMillis = UnixMillis(0);
+
 /// Both clocks at one moment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Now {
     /// The monotonic time, for timeouts.
     pub mono: Mono,
-    /// For stamps, expiry and flush: the cluster's agreed time.
+    /// For stamps, expiry and flush: the cluster's agreed time, or [`TIME_UNKNOWN`]. It is never this machine's guess.
     pub cluster: UnixMillis,
+}
+
+impl Now {
+    /// Whether the node knew the cluster's time when this was read.
+    pub fn has_cluster_time(self) -> bool {
+        self.cluster != TIME_UNKNOWN
+    }
 }
 
 /// The readings of this machine's clocks that the monotonic clock does not provide.
@@ -43,11 +54,21 @@ pub struct LocalClock {
 
 /// Cluster time as this process computes it: its monotonic clock plus a base. It never runs backwards. If it is ahead,
 /// it runs at half speed until the cluster has caught up.
+///
+/// Every process begins with [`ClusterTime::UNKNOWN`], whatever its wall clock shows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ClusterTime {
     /// The *base*: cluster time minus monotonic time, in milliseconds. During a slowdown, the base to reach.
     base_ms: u64,
-    slowed: Option<Slowdown>,
+    pace: Pace,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Pace {
+    /// The time stands at [`TIME_UNKNOWN`].
+    Stopped,
+    Steady,
+    Slowed(Slowdown),
 }
 
 /// A period in which cluster time runs at half speed.
@@ -62,15 +83,22 @@ struct Slowdown {
 const SLOWED_AFTER: Duration = Duration::from_millis(100);
 
 impl ClusterTime {
+    /// The time of a node that has not learned the cluster's. It stands still, and cannot be moved.
+    pub const UNKNOWN: Self = Self { base_ms: 0, pace: Pace::Stopped };
+
     /// A cluster time that shows `base_ms`, in unix milliseconds, at the monotonic clock's zero.
     pub fn of_base(base_ms: u64) -> Self {
-        Self { base_ms, slowed: None }
+        Self { base_ms, pace: Pace::Steady }
     }
 
     /// Returns the cluster time at a monotonic time.
     pub fn at(self, now: Mono) -> UnixMillis {
         let steady = self.base_ms.saturating_add(millis(now));
-        let Some(slowed) = self.slowed else { return UnixMillis(steady) };
+        let slowed = match self.pace {
+            Pace::Stopped => return TIME_UNKNOWN,
+            Pace::Steady => return UnixMillis(steady),
+            Pace::Slowed(slowed) => slowed,
+        };
         if now < slowed.since {
             return UnixMillis(slowed.base_ms.saturating_add(millis(now)));
         }
@@ -85,27 +113,34 @@ impl ClusterTime {
         self.at(now).0.saturating_sub(millis(now))
     }
 
-    /// Its base at full speed; `None` while it is slowed.
+    /// Its base at full speed; `None` while it is slowed or unknown.
     pub fn steady_base(self) -> Option<u64> {
-        self.slowed.is_none().then_some(self.base_ms)
+        (self.pace == Pace::Steady).then_some(self.base_ms)
     }
 
     /// Moves to another base: at once if that is later, and otherwise by slowing down.
     pub fn moved_to(self, base_ms: u64, now: Mono) -> Self {
+        if self.pace == Pace::Stopped {
+            return self;
+        }
+
         let shown = self.base(now);
         if base_ms >= shown {
             return Self::of_base(base_ms);
         }
 
         // A slowdown that is under way continues, towards the new base.
-        let under_way = self.caught_up(now).slowed;
-        let slowdown = under_way.unwrap_or_else(|| Slowdown { since: now.after(SLOWED_AFTER), base_ms: shown });
-        Self { base_ms, slowed: Some(slowdown) }
+        let slowdown = match self.caught_up(now).pace {
+            Pace::Slowed(under_way) => under_way,
+            Pace::Stopped | Pace::Steady => Slowdown { since: now.after(SLOWED_AFTER), base_ms: shown },
+        };
+        Self { base_ms, pace: Pace::Slowed(slowdown) }
     }
 
     /// Returns to full speed if the slowdown has reached its target.
     pub fn caught_up(self, now: Mono) -> Self {
-        let has_caught_up = self.slowed.is_some_and(|slowed| now >= slowed.since) && self.base(now) == self.base_ms;
+        let is_slowed = matches!(self.pace, Pace::Slowed(slowed) if now >= slowed.since);
+        let has_caught_up = is_slowed && self.base(now) == self.base_ms;
         if has_caught_up { Self::of_base(self.base_ms) } else { self }
     }
 }
@@ -135,6 +170,12 @@ mod tests {
         let further = back.moved_to(57_000, second(6));
         assert_eq!((further.at(second(6)), further.at(second(7))), (back.at(second(6)), UnixMillis(65_550)));
         assert_eq!(further.moved_to(61_000, second(7)), ClusterTime::of_base(61_000));
+    }
+
+    #[test]
+    fn an_unknown_time_stands_still_and_cannot_be_moved() {
+        let moved = ClusterTime::UNKNOWN.moved_to(60_000, Mono(1_000_000)).caught_up(Mono(2_000_000));
+        assert_eq!((moved.at(Mono(3_000_000)), moved.steady_base()), (TIME_UNKNOWN, None));
     }
 
     #[test]

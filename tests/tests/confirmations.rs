@@ -112,7 +112,7 @@ fn a_flush_that_only_the_replica_knows_counts() {
     let mut reader = Reader::warm();
     let flush =
         FlushState { floor: reader.cluster.held(0, "key").expect("it was set").0.stamp, ..FlushState::default() };
-    reader.cluster.shared(reader.replica).expect("it runs").persistence().restore_flush(flush);
+    reader.cluster.shared(reader.replica).expect("it runs").store.merge_flush(flush);
     (0..2).for_each(|_| assert!(!reader.confirms(GET)));
     assert!(reader.confirms(&["get first other"]));
 }

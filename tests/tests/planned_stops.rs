@@ -500,7 +500,7 @@ fn founders_that_hang_do_not_cost_the_saved_items() {
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
 fn clocks_that_are_set_back_during_a_stop_bring_no_expired_item_back() {
-    for (back_ms, expected) in [(9000, KEYS), (60_000, 0)] {
+    for (back_ms, expected) in [(9000, KEYS), (600_000, KEYS), (3_600_000, 0)] {
         let mut cluster = filled(options(3));
         assert_eq!(cluster.call(0, "set lock 0 3 1\r\nx"), Some(Response::Stored));
         stop(&mut cluster, &[0, 1]);
@@ -510,5 +510,6 @@ fn clocks_that_are_set_back_during_a_stop_bring_no_expired_item_back() {
         cluster.skew_ms = vec![-back_ms; 3];
         start(&mut cluster, &ALL);
         assert_eq!((get(&mut cluster, 0, "lock"), hits(&mut cluster, 0)), (None, expected));
+        assert_eq!(losses(&cluster, LossCause::Clock), [u64::from(expected == 0); 3]);
     }
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use memring_messages::Features;
 use memring_protocol::prefix_flush::PREFIXES_MAX;
+use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::text::{Command, Response};
 use memring_protocol::version::Stamp;
 use memring_tests::sim::steps::{ALL, millis, seconds};
@@ -239,10 +240,9 @@ fn an_exported_table_applies_on_the_node_that_imports_it() {
     ["a:", "b:"].iter().for_each(|prefix| write_keys(&mut second, 0, prefix));
     first.run_for(Duration::from_micros((second.now_us() + 1_000_000).saturating_sub(first.now_us())));
     assert_eq!(flush(&mut first, 0, "a:"), Ok(()));
-    let (bytes, importer) =
-        (first.shared(0).expect("it runs").flushes().export_prefixes(), second.shared(0).expect("it runs"));
-    assert!(importer.flushes().import_prefixes(&bytes[1..]).is_err());
-    assert_eq!(importer.flushes().import_prefixes(&bytes), Ok(()));
+    let bytes = first.shared(0).expect("it runs").store.prefixes().table().export();
+    assert!(PrefixTable::import(&bytes[1..]).is_err());
+    second.shared(0).expect("it runs").store.merge_prefixes(&PrefixTable::import(&bytes).expect("it was exported"));
     second.run_for(seconds(1));
     assert_eq!((found(&mut second, 1, "a:"), found(&mut second, 1, "b:")), (0, KEYS));
 }

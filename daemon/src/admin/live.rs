@@ -196,7 +196,7 @@ pub(super) async fn sample_members(admin: Arc<Admin>) {
             .iter()
             .map(|member| MemberSample { name: &member.name, state: member.state, started_at_ms: member.started_at_ms })
             .collect();
-        admin.metrics.context.history.sample_members(admin.clock.now().cluster, &samples);
+        admin.metrics.context.history.sample_members(admin.clock.report_time(), &samples);
     }
 }
 
@@ -224,7 +224,7 @@ fn node_view(admin: &Admin, query: NodeQuery) -> NodeView {
         name: shared.settings().name.to_string(),
         version: env!("CARGO_PKG_VERSION"),
         commit: shared.settings().commit,
-        at_ms: now.cluster.0,
+        at_ms: admin.clock.report_time().0,
         uptime_s: stats.process.uptime_s,
         is_ready: stats.is_ready,
         drain: stats.drain.clone(),

@@ -113,7 +113,7 @@ impl Process {
         let is_restored = restored.map_err(|error| format!("cannot start a thread: {error}"))?;
 
         if is_restored {
-            saved_feed::restore(&self.shared, self.clock.now().cluster, &location).await;
+            saved_feed::restore(&self.shared, self.clock.machine_time(), &location).await;
         }
 
         // The disks are marked as in use by now, so the next start would trust neither them nor the snapshot.

@@ -145,6 +145,6 @@ pub(super) fn control_loop(process: &Process, effects: ControlEffects) -> Result
         tracer: None,
         heartbeat: Arc::clone(process.heartbeats.last().expect("one for each worker, then the control thread's")),
     };
-    let control = Control::starting_at(Arc::clone(&process.shared), process.clock.mono());
+    let control = Control::starting_at(Arc::clone(&process.shared), process.clock.mono(), process.clock.machine_time());
     Ok(EventLoop::new(control, effects, parts))
 }

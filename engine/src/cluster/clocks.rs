@@ -21,6 +21,7 @@ use memring_protocol::entry::UnixMillis;
 use memring_protocol::level::majority;
 use memring_protocol::ring::NodeName;
 
+use super::stop_time::new_ring_time;
 use crate::now::Mono;
 
 /// The largest tolerated clock skew, in milliseconds. Above it a node warns about its own clock and founds no ring.
@@ -118,12 +119,19 @@ pub struct PeerClocks {
     /// Since when each node is visible.
     seen_since: LiteMap<NodeName, Mono>,
     lead_ms: u64,
+    /// The cluster times at which this node and the others have saved their items.
+    stops: Vec<UnixMillis>,
 }
 
 impl PeerClocks {
-    /// Creates the state of a node whose saved items are from a ring that the wall clock was this far ahead of.
-    pub fn after_stop(wall_ahead_ms: i64) -> Self {
-        Self { lead_ms: significant_lead(wall_ahead_ms.min(0).unsigned_abs()), ..Self::default() }
+    /// Creates the state of a node whose saved items are from a ring with this [lead](PeerClocks::lead_ms).
+    pub fn after_stop(lead_ms: u64) -> Self {
+        Self { lead_ms: significant_lead(lead_ms), ..Self::default() }
+    }
+
+    /// Sets when the nodes have saved their items. A new ring begins no earlier, if the clocks are only a little behind.
+    pub fn set_stops(&mut self, stops: Vec<UnixMillis>) {
+        self.stops = stops;
     }
 
     /// The *lead*: how far the time of this node's last ring was ahead of the wall clock. A new ring begins with it,
@@ -155,6 +163,11 @@ impl PeerClocks {
         let before = std::mem::take(&mut self.seen_since);
         self.seen_since = names.map(|name| (name.clone(), before.get(name).copied().unwrap_or(now))).collect();
         self.samples.retain(|name, _| self.seen_since.contains_key(name));
+
+        // A ring whose members have vanished must not keep this node from founding one.
+        if self.samples.values().all(|sample| !sample.is_synchronized) {
+            self.ring_time_seen_at = None;
+        }
     }
 
     /// Whether any node has reported a ring's time.
@@ -188,16 +201,20 @@ impl PeerClocks {
             return StartupDecision::Wait;
         }
 
+        match self.agreed_wall_base(now, own) {
+            Some(wall_base) => StartupDecision::Synchronize(self.new_ring_base(now, wall_base)),
+            None => StartupDecision::Skewed(self.describe_skew(now, own)),
+        }
+    }
+
+    /// The median of all wall clocks, if more than half of them are near it. `own` is the base of this node's.
+    pub fn agreed_wall_base(&self, now: Mono, own: u64) -> Option<u64> {
         let all: Vec<u64> =
             self.fresh(now).map(|sample| sample.estimate(sample.wall_base_ms, own)).chain([own]).collect();
-        let count = all.len();
-        let Some(base) = median(all.clone()) else { return StartupDecision::Synchronize(own) };
+        let base = median(all.clone())?;
+
         let near = all.iter().filter(|other| other.abs_diff(base) <= SKEW_MAX_MS).count();
-        if near * 2 > count {
-            StartupDecision::Synchronize(base.saturating_add(self.founders_lead_ms(now)))
-        } else {
-            StartupDecision::Skewed(self.describe_skew(now, own))
-        }
+        (near * 2 > all.len()).then_some(base)
     }
 
     /// The base that a synchronized node should move to, or `None` if it is close enough to the median.
@@ -235,10 +252,14 @@ impl PeerClocks {
         }
     }
 
-    /// The largest lead of any starting node. The items of a node with a smaller one expire early, and none late.
-    fn founders_lead_ms(&self, now: Mono) -> u64 {
+    /// The base of the time of a ring that is founded now, by wall clocks with this base.
+    pub fn new_ring_base(&self, now: Mono, wall_base: u64) -> u64 {
         let others = self.fresh(now).map(|sample| sample.base_ms.saturating_sub(sample.wall_base_ms));
-        others.map(significant_lead).fold(self.lead_ms, u64::max)
+        let leads_ms = others.map(significant_lead).chain([self.lead_ms]);
+
+        let uptime_ms = now.0 / 1000;
+        let wall = UnixMillis(wall_base.saturating_add(uptime_ms));
+        new_ring_time(wall, leads_ms, &self.stops).0.saturating_sub(uptime_ms)
     }
 
     fn fresh(&self, now: Mono) -> impl Iterator<Item = &ClockSample> {
@@ -267,9 +288,9 @@ pub fn slew_step(wall_ahead_ms: i64) -> Option<i64> {
     is_slewed.then_some(wall_ahead_ms.signum() * SLEW_STEP_MS)
 }
 
-/// Returns 0 for a lead that may be a measuring error, or that slewing would not remove.
+/// Returns 0 for a lead that may be a measuring error.
 fn significant_lead(lead_ms: u64) -> u64 {
-    if lead_ms > FOLLOW_ABOVE_MS && lead_ms <= SLEW_MAX_MS { lead_ms } else { 0 }
+    if lead_ms > FOLLOW_ABOVE_MS { lead_ms } else { 0 }
 }
 
 fn is_fresh(sample: &ClockSample, now: Mono) -> bool {
@@ -333,6 +354,13 @@ mod tests {
             StartupDecision::Wait,
             "what it heard is too old"
         );
+    }
+
+    #[test]
+    fn a_ring_that_vanishes_while_it_is_sampled_is_forgotten() {
+        let mut clocks = heard(&[3_600_000], true);
+        clocks.set_visible(Mono(1_100_000), [].iter());
+        assert_eq!(clocks.decide_startup(Mono(1_300_000), OWN), StartupDecision::Synchronize(OWN));
     }
 
     #[test]

@@ -12,7 +12,7 @@
 //! | Who should lead a partition? | [`leadership`] |
 //! | When is a copy complete? | [`recovery`], [`saved_copies`], [`runs`], [`voucher`], [`forecast`] |
 //! | How does a replica get the writes that it has missed? | [`hints`], [`repair`] |
-//! | What time is it, and when may a flush be forgotten? | [`clocks`], [`prefix_retention`] |
+//! | What time is it, and when may a flush be forgotten? | [`clocks`], [`stop_time`], [`prefix_retention`] |
 
 pub mod availability;
 pub mod batch;
@@ -38,4 +38,5 @@ pub mod restart;
 pub mod ring;
 pub mod runs;
 pub mod saved_copies;
+pub mod stop_time;
 pub mod voucher;

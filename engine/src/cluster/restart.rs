@@ -110,6 +110,12 @@ impl ClusterRestart {
         }
     }
 
+    /// Replaces how this node has last stopped.
+    pub fn set_own_stop(&mut self, stop: LastStop) {
+        self.own = stop;
+        self.settled = None;
+    }
+
     /// Counts a node as having saved nothing, because its file is outdated.
     pub fn on_outdated(&mut self, name: &NodeName) {
         if *name == self.config.name {

@@ -141,6 +141,11 @@ impl RunReports {
         self.0.keys().filter(|name| self.observer_of_later_run(name).is_some())
     }
 
+    /// When the nodes have saved the items that are not outdated.
+    pub fn stop_times(&self) -> Vec<UnixMillis> {
+        self.0.keys().filter_map(|name| self.current(name)?.stopped_at).collect()
+    }
+
     /// A node's report, unless its saved items are outdated.
     pub fn current(&self, name: &NodeName) -> Option<&RunReport> {
         self.0.get(name).filter(|_| self.observer_of_later_run(name).is_none())

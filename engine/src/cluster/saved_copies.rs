@@ -18,6 +18,7 @@ use memring_protocol::version::Slot;
 
 use super::quorum::Slots;
 use super::ring::check_config;
+use super::stop_time::StopTimeError;
 use super::voucher::vouchers_needed;
 
 /// Why none of a node's saved copies can be used.
@@ -39,8 +40,8 @@ pub enum SavedCopyError {
     #[error("they are outdated: {0} has seen a later run of this node")]
     LaterRun(NodeName),
     /// Saved expiry times are in the old ring's time.
-    #[error("the wall clocks were set back, so the items would expire too late")]
-    ClockSetBack,
+    #[error("the file does not fit the time: {0}")]
+    Time(#[from] StopTimeError),
 }
 
 /// The other replicas that a saved copy must be compared with before it counts.

@@ -1,31 +1,33 @@
 //! Decides when this node knows the cluster's time. Stamps, expiry and flushes depend on it.
 //!
-//! A node that joins others adopts no ring config until it has sampled their clocks, or has got no sample for ten
-//! seconds. Until then it issues no stamps, accepts no flush, and counts in no quorum. Then it is *synchronized*: it
-//! follows the ring's time. A later correction of a wall clock changes only the meaning of clients' Unix times.
+//! A starting node does not trust its own clock. Its cluster time is [unknown](crate::now::TIME_UNKNOWN) and stands
+//! still, so no item expires and no delayed flush happens. It adopts no ring config either, so it issues no stamps and
+//! counts in no quorum. It becomes *synchronized* when it has sampled the time of a ring, or founds one with nodes
+//! whose clocks agree. A later correction of a wall clock changes only the meaning of clients' Unix times.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use memring_messages::Reply;
 use memring_protocol::entry::UnixMillis;
-use memring_protocol::message::{ControlReply, NodeStatus};
-use memring_protocol::ring::{MemberState, NodeName, RingConfig};
+use memring_protocol::message::NodeStatus;
+use memring_protocol::ring::{Epoch, MemberState, NodeName, RingConfig, RingId};
 
 use super::node_clock::NodeClock;
-use crate::cluster::clocks::{PeerClocks, ReportedClocks, StartupDecision};
+use crate::cluster::clocks::{PeerClocks, ReportedClocks, SKEW_MAX_MS, StartupDecision};
 use crate::cluster::membership::Membership;
 use crate::cluster::ring::RingConsensus;
+use crate::cluster::stop_time::{RING_TIME_MIN, RingClocks, StopTime, StopTimeError, check_not_ahead};
 use crate::effect::Effect;
 use crate::now::{LocalClock, Mono, Now};
+use crate::replica::plausible::AHEAD_MAX_MS;
 use crate::state::Shared;
 use crate::state::saved::SavedCopies;
 
-/// How often the log repeats that differing clocks prevent the founding of a ring.
-const SKEW_LOG_EVERY: Duration = Duration::from_secs(10);
+/// How often the log repeats why the node has no time yet.
+const WAIT_LOG_EVERY: Duration = Duration::from_secs(10);
 
-/// How long a node that knows of a ring waits for the clock of any of its members.
+/// How long a node that knows of an earlier ring waits for its time. After that, all members that had it may be gone.
 const RING_CLOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How many clocks a node samples before it knows the time. If most nodes agree, most of these do, and a hundred nodes
@@ -40,14 +42,16 @@ pub(super) struct TimeSync {
     is_standalone: bool,
     clocks: PeerClocks,
     held_config: Option<HeldConfig>,
-    skew_logged_at: Option<Mono>,
+    /// The stop of the loaded items, until the first ring config has decided on them.
+    stop: Option<LoadedStop>,
+    wait_logged_at: Option<Mono>,
 }
 
 #[derive(Debug)]
 enum State {
-    /// The first tick has yet to read a clock.
+    /// The caller has given no wall clock, so the time of the first tick stands for it.
     Unstarted,
-    /// The node follows this machine's wall clock, and samples those of others.
+    /// The node samples the clocks of others.
     Sampling(NodeClock),
     /// The node follows the cluster's time.
     Synchronized(NodeClock),
@@ -61,11 +65,54 @@ struct HeldConfig {
     since: Mono,
 }
 
+/// When and where the last run has saved its items.
+#[derive(Clone, Copy, Debug)]
+struct LoadedStop {
+    time: StopTime,
+    /// `None` if the node was alone.
+    ring: Option<RingId>,
+    /// The time of the highest saved stamp.
+    latest: UnixMillis,
+}
+
+/// What a node without a ring knows of the age of its saved items.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum StopAge {
+    /// Nothing shows that they are older than `--remove-after`.
+    Recent,
+    /// They are too old by this machine's clock, which no other has confirmed.
+    Doubtful,
+    /// They are too old by the clocks of most nodes.
+    TooOld,
+}
+
 impl TimeSync {
-    pub(super) fn new(is_joining: bool, saved: Option<&SavedCopies>) -> Self {
-        let clocks = PeerClocks::after_stop(saved.map_or(0, |saved| saved.wall_ahead_ms));
-        let is_standalone = !is_joining && saved.is_none();
-        Self { state: State::Unstarted, is_standalone, clocks, held_config: None, skew_logged_at: None }
+    pub(super) fn new(shared: &Shared, saved: Option<&SavedCopies>) -> Self {
+        let stop = match saved {
+            Some(saved) => {
+                let latest = UnixMillis(saved.latest.unix_ms());
+                Some(LoadedStop { time: saved.stop_time(), ring: Some(saved.config.ring_id), latest })
+            }
+            None => shared.lifecycle.stop_alone().map(|time| LoadedStop { time, ring: None, latest: time.at }),
+        };
+
+        let mut clocks = PeerClocks::after_stop(stop.map_or(0, |stop| stop.time.lead_ms()));
+        clocks.set_stops(stop.iter().map(|stop| stop.time.at).collect());
+
+        let is_standalone = !shared.settings().joining && saved.is_none();
+        Self { state: State::Unstarted, is_standalone, clocks, held_config: None, stop, wait_logged_at: None }
+    }
+
+    /// Takes the first reading of this machine's wall clock.
+    pub(super) fn begin_sampling(&mut self, now: Mono, wall: UnixMillis) {
+        if let State::Unstarted = self.state {
+            self.state = State::Sampling(NodeClock::new(now, wall));
+        }
+    }
+
+    /// Sets when this node and the others have saved their items.
+    pub(super) fn set_stops(&mut self, stops: Vec<UnixMillis>) {
+        self.clocks.set_stops(stops);
     }
 
     pub(super) fn is_synchronized(&self) -> bool {
@@ -78,9 +125,9 @@ impl TimeSync {
         self.held_config = Some(HeldConfig { config, since });
     }
 
-    /// Releases the held config, once the node knows the time.
-    pub(super) fn take_config(&mut self) -> Option<Arc<RingConfig>> {
-        if !self.is_synchronized() {
+    /// Releases the held config, once `now` is the cluster's time.
+    pub(super) fn take_config(&mut self, now: Now) -> Option<Arc<RingConfig>> {
+        if !self.is_synchronized() || !now.has_cluster_time() {
             return None;
         }
         self.held_config.take().map(|held| held.config)
@@ -98,21 +145,17 @@ impl TimeSync {
         consensus: &mut RingConsensus,
         effects: &mut Vec<Effect>,
     ) {
-        if let State::Unstarted = self.state {
-            self.state = State::Sampling(NodeClock::new(now));
-        }
+        self.begin_sampling(now.mono, now.cluster);
 
         match &mut self.state {
             State::Unstarted => {}
             State::Sampling(clock) if self.is_standalone => {
-                let wall_base = clock.wall_base();
-                self.synchronize(now, shared, wall_base, effects);
+                let base = self.clocks.new_ring_base(now.mono, clock.wall_base());
+                self.synchronize(now, shared, base, effects);
             }
             State::Sampling(clock) => {
-                clock.follow_wall_clock(now.mono, &self.clocks, effects);
-
                 let wall_base = clock.wall_base();
-                if let Some(base) = self.choose_time(now, wall_base, consensus) {
+                if let Some(base) = self.choose_time(now, shared, wall_base, consensus) {
                     self.synchronize(now, shared, base, effects);
                 }
             }
@@ -125,30 +168,42 @@ impl TimeSync {
     }
 
     /// Returns the base of the time that a sampling node adopts now, or `None` if it must wait.
-    fn choose_time(&mut self, now: Now, wall_base: u64, consensus: &mut RingConsensus) -> Option<u64> {
-        let decision = self.decide_startup(now, wall_base, consensus);
-        if self.awaits_ring_clock(now) {
-            return None;
-        }
-
-        let has_config = self.held_config.is_some();
-        match decision {
-            StartupDecision::Synchronize(base) => (has_config || self.clocks.has_ring_time()).then_some(base),
-            // A ring exists, so it is too late to refuse founding. No clock is known to be right: use our own.
-            StartupDecision::Skewed(_) if has_config => Some(wall_base),
-            StartupDecision::Skewed(reason) => {
-                self.log_skew(now, &reason);
-                None
+    fn choose_time(&mut self, now: Now, shared: &Shared, wall_base: u64, consensus: &mut RingConsensus) -> Option<u64> {
+        let reason = match self.decide_startup(now, wall_base, consensus) {
+            StartupDecision::Synchronize(base) if self.may_use_time(now, &shared.settings().name) => return Some(base),
+            StartupDecision::Skewed(reason) => reason,
+            _ if self.has_waited_for_ring(now) => {
+                "no member of the ring has reported its clock, and this node does not trust its own".to_owned()
             }
-            StartupDecision::Wait => None,
-        }
-    }
+            StartupDecision::Synchronize(_) | StartupDecision::Wait => return None,
+        };
 
-    fn log_skew(&mut self, now: Now, reason: &str) {
-        if self.skew_logged_at.is_none_or(|at| now.mono.since(at) >= SKEW_LOG_EVERY) {
-            self.skew_logged_at = Some(now.mono);
+        if self.wait_logged_at.is_none_or(|at| now.mono.since(at) >= WAIT_LOG_EVERY) {
+            self.wait_logged_at = Some(now.mono);
             tracing::error!("{reason}");
         }
+        None
+    }
+
+    /// Whether the samples show the cluster's time. Without a ring's time among them, they can only begin a new one.
+    fn may_use_time(&self, now: Now, own: &NodeName) -> bool {
+        if self.clocks.has_ring_time() {
+            return true;
+        }
+        let Some(HeldConfig { config, .. }) = &self.held_config else { return false };
+
+        let is_member = config.member_named(own).is_some();
+        if is_member && config.members.len() == 1 {
+            return true;
+        }
+
+        let is_ring_of_stop = self.stop.is_some_and(|stop| stop.ring == Some(config.ring_id));
+        let may_be_founder = is_member && config.epoch == Epoch(1) && !is_ring_of_stop;
+        !self.clocks.has_no_samples(now.mono) && (may_be_founder || self.has_waited_for_ring(now))
+    }
+
+    fn has_waited_for_ring(&self, now: Now) -> bool {
+        self.held_config.as_ref().is_some_and(|held| now.mono.since(held.since) >= RING_CLOCK_TIMEOUT)
     }
 
     /// Accounts for a wall clock that was set, and for a suspension of this machine.
@@ -157,19 +212,41 @@ impl TimeSync {
         let (State::Sampling(clock) | State::Synchronized(clock)) = &mut self.state else { return };
 
         clock.on_reading(now.mono, reading, &mut self.clocks, effects);
-        if !is_synchronized {
-            clock.follow_wall_clock(now.mono, &self.clocks, effects);
+        if is_synchronized {
+            clock.publish_wall_clock(now.mono, &self.clocks, shared);
         }
-        clock.publish_wall_clock(now.mono, &self.clocks, shared);
     }
 
-    /// Whether this node knows of a ring of others, but has heard none of their clocks.
-    fn awaits_ring_clock(&self, now: Now) -> bool {
-        self.held_config.as_ref().is_some_and(|HeldConfig { config, since }| {
-            config.members.len() > 1
-                && self.clocks.has_no_samples(now.mono)
-                && now.mono.since(*since) < RING_CLOCK_TIMEOUT
+    /// Judges the age of the loaded items before there is a ring. Returns `None` once a ring's time decides that.
+    pub(super) fn stop_age(&self, now: Now, age_max: Option<Duration>) -> Option<StopAge> {
+        let State::Sampling(clock) = &self.state else { return None };
+        let stop = self.stop.filter(|_| !self.is_standalone && !self.clocks.has_ring_time())?;
+
+        // A base is what the clock showed when this process started.
+        let is_too_old = |wall_base| stop.time.check_age(UnixMillis(wall_base), age_max).is_err();
+        let agreed = self.clocks.agreed_wall_base(now.mono, clock.wall_base());
+        Some(match agreed.filter(|_| !self.clocks.has_no_samples(now.mono)) {
+            Some(wall_base) if is_too_old(wall_base) => StopAge::TooOld,
+            None if is_too_old(clock.wall_base()) => StopAge::Doubtful,
+            _ => StopAge::Recent,
         })
+    }
+
+    /// Checks the loaded items against the time of this run's first ring. Later calls find no fault.
+    pub(super) fn check_stop(&mut self, now: Now, shared: &Shared, ring: RingId) -> Result<(), StopTimeError> {
+        // A standalone node has only its own clock, by which it has checked its files before it loaded them.
+        let Some(stop) = self.stop.take().filter(|_| !self.is_standalone) else { return Ok(()) };
+
+        let clocks = RingClocks {
+            now: now.cluster,
+            wall_ahead: shared.wall_clock.ahead(),
+            uptime: now.mono.since(Mono(0)),
+            is_ring_of_stop: stop.ring == Some(ring),
+        };
+        stop.time.check_in_ring(clocks, shared.settings().remove_after)?;
+
+        // The other members would refuse such stamps, and all that follow them.
+        check_not_ahead(stop.latest, now.cluster, AHEAD_MAX_MS)
     }
 
     /// Decides which time a starting node uses, and lets it found a ring only if the sampled clocks agree.
@@ -188,13 +265,31 @@ impl TimeSync {
         }
     }
 
-    /// Switches a sampling node to the cluster's time. It has issued no stamp yet, so its time may move either way.
+    /// Switches a sampling node to the cluster's time.
     fn synchronize(&mut self, now: Now, shared: &Shared, base: u64, effects: &mut Vec<Effect>) {
         let State::Sampling(mut clock) = self.state else { return };
 
-        clock.step_to(base, effects);
+        clock.start(base, effects);
         clock.publish_wall_clock(now.mono, &self.clocks, shared);
         self.state = State::Synchronized(clock);
+
+        let wall_ahead_ms = shared.wall_clock.ahead().0;
+        if clock.wall(now.mono) < RING_TIME_MIN {
+            tracing::warn!(
+                "this machine's clock is wrong: it shows a date before 2025; correct it, for example with NTP"
+            );
+        } else if wall_ahead_ms < -(SKEW_MAX_MS as i64) {
+            tracing::warn!(
+                "the nodes' clocks are {:.1} s behind the cluster's time, which does not run backwards: they are or were wrong",
+                wall_ahead_ms.unsigned_abs() as f64 / 1000.0
+            );
+        }
+    }
+
+    /// The time in this node's pings and pongs. A starting node shows its wall clock with its lead.
+    pub(super) fn reported_time(&self, now: Now) -> UnixMillis {
+        let State::Sampling(clock) = &self.state else { return now.cluster };
+        UnixMillis(clock.wall(now.mono).0.saturating_add(self.clocks.lead_ms()))
     }
 
     pub(super) fn own_wall(&self, now: Now) -> Option<UnixMillis> {
@@ -247,12 +342,37 @@ impl TimeSync {
         seen.truncate(SOURCES_MAX);
         seen
     }
+}
 
-    /// The time against which a reply's stamps are checked. A node that does not know the time yet uses the sender's.
-    pub(super) fn reference_time(&self, now: Now, reply: &Reply) -> UnixMillis {
-        match reply {
-            Reply::Control(ControlReply::Pong(status)) if !self.is_synchronized() => now.cluster.max(status.now),
-            _ => now.cluster,
-        }
+#[cfg(test)]
+mod tests {
+    use memring_protocol::ring::{MemberStatus, RingMember, Share};
+    use memring_protocol::version::Slot;
+
+    use super::*;
+    use crate::control::Control;
+    use crate::now::TIME_UNKNOWN;
+    use crate::state::Settings;
+
+    #[test]
+    fn a_member_that_hears_no_other_clock_never_uses_its_own() {
+        let member = |number: u16| RingMember {
+            name: NodeName::new(&format!("n{number}")).expect("a legal name"),
+            slot: Slot::new(number).expect("a legal slot"),
+            share: Share { zone: String::new(), weight: 100 },
+            standing: MemberStatus::Active,
+        };
+        let (cluster, members) = (String::new(), (0..3).map(member).collect());
+        let config = RingConfig { ring_id: RingId(1), epoch: Epoch(1), cluster, replicas: 3, vnodes: 4, members };
+
+        let shared = Shared::new(Settings { joining: true, ..Settings::single_node(member(0).name) });
+        let mut control = Control::starting_at(Arc::clone(&shared), Mono(0), UnixMillis(4_000_000_000_000));
+        let at = |second: u64| Now { mono: Mono(second * 1_000_000), cluster: TIME_UNKNOWN };
+        control.adopt_when_synchronized(at(0), Arc::new(config));
+
+        let mut effects = Vec::new();
+        (0..60).for_each(|second| control.on_timer(at(second), &mut effects));
+        assert!(!effects.iter().any(|effect| matches!(effect, Effect::Time(_))));
+        assert!(shared.topology().layout().is_none());
     }
 }

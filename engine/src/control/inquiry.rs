@@ -15,6 +15,7 @@ use memring_protocol::ring::{NodeName, RingConfig};
 
 use crate::cluster::runs::RunReports;
 use crate::cluster::saved_copies::{SavedCopyError, SavedPlacement};
+use crate::cluster::stop_time::{CATCH_UP_MAX_MS, check_not_ahead};
 use crate::now::{Mono, Now};
 use crate::state::saved::SavedCopies;
 
@@ -24,10 +25,6 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How soon a node that has not answered is queried again.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
-
-/// If a new ring's time is at most this far behind the time at which the old ring stopped, the inquiry waits for it to
-/// catch up, because expired items could return before then. A larger gap makes the saved copies unusable.
-const CLOCK_WAIT_MAX_MS: u64 = 10_000;
 
 /// The progress of the inquiry: which nodes have answered, and how long it has waited for the others.
 pub(super) struct Inquiry {
@@ -101,10 +98,12 @@ impl Inquiry {
         let founder_reports: Vec<_> = answered.filter_map(|name| Some((name, reports.current(name)?))).collect();
 
         let last_stop_at = founder_reports.iter().filter_map(|(_, report)| report.stopped_at).fold(saved.at, Ord::max);
-        match last_stop_at.0.saturating_sub(now.cluster.0) {
-            0 => {}
-            1..=CLOCK_WAIT_MAX_MS => return None,
-            _ => return Some(Err(SavedCopyError::ClockSetBack)),
+        if let Err(error) = check_not_ahead(last_stop_at, now.cluster, CATCH_UP_MAX_MS) {
+            return Some(Err(error.into()));
+        }
+        // Expired items could return until the ring's time has reached the last stop.
+        if now.cluster < last_stop_at {
+            return None;
         }
 
         let stops = founder_reports.into_iter().map(|(name, report)| (name.clone(), report.stop.clone())).collect();

@@ -74,13 +74,15 @@ impl Control {
             }
             Request::Refound(request) => Reply::Control(self.copies.answer_refounding(now, &request, &self.peers)),
             Request::Timeouts => Reply::Timeouts(own_timeouts(self.shared.settings())),
+            // The requester asks again, and by then this node has sampled its clock.
+            Request::LastRun(_) if self.runs.is_age_doubtful() => return self.finish_input(now, effects),
             Request::LastRun(query) => Reply::LastRun(Box::new(self.runs.answer(&self.shared, &query))),
             Request::Recovery(request) => match *request {
                 RecoveryRequest::Delta(request) => {
                     return self.copies.send_delta(now, reply_to, request, &mut self.calls, effects);
                 }
                 RecoveryRequest::LastStop => {
-                    Reply::Control(ControlReply::LastStop(Box::new(self.runs.own.stop.clone())))
+                    Reply::Control(ControlReply::LastStop(Box::new(self.runs.own_report().stop)))
                 }
             },
             request => {
@@ -135,7 +137,7 @@ impl Control {
         }
 
         let Some(call) = self.calls.close(from, id) else { return };
-        let is_plausible = is_plausible_reply(self.time.reference_time(now, &reply), &reply);
+        let is_plausible = is_plausible_reply(now.cluster, &reply);
         self.finish_call(now, from, call, is_plausible.then_some(reply), effects);
         self.finish_input(now, effects);
     }

@@ -48,6 +48,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use memring_protocol::entry::UnixMillis;
 use memring_protocol::gossip::NodeId;
 use memring_protocol::ring::Share;
 use memring_store::STEP_ENTRIES;
@@ -128,13 +129,21 @@ pub struct Control {
 }
 
 impl Control {
-    /// Creates the state of a starting node. Without `--join` it founds a ring at its first timer.
+    /// Creates the state of a node whose caller has only one clock, and passes that as cluster time from the first
+    /// timer on. Without `--join` it founds a ring at that timer.
     pub fn new(shared: Arc<Shared>) -> Self {
-        Self::starting_at(shared, Mono(0))
+        Self::create(shared, Mono(0))
     }
 
-    /// Like [`Control::new`], for a process that has been loading its items until `now`. Its timeouts start at `now`.
-    pub fn starting_at(shared: Arc<Shared>, now: Mono) -> Self {
+    /// Creates the state of a process that has been loading its items until `now`, when its wall clock shows `wall`.
+    /// Its timeouts start at `now`. Its cluster time must stay unknown until the first [`Effect::Time`].
+    pub fn starting_at(shared: Arc<Shared>, now: Mono, wall: UnixMillis) -> Self {
+        let mut control = Self::create(shared, now);
+        control.time.begin_sampling(now, wall);
+        control
+    }
+
+    fn create(shared: Arc<Shared>, now: Mono) -> Self {
         let settings = shared.settings();
         let saved = shared.lifecycle.take_saved_copies();
 
@@ -155,7 +164,7 @@ impl Control {
             membership.set_join_list(now, &JoinList::default(), &mut Vec::new());
         }
 
-        let time = TimeSync::new(settings.joining, saved.as_ref());
+        let time = TimeSync::new(&shared, saved.as_ref());
         let runs = KnownRuns::new(&shared, saved.as_ref());
         let copies = LocalCopies::new(Arc::clone(&shared), saved);
         Self {
@@ -312,13 +321,17 @@ impl Control {
         if since < TICK {
             return;
         }
+
+        // A tick that has just learned the cluster's time stays due, and runs again with that time.
+        self.sync_time(now, effects);
+        if self.time.is_synchronized() && !now.has_cluster_time() {
+            return;
+        }
         self.last_tick = Some(now.mono);
 
-        // This comes first, because `now` is outdated once this tick has adopted the cluster's time.
         self.shared.feed.maintain(now.cluster, &self.shared.topology(), &self.shared.store);
-
-        self.sync_time(now, effects);
         self.watch_rings(now);
+        self.review_stop_age(now);
         self.advance_restart(now, effects);
         self.publish_wait_reason(now);
 
@@ -391,8 +404,7 @@ impl Control {
             has_more
         });
 
-        // Items expire only on cluster time: a wrong local clock would expire those that were restored from disk.
-        let may_expire = self.time.is_synchronized() && self.shared.crawler.is_enabled();
+        let may_expire = self.shared.crawler.is_enabled();
         self.background.run_expiry(now.mono, || {
             if may_expire { store.maintenance().maintain(now.cluster, STEP_ENTRIES) } else { 0 }
         });

@@ -15,7 +15,7 @@ use memring_protocol::entry::{UnixMillis, WallOffset};
 
 use crate::cluster::clocks::{FOLLOW_ABOVE_MS, PeerClocks, SKEW_MAX_MS, SLEW_EVERY, slew_step};
 use crate::effect::Effect;
-use crate::now::{ClusterTime, LocalClock, Mono, Now};
+use crate::now::{ClusterTime, LocalClock, Mono};
 use crate::state::Shared;
 
 /// The shortest suspension of the machine that counts.
@@ -34,11 +34,10 @@ pub(super) struct NodeClock {
 }
 
 impl NodeClock {
-    /// Before the first tick, `now.cluster` is this machine's wall clock.
-    pub(super) fn new(now: Now) -> Self {
-        let wall_base = base_of(now.cluster, now.mono);
-        let time = ClusterTime::of_base(wall_base);
-        Self { time, wall_base, suspended: Duration::ZERO, slewed_at: Mono(0), has_warned: false }
+    /// Creates the clocks of a starting node, whose wall clock shows `wall`.
+    pub(super) fn new(now: Mono, wall: UnixMillis) -> Self {
+        let wall_base = base_of(wall, now);
+        Self { time: ClusterTime::UNKNOWN, wall_base, suspended: Duration::ZERO, slewed_at: Mono(0), has_warned: false }
     }
 
     pub(super) fn wall_base(&self) -> u64 {
@@ -50,17 +49,9 @@ impl NodeClock {
         UnixMillis(self.wall_base.saturating_add(now.0 / 1000))
     }
 
-    /// Sets the time at once. That may move it back, so the node must not have issued a stamp.
-    pub(super) fn step_to(&mut self, base: u64, effects: &mut Vec<Effect>) {
+    /// Starts the time, which was unknown so far.
+    pub(super) fn start(&mut self, base: u64, effects: &mut Vec<Effect>) {
         self.set_time(ClusterTime::of_base(base), effects);
-    }
-
-    /// Sets the time of a starting node. Nothing depends on it yet, and a ring may be founded by it.
-    pub(super) fn follow_wall_clock(&mut self, now: Mono, peers: &PeerClocks, effects: &mut Vec<Effect>) {
-        let base = self.wall_base.saturating_add(peers.lead_ms());
-        if base.abs_diff(self.time.base(now)) > FOLLOW_ABOVE_MS {
-            self.step_to(base, effects);
-        }
     }
 
     /// Ends a slowdown that has met its target, and then moves towards the peers' time if that differs.

@@ -2,24 +2,29 @@
 //! are kept or dropped.
 
 use memring_messages::{Request, RunQuery, RunReport, SeenMembers};
+use memring_protocol::key::Partition;
 use memring_protocol::message::{LastStop, NodeStatus};
 use memring_protocol::ring::{MemberState, NodeName};
 
 use super::Control;
 use super::calls::CallKind;
+use super::clocks::StopAge;
 use crate::cluster::restart::{ClusterRestart, RestartConfig};
 use crate::cluster::ring::{Founders, VisibleNode, check_config};
 use crate::cluster::runs::{RunObserver, RunReports};
+use crate::cluster::stop_time::StopTime;
 use crate::effect::Effect;
 use crate::now::Now;
 use crate::state::saved::SavedCopies;
-use crate::state::{Settings, Shared};
+use crate::state::{Layout, Settings, Shared};
 
 /// What this node knows about earlier runs, its own and those of others.
 pub(super) struct KnownRuns {
     pub(super) own: RunReport,
     pub(super) observer: RunObserver,
     reports: RunReports,
+    /// Items that are too old are reported as none, so that no ring is founded for their sake.
+    age: StopAge,
 }
 
 impl KnownRuns {
@@ -31,18 +36,27 @@ impl KnownRuns {
             None if shared.lifecycle.has_restored() => LastStop::Alone,
             None => LastStop::Unknown,
         };
-        let stopped_at = saved.map(|saved| saved.at).or(shared.lifecycle.stopped_alone_at());
+        let stopped_at = saved.map(|saved| saved.at).or(shared.lifecycle.stop_alone().map(StopTime::wall));
         let own = RunReport { stop, stopped_at, seen_before: shared.lifecycle.take_seen_members(), seen_since: None };
 
-        let mut known =
-            Self { observer: RunObserver::new(own.seen_before.as_ref()), reports: RunReports::default(), own };
+        let observer = RunObserver::new(own.seen_before.as_ref());
+        let mut known = Self { observer, reports: RunReports::default(), own, age: StopAge::Recent };
         known.on_report(shared.settings().name.clone(), known.own.clone());
         known
     }
 
     pub(super) fn answer(&self, shared: &Shared, query: &RunQuery) -> RunReport {
         let seen_since = self.observer.seen_before(shared.wall_clock.ahead(), query);
-        RunReport { seen_since: seen_since.filter(|_| shared.topology().layout().is_some()), ..self.own.clone() }
+        RunReport { seen_since: seen_since.filter(|_| shared.topology().layout().is_some()), ..self.own_report() }
+    }
+
+    /// What this node tells others about its last stop.
+    pub(super) fn own_report(&self) -> RunReport {
+        if self.age == StopAge::Recent { self.own.clone() } else { RunReport::default() }
+    }
+
+    pub(super) fn is_age_doubtful(&self) -> bool {
+        self.age == StopAge::Doubtful
     }
 
     /// What to save at a stop. A run without a ring has seen nothing new.
@@ -84,6 +98,38 @@ impl Control {
             let alive = visible.iter().filter(|node| node.alive);
             restart.set_present(now.mono, alive.map(|node| (node.name.clone(), node.generation)));
             self.advance_restart(now, effects);
+        }
+    }
+
+    /// Follows what the sampled clocks say about the age of the saved items. The first ring config decides on them.
+    pub(super) fn review_stop_age(&mut self, now: Now) {
+        let age = match self.time.stop_age(now, self.shared.settings().remove_after) {
+            Some(age) => age,
+            None if self.runs.is_age_doubtful() => StopAge::Recent,
+            None => return,
+        };
+        if std::mem::replace(&mut self.runs.age, age) == age {
+            return;
+        }
+
+        if let Some(restart) = &mut self.restart {
+            restart.set_own_stop(self.runs.own_report().stop);
+            self.runs.reports.outdated().for_each(|name| restart.on_outdated(name));
+        }
+    }
+
+    /// Drops the loaded items if they do not fit the first ring, or its time. Call it before the node uses a layout.
+    pub(super) fn check_loaded_items(&mut self, now: Now, layout: &Layout) {
+        let time_fault = self.time.check_stop(now, &self.shared, layout.config.ring_id).err();
+        if let Some(error) = time_fault {
+            self.copies.drop_saved(error.into());
+        }
+        self.copies.check_saved(layout);
+
+        // Items that this node saved while it was a ring of one are valid only if it is still alone.
+        let is_alone = matches!(&layout.config.members[..], [only] if only.name == self.shared.settings().name);
+        if !self.shared.persistence().keep_restored(is_alone, time_fault) {
+            Partition::all().for_each(|partition| self.copies.begin_clearing(partition));
         }
     }
 
@@ -134,6 +180,7 @@ impl Control {
 
         let stop = report.stop.clone();
         self.runs.on_report(from.clone(), report);
+        self.time.set_stops(self.runs.reports.stop_times());
         self.copies.on_last_stop(from, &stop);
 
         if let Some(restart) = &mut self.restart {

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use memring_messages::Request;
 use memring_protocol::gossip::NodeId;
-use memring_protocol::key::Partition;
 use memring_protocol::message::ControlRequest;
 use memring_protocol::ring::{MemberState, NodeName, RingConfig};
 
@@ -106,7 +105,7 @@ impl Control {
 
     /// Adopts the config that was held back until this node knows cluster time, and adapts copies and repair to it.
     pub(super) fn adopt_held(&mut self, now: Now) {
-        let Some(config) = self.time.take_config() else { return };
+        let Some(config) = self.time.take_config(now) else { return };
         let epoch_before = self.shared.topology().epoch();
         let ring_before = self.shared.topology().layout().map(|layout| layout.config.ring_id);
         // A halted node is saving its copies for a stop, and must keep the config that they belong to.
@@ -117,7 +116,7 @@ impl Control {
 
         let layout = Arc::new(Layout::of(config));
         self.runs.observer.on_config(&layout.config);
-        self.copies.check_saved(&layout);
+        self.check_loaded_items(now, &layout);
         let topology = self.shared.topology().with_layout(Arc::clone(&layout), &self.shared.settings().name);
         let me = topology.me();
 
@@ -125,10 +124,6 @@ impl Control {
         // another ring.
         if ring_before != Some(layout.config.ring_id) {
             self.shared.flush_sync.forget();
-        }
-        // Items that this node saved while it was a ring of one are valid only if it is still alone.
-        if self.shared.persistence().must_drop_restored(me.is_some() && layout.config.members.len() == 1) {
-            Partition::all().for_each(|partition| self.copies.begin_clearing(partition));
         }
         self.peers.publish_flush_sync(&topology);
         self.publish_topology(now, &topology);

@@ -26,9 +26,6 @@ use crate::replica::delta::Denial;
 use crate::state::saved::SavedCopies;
 use crate::state::{Layout, Shared};
 
-/// If a new ring's time is further behind the old ring's, saved items would expire too late.
-const TIME_BEHIND_MAX_MS: i64 = 1000;
-
 /// What the caller must do with the saved copies in the store.
 pub(super) enum SavedCopyAction {
     /// Clear the partitions that are not [being verified](SavedCopyTracker::is_verifying), and apply the saved flushes.
@@ -79,7 +76,7 @@ impl SavedCopyTracker {
         let config = &*layout.config;
         let checked = match &self.state {
             State::Absent => Ok(()),
-            State::Loaded(saved) => check_first_config(saved, config, shared),
+            State::Loaded(saved) => check_first_config(saved, config),
             State::Inquiring { first_config, .. } | State::Verifying { first_config, .. } => {
                 first_config.check_successor(config)
             }
@@ -171,7 +168,7 @@ impl SavedCopyTracker {
         Some(SavedCopyAction::Keep(saved))
     }
 
-    fn drop_all(&mut self, reason: SavedCopyError) -> Option<SavedCopyAction> {
+    pub(super) fn drop_all(&mut self, reason: SavedCopyError) -> Option<SavedCopyAction> {
         let partitions = match self.take_state() {
             State::Absent => Vec::new(),
             State::Loaded(saved) | State::Inquiring { saved, .. } => saved.partitions,
@@ -307,7 +304,7 @@ impl ConfigId {
 }
 
 /// Checks that this run's first ring is the one of the stop, or a new one that may inherit its copies.
-fn check_first_config(saved: &SavedCopies, config: &RingConfig, shared: &Shared) -> Result<(), SavedCopyError> {
+fn check_first_config(saved: &SavedCopies, config: &RingConfig) -> Result<(), SavedCopyError> {
     if saved.config.ring_id == config.ring_id {
         return Ok(());
     }
@@ -317,7 +314,5 @@ fn check_first_config(saved: &SavedCopies, config: &RingConfig, shared: &Shared)
     if config.epoch > Epoch(2) || config.voters().all(|voter| voter.name != saved.name) {
         return Err(SavedCopyError::OtherRing);
     }
-
-    let behind_ms = shared.wall_clock.ahead().0.min(0).saturating_sub(saved.wall_ahead_ms);
-    if behind_ms > TIME_BEHIND_MAX_MS { Err(SavedCopyError::ClockSetBack) } else { Ok(()) }
+    Ok(())
 }

@@ -15,11 +15,10 @@
 
 use bytes::BufMut;
 use memring_protocol::codec;
-use memring_protocol::entry::UnixMillis;
-use memring_protocol::flush::FlushState;
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_store::disk::HEADER_BYTES;
 
+use crate::state::alone::{AloneStop, StopTimeError};
 use crate::state::{LossCause, Settings};
 
 /// One sector, so that the write is atomic.
@@ -35,12 +34,11 @@ const SEGMENT_BYTES_AT: usize = 20;
 const CRC_AT: usize = 24;
 const CLOSED_AT: usize = 28;
 
-/// The record of a graceful shutdown of a ring's only member. Times are wall-clock times.
+/// The record of a graceful shutdown of a ring's only member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct CleanShutdown {
     pub(super) run: u64,
-    pub(super) at: UnixMillis,
-    pub(super) flush: FlushState,
+    pub(super) stop: AloneStop,
 }
 
 /// What a *run*, one lifetime of the process, leaves in the header for the next.
@@ -71,8 +69,8 @@ pub(super) enum HeaderError {
     SegmentSize,
     #[error("its head is damaged")]
     Damaged,
-    #[error("it is older than --remove-after")]
-    TooOld,
+    #[error(transparent)]
+    Time(StopTimeError),
     #[error("it contains a pending flush, which must not reach the nodes that this node joins")]
     PendingFlush,
 }
@@ -83,7 +81,7 @@ impl HeaderError {
             Self::Magic | Self::Version | Self::Owner => LossCause::Foreign,
             Self::SegmentSize => LossCause::Limits,
             Self::Damaged => LossCause::Damaged,
-            Self::TooOld => LossCause::TooOld,
+            Self::Time(error) => LossCause::from(*error),
             Self::PendingFlush => LossCause::PendingFlush,
         }
     }
@@ -108,7 +106,7 @@ impl FileIdentity {
 
     /// Returns `None` if the delayed prefix flushes do not fit.
     pub(super) fn encode_header(&self, record: &RunRecord) -> Option<Vec<u8>> {
-        let closed = record.closed.map(|closed| (closed.run, closed.at, closed.flush));
+        let closed = record.closed.map(|closed| (closed.run, closed.stop.at, closed.stop.flush));
         let delayed = record.delayed.as_ref().map(PrefixTable::export).unwrap_or_default();
 
         let mut rest = Vec::new();
@@ -147,7 +145,7 @@ impl FileIdentity {
 
         let (closed, snapshot, delayed): (Option<_>, u64, Vec<u8>) =
             codec::decode(&mut rest).map_err(|_| HeaderError::Damaged)?;
-        let closed = closed.map(|(run, at, flush)| CleanShutdown { run, at, flush });
+        let closed = closed.map(|(run, at, flush)| CleanShutdown { run, stop: AloneStop { at, flush } });
         let delayed = (!delayed.is_empty()).then(|| PrefixTable::import(&delayed));
         Ok(RunRecord { closed, snapshot, delayed: delayed.transpose().map_err(|_| HeaderError::Damaged)? })
     }

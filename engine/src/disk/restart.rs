@@ -7,17 +7,17 @@
 //! receives exactly its version from another replica, or if the member's snapshot lists it.
 
 use std::io;
-use std::time::Duration;
 
-use memring_protocol::entry::WallOffset;
+use memring_protocol::entry::{UnixMillis, WallOffset};
 use memring_protocol::key::{PARTITIONS, Partition};
 use memring_store::disk::WriteStream;
 use memring_store::disk::footer::{END_BYTES, SegmentLabel, decode_label};
 
 use super::header::{self, CleanShutdown, HeaderError, RunRecord};
 use super::writer::{DiskWriter, Footer};
-use crate::now::Now;
+use crate::now::{Mono, Now};
 use crate::state::LossCause;
+use crate::state::alone::{AloneStop, ItemLoader};
 
 /// What the scan of a disk's file found at startup.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -44,21 +44,28 @@ struct UsedRegion {
     region: u32,
 }
 
+/// The last run, if it was alone and has recorded its stop.
+struct TrustedRun<'a> {
+    run: u64,
+    loader: ItemLoader<'a>,
+}
+
 impl DiskWriter {
-    /// Reads the footers back, before the node has a ring. `keep_going` receives the completed and the total steps. If
-    /// it returns false, the result is `None` and the file stays valid for the next run.
-    pub fn open(&mut self, now: Now, keep_going: impl FnMut(u64, u64) -> bool) -> Option<DiskScan> {
-        let last_run = self.read_header(now);
+    /// Reads the footers back, before the node has a ring. `wall` is this machine's clock. `keep_going` receives the
+    /// completed and the total steps. If it returns false, the result is `None` and the file stays valid for the next
+    /// run.
+    pub fn open(&mut self, now: Mono, wall: UnixMillis, keep_going: impl FnMut(u64, u64) -> bool) -> Option<DiskScan> {
+        let last_run = self.read_header(wall);
         let is_marked_in_use = self.begin_run(now);
         if !is_marked_in_use && last_run.closed.is_some() {
             return Some(DiskScan { stays_closed: true, ..DiskScan::default() });
         }
 
-        if let Some(delayed) = &last_run.delayed {
-            self.shared.flushes().merge_prefixes(delayed);
-        }
-
-        let Some(scan) = self.read_footers(now, last_run.closed, keep_going) else {
+        let trusted = last_run.closed.map(|CleanShutdown { run, stop }| TrustedRun {
+            run,
+            loader: ItemLoader::new(&self.shared, stop, last_run.delayed.as_ref(), wall),
+        });
+        let Some(scan) = self.read_footers(wall, trusted.as_ref(), keep_going) else {
             // If the header cannot be put back, the next run starts empty.
             let _ = self.write_header(&last_run);
             return None;
@@ -83,8 +90,8 @@ impl DiskWriter {
 
     fn read_footers(
         &self,
-        now: Now,
-        closed: Option<CleanShutdown>,
+        wall: UnixMillis,
+        trusted: Option<&TrustedRun<'_>>,
         mut keep_going: impl FnMut(u64, u64) -> bool,
     ) -> Option<DiskScan> {
         // The first half of the progress is finding the used regions, and the second half reading their footers.
@@ -94,21 +101,17 @@ impl DiskWriter {
         // If memory is too small, keep the newest values. Trusted stubs evict earlier ones, so they load oldest first.
         // Unverified values stop at a limit, so they load newest first.
         used.sort_unstable();
-        match closed {
-            Some(closed) => {
-                self.shared.lifecycle.note_stopped_alone(closed.at);
-                self.shared.persistence().restore_flush(closed.flush);
-            }
-            None => used.reverse(),
+        if trusted.is_none() {
+            used.reverse();
         }
 
-        let mut scan = DiskScan { is_trusted: closed.is_some(), ..DiskScan::default() };
+        let mut scan = DiskScan { is_trusted: trusted.is_some(), ..DiskScan::default() };
         for (done, next) in (0..).zip(&used) {
             let progress = half + done * half / used.len() as u64;
             if !keep_going(progress, 2 * half) {
                 return None;
             }
-            self.restore_region(now, next.region, closed, &mut scan);
+            self.restore_region(wall, next.region, trusted, &mut scan);
         }
 
         self.shared.store.disk_values().sort_unverified();
@@ -134,14 +137,14 @@ impl DiskWriter {
     }
 
     /// Passes the usable values of a region to the store. Erases its footer if there are none.
-    fn restore_region(&self, now: Now, region: u32, closed: Option<CleanShutdown>, scan: &mut DiskScan) {
+    fn restore_region(&self, wall: UnixMillis, region: u32, trusted: Option<&TrustedRun<'_>>, scan: &mut DiskScan) {
         let store = &self.shared.store;
         let Footer { label, mut stubs, is_damaged } = self.read_footer(region);
         scan.damaged += u64::from(is_damaged);
 
-        match closed {
+        match trusted {
             // After a recorded stop, only the footers that this stop rewrote are free of outdated items.
-            Some(closed) if closed.run == label.closed_by => {}
+            Some(trusted) if trusted.run == label.closed_by => {}
             Some(_) => {
                 scan.unclosed += u64::from(!stubs.is_empty());
                 stubs.clear();
@@ -151,29 +154,26 @@ impl DiskWriter {
         let Some(first) = stubs.first() else { return self.erase_footer(region) };
 
         let stream = WriteStream { pool: store.disk_values().pool_of(&first.key), promoted: label.promoted };
-        let now_s = now.cluster.seconds() as u32;
+        let now_s = wall.seconds() as u32;
         let is_registered = self.tier.inherit(label.segment, region, stream, now_s);
         if !is_registered {
             return self.erase_footer(region);
         }
 
         scan.count += stubs.len();
-        match closed {
-            Some(_) => self.shared.persistence().restore_stubs(now.cluster, stubs),
+        match trusted {
+            Some(trusted) => trusted.loader.load_stubs(stubs),
             None => store.disk_values().add_unverified(&stubs, self.shared.keepers.has_spares()),
         }
     }
 
     /// Returns the last run's record, or [`RunRecord::NONE`] if it cannot be trusted.
-    fn read_header(&self, now: Now) -> RunRecord {
+    fn read_header(&self, wall: UnixMillis) -> RunRecord {
         let Ok(header) = self.read(0, header::BYTES) else { return RunRecord::NONE };
 
-        let is_old = |closed: CleanShutdown| {
-            let age = Duration::from_millis(now.cluster.0.abs_diff(closed.at.0));
-            self.shared.settings().remove_after.is_some_and(|age_max| age > age_max)
-        };
+        let time_fault = |closed: CleanShutdown| closed.stop.check(self.shared.settings(), wall).err();
         let reason = match self.identity.decode_header(&header) {
-            Ok(last_run) if last_run.closed.is_some_and(is_old) => HeaderError::TooOld,
+            Ok(last_run) if let Some(error) = last_run.closed.and_then(time_fault) => HeaderError::Time(error),
             Ok(last_run) if last_run.delayed.is_some() && self.shared.settings().joining => HeaderError::PendingFlush,
             Ok(last_run) => return last_run,
             Err(reason) => reason,
@@ -219,13 +219,10 @@ impl DiskWriter {
         // The run's id must not be 0, which means "not closed".
         let run = self.shared.settings().seed | 1;
         // Times are saved by the wall clock, with which the next run begins.
-        let ahead = self.shared.wall_clock.ahead();
+        let ahead = self.shared.persistence().saving_offset();
         if let Some(at) = stopped_alone_at {
-            let closed = CleanShutdown { run, at, flush: self.shared.persistence().flush_state() };
-
-            // A prefix flush that has happened needs no record, because the footers leave its items out.
-            let delayed = self.shared.store.prefixes().table().only_delayed().map_times(|at| ahead.to_wall(at));
-            let delayed = delayed.next_due().is_some().then_some(delayed);
+            let closed = CleanShutdown { run, stop: AloneStop { at, flush: self.shared.persistence().flush_state() } };
+            let delayed = self.shared.persistence().delayed_prefix_table();
             self.write_header(&RunRecord { closed: Some(closed), snapshot: 0, delayed })?;
         }
 

@@ -63,13 +63,13 @@ impl DiskWriter {
             self.tier.allow_all_regions();
         }
         if self.retry_at.is_some_and(|at| at <= now.mono) {
-            self.begin_run(now);
+            self.begin_run(now.mono);
         }
 
         let pending = self.tier.pending();
         for stubs in pending.chunk_by(|one, next| one.at.addr.segment() == next.at.addr.segment()) {
             if let Err(error) = self.write_values(now, stubs) {
-                self.fail(now, &error);
+                self.fail(now.mono, &error);
                 // Moving without a value evicts the item.
                 for stub in stubs {
                     self.shared.store.disk_values().move_value(now.cluster, stub, None);
@@ -82,7 +82,7 @@ impl DiskWriter {
     }
 
     /// Durably marks the file as in use in its header. Returns false if that write fails.
-    pub(super) fn begin_run(&mut self, now: Now) -> bool {
+    pub(super) fn begin_run(&mut self, now: Mono) -> bool {
         if let Err(error) = self.write_header(&RunRecord::NONE).and_then(|()| self.file.sync()) {
             self.fail(now, &error);
             return false;
@@ -207,9 +207,9 @@ impl DiskWriter {
     }
 
     /// Stops admitting values until a retry succeeds.
-    fn fail(&mut self, now: Now, error: &io::Error) {
+    fn fail(&mut self, now: Mono, error: &io::Error) {
         let was_failing = self.retry_at.is_some();
-        self.retry_at = Some(now.mono.after(RETRY_AFTER));
+        self.retry_at = Some(now.after(RETRY_AFTER));
         if !was_failing {
             tracing::warn!(
                 "cannot write to {}: {error}; values that do not fit in memory are evicted",

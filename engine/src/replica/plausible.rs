@@ -2,6 +2,8 @@
 //!
 //! Hybrid clocks only rise. A broken or hostile peer that sent the highest stamp would exhaust every clock that it
 //! reaches. So a message with a time more than [`AHEAD_MAX_MS`] ahead is treated as if it were not understood.
+//!
+//! A node that does not know the time yet has no ring, and rejects only the times that would exhaust its clock.
 
 use memring_messages::{AntiEntropyQuery, ReplicateRef, Reply, Request};
 use memring_protocol::entry::UnixMillis;
@@ -11,6 +13,8 @@ use memring_protocol::message::{
 };
 use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, EvictionMark, STAMP_EPOCH_UNIX_MS, Stamp, Version};
+
+use crate::now::TIME_UNKNOWN;
 
 /// How far a stamp or a ballot's round may be ahead of this node's clock: far more than the clocks of a cluster differ.
 pub(crate) const AHEAD_MAX_MS: u64 = 24 * 60 * 60 * 1000;
@@ -22,6 +26,9 @@ struct Horizon {
 }
 
 impl Horizon {
+    /// The year 2160, shortly before stamps end.
+    const OF_ANY_CLOCK: Self = Self { latest_ms: 6_000_000_000_000 };
+
     fn stamp(self, stamp: Stamp) -> bool {
         stamp.unix_ms() <= self.latest_ms
     }
@@ -70,18 +77,28 @@ fn horizon(now: UnixMillis) -> Horizon {
     Horizon { latest_ms: now.0.saturating_add(AHEAD_MAX_MS) }
 }
 
+/// Repeats a check that has failed, if the reason is that the node has no time to compare with.
+#[cold]
+#[inline(never)]
+fn passes_without_time<T>(now: UnixMillis, message: &T, check: fn(Horizon, &T) -> bool) -> bool {
+    now == TIME_UNKNOWN && check(Horizon::OF_ANY_CLOCK, message)
+}
+
 pub(crate) fn is_plausible_stamp(now: UnixMillis, stamp: Stamp) -> bool {
     horizon(now).stamp(stamp)
 }
 
 pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
-    let horizon = horizon(now);
+    is_request_within(horizon(now), request) || passes_without_time(now, request, is_request_within)
+}
+
+fn is_request_within(horizon: Horizon, request: &Request) -> bool {
     match request {
         Request::Read(read) => match read.mode {
             ReadMode::Lookup(ballot) => horizon.ballot(ballot),
             ReadMode::Value | ReadMode::Digest => true,
         },
-        Request::Replicate(replicate) => is_plausible_replicate(now, &replicate.into()),
+        Request::Replicate(replicate) => is_replicate_within(horizon, &replicate.into()),
         Request::Control(ControlRequest::Prepare { proposals, .. }) => {
             proposals.iter().all(|(_, ballot)| horizon.ballot(*ballot))
         }
@@ -120,22 +137,32 @@ pub(crate) fn is_plausible_request(now: UnixMillis, request: &Request) -> bool {
 }
 
 pub(crate) fn is_plausible_replicate(now: UnixMillis, replicate: &ReplicateRef<'_>) -> bool {
-    let horizon = horizon(now);
+    is_replicate_within(horizon(now), replicate) || passes_without_time(now, replicate, is_replicate_within)
+}
+
+fn is_replicate_within(horizon: Horizon, replicate: &ReplicateRef<'_>) -> bool {
     replicate.fence.is_none_or(|fence| horizon.ballot(fence))
         && replicate.entry.as_ref().is_none_or(|entry| horizon.version(entry.version))
 }
 
 /// Whether to believe the times in an acknowledgement. One that is not believed counts as lost.
 pub(crate) fn is_plausible_acknowledgement(now: UnixMillis, acknowledgement: Acknowledgement) -> bool {
+    is_acknowledgement_within(horizon(now), acknowledgement)
+}
+
+fn is_acknowledgement_within(horizon: Horizon, acknowledgement: Acknowledgement) -> bool {
     match acknowledgement {
-        Acknowledgement::Fenced(ballot) => horizon(now).ballot(ballot),
+        Acknowledgement::Fenced(ballot) => horizon.ballot(ballot),
         Acknowledgement::Held { .. } | Acknowledgement::Refused(_) => true,
     }
 }
 
 /// Whether to believe the times in a reply. One that is not believed counts as lost.
 pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
-    let horizon = horizon(now);
+    is_reply_within(horizon(now), reply) || passes_without_time(now, reply, is_reply_within)
+}
+
+fn is_reply_within(horizon: Horizon, reply: &Reply) -> bool {
     match reply {
         Reply::Read(results) => results.iter().all(|result| match result {
             ReadResult::Absent | ReadResult::Later => true,
@@ -144,7 +171,7 @@ pub(crate) fn is_plausible_reply(now: UnixMillis, reply: &Reply) -> bool {
             ReadResult::Found(entry, _) => horizon.version(entry.version),
             ReadResult::Refused(refusal) => horizon.refusal(*refusal),
         }),
-        Reply::Replicate(acknowledgement) => is_plausible_acknowledgement(now, *acknowledgement),
+        Reply::Replicate(acknowledgement) => is_acknowledgement_within(horizon, *acknowledgement),
         Reply::Fetch(page) => {
             let mut states = page.partitions.iter().filter_map(|fetched| fetched.state.ok());
             horizon.flush(page.flush)
@@ -217,6 +244,14 @@ mod tests {
             let what = AntiEntropyQuery::Digests(agreed);
             let request = AntiEntropyRequest { epoch: Epoch(1), sender: slot, latest: Stamp::ZERO, query: what };
             assert_eq!(is_plausible_request(now, &Request::AntiEntropy(request)), plausible);
+        }
+    }
+
+    #[test]
+    fn a_node_without_a_time_believes_all_but_the_last_stamps() {
+        for (floor, plausible) in [(Stamp::end_of(4_000_000_000_000), true), (Stamp::MAX, false)] {
+            let commit = Request::Control(ControlRequest::FlushCommit(FlushState { floor, ..FlushState::default() }));
+            assert_eq!(is_plausible_request(TIME_UNKNOWN, &commit), plausible);
         }
     }
 

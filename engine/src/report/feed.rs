@@ -8,6 +8,7 @@ use memring_protocol::ring::RingConfig;
 use memring_protocol::text::{ErrorReply, Response};
 
 use super::discovery::{client_address, config_text};
+use crate::now::TIME_UNKNOWN;
 use crate::state::feed::flush_notes;
 use crate::state::{Shared, Topology, Transport};
 
@@ -22,7 +23,9 @@ pub fn feed_page(shared: &Shared, now: UnixMillis, request: &PageRequest, is_tls
     }
 
     let topology = shared.topology();
-    let layout = topology.layout().ok_or_else(|| Response::ServerError(shared.cluster.no_ring_text()))?;
+    // The caller may have read the clock just before the node has adopted its ring.
+    let layout = topology.layout().filter(|_| now != TIME_UNKNOWN);
+    let layout = layout.ok_or_else(|| Response::ServerError(shared.cluster.no_ring_text()))?;
     let ring = layout.config.ring_id;
     if request.ring.is_some_and(|wanted| wanted != ring) {
         return Err(Response::ServerError(format!("this node is in another ring, {ring}")).into());

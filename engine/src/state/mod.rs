@@ -46,7 +46,7 @@ pub use self::members::{
     Topology, TopologyPeer,
 };
 use self::members::{Heartbeat, PeerFeatures, PeerHealth, Topologies};
-pub use self::persistence::{LossCause, Losses, Persistence, saved, snapshot};
+pub use self::persistence::{LossCause, Losses, Persistence, alone, header, saved, snapshot};
 pub(crate) use self::settings::Transport;
 pub use self::settings::{
     ClientPorts, Levels, LevelsView, LiveLevels, MemcachedCompatSettings, MemoryPortion, Namespace, NamespaceView,

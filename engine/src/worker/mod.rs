@@ -36,7 +36,7 @@ mod runtime;
 mod test_hooks;
 mod write;
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use bytes::{Bytes, BytesMut};
 use memring_protocol::binary::FastRequest;
@@ -73,7 +73,7 @@ pub struct Worker {
     /// This worker's counters. No other thread writes to them.
     counters: Arc<Counters>,
     namespace_reads: Arc<NamespaceReads>,
-    /// This thread's cached topology; `None` before the first step.
+    /// This thread's cached topology; `None` before the first step that knows the cluster's time.
     topology: Option<TopologyCache>,
     number: u16,
     timers: Timers,
@@ -376,8 +376,10 @@ impl Worker {
 
     /// Whether the fast path can answer any command with the current topology and levels.
     pub fn has_fast_path(&mut self) -> bool {
-        let view = self.topology.get_or_insert_with(|| self.shared.topologies.follow());
-        is_available(&self.shared, view.load())
+        match &mut self.topology {
+            Some(view) => is_available(&self.shared, view.load()),
+            None => is_available(&self.shared, &self.shared.topology()),
+        }
     }
 
     /// Counts a storage command whose data block did not match its declared length. It is a set, as in memcached.
@@ -393,5 +395,18 @@ fn topology_at<'a>(now: Now, shared: &Shared, cache: &'a mut Option<TopologyCach
     if !shared.heartbeat.is_recent(now.mono) {
         shared.topologies.note_pause();
     }
-    cache.get_or_insert_with(|| shared.topologies.follow()).load()
+    match cache {
+        Some(cache) => cache.load(),
+        None => first_topology(now, shared, cache),
+    }
+}
+
+/// A worker may have read the clock just before the node has learned the time and adopted a ring. That step must not
+/// see the ring, or it would stamp writes with an unknown time.
+#[cold]
+#[inline(never)]
+fn first_topology<'a>(now: Now, shared: &Shared, cache: &'a mut Option<TopologyCache>) -> &'a Topology {
+    static NO_RING: LazyLock<Topology> = LazyLock::new(Topology::default);
+
+    if now.has_cluster_time() { cache.insert(shared.topologies.follow()).load() } else { &NO_RING }
 }

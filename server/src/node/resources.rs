@@ -61,6 +61,7 @@ impl Resources {
 
     fn gather(&self, ahead: WallOffset) -> ProcessStats {
         let now = self.clock.now();
+        let wall = if now.has_cluster_time() { ahead.to_wall(now.cluster) } else { self.clock.report_time() };
         let cpu = process::cpu_time();
         let (read, written) = self
             .traffic
@@ -73,7 +74,7 @@ impl Resources {
             uptime_s: now.mono.0 / 1_000_000,
             rusage_user_us: cpu.user_us,
             rusage_system_us: cpu.system_us,
-            unix_s: ahead.to_wall(now.cluster).seconds(),
+            unix_s: wall.seconds(),
             threads: self.traffic.len() as u16,
             curr_connections: connections.current(),
             max_connections: self.conn_limit as u64,

@@ -1,9 +1,8 @@
 //! The only module that reads clocks.
 //!
-//! Time is the wall clock at the start plus the monotonic clock since then, so setting the wall clock moves no timeout
-//! or expiry. The engine decides what cluster time is, and also gets the wall clock's current reading. *Cluster time*
-//! is the time on which all nodes agree: the monotonic clock plus a *base*. It never runs backwards, so a node that is
-//! ahead is *slowed* to half speed until the others have caught up.
+//! The engine decides what *cluster time* is: the time on which all nodes agree. Until then it is unknown and stands
+//! still. From then on it is the monotonic clock plus a *base*, so setting the wall clock moves no timeout or expiry.
+//! It never runs backwards, so a node that is ahead is *slowed* to half speed until the others have caught up.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -28,7 +27,7 @@ pub struct Clock {
 /// The cluster time that all threads share.
 #[derive(Debug)]
 struct ClusterClock {
-    /// The base while it runs at full speed, which is nearly always; 0 while it is slowed.
+    /// The base while it runs at full speed, which is nearly always; 0 while it is slowed or unknown.
     steady_base: AtomicU64,
     slowed: Mutex<ClusterTime>,
 }
@@ -37,10 +36,7 @@ impl Clock {
     /// Starts the clocks. Call it once for each process.
     pub fn start() -> Self {
         let wall_at_start = UnixMillis(millis(wall()).max(1));
-        let cluster = ClusterClock {
-            steady_base: AtomicU64::new(wall_at_start.0),
-            slowed: Mutex::new(ClusterTime::of_base(wall_at_start.0)),
-        };
+        let cluster = ClusterClock { steady_base: AtomicU64::new(0), slowed: Mutex::new(ClusterTime::UNKNOWN) };
         Self {
             start_us: monotonic_us(),
             suspended_us: suspended_us(),
@@ -58,6 +54,17 @@ impl Clock {
     #[inline]
     pub fn mono(&self) -> Mono {
         Mono(monotonic_us().saturating_sub(self.start_us))
+    }
+
+    /// This machine's own time: its wall clock at the start, plus the monotonic clock. It may be wrong.
+    pub fn machine_time(&self) -> UnixMillis {
+        UnixMillis(self.wall_at_start.0.saturating_add(self.mono().0 / 1000))
+    }
+
+    /// The time for a report: cluster time, or the wall clock while that is unknown.
+    pub fn report_time(&self) -> UnixMillis {
+        let now = self.now();
+        if now.has_cluster_time() { now.cluster } else { UnixMillis(millis(wall())) }
     }
 
     /// Sets the cluster time for all threads.
@@ -153,8 +160,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_clocks_advance_together() {
+    fn cluster_time_is_unknown_until_it_is_set_and_then_advances_with_the_monotonic_clock() {
         let clock = Clock::start();
+        assert!(!clock.at(Mono(1_500_000)).has_cluster_time());
+
+        clock.set_time(ClusterTime::of_base(clock.wall_at_start().0));
         let now = clock.at(Mono(1_500_000));
         assert_eq!(now.mono, Mono(1_500_000));
         assert_eq!(now.cluster.0, clock.wall_at_start().0 + 1500);

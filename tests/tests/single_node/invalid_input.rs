@@ -2,7 +2,9 @@
 
 use memring_engine::cluster::quorum::REPLICAS_MAX;
 use memring_engine::effect::LinkId;
+use memring_engine::state::alone::{AloneStop, ItemLoader};
 use memring_messages::Request;
+use memring_protocol::flush::FlushState;
 use memring_protocol::message::{ControlRequest, RequestId};
 use memring_protocol::ring::{Epoch, MemberStatus, RingConfig, RingMember, Share};
 use memring_protocol::ring_message::RingMessage;
@@ -75,7 +77,8 @@ fn a_saved_item_whose_stamp_has_no_successor_is_refused() {
         let page = [&[1][..], &[0; 15], &stamp.0.to_le_bytes(), &[0; 16], b"k"].concat();
         let shared = Shared::new(settings());
 
-        assert_eq!(shared.persistence().restore(START, &page, &bytes::Bytes::new()).is_ok(), is_valid);
+        let loader = ItemLoader::new(&shared, AloneStop { at: START, flush: FlushState::default() }, None, START);
+        assert_eq!(loader.load(&page, &bytes::Bytes::new()).is_ok(), is_valid);
         assert_eq!(shared.telemetry.invalid_inputs(), u64::from(!is_valid));
     }
 }

@@ -14,6 +14,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
 use memring_engine::now::Now;
 use memring_engine::report;
+use memring_protocol::entry::UnixMillis;
 use memring_server::node::context::ServerContext;
 use memring_server::telemetry::inspect::{HistoryTotals, MemoryUse};
 use memring_server::telemetry::latency::Latencies;
@@ -50,7 +51,7 @@ impl Metrics {
     }
 
     /// Closes the current interval of the dashboard's history.
-    pub(crate) fn end_interval(&self, now: Now) {
+    pub(crate) fn end_interval(&self, now: UnixMillis) {
         let mut totals = HistoryTotals::default();
         for sum in Latencies::sums(&self.latencies) {
             totals.waits.iter_mut().zip(sum.counts).for_each(|(total, count)| *total += count);
@@ -58,7 +59,7 @@ impl Metrics {
         let (hits, misses, store) = report::reads_and_store_stats(&self.context.shared);
         (totals.hits, totals.misses, totals.evictions) = (hits, misses, store.evictions);
         let memory = MemoryUse { memory_bytes: store.used_bytes, memory_limit_bytes: store.limit_maxbytes };
-        self.context.history.end_interval(now.cluster, totals, memory);
+        self.context.history.end_interval(now, totals, memory);
     }
 
     fn gather(&self, now: Now) -> Families {

@@ -86,6 +86,13 @@ impl LocalCopies {
         self.saved.on_last_stop(from, stop);
     }
 
+    /// Drops all saved copies.
+    pub(in crate::control) fn drop_saved(&mut self, reason: SavedCopyError) {
+        if let Some(action) = self.saved.drop_all(reason) {
+            self.apply_action(action);
+        }
+    }
+
     /// Keeps or drops saved copies for a new layout. Call it before the node uses the layout.
     pub(in crate::control) fn check_saved(&mut self, layout: &Layout) {
         if let Some(action) = self.saved.on_config(layout, &self.shared) {
@@ -136,7 +143,8 @@ impl LocalCopies {
     fn apply_action(&mut self, action: SavedCopyAction) {
         let dropped: Vec<Partition> = match action {
             SavedCopyAction::Keep(saved) => {
-                // Saved flushes apply only now: they must not reach another ring, and delayed ones need cluster time.
+                // Saved stamps and flushes apply only now, because those of dropped copies must not reach the ring.
+                self.shared.clock.observe(saved.latest);
                 self.shared.flushes().merge(saved.flush);
                 self.shared.flushes().merge_prefixes(&saved.prefixes);
 
@@ -168,7 +176,7 @@ impl LocalCopies {
             }
             SavedCopyError::TooFew(..) => LossCause::Unconfirmed,
             SavedCopyError::LaterRun(_) => LossCause::Outdated,
-            SavedCopyError::ClockSetBack => LossCause::Clock,
+            SavedCopyError::Time(error) => LossCause::from(*error),
         };
         self.shared
             .losses

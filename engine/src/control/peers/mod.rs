@@ -144,7 +144,7 @@ impl PeerMonitor {
             generation: self.shared.settings().generation,
             epoch: self.shared.topology().epoch(),
             synced_permille: self.shared.cluster.synced_permille(),
-            now: now.cluster,
+            now: time.reported_time(now),
             is_cluster_time: time.is_synchronized(),
             wall: time.own_wall(now),
             // A full flush removes older prefix flushes from their table. Read it second, so that neither is missed.

@@ -230,6 +230,8 @@ impl Feed {
         for topic in Topic::ALL {
             let Some(until) = state.subscribed_until[topic as usize] else { continue };
             if now < until {
+                // A subscription from a file may be in the time of a ring whose clocks were far ahead.
+                state.subscribed_until[topic as usize] = Some(until.min(now.plus(2 * SUBSCRIBED_FOR)));
                 state.log(now, topic);
             } else {
                 state.subscribed_until[topic as usize] = None;
@@ -300,5 +302,11 @@ mod tests {
         peer.on_tick(Position(10), &config);
         assert!(!peer.is_on() && peer.announcement().is_empty());
         assert!(peer.state.lock().logs.iter().all(Option::is_none));
+
+        // One from the far future ends too.
+        peer.subscribe(&mut peer.state.lock(), Topic::Deletes, Position::END);
+        peer.on_tick(Position(10), &config);
+        peer.on_tick(Position(10).plus(2 * SUBSCRIBED_FOR), &config);
+        assert!(!peer.is_on());
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use memring_messages::{Features, Request};
 use memring_protocol::flush::FlushState;
 use memring_protocol::message::{FetchReply, PrefixReply, PrefixRequest};
-use memring_protocol::prefix_flush::{PrefixTable, PrefixTableError};
+use memring_protocol::prefix_flush::PrefixTable;
 
 use crate::state::Shared;
 
@@ -21,20 +21,6 @@ impl Flushes<'_> {
     pub(crate) fn merge(&self, flush: FlushState) {
         self.shared.clock.observe(flush.latest());
         self.shared.store.merge_flush(flush);
-    }
-
-    /// The table of prefix flushes as versioned bytes, for a file. Its times are the wall clock's, which the next run
-    /// begins with.
-    pub fn export_prefixes(&self) -> Vec<u8> {
-        let ahead = self.shared.wall_clock.ahead();
-        self.shared.store.prefixes().table().map_times(|at| ahead.to_wall(at)).export()
-    }
-
-    /// Merges a table that [`Flushes::export_prefixes`] has written.
-    pub fn import_prefixes(&self, bytes: &[u8]) -> Result<(), PrefixTableError> {
-        let table = PrefixTable::import(bytes)?;
-        self.merge_prefixes(&table);
-        Ok(())
     }
 
     /// Merges prefix flushes. Later stamps of this node are above them.

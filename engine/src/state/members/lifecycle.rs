@@ -4,10 +4,10 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use memring_messages::SeenMembers;
-use memring_protocol::entry::UnixMillis;
 use parking_lot::Mutex;
 use serde::Serialize;
 
+use crate::cluster::stop_time::StopTime;
 use crate::state::persistence::SavedCopies;
 
 /// What this process has from its last run, and how far it is with leaving or stopping.
@@ -18,8 +18,8 @@ pub struct Lifecycle {
     /// What the last run knew of the copies that it saved, until the control thread starts.
     saved: Mutex<Option<SavedCopies>>,
     seen_members: Mutex<Option<SeenMembers>>,
-    /// When the last run stopped, by the wall clock, if it was alone.
-    stopped_alone_at: OnceLock<UnixMillis>,
+    /// When the last run stopped, if it was alone.
+    stop_alone: OnceLock<StopTime>,
     /// A client has requested a drain, and the control thread has not started it yet.
     drain_requested: AtomicBool,
     departure: Mutex<DepartureProgress>,
@@ -90,13 +90,14 @@ impl Lifecycle {
         self.seen_members.lock().take()
     }
 
-    /// Records when the ring's only member saved the items that are about to be restored, by the wall clock.
-    pub fn note_stopped_alone(&self, at: UnixMillis) {
-        self.stopped_alone_at.get_or_init(|| at);
+    /// Records when the ring's only member saved the items that are about to be restored. Returns the stop of the first
+    /// file, which counts for all.
+    pub(in crate::state) fn note_stop_alone(&self, stop: StopTime) -> StopTime {
+        *self.stop_alone.get_or_init(|| stop)
     }
 
-    pub(crate) fn stopped_alone_at(&self) -> Option<UnixMillis> {
-        self.stopped_alone_at.get().copied()
+    pub(crate) fn stop_alone(&self) -> Option<StopTime> {
+        self.stop_alone.get().copied()
     }
 
     pub(crate) fn request_drain(&self) {

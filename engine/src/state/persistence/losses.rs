@@ -5,6 +5,8 @@ use std::fmt::Display;
 
 use parking_lot::Mutex;
 
+use crate::cluster::stop_time::StopTimeError;
+
 /// The rule by which saved items were lost. docs/restarts.md has a row for each.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum LossCause {
@@ -22,7 +24,7 @@ pub enum LossCause {
     RingChanged,
     /// Too few replicas can confirm a saved copy.
     Unconfirmed,
-    /// The wall clocks were set back.
+    /// The clocks are far behind the stop, or were set back while the cluster ran.
     Clock,
     /// The items do not fit the node's present limits.
     Limits,
@@ -44,6 +46,15 @@ impl LossCause {
         (Self::Limits, "limits"),
         (Self::PendingFlush, "pending_flush"),
     ];
+}
+
+impl From<StopTimeError> for LossCause {
+    fn from(error: StopTimeError) -> Self {
+        match error {
+            StopTimeError::TooOld { .. } => Self::TooOld,
+            StopTimeError::InFuture(_) | StopTimeError::SetBack(_) => Self::Clock,
+        }
+    }
 }
 
 /// The losses of this process, by cause.

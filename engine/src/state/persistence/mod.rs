@@ -1,17 +1,21 @@
 //! Owns the formats in which a node saves its items at a graceful shutdown, and the rules for loading them in its next
 //! run.
 //!
-//! It must not know files, checksums or threads: the server writes and reads the pages. Nor does it decide whether a
+//! It must not know files or threads: the server writes and reads the pages. Nor does it decide whether a
 //! loaded copy counts again, which is the job of recovery.
 //!
 //! | file | contains |
 //! |---|---|
+//! | `header` | the first bytes of a snapshot, and the checks that need no more |
 //! | `snapshot` | the encoding of an item, and the pages of a node that is alone in its ring |
+//! | `alone` | how such a node loads its items, and converts their times |
 //! | `saved` | the sections of a member of a larger ring, which add ballots, tombstones and eviction marks |
 //! | `saved_copies` | the first of those sections: what the member knew when it stopped |
 //! | `stop_record` | the page after those sections: when the member last saw the others |
 //! | `losses` | why a start has not kept saved items |
 
+pub mod alone;
+pub mod header;
 mod losses;
 pub mod saved;
 mod saved_copies;

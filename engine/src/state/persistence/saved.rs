@@ -381,7 +381,6 @@ impl<'a> SectionLoader<'a> {
             return Err(error);
         }
 
-        self.shared.clock.observe(self.saved.latest);
         self.shared.lifecycle.set_saved_copies(self.saved);
         Ok(())
     }

@@ -11,6 +11,7 @@ use memring_protocol::version::Stamp;
 use serde::{Deserialize, Serialize};
 
 use super::stop_record::StopRecord;
+use crate::cluster::stop_time::StopTime;
 
 /// What a member knows of its copies when it stops.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -48,7 +49,11 @@ impl SavedCopies {
 
     /// The time of the stop by the wall clock.
     pub fn stopped_at(&self) -> UnixMillis {
-        WallOffset(self.wall_ahead_ms).to_wall(self.at)
+        self.stop_time().wall()
+    }
+
+    pub(crate) fn stop_time(&self) -> StopTime {
+        StopTime { at: self.at, wall_ahead: WallOffset(self.wall_ahead_ms) }
     }
 
     /// Whether each partition is saved, by its index.

@@ -1,4 +1,4 @@
-//! Saves the items of a ring's only member page by page, and restores them at its next start.
+//! Saves the items of a ring's only member page by page. `alone` loads them at its next start.
 //!
 //! A member of a larger ring saves more than its items: see `saved`. Of an item's [`Version`], only the stamp is saved.
 //! `reads` is its access history, which keeps the eviction order: it is *promoted* if reads have moved it to the main
@@ -11,19 +11,16 @@
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use memring_protocol::entry::{
-    Body, BodyRef, Entry, EntryRef, Expiry, ItemMarks, ItemRef, UnixMillis, ValueRef, WallOffset,
-};
+use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemMarks, ItemRef, UnixMillis, ValueRef, WallOffset};
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::key::{KEY_BYTES_MAX, KeyRef, Partition};
 use memring_protocol::limits::COPIED_VALUE_BYTES_MAX;
-use memring_protocol::message::FetchReply;
+use memring_protocol::prefix_flush::PrefixTable;
 use memring_protocol::version::{Ballot, Stamp, Version};
-use memring_store::disk::Stub;
-use memring_store::{AccessState, ApplyOutcome, ExportBatch, ExportCursor, ExportedItem, InheritedItem};
+use memring_store::{AccessState, ExportBatch, ExportCursor, ExportedItem, InheritedItem};
 
 use super::Persistence;
-use crate::state::LossCause;
+use crate::cluster::stop_time::StopTime;
 
 /// A page is full from this size on. With its last item, whose value is in the store's log, it stays below
 /// [`PAGE_BYTES_MAX`].
@@ -135,7 +132,7 @@ impl Persistence<'_> {
         if self.shared.is_only_member() {
             return Some(self.shared.wall_clock.ahead().to_wall(now));
         }
-        self.shared.lifecycle.stopped_alone_at().filter(|_| self.shared.lifecycle.has_restored())
+        self.unused_stop().map(StopTime::wall)
     }
 
     /// The number of items held in memory, with expired ones that are not removed yet.
@@ -161,7 +158,7 @@ impl Persistence<'_> {
 
     /// The flushes that the node knows, by the wall clock.
     pub fn flush_state(&self) -> FlushState {
-        let ahead = self.shared.wall_clock.ahead();
+        let ahead = self.saving_offset();
         let flush = self.shared.store.flush();
 
         FlushState {
@@ -169,6 +166,20 @@ impl Persistence<'_> {
             paced: flush.paced.map(|paced| PacedFlush { from: ahead.to_wall(paced.from), ..paced }),
             ..flush
         }
+    }
+
+    /// The table of prefix flushes as versioned bytes, by the wall clock, if a delayed one must still happen after the
+    /// restart. One that has already happened needs no record, because its items are not saved.
+    pub fn delayed_prefix_flushes(&self) -> Option<SnapshotPage> {
+        let table = self.delayed_prefix_table()?;
+        Some(SnapshotPage { bytes: table.export()[..].into(), ..SnapshotPage::default() })
+    }
+
+    /// Like [`Persistence::delayed_prefix_flushes`], before it is encoded.
+    pub(crate) fn delayed_prefix_table(&self) -> Option<PrefixTable> {
+        let ahead = self.saving_offset();
+        let delayed = self.shared.store.prefixes().table().only_delayed().map_times(|at| ahead.to_wall(at));
+        delayed.next_due().is_some().then_some(delayed)
     }
 
     /// Divides the items into batches, beginning with those that would be evicted last.
@@ -179,7 +190,7 @@ impl Persistence<'_> {
 
     /// Encodes the live items of a batch. Several threads may call this at once.
     pub fn encode_batch(&self, now: UnixMillis, batch: &ExportBatch, pages: &mut PageBuffer) {
-        let ahead = self.shared.wall_clock.ahead();
+        let ahead = self.saving_offset();
         self.shared.store.restarts().export_batch(now, batch, |exported| {
             pages.put_item(exported, |page| {
                 ItemHead::of(exported, ahead).put(&mut page.bytes);
@@ -196,88 +207,15 @@ impl Persistence<'_> {
         self.shared.store.restarts().reserve_index(partitions, fitting.min(items) as usize);
     }
 
-    /// Restores the flushes that the last run has kept. Call it before restoring items.
-    pub fn restore_flush(&self, flush: FlushState) {
-        self.shared.flushes().merge(flush);
+    /// How far the saved times are ahead of those in the store. Restored items that have not met a ring yet get back
+    /// the times that they had.
+    pub(crate) fn saving_offset(&self) -> WallOffset {
+        self.unused_stop().map_or_else(|| self.shared.wall_clock.ahead(), |stop| stop.wall_ahead)
     }
 
-    /// Restores the items of a page. This happens before there is a ring, so nothing has been ordered yet. Stamps,
-    /// which are cas tokens, stay the same. Ballots belong to another ring and are dropped. Items that are restored
-    /// later are evicted later.
-    pub fn restore<'a>(&self, now: UnixMillis, mut page: &'a [u8], value: &'a Bytes) -> Result<RestoreStats, BadPage> {
-        debug_assert!(self.shared.topology().layout().is_none(), "a ring has been found already");
-        self.shared.lifecycle.note_restored();
-
-        let mut restored = RestoreStats::default();
-        let mut items = Vec::with_capacity(DECODED_ITEMS_MAX);
-        while !page.is_empty() {
-            let item = take_item(&mut page, value).filter(|item| self.accepts_saved(item.entry.version));
-            items.push(item.ok_or(BadPage)?);
-            if items.len() == DECODED_ITEMS_MAX || page.is_empty() {
-                restored += self.inherit(now, &mut items);
-            }
-        }
-        Ok(restored)
-    }
-
-    /// Does the same for a page of the first snapshot version, which does not say how items were read.
-    pub fn restore_entries(&self, now: UnixMillis, page: &FetchReply) -> RestoreStats {
-        self.shared.flushes().merge(page.flush);
-
-        let access = AccessState { accessed_s: now.seconds() as u32, ..AccessState::default() };
-        let mut items = Vec::new();
-        for (key, entry) in page.entries.iter().filter(|(_, entry)| self.accepts_saved(entry.version)) {
-            let version = Version { ballot: Ballot::NONE, stamp: entry.version.stamp };
-            // A slice would keep the whole page in memory.
-            let entry = EntryRef { version, ..EntryRef::borrowed(entry) };
-            items.push(InheritedItem { key: key.into(), entry, access });
-        }
-        self.inherit(now, &mut items)
-    }
-
-    /// At its first ring config a node without other members keeps the restored items. Otherwise it must drop them,
-    /// because the others have answered meanwhile.
-    pub(crate) fn must_drop_restored(&self, is_alone: bool) -> bool {
-        let has_restored = self.shared.lifecycle.take_restored();
-        if !has_restored || is_alone {
-            return false;
-        }
-
-        let message = "dropping the items kept from the last run: the ring has other members with newer data";
-        self.shared.losses.report(LossCause::RingChanged, message);
-        true
-    }
-
-    /// Stores the items of the last run that have not expired, and empties the list.
-    fn inherit(&self, now: UnixMillis, items: &mut Vec<InheritedItem<'_>>) -> RestoreStats {
-        self.shared.clock.observe(items.iter().map(|item| item.entry.version.stamp).max().unwrap_or(Stamp::ZERO));
-
-        let count = items.len() as u64;
-        items.retain(|item| !matches!(&item.entry.body, BodyRef::Item(item) if item.expiry.is_past(now)));
-        let mut restored = RestoreStats { items: count, expired: count - items.len() as u64, too_large: 0 };
-
-        for (_, outcome) in self.shared.store.restarts().inherit_all(now, items) {
-            restored.expired += u64::from(outcome == ApplyOutcome::Superseded);
-            restored.too_large += u64::from(outcome == ApplyOutcome::TooLarge);
-        }
-        items.clear();
-        restored
-    }
-
-    /// As [`Persistence::restore`], for items whose values are on disk.
-    pub(crate) fn restore_stubs(&self, now: UnixMillis, stubs: Vec<Stub>) {
-        self.shared.lifecycle.note_restored();
-
-        for Stub { key, version, item, at } in stubs.into_iter().filter(|stub| self.accepts_saved(stub.version)) {
-            self.shared.clock.observe(version.stamp);
-            let Ok(key) = KeyRef::new(&key) else { continue };
-            if item.expiry.is_past(now) {
-                continue;
-            }
-
-            let entry = Entry { version: Version { ballot: Ballot::NONE, ..version }, body: Body::Item(item) };
-            self.shared.store.disk_values().restore_stub(now, &key, &entry, at);
-        }
+    /// The stop of the restored items, while they have met no ring.
+    fn unused_stop(&self) -> Option<StopTime> {
+        self.shared.lifecycle.stop_alone().filter(|_| self.shared.lifecycle.has_restored())
     }
 }
 

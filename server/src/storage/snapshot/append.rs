@@ -5,10 +5,10 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use memring_engine::state::header::{self, SnapshotHeader};
 use memring_engine::state::snapshot::{PageBuffer, SnapshotPage};
 use parking_lot::{Condvar, Mutex};
 
-use super::header::{self, SnapshotHeader};
 use super::pace::OutOfTime;
 use crate::runtime::threads;
 use crate::storage::job::FileJob;

@@ -2,8 +2,8 @@
 //!
 //! A stopping node writes it for as long as the stop may take, starting with the items that would be evicted last. The
 //! next start restores and removes it before the node serves, so that no stale items come back after a crash. If that
-//! start is interrupted, the file stays for the next one. A file of an unknown version, or older than `--remove-after`,
-//! is ignored with a log line. An empty file means that the last stop saved nothing.
+//! start is interrupted, the file stays for the next one. A file of an unknown version is ignored with a log line.
+//! The engine decides whether a file is too old. An empty file means that the last stop saved nothing.
 //!
 //! A ring's only member writes version 2. Damaged pages are skipped and reported, and if the node then finds a ring
 //! with other members, the engine drops the items. Any other member writes version 3, which is restored completely or
@@ -14,9 +14,7 @@
 //! threads do the file I/O, while the calling thread answers probes.
 //!
 //! ```text
-//! "memring snapshot" 16 bytes, version u16, restore attempts u16, cluster u64, written at u64 (unix milliseconds)
-//! from version 2 on: items held u64; flushes: floor u64, pending (stamp u64, at u64), paced (stamp u64, from u64, over u64);
-//!     crc32 u32 of all from the cluster on
+//! header: see the engine's `state::header`
 //! pages: length u32, crc32 u32 of the page, a page (version 1: the reply to a fetch, as it goes between nodes;
 //!     version 2: see the engine's `state::snapshot`; version 3: a tagged section, see its `state::saved`)
 //! from version 2 on: 0 u32, crc32 u32 of the count, count of the items u64; missing if not all of them were written
@@ -27,9 +25,9 @@
 //! All numbers are little-endian.
 
 mod append;
-mod header;
 mod pace;
 mod read;
+mod rejection;
 mod write;
 
 use std::fs::File;
@@ -42,10 +40,9 @@ use std::time::Duration;
 use memring_config::DataDir;
 use memring_engine::now::Mono;
 use memring_engine::state::Shared;
+pub use memring_engine::state::header::MAGIC;
 use memring_engine::state::saved::SavedCopies;
 
-pub use self::header::MAGIC;
-use self::header::SnapshotHeader;
 use self::read::{OpenedSnapshot, SnapshotReader};
 use crate::runtime::threads;
 use crate::storage::job::{FileJob, JobRunner, RestoreProgress};
@@ -121,7 +118,7 @@ impl SnapshotFile {
 
     /// The id that distinguishes the file from the node's other snapshots, if it has a valid header.
     pub fn id(&self) -> Option<u64> {
-        SnapshotHeader::read(&File::open(&self.path).ok()?).ok().map(|header| header.id())
+        read::read_header(&File::open(&self.path).ok()?).ok().map(|header| header.id())
     }
 
     pub fn directory(&self) -> &Path {

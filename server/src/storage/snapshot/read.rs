@@ -16,18 +16,20 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::{Bytes, BytesMut};
+use memring_engine::state::alone::ItemLoader;
+use memring_engine::state::header::{self, ATTEMPTS_OFFSET, HeaderError, SnapshotHeader};
 use memring_engine::state::saved::{BEFORE_ITEM_BYTES, SectionLoader};
 use memring_engine::state::snapshot::{ITEM_HEAD_BYTES_MAX, PAGE_BYTES_MAX, RestoreStats, item_head_len};
 use memring_engine::state::{LossCause, Shared};
-use memring_protocol::entry::UnixMillis;
 use memring_protocol::frame::{self, HEADER_BYTES};
 use memring_protocol::key::Partition;
 use memring_protocol::limits::{FRAME_BYTES_MAX, ITEM_BYTES_MAX};
 use memring_protocol::message::{FetchReply, Message, Reply};
+use memring_protocol::prefix_flush::PrefixTable;
 use parking_lot::Mutex;
 
 use super::FileJob;
-use super::header::{ATTEMPTS_OFFSET, SnapshotHeader, SnapshotRejection};
+use super::rejection::SnapshotRejection;
 
 /// The bytes before each page: its length and its checksum.
 const PAGE_PREFIX_BYTES: u64 = 8;
@@ -86,21 +88,27 @@ struct RestoreTally {
     lost: Option<(usize, String)>,
 }
 
+/// The engine's loader for the pages of a file.
+enum PageLoader<'a> {
+    /// For the file of a ring's only member.
+    Alone(ItemLoader<'a>),
+    /// For that of any other member.
+    Member(Box<SectionLoader<'a>>),
+}
+
 /// A snapshot that is being read, by as many threads as call [`SnapshotReader::work`].
 pub(super) struct SnapshotReader<'a> {
     path: PathBuf,
     file: File,
     head: SnapshotHeader,
     index: PageIndex,
-    /// Set if the file is that of a member of a larger ring.
-    member_loader: Option<SectionLoader<'a>>,
+    loader: PageLoader<'a>,
     /// Pages in the order in which they are read.
     order: Vec<PageExtent>,
     next: AtomicUsize,
     tally: Mutex<RestoreTally>,
     /// Held while a large value is read into its own buffer. One such buffer for each thread could exhaust memory.
     large: Mutex<()>,
-    now: UnixMillis,
     shared: &'a Shared,
     job: &'a FileJob,
 }
@@ -126,17 +134,16 @@ impl<'a> SnapshotReader<'a> {
             }
         };
         match Self::begin(path, &file, id, shared, job) {
-            Ok((head, index, member_loader, order)) => OpenedSnapshot::Readable(Box::new(Self {
+            Ok((head, index, loader, order)) => OpenedSnapshot::Readable(Box::new(Self {
                 path: path.to_owned(),
                 file,
                 head,
                 index,
-                member_loader,
+                loader,
                 order,
                 next: AtomicUsize::new(0),
                 tally: Mutex::default(),
                 large: Mutex::new(()),
-                now: job.clock.now().cluster,
                 shared,
                 job,
             })),
@@ -148,19 +155,19 @@ impl<'a> SnapshotReader<'a> {
         }
     }
 
-    /// Checks the file. Returns its header, its pages, the loader for a ring member's file, and the pages in read
-    /// order.
+    /// Checks the file. Returns its header, its pages, their loader, and the pages in read order.
     fn begin(
         path: &Path,
         file: &File,
         id: Option<u64>,
         shared: &'a Shared,
         job: &FileJob,
-    ) -> Result<(SnapshotHeader, PageIndex, Option<SectionLoader<'a>>, Vec<PageExtent>), SnapshotRejection> {
+    ) -> Result<(SnapshotHeader, PageIndex, PageLoader<'a>, Vec<PageExtent>), SnapshotRejection> {
         let settings = shared.settings();
         let length = file.metadata()?.len();
-        let head = SnapshotHeader::read(file)?;
-        head.check(settings, job.clock.now().cluster)?;
+        let wall = job.clock.machine_time();
+        let head = read_header(file)?;
+        head.check(settings, wall)?;
         if id.is_some_and(|id| id != head.id()) {
             return Err(SnapshotRejection::AlreadyUsed);
         }
@@ -172,7 +179,19 @@ impl<'a> SnapshotReader<'a> {
             read_page(file, page, &mut Vec::new()).map(<[u8]>::to_vec).map_err(SnapshotRejection::Page)
         };
 
-        let (member_loader, mut order) = if head.is_of_member() {
+        let (loader, mut order) = if let Some(stop) = head.alone_stop() {
+            // A delayed flush must not reach the nodes that this node joins.
+            if settings.joining && index.last_page.is_some() {
+                return Err(HeaderError::PendingFlush.into());
+            }
+
+            let table = index.last_page.as_ref().map(read).transpose()?;
+            let delayed = table.as_deref().map(PrefixTable::import).transpose();
+            let delayed = delayed.map_err(|why| SnapshotRejection::Page(why.to_string()))?;
+
+            let loader = ItemLoader::new(shared, stop, delayed.as_ref(), wall);
+            (PageLoader::Alone(loader), index.fitting(settings.store.memory_limit_bytes))
+        } else {
             if let Some(record) = &index.last_page {
                 shared.persistence().load_stop_record(&read(record)?)?;
             }
@@ -180,23 +199,7 @@ impl<'a> SnapshotReader<'a> {
             // A member's first page describes its state at the stop. The loader needs it before any items.
             let pages = index.pages.split_first().filter(|_| !index.is_truncated);
             let (first, others) = pages.ok_or(SnapshotRejection::Truncated)?;
-            (Some(SectionLoader::new(shared, &read(first)?)?), others.to_vec())
-        } else {
-            if let Some(table) = &index.last_page {
-                // A delayed flush must not reach the nodes that this node joins.
-                if settings.joining {
-                    return Err(SnapshotRejection::PendingFlush);
-                }
-                shared
-                    .flushes()
-                    .import_prefixes(&read(table)?)
-                    .map_err(|why| SnapshotRejection::Page(why.to_string()))?;
-            }
-            if !settings.joining {
-                shared.persistence().restore_flush(head.flush);
-            }
-            shared.lifecycle.note_stopped_alone(head.written_at);
-            (None, index.fitting(settings.store.memory_limit_bytes))
+            (PageLoader::Member(Box::new(SectionLoader::new(shared, &read(first)?)?)), others.to_vec())
         };
         if settings.store.evict {
             order.reverse();
@@ -204,14 +207,14 @@ impl<'a> SnapshotReader<'a> {
 
         if let Some(items) = index.items {
             let all: Vec<_> = Partition::all().collect();
-            shared.persistence().prepare_restore(
-                member_loader.as_ref().map_or(&all, SectionLoader::partitions),
-                items,
-                length,
-            );
+            let partitions = match &loader {
+                PageLoader::Alone(_) => &all,
+                PageLoader::Member(loader) => loader.partitions(),
+            };
+            shared.persistence().prepare_restore(partitions, items, length);
         }
         tracing::info!("restoring items from {} ({length} bytes)", path.display());
-        Ok((head, index, member_loader, order))
+        Ok((head, index, loader, order))
     }
 
     /// Restores pages until none are left. Several threads may call this at once.
@@ -238,16 +241,18 @@ impl<'a> SnapshotReader<'a> {
             return self.read_large(page);
         }
         let bytes = read_page(&self.file, page, buffer)?;
-        if self.head.version == 1 {
-            return Ok(self.shared.persistence().restore_entries(self.now, &decode_v1_page(&mut bytes.into())?));
+        match &self.loader {
+            PageLoader::Alone(loader) if self.head.version == 1 => {
+                Ok(loader.load_entries(&decode_v1_page(&mut bytes.into())?))
+            }
+            _ => self.restore(bytes, &Bytes::new()),
         }
-        self.restore(bytes, &Bytes::new())
     }
 
     fn restore(&self, page: &[u8], value: &Bytes) -> Result<RestoreStats, String> {
-        match &self.member_loader {
-            Some(member_loader) => member_loader.load(page, value).map_err(|why| why.to_string()),
-            None => self.shared.persistence().restore(self.now, page, value).map_err(|why| why.to_string()),
+        match &self.loader {
+            PageLoader::Alone(loader) => loader.load(page, value).map_err(|why| why.to_string()),
+            PageLoader::Member(loader) => loader.load(page, value).map_err(|why| why.to_string()),
         }
     }
 
@@ -255,10 +260,11 @@ impl<'a> SnapshotReader<'a> {
     /// that tag the page precede the item.
     fn read_large(&self, page: &PageExtent) -> Result<RestoreStats, String> {
         let to_text = |error: io::Error| error.to_string();
-        let tag_bytes = if self.member_loader.is_some() { BEFORE_ITEM_BYTES } else { 0 };
+        let is_of_member = matches!(self.loader, PageLoader::Member(_));
+        let tag_bytes = if is_of_member { BEFORE_ITEM_BYTES } else { 0 };
         let limits = &self.shared.settings().store;
         if page.length as usize > limits.item_bytes_max + tag_bytes + ITEM_HEAD_BYTES_MAX {
-            if self.member_loader.is_none() {
+            if !is_of_member {
                 return Ok(RestoreStats { items: 1, too_large: 1, ..RestoreStats::default() });
             }
             // A member cannot skip it: its loader must record that the copy lacks this version.
@@ -291,7 +297,7 @@ impl<'a> SnapshotReader<'a> {
         }
         let RestoreTally { restored, lost, .. } = self.tally.into_inner();
         let (item_count, took) = (self.shared.persistence().items_held(), self.job.elapsed().as_millis());
-        if let Some(member_loader) = self.member_loader {
+        if let PageLoader::Member(member_loader) = self.loader {
             let item_count = self.shared.persistence().keys_held();
             return match (member_loader.finish(lost.is_none()), lost) {
                 (Ok(()), _) if restored.too_large > 0 => {
@@ -338,7 +344,7 @@ impl<'a> SnapshotReader<'a> {
 impl PageIndex {
     /// Builds the index by walking from each page prefix to the next.
     fn scan(file: &File, length: u64, head: &SnapshotHeader) -> io::Result<Self> {
-        let (mut index, mut at) = (Self::default(), head.len());
+        let (mut index, mut at) = (Self::default(), head.file_bytes());
         while at + PAGE_PREFIX_BYTES <= length {
             let page = PageExtent::read(file, at)?;
             if page.length == END_MARKER && head.version > 1 {
@@ -377,6 +383,12 @@ impl PageIndex {
         };
         self.pages.iter().take_while(fits).copied().collect()
     }
+}
+
+pub(super) fn read_header(file: &File) -> Result<SnapshotHeader, SnapshotRejection> {
+    let mut first = vec![0; file.metadata()?.len().min(header::BYTES as u64) as usize];
+    file.read_exact_at(&mut first, 0)?;
+    Ok(SnapshotHeader::parse(&first)?)
 }
 
 /// Reads a page into a buffer that is used again, because new memory would cost more in page faults than the read does.

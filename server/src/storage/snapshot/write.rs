@@ -9,12 +9,11 @@ use std::path::Path;
 
 use memring_engine::now::Mono;
 use memring_engine::state::Shared;
+use memring_engine::state::header::SnapshotHeader;
 use memring_engine::state::saved::{SavedCopies, SectionWriter};
-use memring_engine::state::snapshot::SnapshotPage;
 use memring_protocol::entry::UnixMillis;
 
 use super::append::{PageAppender, WriteSummary};
-use super::header::SnapshotHeader;
 use super::pace::{OutOfTime, Pace};
 use super::{FileJob, thread_count};
 
@@ -28,7 +27,7 @@ const RETRY_MARGIN: f64 = 0.9;
 pub(super) fn write_items(path: &Path, shared: &Shared, stopped_at: UnixMillis, job: &FileJob, deadline: Mono) {
     let (now, held) = (job.clock.now().cluster, shared.persistence().items_held());
     let header = SnapshotHeader::new(&shared.settings().cluster, stopped_at, held, shared.persistence().flush_state());
-    let prefix_flushes = delayed_prefix_flushes(shared);
+    let prefix_flushes = shared.persistence().delayed_prefix_flushes();
 
     let mut in_time = |_| if job.clock.mono() > deadline { Err(OutOfTime) } else { Ok(()) };
     let written = PageAppender::create(path, header, job, &mut in_time).and_then(|mut file| {
@@ -52,13 +51,6 @@ pub(super) fn write_items(path: &Path, shared: &Shared, stopped_at: UnixMillis, 
         }
         Err(error) => tracing::error!("cannot save any of {held} items to {}: {error}", path.display()),
     }
-}
-
-/// The table of prefix flushes, if a delayed one must still happen after the restart. One that has already happened
-/// needs no record, because its items are not written.
-fn delayed_prefix_flushes(shared: &Shared) -> Option<SnapshotPage> {
-    shared.flushes().pending_prefixes()?.next_due()?;
-    Some(SnapshotPage { bytes: shared.flushes().export_prefixes()[..].into(), ..SnapshotPage::default() })
 }
 
 /// Writes the items of a member of a larger ring, and returns the id of the file.

@@ -89,7 +89,8 @@ impl Disk {
         let stage = Stage { job, percent: 0..100, deadline: None };
         let mut writer = self.writer.lock();
         let Some(writer) = writer.as_mut() else { return };
-        let Some(scan) = writer.open(job.clock.now(), |done, total| stage.report(done, total)) else { return };
+        let keep_going = |done, total| stage.report(done, total);
+        let Some(scan) = writer.open(job.clock.mono(), job.clock.machine_time(), keep_going) else { return };
 
         let DiskScan { count, is_trusted, stays_closed, snapshot, .. } = scan;
         self.snapshot.store(snapshot, Ordering::Relaxed);

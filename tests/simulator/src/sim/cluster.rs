@@ -415,16 +415,16 @@ impl Cluster {
         (host.paused, host.frozen) = (false, false);
         host.wakes_us = u64::MAX;
         let settings = self.settings(node);
-        let wall_ms = settings.generation;
+        let wall = UnixMillis(settings.generation);
         let shared = Shared::new(settings);
         let workers = (0..self.options.workers).map(|worker| Worker::new(Arc::clone(&shared), worker as u16)).collect();
         let drift_ppm = self.drift_ppm[node];
         let host = &mut self.hosts[node];
-        let time = ClusterTime::of_base(wall_ms - mono.0 / 1000);
-        let (now, file) = (Now { mono, cluster: UnixMillis(wall_ms) }, &self.value_files[node]);
-        let values = self.options.value_segments.map(|segments| SimValueDisk::open(now, &shared, file, segments));
-        self.data_dirs[node].load(&shared);
-        let control = Control::starting_at(Arc::clone(&shared), mono);
+        let (time, file) = (ClusterTime::UNKNOWN, &self.value_files[node]);
+        let values =
+            self.options.value_segments.map(|segments| SimValueDisk::open(mono, wall, &shared, file, segments));
+        self.data_dirs[node].load(&shared, wall);
+        let control = Control::starting_at(Arc::clone(&shared), mono, wall);
         let queues = Queues::new(shared.settings());
         host.running =
             Some(SimProcess { shared, values, control, workers, queues, started_us: now_us - mono.0, time, drift_ppm });
@@ -1249,8 +1249,7 @@ impl Cluster {
         self.perform(thread.node, thread.thread, effects);
     }
 
-    /// Reads a node's clocks. Cluster time is its wall clock at the start plus monotonic time, until `Effect::Time`
-    /// corrects it.
+    /// Reads a node's clocks. Cluster time is unknown until the first `Effect::Time`.
     pub fn node_now(&self, node: usize) -> Now {
         let Some(running) = &self.hosts[node].running else {
             return Now { mono: Mono(0), cluster: self.true_time() };

@@ -5,8 +5,9 @@ use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
 use memring_engine::disk::{self, DiskFile, DiskWriter};
-use memring_engine::now::Now;
+use memring_engine::now::{Mono, Now};
 use memring_engine::state::Shared;
+use memring_protocol::entry::UnixMillis;
 use memring_store::disk::{DiskConfig, DiskRead, DiskTier, LoadOutcome};
 use parking_lot::Mutex;
 use rand::rngs::StdRng;
@@ -114,7 +115,13 @@ pub(super) struct SimValueDisk {
 }
 
 impl SimValueDisk {
-    pub(super) fn open(now: Now, shared: &Arc<Shared>, file: &Arc<SimValueFile>, segments: u32) -> Self {
+    pub(super) fn open(
+        now: Mono,
+        wall: UnixMillis,
+        shared: &Arc<Shared>,
+        file: &Arc<SimValueFile>,
+        segments: u32,
+    ) -> Self {
         let config = DiskConfig {
             segment_bytes: SEGMENT_BYTES,
             segments,
@@ -124,7 +131,7 @@ impl SimValueDisk {
         };
         let tier = shared.store.disk_values().use_disks(&[config]).remove(0);
         let mut writer = DiskWriter::new(Arc::clone(shared), Arc::clone(&tier), file.clone());
-        writer.open(now, |_, _| true);
+        writer.open(now, wall, |_, _| true);
         Self { file: Arc::clone(file), tier, writer }
     }
 

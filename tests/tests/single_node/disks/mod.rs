@@ -101,7 +101,7 @@ impl Run {
         let (tier, now) =
             (shared.store.disk_values().use_disks(&[config]).remove(0), Now { mono: Mono(0), cluster: START });
         let mut writer = DiskWriter::new(Arc::clone(&shared), Arc::clone(&tier), file.clone());
-        let found = writer.open(now, |_, _| true).expect("nobody calls it off");
+        let found = writer.open(now.mono, START, |_, _| true).expect("nobody calls it off");
         let alone = SingleNode { node: Worker::new(Arc::clone(&shared), 0), shared, now, requests: 0 };
         Self { alone, tier, file, writer, found }
     }

@@ -2,19 +2,23 @@
 //!
 //! The header holds the state of `flush_all`, which removes items by their stamp (logical write time): the `floor` up
 //! to which all are flushed, a `pending` flush with a delay, and a `paced` flush that is spread over some time.
+//!
+//! ```text
+//! "memring snapshot" 16 bytes, version u16, restore attempts u16, cluster u64, written at u64 (unix milliseconds)
+//! from version 2 on: items held u64; flushes: floor u64, pending (stamp u64, at u64), paced (stamp u64, from u64, over u64);
+//!     crc32 u32 of all from the cluster on
+//! ```
+//!
+//! All numbers are little-endian.
 
-use std::fs::File;
-use std::io;
-use std::os::unix::fs::FileExt;
-use std::path::Path;
-use std::time::Duration;
-
-use memring_engine::state::saved::LoadError;
-use memring_engine::state::{LossCause, Settings, Shared};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::{FlushState, PacedFlush};
 use memring_protocol::frame::cluster_hash;
 use memring_protocol::version::Stamp;
+
+use super::alone::AloneStop;
+use crate::cluster::stop_time::StopTimeError;
+use crate::state::{LossCause, Settings};
 
 /// The first bytes of a snapshot.
 pub const MAGIC: [u8; 16] = *b"memring snapshot";
@@ -26,7 +30,7 @@ const VERSION_ALONE: u16 = 2;
 const VERSION_MEMBER: u16 = 3;
 
 /// The offset of the count of restore attempts. It stops a file that crashes the process from doing so at every start.
-pub(super) const ATTEMPTS_OFFSET: u64 = 18;
+pub const ATTEMPTS_OFFSET: u64 = 18;
 
 /// The number of unfinished restore attempts after which the file is rejected.
 const ATTEMPTS_MAX: u16 = 3;
@@ -35,94 +39,92 @@ const ATTEMPTS_MAX: u16 = 3;
 const V1_BYTES: usize = 36;
 
 /// The length of the header in later versions.
-pub(super) const BYTES: usize = 96;
+pub const BYTES: usize = 96;
 
 /// The bytes of the header that its checksum covers.
 const CHECKSUMMED: std::ops::Range<usize> = 20..92;
 
+/// Why a file is rejected by its header.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SnapshotRejection {
+pub enum HeaderError {
+    /// It does not begin with [`MAGIC`].
     #[error("it is not a snapshot")]
     BadMagic,
+    /// A later release has written it.
     #[error("it has version {0}, and this node reads versions up to {VERSION_MEMBER}")]
     Version(u16),
+    /// The header is too short, or has a wrong checksum.
     #[error("its header is damaged")]
     Damaged,
+    /// `--cluster-name` was another.
     #[error("it belongs to another cluster")]
     WrongCluster,
-    #[error("it is {} s old, more than --remove-after ({} s)", .0.as_secs(), .1.as_secs())]
-    TooOld(Duration, Duration),
+    /// It does not fit the clock of a standalone node.
+    #[error(transparent)]
+    Time(#[from] StopTimeError),
+    /// A node that was alone had a delayed flush, and now has `--join`.
     #[error("it contains a pending flush, which must not reach the nodes that this node joins")]
     PendingFlush,
+    /// So many restores have not finished.
     #[error("the process ended {0} times while reading it")]
     CrashLoop(u16),
-    #[error("another run has used the disk file without it")]
-    AlreadyUsed,
+    /// The file has no bytes.
     #[error("the last stop ended before it had saved the items; its log says why")]
     Empty,
-    #[error("the file ends too early, as after an interrupted stop")]
-    Truncated,
-    #[error("{0}")]
-    Page(String),
-    #[error(transparent)]
-    Sections(#[from] LoadError),
-    #[error(transparent)]
-    Io(#[from] io::Error),
 }
 
-impl SnapshotRejection {
-    pub(super) fn cause(&self) -> LossCause {
+impl HeaderError {
+    /// The rule by which the items are lost.
+    pub fn cause(&self) -> LossCause {
         match self {
             Self::Version(_) | Self::WrongCluster => LossCause::Foreign,
-            Self::BadMagic | Self::Damaged | Self::CrashLoop(_) | Self::Page(_) | Self::Io(_) => LossCause::Damaged,
-            Self::TooOld(..) => LossCause::TooOld,
+            Self::BadMagic | Self::Damaged | Self::CrashLoop(_) => LossCause::Damaged,
+            Self::Time(error) => LossCause::from(*error),
             Self::PendingFlush => LossCause::PendingFlush,
-            Self::AlreadyUsed => LossCause::Outdated,
-            Self::Empty | Self::Truncated => LossCause::Unsaved,
-            Self::Sections(error) => error.cause(),
+            Self::Empty => LossCause::Unsaved,
         }
-    }
-
-    pub(super) fn report(&self, shared: &Shared, path: &Path) {
-        shared.losses.report(self.cause(), format!("ignoring and deleting {}: {self}", path.display()));
     }
 }
 
-/// The header of a snapshot file. The parent module documents its layout.
+/// The header of a snapshot file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct SnapshotHeader {
-    pub(super) version: u16,
+pub struct SnapshotHeader {
+    /// The version of the file's format.
+    pub version: u16,
     /// How many times a restore of the file was started.
-    pub(super) attempts: u16,
-    pub(super) cluster: u64,
-    pub(super) written_at: UnixMillis,
+    pub attempts: u16,
+    cluster: u64,
+    /// When the file was written, by the wall clock.
+    written_at: UnixMillis,
     /// The number of items held when the file was written. Version 1 lacks it.
-    pub(super) items: Option<u64>,
-    pub(super) flush: FlushState,
+    pub items: Option<u64>,
+    flush: FlushState,
 }
 
 impl SnapshotHeader {
     /// Creates the header for a ring's only member.
-    pub(super) fn new(cluster: &str, written_at: UnixMillis, items: u64, flush: FlushState) -> Self {
+    pub fn new(cluster: &str, written_at: UnixMillis, items: u64, flush: FlushState) -> Self {
         let cluster = cluster_hash(cluster);
         Self { version: VERSION_ALONE, attempts: 0, cluster, written_at, items: Some(items), flush }
     }
 
     /// Creates the header for a member of a larger ring, whose flush state is stored in the file's sections.
-    pub(super) fn of_member(cluster: &str, written_at: UnixMillis, items: u64) -> Self {
+    pub fn of_member(cluster: &str, written_at: UnixMillis, items: u64) -> Self {
         Self { version: VERSION_MEMBER, ..Self::new(cluster, written_at, items, FlushState::default()) }
     }
 
-    pub(super) fn is_of_member(&self) -> bool {
-        self.version == VERSION_MEMBER
+    /// The stop of a ring's only member, or `None` if a member of a larger ring has written the file.
+    pub fn alone_stop(&self) -> Option<AloneStop> {
+        (self.version != VERSION_MEMBER).then_some(AloneStop { at: self.written_at, flush: self.flush })
     }
 
     /// Returns the id that distinguishes this snapshot from the node's others.
-    pub(super) fn id(&self) -> u64 {
+    pub fn id(&self) -> u64 {
         self.written_at.0
     }
 
-    pub(super) fn to_bytes(self) -> [u8; BYTES] {
+    /// Encodes the header.
+    pub fn to_bytes(self) -> [u8; BYTES] {
         let mut bytes = [0; BYTES];
         let FlushState { floor, pending, paced } = self.flush;
         let (requested, at) = pending.unwrap_or_default();
@@ -139,20 +141,13 @@ impl SnapshotHeader {
         bytes
     }
 
-    pub(super) fn read(file: &File) -> Result<Self, SnapshotRejection> {
-        let mut first = vec![0; file.metadata()?.len().min(BYTES as u64) as usize];
-        file.read_exact_at(&mut first, 0)?;
-        Self::parse(&first)
-    }
-
     /// Parses the header from the first [`BYTES`] bytes of a file, or from all of a shorter file.
-    fn parse(bytes: &[u8]) -> Result<Self, SnapshotRejection> {
+    pub fn parse(bytes: &[u8]) -> Result<Self, HeaderError> {
         if bytes.is_empty() {
-            return Err(SnapshotRejection::Empty);
+            return Err(HeaderError::Empty);
         }
 
-        let first =
-            bytes.get(..V1_BYTES).filter(|first| first.starts_with(&MAGIC)).ok_or(SnapshotRejection::BadMagic)?;
+        let first = bytes.get(..V1_BYTES).filter(|first| first.starts_with(&MAGIC)).ok_or(HeaderError::BadMagic)?;
         let u16_at = |at: usize| u16::from_le_bytes([first[at], first[at + 1]]);
         let u64_at = |at: usize| u64::from_le_bytes(std::array::from_fn(|byte| bytes[at + byte]));
         let (version, attempts) = (u16_at(16), u16_at(18));
@@ -161,11 +156,11 @@ impl SnapshotHeader {
         match version {
             1 => return Ok(header),
             VERSION_ALONE | VERSION_MEMBER => {}
-            _ => return Err(SnapshotRejection::Version(version)),
+            _ => return Err(HeaderError::Version(version)),
         }
-        let sum = bytes.get(CHECKSUMMED.end..BYTES).ok_or(SnapshotRejection::Damaged)?;
+        let sum = bytes.get(CHECKSUMMED.end..BYTES).ok_or(HeaderError::Damaged)?;
         if crc32fast::hash(&bytes[CHECKSUMMED]).to_le_bytes() != *sum {
-            return Err(SnapshotRejection::Damaged);
+            return Err(HeaderError::Damaged);
         }
         let (requested, paced) = (Stamp(u64_at(52)), Stamp(u64_at(68)));
         let flush = FlushState {
@@ -181,31 +176,29 @@ impl SnapshotHeader {
     }
 
     /// Returns the header's length in the file.
-    pub(super) fn len(&self) -> u64 {
+    pub fn file_bytes(&self) -> u64 {
         if self.version == 1 { V1_BYTES as u64 } else { BYTES as u64 }
     }
 
-    /// Checks whether a node with these settings may restore the file now.
-    pub(super) fn check(&self, settings: &Settings, now: UnixMillis) -> Result<(), SnapshotRejection> {
+    /// Checks whether a node with these settings may load the file while its wall clock shows `wall`. Only a standalone
+    /// node judges the file by that clock. Any other waits for the cluster's time.
+    pub fn check(&self, settings: &Settings, wall: UnixMillis) -> Result<(), HeaderError> {
         if self.cluster != cluster_hash(&settings.cluster) {
-            return Err(SnapshotRejection::WrongCluster);
+            return Err(HeaderError::WrongCluster);
         }
         if settings.joining && self.has_pending_flush() {
-            return Err(SnapshotRejection::PendingFlush);
+            return Err(HeaderError::PendingFlush);
         }
         if self.attempts >= ATTEMPTS_MAX {
-            return Err(SnapshotRejection::CrashLoop(self.attempts));
+            return Err(HeaderError::CrashLoop(self.attempts));
         }
-        // The absolute difference also gives an age if the clock was set back meanwhile.
-        let age = Duration::from_millis(now.0.abs_diff(self.written_at.0));
-        match settings.remove_after {
-            Some(remove_after) if age > remove_after => Err(SnapshotRejection::TooOld(age, remove_after)),
-            _ => Ok(()),
-        }
-    }
-}
 
-impl SnapshotHeader {
+        if let Some(stop) = self.alone_stop() {
+            stop.check(settings, wall)?;
+        }
+        Ok(())
+    }
+
     /// Whether a delayed flush was pending when the file was written. A version 1 header does not say, so assume it.
     fn has_pending_flush(&self) -> bool {
         let pending = self.flush.pending.is_some_and(|(_, at)| at > self.written_at);
@@ -231,7 +224,7 @@ mod tests {
                 let parsed = SnapshotHeader::parse(&changed);
                 let is_counted = (ATTEMPTS_OFFSET as usize..CHECKSUMMED.start).contains(&at);
                 // The pages of either version are refused by the reader of the other.
-                let is_other_version = parsed.as_ref().is_ok_and(SnapshotHeader::is_of_member);
+                let is_other_version = parsed.as_ref().is_ok_and(|parsed| parsed.alone_stop().is_none());
                 assert_eq!(parsed.is_ok(), is_counted || is_other_version, "byte {at}: {parsed:?}");
             }
             assert!((0..BYTES).all(|length| SnapshotHeader::parse(&bytes[..length]).is_err()));
