@@ -15,6 +15,7 @@ use memring_tests::sim::planned_stops::{self, stop_and_return};
 use memring_tests::sim::prefix_flushes::{self, flush_prefixes_through_faults};
 use memring_tests::sim::runs::{run_contention, run_faults, run_leases};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
+use memring_tests::sim::wrong_clocks::{self, run_with_wrong_clocks};
 use memring_tests::sim::{collisions, mixed_releases, neighbours, single_copy, splits};
 
 /// The seeds of `make test`: one with free memory and one with full. CI runs 20, and `make test-all` 100.
@@ -98,6 +99,13 @@ fn nothing_returns_from_a_planned_stop_that_was_overwritten_deleted_flushed_or_e
     let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
     let met = run_seeds("sim planned stops", count, stop_and_return);
     assert_coverage("sim planned stops", &met, &planned_stops::COVERAGE, count >= MEETS_ALL);
+}
+
+#[test]
+fn wrong_clocks_neither_expire_items_early_nor_bring_them_back_nor_stop_writes() {
+    let count = env_number("SIM_SEEDS").unwrap_or(SEEDS);
+    let met = run_seeds("sim wrong clocks", count, run_with_wrong_clocks);
+    assert_coverage("sim wrong clocks", &met, &wrong_clocks::COVERAGE, count >= MEETS_ALL);
 }
 
 #[test]

@@ -14,7 +14,7 @@
 //! faults     faults (overlapping faults, chosen by seed), runs (the main scenarios and their final checks)
 //! scenarios  events, duplicate_names, neighbours, splits, removals, reconfiguration, planned_stops, prefix_flushes,
 //!            disk_runs, single_copy, planned_operations, collisions, mixed_releases, connection_order, availability,
-//!            configurations, outages (longer than every timer, of any number of nodes)
+//!            configurations, wrong_clocks, outages (longer than every timer, of any number of nodes)
 //! runners    seeds (checks many seeds), measurements (collects a result from each), trace (logs one seed),
 //!            races (tries the schedules of two commands systematically)
 //! ```
@@ -61,5 +61,6 @@ mod trace;
 pub mod value_disk;
 mod wire;
 pub mod workload;
+pub mod wrong_clocks;
 
 pub use self::cluster::{Cluster, ClusterOptions};
