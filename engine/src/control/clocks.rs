@@ -137,6 +137,16 @@ impl TimeSync {
         self.held_config = None;
     }
 
+    /// Gives up the time of a ring that this node has left, and samples the clocks as a starting node does.
+    pub(super) fn forget_time(&mut self, effects: &mut Vec<Effect>) {
+        let State::Synchronized(mut clock) = self.state else { return };
+
+        clock.stop(effects);
+        self.state = State::Sampling(clock);
+        self.is_standalone = false;
+        self.clocks = PeerClocks::default();
+    }
+
     /// Synchronizes or adjusts cluster time. Runs at each tick, and before anything else at the start.
     pub(super) fn on_tick(
         &mut self,

@@ -2,6 +2,9 @@
 //!
 //! If `--join` leads to a second ring, the nodes of one ring drop their items and join the other. If clients have
 //! written to the abandoned ring, the other may hold outdated values, so it is flushed.
+//!
+//! The abandoned ring may have been founded by a wrong clock, for example by a node that has restarted without `--join`.
+//! Its nodes then give up its time as well, because they would expire the other ring's items by it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +16,12 @@ use memring_protocol::version::{Slot, Stamp};
 use super::Control;
 use super::repair::AntiEntropy;
 use super::reports::ReportQueue;
+use crate::cluster::clocks::SKEW_MAX_MS;
 use crate::cluster::membership::{MergeFlush, RingMerge};
 use crate::cluster::ring::JoinFindings;
 use crate::effect::Effect;
 use crate::now::Now;
-use crate::replica::plausible::AHEAD_MAX_MS;
+use crate::replica::plausible::TIME_MAX_MS;
 use crate::state::Topology;
 
 /// How far the flush of a merge is ahead of the clocks that this node has seen. It covers the other members' clocks,
@@ -96,12 +100,21 @@ impl Control {
 
         self.drop_ring_state();
         self.shared.telemetry.counters.control.ring_merges.increment();
+
+        let other_ms = merge.time_ms.min(TIME_MAX_MS);
+        let time_ms = if other_ms.abs_diff(self.latest_ms(now)) > SKEW_MAX_MS {
+            self.forget_ring_time(now, other_ms, effects);
+            other_ms
+        } else {
+            other_ms.max(self.latest_ms(now))
+        };
+
         if merge.flush == MergeFlush::Always {
             tracing::warn!(
                 "merging into ring {}: clients have written to both rings, so the cache is emptied",
                 merge.into
             );
-            self.flush_both_rings(now, merge.time_ms);
+            self.flush_until(time_ms);
         } else {
             tracing::warn!("merging into ring {}: this node drops its items and joins it", merge.into);
         }
@@ -111,12 +124,22 @@ impl Control {
         self.members_changed = true;
     }
 
-    /// Flushes everything up to the later of the two rings' times, but distrusts a time far ahead of ours. Pings spread
-    /// the flush before the other ring admits this node.
-    fn flush_both_rings(&self, now: Now, other_ms: u64) {
-        let own_ms = self.latest_ms(now);
-        let latest_ms = other_ms.clamp(own_ms, own_ms.saturating_add(AHEAD_MAX_MS));
-        let floor = Stamp::end_of(latest_ms.saturating_add(FLUSH_MARGIN.as_millis() as u64));
+    /// Gives up the time and the stamps of the ring that this node has left.
+    fn forget_ring_time(&mut self, now: Now, other_ms: u64, effects: &mut Vec<Effect>) {
+        let apart_s = other_ms.abs_diff(self.latest_ms(now)) as f64 / 1000.0;
+        tracing::warn!(
+            "a clock is or was wrong: the rings' times are {apart_s:.1} s apart, so this node takes the other's"
+        );
+        self.time.forget_time(effects);
+
+        // The store cannot take a flush back, so new stamps must stay above those.
+        let store = &self.shared.store;
+        self.shared.clock.rewind_to(store.flush().latest().max(store.prefixes().table().latest()));
+    }
+
+    /// Flushes everything up to this time. Pings spread the flush before the other ring admits this node.
+    fn flush_until(&self, time_ms: u64) {
+        let floor = Stamp::end_of(time_ms.saturating_add(FLUSH_MARGIN.as_millis() as u64));
         self.shared.flushes().merge(FlushState { floor, ..FlushState::default() });
     }
 

@@ -54,6 +54,11 @@ impl NodeClock {
         self.set_time(ClusterTime::of_base(base), effects);
     }
 
+    /// Makes the time unknown again.
+    pub(super) fn stop(&mut self, effects: &mut Vec<Effect>) {
+        self.set_time(ClusterTime::UNKNOWN, effects);
+    }
+
     /// Ends a slowdown that has met its target, and then moves towards the peers' time if that differs.
     pub(super) fn follow_peers(&mut self, now: Mono, peers: &mut PeerClocks, effects: &mut Vec<Effect>) {
         let mut time = self.time.caught_up(now);

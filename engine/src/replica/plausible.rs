@@ -19,6 +19,9 @@ use crate::now::TIME_UNKNOWN;
 /// How far a stamp or a ballot's round may be ahead of this node's clock: far more than the clocks of a cluster differ.
 pub(crate) const AHEAD_MAX_MS: u64 = 24 * 60 * 60 * 1000;
 
+/// The latest time of any ring: the year 2160, shortly before stamps end.
+pub(crate) const TIME_MAX_MS: u64 = 6_000_000_000_000;
+
 /// The latest time that is still plausible. Each method returns whether all times in its argument are.
 #[derive(Clone, Copy)]
 struct Horizon {
@@ -26,9 +29,6 @@ struct Horizon {
 }
 
 impl Horizon {
-    /// The year 2160, shortly before stamps end.
-    const OF_ANY_CLOCK: Self = Self { latest_ms: 6_000_000_000_000 };
-
     fn stamp(self, stamp: Stamp) -> bool {
         stamp.unix_ms() <= self.latest_ms
     }
@@ -81,7 +81,7 @@ fn horizon(now: UnixMillis) -> Horizon {
 #[cold]
 #[inline(never)]
 fn passes_without_time<T>(now: UnixMillis, message: &T, check: fn(Horizon, &T) -> bool) -> bool {
-    now == TIME_UNKNOWN && check(Horizon::OF_ANY_CLOCK, message)
+    now == TIME_UNKNOWN && check(Horizon { latest_ms: TIME_MAX_MS }, message)
 }
 
 pub(crate) fn is_plausible_stamp(now: UnixMillis, stamp: Stamp) -> bool {

@@ -66,6 +66,8 @@ struct ReachNotice {
 struct DissolvedRing {
     ring: RingId,
     merge: RingMerge,
+    /// When `merge` had the other ring's time.
+    at: Mono,
 }
 
 /// The two rings of a possible merge.
@@ -151,9 +153,8 @@ impl Membership {
 
     /// Leaves this ring, notifies its nodes so that they follow, and joins the other ring as a new process would.
     pub fn merge_into(&mut self, now: Mono, merge: RingMerge, out: &mut Vec<MembershipEffect>) {
-        self.merges.left = self.identity.ring_tag().ring.map(|ring| DissolvedRing { ring, merge });
+        self.merges.left = self.identity.ring_tag().ring.map(|ring| DissolvedRing { ring, merge, at: now });
         self.merges.notice = None;
-        self.merges.time_base_ms = self.merges.time_base_ms.max(merge.time_ms.saturating_sub(now.0 / 1000));
         self.identity.choose_ring(now, merge.into, merge.via);
 
         for peer in self.active_peers() {
@@ -336,14 +337,14 @@ impl Membership {
     }
 
     fn send_dissolved(&self, now: Mono, to: SocketAddr, out: &mut Vec<MembershipEffect>) {
-        let Some(DissolvedRing { ring, merge }) = self.merges.left else { return };
+        let Some(DissolvedRing { ring, merge, at }) = self.merges.left else { return };
 
         let notice = MergeNotice {
             from: self.me.clone(),
             ring,
             via: merge.via,
             flush: merge.flush == MergeFlush::Always,
-            time_ms: self.time_ms(now),
+            time_ms: merge.time_ms.saturating_add(now.since(at).as_millis() as u64),
         };
         self.send_tagged(to, &Packet::Dissolved(notice), out);
     }

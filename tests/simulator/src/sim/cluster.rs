@@ -257,6 +257,8 @@ pub struct Cluster {
     pub features: Vec<Features>,
     /// How much faster than true time each node's monotonic clock runs, in parts per million, from its next start on.
     pub drift_ppm: Vec<i64>,
+    /// Whether each node has `--join`, from its next start on.
+    pub joins: Vec<bool>,
     /// Each node's subnet, the third byte of its address, from its next start on.
     pub subnets: Vec<u8>,
     /// The limits of each node's machine. With `None`, work takes no time.
@@ -329,6 +331,7 @@ impl Cluster {
             skew_ms: vec![0; options.nodes],
             features: vec![Features::CURRENT; options.nodes],
             drift_ppm: vec![0; options.nodes],
+            joins: vec![true; options.nodes],
             subnets: vec![0; options.nodes],
             memory_bytes: vec![options.memory_limit_bytes; options.nodes],
             capacities: vec![None; options.nodes],
@@ -464,7 +467,7 @@ impl Cluster {
                 .into(),
             unmet: UnmetPolicy::Error,
             store: StoreConfig::new(self.memory_bytes[node], self.options.item_bytes_max),
-            joining: true,
+            joining: self.joins[node],
             expect: self.options.expect,
             hint_memory_bytes: self.options.hint_memory_bytes,
             hint_disk_bytes: self.disks[node].as_ref().map_or(0, |_| self.options.hint_disk_bytes),
@@ -1087,6 +1090,10 @@ impl Cluster {
     }
 
     fn on_join(&mut self, node: usize, generation: u64) {
+        if self.shared(node).is_none_or(|shared| !shared.settings().joining) {
+            return;
+        }
+
         let all: Vec<SocketAddr> = (0..self.hosts.len()).map(|node| self.address_of(node)).collect();
         self.on_control(node, generation, |control, now, effects| control.join(now, &all, effects));
     }

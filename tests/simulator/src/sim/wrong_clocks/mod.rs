@@ -19,7 +19,7 @@ use super::steps::{millis, seconds};
 use crate::check::registers::Violation;
 
 /// The cases that a long run of seeds must cover.
-pub const COVERAGE: [&str; 24] = [
+pub const COVERAGE: [&str; 25] = [
     "ring of three",
     "standalone",
     "alone with --join",
@@ -36,6 +36,7 @@ pub const COVERAGE: [&str; 24] = [
     "step of one clock",
     "restart of a member",
     "crash of a member",
+    "return without --join",
     "items kept",
     "items kept by clocks behind the stop",
     "items kept before 2025",
@@ -293,7 +294,7 @@ impl ClockRun {
     /// Restarts one member with any clock, while the others take writes.
     fn restart_member(&mut self) -> Result<(), String> {
         let node = self.any_node();
-        let is_crash = self.random.random_bool(0.25);
+        let is_crash = self.random.random_bool(0.35);
         self.count(if is_crash { "crash of a member" } else { "restart of a member" }, 1);
         if is_crash {
             self.cluster.crash(node);
@@ -306,7 +307,13 @@ impl ClockRun {
 
         self.cluster.skew_ms[node] = self.draw_error();
         self.log.push(format!("node {node} restarts with {}; crashed: {is_crash}", self.cluster.skew_ms[node]));
+
+        // Without its items and `--join`, the node founds a ring by its own clock, and then returns to the old one.
+        let founds_ring = is_crash && self.random.random_bool(0.5);
+        self.count("return without --join", founds_ring.into());
+        self.cluster.joins[node] = !founds_ring;
         self.start(node);
+        self.cluster.joins[node] = true;
         self.await_healthy()?;
 
         match &self.losses(node)[..] {
