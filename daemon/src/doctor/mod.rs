@@ -2,6 +2,7 @@
 //!
 //! The rules are pure functions of the nodes' reports. They must not know how those were fetched.
 
+mod clocks;
 mod failure_domains;
 mod namespaces;
 mod remedy;
@@ -45,7 +46,10 @@ pub fn notes(results: &[NodeResult]) -> Vec<DoctorNote> {
     let mut notes = failure_domains::notes(&reports);
     notes.extend(namespaces::unmatched_note(&reports));
 
-    for NodeReport { status, .. } in reports {
+    for report in reports {
+        notes.extend(clocks::early_date_note(report));
+
+        let status = &report.status;
         for loss in &status.saved_item_losses {
             let note = format!("{} lost saved items at its start: {loss}", status.node);
             notes.push(DoctorNote { note, remedy: None });

@@ -10,7 +10,7 @@ use memring_server::telemetry::recent::WINDOW_MINUTES;
 
 use super::remedy::{Remedy, join_names};
 use super::report::{NodeReport, NodeResult, ReportedMember};
-use super::{DoctorFinding, sizing};
+use super::{DoctorFinding, clocks, sizing};
 
 /// A smaller clock skew is harmless.
 const CLOCK_SKEW_MAX_S: u64 = 2;
@@ -125,7 +125,7 @@ fn membership(report: &NodeReport, nodes: &[Responder<'_>]) -> Vec<DoctorFinding
             found.push(finding(name, text, Remedy::RestartOrRemove(name.clone())));
         }
         if let Some(waiting) = &report.status.waiting {
-            found.push(finding(node, format!("{node} has no ring: {waiting}"), Remedy::CorrectJoin));
+            found.push(finding(node, format!("{node} has no ring: {waiting}"), clocks::remedy_without_ring(waiting)));
         }
     }
     let is_unreachable =
@@ -162,11 +162,9 @@ fn split(node: &str, ring: &OtherRing) -> DoctorFinding {
 }
 
 fn clock(report: &NodeReport) -> Option<DoctorFinding> {
-    let (node, time) = (&report.status.node, report.stat("time"));
-    let offset_ms = report.stats.get("clock_offset_ms").and_then(|value| value.parse::<i64>().ok()).unwrap_or(0);
-    // `time` is cluster time. Without its offset it is the node's own wall clock, which is compared with the caller's.
-    let difference = report.received_at_s.abs_diff(time.saturating_add_signed(-(offset_ms / 1000)));
-    (time > 0 && difference > CLOCK_SKEW_MAX_S).then(|| {
+    let node = &report.status.node;
+    let difference = report.received_at_s.abs_diff(clocks::wall_clock_s(report)?);
+    (difference > CLOCK_SKEW_MAX_S).then(|| {
         finding(node, format!("the clock of {node} and the one here differ by {difference} s"), Remedy::SetClocks)
     })
 }

@@ -27,6 +27,9 @@ use crate::now::Mono;
 /// The largest tolerated clock skew, in milliseconds. Above it a node warns about its own clock and founds no ring.
 pub const SKEW_MAX_MS: u64 = 2000;
 
+/// What a node that founds no ring for that reason reports to operators.
+pub const SKEW_REASON: &str = "the nodes' clocks differ too much";
+
 /// How far a node's time may be from the median before it is adjusted, in milliseconds: more than network delays can
 /// explain, and much less than the tolerated error of an expiry.
 pub const FOLLOW_ABOVE_MS: u64 = 100;

@@ -12,6 +12,7 @@ use memring_protocol::ring::{MemberState, NodeName, RingConfig};
 
 use super::calls::CallKind;
 use super::{Control, ring_log};
+use crate::cluster::clocks::SKEW_REASON;
 use crate::cluster::membership::{MemberView, Membership, MembershipEffect};
 use crate::cluster::ring::{RingConsensus, RingEffect, VisibleNode, inherits_copies};
 use crate::effect::Effect;
@@ -220,7 +221,7 @@ impl Control {
 
         let Some(mut waiting) = self.consensus.waiting(now.mono) else { return self.shared.cluster.set_waiting(None) };
         if let Some(skew) = self.time.skew_reason(now) {
-            waiting.reason = "the nodes' clocks differ too much".to_owned();
+            waiting.reason = SKEW_REASON.to_owned();
             waiting.details = format!(": {skew}");
         }
 
