@@ -86,4 +86,5 @@ mod usage;
 mod waiting;
 mod wall_clock;
 mod workers;
+mod wrong_clocks;
 mod zones;

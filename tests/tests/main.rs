@@ -57,4 +57,5 @@ mod uses;
 mod value_disks;
 mod waits;
 mod witness_records;
+mod wrong_clocks;
 mod zones;
