@@ -414,8 +414,8 @@ mutant wrong_epoch_accepted rules/no_write engine/src/state/members/topology.rs 
 
 # Order within a term.
 mutant rings_without_clocks_taken clocks/a_node_that_hears_of_a_ring_before engine/src/control/clocks.rs \
-  '&& self.clocks.has_no_samples(now.mono)' \
-  '&& false'
+  '!self.clocks.has_no_samples(now.mono) && (may_be_founder || self.has_waited_for_ring(now))' \
+  'may_be_founder || is_member'
 mutant stamps_from_the_wall_clock rules/writes_of_one_millisecond engine/src/clock.rs \
   'Stamp(latest).max(floor).next(slot).max(Stamp::at(now.0, slot))' \
   'Stamp::at(now.0, slot).max(Stamp(latest.min(floor.0).min(0)))'
@@ -454,14 +454,61 @@ mutant absent_earlier_release_ignored prefix_flush/a_ring_with_a_node engine/src
 
 # Time: whose clock it is, and how it is followed.
 mutant own_clock_kept clocks/an_expiry_comes engine/src/control/clocks.rs \
-  'self.synchronize(now, shared, base, effects);' \
-  'self.synchronize(now, shared, wall_base, effects);'
+  'clock.start(base, effects);' \
+  'let _ = base; clock.start(clock.wall_base(), effects);'
 mutant time_set_back clocks/a_nodes_time_never_runs_backwards engine/src/now.rs \
   'if base_ms >= shown {' \
   'if base_ms > 0 {'
 mutant clocks_apart_found_a_ring clocks/two_nodes_with_clocks engine/src/cluster/clocks.rs \
-  'if near * 2 > count {' \
-  'if near > 0 {'
+  '(near * 2 > all.len())' \
+  '(near > 0)'
+
+# Wrong clocks at a start.
+mutant own_clock_until_synchronized sim/wrong_clocks engine/src/control/clocks.rs \
+  'let wall_base = clock.wall_base();' \
+  'let wall_base = clock.wall_base(); clock.start(wall_base, effects);'
+mutant ring_begins_before_2025 sim/wrong_clocks engine/src/cluster/stop_time.rs \
+  'UnixMillis(wall.0.saturating_add(lead_ms)).max(RING_TIME_MIN)' \
+  'UnixMillis(wall.0.saturating_add(lead_ms))'
+mutant dropped_stamps_count sim/wrong_clocks engine/src/state/persistence/saved.rs \
+  'self.shared.lifecycle.set_saved_copies(self.saved);' \
+  'self.shared.clock.observe(self.saved.latest); self.shared.lifecycle.set_saved_copies(self.saved);'
+mutant standalone_trusts_a_slow_clock sim/wrong_clocks engine/src/cluster/stop_time.rs \
+  'check_not_ahead(self.wall(), wall, CLOCKS_BEHIND_MAX_MS)' \
+  'Ok(())'
+mutant ring_begins_before_its_stop sim/wrong_clocks engine/src/cluster/stop_time.rs \
+  'stops.iter().copied().filter(is_near).fold(by_clocks, Ord::max)' \
+  'stops.iter().copied().filter(is_near).fold(by_clocks, |time, _| time)'
+mutant future_file_drags_time sim/wrong_clocks engine/src/cluster/stop_time.rs \
+  'stop.0.saturating_sub(by_clocks.0) <= CLOCKS_BEHIND_MAX_MS' \
+  'stop.0 > 0'
+mutant stop_not_checked_in_ring sim/wrong_clocks engine/src/control/restart.rs \
+  'self.copies.drop_saved(error.into());' \
+  'let _ = error;'
+mutant age_by_own_clock sim/wrong_clocks engine/src/state/persistence/header.rs \
+  'if let Some(stop) = self.alone_stop() {' \
+  'crate::cluster::stop_time::StopTime::of_wall(self.written_at).check_age(wall, settings.remove_after)?; if let Some(stop) = self.alone_stop() {'
+mutant saved_stamps_stay_ahead sim/wrong_clocks engine/src/state/persistence/alone.rs \
+  'stamp.min(Stamp(self.stamp_max.0 - covering as u64))' \
+  'stamp.max(Stamp(covering as u64))'
+mutant saved_flush_happens_again sim/wrong_clocks engine/src/state/persistence/alone.rs \
+  '*at > done_until' \
+  '*at > done_until || at.0 > 0'
+mutant early_dates_not_moved sim/wrong_clocks engine/src/state/persistence/alone.rs \
+  'shift: WallOffset(time.lead_ms() as i64),' \
+  'shift: WallOffset(0),'
+mutant merge_keeps_own_time sim/wrong_clocks engine/src/control/merge.rs \
+  'self.time.forget_time(effects);' \
+  'let _ = effects;'
+mutant merge_keeps_own_stamps wrong_clocks/a_node_that_returns_without engine/src/clock.rs \
+  'self.latest.fetch_min(latest.0, Ordering::Relaxed);' \
+  'let _ = latest;'
+mutant unknown_time_sees_a_ring wrong_clocks/a_worker_that_has_read engine/src/worker/mod.rs \
+  'if now.has_cluster_time() {' \
+  'if now.has_cluster_time() || now.mono.0 > 0 {'
+mutant old_files_are_waited_for wrong_clocks/the_age_of_a_file engine/src/control/restart.rs \
+  'if self.age == StopAge::Recent {' \
+  'if true {'
 
 # Whom clients are sent to, and whom they wait for.
 mutant the_dead_are_listed statistics/the_list_of_nodes engine/src/report/discovery.rs \
@@ -889,8 +936,8 @@ mutant shared_error_stays clocks/an_error_that_all engine/src/control/clocks.rs 
   'clock.slew(now.mono, &self.clocks, shared, effects);' \
   ''
 mutant new_ring_forgets_lead planned_stops/a_cluster_whose_time engine/src/cluster/clocks.rs \
-  'base.saturating_add(self.founders_lead_ms(now))' \
-  'base'
+  'new_ring_time(wall, leads_ms, &self.stops)' \
+  'new_ring_time(wall, leads_ms.take(0), &self.stops)'
 
 # Saved items are kept, and are never outdated.
 mutant later_run_ignored planned_stops/nodes_that_return engine/src/cluster/runs.rs \
@@ -914,9 +961,9 @@ mutant stop_before_confirmation planned_stops/a_stop_right_after engine/src/cont
 mutant founders_given_up planned_stops/founders_that_hang engine/src/control/inquiry.rs \
   'if awaits_founder =>' \
   'if false && awaits_founder =>'
-mutant new_ring_begins_earlier planned_stops/clocks_that_are_set engine/src/control/inquiry.rs \
-  '1..=CLOCK_WAIT_MAX_MS => return None,' \
-  '1..=CLOCK_WAIT_MAX_MS => {}'
+mutant new_ring_begins_earlier planned_stops/clocks_that_are_set engine/src/cluster/stop_time.rs \
+  '.fold(by_clocks, Ord::max)' \
+  '.fold(by_clocks, |time, _| time)'
 mutant slow_worker_given_up cli:restarts/workers_that_are daemon/src/run/shutdown.rs \
   'if saves_items { SAVE_STALL_MAX } else { STOP_GRACE }' \
   'STOP_GRACE'
