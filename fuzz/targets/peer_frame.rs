@@ -1,13 +1,16 @@
 //! Fuzzes the frames from a peer. Whatever decodes must be encodable, and splitting the input must change nothing.
 #![no_main]
 
+#[path = "../../protocol/tests/round_trip/mod.rs"]
+mod round_trip;
+
 use bytes::BytesMut;
 use libfuzzer_sys::fuzz_target;
 use memring_messages::{Features, wire};
 use memring_protocol::frame::{
-    AckBatch, BorrowedMessage, DecodedFrame, ExpiryFormat, FrameDecoder, FrameError, HEADER_BYTES, PREAMBLE_BYTES_MAX,
+    AckBatch, BorrowedMessage, DecodedFrame, FrameDecoder, FrameError, HEADER_BYTES, PREAMBLE_BYTES_MAX,
     ReadRequestRef, WIRE_VERSION, decode, decode_borrowed, decode_partial, decode_preamble, encode_preamble,
-    encode_unfragmented, upcoming_writes,
+    upcoming_writes,
 };
 use memring_protocol::message::{Message, Request};
 
@@ -81,11 +84,6 @@ fn check_direct(decoder: &mut FrameDecoder, mut rest: BytesMut) {
     }
 }
 
-/// The format of expiry times in a frame. The millisecond kinds have bit 0x40.
-fn expiry_format(frame: &[u8]) -> ExpiryFormat {
-    if frame[5] & 0x40 == 0 { ExpiryFormat::Seconds } else { ExpiryFormat::Milliseconds }
-}
-
 /// Takes frame after frame, as a link does, after it has looked ahead for writes.
 fn check_stream(bytes: &[u8]) {
     assert!(upcoming_writes(bytes).count() <= bytes.len() / HEADER_BYTES);
@@ -97,20 +95,7 @@ fn check_stream(bytes: &[u8]) {
         assert!(before.ends_with(&buffer), "more than the front was taken");
         match outcome {
             Ok(Some(message)) => {
-                let mut again = BytesMut::new();
-                encode_unfragmented(&message, expiry_format(&before), &mut again)
-                    .expect("what was decoded can be encoded");
-                assert!(again.len() <= consumed, "a decoded message grew");
-
-                let returned = decode(&mut again).expect("a frame").expect("a whole frame");
-                if has_key_tokens(&before) {
-                    // The decoder trusts these tokens, and `again` has none. `Debug` shows everything else.
-                    assert_eq!(format!("{returned:?}"), format!("{message:?}"));
-                } else {
-                    assert_eq!(returned, message);
-                }
-                assert!(again.is_empty());
-
+                round_trip::check(message, &before[..consumed]);
                 check_split(&before, consumed);
             }
             Ok(None) => {
@@ -189,9 +174,4 @@ fn check_preamble(bytes: &[u8]) {
         Ok(None) => assert!(buffer == bytes && bytes.len() < PREAMBLE_BYTES_MAX),
         Err(error) => assert!(error.is_fatal()),
     }
-}
-
-/// Whether a frame has the flag 0x0100, which says that a token follows each key.
-fn has_key_tokens(frame: &[u8]) -> bool {
-    frame[7] & 0x01 != 0
 }

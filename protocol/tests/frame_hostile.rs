@@ -5,9 +5,8 @@
 
 use bytes::{BufMut, BytesMut};
 use memring_protocol::frame::{
-    AckBatch, BorrowedMessage, DecodedFrame, ExpiryFormat, Extension, FrameDecoder, HEADER_BYTES, PREAMBLE_BYTES_MAX,
-    Preamble, WIRE_VERSION, decode, decode_borrowed, decode_preamble, encode, encode_extended, encode_preamble,
-    encode_unfragmented,
+    AckBatch, BorrowedMessage, DecodedFrame, FrameDecoder, HEADER_BYTES, PREAMBLE_BYTES_MAX, Preamble, WIRE_VERSION,
+    decode, decode_borrowed, decode_preamble, encode, encode_preamble,
 };
 use memring_protocol::limits::{FRAME_BYTES_MAX, MESSAGE_BYTES_MAX};
 use memring_protocol::message::{Message, Request};
@@ -17,6 +16,7 @@ use proptest::strategy::ValueTree;
 use proptest::test_runner::TestRunner;
 
 use crate::messages::{self, encoded, set_length};
+use crate::round_trip;
 use crate::seeded::Seeded;
 
 /// Hostile frames per run unless MEMRING_CASES says more.
@@ -55,17 +55,7 @@ fn check_hostile(bytes: &[u8]) -> bool {
         Ok(Some(message)) => {
             let consumed = bytes.len() - buffer.len();
             assert!(consumed >= HEADER_BYTES && bytes.ends_with(&buffer));
-            let mut again = BytesMut::new();
-            encode_unfragmented(&message, expiry_format(bytes), &mut again).expect("what was decoded can be encoded");
-            assert!(again.len() <= consumed, "a decoded message grew");
-
-            let returned = decode(&mut again).expect("a frame").expect("a whole frame");
-            if has_key_tokens(bytes) {
-                // The decoder trusts these tokens, and `again` has none. `Debug` shows everything else.
-                assert_eq!(format!("{returned:?}"), format!("{message:?}"));
-            } else {
-                assert_eq!(returned, message);
-            }
+            round_trip::check(message, &bytes[..consumed]);
             true
         }
         Ok(None) => {
@@ -78,16 +68,6 @@ fn check_hostile(bytes: &[u8]) -> bool {
             false
         }
     }
-}
-
-/// The format of expiry times in a frame. The millisecond kinds have bit 0x40.
-fn expiry_format(frame: &[u8]) -> ExpiryFormat {
-    if frame[5] & 0x40 == 0 { ExpiryFormat::Seconds } else { ExpiryFormat::Milliseconds }
-}
-
-/// Whether a frame has the flag 0x0100, which says that a token follows each key.
-fn has_key_tokens(frame: &[u8]) -> bool {
-    frame[7] & 0x01 != 0
 }
 
 /// A borrowed message must equal the decoded one, and acknowledgements must survive a round trip.
@@ -155,8 +135,9 @@ fn check_hostile_preamble(bytes: &[u8]) {
 /// Messages to mutate, and preambles; the same in every run.
 fn corpus(count: usize) -> Vec<BytesMut> {
     let mut runner = TestRunner::deterministic();
-    let strategy = (messages::message(), any::<bool>())
-        .prop_map(|(message, wants_tokens)| if wants_tokens { with_key_tokens(&message) } else { encoded(&message) });
+    let strategy = (messages::message(), any::<bool>()).prop_map(|(message, wants_tokens)| {
+        round_trip::with_key_tokens(&message).filter(|_| wants_tokens).unwrap_or_else(|| encoded(&message))
+    });
     let preamble = messages::node_name().prop_map(|sender| {
         let mut bytes = BytesMut::new();
         encode_preamble(&Preamble::new("memring", sender, 1), &mut bytes);
@@ -174,15 +155,6 @@ fn corpus(count: usize) -> Vec<BytesMut> {
         }
     }
     corpus
-}
-
-/// Encodes the message with the tokens of its keys, if its frame can carry them.
-fn with_key_tokens(message: &Message) -> BytesMut {
-    let mut bytes = BytesMut::new();
-    match encode_extended(message, &Extension::NONE.with_key_tokens(), &mut bytes) {
-        Ok(None) => bytes,
-        _ => encoded(message),
-    }
 }
 
 fn random_bytes(random: &mut Seeded) -> BytesMut {

@@ -26,6 +26,7 @@ use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
 use crate::messages::{self, encoded, set_length};
+use crate::round_trip;
 
 proptest! {
     #[test]
@@ -40,6 +41,13 @@ proptest! {
         prop_assert_eq!(decode(&mut buffer).expect("a frame"), Some(second));
         prop_assert!(matches!(decode(&mut buffer), Ok(None)));
         prop_assert_eq!(buffer.len(), partial);
+    }
+
+    #[test]
+    fn keys_come_back_with_their_tokens(message in messages::message()) {
+        if let Some(mut frame) = round_trip::with_key_tokens(&message) {
+            prop_assert_eq!(decode(&mut frame), Ok(Some(message)));
+        }
     }
 
     #[test]
@@ -113,6 +121,20 @@ proptest! {
         let empty = encoded(&fetch_reply(Vec::new(), Vec::new())).len();
         let counted: usize = entries.iter().map(|(key, entry)| fetched_entry_len(key, entry)).sum();
         prop_assert_eq!(encoded(&fetch_reply(Vec::new(), entries)).len(), empty + counted);
+    }
+}
+
+#[test]
+fn the_tokens_of_a_read_are_trusted_however_many_keys_it_has() {
+    for count in [1, 2, READ_KEYS_MAX] {
+        let key_field = [&[1, b'k'][..], &u64::MAX.to_le_bytes()].concat();
+        let body = [&[0; 8], &[1, 1][..], &(count as u16).to_le_bytes(), &key_field.repeat(count)].concat();
+        let mut bytes = frame(0x01, &body);
+        // The flag 0x0100 announces the tokens.
+        bytes[7] = 0x01;
+
+        let message = decode(&mut bytes.clone()).expect("a frame").expect("a whole frame");
+        round_trip::check(message, &bytes);
     }
 }
 

@@ -4,6 +4,7 @@
 
 // Test support.
 mod messages;
+mod round_trip;
 mod seeded;
 mod text_stream;
 
