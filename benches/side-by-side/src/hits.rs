@@ -14,7 +14,7 @@ use crate::protocols::ServerProtocol;
 use crate::recorded::Recording;
 use crate::report::{Table, percent};
 use crate::selection::Selection;
-use crate::servers::{ADAPTIVE_COLUMN, Contestant, ServerSettings};
+use crate::servers::{Contestant, EXPLICIT_ADAPTIVE_COLUMN, IMPLIED_ADAPTIVE_COLUMN, ServerSettings};
 use crate::traces::{GENERATORS, Scale, Trace};
 
 /// Keys per get, before the sets of those that missed: so few that a key rarely misses twice in one step.
@@ -160,7 +160,7 @@ fn compare(contestants: &[Contestant], cap_mib: u64, traces: impl Iterator<Item 
     let mut header = vec!["trace".to_owned()];
     header.extend(contestants.iter().map(|contestant| contestant.name.clone()));
     header.extend(["LRU", "Belady", "S3-FIFO"].map(|policy| format!("{policy} offline")));
-    header.extend(["above memcached", "adaptive above memcached", "adaptive above S3-FIFO"].map(str::to_owned));
+    header.extend(["above memcached", "explicit above memcached", "explicit above S3-FIFO"].map(str::to_owned));
     let (mut table, mut recipes) = (Table::new(header), Vec::new());
     let mut failures = 0;
     for made in traces {
@@ -175,8 +175,8 @@ fn compare(contestants: &[Contestant], cap_mib: u64, traces: impl Iterator<Item 
             }
             columns.push(rates);
         }
-        // The bars need the first three columns.
-        failures += columns.iter().take(ADAPTIVE_COLUMN + 1).filter(|rates| rates.is_err()).count();
+        // Only the older memcached may fail.
+        failures += columns.iter().take(IMPLIED_ADAPTIVE_COLUMN + 1).filter(|rates| rates.is_err()).count();
         let Trace { keys, sizes, requests, .. } = &trace;
         columns.push(replay(requests, &mut Offline::new(Lru::new(*keys, capacity_bytes), *sizes)));
         columns.push(replay(requests, &mut Offline::new(Belady::new(*keys, capacity_bytes, requests), *sizes)));
@@ -207,8 +207,8 @@ fn row(trace: &Trace, columns: &[Result<Rates>], above: f64) -> Vec<String> {
     };
 
     cells.push(judge("above memcached", 0, 1, -BELOW_MEMCACHED_MAX));
-    cells.push(judge("adaptive above memcached", ADAPTIVE_COLUMN, 1, above));
-    cells.push(judge("adaptive above S3-FIFO", ADAPTIVE_COLUMN, columns.len() - 1, -BELOW_S3_FIFO_MAX));
+    cells.push(judge("explicit above memcached", EXPLICIT_ADAPTIVE_COLUMN, 1, above));
+    cells.push(judge("explicit above S3-FIFO", EXPLICIT_ADAPTIVE_COLUMN, columns.len() - 1, -BELOW_S3_FIFO_MAX));
     cells
 }
 

@@ -210,7 +210,8 @@ fn run(args: &Arguments) -> Result<()> {
 fn run_hits(contestants: &[Contestant], comparison: &Comparison, args: &Arguments) -> Result<()> {
     let Arguments { selection, recordings, is_quick, .. } = args;
     let mut columns = contestants.to_vec();
-    columns.insert(servers::ADAPTIVE_COLUMN, contestants[0].with_adaptive_eviction());
+    columns.insert(servers::EXPLICIT_ADAPTIVE_COLUMN, contestants[0].with_explicit_adaptive_eviction());
+    columns.insert(servers::IMPLIED_ADAPTIVE_COLUMN, contestants[0].with_implied_adaptive_eviction());
 
     if selection.has_part(Part::OneNode) {
         if recordings.is_empty() {
@@ -219,9 +220,6 @@ fn run_hits(contestants: &[Contestant], comparison: &Comparison, args: &Argument
             hits::run_recorded(&columns, recordings, selection)?;
         }
     }
-
-    // Nobody refills sessions and jobs, so users who have them do not choose the adaptive policy. They may get it unawares.
-    columns[servers::ADAPTIVE_COLUMN] = contestants[0].with_implied_adaptive_eviction();
 
     // A failure in one of these tables does not cost the others.
     let plan = if *is_quick { applications::Plan::QUICK } else { applications::Plan::FULL };

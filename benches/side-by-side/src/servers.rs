@@ -12,8 +12,11 @@ use crate::protocols::ServerProtocol;
 /// A node that takes longer for a probe counts as not ready.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// In the hit ratios of one node, memring with adaptive eviction follows memring and memcached.
-pub(crate) const ADAPTIVE_COLUMN: usize = 2;
+/// In the hit ratios of one node, memring and memcached are followed by memring with `--eviction adaptive`.
+pub(crate) const EXPLICIT_ADAPTIVE_COLUMN: usize = 2;
+
+/// The next column has the adaptive eviction that cold replicas imply.
+pub(crate) const IMPLIED_ADAPTIVE_COLUMN: usize = 3;
 
 /// Which command line a binary has.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -77,13 +80,13 @@ impl Contestant {
     }
 
     /// Returns this memring with all keys declared replaceable.
-    pub(crate) fn with_adaptive_eviction(&self) -> Self {
-        Self { name: "adaptive".to_owned(), options: "--eviction adaptive", ..self.clone() }
+    pub(crate) fn with_explicit_adaptive_eviction(&self) -> Self {
+        Self { name: "explicit adaptive".to_owned(), options: "--eviction adaptive", ..self.clone() }
     }
 
     /// Returns this memring with the adaptive eviction that cold replicas imply, which also notices missing refills.
     pub(crate) fn with_implied_adaptive_eviction(&self) -> Self {
-        Self { options: "--cold-replicas 1", ..self.with_adaptive_eviction() }
+        Self { name: "implied adaptive".to_owned(), options: "--cold-replicas 1", ..self.clone() }
     }
 
     pub(crate) fn words(&self) -> ServerProtocol {

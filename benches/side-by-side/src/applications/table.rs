@@ -5,12 +5,12 @@ use super::turn::Tally;
 use crate::bars::judge_points;
 use crate::hits::BELOW_MEMCACHED_MAX;
 use crate::report::{Table, percent};
-use crate::servers::{ADAPTIVE_COLUMN, Contestant};
+use crate::servers::{Contestant, IMPLIED_ADAPTIVE_COLUMN};
 
 pub(super) fn empty(contestants: &[Contestant]) -> Table {
     let mut header = ["workload", "keys", "reads"].map(str::to_owned).to_vec();
     header.extend(contestants.iter().map(|contestant| contestant.name.clone()));
-    header.extend(["above memcached", "adaptive above memcached"].map(str::to_owned));
+    header.extend(["above memcached", "implied above memcached"].map(str::to_owned));
     Table::new(header)
 }
 
@@ -49,9 +49,10 @@ fn row(workload: &str, scores: &[Score]) -> Vec<String> {
         judge_points(&bar, score.tally.share(), scores[1].tally.share(), -BELOW_MEMCACHED_MAX)
     };
 
-    let adaptive = scores.get(ADAPTIVE_COLUMN);
+    // The explicit policy has no bar, because it declares all keys replaceable. Users can get the implied one unawares.
+    let implied = scores.get(IMPLIED_ADAPTIVE_COLUMN);
     cells.push(judge(format!("applications: {workload}, {kind}"), &scores[0]));
-    cells.extend(adaptive.map(|score| judge(format!("applications, adaptive: {workload}, {kind}"), score)));
+    cells.extend(implied.map(|score| judge(format!("applications, implied adaptive: {workload}, {kind}"), score)));
     cells
 }
 
@@ -73,6 +74,12 @@ mod tests {
         assert_eq!(found[0], ["both", "pages", "300", "40.0", "50.0", "refilled: no bar"]);
         assert_eq!(found[1], ["both", "jobs", "100", "90.0", "62.0", "+28.00 (bar -1.0) ok"]);
         assert_eq!(found[2], ["both", "total", "400", "52.5", "53.0", "-0.50 (bar -1.0) ok"]);
+    }
+
+    #[test]
+    fn both_adaptive_policies_are_shown_and_the_implied_one_is_judged() {
+        let found = rows("queue", &[90, 80, 40, 85].map(|hits| vec![jobs(hits)]));
+        assert_eq!(found[0][3..], ["90.0", "80.0", "40.0", "85.0", "+10.00 (bar -1.0) ok", "+5.00 (bar -1.0) ok"]);
     }
 
     #[test]
