@@ -1,12 +1,14 @@
 """What planned operations keep on real nodes under load. Started by scripts/planned.sh.
 
 An operation should keep 99 % of the items where the remaining nodes have room for them or save them. Otherwise it should
-keep 95 % of what those nodes can hold, and 99 % of the items that are read. A result below these goals is printed as MISSED.
+keep 95 % of what those nodes can hold, and 99 % of the items that are read. A result below these goals is printed as MISSED
+if benches/known-misses.txt accepts it, and fails otherwise.
 """
 
 import os
 import sys
 import time
+from pathlib import Path
 
 import load
 from ring import NODES, Ring, started_ring
@@ -23,9 +25,7 @@ FILL = 0.85
 KEPT_GOAL = 0.99
 CAPACITY_KEPT_GOAL = 0.95
 
-# These operations are known to miss the goals (benches/README.md), so they fail only this far below.
-RESTART_SHORTFALL_MAX = 0.1
-REPLACE_SHORTFALL_MAX = 0.02
+KNOWN_MISSES = Path(__file__).resolve().parents[2] / "benches/known-misses.txt"
 
 # Spare copies go some seconds after their keepers have returned.
 SETTLE_SECONDS = 6
@@ -57,10 +57,14 @@ def capacity_of_one_node(ring, product):
 
 
 def accepted_shortfall(ring, operation, capacity):
-    if capacity:
-        return RESTART_SHORTFALL_MAX
-    if ring.data and operation is Ring.replace:
-        return REPLACE_SHORTFALL_MAX
+    """Returns by what share of the items the operation may miss its goals."""
+    setup = "no room" if capacity else "--data-dir" if ring.data else "in memory"
+
+    for line in KNOWN_MISSES.read_text(encoding="utf-8").splitlines():
+        name, _, figures = line.rpartition(" = ")
+        if name == f"planned, {setup}: {operation.__name__}":
+            accepted, noise = figures.split(" ± ")
+            return (float(accepted) + float(noise)) / 100
     return 0
 
 
