@@ -11,6 +11,12 @@ DESTDIR ?=
 # Prints the headings and the described targets of its input.
 DESCRIBE = sed -nE 's/^\#\#@ (.*)/\n\1/p; s/^([a-z0-9-]+):.*\#\# /  \1\t/p' | expand -t 20 | tail -n +2
 
+# Each part of scripts/test-all.sh is a target. These have a recipe of their own, and the others only a description.
+OWN_RECIPES = test lint sim sim-events repair shuttle semver abuse chart interface e2e mutants page kubernetes idle faults soak upgrade fuzz
+
+$(filter-out $(OWN_RECIPES),$(shell scripts/test-all.sh list)):
+	scripts/test-all.sh $@
+
 ##@ Every day
 
 run: build ## build and run three nodes; Ctrl-C stops them
@@ -84,7 +90,6 @@ repair: ## copies that differ become equal: a million items, a hundredth of them
 	$(CARGO) test --locked --test cluster -- repair:: --include-ignored --nocapture
 
 races: ## two commands on one key, in all orders of their messages within a bound
-	scripts/test-all.sh $@
 
 mutants: ## break one rule of the cluster at a time: the simulator must notice (MUTANTS="name name" runs some)
 	scripts/mutants.sh
@@ -92,7 +97,6 @@ mutants: ## break one rule of the cluster at a time: the simulator must notice (
 ##@ Real nodes
 
 slow-tests: ## the tests that are too slow for `make test`, and 20 seeds
-	scripts/test-all.sh $@
 
 e2e: ## three real nodes against the clients, exporters and chart arguments that people use
 	scripts/e2e.sh
@@ -101,7 +105,6 @@ faults: ## real nodes through kills, cuts, loss and delay, and what their client
 	scripts/faults.sh
 
 short-faults: ## CI's share of the fault runs (root)
-	scripts/test-all.sh $@
 
 upgrade: ## each release before and this tree in one ring: replaced node by node, both ways, and faults with both (root)
 	scripts/upgrade.sh
@@ -120,75 +123,31 @@ page: ## the page on the admin port in a real browser; makes the pictures of doc
 	scripts/page.sh --write
 
 client: ## the client library against real nodes and memcached
-	scripts/test-all.sh $@
-
 uring: ## the protocol and slow clients with io_uring, where it is allowed
-	scripts/test-all.sh $@
-
 manual: ## the procedures of the manual, word for word (root)
-	scripts/test-all.sh $@
-
 planned: ## planned operations with the chart's values lose no item
-	scripts/test-all.sh $@
-
 busy-restarts: ## fifty restarts of a whole cluster on saturated processors
-	scripts/test-all.sh $@
-
 import: ## half a million items, copied from memcached
-	scripts/test-all.sh $@
-
 mirror: ## mirrors between two regions, through faults (root)
-	scripts/test-all.sh $@
-
 eviction: ## which items survive seeded mixes, beside a memcached that holds as many
-	scripts/test-all.sh $@
-
 shares: ## a scan beside a namespace with a share of the memory
-	scripts/test-all.sh $@
-
 large-values: ## values of 16 KB to megabytes: copies, network traffic and memory; a shard of more than 4 GiB
-	scripts/test-all.sh $@
-
 top: ## `memring top` in a terminal
-	scripts/test-all.sh $@
 
 ##@ Packages and platforms
 
 packages: ## `make install` and the Debian package (root)
-	scripts/test-all.sh $@
-
 systemd: ## the unit under systemd (root)
-	scripts/test-all.sh $@
-
 container: ## the container image (root)
-	scripts/test-all.sh $@
-
 release-files: ## the files of `make release`
-	scripts/test-all.sh $@
-
 crates: ## the packages of the published crates
-	scripts/test-all.sh $@
-
 cargo-install: ## `cargo install --git`
-	scripts/test-all.sh $@
-
 quick-build: ## the binary of `make run`
-	scripts/test-all.sh $@
-
 licences: ## the licences of the dependencies
-	scripts/test-all.sh $@
-
 arm: ## the server for Arm
-	scripts/test-all.sh $@
-
 musl: ## the server for musl
-	scripts/test-all.sh $@
-
 macos: ## the client for macOS
-	scripts/test-all.sh $@
-
 old-kernel: ## io_uring on Linux 6.1, in qemu
-	scripts/test-all.sh $@
 
 ##@ Other checks
 
@@ -212,7 +171,6 @@ fuzz: ## fuzz every decoder, and the store, for a minute
 	scripts/fuzz.sh 60
 
 hostile-input: ## a million generated inputs for the parser and the frames
-	scripts/test-all.sh $@
 
 shuttle: ## the store under thousands of orders of threads, those of its locks and atomics
 	scripts/shuttle.sh
@@ -253,16 +211,9 @@ bench-micro: ## criterion benchmarks of the parser, the frames, the ring and the
 	$(CARGO) bench --profile dist --locked --package memring-benches
 
 instructions: ## the instructions of requests, against their limits
-	scripts/test-all.sh $@
-
 tls-cost: ## the CPU time of TLS, beside memcached
-	scripts/test-all.sh $@
-
 io-cost: ## the CPU time of io_uring and epoll with 8,000 ready connections
-	scripts/test-all.sh $@
-
 mirror-bench: ## the lag and the cost of a mirror (root)
-	scripts/test-all.sh $@
 
 dskit: ## the cache client of Grafana's products while a node is killed, with memring and with memcached
 	scripts/dskit.sh

@@ -14,19 +14,6 @@ if [ "${1:-}" = list ]; then
   exit
 fi
 
-# Earlier names keep working.
-named=()
-for part; do
-  case $part in
-    simulator) named+=(sim sim-events repair) ;;
-    schedules) named+=(shuttle) ;;
-    pods) named+=(kubernetes) ;;
-    release) named+=(release-files) ;;
-    *) named+=("$part") ;;
-  esac
-done
-set -- "${named[@]}"
-
 for part; do
   if [[ " ${all[*]} " != *" $part "* ]]; then
     echo "test-all: unknown part $part: one of ${all[*]}" >&2
