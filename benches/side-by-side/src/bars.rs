@@ -43,6 +43,13 @@ pub(crate) fn require(name: &str, is_met: bool) -> &'static str {
     "MISSED"
 }
 
+/// Returns a verdict if the list has this slowdown. `factor` is how many times worse this run is than the last release.
+///
+/// It never fails the run: a result that has got worse is a regression.
+pub(crate) fn judge_slowdown(name: &str, factor: f64) -> Option<String> {
+    judge_slowdown_by(KNOWN_MISSES, name, factor)
+}
+
 /// Records why the run fails. It continues, so that all its results are shown.
 pub(crate) fn fail(reason: String) {
     FAILURES.lock().insert(reason);
@@ -104,6 +111,14 @@ fn judge_by(known_misses: &str, name: &str, value: f64, bar: Bar) -> String {
     format!("WORSE than {accepted}")
 }
 
+fn judge_slowdown_by(known_misses: &str, name: &str, factor: f64) -> Option<String> {
+    let known = parse(known_misses).find(|known| known.name.strip_prefix("slowdown, ") == Some(name))?;
+
+    let since_best = known.accepted * factor;
+    let verdict = if since_best <= 1.0 + known.noise { "WON BACK" } else { "MISSED" };
+    Some(format!("{verdict} ({since_best:.2} of the best release, known: {})", known.accepted))
+}
+
 fn parse(known_misses: &str) -> impl Iterator<Item = KnownMiss<'_>> {
     let lines = known_misses.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
 
@@ -144,6 +159,16 @@ mod tests {
         assert!(judge_by(known, "cost", 4.6, Bar::AtMost(3.0)).starts_with("WORSE"));
         assert!(judge_by(known, "cost", f64::NAN, Bar::AtMost(3.0)).starts_with("WORSE"));
         assert!(judge_by(known, "gain", -8.0, Bar::AtLeast(-3.0)).starts_with("MISSED (known"));
+    }
+
+    #[test]
+    fn a_listed_slowdown_is_a_miss_until_it_is_won_back() {
+        let verdict = |name, factor| judge_slowdown_by("slowdown, gets: time = 1.25 ± 0.04", name, factor);
+
+        assert_eq!(verdict("gets: time", 1.0).as_deref(), Some("MISSED (1.25 of the best release, known: 1.25)"));
+        assert_eq!(verdict("gets: time", 0.88).as_deref(), Some("MISSED (1.10 of the best release, known: 1.25)"));
+        assert_eq!(verdict("gets: time", 0.8).as_deref(), Some("WON BACK (1.00 of the best release, known: 1.25)"));
+        assert_eq!(verdict("sets: time", 1.0), None);
     }
 
     #[test]

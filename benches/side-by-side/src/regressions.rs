@@ -91,14 +91,19 @@ impl Change {
         if self.excess() <= other.excess() { self } else { other }
     }
 
-    /// Fails the run if this is a regression, and returns the cell of a table.
+    /// Fails the run if this is a regression, and returns the cell of a table. The cell also shows a slowdown that the
+    /// baseline already has.
     pub(crate) fn judge(self, row: &str) -> String {
-        if !self.is_regression() {
-            return self.to_string();
+        let name = format!("{row}: {}", self.metric.name);
+        if self.is_regression() {
+            bars::fail(format!("{name} is worse than the baseline's: {self}"));
+            return format!("{self} REGRESSION");
         }
 
-        bars::fail(format!("{row}: {} is worse than the baseline's: {self}", self.metric.name));
-        format!("{self} REGRESSION")
+        match bars::judge_slowdown(&name, self.loss.exp()) {
+            Some(verdict) => format!("{self} {verdict}"),
+            None => self.to_string(),
+        }
     }
 
     fn excess(self) -> f64 {
@@ -180,6 +185,20 @@ mod tests {
 
         assert!(slow.milder(slow).is_regression());
         assert!(!slow.milder(equal).is_regression() && !equal.milder(slow).is_regression());
+    }
+
+    #[test]
+    fn each_listed_slowdown_shows_in_its_cell_and_excuses_no_regression() {
+        let lines = include_str!("../../known-misses.txt").lines();
+
+        for line in lines.filter_map(|line| line.strip_prefix("slowdown, ")) {
+            let (name, _) = line.split_once(" = ").expect("a figure");
+            let (row, name) = name.rsplit_once(": ").expect("a row and a metric");
+            let cell = |ours| constant(Metric { name, ..CPU_TIME }, ours, 1.0, 8).expect("there are rounds").judge(row);
+
+            assert!(cell(1.0).starts_with("1.00 ± 0.04 MISSED"), "{line}");
+            assert_eq!(cell(1.05), "1.05 ± 0.04 REGRESSION", "{line}");
+        }
     }
 
     #[test]
