@@ -41,7 +41,7 @@ lint: ## before a commit: all linters (installs those for scripts)
 fmt: ## format the code
 	$(CARGO) fmt --all
 
-test-all: ## all checks, or those of PARTS="name name" (hours; root)
+test-all: ## the untimed checks, or PARTS="name name" (hours; root)
 	scripts/test-all.sh $(PARTS)
 
 help: ## this list
@@ -180,9 +180,13 @@ cycles: ## count the cycles of imports and calls between files of the engine
 
 ##@ Benchmarks
 
-bench: bench-production ## bench-production, then the CPU time of single commands, written into docs/performance.md, and latency (QUICK=1: a look, not written)
+bench: bench-production ## bench-production, then the CPU time of single commands, written into docs/performance.md, latency, and bench-timed (QUICK=1: a look, not written, without bench-timed)
 	scripts/side-by-side.sh speed --write docs/performance.md
 	scripts/latency.py "$${MEMRING_BIN:-$${CARGO_TARGET_DIR:-target}/dist/memring}" .tools/bin/memcached
+	$(if $(filter-out 0,$(QUICK)),,scripts/test-all.sh timed)
+
+bench-timed: ## the checks that judge time, and so need an idle machine (over an hour; root)
+	scripts/test-all.sh timed
 
 bench-production: ## hit ratio, CPU time, traffic, throughput and latency of clusters with 48 clients, beside memcached, its proxy and twemproxy (TRACES: recorded ones; OPTIONS: rows, runs, a baseline)
 	scripts/side-by-side.sh production --write docs/performance.md $(OPTIONS)
@@ -213,6 +217,7 @@ bench-micro: ## criterion benchmarks of the parser, the frames, the ring and the
 instructions: ## the instructions of requests, against their limits
 tls-cost: ## the CPU time of TLS, beside memcached
 io-cost: ## the CPU time of io_uring and epoll with 8,000 ready connections
+e2e-timed: ## how fast hints are delivered, and how long clients wait for a snapshot
 mirror-bench: ## the lag and the cost of a mirror (root)
 
 dskit: ## the cache client of Grafana's products while a node is killed, with memring and with memcached

@@ -1,18 +1,25 @@
 #!/usr/bin/env bash
-# `make test-all`: scripts/test-all.sh [PART]…, all parts by default. Each part installs and builds what it needs.
-# `scripts/test-all.sh list` names the parts. Each is also a target of make. `.ci/run` runs some of them.
+# `make test-all`: scripts/test-all.sh [PART]…, by default all parts that do not judge time. Each installs and builds what it needs.
+#   scripts/test-all.sh timed   runs the parts that judge time
+#   scripts/test-all.sh list    names all parts. Each is also a target of make. `.ci/run` runs some of them.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
-all=(test lint slow-tests sim sim-events repair races hostile-input shuttle licences semver instructions quick-build tls-cost io-cost abuse
-  import eviction shares planned busy-restarts chart interface e2e client uring mutants old-kernel page top container packages systemd manual
-  large-values kubernetes idle short-faults faults soak upgrade fuzz mirror mirror-bench crates release-files cargo-install arm musl macos)
+untimed=(test lint slow-tests sim sim-events repair races hostile-input shuttle licences semver instructions import eviction shares
+  planned busy-restarts chart interface e2e client uring mutants old-kernel page top container packages systemd manual large-values
+  kubernetes short-faults faults upgrade fuzz mirror crates release-files cargo-install arm musl macos)
+# A busy machine can fail these.
+timed=(quick-build tls-cost io-cost abuse e2e-timed idle mirror-bench soak)
+all=("${untimed[@]}" "${timed[@]}")
 
 if [ "${1:-}" = list ]; then
   printf '%s\n' "${all[@]}"
   exit
 fi
+
+if [ $# = 0 ]; then set -- "${untimed[@]}"; fi
+if [ "$*" = timed ]; then set -- "${timed[@]}"; fi
 
 for part; do
   if [[ " ${all[*]} " != *" $part "* ]]; then
@@ -20,7 +27,6 @@ for part; do
     exit 2
   fi
 done
-if [ $# = 0 ]; then set -- "${all[@]}"; fi
 selected=" $* "
 
 . scripts/steps.sh
@@ -131,8 +137,10 @@ run_part_with_binary() {
     planned) step "planned operations with the chart's values" scripts/planned.sh ;;
     e2e)
       step "ports of parallel tests" python3 -B tests/test_ports.py
-      step "end to end, and against memcached" env COMMANDS=200000 scripts/e2e.sh
+      step "end to end, and against memcached" env COMMANDS=200000 scripts/e2e.sh \
+        files kill leases large semantics text random binary clients charts metrics secure
       ;;
+    e2e-timed) step "speed of hints and snapshots" scripts/e2e.sh hints snapshot ;;
     client)
       step "memcached" scripts/install-tools.sh memcached
       step "client library on real nodes" scripts/client.sh
