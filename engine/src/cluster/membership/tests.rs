@@ -233,9 +233,10 @@ fn a_crash_among_three_is_known_to_all_within_four_seconds() {
 
 #[test]
 #[ignore = "slow: make test-all PARTS=slow-tests"]
-fn a_crash_is_known_in_clusters_of_other_sizes_and_with_loss() {
+fn a_crash_is_known_within_four_seconds_in_clusters_of_other_sizes_and_with_loss() {
     for (count, loss) in [(2, 0.0), (5, 0.0), (10, 0.0), (3, 0.05), (5, 0.05)] {
         let times: Vec<Duration> = (0..SEEDS_OF_LONG).map(|seed| detection(count, seed, loss)).collect();
+        assert!(times.iter().all(|time| *time <= Duration::from_secs(4)), "{count} nodes, loss {loss}: {times:?}");
         print_stats(&format!("crash of one in {count}, loss {loss}"), times);
     }
 }
