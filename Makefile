@@ -15,7 +15,7 @@ DESCRIBE = sed -nE 's/^\#\#@ (.*)/\n\1/p; s/^([a-z0-9-]+):.*\#\# /  \1\t/p' | ex
 OWN_RECIPES = test lint sim sim-events repair shuttle semver abuse chart interface e2e mutants page kubernetes idle faults soak upgrade fuzz
 
 $(filter-out $(OWN_RECIPES),$(shell scripts/test-all.sh list)):
-	scripts/test-all.sh $@
+	scripts/test-all.sh --no-record $@
 
 ##@ Every day
 
@@ -170,6 +170,7 @@ kubernetes: ## the chart on a real Kubernetes, with clients at work (SCENARIOS="
 fuzz: ## fuzz every decoder, and the store, for a minute
 	scripts/fuzz.sh 60
 
+gate: ## `make test-all` resumes, and reruns what an edit affects
 hostile-input: ## a million generated inputs for the parser and the frames
 
 shuttle: ## the store under thousands of orders of threads, those of its locks and atomics

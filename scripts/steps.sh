@@ -8,17 +8,21 @@ step_seconds_max=${STEP_SECONDS_MAX:-1500}
 # A background step gets only spare processor time, so it can last as long as a full run.
 beside_seconds_max=$((10 * step_seconds_max))
 running= besides=()
+# The log of each step. When a step has ended, LOG.end has its status and its seconds.
+step_logs=()
 trap 'signal_besides CONT; for one in $running "${besides[@]%% *}"; do kill "$one" 2>/dev/null; done; exit 130' INT TERM
 
 # step NAME COMMAND…: lines that start with a part's name are figures for people and shown; the rest only on failure.
 step() {
   local name=$1 log start=$SECONDS status=0
   log=$(mktemp --tmpdir="$logs")
+  step_logs+=("$log")
   shift
   timeout --kill-after=30 "$step_seconds_max" "$@" >"$log" 2>&1 &
   running=$!
   wait "$running" || status=$?
   running=
+  echo "$status $((SECONDS - start))" >"$log.end"
   tell "$name" "$log" "$status" $((SECONDS - start))
 }
 
@@ -27,6 +31,7 @@ step() {
 beside() {
   local name=$1 log
   log=$(mktemp --tmpdir="$logs")
+  step_logs+=("$log")
   shift
   (
     status=0 start=$SECONDS

@@ -1,14 +1,16 @@
 #!/usr/bin/env bash
-# `make test-all`: scripts/test-all.sh [PART]…, by default all parts that do not judge time. Each installs and builds what it needs.
-#   scripts/test-all.sh timed   runs the parts that judge time
-#   scripts/test-all.sh list    names all parts. Each is also a target of make. `.ci/run` runs some of them.
+# `make test-all`: scripts/test-all.sh [--no-record] [PART]…, by default all parts that do not judge time. Each installs and builds what
+# it needs. A part that passes is recorded in tests/passed.lock, and skipped until its inputs change.
+#   --no-record  runs each part, and leaves the record as it is
+#   timed        in place of the parts: those that judge time
+#   list         names all parts. Each is also a target of make. `.ci/run` runs some of them.
 set -uo pipefail
 cd "$(dirname "$0")/.."
 
 # In the order of a full run. Those that only compute start early, and run beside the others.
-untimed=(test lint slow-tests sim sim-events repair races hostile-input shuttle licences semver instructions import eviction shares
-  planned busy-restarts chart interface e2e client uring mutants old-kernel page top container packages systemd manual large-values
-  kubernetes short-faults faults upgrade fuzz mirror crates release-files cargo-install arm musl macos)
+untimed=(test lint gate slow-tests sim sim-events repair races hostile-input shuttle licences semver instructions import eviction
+  shares planned busy-restarts chart interface e2e client uring mutants old-kernel page top container packages systemd manual
+  large-values kubernetes short-faults faults upgrade fuzz mirror crates release-files cargo-install arm musl macos)
 # A busy machine can fail these.
 timed=(quick-build tls-cost io-cost abuse e2e-timed idle mirror-bench soak)
 all=("${untimed[@]}" "${timed[@]}")
@@ -16,6 +18,12 @@ all=("${untimed[@]}" "${timed[@]}")
 if [ "${1:-}" = list ]; then
   printf '%s\n' "${all[@]}"
   exit
+fi
+
+uses_record=true
+if [ "${1:-}" = --no-record ]; then
+  uses_record=false
+  shift
 fi
 
 if [ $# = 0 ]; then set -- "${untimed[@]}"; fi
@@ -27,15 +35,19 @@ for part; do
     exit 2
   fi
 done
-selected=" $* "
 
 . scripts/steps.sh
+. scripts/resume.sh
 target=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
 # The parts test the binary of the packages, unless MEMRING_BIN names another one.
 need_binary() {
   [ -z "${MEMRING_BIN:-}" ] || return 0
+  local earlier_failures=${#failures[@]}
   step "dist build" cargo build --locked --profile dist --package memring --package memring-instructions
+
+  # After a failed build, the file may be the binary of an earlier tree.
+  [ "${#failures[@]}" = "$earlier_failures" ] || return
   export MEMRING_BIN=$target/dist/memring
 }
 
@@ -70,6 +82,7 @@ run_part() {
     races) simulate "all small races" RUST_TEST_THREADS=1 --test cluster -- races::every --ignored ;;
     hostile-input) simulate "a million hostile inputs" MEMRING_CASES=1000000 --test protocol -- frame_hostile:: text_properties:: ;;
     shuttle) beside "the store's schedules" chrt --idle 0 scripts/shuttle.sh ;;
+    gate) step "resuming, and the record" python3 -B tests/gate ;;
     licences) step "licences" scripts/licences.sh ;;
     semver)
       step "cargo-semver-checks" scripts/install-tools.sh semver
@@ -90,8 +103,7 @@ run_part_with_binary() {
     # More seeds, and every ignored test that no other part runs.
     slow-tests)
       install_prerequisites
-      # The seeds of `sim` include these.
-      [[ $selected == *" sim "* ]] || simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim:: --include-ignored \
+      simulate "20 simulated clusters" SIM_SEEDS=20 --test cluster -- sim:: --include-ignored \
         --skip every_outage_of_three --skip clusters_that_exchange_addresses --skip split_rings_merge
       step "slow tests" cargo test --locked --tests --no-fail-fast -- --ignored --show-output \
         --skip faults:: --skip client:: --skip hundred --skip repair::a_million --skip for_long --skip older_release --skip mixed_ring \
@@ -180,5 +192,7 @@ run_part_with_binary() {
   esac
 }
 
-for part; do run_part "$part"; done
+if "$uses_record"; then read_record "$@"; fi
+for part; do resume_part "$part"; done
+await_parts
 summary "make test-all"

@@ -26,7 +26,7 @@ jobs:
       matrix:
         command:
           - bash .ci/run
-          - make test-all PARTS="licences crates arm musl macos"
+          - scripts/test-all.sh --no-record licences crates arm musl macos
     container: &container
       # The scripts install Debian's packages. The compiler is pinned, because the warnings of a newer one would fail the lint.
       image: rust:1.95-bookworm
@@ -60,9 +60,9 @@ jobs:
           - make upgrade
           - make mutants
           - make fuzz
-          - make test-all PARTS="repair races hostile-input shuttle"
-          - make test-all PARTS="manual planned busy-restarts import mirror eviction shares large-values page top"
-          - make test-all PARTS="packages release-files cargo-install quick-build"
+          - scripts/test-all.sh --no-record repair races hostile-input shuttle
+          - scripts/test-all.sh --no-record manual planned busy-restarts import mirror eviction shares large-values page top
+          - scripts/test-all.sh --no-record packages release-files cargo-install quick-build
     container: *container
     steps: *steps
 
