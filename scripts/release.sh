@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # `make release`: builds the files of a release for this machine's architecture into target/memring-VERSION, and publishes nothing.
 # CONTRIBUTING.md lists the files. MEMRING_BIN names a binary of this commit that is already built.
+# All parts of scripts/test-all.sh must have passed, unless ALLOW_UNTESTED=1.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # The archives must not depend on the settings of whoever builds them.
@@ -23,12 +24,22 @@ check_tree() {
   [ -e .git ] || fail "this is not a git checkout"
 
   # The source archive holds the commit, and all other files are made from the working tree.
-  changes=$(git status --porcelain --untracked-files=normal)
+  # The record is exempt, because a commit of it would follow the commit that the tested binary reports.
+  changes=$(git status --porcelain --untracked-files=normal -- . ':!tests/passed.lock')
   [ -z "$changes" ] || fail "commit or remove these changes first:"$'\n'"$changes"
 
   for field in version appVersion; do
     grep -qxF "$field: $version" "$chart/Chart.yaml" || fail "$field in $chart/Chart.yaml must be $version, as in Cargo.toml"
   done
+}
+
+check_record() {
+  local missing
+  missing=$(scripts/test-all.sh list | xargs scripts/record.py status | awk '$3 != "passed" { print $1 }' | paste -sd ' ')
+  [ -n "$missing" ] || return 0
+
+  echo "release: these parts have not passed with their current inputs: $missing" >&2
+  [ "${ALLOW_UNTESTED:-}" = 1 ] || fail "run make test-all and make bench-timed, or set ALLOW_UNTESTED=1"
 }
 
 check_binary() {
@@ -56,6 +67,7 @@ pack_binary() {
 }
 
 check_tree
+check_record
 binary=${MEMRING_BIN:-$(scripts/pgo.sh)}
 binary=$(realpath -m "$binary")
 check_binary

@@ -36,8 +36,8 @@ commit_tree() {
     GIT_CONFIG_GLOBAL=/dev/null git -C "$tree" -c user.name=test -c user.email=test@example.org commit --quiet --message test
 }
 
-# make_release [VARIABLE=VALUE]…
-make_release() { make --directory "$tree" release CARGO_TARGET_DIR="$work/target" MEMRING_BIN="$binary" "$@"; }
+# make_release [VARIABLE=VALUE]…: this test is itself a part that has not passed yet. tests/gate checks that refusal.
+make_release() { make --directory "$tree" release CARGO_TARGET_DIR="$work/target" MEMRING_BIN="$binary" ALLOW_UNTESTED=1 "$@"; }
 
 # unpack ARCHIVE FOLDER
 unpack() { mkdir "$2" && tar --extract --strip-components=1 --file "$files/$1" --directory "$2"; }

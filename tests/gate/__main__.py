@@ -190,6 +190,36 @@ class AllParts(GateTest):
         for command in ("test.sh", "--ignored", "lint.sh", "chart.sh", "hints snapshot", "faults.sh"):
             self.assertIn(command, self.repository.commands())
 
+    def release(self, *arguments):
+        """Returns the output of `make release`, which ends at the latest when it starts to build."""
+        return self.make(self.repository, "release", *arguments, succeeds=False, MOCK_MATCH="pgo.sh", MOCK_ACTION="exit 1")
+
+    def test_a_release_names_the_missing_parts_and_needs_an_override(self):
+        self.repository.edit("tests/abuse/node.py")
+        self.repository.commit()
+        message = "have not passed with their current inputs: test lint gate slow-tests release-files abuse\n"
+
+        for refused in ([], ["ALLOW_UNTESTED=0"]):
+            self.assertIn(message, self.release(*refused))
+            self.assertEqual(self.repository.commands(), "")
+
+        self.assertIn(message, self.release("ALLOW_UNTESTED=1"))
+        self.assertIn("pgo.sh", self.repository.commands())
+
+    def test_a_release_begins_once_all_parts_have_passed_also_with_an_uncommitted_record(self):
+        self.repository.edit("tests/eviction/mix.py")
+        self.assertIn("commit or remove", self.release())
+
+        self.repository.commit()
+        self.make(self.repository, "test-all")
+
+        self.assertNotIn("have not passed", self.release())
+        self.assertIn("pgo.sh", self.repository.commands())
+
+    def test_a_release_is_refused_if_the_record_cannot_be_checked(self):
+        self.assertIn("record: ", self.release("MEMRING_BIN=missing"))
+        self.assertEqual(self.repository.commands(), "")
+
 
 class RealTree(GateTest):
     def test_the_list_of_inputs_names_only_files_and_parts_that_exist(self):
