@@ -139,6 +139,7 @@ top: ## `memring top` in a terminal
 packages: ## `make install` and the Debian package (root)
 systemd: ## the unit under systemd (root)
 container: ## the container image (root)
+pgo: ## the profile-guided build of `make release`, and three nodes of that binary
 release-files: ## the files of `make release`
 crates: ## the packages of the published crates
 cargo-install: ## `cargo install --git`

@@ -10,7 +10,7 @@ cd "$(dirname "$0")/.."
 # In the order of a full run. Those that only compute start early, and run beside the others.
 untimed=(test lint gate slow-tests sim sim-events repair races hostile-input shuttle licences semver instructions import eviction
   shares planned busy-restarts chart interface e2e client uring mutants old-kernel page top container packages systemd manual
-  large-values kubernetes short-faults faults upgrade fuzz mirror crates release-files cargo-install arm musl macos)
+  large-values kubernetes short-faults faults upgrade fuzz mirror crates pgo release-files cargo-install arm musl macos)
 # A busy machine can fail these.
 timed=(quick-build tls-cost io-cost abuse e2e-timed idle mirror-bench soak)
 all=("${untimed[@]}" "${timed[@]}")
@@ -90,6 +90,11 @@ run_part() {
       ;;
     crates) step "packages of the crates" scripts/crates.sh ;;
     cargo-install) step "cargo install --git" scripts/cargo-install.sh ;;
+    # It has a folder of its own, because MEMRING_BIN may be the binary of an earlier run of that script.
+    pgo)
+      step_seconds_max=3600 step "profile-guided build" bash -ec \
+        'binary=$(CARGO_TARGET_DIR=$1 scripts/pgo.sh); MEMRING_BIN=$binary scripts/e2e.sh kill semantics' - "$target/pgo-test"
+      ;;
     macos) step "the client for macOS" scripts/targets.sh macos ;;
     chart) step "helm chart" scripts/chart.sh ;;
     fuzz) step "fuzzing" scripts/fuzz.sh 20 ;;

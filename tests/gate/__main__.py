@@ -67,7 +67,7 @@ class SomeParts(GateTest):
         self.assertEqual(self.repository.passed(), {"shuttle"})
 
     def test_one_failed_step_keeps_its_part_off_the_record(self):
-        for part, command in (("short-faults", "levels"), ("sim", "mirror::"), ("semver", "install-tools")):
+        for part, command in (("short-faults", "levels"), ("sim", "mirror::"), ("semver", "install-tools"), ("pgo", "pgo.sh")):
             with self.subTest(part):
                 self.run_parts(f"{part} licences", succeeds=False, MOCK_MATCH=command, MOCK_ACTION="exit 1")
                 self.assertEqual(self.repository.passed(), {"licences"})

@@ -65,9 +65,6 @@ class Repository:
         for script in set(re.findall(r"scripts/[\w-]+\.(?:sh|py)", (TOP / "scripts/test-all.sh").read_text())):
             write_program(self.path / script, MOCK)
 
-        # A release that gets this far has passed the gate.
-        write_program(self.path / "scripts/pgo.sh", MOCK)
-
         for name in REAL_FILES:
             (self.path / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(TOP / name, self.path / name)
