@@ -46,6 +46,7 @@ mod mixed_ring;
 mod names;
 mod networks;
 mod older_release;
+mod older_release_memory;
 mod openssl;
 mod operator_log;
 mod otlp;

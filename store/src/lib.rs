@@ -103,11 +103,11 @@ pub use self::flush::Prefixes;
 pub use self::hash::entry_digest;
 pub use self::memory::MemoryShare;
 use self::memory::{MemoryAccount, NamespaceShares};
-use self::operations::SweepState;
 pub use self::operations::{
     CopyDigests, DiskValues, ExportBatch, ExportCursor, InheritedItem, Maintenance, RecoveredEntry, Replication,
     Restarts, SpareCopies, VersionPage,
 };
+use self::operations::{LoadProgress, SweepState};
 pub use self::policy::Eviction;
 pub use self::records::WitnessState;
 use self::records::{AccessContext, EvictionWatch};
@@ -171,6 +171,8 @@ pub struct Store {
     shares: Option<Arc<NamespaceShares>>,
     /// Held while shards are shrunk to repay a debt to the memory account.
     repaying: Mutex<()>,
+    /// Held while shards free memory for saved items.
+    loading: Mutex<LoadProgress>,
     sweeps: SweepState,
     meter: ScanMeter,
     /// The disks that evicted values go to, if any.
@@ -206,6 +208,7 @@ impl Store {
             flush: FlushRegister::new(),
             account,
             repaying: Mutex::new(()),
+            loading: Mutex::new(LoadProgress::default()),
             sweeps: SweepState::new(),
             meter,
             disks: OnceLock::new(),

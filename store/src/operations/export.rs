@@ -1,18 +1,16 @@
-//! Exports a store for the next run of its process, and imports it there. Each live item carries its access history, so
-//! that the eviction order survives the restart.
+//! Exports a store for the next run of its process, where `loading` imports it. Each live item carries its access
+//! history, so that the eviction order survives the restart.
 //!
 //! The export makes four passes over the segments. The first visits the *promoted* items, which reads have moved to the
 //! main queue. The others visit the small queue of new items by [`Heat`]: read twice or more, once, and never.
 
-use memring_protocol::entry::{Entry, EntryRef, UnixMillis};
+use memring_protocol::entry::{Entry, UnixMillis};
 use memring_protocol::key::{KeyRef, Partition};
 
-use super::bulk::InheritedItem;
 use crate::Store;
-use crate::change::ApplyOutcome;
 use crate::records::WitnessState;
 use crate::replication::Heat;
-use crate::shard::{AccessState, ExportPass, ExportedItem};
+use crate::shard::{ExportPass, ExportedItem};
 
 /// The passes of an export. The most valuable items come first.
 const PASSES: [ExportPass; 4] = [
@@ -48,7 +46,7 @@ pub struct ExportBatch {
 /// The export and import of a store's items. [`Store::restarts`] returns it.
 #[derive(Clone, Copy)]
 pub struct Restarts<'a> {
-    store: &'a Store,
+    pub(super) store: &'a Store,
 }
 
 impl Store {
@@ -112,11 +110,6 @@ impl Restarts<'_> {
         self.store.lock(partition).visit_valueless(ctx, partition, visit);
     }
 
-    /// Stores an item that an earlier run exported, unless the key has a newer entry.
-    pub fn inherit(self, now: UnixMillis, key: &KeyRef<'_>, entry: &EntryRef<'_>, access: AccessState) -> ApplyOutcome {
-        self.store.with_shard(now, key.partition(), |shard, ctx| shard.inherit(ctx, key, entry, access))
-    }
-
     /// Sizes the empty index for `entries` entries, which are spread evenly over these sorted partitions. A table that
     /// grows later must read each of its records again.
     pub fn reserve_index(self, partitions: &[Partition], entries: usize) {
@@ -126,21 +119,5 @@ impl Restarts<'_> {
         for own in by_shard.chunk_by(|one, other| self.store.shard_of(*one) == self.store.shard_of(*other)) {
             self.store.lock(own[0]).reserve_index(own, entries / partitions.len());
         }
-    }
-
-    /// Like [`Restarts::inherit`] for each item in turn. Returns those that were not stored, with the reason.
-    pub fn inherit_all<'i, 'a>(
-        self,
-        now: UnixMillis,
-        items: &'i [InheritedItem<'a>],
-    ) -> Vec<(&'i InheritedItem<'a>, ApplyOutcome)> {
-        let mut refused = Vec::new();
-        self.store.in_groups(now, items, |shard, ctx, item| {
-            let applied = shard.inherit(ctx, &item.key, &item.entry, item.access);
-            if applied != ApplyOutcome::Stored {
-                refused.push((item, applied));
-            }
-        });
-        refused
     }
 }

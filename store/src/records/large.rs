@@ -3,7 +3,7 @@
 //! was replaced.
 //!
 //! An allocation has whole pages. So a value that also fits the log is kept here only if that wastes little memory:
-//! see [`fills_own_allocation`].
+//! see [`fills_own_allocation`]. Saved items that need even this memory are *packed*: their values move into the log.
 //!
 //! A value of at least [`OWN_BYTES`] arrives in an allocation of its own, of nearly exact size (the code that receives
 //! it ensures that). A smaller one may be a slice of a larger buffer, so it is copied unless it
@@ -106,6 +106,13 @@ impl LargeValues {
         debug_assert_eq!(self.bytes == 0, self.free.len() == self.values.len(), "only stored values are charged");
     }
 
+    /// Keeps only the values with these numbers, and numbers them in this order from 0. That frees the unused numbers.
+    pub(super) fn renumber(&mut self, numbers: impl ExactSizeIterator<Item = u32>) {
+        self.values = numbers.map(|number| self.values[number as usize].take()).collect();
+        self.free = Vec::with_capacity(self.values.capacity());
+        debug_assert_eq!(self.values.iter().flatten().map(|value| cost_of(value.len())).sum::<usize>(), self.bytes);
+    }
+
     /// Returns the bytes that a value is charged to its queue.
     pub(crate) fn weight(&self, number: u32) -> usize {
         cost_of(self.get(number).len())
@@ -117,7 +124,8 @@ pub(super) fn fills_own_allocation(len: usize) -> bool {
     allocated_bytes(len) - len <= len / PADDING_DIVISOR
 }
 
-fn cost_of(len: usize) -> usize {
+/// Returns the memory that a value of this length takes in an allocation of its own.
+pub(super) fn cost_of(len: usize) -> usize {
     // A value that is kept as it was received shares its allocation with its command or frame.
     let overhead = if len < OWN_BYTES { DESCRIPTORS_BYTES } else { PAGE_BYTES };
     allocated_bytes(len) + overhead

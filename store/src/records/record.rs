@@ -426,6 +426,13 @@ pub(crate) fn set_disk(bytes: &mut [u8], addr: DiskAddr) {
     bytes[at..at + 8].copy_from_slice(&addr.0.to_le_bytes());
 }
 
+/// Sets the number of the large value of the item at the start of `bytes`.
+pub(super) fn set_large(bytes: &mut [u8], number: u32) {
+    debug_assert!(Record::new(bytes).large().is_some(), "the number would overwrite the key");
+    let at = Record::new(bytes).offset_of(HAS_LARGE);
+    write_field(bytes, at, number.to_le_bytes());
+}
+
 /// Records that the keepers of the item at the start of `bytes` have stored it.
 pub(crate) fn set_held_elsewhere(bytes: &mut [u8]) {
     debug_assert!(Record::new(bytes).is_item(), "only an item has a value to drop");

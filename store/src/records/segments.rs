@@ -257,6 +257,12 @@ impl Segments {
         self.size() + descriptors_bytes(descriptors) - self.descriptors_bytes
     }
 
+    /// Returns the memory that `len` bytes of records take, with their part of the descriptors and histograms.
+    pub(super) fn cost_of(&self, len: usize, expires: bool) -> usize {
+        let per_segment = size_of::<Segment>() + 2 * size_of::<u32>() + if expires { EXPIRIES_BYTES } else { 0 };
+        len + ((len * per_segment) >> self.size_bits)
+    }
+
     /// Returns the bytes of the expiry histograms that `memory` bytes of segments do not have yet.
     pub(crate) fn missing_expiries_bytes(&self, memory: usize) -> usize {
         ((memory >> self.size_bits) * EXPIRIES_BYTES).saturating_sub(self.expiries_bytes)

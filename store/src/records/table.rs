@@ -19,12 +19,14 @@ use memring_protocol::version::{Ballot, Version};
 
 use super::context::AccessContext;
 use super::index::Index;
-use super::large::LargeValues;
+use super::large::{self, LargeValues};
 use super::layout::{HeadFields, RecordLayout, ValueSize, ValueStorage};
 use super::log::{Compacted, Log, Run, Tail};
 use super::metadata::ItemMetadata;
 use super::queue::{Logs, Queue};
-use super::record::{AccessHistory, FIXED_BYTES, RARE_BYTES, Record, TTL_BYTES, TermRef, expiry_second, second_of};
+use super::record::{
+    AccessHistory, FIXED_BYTES, RARE_BYTES, Record, TTL_BYTES, TermRef, expiry_second, second_of, set_large,
+};
 use super::segments::{Addr, Segment, Segments};
 use super::size_class::item_size;
 use super::terms::TermTable;
@@ -273,6 +275,17 @@ impl RecordTable {
     pub(crate) fn weight(&self, addr: Addr) -> usize {
         let record = self.record(addr);
         record.len() + record.large().map_or(0, |number| self.larges.weight(number))
+    }
+
+    /// Returns how much less memory a value takes in the log than in an allocation of its own.
+    pub(crate) fn saving_in_log(&self, value_len: usize, expires: bool) -> usize {
+        large::cost_of(value_len).saturating_sub(self.segments.cost_of(value_len, expires))
+    }
+
+    /// Returns the addresses of all items that have their values in memory.
+    pub(crate) fn item_addrs(&self) -> impl Iterator<Item = Addr> {
+        let addrs = self.item_queues().flat_map(|queue| self.logs[queue].oldest_first(&self.segments));
+        addrs.filter(|addr| !self.record(*addr).is_removed())
     }
 
     /// Returns the size that determines an item's class. It excludes the optional fields.
@@ -581,6 +594,17 @@ impl RecordTable {
 
         self.logs[from].remove(&mut self.segments, addr);
         moved
+    }
+
+    /// Shrinks the list of the large values to those that are left.
+    pub(crate) fn renumber_larges(&mut self) {
+        let with_number = |addr| Some((addr, self.record(addr).large()?));
+        let larges: Vec<(Addr, u32)> = self.item_addrs().filter_map(with_number).collect();
+
+        self.larges.renumber(larges.iter().map(|(_, number)| *number));
+        for ((addr, _), number) in larges.into_iter().zip(0..) {
+            set_large(self.segments.bytes_mut(addr), number);
+        }
     }
 
     /// Drops the garbage in a run of a queue's segments: see [`Log::compact`].

@@ -1,19 +1,15 @@
-//! Exports a shard's entries for the next run of its process, and imports items there with their access history.
+//! Exports a shard's entries for the next run of its process, with their access history. `loading` stores them there.
 
 use std::hint::black_box;
 
 use bytes::Bytes;
-use memring_protocol::entry::{Entry, EntryRef, ValueRef};
+use memring_protocol::entry::{Entry, ValueRef};
 use memring_protocol::key::{KeyRef, Partition, Token};
 use memring_protocol::version::Version;
 
 use super::Shard;
 use super::stub_reader::StubValue;
-use super::write::WriteKind;
-use crate::change::ApplyOutcome;
-use crate::records::{
-    AccessContext, AccessHistory, ItemView, NONE, Record, WitnessState, prefetch_segment, set_history,
-};
+use crate::records::{AccessContext, AccessHistory, ItemView, NONE, Record, WitnessState, prefetch_segment};
 use crate::replication::{Heat, heat_of};
 use crate::scan::TokenRange;
 
@@ -159,36 +155,6 @@ impl Shard {
             let entry = witness.entry_with(ValueRef::Borrowed(&[])).to_entry();
             visit(self.placeholder_key(&witness), &entry, Some(witness.state));
         }
-    }
-
-    /// Stores an item that an earlier run exported, unless the key has an entry already.
-    pub(crate) fn inherit(
-        &mut self,
-        ctx: AccessContext,
-        key: &KeyRef<'_>,
-        entry: &EntryRef<'_>,
-        access: AccessState,
-    ) -> ApplyOutcome {
-        // The disk's scan may have restored this item as a stub without its value. Prefer the full item.
-        if self.table.has_disks()
-            && let Some(stub) = self.stubs().find(ctx, key)
-            && self.version(stub.addr) <= entry.version
-        {
-            self.remove(stub.addr);
-        }
-        if self.version_of_token(key.digest().token()).is_some() || ctx.flushes(key, entry.version.stamp) {
-            return ApplyOutcome::Superseded;
-        }
-
-        let AccessState { promoted, fetched, frequency, accessed_s } = access;
-        self.prepare_inherited(key, promoted);
-        let addr = match self.put(ctx, key, None, entry, WriteKind::Inherit) {
-            Ok(addr) => addr,
-            Err(error) => return error.into(),
-        };
-
-        set_history(self.table.bytes_mut(addr), AccessHistory { fetched, frequency, accessed_s });
-        ApplyOutcome::Stored
     }
 
     /// Sizes the empty tables of these sorted partitions, if the budget allows it.

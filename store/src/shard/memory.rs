@@ -15,6 +15,9 @@ const STEP_SEGMENTS: usize = 4;
 /// count towards it.
 pub(super) const SLACK_SEGMENTS: usize = 5;
 
+/// The part of the slack that a write must leave for the moves of the next one.
+pub(super) const RESERVE_SEGMENTS: usize = 2;
+
 /// The most memory that a shard frees in one go for the large values of others.
 const RELEASED_BYTES_MAX: usize = 4 << 20;
 
@@ -229,7 +232,7 @@ impl ShardMemory {
         self.lower_budget(table, share);
     }
 
-    /// Changes the memory outside the store that this shard pays for. The budget follows as far as the account has
+    /// Changes the memory outside the table that this shard pays for. The budget follows as far as the account has
     /// free memory, also beyond the share, which large values may have exceeded already.
     pub(crate) fn charge_external(&mut self, table: &RecordTable, old_bytes: usize, new_bytes: usize) {
         self.resize_fixed(old_bytes, new_bytes);
@@ -308,6 +311,43 @@ impl ShardMemory {
         }
 
         table.segments().free() >= needed && !is_over_budget
+    }
+
+    /// Like [`ShardMemory::provide_segments`], but first grows the budget by what is missing, also beyond the share.
+    /// So the saved items fit however unevenly they fall into the shards. Never overdraws the account.
+    ///
+    /// It leaves less free than the slack of a full store, which is a margin for what an earlier release stored.
+    pub(super) fn provide_from_account(&mut self, table: &mut RecordTable, need: &SpaceRequest, extra: usize) -> bool {
+        self.note_record_len(need.len);
+        let needed = table.log(need.queue).segments_for(table.segments(), need.head_len, need.len) + RESERVE_SEGMENTS;
+        let extra = extra + self.reserve_after_loading(table);
+
+        while table.segments().free() < needed {
+            let bytes = self.used(table) + extra + table.segments().cost_of_next();
+            self.budget.grow_to(bytes);
+            if bytes > self.budget.bytes() || !table.map() {
+                return false;
+            }
+        }
+
+        let bytes = self.used(table) + extra;
+        if bytes > self.budget.bytes() {
+            self.budget.grow_to(bytes);
+        }
+        self.provide_segments(table, need, RESERVE_SEGMENTS, extra)
+    }
+
+    /// Returns to the account all budget that [`ShardMemory::provide_from_account`] would not take.
+    pub(crate) fn release_for_loading(&mut self, table: &mut RecordTable) {
+        while table.segments().free() > RESERVE_SEGMENTS && table.unmap() {}
+
+        let missing = (RESERVE_SEGMENTS - table.segments().free()) * table.segments().size();
+        self.lower_budget(table, self.used(table) + missing + self.reserve_after_loading(table));
+    }
+
+    /// With eviction off, returns the part of the reserve that even a full replica has left: see [`Claim::Half`].
+    fn reserve_after_loading(&self, table: &RecordTable) -> usize {
+        if self.evicts { 0 } else { self.reserve_for_changes(table) - self.budget.share() / RESERVE_DIVISOR / 2 }
     }
 
     /// Grows the budget, as far as possible, to cover a write, `extra` bytes outside the log, and the headroom.

@@ -17,7 +17,8 @@
 //! | `stubs`, `witnesses` | the same for items whose values are on disk, or on other replicas | |
 //! | `partial` | store an entry that arrives without its value | |
 //! | `partitions`, `page` | promise, compare and copy a partition | [`WatermarkTable`] |
-//! | `export`, `inspect` | restarts and reports | |
+//! | `export`, `loading` | carry the items over a restart | [`Loading`] |
+//! | `inspect` | reports | |
 
 mod compaction;
 mod compactor;
@@ -27,6 +28,7 @@ pub(super) mod eviction;
 mod export;
 mod inspect;
 mod keyless;
+mod loading;
 mod memory;
 mod no_eviction;
 mod page;
@@ -56,6 +58,7 @@ use self::eviction::PoolPolicies;
 pub(super) use self::export::ExportPass;
 pub use self::export::RemainingValue;
 pub use self::export::{AccessState, ExportedItem};
+use self::loading::Loading;
 use self::memory::ShardMemory;
 pub(super) use self::page::PageRequest;
 pub use self::page::{EntryPage, KnownEntries, MissingValue};
@@ -115,6 +118,7 @@ pub(super) struct Shard {
     sweep_from: SweepCursor,
     maintain_from: MaintenanceCursor,
     witness_sweep: WitnessSweep,
+    loading: Loading,
     /// The partitions whose entries are being removed, each with the token at which that continues.
     clearing: BTreeMap<Partition, Token>,
     /// The options that the store was created with. The memory limit may have changed since.
@@ -155,6 +159,7 @@ impl Shard {
             sweep_from: SweepCursor::default(),
             maintain_from: MaintenanceCursor::default(),
             witness_sweep: WitnessSweep::new(),
+            loading: Loading::default(),
             clearing: BTreeMap::new(),
             config: *config,
             log_value_max: (share / LOG_VALUE_DIVISOR).clamp(LOG_VALUE_BYTES.start, LOG_VALUE_BYTES.end),

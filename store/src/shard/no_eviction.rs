@@ -11,7 +11,7 @@ use super::compactor::SEARCHED_SEGMENTS_MAX;
 use super::memory::{Claim, SpaceRequest};
 use super::sweep::may_hold_dead;
 use super::write::WriteKind;
-use crate::records::{AccessContext, Addr, Draft, Queue};
+use crate::records::{AccessContext, Addr, Draft, Queue, Record, RecordLayout, ValueSize};
 
 /// The bytes that a write scans for dead records before it is refused.
 const SEARCH_BYTES_MAX: usize = 1 << 20;
@@ -20,14 +20,14 @@ const SEARCH_BYTES_MAX: usize = 1 << 20;
 const NUMBER_BYTES_MAX: usize = 20;
 
 impl Shard {
-    /// Decides what a write that replaces `current` may claim.
+    /// Decides what a write that replaces `current` may claim. If it adds no data to a value in the log, it stays there.
     #[cold]
     pub(super) fn set_claim(
         &self,
         ctx: AccessContext,
         need: &mut SpaceRequest,
         current: Option<Addr>,
-        draft: &Draft<'_>,
+        draft: &mut Draft<'_>,
         kind: WriteKind,
     ) {
         let replaced = current.map(|addr| self.record(addr)).filter(|old| old.has_value() && !ctx.is_dead(*old));
@@ -35,6 +35,13 @@ impl Shard {
             BodyRef::Tombstone => true,
             BodyRef::Item(_) => replaced.is_some_and(|old| draft.entry.value_len() <= self.table.value_len(old)),
         };
+
+        // An allocation of its own would take more than the write frees, and many such writes the whole reserve.
+        if adds_no_data && draft.size.is_large() && draft.disk.is_none() && replaced.is_some_and(Record::is_log_only) {
+            draft.size = ValueSize::FitsLog;
+            draft.layout = RecordLayout::of(draft.key, draft.entry, draft.term, draft.size);
+            *need = self.space_request(need.queue, draft);
+        }
 
         need.claim = match kind {
             _ if adds_no_data => Claim::Exchange,

@@ -38,7 +38,9 @@ impl Shard {
 
         let ranks_bytes = allocation(size_of_val(&*ranks.ranks)) / shards;
         let spares = Spares::new(ranks, self.memory.share(), shards);
-        self.memory.resize_fixed(old_bytes, self.table.logs().bytes() + ranks_bytes + spares.bytes());
+        self.memory.charge_external(&self.table, old_bytes, self.table.logs().bytes() + ranks_bytes + spares.bytes());
+        // Saved items may have filled the store.
+        self.memory.unmap_excess(&mut self.table);
         self.spares = Some(Box::new(spares));
     }
 

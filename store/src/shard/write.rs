@@ -280,17 +280,7 @@ impl Shard {
         draft: &mut Draft<'_>,
         kind: WriteKind,
     ) -> Option<Addr> {
-        let mut need = SpaceRequest {
-            queue,
-            head_len: draft.layout.head_len,
-            len: draft.layout.len(),
-            large: if draft.size.is_large() { self.table.larges().cost(draft.entry.value_len()) } else { 0 },
-            extra: self.table.index().growth_bytes(draft.key.digest().token()),
-            claim: Claim::Any,
-        };
-        if draft.layout.expires() {
-            need.extra += EXPIRIES_BYTES;
-        }
+        let mut need = self.space_request(queue, draft);
         if !self.config.evict {
             self.set_claim(ctx, &mut need, current, draft, kind);
         }
@@ -306,7 +296,35 @@ impl Shard {
         if was_stored && current.is_none() {
             draft.history = AccessHistory::fresh(ctx.now);
         }
+        Some(self.write_draft(ctx, queue, current, draft))
+    }
 
+    /// Returns the memory that a draft needs in a queue.
+    #[inline(always)]
+    pub(super) fn space_request(&self, queue: Queue, draft: &Draft<'_>) -> SpaceRequest {
+        let mut need = SpaceRequest {
+            queue,
+            head_len: draft.layout.head_len,
+            len: draft.layout.len(),
+            large: if draft.size.is_large() { self.table.larges().cost(draft.entry.value_len()) } else { 0 },
+            extra: self.table.index().growth_bytes(draft.key.digest().token()),
+            claim: Claim::Any,
+        };
+        if draft.layout.expires() {
+            need.extra += EXPIRIES_BYTES;
+        }
+        need
+    }
+
+    /// Writes a draft for which there is space, in place of `current`.
+    #[inline(always)]
+    pub(super) fn write_draft(
+        &mut self,
+        ctx: AccessContext,
+        queue: Queue,
+        current: Option<Addr>,
+        draft: &Draft<'_>,
+    ) -> Addr {
         if let Some(current) = current {
             debug_assert!(self.version(current) <= draft.entry.version, "no record replaces a newer one");
             self.memory.release_touch_reserve(&self.table, current);
@@ -317,7 +335,7 @@ impl Shard {
         self.counters.count_insert(&self.table, addr);
         self.memory.take_touch_reserve(&self.table, addr);
         self.schedule_reclaim(ctx, addr, draft);
-        Some(addr)
+        addr
     }
 
     /// Makes sure that a sweep finds a newly written record once it is dead.

@@ -10,6 +10,7 @@ mod full;
 mod growth;
 mod limit;
 mod listing;
+mod loading;
 mod mixes;
 mod model;
 mod no_eviction;

@@ -328,7 +328,7 @@ impl Shard {
     }
 
     /// Returns the bytes by which a pool would exceed its maximum with `more` bytes added.
-    fn excess_of(&mut self, pool: usize, more: usize) -> usize {
+    pub(super) fn excess_of(&mut self, pool: usize, more: usize) -> usize {
         self.report_pool_usage(pool);
         self.counters.namespaces().map_or(0, |namespaces| namespaces.shares().excess(pool, more))
     }

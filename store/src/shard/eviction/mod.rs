@@ -8,6 +8,7 @@
 //! | purpose | methods |
 //! |---|---|
 //! | free memory | `reserve_space` for a `SpaceRequest`, `shrink_towards` a budget |
+//! | take memory without eviction | `reserve_free_space` |
 //! | evict a given item | `evict_key`, `drop_stub`, `drop_spare` |
 //! | place an entry | `queue_for`, after `prepare_inherited` for an item of an earlier run |
 //! | place the item of a witness record | `place_restored` |

@@ -15,6 +15,7 @@ pub(in crate::shard) struct Placement {
 
 impl Shard {
     /// Chooses a record's queue. A stored item stays in its queue, and the policy places a new one.
+    #[inline(always)] // Loading calls it too, and the compiler would then stop inlining it into each write.
     pub(in crate::shard) fn queue_for(&mut self, current: Option<Addr>, draft: &mut Draft<'_>) -> Queue {
         if !draft.layout.has_value() {
             return if draft.disk.is_some() { Queue::STUBS } else { Queue::TOMBSTONES };

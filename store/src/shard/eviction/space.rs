@@ -11,7 +11,7 @@ use super::policies::ghost_items;
 use crate::records::{AccessContext, Queue};
 use crate::shard::Shard;
 use crate::shard::compactor::{CompactionEffort, is_compaction_due};
-use crate::shard::memory::{SLACK_SEGMENTS, SpaceRequest};
+use crate::shard::memory::{RESERVE_SEGMENTS, SLACK_SEGMENTS, SpaceRequest};
 
 /// Bytes that a write may move per byte that it stores: once in advance, and once more before it evicts the oldest
 /// record regardless.
@@ -24,9 +24,6 @@ const WORK_BYTES_MIN: usize = 8 << 10;
 /// Items that were stored together reach the tail together, and with less a hot set would lose a tenth of its items
 /// there.
 const RESCUE_BYTES_MIN: usize = 256 << 10;
-
-/// The part of the slack that a write must leave for the moves of the next one.
-const RESERVE_SEGMENTS: usize = 2;
 
 /// The most segments in which one arriving value looks for spare copies, so that the shard's lock is held briefly.
 const SEARCHED_SEGMENTS_MAX: usize = 8;
@@ -98,6 +95,24 @@ impl Shard {
 
         self.fit_ghost(items);
         Some(work.changed)
+    }
+
+    /// Like [`Shard::reserve_space`], but takes only memory that is free anywhere in the store. Returns whether there
+    /// is enough, and the write's namespace stays within its maximum.
+    pub(in crate::shard) fn reserve_free_space(&mut self, need: &SpaceRequest) -> bool {
+        if let Some(pool) = need.queue.pool().filter(|_| self.config.evict && !self.table.has_one_pool())
+            && self.excess_of(pool, need.len + need.large) > 0
+        {
+            return false;
+        }
+
+        let items = ghost_items(&self.table) + 1;
+        let extra = need.extra + need.large + self.policies.ghost().growth_bytes(items);
+        let fits = self.memory.provide_from_account(&mut self.table, need, extra);
+        if fits {
+            self.fit_ghost(items);
+        }
+        fits
     }
 
     /// Frees `len` bytes by compaction and by dropping spare copies. Returns false if only an eviction would do.

@@ -1,0 +1,201 @@
+//! Stores the items of an earlier run with their access history, and frees memory for them without eviction.
+//!
+//! Releases before 0.5.0 kept all values in the log that fit into it. Some of these now get an allocation of their own,
+//! which saves copies but takes up to 8 % more memory. If the saved items need that memory, the shard *packs* its
+//! values: it moves them into the log, where they stay until they are written again.
+//!
+//! Packing rewrites all queues in one step. That is acceptable only because no client is served yet.
+
+use memring_protocol::entry::{BodyRef, EntryRef, Expiry};
+use memring_protocol::key::{Key, KeyRef};
+
+use super::Shard;
+use super::export::AccessState;
+use super::memory::RESERVE_SEGMENTS;
+use super::write::WriteKind;
+use crate::change::ApplyOutcome;
+use crate::records::{
+    AccessContext, AccessHistory, Addr, Draft, Queue, RecordLayout, STUB_HEAD_BYTES_MAX, Tail, ValueSize, set_history,
+};
+
+/// What a shard has done to free memory for saved items, and so does with those that follow.
+#[derive(Default)]
+pub(super) struct Loading {
+    packs_values: bool,
+}
+
+impl Shard {
+    /// Stores an item that an earlier run exported, unless the key has an entry already. May evict others.
+    pub(crate) fn inherit(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        entry: &EntryRef<'_>,
+        access: AccessState,
+    ) -> ApplyOutcome {
+        if !self.accepts_inherited(ctx, key, entry) {
+            return ApplyOutcome::Superseded;
+        }
+
+        self.prepare_inherited(key, access.promoted);
+        let addr = match self.put(ctx, key, None, entry, WriteKind::Inherit) {
+            Ok(addr) => addr,
+            Err(error) => return error.into(),
+        };
+
+        set_history(self.table.bytes_mut(addr), history_of(access));
+        ApplyOutcome::Stored
+    }
+
+    /// Like [`Shard::inherit`], but returns `None` if the store has no free memory for the item.
+    pub(crate) fn inherit_if_free(
+        &mut self,
+        ctx: AccessContext,
+        key: &KeyRef<'_>,
+        entry: &EntryRef<'_>,
+        access: AccessState,
+    ) -> Option<ApplyOutcome> {
+        let item = match &entry.body {
+            BodyRef::Item(item) if key.len() + item.value.len() <= self.config.item_bytes_max => item,
+            BodyRef::Item(_) | BodyRef::Tombstone => return Some(self.inherit(ctx, key, entry, access)),
+        };
+        if !self.accepts_inherited(ctx, key, entry) {
+            return Some(ApplyOutcome::Superseded);
+        }
+
+        let is_packed = self.loading.packs_values && self.packing_saves(item.value.len(), item.expiry) > 0;
+        let size = if is_packed { ValueSize::FitsLog } else { ValueSize::of(item.value.len(), self.log_value_max) };
+        let term = self.table.acquire_term(entry.version.ballot);
+        let layout = RecordLayout::of(key, entry, term, size);
+        let mut draft = Draft { key, entry, term, layout, size, disk: None, history: history_of(access) };
+
+        self.prepare_inherited(key, access.promoted);
+        let queue = self.queue_for(None, &mut draft);
+        if !self.reserve_free_space(&self.space_request(queue, &draft)) {
+            self.table.release_term(term);
+            return None;
+        }
+
+        // The saved frequency replaces the one that the policy gives a new item.
+        draft.history = history_of(access);
+        self.write_draft(ctx, queue, None, &draft);
+        self.counters.count_new_item();
+        Some(ApplyOutcome::Stored)
+    }
+
+    /// Moves the values into the log that take less memory there. Does nothing if that would not pay for the
+    /// free segments that longer records need.
+    pub(crate) fn pack_values(&mut self, ctx: AccessContext) {
+        let mut saved_bytes = 0;
+        let mut longest = 0;
+        for addr in self.table.item_addrs() {
+            let bytes = self.packing_record_saves(addr);
+            if bytes > 0 {
+                saved_bytes += bytes;
+                longest = longest.max(self.table.size_with_value(addr));
+            }
+        }
+
+        let unit_growth = longest.saturating_sub(self.memory.unit(&self.table));
+        if saved_bytes <= RESERVE_SEGMENTS * unit_growth {
+            return;
+        }
+
+        self.loading.packs_values = true;
+        self.rewrite_queues(ctx, |shard, addr| shard.packing_record_saves(addr) > 0 && shard.pack(ctx, addr));
+    }
+
+    /// Whether an exported item may be stored. Removes its stub, if it has one.
+    fn accepts_inherited(&mut self, ctx: AccessContext, key: &KeyRef<'_>, entry: &EntryRef<'_>) -> bool {
+        // The disk's scan may have restored this item as a stub without its value. Prefer the full item.
+        if self.table.has_disks()
+            && let Some(stub) = self.stubs().find(ctx, key)
+            && self.version(stub.addr) <= entry.version
+        {
+            self.remove(stub.addr);
+        }
+        self.version_of_token(key.digest().token()).is_none() && !ctx.flushes(key, entry.version.stamp)
+    }
+
+    /// Returns the bytes that a value saves in the log, or 0 if it is too long for it.
+    fn packing_saves(&self, value_len: usize, expiry: Expiry) -> usize {
+        if value_len > self.log_value_max { 0 } else { self.table.saving_in_log(value_len, expiry != Expiry::NEVER) }
+    }
+
+    fn packing_record_saves(&self, addr: Addr) -> usize {
+        let record = self.record(addr);
+        let is_packable = record.large().is_some() && record.disk().is_none();
+        if is_packable { self.packing_saves(self.table.value_len(record), record.expiry()) } else { 0 }
+    }
+
+    /// Writes an item again at the head of its queue, with its value in the log. Returns false if the system has no
+    /// memory for that.
+    fn pack(&mut self, ctx: AccessContext, addr: Addr) -> bool {
+        let queue = self.table.queue(addr);
+        let record = self.record(addr);
+        let history = record.history();
+        let owned_key = Key::copy_from(record.key()).expect("a stored key is valid");
+        let owned_entry = self.table.entry(addr);
+        if !self.map_for_move(queue, STUB_HEAD_BYTES_MAX + owned_entry.value_len()) {
+            return false;
+        }
+
+        let key = &KeyRef::from(&owned_key);
+        let entry = &EntryRef::from(&owned_entry);
+        let size = ValueSize::FitsLog;
+        let term = self.table.acquire_term(entry.version.ballot);
+        let layout = RecordLayout::of(key, entry, term, size);
+
+        self.memory.note_record_len(layout.len());
+        self.write_draft(ctx, queue, Some(addr), &Draft { key, entry, term, layout, size, disk: None, history });
+        true
+    }
+
+    /// Passes each item to `replace`, the oldest first. If that returns false, the item moves to the head of its queue.
+    /// So the order stays the same, and no gaps remain.
+    fn rewrite_queues(&mut self, ctx: AccessContext, mut replace: impl FnMut(&mut Self, Addr) -> bool) {
+        for queue in self.table.item_queues() {
+            let mut left = self.table.log(queue).len();
+
+            loop {
+                let addr = match self.table.tail(queue) {
+                    Tail::Garbage(_) => continue,
+                    Tail::Live(addr) if left > 0 => addr,
+                    Tail::Live(_) | Tail::Empty => break,
+                };
+                left -= 1;
+
+                if replace(self, addr) {
+                    // Freed values must not pile up beside the segments that take their place.
+                    drop(self.table.take_freed());
+                } else if self.map_for_move(queue, self.record(addr).len()) {
+                    self.table.relocate(ctx, addr, queue);
+                } else {
+                    break;
+                }
+            }
+        }
+
+        self.table.renumber_larges();
+        self.report_usage();
+
+        // Each queue may end one segment longer, and the budget must hold even if that is more than was gained.
+        self.memory.try_reserve(&self.table, 0);
+        self.memory.unmap_excess(&mut self.table);
+        self.shrink_towards(ctx, self.memory.budget().bytes(), usize::MAX);
+    }
+
+    /// Allocates the segments for a record that replaces a larger or equal one, whose memory then pays for them.
+    fn map_for_move(&mut self, queue: Queue, len: usize) -> bool {
+        while !self.table.can_move_to(queue, len) {
+            if !self.table.map() {
+                return false;
+            }
+        }
+        true
+    }
+}
+
+fn history_of(access: AccessState) -> AccessHistory {
+    AccessHistory { fetched: access.fetched, frequency: access.frequency, accessed_s: access.accessed_s }
+}

@@ -1,0 +1,188 @@
+//! A store loads all that a full one with the same memory has saved, also if that one kept its values in the log.
+
+use memring_protocol::entry::{Body, Entry, Expiry};
+use memring_protocol::key::Key;
+
+use super::{at, ballot, check_sound, item_of, key, version_at};
+use crate::buffer_pool::PAGE_BYTES;
+use crate::{AccessState, ApplyOutcome, ExportCursor, Store, StoreConfig, item_size};
+
+/// Two shards.
+const MEMORY: usize = 32 << 20;
+
+/// The longest value that their logs take. In 0.4.0, a longer one took whole pages, and one more.
+const LOG_VALUE_MAX: usize = 64 << 10;
+
+/// A tiny, a small and a large value, and three of the sizes between.
+const MIXED: [usize; 6] = [20, 3000, 15_430, 17_000, 62_000, 300_000];
+
+struct Saved {
+    key: Key,
+    entry: Entry,
+    access: AccessState,
+}
+
+fn config(evict: bool) -> StoreConfig {
+    StoreConfig { evict, ..StoreConfig::new(MEMORY, 1 << 20) }
+}
+
+fn entry(number: usize, value_len: usize, written_s: u64) -> Entry {
+    let expiry = if number.is_multiple_of(2) { Expiry::NEVER } else { Expiry::at_millis(at(3600).0) };
+    item_of(version_at(at(written_s)), &vec![number as u8; value_len], expiry)
+}
+
+/// Writes a quarter more than fits.
+fn full_store(config: StoreConfig, sizes: &[usize]) -> Store {
+    let store = Store::new(config);
+    let count = config.memory_limit_bytes * 5 / 4 * sizes.len() / sizes.iter().sum::<usize>();
+
+    for number in 0..count {
+        store.apply(at(0), &key(&number.to_string()), None, &entry(number, sizes[number % sizes.len()], 0));
+    }
+    store
+}
+
+/// Returns the items in the order in which a store that evicts loads them.
+fn save(store: &Store) -> Vec<Saved> {
+    let mut cursor = ExportCursor::default();
+    let mut batches = Vec::new();
+
+    while let Some(batch) = store.restarts().next_export_batch(&mut cursor, 0) {
+        let mut items = Vec::new();
+        store.restarts().export_batch(at(0), &batch, |exported| {
+            let entry = Entry { version: exported.version, body: Body::Item(exported.item.to_item()) };
+            items.push(Saved { key: Key::copy_from(exported.key).expect("a key"), entry, access: exported.access });
+        });
+        batches.push(items);
+    }
+    batches.into_iter().rev().flatten().collect()
+}
+
+/// Returns items with as many bytes as a full store holds of values of `log_len`, a length that is always in the log.
+/// So they are what 0.4.0 saved, which kept all such values there.
+fn saved_from_log(evict: bool, sizes: &[usize], log_len: usize) -> Vec<Saved> {
+    let full = full_store(config(evict), &[log_len]);
+    assert_eq!(by_reference(&full), 0);
+    let mut bytes_left = full.stats().bytes as usize;
+
+    let saved = |number: usize| {
+        let key = key(&number.to_string());
+        let value_len = sizes[number % sizes.len()];
+        let taken =
+            if value_len > LOG_VALUE_MAX { value_len.next_multiple_of(PAGE_BYTES) + PAGE_BYTES } else { value_len };
+        bytes_left = bytes_left.checked_sub(item_size(key.len(), taken))?;
+
+        let access = AccessState { fetched: number % 3 == 1, accessed_s: number as u32, ..AccessState::default() };
+        Some(Saved { key, entry: entry(number, value_len, 0), access })
+    };
+    (0..).map_while(saved).collect()
+}
+
+/// Loads items into a new store, and checks that it has them all, within its limit.
+fn load_whole(config: StoreConfig, saved: &[Saved]) -> Store {
+    let store = Store::new(config);
+    for Saved { key, entry, access } in saved {
+        assert_eq!(store.restarts().inherit(at(0), &key.into(), &entry.into(), *access), ApplyOutcome::Stored);
+    }
+
+    let kept = saved.iter().filter(|saved| store.peek(at(0), &saved.key).as_ref() == Some(&saved.entry));
+    assert_eq!(kept.count(), saved.len(), "with a first value of {} bytes", saved[0].entry.value_len());
+    check_sound(&store, at(0));
+    store
+}
+
+/// Returns the bytes of the values that have an allocation of their own.
+fn by_reference(store: &Store) -> usize {
+    store.shards.iter().map(|shard| shard.lock().table().larges().weights()).sum()
+}
+
+#[test]
+fn values_that_an_earlier_release_kept_in_the_log_load_whole_and_do_so_again() {
+    for evict in [true, false] {
+        let store = load_whole(config(evict), &saved_from_log(evict, &[15_430], 14_000));
+        load_whole(config(evict), &save(&store));
+    }
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn values_of_all_sizes_that_were_in_the_log_load_whole() {
+    let workloads: [(&[usize], usize); 7] = [
+        (&[16_000], 14_000),
+        (&[16_384], 14_000),
+        (&[19_300], 17_000),
+        (&[31_000], 29_000),
+        (&[62_000], 57_400),
+        (&[65_536], 57_400),
+        (&MIXED, 57_400),
+    ];
+
+    for (sizes, log_len) in workloads {
+        for evict in [true, false] {
+            let store = load_whole(config(evict), &saved_from_log(evict, sizes, log_len));
+            load_whole(config(evict), &save(&store));
+        }
+    }
+}
+
+#[test]
+#[ignore = "slow: make test-all PARTS=slow-tests"]
+fn a_full_store_loads_whole_and_its_values_keep_their_allocations() {
+    for sizes in [&[100][..], &[3000], &[16_000], &[17_000], &[65_536], &[100_000], &[1_000_000], &MIXED] {
+        for evict in [true, false] {
+            let full = full_store(config(evict), sizes);
+            let store = load_whole(config(evict), &save(&full));
+            assert_eq!(by_reference(&store), by_reference(&full), "{sizes:?}");
+        }
+    }
+}
+
+#[test]
+fn values_are_packed_only_if_they_need_the_memory() {
+    let saved = saved_from_log(true, &[15_430], 14_000);
+    let fitting = &saved[..saved.len() * 9 / 10];
+    assert!(by_reference(&load_whole(config(true), fitting)) > fitting.len() * 15_430);
+}
+
+#[test]
+fn packing_leaves_the_memory_that_the_earlier_run_has_used_outside_the_store() {
+    let saved = saved_from_log(true, &[15_430], 14_000);
+    let store = load_whole(config(true), &saved[..saved.len() * 95 / 100]);
+
+    store.reserve_external(at(0), 0, MEMORY / 25);
+    assert_eq!(store.stats().evictions, 0);
+}
+
+#[test]
+fn packing_keeps_the_order_and_the_access_history() {
+    let saved = saved_from_log(true, &[15_430], 14_000);
+    let store = load_whole(config(true), &saved);
+
+    let again = save(&store);
+    for Saved { key, access, .. } in &again {
+        assert_eq!(*access, saved[access.accessed_s as usize].access);
+        assert_eq!(*key, saved[access.accessed_s as usize].key);
+    }
+
+    // The items that nobody has read are evicted in the order in which they were loaded.
+    for number in 0..saved.len() / 2 {
+        store.apply(at(0), &key(&format!("new-{number}")), None, &entry(number, 15_430, 0));
+    }
+    let is_held = |saved: &Saved| store.peek(at(0), &saved.key).is_some();
+    assert!(!saved[..saved.len() * 2 / 5].iter().any(is_held));
+    assert!(saved[saved.len() * 2 / 3..].iter().all(is_held));
+}
+
+#[test]
+fn without_eviction_all_packed_values_can_be_written_again() {
+    let saved = saved_from_log(false, &[15_430], 14_000);
+    let store = load_whole(config(false), &saved);
+
+    // A new term keeps the records from being overwritten in place.
+    for (number, Saved { key, .. }) in saved.iter().enumerate() {
+        let mut newer = entry(number, 15_430, 1);
+        newer.version.ballot = ballot(2);
+        assert_eq!(store.apply(at(1), key, None, &newer), ApplyOutcome::Stored, "{number}");
+    }
+    check_sound(&store, at(1));
+}
