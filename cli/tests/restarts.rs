@@ -314,6 +314,39 @@ fn a_killed_start_a_new_data_dir_and_a_lower_item_limit_keep_what_fits() {
 }
 
 #[test]
+fn members_with_less_memory_give_up_spare_copies_first_and_report_what_else_they_lose() {
+    const KEYS: usize = 1500;
+    let options = |memory| ["-m", memory, "--cold-replicas", "1", "--data-dir", "{}"];
+    let losses = |node: &Node| {
+        let metrics = node.get("/metrics");
+        let line =
+            metrics.lines().find(|line| line.starts_with("memring_saved_item_losses_total") && line.contains("limits"));
+        line.and_then(|line| line.rsplit(' ').next()).expect("the metric").to_owned()
+    };
+
+    // Each node has all 12 MB, and is the keeper of about 4 MB.
+    let mut cluster = Restartable::start(&options("16"));
+    cluster.set(0..KEYS, 8000);
+    for node in &cluster.0.nodes {
+        eventually("it has all values", || (stat(node, "curr_items") == KEYS as u64).then_some(()));
+    }
+
+    cluster.stop(0..3, "TERM");
+    cluster.set_options(&options("7"));
+    cluster.start_all();
+    assert_eq!(cluster.hits(0..KEYS), KEYS);
+    assert!(cluster.0.nodes.iter().all(|node| losses(node) == "0"));
+
+    cluster.stop(0..3, "TERM");
+    cluster.set_options(&options("2"));
+    cluster.start_all();
+    for node in &mut cluster.0.nodes {
+        assert_eq!(losses(node), "1");
+        assert!(node.follow_log().any(|line| line.contains("ERROR") && line.contains("--memory-limit is too small")));
+    }
+}
+
+#[test]
 fn a_stop_that_saves_nothing_is_an_error_in_the_log_and_a_note_of_the_doctor() {
     let mut cluster = Restartable::start(&["--data-dir", "{}"]);
     cluster.stop(2..3, "INT");

@@ -1,8 +1,10 @@
 //! Imports the items that an earlier run has exported, so that all fit which fitted then.
 //!
 //! An item first takes only memory that is free, in any shard. When there is none left, the shards free some in the
-//! ways that lose nothing: they return their unused budget, and then pack their values. Only after that does an
-//! item evict others or, with eviction off, use up the reserve.
+//! ways that lose nothing: they return their unused budget, and then pack their values. Next they drop spare copies.
+//! Only after that does an item evict others or, with eviction off, use up the reserve.
+
+use std::sync::Arc;
 
 use memring_protocol::entry::{EntryRef, UnixMillis};
 use memring_protocol::key::KeyRef;
@@ -10,6 +12,7 @@ use memring_protocol::key::KeyRef;
 use super::bulk::InheritedItem;
 use super::export::Restarts;
 use crate::change::ApplyOutcome;
+use crate::replication::KeeperRanks;
 use crate::shard::AccessState;
 
 /// How far the shards have gone to free memory for saved items.
@@ -17,11 +20,21 @@ use crate::shard::AccessState;
 pub(crate) struct LoadProgress {
     /// Whether the shards were asked to pack their values.
     has_packed: bool,
+    /// How often a shard was asked to drop spare copies. They take turns.
+    drops: usize,
     /// Whether no shard can free more memory.
     is_full: bool,
 }
 
 impl Restarts<'_> {
+    /// Sets which of the saved items are spare copies. These give way first if the memory is too small for all.
+    pub fn set_saved_ranks(self, ranks: KeeperRanks) {
+        let ranks = Arc::new(ranks);
+        for shard in &self.store.shards {
+            shard.lock().set_saved_ranks(Arc::clone(&ranks));
+        }
+    }
+
     /// Stores an item that an earlier run exported, unless the key has a newer entry.
     pub fn inherit(self, now: UnixMillis, key: &KeyRef<'_>, entry: &EntryRef<'_>, access: AccessState) -> ApplyOutcome {
         let partition = key.partition();
@@ -95,6 +108,11 @@ impl Restarts<'_> {
             }
             return true;
         }
-        false
+
+        let shards = &self.store.shards;
+        (0..shards.len()).any(|_| {
+            progress.drops += 1;
+            shards[progress.drops % shards.len()].lock().drop_saved_spares(ctx)
+        })
     }
 }

@@ -4,27 +4,51 @@
 //! which saves copies but takes up to 8 % more memory. If the saved items need that memory, the shard *packs* its
 //! values: it moves them into the log, where they stay until they are written again.
 //!
-//! Packing rewrites all queues in one step. That is acceptable only because no client is served yet.
+//! If they still do not fit, the spare copies of `--cold-replicas` become witness records before any item is evicted.
+//!
+//! Both rewrite all queues in one step. That is acceptable only because no client is served yet.
 
-use memring_protocol::entry::{BodyRef, EntryRef, Expiry};
+use std::sync::Arc;
+
+use memring_protocol::entry::{BodyRef, EntryRef, Expiry, ItemRef};
 use memring_protocol::key::{Key, KeyRef};
+use memring_protocol::popularity::Popularity;
 
 use super::Shard;
 use super::export::AccessState;
-use super::memory::RESERVE_SEGMENTS;
+use super::memory::{RESERVE_SEGMENTS, SpaceRequest};
 use super::write::WriteKind;
 use crate::change::ApplyOutcome;
 use crate::records::{
-    AccessContext, AccessHistory, Addr, Draft, Queue, RecordLayout, STUB_HEAD_BYTES_MAX, Tail, ValueSize, set_history,
+    AccessContext, AccessHistory, Addr, Draft, Queue, RecordLayout, STUB_HEAD_BYTES_MAX, Tail, ValueSize, Witness,
+    WitnessState, set_history,
 };
+use crate::replication::KeeperRanks;
+
+/// One step drops spare copies of up to a shard's memory divided by this. Each step rewrites the whole shard.
+const DROPPED_DIVISOR: usize = 8;
 
 /// What a shard has done to free memory for saved items, and so does with those that follow.
 #[derive(Default)]
 pub(super) struct Loading {
     packs_values: bool,
+    /// Whether it has dropped all its spare copies.
+    drops_spares: bool,
+    /// The node's ranks in the ring that it has stopped in, if it has spare copies.
+    ranks: Option<Arc<KeeperRanks>>,
+}
+
+impl Loading {
+    pub(super) fn set_ranks(&mut self, ranks: Option<Arc<KeeperRanks>>) {
+        self.ranks = ranks;
+    }
 }
 
 impl Shard {
+    pub(crate) fn set_saved_ranks(&mut self, ranks: Arc<KeeperRanks>) {
+        self.loading.set_ranks(Some(ranks));
+    }
+
     /// Stores an item that an earlier run exported, unless the key has an entry already. May evict others.
     pub(crate) fn inherit(
         &mut self,
@@ -35,6 +59,16 @@ impl Shard {
     ) -> ApplyOutcome {
         if !self.accepts_inherited(ctx, key, entry) {
             return ApplyOutcome::Superseded;
+        }
+
+        if let BodyRef::Item(item) = entry.body
+            && let Some(witness) = self.witness_in_place_of(key, entry, item, access)
+        {
+            let outcome = self.put_witness(ctx, key, witness);
+            if outcome == ApplyOutcome::Stored {
+                self.counters.count_dropped_spare();
+            }
+            return outcome;
         }
 
         self.prepare_inherited(key, access.promoted);
@@ -61,6 +95,10 @@ impl Shard {
         };
         if !self.accepts_inherited(ctx, key, entry) {
             return Some(ApplyOutcome::Superseded);
+        }
+
+        if let Some(witness) = self.witness_in_place_of(key, entry, *item, access) {
+            return self.put_witness_if_free(witness).then_some(ApplyOutcome::Stored);
         }
 
         let is_packed = self.loading.packs_values && self.packing_saves(item.value.len(), item.expiry) > 0;
@@ -103,6 +141,64 @@ impl Shard {
 
         self.loading.packs_values = true;
         self.rewrite_queues(ctx, |shard, addr| shard.packing_record_saves(addr) > 0 && shard.pack(ctx, addr));
+    }
+
+    /// Replaces the oldest spare copies by witness records. Returns false if there is none.
+    pub(crate) fn drop_saved_spares(&mut self, ctx: AccessContext) -> bool {
+        if self.loading.ranks.is_none() || self.loading.drops_spares {
+            return false;
+        }
+
+        let spares = self.table.item_addrs().filter(|addr| self.was_spare(&self.record(*addr).key_ref()));
+        let spare_bytes: usize = spares.map(|addr| self.table.weight(addr)).sum();
+        let mut bytes_left = self.memory.share() / DROPPED_DIVISOR;
+        self.loading.drops_spares = spare_bytes <= bytes_left;
+        if spare_bytes == 0 {
+            return false;
+        }
+
+        self.rewrite_queues(ctx, |shard, addr| {
+            let is_dropped = bytes_left > 0 && shard.was_spare(&shard.record(addr).key_ref());
+            if is_dropped {
+                bytes_left = bytes_left.saturating_sub(shard.table.weight(addr));
+                shard.drop_spare(addr);
+            }
+            is_dropped
+        });
+        true
+    }
+
+    /// Whether another replica was the keeper of a key when this node stopped.
+    fn was_spare(&self, key: &KeyRef<'_>) -> bool {
+        let ranks = self.loading.ranks.as_ref();
+        ranks.is_some_and(|ranks| ranks.is_spare(key.partition(), self.namespace_of(key.as_bytes())))
+    }
+
+    /// Returns the witness record of an item, if it is a spare copy and the shard has no memory for these.
+    fn witness_in_place_of(
+        &self,
+        key: &KeyRef<'_>,
+        entry: &EntryRef<'_>,
+        item: ItemRef<'_>,
+        access: AccessState,
+    ) -> Option<Witness> {
+        if !self.loading.drops_spares || !self.was_spare(key) {
+            return None;
+        }
+
+        let popularity = Popularity { frequency: access.frequency, is_promoted: access.promoted };
+        let state = WitnessState { value_len: item.value.len(), popularity };
+        Some(Witness::new(key.digest().token(), entry.version, item, self.namespace_of(key.as_bytes()), state))
+    }
+
+    /// Stores the witness record of a token that has no entry. Returns false if the store has no free memory for it.
+    fn put_witness_if_free(&mut self, witness: Witness) -> bool {
+        let fits = self.reserve_free_space(&SpaceRequest::FOR_WITNESS);
+        if fits {
+            self.table.put_witness(witness);
+            self.counters.count_dropped_spare();
+        }
+        fits
     }
 
     /// Whether an exported item may be stored. Removes its stub, if it has one.

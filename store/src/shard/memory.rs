@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use crate::memory::Budget;
-use crate::records::{Addr, EXPIRIES_BYTES, Queue, RecordTable, Run, Tail};
+use crate::records::{Addr, EXPIRIES_BYTES, Queue, RecordTable, Run, Tail, WITNESS_GROWTH_BYTES};
 
 /// The step by which a budget grows and shrinks, in segments beyond the headroom, so that it rarely changes.
 const STEP_SEGMENTS: usize = 4;
@@ -36,6 +36,12 @@ pub(super) struct SpaceRequest {
     /// Bytes by which the index and the expiry histograms may grow.
     pub(super) extra: usize,
     pub(super) claim: Claim,
+}
+
+impl SpaceRequest {
+    /// A witness record needs memory only outside the log.
+    pub(super) const FOR_WITNESS: Self =
+        Self { queue: Queue::STUBS, head_len: 0, len: 0, large: 0, extra: WITNESS_GROWTH_BYTES, claim: Claim::Any };
 }
 
 /// How much of the reserve a write may use.

@@ -32,6 +32,8 @@ impl Shard {
             return;
         }
 
+        self.loading.set_ranks(None);
+
         // The first call allocates the queues of spare copies.
         let old_bytes = self.table.logs().bytes();
         self.table.grow_pools(1);

@@ -12,14 +12,11 @@ use memring_protocol::version::{EvictionMark, Version};
 
 use super::Shard;
 use super::eviction::Placement;
-use super::memory::{Claim, SpaceRequest};
+use super::memory::SpaceRequest;
 use super::witness_removal::witnesses_in;
 use super::write::WriteKind;
 use crate::change::ApplyOutcome;
-use crate::records::{
-    AccessContext, AccessHistory, Draft, Queue, RecordLayout, ValueSize, WITNESS_GROWTH_BYTES, Witness, WitnessState,
-    item_size,
-};
+use crate::records::{AccessContext, AccessHistory, Draft, RecordLayout, ValueSize, Witness, WitnessState, item_size};
 use crate::scan::TokenRange;
 
 /// Why the value of a witness record arrives.
@@ -70,9 +67,7 @@ impl Shard {
         }
         self.watermarks.unsettle_if_late(ctx.now, key.partition(), &witness.entry_with(ValueRef::Borrowed(&[])));
 
-        let extra = WITNESS_GROWTH_BYTES;
-        let need = SpaceRequest { queue: Queue::STUBS, head_len: 0, len: 0, large: 0, extra, claim: Claim::Any };
-        if self.reserve_space(ctx, &need).is_none() {
+        if self.reserve_space(ctx, &SpaceRequest::FOR_WITNESS).is_none() {
             self.discard_token(token);
             self.watermarks.raise_eviction_mark(key.partition(), EvictionMark::of(version));
             return ApplyOutcome::OutOfMemory;

@@ -1,11 +1,11 @@
 //! A store loads all that a full one with the same memory has saved, also if that one kept its values in the log.
 
 use memring_protocol::entry::{Body, Entry, Expiry};
-use memring_protocol::key::Key;
+use memring_protocol::key::{Key, Partition};
 
 use super::{at, ballot, check_sound, item_of, key, version_at};
 use crate::buffer_pool::PAGE_BYTES;
-use crate::{AccessState, ApplyOutcome, ExportCursor, Store, StoreConfig, item_size};
+use crate::{AccessState, ApplyOutcome, ExportCursor, KeeperRanks, Rank, Store, StoreConfig, item_size};
 
 /// Two shards.
 const MEMORY: usize = 32 << 20;
@@ -185,4 +185,38 @@ fn without_eviction_all_packed_values_can_be_written_again() {
         assert_eq!(store.apply(at(1), key, None, &newer), ApplyOutcome::Stored, "{number}");
     }
     check_sound(&store, at(1));
+}
+
+#[test]
+fn with_less_memory_spare_copies_become_witness_records_before_an_item_is_lost() {
+    let is_spare = |partition: Partition| partition.index() / 2 % 2 == 1;
+    let rank = |partition| Rank { among_up: is_spare(partition).into(), ..Rank::default() };
+
+    for (evict, value_len) in [(true, 3000), (true, 100_000), (false, 3000)] {
+        let saved = save(&full_store(config(evict), &[value_len]));
+        let (spares, kept): (Vec<_>, Vec<_>) = saved.iter().partition(|saved| is_spare(saved.key.partition()));
+
+        // The kept items take half of the memory that all had.
+        for percent in [90, 60, 30] {
+            let store = Store::new(StoreConfig { memory_limit_bytes: MEMORY * percent / 100, ..config(evict) });
+            let ranks = Partition::all().map(rank).collect();
+            store.restarts().set_saved_ranks(KeeperRanks { ranks, keepers: [1].into(), ..KeeperRanks::default() });
+            for Saved { key, entry, access } in &saved {
+                store.restarts().inherit(at(0), &key.into(), &entry.into(), *access);
+                assert!(store.stats().used_bytes <= store.stats().limit_maxbytes);
+            }
+
+            let values = |items: &[&Saved]| items.iter().filter(|item| store.peek(at(0), &item.key).is_some()).count();
+            let has_version = |item: &&Saved| store.version(at(0), &item.key, false) == Some(item.entry.version);
+            let context = format!("{percent} %, values of {value_len} bytes, eviction {evict}");
+            if percent == 30 {
+                assert_eq!(values(&spares), 0, "{context}");
+                assert!(values(&kept) > kept.len() / 2, "{context}");
+            } else {
+                assert_eq!(values(&kept), kept.len(), "{context}");
+                assert!(spares.iter().all(has_version), "{context}");
+                assert!(percent < 90 || values(&spares) > spares.len() / 2, "{context}");
+            }
+        }
+    }
 }

@@ -12,10 +12,12 @@
 //! | `saved` | the sections of a member of a larger ring, which add ballots, tombstones and eviction marks |
 //! | `saved_copies` | the first of those sections: what the member knew when it stopped |
 //! | `stop_record` | the page after those sections: when the member last saw the others |
+//! | `limits` | what a member does if its saved items no longer fit |
 //! | `losses` | why a start has not kept saved items |
 
 pub mod alone;
 pub mod header;
+mod limits;
 mod losses;
 pub mod saved;
 mod saved_copies;

@@ -266,6 +266,7 @@ impl<'a> SectionLoader<'a> {
         for &partition in &saved.partitions {
             shared.store.replication().set_settled(partition, Stamp::ZERO);
         }
+        shared.persistence().rank_saved_copies(&saved);
 
         Ok(Self {
             shared,

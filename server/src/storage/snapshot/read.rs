@@ -300,10 +300,8 @@ impl<'a> SnapshotReader<'a> {
         if let PageLoader::Member(member_loader) = self.loader {
             let item_count = self.shared.persistence().keys_held();
             return match (member_loader.finish(lost.is_none()), lost) {
-                (Ok(()), _) if restored.too_large > 0 => {
-                    let message =
-                        format!("restored {item_count} items; {} are larger than --max-item-size", restored.too_large);
-                    self.shared.losses.report(LossCause::Limits, message);
+                (Ok(()), _) if let Some(why) = self.shared.persistence().exceeded_limits(restored) => {
+                    self.shared.losses.report(LossCause::Limits, format!("restored {item_count} items; {why}"));
                 }
                 (Ok(()), _) => tracing::info!(
                     "restored {item_count} items in {took} ms; they count once they are compared with the other nodes"
