@@ -41,6 +41,11 @@ impl Budget {
         self.share = share;
     }
 
+    /// Returns by how much it could grow towards `bytes` without taking what other shards have borrowed.
+    pub(crate) fn free_up_to(&self, bytes: usize) -> usize {
+        if bytes > self.bytes { (bytes - self.bytes).min(self.account.free()) } else { 0 }
+    }
+
     /// Grows towards `bytes`, as far as the account has free memory.
     pub(crate) fn grow_to(&mut self, bytes: usize) {
         self.bytes += self.account.take_free(bytes.saturating_sub(self.bytes));
@@ -142,6 +147,11 @@ impl MemoryAccount {
         let mut balance = self.balance.lock();
         balance.give(bytes);
         debug_assert!(balance.is_valid(self.limit_bytes()), "shards return only what they took: {:?}", *balance);
+    }
+
+    /// Returns the bytes that are in no shard's budget.
+    pub(crate) fn free(&self) -> usize {
+        self.balance.lock().free
     }
 
     pub(crate) fn debt(&self) -> usize {

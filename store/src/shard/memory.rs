@@ -174,10 +174,12 @@ impl ShardMemory {
         SLACK_SEGMENTS * self.unit(table) + table.segments().size() + for_changes
     }
 
-    /// Returns whether the shard's share has `len` bytes free beyond the slack.
-    pub(super) fn has_free_memory_for(&self, table: &RecordTable, len: usize) -> bool {
-        self.slack(table, len) + self.budget.share().saturating_sub(self.budget.bytes())
-            > SLACK_SEGMENTS * self.unit(table)
+    /// Returns whether a write fits without an eviction in this shard or another. It adds `len` bytes to the log, and
+    /// `large` bytes outside it.
+    pub(super) fn has_free_memory_for(&self, table: &RecordTable, len: usize, large: usize) -> bool {
+        let size = table.segments().size();
+        let unclaimed = self.budget.free_up_to(self.budget.share() + table.larges().weights() + large);
+        self.slack(table, 0) + unclaimed / size * size > SLACK_SEGMENTS * self.unit(table) + len + large
     }
 
     /// Returns whether a segment has an expiry histogram, or there is memory for one.
@@ -376,6 +378,11 @@ impl ShardMemory {
         let target = needed.min(self.budget.share() + table.larges().weights() + need.large);
         self.budget.grow_to(target);
         if !self.evicts || self.budget.bytes() >= target {
+            return;
+        }
+
+        // No other shard must evict for a write that fits here.
+        if self.slack(table, 0) > SLACK_SEGMENTS * self.unit(table) + need.len + need.large {
             return;
         }
 

@@ -127,7 +127,7 @@ impl Shard {
     }
 
     fn has_space_for_spares(&self) -> bool {
-        let unclaimed = self.memory.share().saturating_sub(self.memory.budget().bytes());
+        let unclaimed = self.memory.budget().free_up_to(self.memory.share());
         let free = (self.memory.slack(&self.table, 0) + unclaimed).saturating_sub(self.memory.headroom(&self.table));
 
         free + self.table.log(Queue::SPARE_SMALL).weight() > self.memory.share() / SPACE_DIVISOR

@@ -96,7 +96,7 @@ impl Shard {
         if self.spares.is_some()
             && !self.table.has_disks()
             && matches!(full.body, BodyRef::Item(_))
-            && !self.make_space_without_loss(ctx, key.len() + value_len)
+            && !self.make_space_without_loss(ctx, value_len)
             && popularity.frequency == 0
             && self.is_spare(key.partition(), key.as_bytes())
         {
@@ -140,7 +140,7 @@ impl Shard {
         if !is_on_disk {
             let size = item_size(key.len(), value.len());
             let has_space =
-                self.is_worth_evicting_for(&witness, size, origin) || self.make_space_without_loss(ctx, len);
+                self.is_worth_evicting_for(&witness, size, origin) || self.make_space_without_loss(ctx, value.len());
             let is_spare = origin == ValueOrigin::Fetched && !self.is_keeper_of(&witness);
             if !has_space || !self.restore_in_memory(ctx, key, &witness, value, is_spare) {
                 return RestoreOutcome::NoSpace;

@@ -14,6 +14,7 @@ mod loading;
 mod mixes;
 mod model;
 mod no_eviction;
+mod node_limits;
 mod policies;
 mod prefixes;
 #[cfg(shuttle)]

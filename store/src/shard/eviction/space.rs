@@ -8,7 +8,7 @@
 
 use super::evict::EvictionWork;
 use super::policies::ghost_items;
-use crate::records::{AccessContext, Queue};
+use crate::records::{AccessContext, Queue, STUB_HEAD_BYTES_MAX, ValueSize};
 use crate::shard::Shard;
 use crate::shard::compactor::{CompactionEffort, is_compaction_due};
 use crate::shard::memory::{RESERVE_SEGMENTS, SLACK_SEGMENTS, SpaceRequest};
@@ -115,8 +115,14 @@ impl Shard {
         fits
     }
 
-    /// Frees `len` bytes by compaction and by dropping spare copies. Returns false if only an eviction would do.
-    pub(in crate::shard) fn make_space_without_loss(&mut self, ctx: AccessContext, len: usize) -> bool {
+    /// Frees the memory for an item by compaction and by dropping spare copies. Returns false if only an eviction would
+    /// do.
+    pub(in crate::shard) fn make_space_without_loss(&mut self, ctx: AccessContext, value_len: usize) -> bool {
+        let len = STUB_HEAD_BYTES_MAX + value_len;
+        let is_large = ValueSize::of(value_len, self.log_value_max).is_large();
+        let (in_log, large) =
+            if is_large { (STUB_HEAD_BYTES_MAX, self.table.larges().cost(value_len)) } else { (len, 0) };
+
         let mut work = EvictionWork {
             quota: WORK_FACTOR * len + RESCUE_BYTES_MIN,
             compaction_left: self.compaction_limit(len),
@@ -126,7 +132,7 @@ impl Shard {
         };
 
         let mut searches_left = SEARCHED_SEGMENTS_MAX;
-        while !self.memory.has_free_memory_for(&self.table, len) {
+        while !self.memory.has_free_memory_for(&self.table, in_log, large) {
             if self.shed_spare(ctx, &mut work) {
                 self.memory.unmap_excess(&mut self.table);
                 continue;

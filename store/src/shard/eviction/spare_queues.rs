@@ -24,7 +24,7 @@ impl Shard {
     #[inline]
     pub(in crate::shard) fn requeue_spare(&mut self, ctx: AccessContext, addr: Addr) {
         let len = self.record(addr).len();
-        if self.memory.has_free_memory_for(&self.table, len)
+        if self.memory.has_free_memory_for(&self.table, len, 0)
             && self.memory.has_space_in(&mut self.table, Queue::SPARE_SMALL, len)
         {
             self.counters.count_remove(&self.table, addr);
