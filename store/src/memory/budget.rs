@@ -79,6 +79,8 @@ pub(crate) struct MemoryAccount {
     balance: Mutex<Balance>,
     /// Whether a large value found too little memory since the shards last returned their unused budget.
     has_shortage: AtomicBool,
+    /// The bytes of hot spare copies in all shards, as these have last reported them.
+    hot_spare_bytes: AtomicUsize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -98,6 +100,7 @@ impl MemoryAccount {
             limit_bytes: AtomicUsize::new(limit_bytes),
             balance: Mutex::new(balance),
             has_shortage: AtomicBool::new(false),
+            hot_spare_bytes: AtomicUsize::new(0),
         }
     }
 
@@ -141,6 +144,15 @@ impl MemoryAccount {
     /// Returns whether a large value found too little memory since the last call.
     pub(crate) fn take_shortage(&self) -> bool {
         self.has_shortage.load(Ordering::Relaxed) && self.has_shortage.swap(false, Ordering::Relaxed)
+    }
+
+    /// Replaces a shard's part of [`MemoryAccount::hot_spare_bytes`].
+    pub(crate) fn report_hot_spares(&self, old_bytes: usize, new_bytes: usize) {
+        self.hot_spare_bytes.fetch_add(new_bytes.wrapping_sub(old_bytes), Ordering::Relaxed);
+    }
+
+    pub(crate) fn hot_spare_bytes(&self) -> usize {
+        self.hot_spare_bytes.load(Ordering::Relaxed)
     }
 
     fn give(&self, bytes: usize) {

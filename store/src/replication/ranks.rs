@@ -5,13 +5,14 @@
 //! with a low probability favours the most popular ones (q-LRU: Martina et al., "A unified approach to the performance
 //! analysis of caching systems", INFOCOM 2014).
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::version::{Slot, Stamp, Version};
 
-use crate::memory::allocation;
+use crate::memory::{Budget, allocation};
 use crate::records::Witness;
 
 /// One in this many reads of often read witness records makes the value wanted.
@@ -31,6 +32,10 @@ const BYTES_PER_NOTICE: usize = 8192;
 
 /// The most eviction notices of a store between two ticks of the control thread: 650,000 a second.
 const NOTICES_MAX: usize = 32 << 10;
+
+/// A shard reports its hot spare copies when they have changed by its memory divided by this. All threads write to the
+/// sum, so a report for each small item would slow them down.
+const REPORT_DIVISOR: usize = 1024;
 
 /// How many of a partition's replicas come before this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -83,6 +88,8 @@ pub(crate) struct Spares {
     search_from: Option<u32>,
     /// The bytes that members which are stopping now have handed over, including the spare copies of their values.
     handed_bytes: usize,
+    /// The bytes of hot spare copies that the memory account has for this shard.
+    reported_hot_bytes: Cell<usize>,
     /// Whether any witness record has become an item again.
     has_restored: bool,
     /// See [`EVICTING_FOR_MS`].
@@ -124,6 +131,7 @@ impl Spares {
             witness_reads: 0,
             search_from: None,
             handed_bytes: 0,
+            reported_hot_bytes: Cell::new(0),
             has_restored: false,
             evicting_until: UnixMillis(0),
         }
@@ -155,6 +163,13 @@ impl Spares {
     pub(crate) fn count_handed(&mut self, bytes: usize, memory: usize) -> bool {
         self.handed_bytes += bytes;
         self.handed_bytes <= memory / self.ranks.members.max(1)
+    }
+
+    /// Keeps the memory account's sum of hot spare copies current. This shard has `bytes` of them.
+    pub(crate) fn report_hot_bytes(&self, budget: &Budget, bytes: usize) {
+        if bytes.abs_diff(self.reported_hot_bytes.get()) > budget.share() / REPORT_DIVISOR {
+            budget.account().report_hot_spares(self.reported_hot_bytes.replace(bytes), bytes);
+        }
     }
 
     pub(crate) fn on_eviction(&mut self, now: UnixMillis) {

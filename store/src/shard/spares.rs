@@ -19,9 +19,9 @@ use crate::policy::FREQUENCY_MAX;
 use crate::records::{Addr, Queue, Witness, set_held_elsewhere};
 use crate::replication::{KeeperRanks, Spares};
 
-/// Hot spare copies may take a shard's memory divided by this. Hits grow with about the logarithm of the memory, so
+/// Hot spare copies may take the store's memory divided by this. Hits grow with about the logarithm of the memory, so
 /// this costs a calm cache less than one point, and saves over half of the hits that a crash would lose.
-pub(super) const HOT_SPARES_DIVISOR: usize = 20;
+const HOT_SPARES_DIVISOR: usize = 20;
 
 impl Shard {
     pub(crate) fn set_keeper_ranks(&mut self, ranks: Arc<KeeperRanks>, shards: usize) {
@@ -81,14 +81,30 @@ impl Shard {
         let is_keeper = self.is_keeper_of(&witness);
 
         // Evictions keep a full queue a little below its share.
-        let hot_bytes = self.spares.as_ref().map_or(0, |_| self.table.log(Queue::SPARE_MAIN).weight());
-        let would_displace =
-            hot_bytes + hot_bytes / 8 + witness.state.value_len > self.memory.share() / HOT_SPARES_DIVISOR;
+        let would_displace = self.exceeds_hot_share(|bytes| bytes + bytes / 8 + witness.state.value_len);
 
         if let Some(spares) = &mut self.spares {
             spares.on_witness_read(&witness, is_keeper, would_displace);
         }
         true
+    }
+
+    /// Whether the hot spare copies exceed their share both in this shard and in the store, after `grow` has changed
+    /// their bytes. A shard's own share can be less than one large value.
+    pub(super) fn exceeds_hot_share(&self, grow: impl Fn(usize) -> usize) -> bool {
+        let Some(bytes) = self.report_hot_spares() else { return false };
+        let account = self.memory.budget().account();
+
+        grow(bytes) > self.memory.share() / HOT_SPARES_DIVISOR
+            && grow(account.hot_spare_bytes()) > account.limit_bytes() / HOT_SPARES_DIVISOR
+    }
+
+    /// Publishes the bytes of the hot spare copies to the other shards, and returns them. `None` without spare copies.
+    pub(super) fn report_hot_spares(&self) -> Option<usize> {
+        let spares = self.spares.as_ref()?;
+        let bytes = self.table.log(Queue::SPARE_MAIN).weight();
+        spares.report_hot_bytes(self.memory.budget(), bytes);
+        Some(bytes)
     }
 
     /// Tells the other replicas that this node is about to evict an item.

@@ -201,6 +201,7 @@ impl Shard {
             self.refuse(&draft);
         } else if queue.is_spare() {
             self.mark_held_elsewhere(witness.token, Some(witness.version));
+            self.report_hot_spares();
         }
 
         self.memory.unmap_excess(&mut self.table);

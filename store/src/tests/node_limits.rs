@@ -54,7 +54,7 @@ fn write_kept(store: &Store, second: u64, count: usize) {
 
 /// Stores a witness record, and then offers its value.
 fn offer(store: &Store, key: &Key, value: &Bytes, origin: ValueOrigin) -> RestoreOutcome {
-    let entry = item_of(version_at(at(0)), b"", Expiry::NEVER);
+    let entry = item_of(version_at(at(9)), b"", Expiry::NEVER);
     let state = WitnessState { value_len: value.len(), popularity: Popularity::default() };
 
     store.spare_copies().apply_witness(at(0), &key.into(), &(&entry).into(), state);
@@ -75,4 +75,21 @@ fn lent_values_fill_the_free_memory_of_the_store_and_evict_nothing() {
     let stats = store.stats();
     assert_eq!(stats.evictions, 0);
     assert!(stats.used_bytes as usize > MEMORY - 2 * CHUNK, "{stats:?}");
+}
+
+#[test]
+fn hot_spare_copies_keep_a_twentieth_of_the_store_although_one_exceeds_that_of_its_shard() {
+    let fitting = MEMORY / 20 / CHUNK;
+    let value = Bytes::from(vec![7; CHUNK]);
+
+    for offered in [fitting, 4 * fitting] {
+        let store = replica();
+        write_kept(&store, 1, MEMORY / CHUNK);
+        for key in keys("hot", true).take(offered) {
+            offer(&store, &key, &value, ValueOrigin::Fetched);
+        }
+
+        write_kept(&store, 2, MEMORY / CHUNK);
+        assert_eq!(store.spare_copies().spare_count(), fitting as u64, "of {offered}");
+    }
 }

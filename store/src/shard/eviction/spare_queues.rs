@@ -5,7 +5,6 @@ use super::evict::EvictionWork;
 use super::placement::Placement;
 use crate::records::{AccessContext, Addr, Queue};
 use crate::shard::Shard;
-use crate::shard::spares::HOT_SPARES_DIVISOR;
 
 /// New spare copies may take a shard's memory divided by this. They need only wait for the keeper's acknowledgement.
 const SMALL_DIVISOR: usize = 100;
@@ -42,9 +41,10 @@ impl Shard {
 
     /// Returns a queue of spare copies that is above its share of the memory.
     pub(super) fn excess_spares(&self) -> Option<Queue> {
-        let is_above = |queue, divisor| self.table.log(queue).weight() > self.memory.share() / divisor;
-        let shares = [(Queue::SPARE_SMALL, SMALL_DIVISOR), (Queue::SPARE_MAIN, HOT_SPARES_DIVISOR)];
-        shares.into_iter().find(|(queue, divisor)| is_above(*queue, *divisor)).map(|(queue, _)| queue)
+        if self.table.log(Queue::SPARE_SMALL).weight() > self.memory.share() / SMALL_DIVISOR {
+            return Some(Queue::SPARE_SMALL);
+        }
+        self.exceeds_hot_share(|bytes| bytes).then_some(Queue::SPARE_MAIN)
     }
 
     /// Returns a queue of spare copies that takes any memory.

@@ -35,6 +35,7 @@ impl Shard {
         self.counters.count_remove(&self.table, addr);
         self.table.replace_by_witness(addr, witness);
         self.counters.count_dropped_spare();
+        self.report_hot_spares();
     }
 
     /// Evicts an item whose value is only on disk.
