@@ -1,4 +1,5 @@
 """Sends seeded mixes to memring and to a memcached that holds as many items, and compares the survival of each class of item.
+Then checks that busy counters survive among values of mixed sizes.
 
 python3 tests/eviction MEMRING MEMCACHED [--seeds N …]
 """
@@ -13,6 +14,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
 
+import sizes
 from harness import Client, Node, Ports, measured_cluster, meta_set
 from mix import CLASSES, Access, Mix
 
@@ -118,6 +120,17 @@ def compare(arguments: argparse.Namespace, seed: int) -> bool:
     return has_passed
 
 
+def keeps_busy_counters(program: str, seed: int) -> bool:
+    has_passed = True
+    for size in (1, 3):
+        with measured_cluster([program], size, ["-m", str(sizes.MEGABYTES), "-I", "1m"]) as nodes:
+            lost = sizes.lost_counters(nodes[0].client, seed)
+
+        has_passed &= lost == 0
+        print(f"{seed:<5} memring, {size}  {lost:>5}", *(["FAILED"] if lost else []), flush=True)
+    return has_passed
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("memring")
@@ -127,6 +140,9 @@ def main() -> int:
 
     print("Survival in %\nseed  nodes       items", *(f"{name:>18}" for name in CLASSES))
     passed = [compare(arguments, seed) for seed in arguments.seeds]
+
+    print("\nBusy counters among mixed sizes\nseed  nodes        lost")
+    passed += [keeps_busy_counters(arguments.memring, seed) for seed in arguments.seeds]
     return int(not all(passed))
 
 

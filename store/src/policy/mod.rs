@@ -218,6 +218,11 @@ impl Policy {
         self.sizes.is_light(size, memory, self.mode)
     }
 
+    /// Whether an item of this size is small enough for the light queue.
+    pub(crate) fn has_light_size(&self, size: usize) -> bool {
+        self.sizes.is_far_below_typical(size)
+    }
+
     /// Lets the next light item in, because the light items before it were no scan.
     pub(crate) fn forgive_light_items(&mut self) {
         self.sizes.clear_debt();

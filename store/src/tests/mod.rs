@@ -3,6 +3,7 @@
 mod behaviour;
 mod budget;
 mod bulk;
+mod busy_items;
 mod compaction;
 mod eviction;
 mod export;

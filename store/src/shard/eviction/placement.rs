@@ -14,14 +14,17 @@ pub(in crate::shard) struct Placement {
 }
 
 impl Shard {
-    /// Chooses a record's queue. A stored item stays in its queue, and the policy places a new one.
+    /// Chooses a record's queue. A stored item stays in its queue unless it outgrows it, and the policy places a new one.
     #[inline(always)] // Loading calls it too, and the compiler would then stop inlining it into each write.
     pub(in crate::shard) fn queue_for(&mut self, current: Option<Addr>, draft: &mut Draft<'_>) -> Queue {
         if !draft.layout.has_value() {
             return if draft.disk.is_some() { Queue::STUBS } else { Queue::TOMBSTONES };
         }
         let stored = current.map(|addr| self.table.queue(addr)).filter(|queue| queue.is_small() || queue.is_main());
-        if let Some(queue) = stored {
+        if let Some(mut queue) = stored {
+            if queue.is_light() {
+                queue = self.queue_after_light(queue, draft.layout.head_len + draft.entry.value_len());
+            }
             draft.history.frequency =
                 self.policies.of_queue(queue).frequency_after_rewrite(queue.kind(), draft.history.frequency);
             return queue;
@@ -41,6 +44,14 @@ impl Shard {
         // Without eviction, one more queue would only cost memory.
         let is_needless = destination.queue == QueueKind::Light && !self.config.evict;
         if is_needless { Queue::small(pool) } else { Queue::of(pool, destination.queue) }
+    }
+
+    /// Returns the queue of a light item that is written again with this size. A few that have become large would fill
+    /// the light queue, and turn it over faster than even the busiest items are used.
+    #[cold]
+    fn queue_after_light(&self, light: Queue, size: usize) -> Queue {
+        let has_grown = |pool: &usize| !self.policies.all()[*pool].has_light_size(size);
+        light.pool().filter(has_grown).map_or(light, Queue::small)
     }
 
     /// Returns the small or the light queue, for a record that is not a new item.
