@@ -16,7 +16,7 @@ const LOG_VALUE_MAX: usize = 64 << 10;
 /// A tiny, a small and a large value, and three of the sizes between.
 const MIXED: [usize; 6] = [20, 3000, 15_430, 17_000, 62_000, 300_000];
 
-struct Saved {
+pub(super) struct Saved {
     key: Key,
     entry: Entry,
     access: AccessState,
@@ -43,7 +43,7 @@ fn full_store(config: StoreConfig, sizes: &[usize]) -> Store {
 }
 
 /// Returns the items in the order in which a store that evicts loads them.
-fn save(store: &Store) -> Vec<Saved> {
+pub(super) fn save(store: &Store) -> Vec<Saved> {
     let mut cursor = ExportCursor::default();
     let mut batches = Vec::new();
 
@@ -79,7 +79,7 @@ fn saved_from_log(evict: bool, sizes: &[usize], log_len: usize) -> Vec<Saved> {
 }
 
 /// Loads items into a new store, and checks that it has them all, within its limit.
-fn load_whole(config: StoreConfig, saved: &[Saved]) -> Store {
+pub(super) fn load_whole(config: StoreConfig, saved: &[Saved]) -> Store {
     let store = Store::new(config);
     for Saved { key, entry, access } in saved {
         assert_eq!(store.restarts().inherit(at(0), &key.into(), &entry.into(), *access), ApplyOutcome::Stored);

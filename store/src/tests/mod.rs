@@ -18,6 +18,7 @@ mod no_eviction;
 mod node_limits;
 mod policies;
 mod prefixes;
+mod recent_chunks;
 #[cfg(shuttle)]
 mod schedules;
 mod shares;

@@ -1,0 +1,86 @@
+//! Chunks whose popularity follows their age, as in a query tier. The store holds about twelve hours of them, and
+//! clients search the last six at most. So a plain LRU cache finds every chunk that it was given.
+
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
+
+use super::loading::{load_whole, save};
+use super::{at, item, key};
+use crate::{Eviction, Store, StoreConfig};
+
+const MEMORY: usize = 16 << 20;
+const CHUNK: usize = 16_000;
+
+/// A step is 15 minutes, in which each stream gets one chunk.
+const STEPS_PER_PERIOD: usize = 48;
+const STREAMS: usize = MEMORY / CHUNK / STEPS_PER_PERIOD;
+
+/// The steps that a search covers.
+const SPANS: [usize; 4] = [4, 4, 12, 24];
+
+const PERIODS: usize = 7;
+const RESTART_BEFORE_PERIOD: usize = 4;
+
+/// What a query tier may lose beside memcached, in any period.
+const POINTS_BELOW_MAX: usize = 3;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Writer {
+    /// It stores each chunk as it is made.
+    Ingester,
+    /// The first search that misses a chunk stores it. All streams are searched, so that the store fills as fast.
+    Reader,
+}
+
+/// Reads a chunk, and stores it after a miss. Returns whether it was a hit.
+fn fetch(store: &Store, stream: usize, step: usize) -> bool {
+    let key = key(&format!("{stream}/{step}"));
+    let is_hit = store.get(at(0), &key).is_some();
+    if !is_hit {
+        store.apply(at(0), &key, None, &item(at(0), &[0; CHUNK]));
+    }
+    is_hit
+}
+
+/// Returns the percentage of the searched chunks that are found, for each period. A query is split into parts, which
+/// read the same chunks `reads` times in all.
+fn hit_percents(writer: Writer, reads: usize) -> Vec<usize> {
+    let config = StoreConfig { eviction: Eviction::Lru, ..StoreConfig::new(MEMORY, 1 << 20) };
+    let mut store = Store::new(config);
+    let mut random = SmallRng::seed_from_u64(1);
+    let mut percents = Vec::new();
+
+    for period in 0..PERIODS {
+        if period == RESTART_BEFORE_PERIOD {
+            store = load_whole(config, &save(&store));
+        }
+
+        let mut searched = Vec::new();
+        for step in period * STEPS_PER_PERIOD..(period + 1) * STEPS_PER_PERIOD {
+            let fetches = if writer == Writer::Reader { reads } else { 1 };
+            for stream in (0..STREAMS).cycle().take(fetches * STREAMS) {
+                fetch(&store, stream, step);
+            }
+
+            let stream = random.random_range(0..STREAMS);
+            let span = SPANS[random.random_range(0..SPANS.len())];
+            for earlier in (step + 1).saturating_sub(span)..=step {
+                searched.push(fetch(&store, stream, earlier));
+                (1..reads).for_each(|_| assert!(fetch(&store, stream, earlier)));
+            }
+        }
+        percents.push(100 * searched.iter().filter(|is_hit| **is_hit).count() / searched.len());
+    }
+    percents
+}
+
+#[test]
+fn under_lru_recent_chunks_are_found_in_each_period_and_after_a_restart() {
+    for writer in [Writer::Ingester, Writer::Reader] {
+        for reads in [2, 3] {
+            let percents = hit_percents(writer, reads);
+            let is_close = |percent: &usize| *percent >= 100 - POINTS_BELOW_MAX;
+            assert!(percents.iter().all(is_close), "{writer:?}, {reads} reads: {percents:?}");
+        }
+    }
+}
