@@ -1,5 +1,7 @@
 """The shipped HAProxy file with late names, new addresses, a full node and a burst of TLS handshakes."""
 
+import re
+import shlex
 import socket
 import ssl
 import struct
@@ -95,6 +97,27 @@ def follows_names_that_appear_late_and_change(folder: Path) -> None:
                 wait_until(f"connections reach {server.name}", lambda pid=server.pid: pid_of_new_connection() == pid, 30)
 
 
+def waits_for_a_name_server_that_comes_late(folder: Path) -> None:
+    drop_in = SHIPPED_CONFIG.with_name("wait-for-name-server.conf").read_text()
+    command = shlex.split(re.findall(r"^ExecStartPre=(.*)", drop_in, re.MULTILINE)[0])
+    resolv_conf = Path("/etc/resolv.conf")
+    name_servers = resolv_conf.read_text()
+
+    with running(Setup("memring"), folder) as cache, name_server({"node-1": ADDRESSES["cache-1"]}):
+        cache.balancer.kill()
+
+        resolv_conf.write_text("# No nameserver yet.\n")
+        with subprocess.Popen(command) as waiting:
+            with suppress(subprocess.TimeoutExpired):
+                waiting.wait(2)
+            has_waited = waiting.returncode is None
+            resolv_conf.write_text(name_servers)
+        assert has_waited and waiting.returncode == 0
+
+        with Balancer(folder, adapted_config(folder, " cache-", " node-")):
+            wait_until("connections reach a node", pid_of_new_connection, 30)
+
+
 def avoids_a_full_node_and_keeps_its_connections(folder: Path) -> None:
     setup = Setup("memring", options=("--conn-limit", str(CONNECTIONS_MAX)))
 
@@ -148,6 +171,7 @@ def keeps_nodes_through_a_burst_of_tls_handshakes(folder: Path) -> None:
 
 CHECKS = (
     follows_names_that_appear_late_and_change,
+    waits_for_a_name_server_that_comes_late,
     avoids_a_full_node_and_keeps_its_connections,
     keeps_nodes_through_a_burst_of_tls_handshakes,
 )
