@@ -1,15 +1,25 @@
 {{- /* Computes sizes, times and numbers of nodes from the values. */ -}}
 
+{{- /*
+A size as text. Helm reads the numbers of a values file as floats, and prints large ones with an exponent. A number without a unit
+counts as MiB, but from 4 TiB on it can only be meant as bytes, as in Kubernetes.
+*/ -}}
+{{- define "memring.size" -}}
+{{- $text := include "memring.word" . -}}
+{{- if and (regexMatch "^[0-9]+$" $text) (ge (int64 $text) 4194304) }}{{ div (int64 $text) 1024 }}k{{ else }}{{ $text }}{{ end -}}
+{{- end -}}
+
 {{- /* Converts `text` to whole KiB. Its unit is k, m, g, Ki, Mi or Gi; without one, each counts as `unit` KiB. */ -}}
 {{- define "memring.kibibytes" -}}
-{{- $text := .text | toString | lower | trimSuffix "i" -}}
+{{- $text := include "memring.size" .text | lower | trimSuffix "i" -}}
 {{- $unit := get (dict "k" 1 "m" 1024 "g" 1048576 "t" 1073741824) (regexFind "[a-z]$" $text) | default .unit -}}
 {{- mulf (regexFind "^[0-9.]+" $text) $unit | int64 -}}
 {{- end -}}
 
 {{- /* A size for memring, which reads no fractions. */ -}}
 {{- define "memring.wholeSize" -}}
-{{- if contains "." (toString .) }}{{ include "memring.kibibytes" (dict "text" . "unit" 1024) }}k{{ else }}{{ . }}{{ end -}}
+{{- $text := include "memring.size" . -}}
+{{- if contains "." $text }}{{ include "memring.kibibytes" (dict "text" $text "unit" 1024) }}k{{ else }}{{ $text }}{{ end -}}
 {{- end -}}
 
 {{- /* Converts a share of `memory` to KiB: per cent, or a size as `memory` itself. */ -}}

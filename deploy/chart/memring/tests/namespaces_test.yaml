@@ -76,3 +76,28 @@ tests:
     asserts:
       - failedTemplate:
           errorPattern: memory_min
+
+  - it: reads a share without a unit as MiB, or as bytes if no node has that many MiB
+    template: configmap.yaml
+    set:
+      memory: 4Gi
+      extraNamespaces:
+        a: {memoryMin: 512, memoryMax: 1073741824}
+        b: {memoryMin: "536870912", memoryMax: 2000000}
+    asserts:
+      - matchRegex:
+          path: data["memring.toml"]
+          pattern: (?s)min = "512".*max = "1048576k".*min = "524288k".*max = "2000000"
+
+  - it: reads the other sizes in bytes too
+    template: statefulset.yaml
+    set:
+      memory: 4294967296
+      hintMemory: 67108864
+    asserts:
+      - contains:
+          path: spec.template.spec.containers[0].args
+          content: --memory-limit=4096m
+      - contains:
+          path: spec.template.spec.containers[0].args
+          content: --hint-memory=64m
