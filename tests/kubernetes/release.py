@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import ssl
 import subprocess
 import time
@@ -93,6 +94,8 @@ class Release:
     def run_readme(self, words, registry="current"):
         """Runs a block of the README, with this cluster's registry and this release's namespace."""
         script = readme.block(words).replace("REGISTRY", environment.registry(registry))
+        # Scenarios run at the same time, so each has its certificates in its own folder.
+        script = re.sub(r"(~|\$HOME)/cache-tls", "tls", script)
         return self.run(script.replace(".default.svc", f".{self.namespace}.svc"))
 
     def install(self, values="", chart=CHART, registry="current"):
