@@ -64,7 +64,9 @@ fn the_shares_for_loki_fit_its_keys() {
             // pkg/storage/stores/shipper/bloomshipper/resolver_test.go: TestResolver_ParseMetaKey
             ("bloom/table_1/tenant/metas/0000000000000000-000000000000ffff-abcd.json", Some("bloom/")),
             // pkg/storage/chunk/cache/memcached.go: HashKey, FNV-1a of "fake:{app=\"a\"}:60000:19000" in hexadecimal digits
-            (&hashed("fake:{app=\"a\"}:60000:19000"), None),
+            (&format!("results:{}", hashed("fake:{app=\"a\"}:60000:19000")), Some("results:")),
+            // The chunks of tenants are the only keys without a namespace, so they get what the others leave.
+            ("team-a/57f628c7f6d57aad/162c699f000:162c69a07eb:eb242d99", None),
         ],
     );
 }
@@ -95,6 +97,9 @@ fn the_shares_for_mimir_fit_its_keys() {
             (&series, Some("S")),
             (&series_for_postings, Some("S")),
             (&expanded, Some("E2:")),
+            // pkg/storage/tsdb/indexcache/remote.go: labelNamesCacheKey, labelValuesCacheKey
+            (&format!("LN:tenant:{block}:Zm9vOmJhcg"), Some("LN:")),
+            (&format!("LV2:tenant:{block}:Zm9vOmJhcg"), Some("LV2:")),
             (&labels, Some("1@")),
             (&format!("1@{}", hashed("user-1:up:60000:19000")), Some("1@")),
         ],

@@ -10,9 +10,14 @@ eviction: adaptive
 maxItemSize: 5m
 # Clients keep their connections, so a new pod would get few. Each connection that moves costs one request.
 spreadConnections: true
-# Shares of the memory. To add or change one, use `extraNamespaces`. Results have hashed keys, and use what these leave.
+# Results have hashed keys, so they get their prefix from a port with a Service of its own.
+clientPorts:
+  - {name: results, port: 11221, prefix: "results:"}
+# Shares of the memory. To add or change one, use `extraNamespaces`.
 namespaces:
-  # Chunks, in both cache levels. With tenants, their keys begin with the tenant's name instead of "fake".
+  # Chunks without tenants, in both cache levels. The chunks of tenants begin with their names, and use what the others leave.
   - {prefix: "fake/", memoryMin: 60%}
   # Lists of bloom blocks.
   - {prefix: "bloom/", memoryMin: 5%}
+  # Results. Their maximum leaves most of the memory to chunks, whatever the tenants are called.
+  - {prefix: "results:", memoryMax: 20%}
