@@ -12,7 +12,7 @@ from charts import Chart, run
 PAGE = "docs/query-tiers.md"
 CLIENTS_PORT = "memcached-client"
 # All that a reader has to choose.
-CHOSEN = {"memory", "persistence.enabled", "persistence.size", "failureDomain", "image.registry"}
+CHOSEN = {"memory", "persistence.enabled", "persistence.size", "failureDomain", "podAntiAffinityPreset", "image.registry"}
 WITHOUT_TLS = {"Cortex", "Thanos"}
 BLOCK = re.compile(r"^```(\w+)\n(.*?)^```", re.MULTILINE | re.DOTALL)
 # A name in a cluster, with its port if there is one.

@@ -20,6 +20,7 @@ NEW_SETTINGS = (
     "autoscaling.enabled=true",
     "coldCopies=1",
     "failureDomain=zone",
+    "podAntiAffinityPreset=hard",
     "metrics.serviceMonitor.enabled=true",
 )
 SIZES = (

@@ -15,7 +15,7 @@ import readme
 from api import wait_until
 from checker import CONNECTION_ATTEMPTS, count_connections
 from registry import Phase, scenario
-from release import CHART, NAME, Release
+from release import CHART, NAME, SMALL, Release
 
 # Requests through the other pods must succeed after this time.
 NOTICE_SECONDS = 3
@@ -84,10 +84,15 @@ def readme_install() -> str:
     return command.replace("REGISTRY", environment.registry())
 
 
+def soft_install() -> str:
+    """The README's install for more pods than machines."""
+    return readme_install().replace("podAntiAffinityPreset=hard,", "")
+
+
 @scenario(Phase.ALONE)
 def lost_machine(release: Release) -> None:
-    """The README's install loses a machine with three, four and six pods."""
-    release.run(readme_install())
+    """With the soft rules, the README's install loses a machine with three, four and six pods."""
+    release.run(soft_install())
     check_outages(release, (3,))
 
     # The machine with two pods must be one that can be lost.
@@ -108,7 +113,7 @@ def lost_zone(release: Release) -> None:
     """With zone labels and `failureDomain=zone`, three and six pods lose a zone."""
     labels = dict(zip(environment.NODES, "abc", strict=True))
     with machines.zones(*labels.values()):
-        release.run(readme_install().replace("failureDomain=machine", "failureDomain=zone"))
+        release.run(soft_install().replace("failureDomain=machine", "failureDomain=zone"))
         check_outages(release, (3, 6))
 
         expected = {pod: labels[node] for pod, node in machine_of_pods(release).items()}
@@ -160,6 +165,26 @@ def drain(release: Release) -> None:
     node = check_spread(release)
     with machines.cordoned(node), release.step("drain"):
         release.run(f"kubectl drain {node} --force --timeout={api.TIMEOUT_SECONDS}s")
+
+
+@scenario(Phase.ALONE)
+def maintenance(release: Release) -> None:
+    """With the README's install, each machine is drained and uncordoned in turn, and then one is lost."""
+    release.run(f"{readme_install()} --set {SMALL}")
+    release.settle(3)
+    release.start_client(fill=False)
+
+    for node in environment.NODES:
+        with release.step(f"drain {node}"), machines.cordoned(node):
+            release.run(f"kubectl drain {node} --force --timeout={api.TIMEOUT_SECONDS}s")
+            wait_until("the drained pod waits", lambda: is_pod_unschedulable(release))
+
+    check_outage(release, check_spread(release))
+
+
+def is_pod_unschedulable(release: Release) -> bool:
+    conditions = [condition for pod in release.pods().values() for condition in pod["status"].get("conditions", [])]
+    return any(condition.get("reason") == "Unschedulable" for condition in conditions)
 
 
 @scenario(Phase.LAST)

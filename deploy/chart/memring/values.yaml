@@ -135,6 +135,8 @@ terminationGracePeriodSeconds: null
 # -- What the copies of an item [must not share](README.md#machines-and-zones): `machine` or `zone`. A change restarts the pods, and moves copies
 # @default -- by `zone.fromPodLabel` and `zone.name`
 failureDomain: ""
+# -- `hard` [requires a machine for each pod](README.md#one-pod-for-each-machine). With `soft`, pods share a machine if no other is free, as after a drain
+podAntiAffinityPreset: soft
 zone:
   # -- Without `failureDomain`, read a node's zone from its pod's label `topology.kubernetes.io/zone`. Kubernetes sets the label from version 1.35. Before that, the zone is empty unless another tool sets it
   fromPodLabel: true

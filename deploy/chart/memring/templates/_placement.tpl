@@ -14,19 +14,30 @@
 {{- /*
 `affinity`, with soft anti-affinity unless the values have their own rules for spreading. The scheduler ignores all soft spread
 constraints on a machine that lacks one of their labels, but it applies each term of an anti-affinity by itself. Zones weigh more than
-machines, because the smallest zone limits what the cache holds.
+machines, because the smallest zone limits what the cache holds. The preset `hard` adds its rule to any others.
 */ -}}
 {{- define "memring.affinity" -}}
 {{- $affinity := tpl (toYaml (.Values.affinity | default dict)) . | fromYaml -}}
-{{- if and (kindIs "invalid" .Values.topologySpreadConstraints) (not (hasKey $affinity "podAntiAffinity")) -}}
 {{- $selector := dict "matchLabels" (include "memring.selectorLabels" . | fromYaml) -}}
+{{- if and (kindIs "invalid" .Values.topologySpreadConstraints) (not (hasKey $affinity "podAntiAffinity")) -}}
 {{- $terms := list -}}
 {{- range $key, $weight := dict "kubernetes.io/hostname" 50 "topology.kubernetes.io/zone" 100 -}}
 {{- $terms = append $terms (dict "weight" $weight "podAffinityTerm" (dict "topologyKey" $key "labelSelector" $selector)) -}}
 {{- end -}}
 {{- $_ := set $affinity "podAntiAffinity" (dict "preferredDuringSchedulingIgnoredDuringExecution" $terms) -}}
 {{- end -}}
+{{- if include "memring.needsOwnMachine" . -}}
+{{- $rules := get $affinity "podAntiAffinity" | default dict -}}
+{{- $required := get $rules "requiredDuringSchedulingIgnoredDuringExecution" | default list -}}
+{{- $required = append $required (dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector) -}}
+{{- $_ := set $rules "requiredDuringSchedulingIgnoredDuringExecution" $required -}}
+{{- $_ := set $affinity "podAntiAffinity" $rules -}}
+{{- end -}}
 {{- with $affinity }}{{ toYaml . }}{{ end -}}
+{{- end -}}
+
+{{- define "memring.needsOwnMachine" -}}
+{{- if eq (toString .Values.podAntiAffinityPreset) "hard" }}true{{ end -}}
 {{- end -}}
 
 {{- /* Whether nodes read the zone label of their machine. From 1.35, Kubernetes copies that label to the pod. */ -}}

@@ -97,3 +97,32 @@ tests:
     asserts:
       - failedTemplate:
           errorMessage: "memring: set failureDomain or zone.name, not both"
+
+  - it: requires a machine for each pod, and still prefers different zones
+    template: statefulset.yaml
+    set:
+      podAntiAffinityPreset: hard
+    asserts:
+      - equal:
+          path: spec.template.spec.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution
+          value:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {app.kubernetes.io/name: memring, app.kubernetes.io/instance: r, app.kubernetes.io/component: node}
+      - equal:
+          path: spec.template.spec.affinity.podAntiAffinity.preferredDuringSchedulingIgnoredDuringExecution[1].podAffinityTerm.topologyKey
+          value: topology.kubernetes.io/zone
+
+  - it: adds the required rule to a user's own rules
+    template: statefulset.yaml
+    set:
+      podAntiAffinityPreset: hard
+      topologySpreadConstraints: []
+      affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack}]
+    asserts:
+      - equal:
+          path: spec.template.spec.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[0].topologyKey
+          value: rack
+      - equal:
+          path: spec.template.spec.affinity.podAntiAffinity.requiredDuringSchedulingIgnoredDuringExecution[1].topologyKey
+          value: kubernetes.io/hostname
