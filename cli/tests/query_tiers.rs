@@ -99,7 +99,8 @@ fn the_shares_for_mimir_fit_its_keys() {
             (&expanded, Some("E2:")),
             // pkg/storage/tsdb/indexcache/remote.go: labelNamesCacheKey, labelValuesCacheKey
             (&format!("LN:tenant:{block}:Zm9vOmJhcg"), Some("LN:")),
-            (&format!("LV2:tenant:{block}:Zm9vOmJhcg"), Some("LV2:")),
+            (&format!("LV2:tenant:{block}:Zm9vOmJhcg"), Some("LV")),
+            (&format!("LV3:tenant:{block}:Zm9vOmJhcg"), Some("LV")),
             (&labels, Some("1@")),
             (&format!("1@{}", hashed("user-1:up:60000:19000")), Some("1@")),
         ],

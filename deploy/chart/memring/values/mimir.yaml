@@ -21,6 +21,6 @@ namespaces:
   - {prefix: "content:", memoryMin: 2%}
   # Results.
   - {prefix: "1@", memoryMin: 5%}
-  # The label names and label values of blocks, which are also in the index cache.
+  # The label names and label values (LV2: and LV3:) of blocks, which are also in the index cache.
   - {prefix: "LN:", read: one, write: one, coldCopies: 1, memoryMin: 1%}
-  - {prefix: "LV2:", read: one, write: one, coldCopies: 1, memoryMin: 1%}
+  - {prefix: "LV", read: one, write: one, coldCopies: 1, memoryMin: 1%}
