@@ -287,6 +287,7 @@ def tls_install(release):
     """The README's installs with TLS: with files of one's own, and with the objects of cert-manager."""
     release.run_readme("memring certs create")
     release.run_readme("tls.enabled=true,tls.existingSecret")
+    release.run_readme("auth.adminTokenSecret")
     release.settle(3)
     run_notes(release)
     release.run("helm uninstall cache")

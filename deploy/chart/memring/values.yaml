@@ -95,6 +95,8 @@ auth:
   existingSecret: ""
   # -- Key of the file in the Secret
   key: users
+  # -- Secret with the [admin token](README.md#the-admin-token) as `token`. With TLS or logins, the web dashboard needs it to show keys, clients and events
+  adminTokenSecret: ""
 tls:
   # -- Use [TLS](README.md#tls) for clients, between nodes and for metrics
   enabled: false

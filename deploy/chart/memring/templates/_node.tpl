@@ -127,6 +127,11 @@ Addresses for clients. With `tls.allowPlainClients`, each address also has a por
 - name: MEMRING_PASSWORD_FILE
   value: /etc/memring/auth/{{ .Values.auth.key }}
 {{- end }}
+{{- if .Values.auth.adminTokenSecret }}
+{{- /* The node requires this token, and commands in the pod present it. */}}
+- name: MEMRING_ADMIN_TOKEN_FILE
+  value: /etc/memring/admin/token
+{{- end }}
 {{- /* The preStop hook reads the files of the node from the environment, too. */}}
 {{- if include "memring.hasTls" . }}
 - name: MEMRING_TLS_CERT
@@ -210,6 +215,11 @@ memory_max = {{ include "memring.wholeSize" . | toJson }}
   mountPath: /etc/memring/auth
   readOnly: true
 {{- end }}
+{{- if .Values.auth.adminTokenSecret }}
+- name: admin-token
+  mountPath: /etc/memring/admin
+  readOnly: true
+{{- end }}
 {{- if include "memring.hasTls" . }}
 - name: tls
   mountPath: /etc/memring/tls
@@ -244,6 +254,13 @@ memory_max = {{ include "memring.wholeSize" . | toJson }}
 - name: auth
   secret:
     secretName: {{ .Values.auth.existingSecret }}
+{{- end }}
+{{- with .Values.auth.adminTokenSecret }}
+- name: admin-token
+  secret:
+    secretName: {{ . }}
+    items:
+      {{- include "memring.secretItems" (list "token") | nindent 6 }}
 {{- end }}
 {{- if include "memring.hasTls" . }}
 - name: tls

@@ -57,3 +57,12 @@ tests:
     asserts:
       - matchRegexRaw:
           pattern: even if a node is still filling
+
+  - it: warns of a rollback across the move to TLS, and names the value for the token
+    release:
+      upgrade: true
+    set:
+      tls.enabled: true
+    asserts:
+      - matchRegexRaw:
+          pattern: (?s)Go back from TLS.*auth.adminTokenSecret
