@@ -24,7 +24,8 @@ pub(crate) fn command() -> Command {
         .args(servers::arguments())
         .arg(json::argument("Print one JSON object with the reason and the replicas"))
         .after_help(
-            "The reason for a miss is expired, deleted, flushed, probably evicted, too large, quorum not reached, or unknown.\n\
+            "The reason for a miss is expired, deleted, flushed, probably evicted, unavailable, lost, too large,\n\
+             quorum not reached, or unknown.\n\
              The command changes nothing, and does not count as a read. The exit code is 1 if the key has no value.\n\n\
              Examples:\n  memring explain greeting\n  memring explain user:17 --server memring-0:11211 --json",
         )

@@ -35,7 +35,8 @@ pub enum MemberAnswer {
 pub struct Explanation {
     /// Whether enough replicas answer, and the newest entry among them is a live item.
     pub found: bool,
-    /// Why not: `expired`, `deleted`, `flushed`, `probably_evicted`, `too_large`, `quorum_not_reached` or `unknown`.
+    /// Why not: `expired`, `deleted`, `flushed`, `probably_evicted`, `unavailable`, `lost`, `too_large`,
+    /// `quorum_not_reached` or `unknown`.
     pub reason: Option<&'static str>,
     /// The same as one sentence.
     pub summary: String,
@@ -132,6 +133,20 @@ struct ReplicaReport<'a> {
 }
 
 impl ReplicaReport<'_> {
+    fn is_witness(&self) -> bool {
+        matches!(self.answer, MemberAnswer::Report(KeyReport { copy: KeyCopy::Witness(_), .. }))
+    }
+
+    /// Why reads must do without this replica, if they must.
+    fn absence(&self) -> Option<&'static str> {
+        match self.answer {
+            MemberAnswer::Silent if self.is_up => Some("does not answer"),
+            MemberAnswer::Silent => Some("is down"),
+            MemberAnswer::Report(report) if !report.is_synced => Some("is recovering"),
+            MemberAnswer::Report(_) | MemberAnswer::Unsupported => None,
+        }
+    }
+
     fn row(&self, now: UnixMillis) -> ReplicaRow {
         let row = ReplicaRow { node: self.name.to_owned(), note: self.note(now), ..ReplicaRow::default() };
         let MemberAnswer::Report(report) = self.answer else { return ReplicaRow { holds: "no_answer", ..row } };
@@ -155,8 +170,7 @@ impl ReplicaReport<'_> {
     fn note(&self, now: UnixMillis) -> Option<String> {
         Some(match self.answer {
             MemberAnswer::Unsupported => "runs an older release that cannot explain keys".to_owned(),
-            MemberAnswer::Silent if self.is_up => "does not answer".to_owned(),
-            MemberAnswer::Silent => "is down".to_owned(),
+            MemberAnswer::Silent => self.absence()?.to_owned(),
             MemberAnswer::Report(KeyReport { is_synced: false, .. }) => "is recovering; reads skip it".to_owned(),
             MemberAnswer::Report(KeyReport { was_evicted: true, .. }) => "evicted".to_owned(),
             MemberAnswer::Report(report) => verdict::describe(report.removal?, now),

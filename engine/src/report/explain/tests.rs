@@ -73,6 +73,28 @@ fn the_newest_version_and_the_latest_event_decide() {
 }
 
 #[test]
+fn eviction_is_not_blamed_for_what_a_node_has_taken_with_it() {
+    let witness = Report(KeyReport { copy: KeyCopy::Witness(version(5)), ..nothing() });
+    let evicted = Report(KeyReport { was_evicted: true, ..nothing() });
+    let full = Report(KeyReport { untracked: Some(UntrackedLoss::Evictions), ..nothing() });
+    let recovering = Report(KeyReport::default());
+
+    for (answers, reason, words) in [
+        ([Silent, witness, witness], "unavailable", "n1 does not answer"),
+        ([recovering, witness, witness], "unavailable", "n1 is recovering"),
+        ([witness, Silent, witness], "unavailable", "n2 does not answer"),
+        ([witness; 3], "lost", "crashed"),
+        ([Silent, full, full], "unknown", "n1 does not answer"),
+        ([evicted, witness, Silent], "probably_evicted", "on n1"),
+        ([Silent, evicted, witness], "probably_evicted", "on n2"),
+        ([full, witness, Silent], "probably_evicted", "evicted"),
+    ] {
+        let (found, summary) = verdict(answers, None);
+        assert!(found == Some(reason) && summary.contains(words), "{answers:?}: {found:?}, {summary}");
+    }
+}
+
+#[test]
 fn older_replicas_are_named_and_count_for_the_quorum() {
     let summary = "The newest version is on 1 of 3 replicas; n2, n3 cannot answer (older release).";
     assert_eq!(verdict([item(1), Unsupported, Unsupported], None), (None, summary.to_owned()));

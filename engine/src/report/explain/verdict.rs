@@ -58,6 +58,11 @@ impl Evidence<'_> {
         unsupporting.map(|replica| replica.name).collect()
     }
 
+    /// A clause such as "n3 is down" for each replica that reads must do without.
+    fn absences(&self) -> Vec<String> {
+        self.replicas.iter().filter_map(|replica| Some(format!("{} {}", replica.name, replica.absence()?))).collect()
+    }
+
     fn evicting_replicas(&self) -> Vec<&str> {
         self.reports().filter(|(_, report)| report.was_evicted).map(|(name, _)| name).collect()
     }
@@ -87,8 +92,7 @@ impl Evidence<'_> {
             return None;
         }
         if holders == 0 {
-            let summary = "The item was cold, and its last copies were evicted or are on nodes that are away.";
-            return Some(KeyVerdict::miss("probably_evicted", summary.to_owned()));
+            return Some(self.cold_miss());
         }
 
         let unsupporting = self.unsupporting_replicas();
@@ -103,6 +107,34 @@ impl Evidence<'_> {
         };
         let summary = format!("The newest version is on {holders} of {} replicas{caveat}.", self.replicas.len());
         Some(KeyVerdict { reason: None, summary })
+    }
+
+    /// Explains why only witness records are left. The first replicas keep a cold value, and remove their record when they
+    /// evict it. So the first replica without a witness record shows what has happened.
+    fn cold_miss(&self) -> KeyVerdict {
+        let evicting = self.evicting_replicas();
+        if !evicting.is_empty() {
+            let summary =
+                format!("The item was cold, and was probably evicted to free memory on {}.", evicting.join(", "));
+            return KeyVerdict::miss("probably_evicted", summary);
+        }
+
+        let Some(keeper) = self.replicas.iter().find(|replica| !replica.is_witness()) else {
+            let summary =
+                "The item was cold, and its last copy was lost when a node crashed, restarted or left the ring.";
+            return KeyVerdict::miss("lost", summary.to_owned());
+        };
+
+        if let Some(absence) = keeper.absence() {
+            let summary = format!(
+                "The item was cold, and its last copy was on a node that is away: {} {absence}. A crash loses it.",
+                keeper.name
+            );
+            return KeyVerdict::miss("unavailable", summary);
+        }
+
+        let summary = "The item was cold, and its last copies were evicted or are on nodes that are away.";
+        KeyVerdict::miss("probably_evicted", summary.to_owned())
     }
 
     /// The latest expiry, flush or deletion that a replica remembers. At equal times a deletion ranks last.
@@ -179,6 +211,8 @@ impl Evidence<'_> {
         }
 
         let (reason, cause) = match losses.first()? {
+            // The only copy may be on the replica that is away, whereas a flush covers that one too.
+            UntrackedLoss::Evictions if !self.absences().is_empty() => return None,
             UntrackedLoss::Evictions => ("probably_evicted", "evicted, because the replicas have run full".to_owned()),
             UntrackedLoss::Flush(at_ms) => ("flushed", format!("flushed {}", ago(*at_ms, self.now))),
         };
@@ -188,10 +222,14 @@ impl Evidence<'_> {
 
     fn unknown(&self) -> KeyVerdict {
         let unsupporting = self.unsupporting_replicas();
-        let summary = if unsupporting.is_empty() {
-            "No replica has a trace of the key: it was never written, or was lost long ago or in a restart.".to_owned()
-        } else {
+        let absences = self.absences();
+
+        let summary = if !unsupporting.is_empty() {
             format!("No replica that answers has a trace of the key; {}.", cannot_answer(&unsupporting))
+        } else if !absences.is_empty() {
+            format!("No replica that answers has a trace of the key; {}.", absences.join("; "))
+        } else {
+            "No replica has a trace of the key: it was never written, or was lost long ago or in a restart.".to_owned()
         };
         KeyVerdict::miss("unknown", summary)
     }
