@@ -79,6 +79,7 @@ mod stalls;
 mod stats;
 mod stopping;
 mod systemd;
+mod thread_limit;
 mod tls;
 mod tls_ports;
 mod top;

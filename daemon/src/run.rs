@@ -186,7 +186,8 @@ async fn run(
     dir: Option<DataDir>,
     on_listening: impl FnOnce(),
     listeners: &mut Listeners,
-) -> Result<(), String> {
+) -> Result<AfterStop, String> {
+    threads::reserve().await.map_err(|error| format!("cannot start a thread: {error}"))?;
     let (stops, stop_requests) = mpsc::channel(STOPS_MAX);
     let mut signals = Signals::new(config.until_stdin_closes, stop_requests)
         .map_err(|error| format!("cannot watch signals: {error}"))?;

@@ -7,7 +7,9 @@ use axum::extract::State;
 use axum::response::Json;
 use memring_engine::report::{ClusterView, MemberRow, cluster_view, stat_lines};
 use memring_engine::state::{NamespaceReport, Shared};
+use memring_server::runtime::threads;
 use memring_server::telemetry::recent::SAMPLE_PERIOD;
+use tokio::sync::oneshot;
 
 use super::fan_out::QueryError;
 use super::{Admin, fan_out};
@@ -26,9 +28,11 @@ pub(super) async fn findings(State(admin): State<Arc<Admin>>) -> Json<Vec<Doctor
 
 pub(super) async fn notes(State(admin): State<Arc<Admin>>) -> Json<Vec<DoctorNote>> {
     let results = collect_reports(&admin).await;
+
     // The placement of a large ring takes too long for the control thread.
-    let notes = tokio::task::spawn_blocking(move || doctor::notes(&results)).await;
-    Json(notes.unwrap_or_default())
+    let (sender, notes) = oneshot::channel();
+    threads::spawn_or_queue("notes".to_owned(), move || drop(sender.send(doctor::notes(&results))));
+    Json(notes.await.unwrap_or_default())
 }
 
 /// Periodically samples the counters of refusals and disk errors. Never returns.
