@@ -1,9 +1,11 @@
-//! Which ports clients discover while nodes have ports with and without TLS.
+//! Which ports clients discover while nodes have ports with and without TLS, and what they get at the wrong one.
 
-use std::net::SocketAddr;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
 
+use crate::certificates::{Authority, for_days};
 use crate::guarded::{TlsCluster, TlsNode, serve_plain};
-use crate::real::{capture, eventually, memring};
+use crate::real::{capture, eventually, memring, start_node};
 
 #[test]
 fn a_client_discovers_ports_of_its_own_kind() {
@@ -37,4 +39,20 @@ fn a_client_discovers_ports_of_its_own_kind() {
         let first = list(n1);
         (named_in(&first) == plain && list(n2) == first && list(n3) == first).then_some(())
     });
+}
+
+#[test]
+fn plain_http_to_an_admin_port_with_tls_is_answered_without_a_reset() {
+    let files = Authority::new();
+    files.sign("n1", &["127.0.0.1"], for_days(1));
+    let node = start_node(&["-t", "1", "--tls-cert", &files.text("n1.crt"), "--tls-key", &files.text("n1.key")]);
+
+    for _ in 0..10 {
+        let mut client = TcpStream::connect(&node.admin).expect("it listens");
+        client.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").expect("sent");
+
+        let mut answer = String::new();
+        client.read_to_string(&mut answer).expect("no reset");
+        assert!(answer.ends_with("This port speaks HTTPS.\n"), "{answer}");
+    }
 }

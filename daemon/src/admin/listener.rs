@@ -13,7 +13,7 @@ use axum::extract::connect_info::Connected;
 use axum::serve::{IncomingStream, Listener};
 use memring_server::security::handshakes::{TlsAcceptor, has_hung_up};
 use memring_tls::{SecureStream, TLS_HANDSHAKE};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Sleep;
@@ -29,6 +29,10 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The response to plaintext HTTP on a port that requires TLS.
 const TLS_REQUIRED: &[u8] = b"HTTP/1.0 400 Bad Request\r\nConnection: close\r\n\r\nThis port speaks HTTPS.\n";
+
+/// How long a refused client may take to close, and how much it may send until then. Any real request fits.
+const REFUSAL_TIME_MAX: Duration = Duration::from_secs(2);
+const REFUSED_BYTES_MAX: u64 = 64 * 1024;
 
 /// What the handlers know about an HTTP connection.
 #[derive(Clone, Debug, Default)]
@@ -104,7 +108,7 @@ async fn accept_loop(
     }
 }
 
-async fn negotiate_tls(mut stream: TcpStream, tls: &TlsAcceptor) -> io::Result<(HttpStream, AdminClient)> {
+async fn negotiate_tls(stream: TcpStream, tls: &TlsAcceptor) -> io::Result<(HttpStream, AdminClient)> {
     let plain = AdminClient::default();
     let Some(session) = tls.security.admin_session() else { return Ok((HttpStream::Plain(stream), plain)) };
     let mut first = [0];
@@ -115,13 +119,22 @@ async fn negotiate_tls(mut stream: TcpStream, tls: &TlsAcceptor) -> io::Result<(
         if tls.security.options().open_probes {
             return Ok((HttpStream::Plain(stream), AdminClient { lacks_tls: true, ..plain }));
         }
-        // If the write fails, the client has most likely disconnected.
-        let _ = stream.write_all(TLS_REQUIRED).await;
+        // If this fails, the client has most likely disconnected.
+        let _ = tokio::time::timeout(REFUSAL_TIME_MAX, refuse_plaintext(stream)).await;
         return Err(io::Error::new(io::ErrorKind::InvalidData, "it does not speak TLS"));
     }
     let (stream, session) = tls.handshake(stream.into_std()?, session).await?;
     let client = AdminClient { has_certificate: session.peer_certificate().is_some(), ..plain };
     Ok((HttpStream::Tls(Box::new(SecureStream::new(TcpStream::from_std(stream)?, session))), client))
+}
+
+/// Answers, and reads until the client closes. Closing with an unread request would reset the connection, which can
+/// discard the answer and ends `kubectl port-forward`.
+async fn refuse_plaintext(mut stream: TcpStream) -> io::Result<u64> {
+    stream.write_all(TLS_REQUIRED).await?;
+    stream.shutdown().await?;
+
+    tokio::io::copy(&mut stream.take(REFUSED_BYTES_MAX), &mut tokio::io::sink()).await
 }
 
 impl Listener for AdminListener {
