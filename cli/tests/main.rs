@@ -45,6 +45,7 @@ mod mirror;
 mod mixed_ring;
 mod names;
 mod networks;
+mod new_address;
 mod older_release;
 mod older_release_memory;
 mod openssl;

@@ -11,6 +11,10 @@ use crate::real::{self, Node, capture, copy_environment, memring, scratch_path, 
 /// Two networks, of which the second has the way to the world.
 const TWO_NETWORKS: &str = "link d0 10.9.0.1/24; link d1 10.8.0.1/24; ip route add default via 10.8.0.254 dev d1";
 
+/// An address from which the kernel derives a temporary one, which it prefers as the source.
+pub(crate) const TEMPORARY: &str = "cd /proc/sys/net/ipv6/conf/default; echo 2 >use_tempaddr; echo 0 >accept_dad; \
+                         link d0 fd00::1/64 'nodad mngtmpaddr'";
+
 /// The same command in a network of its own, made by these words of a shell; `link NAME ADDRESS` makes a network.
 pub(crate) fn within(network: &str, command: &Command) -> Command {
     let script = format!(
@@ -54,10 +58,31 @@ fn a_node_advertises_the_address_on_the_route_to_its_peers() {
         (no_way_out, &["-l", "0.0.0.0", "--join", "no-such-host.invalid"], "10.9.0.1:"),
         (both, &["-l", "::", "--join", "fd00::2"], "[fd00::1]:"),
         (both, &["-l", "0.0.0.0,::", "--join", "fd00::2"], "[fd00::1]:"),
+        (both, &["-l", "::", "--join", "fd00::2,10.9.0.2"], "10.9.0.1:"),
+        (TWO_NETWORKS, &["-l", "0.0.0.0", "--advertise", "d0"], "10.9.0.1:"),
+        (TWO_NETWORKS, &["-l", "0.0.0.0", "--advertise", "d1:7", "--join", "10.9.0.2"], "10.8.0.1:7"),
+        (TWO_NETWORKS, &["-l", "0.0.0.0", "--advertise", "10.9.0.0/16"], "10.9.0.1:"),
+        (both, &["-l", "::", "--advertise", "fd00::/8", "--join", "10.9.0.2"], "[fd00::1]:"),
+        (TEMPORARY, &["-l", "::", "--join", "fd00::2"], "[fd00::1]:"),
         ("", &["-l", "0.0.0.0"], "127.0.0.1:"),
     ] {
         let node = Node::run(&mut within(network, &serve_command(arguments)));
         assert!(node.advertised.starts_with(advertised), "{arguments:?} in {network:?}: {}", node.advertised);
+    }
+}
+
+#[test]
+fn a_node_without_an_address_in_the_scope_of_advertise_does_not_start() {
+    if !are_there_namespaces() {
+        return;
+    }
+    for (listen, scope) in [("0.0.0.0", "d0p"), ("0.0.0.0", "192.168.0.0/16"), ("10.9.0.1", "d1")] {
+        let (code, _, error) =
+            capture(&mut within(TWO_NETWORKS, &serve_command(&["-l", listen, "--advertise", scope])));
+        assert!(
+            code == Some(1) && error.contains(&format!("--advertise {scope}: this host has no address")),
+            "{error}"
+        );
     }
 }
 

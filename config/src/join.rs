@@ -9,6 +9,7 @@ use std::num::NonZeroU16;
 use memring_engine::cluster::membership::JoinKind;
 use memring_protocol::key::Token;
 
+use super::limits::Network;
 use super::options::HOST_BYTES_MAX;
 
 /// A host at which to look for other nodes.
@@ -23,8 +24,10 @@ pub struct JoinTarget {
 /// The address and ports that a node advertises instead of those that it listens on.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct AdvertisedAddresses {
-    /// `--advertise`.
+    /// `--advertise` with an address, or with the name of a host or an interface.
     pub peer: Option<JoinTarget>,
+    /// `--advertise` with a range of addresses.
+    pub network: Option<Network>,
     /// `--advertise-client-port`.
     pub client_port: Option<u16>,
     /// `--advertise-admin-port`.
@@ -79,10 +82,19 @@ pub(crate) fn targets(text: &str) -> Result<Vec<JoinTarget>, String> {
     Ok(targets)
 }
 
-/// Parses `--advertise`. The host may be an IPv6 address with a zone.
-pub(crate) fn advertised(text: &str) -> Result<JoinTarget, String> {
+impl AdvertisedAddresses {
+    /// Parses `--advertise`, and replaces its value from an earlier source.
+    pub(crate) fn set_peer(&mut self, text: &str) -> Result<(), String> {
+        self.network = Network::parse(text).filter(|_| text.contains('/'));
+        self.peer = if self.network.is_some() { None } else { Some(advertised(text)?) };
+        Ok(())
+    }
+}
+
+/// Parses a host of `--advertise`, which may be an IPv6 address with a zone.
+fn advertised(text: &str) -> Result<JoinTarget, String> {
     if text.contains([',', ' ', '/']) || text.len() > HOST_BYTES_MAX {
-        return Err("expected one address or host name".to_owned());
+        return Err("expected one address, host name, interface or network such as 10.0.0.0/8".to_owned());
     }
 
     let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
@@ -154,6 +166,19 @@ mod tests {
             assert_eq!(parsed(text), Some((host.to_owned(), port)));
         }
         assert_eq!(["", "a:0", "a:b", "a,b"].map(parsed), [None, None, None, None]);
+    }
+
+    #[test]
+    fn an_advertised_network_and_an_address_replace_each_other() {
+        let mut advertised = AdvertisedAddresses::default();
+        for (text, is_network) in [("10.0.0.1", false), ("10.0.0.0/8", true), ("fd00::/64", true), ("eth0", false)] {
+            assert_eq!(advertised.set_peer(text), Ok(()));
+            assert_eq!((advertised.network.is_some(), advertised.peer.is_some()), (is_network, !is_network), "{text}");
+        }
+
+        for text in ["10.0.0.0/33", "10.0.0.0/", "/8", "eth0/8"] {
+            assert!(advertised.set_peer(text).is_err(), "{text}");
+        }
     }
 
     #[test]

@@ -201,7 +201,8 @@ pub(crate) const OPTIONS: &[OptionSpec] = &[
         |c, t| put(&mut c.security.allow_plain_peers, boolean(t))),
     option("advertise", None, Value("HOST[:PEERPORT]"), "detected at the start",
         "Address at which other nodes and clients reach this node, with its peer port if that is mapped to a different \
-         number", |c, t| put(&mut c.advertise.peer, join::advertised(t).map(Some))),
+         number. With an interface (eth0) or a network (10.0.0.0/8), the node takes its address from there",
+        |c, t| c.advertise.set_peer(t)),
     option("advertise-client-port", None, Value("PORT"), "as --port",
         "Client port to advertise to clients, if it is mapped to a different number",
         |c, t| put(&mut c.advertise.client_port, number(t, 1, 65_535).map(Some))),

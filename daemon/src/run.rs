@@ -15,6 +15,7 @@ mod first_clients;
 mod identity;
 mod loading;
 mod memory_file;
+mod new_address;
 mod ownership;
 mod persistence;
 mod preflight;
@@ -26,6 +27,7 @@ mod workers;
 use std::cell::RefCell;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io;
+use std::net::Ipv6Addr;
 use std::path::Path;
 use std::process::ExitCode;
 use std::rc::Rc;
@@ -73,6 +75,7 @@ use self::workers::{control_loop, start_workers};
 use crate::admin::metrics::Metrics;
 use crate::admin::startup::StartWatch;
 use crate::admin::{self, Admin};
+use crate::net::advertise::{self, Choice};
 use crate::net::sockets;
 use crate::node::cgroup;
 use crate::node::join::{JoinProblems, Joiner};
@@ -140,9 +143,14 @@ fn run_to_exit(config: &Config, on_listening: impl FnOnce()) -> ExitCode {
 
     log::report_dropped();
     match outcome {
-        Ok(()) => {
+        Ok(AfterStop::Exit) => {
             tracing::info!("stopped");
             ExitCode::SUCCESS
+        }
+        Ok(AfterStop::Restart) => {
+            log::flush_before_exit();
+            tracing::error!("cannot restart with the new address: {}", new_address::restart(config));
+            ExitCode::FAILURE
         }
         Err(reason) => {
             tracing::error!("{reason}");
@@ -163,6 +171,8 @@ struct Process {
     /// The histograms of each worker. Empty if latency is not measured.
     latencies: Vec<Arc<Latencies>>,
     link_budget: Arc<LinkBudget>,
+    /// The address from which links to IPv6 peers are dialled, unless the kernel chooses it.
+    link_source: Option<Ipv6Addr>,
     phase: watch::Sender<Phase>,
     /// The handles that wake the workers, so that they notice a change of the phase or of the rate limits.
     wakers: Rc<RefCell<Vec<Arc<ThreadWaker>>>>,
@@ -211,7 +221,7 @@ async fn run(
         never = process.report_loading(config, &gossip) => match never {},
     };
     if !is_restored {
-        return Ok(());
+        return Ok(AfterStop::Exit);
     }
 
     // Phase 3: start the threads. Connections queue in the listen backlog meanwhile.
@@ -242,12 +252,13 @@ async fn run(
         tokio::task::spawn_local(joiner.run());
     }
 
-    let stopped = process.until_stopped(config, dir.as_ref(), &control, &mut signals, &handles, must_exit).await;
+    let failure = until_failure(&handles, must_exit);
+    let stopped = process.until_stopped(config, dir.as_ref(), &control, &mut signals, sockets.choice, failure).await;
     recovery.stop();
 
     let is_graceful = matches!(stopped, Ok(Shutdown::Graceful { .. }));
     let all_workers_exited = process.join_workers(handles, is_graceful, &mut signals).await;
-    if let Ok(Shutdown::Graceful { signalled_at }) = stopped {
+    if let Ok(Shutdown::Graceful { signalled_at, .. }) = stopped {
         control::save_hints(&control, &process.shared).await;
         let saved = async {
             // A worker that still runs could acknowledge a write that the saved items lack.
@@ -257,15 +268,32 @@ async fn run(
         };
         tokio::join!(saved, Traces::flush(traces));
     }
-    stopped.map(drop)
+    stopped.map(|shutdown| shutdown.then(&mut signals))
 }
 
 /// How a node stops.
 enum Shutdown {
     /// The node saves its hints and items. `signalled_at` is the time of the request plus `--stop-delay`.
-    Graceful { signalled_at: Mono },
+    Graceful { signalled_at: Mono, then: AfterStop },
     /// The node saves nothing.
     Immediate,
+}
+
+#[derive(Clone, Copy)]
+enum AfterStop {
+    Exit,
+    /// The process starts again, to advertise another address.
+    Restart,
+}
+
+impl Shutdown {
+    /// A request to stop that has arrived meanwhile cancels a restart.
+    fn then(self, signals: &mut Signals) -> AfterStop {
+        match self {
+            Self::Graceful { then, .. } if !signals.has_requested_stop() => then,
+            Self::Graceful { .. } | Self::Immediate => AfterStop::Exit,
+        }
+    }
 }
 
 /// Starts the tasks that pass the results of the disk and recovery threads to the control thread.
@@ -329,6 +357,7 @@ impl Process {
         let context = Arc::new(ServerContext::new(config, Arc::clone(&shared), resources, stops, security, disks));
         Ok(Self {
             link_budget,
+            link_source: advertise::link_source(shared.settings().peer.ip()),
             clock,
             shared,
             // There is one heartbeat for each worker, and the last one belongs to the control thread.
@@ -365,8 +394,8 @@ impl Process {
         dir: Option<&DataDir>,
         control: &Rc<control::ControlLoop>,
         signals: &mut Signals,
-        handles: &[JoinHandle<io::Result<()>>],
-        must_exit: oneshot::Receiver<String>,
+        choice: Option<Choice>,
+        failure: impl Future<Output = String>,
     ) -> Result<Shutdown, String> {
         tokio::select! {
             stop = signals.next() => {
@@ -380,10 +409,16 @@ impl Process {
                 if !is_graceful && self.shared.settings().keeps_items {
                     tracing::error!("the items are not saved, because the node stops at once; one SIGTERM saves them");
                 }
-                Ok(if is_graceful { Shutdown::Graceful { signalled_at } } else { Shutdown::Immediate })
+                Ok(if is_graceful { Shutdown::Graceful { signalled_at, then: AfterStop::Exit } } else { Shutdown::Immediate })
             }
-            () = until_one_exits(handles) => Err("a worker thread has ended".to_owned()),
-            Ok(reason) = must_exit => Err(reason),
+            () = new_address::until_needed(config, &self.shared, choice) => {
+                let signalled_at = self.clock.mono();
+                self.mark_stop(config, dir).await;
+
+                self.stop_for_restart(control).await;
+                Ok(Shutdown::Graceful { signalled_at, then: AfterStop::Restart })
+            }
+            reason = failure => Err(reason),
         }
     }
 
@@ -473,6 +508,14 @@ impl Process {
 /// source of randomness.
 fn random_seed() -> u64 {
     RandomState::new().build_hasher().finish()
+}
+
+/// Waits until the node cannot go on, and returns why.
+async fn until_failure(handles: &[JoinHandle<io::Result<()>>], must_exit: oneshot::Receiver<String>) -> String {
+    tokio::select! {
+        () = until_one_exits(handles) => "a worker thread has ended".to_owned(),
+        Ok(reason) = must_exit => reason,
+    }
 }
 
 async fn until_one_exits(handles: &[JoinHandle<io::Result<()>>]) {

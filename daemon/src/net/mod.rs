@@ -2,6 +2,7 @@
 
 pub(crate) mod advertise;
 pub(crate) mod http;
+mod interfaces;
 pub(crate) mod probe;
 pub(crate) mod resolver;
 pub(crate) mod sockets;

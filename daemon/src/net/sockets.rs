@@ -19,7 +19,7 @@ use socket2::{Domain, SockAddr, Socket, TcpKeepalive, Type};
 use tokio::net::{TcpListener, UnixListener, lookup_host};
 
 use self::overlap::ResolvedListen;
-use crate::net::advertise::own_address;
+use crate::net::advertise::{Choice, OwnAddress, own_address};
 
 /// The listen backlog of the peer and admin ports.
 const BACKLOG: i32 = 1024;
@@ -39,6 +39,8 @@ pub(crate) struct Sockets {
     /// The bound addresses of the peer and admin ports.
     pub(crate) local_addresses: [SocketAddr; 2],
     pub(crate) advertised: BoundAddresses,
+    /// How the advertised address was chosen, unless the options determine it.
+    pub(crate) choice: Option<Choice>,
 }
 
 /// A TCP socket that is bound but not listening yet, so connects are refused and retried.
@@ -121,7 +123,7 @@ struct Ports {
     clients: Vec<ClientSocket>,
     peers: BoundTcp,
     admin: BoundTcp,
-    advertised_ip: IpAddr,
+    own: OwnAddress,
 }
 
 impl Binder {
@@ -155,7 +157,7 @@ impl Binder {
             self.bind(address, false, flag).map_err(|error| cannot_listen(address, flag, &error))
         };
         let (peers, admin) = (bind_port(config.peer_port, "peer-port")?, bind_port(config.admin_port, "admin-port")?);
-        Ok(Ports { clients, peers, admin, advertised_ip: own_address(config, ip, flag).await? })
+        Ok(Ports { clients, peers, admin, own: own_address(config, ip, flag).await? })
     }
 }
 
@@ -168,7 +170,8 @@ pub(crate) async fn try_ports(config: &Config) -> Result<Vec<SocketAddr>, String
 
 /// Binds all sockets. Only the admin port listens afterwards. An error is one line that names the option.
 pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
-    let Ports { mut clients, peers, admin, advertised_ip } = Binder::default().bind_all(config).await?;
+    let Ports { mut clients, peers, admin, own } = Binder::default().bind_all(config).await?;
+    let OwnAddress { ip: advertised_ip, choice } = own;
     let client_addresses: Vec<SocketAddr> = clients.iter().filter_map(ClientSocket::tcp_address).collect();
     // Ports with a key prefix are not advertised, because clients send unprefixed requests to advertised ports.
     let unprefixed = clients.iter().filter(|client| client.is_unprefixed());
@@ -194,7 +197,7 @@ pub(crate) async fn bind(config: &Config) -> Result<Sockets, String> {
         let socket = bind_path(path, config.engine.socket_mode);
         clients.push(socket.map_err(|why| format!("cannot listen on --socket {path}: {why}"))?);
     }
-    Ok(Sockets { clients, peers, gossip, admin, local_addresses, advertised })
+    Ok(Sockets { clients, peers, gossip, admin, local_addresses, advertised, choice })
 }
 
 /// Starts listening for clients and peers. `backlog` is the listen backlog for clients.

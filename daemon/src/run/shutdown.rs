@@ -43,11 +43,7 @@ impl Process {
             self.stopping.store(true, Ordering::Relaxed);
             tokio::time::sleep(delay).await;
 
-            self.until_copies_are_safe(control, stop_wait).await;
-            // Announce the stop, and keep serving clients while the other nodes take over.
-            control.call(Control::stop);
-            tokio::time::sleep(ANNOUNCE_DELAY).await;
-            self.finish_clients().await;
+            self.leave(control, stop_wait).await;
         };
         tokio::select! {
             () = stopped => true,
@@ -56,6 +52,22 @@ impl Process {
                 false
             }
         }
+    }
+
+    /// Stops for a restart with another address. The other nodes cannot reach this one, so it does not wait for them.
+    ///
+    /// It does not report that it is stopping, because systemd would then wait for the process to end, and kill it.
+    pub(super) async fn stop_for_restart(&self, control: &Rc<ControlLoop>) {
+        self.leave(control, StopWait::Total(Duration::ZERO)).await;
+    }
+
+    async fn leave(&self, control: &Rc<ControlLoop>, stop_wait: StopWait) {
+        self.until_copies_are_safe(control, stop_wait).await;
+
+        // Announce the stop, and keep serving clients while the other nodes take over.
+        control.call(Control::stop);
+        tokio::time::sleep(ANNOUNCE_DELAY).await;
+        self.finish_clients().await;
     }
 
     /// Waits, at most `stop_wait`, until enough other nodes hold this node's data. In a rolling restart, stopping while

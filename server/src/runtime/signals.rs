@@ -2,7 +2,9 @@
 
 use std::fmt;
 use std::io::{self, Read};
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Waker};
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{Notify, mpsc};
@@ -51,6 +53,7 @@ pub struct Signals {
     interrupt: Signal,
     stdin_closed: Arc<Notify>,
     requests: mpsc::Receiver<StopReason>,
+    has_delivered: bool,
 }
 
 impl Signals {
@@ -73,17 +76,27 @@ impl Signals {
             interrupt: signal(SignalKind::interrupt())?,
             stdin_closed,
             requests,
+            has_delivered: false,
         })
     }
 
     pub async fn next(&mut self) -> StopReason {
-        tokio::select! {
+        let stop = tokio::select! {
             _ = self.terminate.recv() => StopReason::Terminate,
             _ = self.user1.recv() => StopReason::User1,
             _ = self.interrupt.recv() => StopReason::Interrupt,
             () = self.stdin_closed.notified() => StopReason::StdinClosed,
             Some(stop) = self.requests.recv() => stop,
-        }
+        };
+
+        self.has_delivered = true;
+        stop
+    }
+
+    /// Whether there has been any reason to stop, even one that nobody has waited for.
+    pub fn has_requested_stop(&mut self) -> bool {
+        let is_pending = pin!(self.next()).poll(&mut Context::from_waker(Waker::noop())).is_ready();
+        is_pending || self.has_delivered
     }
 }
 

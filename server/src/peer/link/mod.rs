@@ -36,7 +36,7 @@ mod transfers;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -110,6 +110,8 @@ const QUEUE_REPORT_INTERVAL: Duration = Duration::from_millis(500);
 pub struct Links {
     preamble: Bytes,
     addresses: Arc<PeerAddresses>,
+    /// The source address for dialling IPv6 peers; `None` leaves it to the kernel.
+    source: Option<Ipv6Addr>,
     security: Arc<Security>,
     input: InputBuffers,
     /// For the empty send buffers of all links.
@@ -142,6 +144,7 @@ impl Links {
         Self {
             preamble,
             addresses: Arc::default(),
+            source: None,
             security,
             input: InputBuffers::default(),
             send_buffer_quota: SpareQuota::new(outbox::THREAD_SPARE_BYTES_MAX),
@@ -162,6 +165,11 @@ impl Links {
     /// Makes the links that this thread dials name the node's ring, and close when the node leaves it.
     pub fn with_addresses(self, addresses: &Arc<PeerAddresses>) -> Self {
         Self { addresses: Arc::clone(addresses), ..self }
+    }
+
+    /// Makes this thread dial IPv6 peers from this address.
+    pub fn with_source(self, source: Option<Ipv6Addr>) -> Self {
+        Self { source, ..self }
     }
 
     /// Queues a reply on the link of its request, or drops it if the link is closed.

@@ -4,7 +4,7 @@
 //! However a link closes, the state machine is notified once that the peer is lost.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::rc::Rc;
 
 use bytes::BytesMut;
@@ -14,6 +14,8 @@ use memring_engine::state::LinkPermit;
 use memring_messages::wire::BorrowedMessage;
 use memring_messages::{Features, Message};
 use mio::net::TcpStream;
+use rustix::io::Errno;
+use socket2::{Domain, Type};
 
 use super::channel::{Channel, Side};
 use super::event::{LinkError, LinkEvent};
@@ -90,7 +92,7 @@ enum DialState {
 fn dial<M: Machine, S: EffectHandler>(thread: &Rc<EventLoop<M, S>>, peer: SocketAddr) -> io::Result<Rc<Outbox>> {
     let (links, mut dialled) = (&thread.links, None);
     let session = links.security.dial(peer).transpose().map_err(io::Error::other)?;
-    thread.reactor.register(RawStream::Tcp(TcpStream::connect(peer)?.into()), |socket, waker| {
+    thread.reactor.register(RawStream::Tcp(connect(links.source, peer)?.into()), |socket, waker| {
         let rings_left = links.addresses.rings_left();
         let preamble = with_ring(&links.preamble, links.addresses.own_ring());
         let outbox = Rc::new(Outbox::for_requests(&preamble, &links.budget, waker));
@@ -103,6 +105,19 @@ fn dial<M: Machine, S: EffectHandler>(thread: &Rc<EventLoop<M, S>>, peer: Socket
         Box::new(OutgoingLink { thread: Rc::clone(thread), peer, outbox, state, rings_left, served: None })
     })?;
     dialled.ok_or_else(|| io::ErrorKind::Other.into())
+}
+
+/// Starts to connect, without waiting.
+fn connect(source: Option<Ipv6Addr>, peer: SocketAddr) -> io::Result<TcpStream> {
+    let Some(source) = source.filter(|_| peer.is_ipv6()) else { return TcpStream::connect(peer) };
+
+    let socket = socket2::Socket::new(Domain::IPV6, Type::STREAM.nonblocking(), None)?;
+    socket.bind(&SocketAddr::from((source, 0)).into())?;
+
+    match socket.connect(&peer.into()) {
+        Err(error) if Errno::from_io_error(&error) != Some(Errno::INPROGRESS) => Err(error),
+        _ => Ok(TcpStream::from_std(socket.into())),
+    }
 }
 
 impl<M: Machine, S: EffectHandler> Task for OutgoingLink<M, S> {
