@@ -1,6 +1,8 @@
 //! What real nodes report about their zones and machines: the bytes between them, and the cost of losing one.
 
+use crate::operator::{doctor, run};
 use crate::real::{Node, capture, eventually, memring, ring_of, start_node_at, unused_port};
+use crate::terminal::Terminal;
 
 const VALUES: u64 = 40;
 
@@ -92,4 +94,41 @@ fn copies_that_share_a_machine_are_a_note_and_no_finding() {
     assert!(notes.starts_with(&format!("note: {note}")) && notes.contains("\n  Spread the nodes"), "{notes}");
 
     eventually("the page has the note", || nodes[0].get("/api/notes").contains(note).then_some(()));
+}
+
+#[test]
+fn replicas_that_share_a_zone_have_a_metric_and_a_warning() {
+    const SHARED: &str = "memring_partitions_in_shared_zone ";
+    const WARNING: &str = "warning: n2 and n3 share zone b, which holds several copies of 100 % of the keys";
+
+    let spread = pair(["a", "b"]);
+    assert_eq!(metric(&spread[0], SHARED), 0);
+
+    let nodes =
+        ring_of([("n1", "a"), ("n2", "b"), ("n3", "b")].map(|(name, zone)| (name, vec!["--zone", zone, "-t", "1"])));
+    eventually("the metric counts all partitions", || (metric(&nodes[0], SHARED) == 16_384).then_some(()));
+
+    let piped =
+        eventually("the doctor finds nothing", || Some(run(&nodes[0], &["doctor"])).filter(|it| it.0 == Some(0))).1;
+    assert_eq!(
+        piped,
+        format!("3 nodes checked, nothing found\n{WARNING}. Spread the nodes evenly over at least 3 zones.\n")
+    );
+
+    let screen = Terminal::run(&doctor(&[&nodes[0]]), 200, 24).shows(&[WARNING]);
+    assert!(!screen.contains("nothing found"), "{screen}");
+    eventually("the page has the warning", || nodes[0].get("/api/notes").contains("\"is_warning\":true").then_some(()));
+}
+
+#[test]
+fn the_cost_of_a_loss_includes_the_cold_replicas_of_a_namespace() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = folder.path().join("memring.toml").display().to_string();
+    std::fs::write(&file, "[[namespace]]\nprefix = \"chunk:\"\ncold_replicas = 1\n").expect("written");
+    let nodes = ring_of(["n1", "n2", "n3"].map(|name| (name, vec!["--machine", name, "--config", &file, "-t", "1"])));
+
+    let names_cost =
+        |notes: String| (notes.contains("lose the rarely read items") && notes.contains("chunk:")).then_some(());
+    eventually("the doctor names the cost", || names_cost(run(&nodes[0], &["doctor"]).2));
+    eventually("the page names the cost", || names_cost(nodes[0].get("/api/notes")));
 }

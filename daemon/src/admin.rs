@@ -275,6 +275,8 @@ struct StatusJson {
     /// Whether `adaptive` eviction uses LRU for some of this node's keys.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     has_switched_to_lru: bool,
+    /// What `memring doctor` needs beyond `stats settings`.
+    setup: crate::doctor::ReportedSetup,
 }
 
 /// Returns the function that renders `config get status`: the engine's status, plus what only the server knows.
@@ -286,7 +288,8 @@ pub(crate) fn status_text(join_problems: Arc<JoinProblems>, context: Arc<ServerC
         let status = StatusView { cluster, ..status };
         let saved_item_losses = shared.losses.first_descriptions();
         let has_switched_to_lru = findings::has_switched_to_lru(shared);
-        serde_json::to_string(&StatusJson { status, recent, saved_item_losses, has_switched_to_lru }).ok()
+        let setup = findings::own_setup(shared, &status.cluster.levels);
+        serde_json::to_string(&StatusJson { status, recent, saved_item_losses, has_switched_to_lru, setup }).ok()
     })
 }
 

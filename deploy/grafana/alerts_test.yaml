@@ -52,6 +52,23 @@ tests:
               summary: "memring node n1:11213 has lost its quorum"
               description: "Too few members are up. Writes fail and reads miss, or no node can join or leave the ring."
               runbook_url: docs/runbooks.md#memringquorumlost
+  - name: MemringReplicasShareZone
+    interval: 1m
+    input_series:
+      - series: 'memring_partitions_in_shared_zone{instance="n1:11213", job="memring"}'
+        values: '0x5 16384x30'
+      - series: 'memring_partitions_in_shared_zone{instance="n2:11213", job="memring"}'
+        values: '0x5 16384x30'
+    alert_rule_test:
+      - {eval_time: 19m, alertname: MemringReplicasShareZone, exp_alerts: []}
+      - eval_time: 25m
+        alertname: MemringReplicasShareZone
+        exp_alerts:
+          - exp_labels: {severity: "warning", job: "memring"}
+            exp_annotations:
+              summary: "memring replicas share a failure domain"
+              description: "The loss of one zone, or of one machine with failureDomain=machine, would take several copies of an item. memring doctor names the nodes."
+              runbook_url: docs/runbooks.md#memringreplicassharezone
   - name: MemringMemberFailed
     interval: 1m
     input_series:

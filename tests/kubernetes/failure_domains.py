@@ -1,6 +1,7 @@
 """Scenarios that drain, label or lose machines. Clients reach Services through node1, so that one stays."""
 
 import os
+import re
 import signal
 import time
 from collections import Counter
@@ -14,8 +15,9 @@ import machines
 import readme
 from api import wait_until
 from checker import CONNECTION_ATTEMPTS, count_connections
+from harness import Admin, Host
 from registry import Phase, scenario
-from release import CHART, NAME, SMALL, Release
+from release import ADMIN_PORT, CHART, NAME, SMALL, Release
 
 # Requests through the other pods must succeed after this time.
 NOTICE_SECONDS = 3
@@ -160,11 +162,26 @@ def moved_pods(release: Release) -> None:
 
 @scenario(Phase.ALONE)
 def drain(release: Release) -> None:
-    """A machine is drained."""
+    """A machine is drained. The pods that then share a machine are reported, and doctor's remedy spreads them again."""
     release.begin("failureDomain=machine")
     node = check_spread(release)
     with machines.cordoned(node), release.step("drain"):
         release.run(f"kubectl drain {node} --force --timeout={api.TIMEOUT_SECONDS}s")
+
+    # With the soft rules, two pods now share a machine.
+    wait_until("the alert's metric rises", lambda: partitions_in_shared_zone(release) > 0)
+    (deletion,) = re.findall(r"^warning: .*`(kubectl delete pod \S+)`", doctor(release), re.MULTILINE)
+
+    with release.step("doctor's remedy"):
+        release.run(deletion)
+    check_spread(release)
+    wait_until("the alert's metric is back at 0", lambda: partitions_in_shared_zone(release) == 0)
+
+
+def partitions_in_shared_zone(release: Release) -> int:
+    host = Host(release.pods()[f"{NAME}-0"]["status"]["podIP"])
+    metrics = Admin(host, ADMIN_PORT).request("GET", "/metrics", {"Host": "localhost"}).text
+    return int(re.findall(r"^memring_partitions_in_shared_zone (\d+)", metrics, re.MULTILINE)[0])
 
 
 @scenario(Phase.ALONE)

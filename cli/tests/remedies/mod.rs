@@ -67,6 +67,11 @@ remedies! {
         members::an_older_release_is_upgraded
     }
     Remedy::OpenPeerPort => { options::a_peer_port_is_made_reachable }
+    Remedy::CheckAdvertised(_) => {
+        #[ignore = "slow: make test-all PARTS=slow-tests"]
+        options::an_address_that_nobody_reaches_is_replaced
+    }
+    Remedy::InChart(_) => { options::the_remedy_in_a_pod_names_a_value_of_the_chart }
     Remedy::SetPeerListen => { options::a_loopback_address_is_replaced }
     Remedy::RaiseConnLimit => { options::the_limit_of_connections_is_raised }
     Remedy::RaiseCpuLimit => {

@@ -7,7 +7,7 @@ use memring_daemon::doctor::Remedy;
 
 use super::{Prescribed, prescribed};
 use crate::networks::{are_there_namespaces, beside, within};
-use crate::operator::{are_healthy, doctor, findings, node, run, serve, stores};
+use crate::operator::{are_healthy, doctor, findings, node, run, serve, stores, three};
 use crate::real::{Node, eventually, memring};
 
 fn alone(options: &[&str]) -> Node {
@@ -40,6 +40,34 @@ pub(super) fn a_peer_port_is_made_reachable() -> Prescribed {
     let remedy = prescribed(|| doctor(&[&closed]), Remedy::OpenPeerPort);
     drop(closed);
     are_healthy(&[&alone(&["--advertise", "127.0.0.2", "--listen", "127.0.0.1", "--peer-listen", "127.0.0.2"])]);
+    remedy
+}
+
+pub(super) fn an_address_that_nobody_reaches_is_replaced() -> Prescribed {
+    let [first, second, mut third] = three(&[]);
+    third.stop().expect("it stops");
+
+    let unreachable = node("n3", &[&first], &["--advertise", "127.0.0.2"]);
+    let remedy = prescribed(|| doctor(&[&first]), Remedy::CheckAdvertised("n3".to_owned()));
+
+    drop(unreachable);
+    are_healthy(&[&first, &second, &node("n3", &[&first], &[])]);
+    remedy
+}
+
+pub(super) fn the_remedy_in_a_pod_names_a_value_of_the_chart() -> Prescribed {
+    let pod = |limit| {
+        let mut command = serve(memring(&[]), "n1", &[], &["--replicas", "1", "--max-item-size", limit]);
+        Node::run(command.env("POD_HELM_CHART", "memring"))
+    };
+    let (small, value) = (pod("1k"), "x".repeat(2000));
+    stores(&small, "ready", "yes");
+    assert_eq!(run(&small, &["set", "k", &value]).0, Some(1));
+
+    let remedy = prescribed(|| doctor(&[&small]), Remedy::InChart(Box::new(Remedy::RaiseItemSize)));
+    assert!(remedy.0.to_string().starts_with("Raise `maxItemSize`"));
+
+    stores(&pod("4k"), "k", &value);
     remedy
 }
 

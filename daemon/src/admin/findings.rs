@@ -6,17 +6,30 @@ use std::sync::Arc;
 use axum::extract::State;
 use axum::response::Json;
 use memring_engine::report::{ClusterView, MemberRow, cluster_view, stat_lines};
-use memring_engine::state::{NamespaceReport, Shared};
+use memring_engine::state::{LevelsView, NamespaceReport, Shared};
 use memring_server::runtime::threads;
 use memring_server::telemetry::recent::SAMPLE_PERIOD;
+use serde::Serialize;
 use tokio::sync::oneshot;
 
 use super::fan_out::QueryError;
 use super::{Admin, fan_out};
 use crate::doctor::{
     self, DoctorFinding, DoctorNote, NodeReport, NodeResult, ReportedHealth, ReportedMember, ReportedNamespace,
-    RingStatus, SETTINGS, STATS,
+    ReportedPolicy, ReportedSetup, RingStatus, SETTINGS, STATS,
 };
+
+/// The Helm chart sets this variable in its pods. Its name lacks memring's prefix, of which older images would warn.
+const CHART_VARIABLE: &str = "POD_HELM_CHART";
+
+/// An element of `/api/notes`.
+#[derive(Serialize)]
+pub(super) struct NoteView {
+    #[serde(flatten)]
+    note: DoctorNote,
+    /// Whether it needs action soon: replicas share a machine or a zone.
+    is_warning: bool,
+}
 
 pub(super) async fn report(State(admin): State<Arc<Admin>>) -> Json<NodeReport> {
     Json(own_report(&admin, &cluster_view(&admin.shared)))
@@ -26,13 +39,34 @@ pub(super) async fn findings(State(admin): State<Arc<Admin>>) -> Json<Vec<Doctor
     Json(doctor::findings(&collect_reports(&admin).await))
 }
 
-pub(super) async fn notes(State(admin): State<Arc<Admin>>) -> Json<Vec<DoctorNote>> {
+pub(super) async fn notes(State(admin): State<Arc<Admin>>) -> Json<Vec<NoteView>> {
     let results = collect_reports(&admin).await;
 
     // The placement of a large ring takes too long for the control thread.
     let (sender, notes) = oneshot::channel();
-    threads::spawn_or_queue("notes".to_owned(), move || drop(sender.send(doctor::notes(&results))));
+    threads::spawn_or_queue("notes".to_owned(), move || drop(sender.send(note_views(&results))));
     Json(notes.await.unwrap_or_default())
+}
+
+fn note_views(results: &[NodeResult]) -> Vec<NoteView> {
+    let notes = doctor::notes(results).into_iter().map(|note| NoteView { note, is_warning: false });
+    let warnings = doctor::warnings(results).into_iter().map(|note| NoteView { note, is_warning: true });
+    notes.chain(warnings).collect()
+}
+
+/// Describes this node's setup. `levels` are the current ones, which a reload can change.
+pub(super) fn own_setup(shared: &Shared, levels: &LevelsView) -> ReportedSetup {
+    let settings = shared.settings();
+    let policy = |prefix: &String, read: &String, write: &String| {
+        let configured = settings.namespaces.iter().find(|it| it.prefix.escape_ascii().to_string() == *prefix);
+        let cold_replicas = configured.and_then(|it| it.cold_replicas).or(settings.cold_replicas);
+        ReportedPolicy { prefix: prefix.clone(), read: read.clone(), write: write.clone(), cold_replicas }
+    };
+
+    ReportedSetup {
+        is_in_chart: std::env::var_os(CHART_VARIABLE).is_some(),
+        namespaces: levels.namespaces.iter().map(|it| policy(&it.prefix, &it.read, &it.write)).collect(),
+    }
 }
 
 /// Periodically samples the counters of refusals and disk errors. Never returns.
@@ -82,6 +116,7 @@ fn own_report(admin: &Admin, cluster: &ClusterView) -> NodeReport {
         client: row.client.clone(),
         peer: row.peer.clone(),
         admin: row.admin.clone(),
+        synced: Some(row.synced),
     };
     let status = RingStatus {
         node: cluster.node.clone(),
@@ -96,6 +131,7 @@ fn own_report(admin: &Admin, cluster: &ClusterView) -> NodeReport {
         saved_item_losses: Vec::new(),
         namespaces: own_namespaces(shared),
         has_switched_to_lru: has_switched_to_lru(shared),
+        setup: Some(own_setup(shared, &cluster.levels)),
     };
     let [stats, settings] =
         [(stats, &STATS[..]), (stat_lines(shared, now, "settings"), &SETTINGS[..])].map(|(lines, names)| {

@@ -2,24 +2,41 @@
 //!
 //! The placement is computed from the list of members, as a client does, so the notes also cover earlier releases.
 
+mod loss;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use memring_engine::cluster::ring::awaited_zones;
-use memring_protocol::key::{PARTITIONS, Partition};
-use memring_protocol::level::{Level, majority};
+use memring_protocol::key::Partition;
 use memring_protocol::ring::{Epoch, MemberStatus, NodeName, Placement, RingConfig, RingId, RingMember, Share};
 use memring_protocol::version::Slot;
 
+use self::loss::{Loss, share_of_keys};
 use super::DoctorNote;
-use super::remedy::{join_names, restart_or_remove};
-use super::report::{NodeReport, ReportedMember};
+use super::remedy::{chart, join_names, restart_or_remove, shell_quote};
+use super::report::{NodeReport, NodeResult, ReportedMember};
 
 /// The default of `--vnodes`. Releases up to 0.3.0 do not report the ring's number.
 const VNODES_DEFAULT: u16 = 256;
 
 /// The members of each machine, or of each zone.
 type Domains = BTreeMap<String, BTreeSet<Slot>>;
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Machine,
+    Zone,
+}
+
+impl Kind {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Machine => "machine",
+            Self::Zone => "zone",
+        }
+    }
+}
 
 /// A ring as one of its members reports it.
 struct Ring<'a> {
@@ -29,35 +46,40 @@ struct Ring<'a> {
     placement: Placement,
 }
 
-/// What the loss of some members would cost. The counts are partitions, and the worst come first.
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Loss {
-    without_copy: usize,
-    below_level: usize,
-    ends_majority: bool,
-    with_several_copies: usize,
-    without_keeper: usize,
-}
-
 /// Returns the notes on the ring of the first report that has one.
 pub(super) fn notes(reports: &[&NodeReport]) -> Vec<DoctorNote> {
     let Some(ring) = reports.iter().find_map(|report| Ring::new(report)) else { return Vec::new() };
-    let machines = ring.domains(|member| machine_of(member, reports));
-    let zones = ring.domains(|member| Some(member.zone.clone()).filter(|zone| !zone.is_empty()));
+    let (machines, zones) = (ring.machines(reports), ring.zones());
 
     let mut notes = Vec::new();
-    notes.extend(ring.loss_note("machine", &machines, &machine_remedy(ring.config.replicas)));
+    notes.extend(ring.loss_note(Kind::Machine, &machines));
 
     // A machine's name may serve as its zone.
     if zones.len() > 1 && zones != machines {
-        notes.extend(ring.loss_note("zone", &zones, &zone_remedy(ring.config.replicas)));
+        notes.extend(ring.loss_note(Kind::Zone, &zones));
     }
     notes.extend(ring.size_note(&zones));
 
-    if reports.iter().all(|report| report.settings.get("wait_for_zone").is_some_and(|value| value == "yes")) {
+    if reports.iter().all(|report| waits_for_zone(report)) {
         notes.extend(ring.waiting_notes());
     }
     notes
+}
+
+/// Returns a warning if replicas share a machine, or else a zone. That is no fault yet, but it makes one loss a large one.
+pub fn warnings(results: &[NodeResult]) -> Vec<DoctorNote> {
+    let reports: Vec<&NodeReport> = results.iter().filter_map(|result| result.report.as_ref().ok()).collect();
+    let Some(ring) = reports.iter().find_map(|report| Ring::new(report)) else { return Vec::new() };
+
+    // Kubernetes gives pods a zone unasked, so one that all share counts only if it is meant as a failure domain.
+    let zones = Some(ring.zones()).filter(|zones| zones.len() > 1 || waits_for_zone(ring.report));
+
+    let by_machine = ring.sharing_warning(Kind::Machine, &ring.machines(&reports));
+    Vec::from_iter(by_machine.or_else(|| ring.sharing_warning(Kind::Zone, &zones?)))
+}
+
+fn waits_for_zone(report: &NodeReport) -> bool {
+    report.settings.get("wait_for_zone").is_some_and(|value| value == "yes")
 }
 
 /// A member's `--machine`, or else its address. Nodes on loopback are an experiment, and get no note.
@@ -70,17 +92,6 @@ fn machine_of(member: &ReportedMember, reports: &[&NodeReport]) -> Option<String
     let address = member.peer.parse::<SocketAddr>().ok()?.ip();
     // Earlier releases have no `--machine`, and the address of a pod says nothing about its machine.
     (report.settings.contains_key("machine") && !address.is_loopback()).then(|| address.to_string())
-}
-
-fn machine_remedy(replicas: u8) -> String {
-    format!(
-        "Spread the nodes evenly over at least {} machines, and set --zone to the machine's name (failureDomain=machine in the chart).",
-        replicas.max(3)
-    )
-}
-
-fn zone_remedy(replicas: u8) -> String {
-    format!("Spread the nodes evenly over at least {} zones.", replicas.max(3))
 }
 
 impl<'a> Ring<'a> {
@@ -111,6 +122,18 @@ impl<'a> Ring<'a> {
         &self.report.status.members[usize::from(slot.number())]
     }
 
+    fn names(&self, slots: &BTreeSet<Slot>) -> Vec<&'a str> {
+        slots.iter().map(|slot| self.reported(*slot).name.as_str()).collect()
+    }
+
+    fn machines(&self, reports: &[&NodeReport]) -> Domains {
+        self.domains(|member| machine_of(member, reports))
+    }
+
+    fn zones(&self) -> Domains {
+        self.domains(|member| Some(member.zone.clone()).filter(|zone| !zone.is_empty()))
+    }
+
     fn domains(&self, domain_of: impl Fn(&ReportedMember) -> Option<String>) -> Domains {
         let mut domains = Domains::new();
         for member in self.config.voters() {
@@ -121,59 +144,88 @@ impl<'a> Ring<'a> {
         domains
     }
 
-    /// Describes the most costly loss of one of these domains. It is declared harmless only if all are known.
-    fn loss_note(&self, kind: &str, domains: &Domains, remedy: &str) -> Option<DoctorNote> {
-        let losses = domains.iter().rev().map(|(name, slots)| (name, slots, self.loss(slots)));
+    /// Describes the most costly loss of one of these domains, beside the members that are down already.
+    fn loss_note(&self, kind: Kind, domains: &Domains) -> Option<DoctorNote> {
+        let voters = self.config.voters().map(|member| member.slot);
+        let down: BTreeSet<Slot> = voters.filter(|slot| self.reported(*slot).is_down()).collect();
+
+        let running = domains.iter().rev().filter(|(_, slots)| !slots.is_subset(&down));
+        let losses = running.map(|(name, slots)| (name, slots, Loss::of(self, slots, &down)));
         let (name, slots, loss) = losses.max_by_key(|(.., loss)| *loss)?;
 
+        let domain = kind.name();
         if loss == Loss::default() {
-            let is_complete = domains.values().map(BTreeSet::len).sum::<usize>() == self.config.voters().count();
             let note =
-                format!("the loss of any one {kind} would leave a copy of each item, and enough for all requests");
-            return is_complete.then_some(DoctorNote { note, remedy: None });
+                format!("the loss of any one {domain} would leave a copy of each item, and enough for all requests");
+            return self.is_fully_known(domains).then_some(DoctorNote { note, remedy: None });
         }
 
-        let names: Vec<&str> = slots.iter().map(|slot| self.reported(*slot).name.as_str()).collect();
-        let note = format!("the loss of {kind} {name} ({}) would {}", join_names(&names), loss.consequences());
-        // Losing rarely read items is the chosen price of `--cold-replicas`.
-        let is_avoidable = Loss { without_keeper: 0, ..loss } != Loss::default();
-        Some(DoctorNote { note, remedy: is_avoidable.then(|| remedy.to_owned()) })
+        let premise =
+            if down.is_empty() { String::new() } else { format!("with {} down, ", join_names(&self.names(&down))) };
+        let members = join_names(&self.names(slots));
+        let note = format!("{premise}the loss of {domain} {name} ({members}) would {}", loss.consequences(self));
+
+        // Members that are down have their own finding.
+        let is_avoidable = Loss::of(self, slots, &BTreeSet::new()).is_avoidable();
+        Some(DoctorNote { note, remedy: is_avoidable.then(|| self.spreading_remedy(kind)) })
     }
 
-    fn loss(&self, lost: &BTreeSet<Slot>) -> Loss {
-        let voters = self.config.voters().count();
-        let mut loss = Loss { ends_majority: voters - lost.len() < majority(voters), ..Loss::default() };
+    /// Whether there is evidence for calling a loss harmless: all members are placed, up, and have all their copies.
+    fn is_fully_known(&self, domains: &Domains) -> bool {
+        let status = &self.report.status;
+        let is_whole = |member: &ReportedMember| !member.is_down() && member.synced.is_none_or(|part| part >= 1.0);
 
-        let needed = self.copies_needed();
-        let keepers = match self.report.setting("cold_replicas") {
-            0 => usize::MAX,
-            count => count as usize,
-        };
-        for replicas in Partition::all().map(|partition| self.placement.replicas_of(partition)) {
-            let gone = replicas.iter().filter(|slot| lost.contains(slot)).count();
-            let left = replicas.len() - gone;
+        // Earlier releases do not report the cold replicas of their namespaces.
+        let are_policies_known = status.setup.is_some() || status.namespaces.iter().all(|it| it.prefix.is_empty());
+        let are_all_placed = domains.values().map(BTreeSet::len).sum::<usize>() == self.config.voters().count();
 
-            loss.with_several_copies += usize::from(gone > 1);
-            loss.below_level += usize::from(left < needed);
-            loss.without_copy += usize::from(left == 0);
-            loss.without_keeper += usize::from(left > 0 && replicas.iter().take(keepers).all(|it| lost.contains(it)));
+        are_policies_known && are_all_placed && self.config.voters().all(|it| is_whole(self.reported(it.slot)))
+    }
+
+    fn spreading_remedy(&self, kind: Kind) -> String {
+        let count = self.config.replicas.max(3);
+
+        match (kind, self.report.is_in_chart()) {
+            (Kind::Machine, false) => format!(
+                "Spread the nodes evenly over at least {count} machines, and set --zone to the machine's name (failureDomain=machine in the chart)."
+            ),
+            (Kind::Machine, true) => format!(
+                "Run the pods on at least {count} machines, and set `failureDomain=machine` or `podAntiAffinityPreset=hard`."
+            ),
+            (Kind::Zone, false) => format!("Spread the nodes evenly over at least {count} zones."),
+            (Kind::Zone, true) => format!("Run the pods in at least {count} zones, or set `failureDomain=machine`."),
         }
-        loss
     }
 
-    /// The copies that both a get and a set need. Above consistency level one, a write needs at least a majority.
-    fn copies_needed(&self) -> usize {
-        let replicas = self.placement.replicas();
-        let needed = |name: &str| {
-            let level = self.report.settings.get(name).and_then(|level| level.parse().ok());
-            level.unwrap_or(Level::Quorum).needed(replicas)
-        };
+    /// Names the domain that holds several copies of the most keys.
+    fn sharing_warning(&self, kind: Kind, domains: &Domains) -> Option<DoctorNote> {
+        let crowded = domains.iter().rev().filter(|(_, slots)| slots.len() > 1);
+        let shared =
+            crowded.map(|(name, slots)| (name, slots, Loss::of(self, slots, &BTreeSet::new()).with_several_copies));
+        let (name, slots, partitions) =
+            shared.max_by_key(|(.., partitions)| *partitions).filter(|(.., count)| *count > 0)?;
 
-        let by_writes = match needed("write_level") {
-            1 => 1,
-            count => count.max(majority(replicas)),
+        let (domain, names) = (kind.name(), self.names(slots));
+        let note = format!(
+            "{} share {domain} {name}, which holds several copies of {}",
+            join_names(&names),
+            share_of_keys(partitions)
+        );
+
+        // With a domain for each copy, the nodes are in the right places, and the ring only does not know them.
+        let remedy = match names.last() {
+            Some(pod) if self.report.is_in_chart() && domains.len() < self.placement.replicas() => format!(
+                "Uncordon or add a machine{}, and then run `kubectl delete pod {}`. {}",
+                if let Kind::Zone = kind { " in another zone" } else { "" },
+                shell_quote(pod),
+                match kind {
+                    Kind::Machine => "`podAntiAffinityPreset=hard` prevents this.",
+                    Kind::Zone => "If there is no other zone, set `failureDomain=machine`.",
+                }
+            ),
+            _ => self.spreading_remedy(kind),
         };
-        by_writes.max(needed("read_level"))
+        Some(DoctorNote { note, remedy: Some(remedy) })
     }
 
     /// Reports zones of unequal size, with the room that the fullest node costs.
@@ -217,36 +269,20 @@ impl<'a> Ring<'a> {
                     "zone {} is down, and stays in the ring after --remove-after, because fewer zones than copies would remain (--wait-for-zone)",
                     awaited.zone
                 ),
-                remedy: Some(restart_or_remove(&names)),
+                remedy: Some(if self.report.is_in_chart() { chart::pods_down(&names) } else { restart_or_remove(&names) }),
             });
         }
         notes
     }
 }
 
-impl Loss {
-    fn consequences(&self) -> String {
-        let share = |partitions: usize| format!("{} % of the keys", (partitions * 100).div_ceil(PARTITIONS.into()));
-        let clause = |verb: &str, partitions: usize| (partitions > 0).then(|| format!("{verb} {}", share(partitions)));
-
-        let clauses = [
-            clause("take several copies of", self.with_several_copies),
-            clause("fail requests for", self.below_level),
-            clause("lose", self.without_copy),
-            clause("lose the rarely read items among", self.without_keeper),
-            self.ends_majority.then(|| "leave the ring without a majority".to_owned()),
-        ];
-        join_names(&clauses.into_iter().flatten().collect::<Vec<_>>())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::RingStatus;
+    use crate::doctor::{ReportedNamespace, ReportedPolicy, ReportedSetup, RingStatus};
 
-    /// The notes on nodes with these machines and zones, a letter each. `-` is no zone, and a capital one is down.
-    fn notes_on(machines: &str, zones: &str, settings: &[(&str, &str)]) -> Vec<String> {
+    /// The reports of nodes with these machines and zones, a letter each. `-` is no zone, and a capital one is down.
+    fn reports_of(machines: &str, zones: &str, settings: &[(&str, &str)]) -> Vec<NodeReport> {
         let member = |(number, zone): (usize, char)| ReportedMember {
             name: format!("n{number}"),
             state: if zone.is_uppercase() { "failed" } else { "alive" }.to_owned(),
@@ -264,9 +300,26 @@ mod tests {
             NodeReport { status, settings: settings.collect(), ..NodeReport::default() }
         };
         let running = members.iter().zip(machines.chars()).filter(|(member, _)| !member.is_down());
-        let reports: Vec<NodeReport> = running.map(report).collect();
+        running.map(report).collect()
+    }
 
+    fn texts(reports: &[NodeReport]) -> Vec<String> {
         notes(&reports.iter().collect::<Vec<_>>()).into_iter().map(|note| note.note).collect()
+    }
+
+    fn notes_on(machines: &str, zones: &str, settings: &[(&str, &str)]) -> Vec<String> {
+        texts(&reports_of(machines, zones, settings))
+    }
+
+    /// The warning on pods of the chart, with its remedy.
+    fn warning_on(machines: &str, zones: &str, settings: &[(&str, &str)]) -> String {
+        let result = |mut report: NodeReport| {
+            report.status.setup = Some(ReportedSetup { is_in_chart: true, namespaces: Vec::new() });
+            NodeResult { server: String::new(), report: Ok(report) }
+        };
+        let results: Vec<NodeResult> = reports_of(machines, zones, settings).into_iter().map(result).collect();
+
+        warnings(&results).into_iter().map(|it| format!("{}. {}", it.note, it.remedy.unwrap_or_default())).collect()
     }
 
     const HARMLESS: &str = "the loss of any one machine would leave a copy of each item, and enough for all requests";
@@ -295,6 +348,62 @@ mod tests {
         assert_eq!(notes_on("abc", "abc", &one), [HARMLESS]);
         assert!(notes_on("abc", "abc", &[("write_level", "all")])[0].ends_with("fail requests for 100 % of the keys"));
         assert!(notes_on("abc", "abc", &[("cold_replicas", "1")])[0].contains("lose the rarely read items among 3"));
+    }
+
+    #[test]
+    fn the_strictest_namespace_counts() {
+        let with_namespace = |write: &str, cold_replicas| {
+            let policy = ReportedPolicy {
+                prefix: "a:".to_owned(),
+                read: "one".to_owned(),
+                write: write.to_owned(),
+                cold_replicas,
+            };
+            let mut reports = reports_of("abc", "abc", &[]);
+            reports[0].status.setup = Some(ReportedSetup { is_in_chart: false, namespaces: vec![policy] });
+            texts(&reports).concat()
+        };
+
+        assert_eq!(with_namespace("one", None), HARMLESS);
+        assert!(with_namespace("all", None).ends_with("fail requests for 100 % of the keys in \"a:\""));
+
+        let cold = with_namespace("one", Some(1));
+        assert!(cold.contains("lose the rarely read items among 3") && cold.ends_with("keys in \"a:\""), "{cold}");
+    }
+
+    #[test]
+    fn members_that_are_down_add_to_a_loss() {
+        let cost = "would fail requests for 100 % of the keys and leave the ring without a majority";
+        assert_eq!(notes_on("abc", "abC", &[])[0], format!("with n3 down, the loss of machine a (n1) {cost}"));
+        assert!(notes_on("abcde", "abcdE", &[]).iter().all(|note| note.contains("fail requests for")));
+    }
+
+    #[test]
+    fn no_loss_is_called_harmless_without_evidence() {
+        let mut copying = reports_of("abc", "abc", &[]);
+        copying[0].status.members[2].synced = Some(0.5);
+        assert_eq!(texts(&copying), [""; 0]);
+
+        let mut earlier_release = reports_of("abc", "abc", &[]);
+        earlier_release[0].status.namespaces =
+            vec![ReportedNamespace { prefix: "a:".to_owned(), ..Default::default() }];
+        assert_eq!(texts(&earlier_release), [""; 0]);
+    }
+
+    #[test]
+    fn replicas_that_share_a_domain_get_a_warning_with_the_pod_to_delete() {
+        assert_eq!(
+            warning_on("abb", "abb", &[]),
+            "n2 and n3 share machine b, which holds several copies of 100 % of the keys. Uncordon or add a machine, and \
+             then run `kubectl delete pod n3`. `podAntiAffinityPreset=hard` prevents this."
+        );
+        assert!(warning_on("abcabc", "------", &[]).contains("set `failureDomain=machine`"));
+        assert!(warning_on("abc", "xxy", &[]).starts_with("n1 and n2 share zone x"));
+        assert!(warning_on("abc", "xxx", &[("wait_for_zone", "yes")]).starts_with("n1, n2 and n3 share zone x"));
+
+        for (machines, zones) in [("abc", "---"), ("abc", "xxx"), ("abcabc", "abcabc"), ("abc", "abC")] {
+            assert_eq!(warning_on(machines, zones, &[]), "", "{machines} {zones}");
+        }
     }
 
     #[test]

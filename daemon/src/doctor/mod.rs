@@ -15,9 +15,10 @@ pub use memring_engine::cluster::membership::OtherRing;
 pub use memring_engine::report::EstimateView;
 use serde::Serialize;
 
+pub use self::failure_domains::warnings;
 pub use self::remedy::{Remedy, join_names};
 pub use self::report::{NodeReport, NodeResult, ReportedHealth, ReportedMember, ReportedNamespace, RingStatus};
-pub(crate) use self::report::{SETTINGS, STATS};
+pub(crate) use self::report::{ReportedPolicy, ReportedSetup, SETTINGS, STATS};
 pub use self::rules::findings;
 
 /// One problem. `memring doctor --json` and `/api/findings` are an array of these.

@@ -2,6 +2,8 @@
 //!
 //! Each variant is carried out on real nodes by `cli/tests/remedies/`, which does not compile while one lacks its test.
 
+pub(super) mod chart;
+
 use std::fmt;
 
 use serde::{Serialize, Serializer};
@@ -23,6 +25,8 @@ pub enum Remedy {
     AddNodes,
     /// For nodes that cannot reach each other.
     OpenPeerPort,
+    /// For a member that the others suspect, and that does not answer the caller either.
+    CheckAdvertised(String),
     /// For a node that advertises a loopback address to other hosts.
     SetPeerListen,
     /// For nodes with the same name.
@@ -63,6 +67,8 @@ pub enum Remedy {
     FinishUpgrade,
     /// For nodes that differ in this option.
     AlignOption(&'static str),
+    /// Another remedy, in the words for nodes that the Helm chart runs.
+    InChart(Box<Remedy>),
 }
 
 impl fmt::Display for Remedy {
@@ -76,6 +82,14 @@ impl fmt::Display for Remedy {
                     "Start {} again. If that is impossible, run `memring remove --force {}`, which can lose items.",
                     join_names(names),
                     words.join(" "),
+                );
+            }
+            Self::InChart(remedy) => return f.write_str(&chart::text(remedy)),
+            Self::CheckAdvertised(name) => {
+                return write!(
+                    f,
+                    "If {name} is running, set its --advertise to an address that the others can reach, and open its peer \
+                     port (11212) for TCP and UDP. Otherwise start it again."
                 );
             }
             Self::AlignOption(option) => return write!(f, "Set the same {option} on all nodes."),
@@ -149,7 +163,7 @@ pub fn join_names(names: &[impl AsRef<str>]) -> String {
 }
 
 /// Quotes a name for a shell. Operators paste these commands, and a name may contain any visible character.
-fn shell_quote(name: &str) -> String {
+pub(super) fn shell_quote(name: &str) -> String {
     let is_plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.:".contains(letter));
     if is_plain { name.to_owned() } else { format!("'{}'", name.replace('\'', r"'\''")) }
 }

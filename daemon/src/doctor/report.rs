@@ -103,6 +103,32 @@ pub struct RingStatus {
     pub namespaces: Vec<ReportedNamespace>,
     /// Whether the node's `adaptive` eviction uses LRU for some of its keys, because clients have lost items.
     pub has_switched_to_lru: bool,
+    /// What it reports beyond `stats settings`; `None` for releases up to 0.5.0.
+    pub setup: Option<ReportedSetup>,
+}
+
+/// How a node is set up.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReportedSetup {
+    /// Whether it runs in a pod of memring's Helm chart.
+    pub is_in_chart: bool,
+    /// The levels and cold replicas that apply in each of its namespaces.
+    pub namespaces: Vec<ReportedPolicy>,
+}
+
+/// What the keys with one prefix need and keep.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReportedPolicy {
+    /// The prefix, with bytes other than visible ASCII escaped; empty for all other keys.
+    pub prefix: String,
+    /// The consistency level of reads.
+    pub read: String,
+    /// The consistency level of writes.
+    pub write: String,
+    /// The replicas that keep a cold item; `None` if all do.
+    pub cold_replicas: Option<u8>,
 }
 
 /// The counts that show whether a namespace matches any key.
@@ -147,6 +173,8 @@ pub struct ReportedMember {
     pub peer: String,
     /// Its admin address.
     pub admin: String,
+    /// The part of its copies that are complete.
+    pub synced: Option<f64>,
 }
 
 impl ReportedMember {
@@ -158,6 +186,11 @@ impl ReportedMember {
 }
 
 impl NodeReport {
+    /// Whether its operator sets Helm values instead of options.
+    pub(super) fn is_in_chart(&self) -> bool {
+        self.status.setup.as_ref().is_some_and(|setup| setup.is_in_chart)
+    }
+
     /// Returns a statistic of `stats`, or 0 if the node has none of this name.
     pub(super) fn stat(&self, name: &str) -> u64 {
         number(&self.stats, name)

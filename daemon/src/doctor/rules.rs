@@ -55,6 +55,10 @@ pub fn findings(results: &[NodeResult]) -> Vec<DoctorFinding> {
     found.extend(sizes.map(|(text, remedy)| finding(CLUSTER, text, remedy)));
     found.sort_by_cached_key(|found| (!matches!(found.remedy, Remedy::RestartOrForce(_)), found.clone()));
     found.dedup();
+
+    if nodes.iter().any(|(_, report)| report.is_in_chart()) {
+        found.iter_mut().for_each(|found| found.remedy = Remedy::InChart(Box::new(found.remedy.clone())));
+    }
     found
 }
 
@@ -115,15 +119,7 @@ fn membership(report: &NodeReport, nodes: &[Responder<'_>]) -> Vec<DoctorFinding
         );
         found.push(finding(RING, text, Remedy::RestartOrForce(names)));
     } else {
-        for ReportedMember { name, state, .. } in down {
-            let text = match state.as_str() {
-                "failed" => format!("{name} is down"),
-                "restarting" => format!("{name} was stopped and has not returned"),
-                // With a majority up, a suspect is cleared or declared failed within seconds.
-                _ => continue,
-            };
-            found.push(finding(name, text, Remedy::RestartOrRemove(name.clone())));
-        }
+        found.extend(down.into_iter().map(absence));
         if let Some(waiting) = &report.status.waiting {
             found.push(finding(node, format!("{node} has no ring: {waiting}"), clocks::remedy_without_ring(waiting)));
         }
@@ -143,6 +139,18 @@ fn membership(report: &NodeReport, nodes: &[Responder<'_>]) -> Vec<DoctorFinding
         found.push(finding(RING, text, Remedy::AddNodes));
     }
     found
+}
+
+/// Describes a member that is down while a majority is up.
+fn absence(ReportedMember { name, state, peer, .. }: &ReportedMember) -> DoctorFinding {
+    let restart = Remedy::RestartOrRemove(name.clone());
+
+    match state.as_str() {
+        "failed" => finding(name, format!("{name} is down"), restart),
+        "restarting" => finding(name, format!("{name} was stopped and has not returned"), restart),
+        // A suspect is never declared failed if its own packets still arrive.
+        _ => finding(name, format!("{name} does not answer at {peer}"), Remedy::CheckAdvertised(name.clone())),
+    }
 }
 
 /// Reports each link that is cut or loses packets. Its ends may not answer the caller, so all nodes' reports count.
@@ -349,6 +357,7 @@ mod tests {
                     saved_item_losses: Vec::new(),
                     namespaces: Vec::new(),
                     has_switched_to_lru: false,
+                    setup: None,
                 },
                 stats: map(&[
                     ("pid", "1"),
@@ -498,6 +507,6 @@ mod tests {
         assert_eq!(remedies(&["alive", "leaving", "failed"]), [Remedy::RestartOrRemove("n3".to_owned())]);
         assert_eq!(remedies(&["alive", "suspect", "suspect"]), force(&["n2", "n3"]));
         assert_eq!(remedies(&["alive", "alive", "restarting"]), [Remedy::RestartOrRemove("n3".to_owned())]);
-        assert_eq!(remedies(&["alive", "alive", "suspect"]), []);
+        assert_eq!(remedies(&["alive", "alive", "suspect"]), [Remedy::CheckAdvertised("n3".to_owned())]);
     }
 }

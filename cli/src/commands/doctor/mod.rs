@@ -5,10 +5,11 @@
 
 mod collect;
 
+use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use clap::{ArgMatches, Command};
-use memring_daemon::doctor::{DoctorFinding, DoctorNote, findings, notes};
+use memring_daemon::doctor::{DoctorFinding, DoctorNote, findings, notes, warnings};
 
 use crate::output::outcome::{self, FAILED, Failure};
 use crate::output::{json, print};
@@ -27,6 +28,8 @@ pub(crate) fn command() -> Command {
              Notes describe the impact of losing a machine or a zone, and why a node has lost saved items. They\n\
              also list namespaces that match no key, and nodes whose adaptive eviction has switched to LRU. Notes\n\
              do not count as findings, and go to stderr.\n\n\
+             A warning says that replicas share a machine or a zone. It follows the findings, or goes to stderr with\n\
+             --json, and does not change the exit code.\n\n\
              Examples:\n  memring doctor\n  memring doctor --server memring-0:11211,memring-1:11211,memring-2:11211",
         )
 }
@@ -41,18 +44,31 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
             return Err(Failure::Failed(why.collect::<Vec<_>>().join("; ")));
         }
         let found = findings(&visits);
-        print(&if json::is_enabled(matches) { as_json(&found) } else { as_text(&found, visits.len()) });
+        let (warnings, is_json) = (warnings(&visits), json::is_enabled(matches));
+        print(&if is_json { as_json(&found) } else { with_warnings(&found, visits.len(), &warnings) });
+
         // Scripts compare standard output with that of a healthy cluster.
-        notes(&visits).iter().for_each(print_note);
+        notes(&visits).iter().for_each(|note| eprint!("{}", labelled("note", note, "\n  ")));
+        if is_json {
+            warnings.iter().for_each(|warning| eprint!("{}", labelled("warning", warning, "\n  ")));
+        }
         Ok(if found.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
     })
 }
 
-fn print_note(DoctorNote { note, remedy }: &DoctorNote) {
-    eprintln!("note: {}", outcome::one_line(note));
-    if let Some(remedy) = remedy {
-        eprintln!("  {}", outcome::one_line(remedy));
-    }
+/// Formats a note with its remedy behind `separator`.
+fn labelled(label: &str, DoctorNote { note, remedy }: &DoctorNote, separator: &str) -> String {
+    let remedy = remedy.as_deref().map(|remedy| format!("{separator}{}", outcome::one_line(remedy)));
+    format!("{label}: {}{}\n", outcome::one_line(note), remedy.unwrap_or_default())
+}
+
+/// Scripts get the findings as always, and one more line for a warning. People see no "nothing found" beside a warning.
+fn with_warnings(found: &[DoctorFinding], nodes: usize, warnings: &[DoctorNote]) -> String {
+    let is_for_people = std::io::stdout().is_terminal();
+    let separator = if is_for_people { "\n  " } else { ". " };
+    let warnings: String = warnings.iter().map(|warning| labelled("warning", warning, separator)).collect();
+
+    if is_for_people && found.is_empty() && !warnings.is_empty() { warnings } else { as_text(found, nodes) + &warnings }
 }
 
 fn as_json(found: &[DoctorFinding]) -> String {

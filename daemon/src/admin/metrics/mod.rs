@@ -6,6 +6,7 @@
 mod exporter;
 mod families;
 mod own;
+mod zones;
 
 use std::sync::Arc;
 

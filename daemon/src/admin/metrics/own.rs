@@ -24,6 +24,7 @@ use memring_store::disk::DiskStats;
 use self::SeriesShape::{Any, By, One};
 use super::families::MetricValue::{Float, Integer};
 use super::families::{Families, Labels, MetricKind, MetricValue};
+use super::zones::partitions_in_shared_zone;
 use crate::node::cgroup;
 use crate::telemetry::log;
 
@@ -203,6 +204,9 @@ const ALWAYS: &[Metric] = &[
         One(|s| s.node.is_in_minority.into())),
     Metric("memring_partitions_without_quorum", "Partitions with too few replicas up for this node's write level.",
         One(|s| s.node.partitions_without_quorum as u64)),
+    Metric("memring_partitions_in_shared_zone",
+        "Partitions with several replicas in one zone. A zone that all members share counts only with --wait-for-zone.",
+        One(|s| partitions_in_shared_zone(&s.context.shared))),
     Metric("memring_partitions", "Partitions that this node holds a copy of.", By("state", &[
         ("synced", |s| s.node.partitions.synced as u64),
         ("recovering", |s| s.node.partitions.recovering as u64),

@@ -12,7 +12,7 @@ use crate::admin::{explain, usage};
 const TEMPLATE: &str = "daemon/src/admin/reference/admin-api.md.in";
 
 /// The files that define the structs.
-const SOURCES: [&str; 17] = [
+const SOURCES: [&str; 18] = [
     "engine/src/cluster/availability/mod.rs",
     "engine/src/cluster/membership/split.rs",
     "engine/src/control/operator.rs",
@@ -22,6 +22,7 @@ const SOURCES: [&str; 17] = [
     "engine/src/state/members/lifecycle.rs",
     "engine/src/state/settings/levels.rs",
     "daemon/src/admin/explain.rs",
+    "daemon/src/admin/findings.rs",
     "daemon/src/admin/live.rs",
     "daemon/src/admin/ring.rs",
     "daemon/src/admin/stop.rs",

@@ -41,6 +41,15 @@ groups:
           summary: "memring node {{ $labels.instance }} has lost its quorum"
           description: "Too few members are up. Writes fail and reads miss, or no node can join or leave the ring."
           runbook_url: docs/runbooks.md#memringquorumlost
+      - alert: MemringReplicasShareZone
+        expr: max by (cluster, namespace, job, memring_cluster) (memring_partitions_in_shared_zone) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "memring replicas share a failure domain"
+          description: "The loss of one zone, or of one machine with failureDomain=machine, would take several copies of an item. memring doctor names the nodes."
+          runbook_url: docs/runbooks.md#memringreplicassharezone
       - alert: MemringRingDisagrees
         # The second part finds separate rings with the same epoch: more nodes are in a ring than any node knows as members.
         expr: >-

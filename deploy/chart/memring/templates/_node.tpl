@@ -113,6 +113,9 @@ Addresses for clients. With `tls.allowPlainClients`, each address also has a por
     fieldRef:
       fieldPath: status.podIP
 {{ include "memring.placementEnv" . }}
+{{- /* `memring doctor` then names values instead of flags. */}}
+- name: POD_HELM_CHART
+  value: memring
 {{- if .Values.drainOnScaleIn.enabled }}
 - name: MEMRING_STATEFULSET
   value: {{ include "memring.fullname" . }}

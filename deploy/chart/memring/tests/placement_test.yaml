@@ -40,6 +40,13 @@ tests:
           path: spec.template.spec.containers[0].args
           content: --wait-for-zone
 
+  - it: tells the nodes that the chart runs them
+    template: statefulset.yaml
+    asserts:
+      - contains:
+          path: spec.template.spec.containers[0].env
+          content: {name: POD_HELM_CHART, value: memring}
+
   - it: makes a machine a zone without a ClusterRole
     set:
       failureDomain: machine
