@@ -97,9 +97,9 @@ async function photograph(page, state) {
   await page.emulateMedia({ colorScheme: 'light' });
 }
 
-/** The top of the page, down to the table of nodes, for the README. */
+/** The top of the page, down to the charts, for the README. */
 async function photographOverview(page) {
-  const height = await page.locator('#nodes').evaluate((nodes) => Math.round(nodes.getBoundingClientRect().bottom + window.scrollY) + 16);
+  const height = await page.locator('#metrics').evaluate((metrics) => Math.round(metrics.getBoundingClientRect().bottom + window.scrollY) + 16);
   await page.screenshot({ path: path.join(folder, 'overview.png'), fullPage: true, clip: { x: 0, y: 0, width: DESKTOP.width, height } });
 }
 
@@ -158,6 +158,8 @@ async function checkFigures(page) {
   await shows('it shows the latency', page, '#latency .values', /p50[\d.]+\s.?sp99[\d.]+\s.?s/);
   const rows = await page.locator('#nodes tbody tr').allTextContents();
   check('all nodes are there, each with figures', rows.length === 3 && rows.every((row) => /[KM]iB/.test(row)), rows.join('; '));
+  const table = await page.locator('#nodes').evaluate((nodes) => nodes.getBoundingClientRect().bottom + window.scrollY);
+  check('they are on the first screen', table <= DESKTOP.height, table);
   const before = await text(page, '#nodes');
   check('it updates by itself', await until(async () => await text(page, '#nodes') !== before));
   const times = await page.locator('#events tbody th').allTextContents();
@@ -192,6 +194,26 @@ async function checkSums(page) {
     return history.series('', 60000).map(({ operations, hitRate, p50, memory }) => [Math.round(operations), hitRate, Math.round(p50), memory]);
   });
   check('steps of different nodes add up evenly', points.length === 4 && points.every((point) => point.join() === '120,0.5,50,6'), points.join(' '));
+}
+
+/** A get of ten keys is one command and ten operations, and items take less than all memory in use. */
+async function checkUnits(page) {
+  const [point] = await page.evaluate(async () => {
+    const { History } = await import('./history.js');
+    const step = (at) => ({ at_ms: at, waits: [50, 0], operations: 500, hits: 500, misses: 0, evictions: 0, memory_bytes: 32, item_bytes: 28, memory_limit_bytes: 32 });
+    const history = new History();
+    history.add({ nodes: [{ name: 'a', at_ms: 1_011_000, uptime_s: 100, bounds_us: [100], steps: [step(1_005_000), step(1_010_000)] }] });
+    return history.series('', 60000);
+  });
+  check('operations and memory are those of memring status', point.operations === 100 && point.memory === 28, JSON.stringify(point));
+}
+
+async function checkWarning(browser, node) {
+  const json = [{ note: 'a and b share machine m', remedy: 'Run `kubectl delete pod b`.', is_warning: true }];
+  const page = await open(browser, node, (fresh) => fresh.route(/api\/notes/, (route) => route.fulfill({ json })));
+  await shows('a warning has a card of its own', page, '#warnings-card:not([hidden])', 'kubectl delete pod b');
+  await checkAccessibility('warning', page);
+  await close('warning', page);
 }
 
 async function checkRefusals(browser, node) {
@@ -239,8 +261,10 @@ async function run(browser, cluster) {
   await unlock(page);
   await checkFigures(page);
   await checkSums(page);
+  await checkUnits(page);
   await checkKeys(page, first);
   await checkRefusals(browser, first);
+  await checkWarning(browser, first);
 
   await loadUntil(0.5);
   await kill(page, cluster, second);

@@ -63,6 +63,8 @@ struct NodeView {
     items: u64,
     /// The memory in use that the limit covers.
     memory_bytes: u64,
+    /// The part of it that items take, as in `memring status`.
+    item_bytes: u64,
     /// The memory limit.
     memory_limit_bytes: u64,
     /// Open client connections.
@@ -232,6 +234,7 @@ fn node_view(admin: &Admin, query: NodeQuery) -> NodeView {
         read_back_seconds_left: admin.restore_progress.seconds_left(),
         items: stats.store.curr_items,
         memory_bytes: stats.store.used_bytes,
+        item_bytes: stats.store.bytes,
         memory_limit_bytes: stats.store.limit_maxbytes,
         connections: stats.process.curr_connections,
         hints: stats.hints.memory.count + stats.hints.disk.count,

@@ -59,7 +59,16 @@ impl Metrics {
         }
         let (hits, misses, store) = report::reads_and_store_stats(&self.context.shared);
         (totals.hits, totals.misses, totals.evictions) = (hits, misses, store.evictions);
-        let memory = MemoryUse { memory_bytes: store.used_bytes, memory_limit_bytes: store.limit_maxbytes };
+
+        let stats = report::stat_lines(&self.context.shared, now, "");
+        let operations = stats.iter().filter(|(name, _)| report::OPERATIONS.contains(&name.as_ref()));
+        totals.operations = operations.filter_map(|(_, count)| count.parse::<u64>().ok()).sum();
+
+        let memory = MemoryUse {
+            memory_bytes: store.used_bytes,
+            item_bytes: store.bytes,
+            memory_limit_bytes: store.limit_maxbytes,
+        };
         self.context.history.end_interval(now, totals, memory);
     }
 

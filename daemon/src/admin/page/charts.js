@@ -26,7 +26,7 @@ const CHARTS = [
     axis: { splits: (_plot, _axis, min, max) => [1, 1e1, 1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e8].filter((us) => us >= min && us <= max), filter: (_plot, splits) => splits },
   },
   {
-    id: 'memory', title: 'Memory', format: bytes, lines: [['memory', 'used', '--blue'], ['limit', 'limit', '--grey', { fill: null, dash: [4, 4], width: 1 }]],
+    id: 'memory', title: 'Memory', format: bytes, lines: [['memory', 'in items', '--blue'], ['limit', 'limit', '--grey', { fill: null, dash: [4, 4], width: 1 }]],
     axis: { incrs: Array.from({ length: 50 }, (_, power) => 2 ** power) },
   },
   { id: 'evictions', title: 'Evictions', format: count, tick: compact, lines: [['evictions', 'per second', '--violet']] },

@@ -2,7 +2,7 @@
 
 import { badge, bar, byId, element, note, svg, table, update } from './dom.js';
 import { bytes, compact, count, duration, latency, percent, plural, shortName } from './format.js';
-import { isDown, sum } from './history.js';
+import { isDown, itemBytes, sum } from './history.js';
 
 const LEVELS = { ok: 'Healthy', degraded: 'Degraded', down: 'Down', unknown: 'Unknown' };
 const RING_RADIUS = 62;
@@ -38,13 +38,18 @@ const withCode = (text) => text.split('`').map((part, at) => (at % 2 ? element('
 
 export function drawFindings({ value: findings, error }) {
   byId('findings-card').classList.toggle('brief', !findings?.length);
-  if (!findings?.length) return update(byId('findings'), note(error ?? 'None. All checks of memring doctor pass.'));
+  if (!findings?.length) return update(byId('findings'), note(error ?? 'None. memring doctor finds no fault.'));
   return update(byId('findings'), element('ul', '', ...findings.map(({ finding, remedy }) => withRemedy(finding, remedy))));
 }
 
 export function drawNotes({ value: notes = [] }) {
-  byId('notes-card').hidden = !notes.length;
-  update(byId('notes'), element('ul', '', ...notes.map(({ note: text, remedy }) => withRemedy(text, remedy))));
+  drawList('warnings', notes.filter((one) => one.is_warning));
+  drawList('notes', notes.filter((one) => !one.is_warning));
+}
+
+function drawList(id, notes) {
+  byId(`${id}-card`).hidden = !notes.length;
+  update(byId(id), element('ul', '', ...notes.map(({ note: text, remedy }) => withRemedy(text, remedy))));
 }
 
 function withRemedy(text, remedy) {
@@ -111,7 +116,7 @@ function drawNodes(live, history) {
     ['Operations/s', 'number', ({ now }) => count(now.operations)],
     ['Hit rate', 'number', ({ now }) => percent(now.hitRate)],
     ['p99', 'number', ({ now }) => latency(now.p99)],
-    ['Memory', 'number', ({ view }) => [bytes(view.memory_bytes), bar(view.memory_bytes / view.memory_limit_bytes)]],
+    ['Memory', 'number', ({ view }) => [bytes(itemBytes(view)), bar(itemBytes(view) / view.memory_limit_bytes)]],
     ['Items', 'number', ({ view }) => (view.items < 1e7 ? count : compact)(view.items)],
     ['Evictions/s', 'number', ({ now }) => count(now.evictions)],
     ['Hints', 'number', ({ view }) => count(view.hints)],

@@ -10,6 +10,8 @@ const SAME_START_MS = 100;
 
 export const sum = (values) => values.reduce((total, value) => total + value, 0);
 export const isDown = (state) => state === 'failed' || state === 'restarting';
+/** The memory that `memring status` shows. Releases up to 0.5.0 report only all memory in use. */
+export const itemBytes = (figures) => figures.item_bytes ?? figures.memory_bytes;
 const startOf = (node) => node.at_ms - 1000 * node.uptime_s;
 
 /** The same estimate as in `stats latency`: times are spread evenly within their bucket. */
@@ -29,6 +31,7 @@ function percentile(buckets, bounds, share) {
 /** Counts of steps, or of parts of steps, added up. */
 class Totals {
   buckets = [];
+  operations = 0;
   hits = 0;
   misses = 0;
   evictions = 0;
@@ -38,6 +41,8 @@ class Totals {
 
   addCounts(step, share) {
     step.waits.forEach((inside, at) => { this.buckets[at] = (this.buckets[at] ?? 0) + share * inside; });
+    // Releases up to 0.5.0 count only commands, however many keys each has.
+    this.operations += share * (step.operations ?? sum(step.waits));
     this.hits += share * step.hits;
     this.misses += share * step.misses;
     this.evictions += share * step.evictions;
@@ -47,14 +52,14 @@ class Totals {
     this.nodes += 1;
     // Older releases do not report their memory.
     if (step.memory_bytes === undefined) return;
-    this.memory += step.memory_bytes;
+    this.memory += itemBytes(step);
     this.limit += step.memory_limit_bytes;
   }
 
   figures(ms, bounds) {
     const reads = this.hits + this.misses;
     return {
-      operations: 1000 * sum(this.buckets) / ms,
+      operations: 1000 * this.operations / ms,
       hitRate: reads > 0 ? this.hits / reads : null,
       p50: percentile(this.buckets, bounds, 0.5),
       p99: percentile(this.buckets, bounds, 0.99),

@@ -26,6 +26,7 @@ pub(crate) type LatencyBuckets = [u64; BOUNDS_US.len() + 1];
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct HistoryTotals {
     pub waits: LatencyBuckets,
+    pub operations: u64,
     pub hits: u64,
     pub misses: u64,
     pub evictions: u64,
@@ -36,6 +37,8 @@ pub struct HistoryTotals {
 pub struct MemoryUse {
     /// The memory in use at the end of the interval.
     pub memory_bytes: u64,
+    /// The part of it that items take, as in `memring status`.
+    pub item_bytes: u64,
     /// The memory limit at that time.
     pub memory_limit_bytes: u64,
 }
@@ -47,6 +50,8 @@ pub struct HistoryInterval {
     pub(crate) at_ms: u64,
     /// Commands on keys, by latency bucket.
     pub(crate) waits: LatencyBuckets,
+    /// Operations in the interval, as in `memring status`: a get counts once for each key.
+    pub(crate) operations: u64,
     /// Reads in the interval that found a value.
     pub(crate) hits: u64,
     /// Reads in the interval that found none.
@@ -82,6 +87,7 @@ impl History {
         intervals.push_back(HistoryInterval {
             at_ms: now.0,
             waits,
+            operations: delta(totals.operations, before.operations),
             hits: delta(totals.hits, before.hits),
             misses: delta(totals.misses, before.misses),
             evictions: delta(totals.evictions, before.evictions),
