@@ -50,7 +50,7 @@ const DROP_ORDER: [Column; 9] = [
     Column::Operations,
 ];
 
-/// Names are truncated to this width before any column is dropped.
+/// Names are truncated to this width before any column but the zone is dropped.
 const NAME_CHARS: usize = 16;
 
 impl Column {
@@ -159,6 +159,8 @@ pub(super) struct TableLayout {
     /// Each visible column with its width. `gap` is the number of spaces between two columns.
     pub(super) columns: Vec<(Column, usize)>,
     pub(super) gap: usize,
+    /// How many characters all names begin with. A name that is too long loses these first.
+    shared_chars: usize,
 }
 
 impl TableLayout {
@@ -175,16 +177,21 @@ impl TableLayout {
         let total_width = |columns: &[(Column, usize)], gap: usize| {
             columns.iter().map(|(_, width)| width).sum::<usize>() + gap * columns.len().saturating_sub(1)
         };
+        let shared_chars = shared_chars(rows);
         if sorted_by.is_none() {
-            return Self { columns, gap: 2 };
+            return Self { columns, gap: 2, shared_chars };
         }
         // Prefer widths that fit all typical values, so that the columns do not jump.
         let steady: Vec<_> =
             columns.iter().map(|&(column, width)| (column, width.max(column.typical_width()))).collect();
         if let Some(gap) = [2, 1].into_iter().find(|gap| total_width(&steady, *gap) <= available) {
-            return Self { columns: steady, gap };
+            return Self { columns: steady, gap, shared_chars };
         }
-        // The terminal is too narrow: first shorten the names (column 0), and then drop columns.
+        // The terminal is too narrow: first drop the zone, which can be a machine's long name. Then shorten the names
+        // (column 0), and then drop other columns.
+        if total_width(&columns, 1) > available && sorted_by != Some(Column::Zone) {
+            columns.retain(|(column, _)| *column != Column::Zone);
+        }
         let mut droppable = DROP_ORDER.iter().filter(|column| Some(**column) != sorted_by);
         while total_width(&columns, 1) > available {
             if columns[0].1 > NAME_CHARS {
@@ -195,17 +202,35 @@ impl TableLayout {
                 break;
             }
         }
-        Self { columns, gap: 1 }
+        Self { columns, gap: 1, shared_chars }
     }
 
     pub(super) fn line(&self, cell: impl Fn(Column) -> String) -> String {
         let cells = self.columns.iter().map(|&(column, width)| {
-            let cell = truncate(cell(column), width);
+            let cell = cell(column);
+            let cell = truncate(if column == Column::Name { self.shortened(cell, width) } else { cell }, width);
             let blanks = " ".repeat(width - Span::raw(&cell).width());
             if column.is_text() { cell + &blanks } else { blanks + &cell }
         });
         cells.collect::<Vec<_>>().join(&" ".repeat(self.gap))
     }
+
+    /// Removes as much of a name's shared beginning as it must. The names of pods differ only at their end.
+    fn shortened(&self, name: String, width: usize) -> String {
+        let excess = Span::raw(&name).width().saturating_sub(width);
+        if excess == 0 || self.shared_chars == 0 {
+            return name;
+        }
+
+        std::iter::once('…').chain(name.chars().skip(self.shared_chars.min(excess + 1))).collect()
+    }
+}
+
+fn shared_chars(rows: &[NodeRow]) -> usize {
+    let Some((first, others)) = rows.split_first() else { return 0 };
+
+    let shared_with = |row: &NodeRow| first.name.chars().zip(row.name.chars()).take_while(|(a, b)| a == b).count();
+    others.iter().map(shared_with).min().unwrap_or(0)
 }
 
 pub(super) fn truncate(text: String, width: usize) -> String {
@@ -268,6 +293,19 @@ mod tests {
             assert_eq!(line.split_whitespace().collect::<Vec<_>>().join(" "), shown, "{available}");
             assert!(available == 5 || line.len() <= available, "{available}: {line}");
         }
+    }
+
+    #[test]
+    fn long_names_keep_the_part_in_which_they_differ() {
+        let shown = |names: [&str; 2]| {
+            let rows = names.map(|name| NodeRow { zone: "ip-10-0-1-1.ec2.internal".to_owned(), ..row(name, None) });
+            let layout = TableLayout::new(&rows, Some(Column::Name), 30);
+            rows.map(|row| layout.line(|column| column.cell(&row)).split(' ').next().unwrap_or_default().to_owned())
+        };
+
+        assert_eq!(shown(["mimir-cache-memring-0", "mimir-cache-memring-1"]), ["…cache-memring-0", "…cache-memring-1"]);
+        assert_eq!(shown(["cache-1.eu-west.example.com", "cache-2.eu-west.example.com"])[1], "…2.eu-west.exam…");
+        assert_eq!(shown(["alpha.eu-west.example.com", "beta.eu-west.example.com"])[0], "alpha.eu-west.e…");
     }
 
     #[test]
