@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::{Arg, ArgMatches, Command};
 
 use crate::output::outcome::{self, FAILED, Failure};
+use crate::output::table::terminal_width;
 use crate::output::{json, print};
 use crate::remote::admin::{ADMIN_PORT, fetch_admin_status, fetch_status};
 use crate::remote::members::ClusterState;
@@ -45,7 +46,8 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         };
         let state: ClusterState = serde_json::from_str(&body)
             .map_err(|error| Failure::Failed(format!("cannot parse the answer: {error}")))?;
-        print(&if json::is_enabled(matches) { json::line(body) } else { state.table() });
+        let table = || terminal_width().map_or_else(|| state.table(), |width| state.table_within(width));
+        print(&if json::is_enabled(matches) { json::line(body) } else { table() });
         Ok(if state.is_healthy() { ExitCode::SUCCESS } else { ExitCode::from(FAILED) })
     })
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod json;
 pub(crate) mod outcome;
+pub(crate) mod table;
 
 use std::io::Write;
 

@@ -2,11 +2,10 @@
 //!
 //! Fields of later releases are ignored, and missing ones are empty.
 
-use std::fmt::Write;
-
 use memring_daemon::doctor::{EstimateView, OtherRing, TimeLeft};
 use serde::Deserialize;
 
+use crate::output::table::Table;
 use crate::remote::cluster_health::ClusterHealth;
 
 /// The answer of `/api/cluster`.
@@ -167,8 +166,13 @@ impl ClusterState {
         !self.members.is_empty() && !has_failed && !self.health.has_lost_quorum() && self.other_rings.is_empty()
     }
 
-    /// Formats the status as `memring status` prints it.
+    /// Formats the status as `memring status` prints it for scripts.
     pub(crate) fn table(&self) -> String {
+        self.table_within(usize::MAX)
+    }
+
+    /// Formats the status for a terminal with this many columns.
+    pub(crate) fn table_within(&self, width: usize) -> String {
         if let Some(waiting) = self.waiting.as_ref().filter(|_| self.members.is_empty()) {
             return format!("cluster {}: {waiting}\n", self.cluster);
         }
@@ -200,6 +204,7 @@ impl ClusterState {
             row.extend(has_disks.then(|| dash(&disks(member))));
             row
         }));
+        let (members, mut hidden) = member_tables(Table(rows), width);
         let copying: String = self.members.iter().filter_map(MemberReport::copying_line).collect();
         let mut text = format!(
             "{}cluster {}: ring {}, epoch {}, {} of {} nodes alive\n{}\n{}",
@@ -210,21 +215,44 @@ impl ClusterState {
             self.alive(),
             self.members.len(),
             self.other_rings.iter().map(split_line).collect::<String>() + &self.health.details() + &copying,
-            table(&rows),
+            members,
         );
         if !self.namespaces.is_empty() {
             let head = NamespaceReport::HEAD.map(str::to_owned).to_vec();
             let rows: Vec<_> =
                 std::iter::once(head).chain(self.namespaces.iter().map(NamespaceReport::cells)).collect();
+            let mut namespaces = Table(rows);
+            hidden.extend(namespaces.fit(width, &["EVICTION AGE", "EVICTIONS", "SHARE"]));
             text.push('\n');
-            text.push_str(&table(&rows));
+            text.push_str(&namespaces.text());
         }
         if let Some(estimate) = &self.estimate {
             text.push('\n');
             text.push_str(&estimate_table(estimate));
         }
+        if !hidden.is_empty() {
+            text.push_str(&format!("\nA wider terminal or --json also shows {}.\n", hidden.join(", ")));
+        }
         text
     }
+}
+
+/// Formats the members. If their table is too wide, it becomes one on where they are and one on what they hold. Also
+/// returns the titles of the columns that still do not fit.
+fn member_tables(mut members: Table, width: usize) -> (String, Vec<&'static str>) {
+    const PLACE: [&str; 6] = ["STATE", "ZONE", "WEIGHT", "CLIENTS", "PEERS", "ADMIN"];
+    const LOAD: [&str; 6] = ["SYNCED", "ITEMS", "MEMORY", "HIT RATE", "OPERATIONS", "DISK"];
+
+    if members.fits(width) {
+        return (members.text(), Vec::new());
+    }
+
+    let mut loads = members.clone().without(&PLACE);
+    members = members.without(&LOAD);
+
+    let mut hidden = members.fit(width, &["ADMIN", "PEERS", "WEIGHT", "CLIENTS", "ZONE"]);
+    hidden.extend(loads.fit(width, &["OPERATIONS", "ITEMS", "HIT RATE", "DISK"]));
+    (format!("{}\n{}", members.text(), loads.text()), hidden)
 }
 
 /// Formats the hit ratios at other sizes of the cache: a column for each size, and a row for each namespace.
@@ -243,26 +271,38 @@ fn estimate_table(estimate: &EstimateView) -> String {
         row(&format!("  {name}"), namespace.hit_rates.iter().map(percent).collect())
     }));
     let cold = estimate.with_one_cold_replica.map(|rate| format!("with --cold-replicas 1: {}\n", percent(&rate)));
-    table(&rows) + &cold.unwrap_or_default()
-}
-
-/// Formats rows as left-aligned columns.
-fn table(rows: &[Vec<String>]) -> String {
-    let widths: Vec<usize> = (0..rows[0].len())
-        .map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))
-        .collect();
-    let mut table = String::new();
-    for row in rows {
-        let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, &width)| format!("{cell:width$}")).collect();
-        // Writing to a string does not fail.
-        let _ = writeln!(table, "{}", cells.join("  ").trim_end());
-    }
-    table
+    Table(rows).text() + &cold.unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pods_fit_into_80_columns() {
+        let state: ClusterState = serde_json::from_str(
+            r#"{"cluster": "mimir-cache-memring", "ring_id": "0158e440bb7a7185", "epoch": 3, "members": [
+                {"name": "mimir-cache-memring-0", "state": "alive", "zone": "ip-10-0-101-23.ec2.internal", "weight": 1.0,
+                 "client": "10.244.1.17:11211", "peer": "10.244.1.17:11212", "admin": "10.244.1.17:11213", "synced": 1.0,
+                 "items": 312000, "bytes": 4900000000, "limit_bytes": 5368709120, "get_hits": 2, "get_misses": 1, "operations": 9}]}"#,
+        )
+        .expect("the contract's JSON");
+
+        assert_eq!(
+            state.table_within(80).lines().skip(2).collect::<Vec<_>>(),
+            [
+                "NAME                   STATE  ZONE                         CLIENTS",
+                "mimir-cache-memring-0  alive  ip-10-0-101-23.ec2.internal  10.244.1.17:11211",
+                "",
+                "NAME                   SYNCED  ITEMS   MEMORY              HIT RATE  OPERATIONS",
+                "mimir-cache-memring-0  100 %   312000  4673 MB of 5120 MB  66.6 %    9",
+                "",
+                "A wider terminal or --json also shows ADMIN, PEERS, WEIGHT.",
+            ]
+        );
+        assert_eq!(state.table_within(200), state.table());
+        assert!(state.table_within(1).contains("mimir-cache-memring-0  alive\n"));
+    }
 
     #[test]
     fn the_table_shows_what_is_known() {
