@@ -89,7 +89,7 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
 }
 
 fn command() -> Command {
-    Command::new("memring")
+    let memring = Command::new("memring")
         .version(env!("CARGO_PKG_VERSION"))
         .about("A distributed cache for any memcached client")
         .after_help(EXAMPLES)
@@ -121,7 +121,9 @@ fn command() -> Command {
         .subcommand(commands::mirror::command())
         .subcommand(commands::completions::command())
         .subcommand(commands::manual::command())
-        .subcommand(commands::version::command())
+        .subcommand(commands::version::command());
+
+    output::help::grouped(memring)
 }
 
 fn help() -> ExitCode {

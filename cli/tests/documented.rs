@@ -135,7 +135,8 @@ fn links_to_headings_find_them() {
 #[test]
 fn flags_in_the_pages_exist() {
     let commands = help(&["--help"]);
-    let commands = commands.lines().skip_while(|line| *line != "Commands:").skip(1).take_while(|line| !line.is_empty());
+    let commands =
+        commands.split("\n\n").filter(|part| part.starts_with("Commands")).flat_map(|part| part.lines().skip(1));
     let mut helps = help(&["--help"]) + &help(&["memcached", "-h"]);
     for command in commands.filter_map(|line| line.split_whitespace().next()) {
         helps += &help(&[command, "--help"]);

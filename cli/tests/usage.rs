@@ -19,7 +19,7 @@ fn port_of(node: &Node) -> &str {
 #[test]
 fn no_arguments_print_the_help_and_version_is_a_command() {
     let help = output(&[]);
-    assert!(help.contains("Commands:\n") && help == output(&["--help"]), "{help}");
+    assert!(help.contains("Commands that run nodes:\n  serve ") && help == output(&["--help"]), "{help}");
     let version = format!("memring {}\n", env!("CARGO_PKG_VERSION"));
     assert_eq!([output(&["version"]), output(&["--version"])], [version.as_str(); 2]);
 }

@@ -35,7 +35,7 @@ def observe(facts, command=""):
         if repeats:
             facts.add(section, {f"{name} repeats": "yes"})
 
-    listing = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
+    listing = "\n".join(part for part in text.split("\n\n") if part.startswith("Commands"))
     for subcommand in re.findall(r"(?m)^  (?!help )(\S+)", listing):
         observe(facts, f"{command} {subcommand}".strip())
 

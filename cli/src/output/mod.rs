@@ -1,5 +1,6 @@
 //! Output and exit codes.
 
+pub(crate) mod help;
 pub(crate) mod json;
 pub(crate) mod outcome;
 pub(crate) mod table;
