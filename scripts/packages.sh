@@ -124,6 +124,7 @@ check "the package has binary, unit, configuration, licences, manual and complet
   usr/lib/systemd/system/memring.service etc/memring/memring.toml usr/share/doc/memring/copyright usr/share/doc/memring/README.md \
   usr/share/man/man1/memring.1* usr/share/bash-completion/completions/memring usr/share/zsh/vendor-completions/_memring \
   usr/share/fish/vendor_completions.d/memring.fish"
+check "the package has all pages of the manual" diff --recursive docs "$work/unpacked/usr/share/doc/memring/docs"
 check "lintian has no error or warning" lintian --fail-on error,warning "$work/memring.deb"
 check "only a purge removes the saved items" only_a_purge_removes_items
 check "a release is newer than what is built before it" sorts_by_version "$work/memring.deb"
