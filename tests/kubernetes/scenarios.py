@@ -184,6 +184,26 @@ def tls_move(release):
 
 
 @scenario()
+def tls_rollback(release: Release) -> None:
+    """A rollback from TLS straight to a revision without it hangs. The README's way back ends that, and keeps the items."""
+    release.begin("minReadySeconds=0")
+    release.run_readme("memring certs create")
+    release.run_readme("--reuse-values --set tls.existingSecret")
+    release.run_readme("tls.allowPlainPeers=true")
+    release.settle(3)
+    release.run_readme("tls.allowPlainPeers=false")
+    release.settle(3)
+
+    release.helm("rollback cache 1")
+    wait_until("the first pod is refused", lambda: "requires TLS" in release.run(f"kubectl logs {NAME}-2 --tail 5 || true"))
+
+    with release.step("back to both", outage=True, overwrites=False):
+        release.helm("rollback cache 3 --wait")
+    with release.step("back to no TLS"):
+        release.helm("rollback cache 1 --wait")
+
+
+@scenario()
 def volumes(release):
     """The README's way to add volumes, then all pods deleted at once."""
     release.begin()
