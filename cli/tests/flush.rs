@@ -142,7 +142,7 @@ fn a_prefix_flush_is_off_where_flush_all_is() {
 
 /// Prints how long the flush takes, and asserts only what it does. `MEMRING_ITEMS` sets another number of items.
 #[test]
-#[ignore = "slow: make test-all PARTS=simulator"]
+#[ignore = "slow: make test-all PARTS=sim"]
 #[expect(clippy::disallowed_methods, reason = "a measurement, with its own variable")]
 fn a_prefix_flush_of_a_million_items_leaves_the_other_million() {
     const BATCH: usize = 1000;

@@ -48,7 +48,7 @@ fn configs_of_a_cancelled_drain(mut cluster: Cluster) -> u64 {
 }
 
 #[test]
-#[ignore = "slow: make test-all PARTS=simulator"]
+#[ignore = "slow: make test-all PARTS=sim"]
 fn nothing_is_lost_or_stale_over_removals_and_cancelled_drains() {
     let count = env_number("SIM_SEEDS").unwrap_or(6);
     let met = run_seeds("sim removals", count, operate_through_faults);

@@ -75,7 +75,7 @@ fn counters_survive_although_clients_create_them_again() {
 }
 
 #[test]
-#[ignore = "slow: make test-all PARTS=simulator"]
+#[ignore = "slow: make test-all PARTS=sim"]
 fn nearly_all_mixes_that_run_for_long_hit_as_often_as_in_lru() {
     for config in both_policies() {
         let points = if config.eviction == Eviction::Lru { SEGMENTED_POINTS_BELOW_MAX } else { POINTS_BELOW_MAX };
