@@ -4,8 +4,8 @@
 copies: 2
 # When memory is full, rarely read items keep one copy. A crash then costs reads from the object store.
 coldCopies: 1
-# Everything can be fetched again, so a dropped refill is no reason to switch to LRU.
-eviction: adaptive
+# Chunks are written once, and searched while they are recent. `adaptive` would evict them before their first read.
+eviction: lru
 # Chunks have 1.5 MB and more, results up to 5 MB.
 maxItemSize: 5m
 # Clients keep their connections, so a new pod would get few. Each connection that moves costs one request.
