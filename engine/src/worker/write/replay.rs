@@ -18,7 +18,7 @@ use std::time::Duration;
 use litemap::LiteMap;
 use memring_messages::{Replicate, Reply, Request};
 use memring_protocol::entry::{Body, Entry};
-use memring_protocol::key::Key;
+use memring_protocol::key::{Key, KeyDigest};
 use memring_protocol::message::{Acknowledgement, Refusal, Resend};
 use memring_protocol::version::{Ballot, Slot, Stamp, Version};
 use memring_store::StoredEntry;
@@ -243,6 +243,13 @@ impl Replays {
 
         if missed.kind == ReplayKind::Hint && !is_replica(missed.target) {
             // The target is no longer a replica: it misses nothing.
+            return self.end(ctx, &missed, ReplayEnd::Done);
+        }
+
+        // A read repair would give the entry a later ballot. It could then replace the key's true value in a recovery,
+        // which hashes each key again.
+        if KeyDigest::of(missed.key.as_bytes()) != missed.key.digest() {
+            ctx.shared.telemetry.note_invalid_input("a peer has sent an entry with the token of another key");
             return self.end(ctx, &missed, ReplayEnd::Done);
         }
 
