@@ -55,7 +55,7 @@ pub fn flush_prefixes_through_faults(seed: u64) -> SimReport {
 /// Also returns the clients' history. With `Memory::Full`, replicas drop values at random, and any read may miss.
 pub(super) fn run_flushes(seed: u64, memory: Memory) -> (SimReport, Vec<FlushOp>) {
     let mut random = StdRng::seed_from_u64(seed ^ 0x7072_6566_6978);
-    let mut cluster = start(&mut random, seed);
+    let mut cluster = start(&mut random, seed, memory);
     let mut faults = FaultInjector::new(&mut cluster, (0..3).collect(), 3);
     let mut clients = FlushClients::new(seed, memory);
     clients.run(&mut cluster, Duration::from_millis(1000));
@@ -105,7 +105,7 @@ pub(super) fn run_flushes(seed: u64, memory: Memory) -> (SimReport, Vec<FlushOp>
 }
 
 /// Three members with full memory and disks. In some seeds a fourth node may join.
-fn start(random: &mut StdRng, seed: u64) -> Cluster {
+fn start(random: &mut StdRng, seed: u64, memory: Memory) -> Cluster {
     let options = ClusterOptions {
         nodes: if random.random_bool(0.4) { 4 } else { 3 },
         hint_disk_bytes: 1 << 20,
@@ -115,6 +115,11 @@ fn start(random: &mut StdRng, seed: u64) -> Cluster {
     };
     let mut cluster = Cluster::new(options, seed);
     MemoryPressure::prepare(&mut cluster, Memory::Full, seed);
+    if memory == Memory::Free {
+        // A cold item is a miss while its keeper is away, which this checker would take for a lost write.
+        cluster.cold_replicas = None;
+    }
+
     for node in 0..3 {
         cluster.skew_ms[node] = random.random_range(-50..=50);
         cluster.start(node);
