@@ -111,6 +111,7 @@ fn an_entry_with_a_wrong_token_is_never_an_answer_and_stops_no_recovery() {
     cluster.set(0, "k", "old");
     cluster.run_for(millis(10));
 
+    cluster.has_faulty_peer = true;
     let right = key_of("k").digest().token();
     let other = key_of("other").digest().token();
     for token in [Token(0), Token(u64::MAX), Token(right.0 ^ 1), other] {

@@ -267,6 +267,8 @@ pub struct Cluster {
     pub memory_bytes: Vec<usize>,
     /// `--cold-replicas` of the nodes that start from now on.
     pub cold_replicas: Option<u8>,
+    /// Whether a test sends the nodes what no correct peer would.
+    pub has_faulty_peer: bool,
     /// Each node's own options, from its next start on. They replace the default levels and `cold_replicas`.
     pub node_options: Vec<Option<NodeOptions>>,
     /// The load that keeps memory full, if there is one.
@@ -336,6 +338,7 @@ impl Cluster {
             memory_bytes: vec![options.memory_limit_bytes; options.nodes],
             capacities: vec![None; options.nodes],
             cold_replicas: None,
+            has_faulty_peer: false,
             node_options: vec![None; options.nodes],
             pressure: None,
             weights: vec![100; options.nodes],
@@ -1329,10 +1332,11 @@ impl Cluster {
         self.schedule(node);
     }
 
-    /// Only a fault that damages a file may make a node refuse input as invalid. Peers and clients here are correct.
+    /// Only a damaged file or a faulty peer may make a node refuse input as invalid.
     fn assert_input_was_valid(&self, node: usize) {
         let invalid_inputs = self.shared(node).map_or(0, |shared| shared.telemetry.invalid_inputs());
-        assert!(invalid_inputs == 0 || self.value_files[node].is_damaged(), "node {node} has refused input as invalid");
+        let is_expected = self.has_faulty_peer || self.value_files[node].is_damaged();
+        assert!(invalid_inputs == 0 || is_expected, "node {node} has refused input as invalid");
     }
 
     fn run_job(&mut self, node: usize, generation: u64, job: RecoveryJob) {
