@@ -20,7 +20,7 @@ const SEARCH_BYTES_MAX: usize = 1 << 20;
 const NUMBER_BYTES_MAX: usize = 20;
 
 impl Shard {
-    /// Decides what a write that replaces `current` may claim. If it adds no data to a value in the log, it stays there.
+    /// Decides what a write that replaces `current` may claim, and prefers the log for its value.
     #[cold]
     pub(super) fn set_claim(
         &self,
@@ -36,8 +36,10 @@ impl Shard {
             BodyRef::Item(_) => replaced.is_some_and(|old| draft.entry.value_len() <= self.table.value_len(old)),
         };
 
-        // An allocation of its own would take more than the write frees, and many such writes the whole reserve.
-        if adds_no_data && draft.size.is_large() && draft.disk.is_none() && replaced.is_some_and(Record::is_log_only) {
+        // An allocation of its own takes more memory, so a replica could not hold all that a full one of 0.4.0 does.
+        // A value that was loaded into one is replaced by another, because a full shard cannot extend its log.
+        let fits_log = draft.disk.is_none() && draft.entry.value_len() <= self.log_value_max;
+        if draft.size.is_large() && fits_log && replaced.is_none_or(Record::is_log_only) {
             draft.size = ValueSize::FitsLog;
             draft.layout = RecordLayout::of(draft.key, draft.entry, draft.term, draft.size);
             *need = self.space_request(need.queue, draft);
