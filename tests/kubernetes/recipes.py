@@ -9,7 +9,6 @@ from harness import meta_set
 from registry import scenario
 from release import NAME, Release
 
-KEPT_PERCENT_MIN = 99
 # How much is written, as a multiple of all pods' memory.
 OVERFILL = 1.3
 
@@ -31,7 +30,9 @@ def stored_keys(release: Release, keys: list[bytes]) -> list[bytes]:
         return [key for key in keys if ask(client, b"mg %s v u\r\n" % key).value]
 
 
-def check_rollout(release: Release, product: str, prefix: bytes, value_bytes: int, memory_mib: int) -> None:
+def check_rollout(
+    release: Release, product: str, prefix: bytes, value_bytes: int, memory_mib: int, kept_percent_min: int = 99
+) -> None:
     install(release, product, memory_mib)
     keys = [b"%s%d" % (prefix, number) for number in range(int(OVERFILL * 3 * memory_mib * 2**20 / value_bytes))]
 
@@ -49,14 +50,13 @@ def check_rollout(release: Release, product: str, prefix: bytes, value_bytes: in
 
     figure = f"{len(after)} of {len(before)} items kept through a rollout"
     release.figures.append(figure)
-    release.check(100 * len(after) >= KEPT_PERCENT_MIN * len(before), figure)
+    release.check(100 * len(after) >= kept_percent_min * len(before), figure)
 
 
 @scenario()
 def loki(release: Release) -> None:
     """Loki's recipe keeps a full cache through a rollout."""
-    # A full pod can lose one item in a rollout, so it must hold well over a hundred for that to be less than 1 %.
-    check_rollout(release, "loki", b"fake/", 1_500_000, 256)
+    check_rollout(release, "loki", b"fake/", 1_500_000, 128, kept_percent_min=100)
 
 
 @scenario()
