@@ -28,25 +28,9 @@ use crate::replication::KeeperRanks;
 /// One step drops spare copies of up to a shard's memory divided by this. Each step rewrites the whole shard.
 const DROPPED_DIVISOR: usize = 8;
 
-/// What a shard has done to free memory for saved items, and so does with those that follow.
-#[derive(Default)]
-pub(super) struct Loading {
-    packs_values: bool,
-    /// Whether it has dropped all its spare copies.
-    drops_spares: bool,
-    /// The node's ranks in the ring that it has stopped in, if it has spare copies.
-    ranks: Option<Arc<KeeperRanks>>,
-}
-
-impl Loading {
-    pub(super) fn set_ranks(&mut self, ranks: Option<Arc<KeeperRanks>>) {
-        self.ranks = ranks;
-    }
-}
-
 impl Shard {
     pub(crate) fn set_saved_ranks(&mut self, ranks: Arc<KeeperRanks>) {
-        self.loading.set_ranks(Some(ranks));
+        self.loading.ranks = Some(ranks);
     }
 
     /// Stores an item that an earlier run exported, unless the key has an entry already. May evict others.

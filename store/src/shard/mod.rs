@@ -58,7 +58,6 @@ use self::eviction::PoolPolicies;
 pub(super) use self::export::ExportPass;
 pub use self::export::RemainingValue;
 pub use self::export::{AccessState, ExportedItem};
-use self::loading::Loading;
 use self::memory::ShardMemory;
 pub(super) use self::page::PageRequest;
 pub use self::page::{EntryPage, KnownEntries, MissingValue};
@@ -71,7 +70,7 @@ pub use self::witnesses::{RestoreOutcome, ValueOrigin};
 use super::config::StoreConfig;
 use super::memory::{Budget, MemoryAccount};
 use super::records::{Addr, Evictions, Index, Record, RecordTable, Segments};
-use super::replication::{PopularityReports, Spares, WatermarkTable};
+use super::replication::{KeeperRanks, PopularityReports, Spares, WatermarkTable};
 use super::scan::ScanMeter;
 use super::stats::{HotKeys, Removals, ShardCounters};
 use super::sync::Mutex;
@@ -125,6 +124,16 @@ pub(super) struct Shard {
     config: StoreConfig,
     /// The largest value that is stored in the log.
     log_value_max: usize,
+}
+
+/// What a shard has done to free memory for saved items, and so does with those that follow.
+#[derive(Default)]
+struct Loading {
+    packs_values: bool,
+    /// Whether it has dropped all its spare copies.
+    drops_spares: bool,
+    /// The node's ranks in the ring that it has stopped in, if it has spare copies.
+    ranks: Option<Arc<KeeperRanks>>,
 }
 
 impl Shard {

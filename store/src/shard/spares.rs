@@ -32,7 +32,7 @@ impl Shard {
             return;
         }
 
-        self.loading.set_ranks(None);
+        self.loading.ranks = None;
 
         // The first call allocates the queues of spare copies.
         let old_bytes = self.table.logs().bytes();

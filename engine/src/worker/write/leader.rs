@@ -194,7 +194,8 @@ impl Leader {
         if !layout.replicas(partition).contains(&me) {
             return Err(Refusal::NotReplica);
         }
-        let takes_it_anyway = || needs_no_term(request) && is_last_resort(ctx, origin, request);
+        let is_local = matches!(origin, WriteOrigin::Local(_));
+        let takes_it_anyway = || needs_no_term(request) && is_last_resort(ctx, request, is_local);
         if !ctx.shared.counts_in_quorum(ctx.topology, partition) && !takes_it_anyway() {
             return Err(Refusal::Recovering);
         }

@@ -17,7 +17,6 @@ use memring_store::EntryChange::Keep;
 use memring_store::{CurrentEntry, UpdateOutcome};
 
 use super::apply::{ChangedEntry, KeyUpdate, build_update, next_stamp, value_bytes_max};
-use super::leader::WriteOrigin;
 use super::outcome::Outcome;
 use crate::cluster::mutation::{KeyChange, is_blind, is_unordered_at_one, mutate, with_token};
 use crate::worker::read::is_only_copy;
@@ -44,9 +43,9 @@ impl From<Rejection> for Reply {
 /// Whether a copy that is being verified takes a write at level one, because an outage holds its verification up. Reads
 /// prefer the other replicas, so the coordinator must have tried those first. An earlier release does not come back.
 #[cold]
-pub(super) fn is_last_resort(ctx: &Context<'_>, origin: WriteOrigin, request: &WriteRequest) -> bool {
+pub(super) fn is_last_resort(ctx: &Context<'_>, request: &WriteRequest, is_local: bool) -> bool {
     let partition = request.key.partition();
-    let will_come_back = request.prefers_leader && (matches!(origin, WriteOrigin::Local(_)) || request.stamp.is_some());
+    let will_come_back = request.prefers_leader && (is_local || request.stamp.is_some());
 
     !will_come_back
         && ctx.shared.serves_unverified(ctx.topology, partition)
