@@ -159,7 +159,10 @@ pub(super) fn chosen_token(mutation: &Mutation) -> Option<u64> {
 /// writes of other replicas. The only replica is a majority by itself, so each of its promises counts.
 #[inline]
 fn unordered_ballot(ctx: &Context<'_>, key: &Key, held: &CurrentEntry<'_>) -> Ballot {
-    if is_only_copy(ctx.topology, key.partition()) { held.promised() } else { held.established() }
+    let ballot = if is_only_copy(ctx.topology, key.partition()) { held.promised() } else { held.established() };
+
+    // A copy that is being emptied has forgotten its terms before its last entries.
+    ballot.max(held.version().unwrap_or_default().ballot)
 }
 
 /// Rejects an attempt that may have been delayed past a later write.
