@@ -103,6 +103,9 @@ impl Shard {
             Err(error) => {
                 // A cache may miss, but must not return stale data.
                 self.discard_token(key.digest().token());
+
+                // The entry shows that its term has begun, even though it is not stored.
+                let _ = self.table.follow_term(key.partition(), entry.version.ballot);
                 error.into()
             }
         }

@@ -88,6 +88,18 @@ fn an_entry_without_a_fence_raises_the_promise_to_its_ballot() {
 }
 
 #[test]
+fn a_term_is_established_by_an_entry_that_is_too_large_and_not_by_a_promise() {
+    let store = store_of(1 << 20);
+    let (name, mut entry) = (key("a"), item(at(0), &vec![0; 1 << 20]));
+    store.replication().set_settled(name.partition(), Stamp::ZERO);
+    entry.version.ballot = ballot(7);
+    store.replication().raise_promised(name.partition(), ballot(9));
+
+    assert_eq!(store.apply(at(0), &name, None, &entry), ApplyOutcome::TooLarge);
+    assert_eq!(store.replication().established(name.partition()), ballot(7));
+}
+
+#[test]
 fn promises_only_rise() {
     let store = store_of(1 << 20);
     let partition = Partition::new(77).expect("a partition");
