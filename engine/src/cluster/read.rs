@@ -420,9 +420,10 @@ impl ReadOp {
         }
     }
 
-    /// Starts the retry if the only replica that has answered has no item. Returns whether it did.
+    /// Starts the retry if the only replica that has answered has no item, or is leaving while the next one stays. The
+    /// leader could decide in that case, but may lack a write at level one. Returns whether the retry has started.
     fn start_miss_retry(&mut self) -> bool {
-        if self.miss_retry != MissRetry::IfMissing || self.lacks_staying_answers() {
+        if self.miss_retry != MissRetry::IfMissing {
             return false;
         }
 
@@ -431,13 +432,18 @@ impl ReadOp {
             NewestValue::Witnessed(_) => false,
             NewestValue::Unknown | NewestValue::Absent => self.first_version.is_some(),
         };
-        if has_item {
+        let is_needed = if self.lacks_staying_answers() { self.does_next_candidate_stay() } else { !has_item };
+        if !is_needed {
             return false;
         }
 
         self.miss_retry = MissRetry::Taken;
         self.needed = self.answers + 1;
         true
+    }
+
+    fn does_next_candidate_stay(&self) -> bool {
+        self.queried < self.candidates.len() && self.staying >> self.queried & 1 == 1
     }
 
     /// Whether the answers could miss a write after the end of a move: see [`ReadOp::during_move`].
@@ -513,7 +519,7 @@ impl ReadOp {
     /// Ends the read once it has enough answers, unless the value that they agree on has not arrived yet.
     fn conclude(&mut self) -> Option<ReadStep> {
         // One copy was enough, so the replicas need not agree.
-        if self.has_missed() {
+        if self.has_missed() && !self.lacks_staying_answers() {
             let newest = std::mem::replace(&mut self.newest, NewestValue::Unknown);
             let found = if let NewestValue::Found(entry, access) = newest { Some((entry, access)) } else { None };
             return Some(self.finish(ReadStep::Answer(found)));
@@ -665,6 +671,18 @@ mod tests {
         let mut op = op.with_successors(&[slot(1)]);
         steps(&mut op);
         assert_eq!(answer(&mut op, 0, found(5)), [ReadStep::Repair], "while it answers it is queried as before");
+    }
+
+    #[test]
+    fn at_level_one_the_newer_of_a_leaving_and_a_staying_replica_counts() {
+        for (leaving, staying) in [(5, 4), (4, 5)] {
+            let mut op = ReadOp::new([slot(0), slot(1)].into_iter().collect(), 1).during_move(&[slot(1), slot(2)], 1);
+            steps(&mut op);
+
+            assert_eq!(answer(&mut op, 0, item(leaving)), [ReadStep::Query(slot(1), ReadMode::Value)]);
+            let newest = ReadStep::Answer(Some((item_entry(5), AccessInfo::default())));
+            assert_eq!(answer(&mut op, 1, item(staying)), [newest]);
+        }
     }
 
     #[test]
