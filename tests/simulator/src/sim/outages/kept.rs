@@ -84,7 +84,12 @@ impl KeptStates {
     fn on_complete(&mut self, cluster: &Cluster, presence: &Presence, node: usize, id: u64) -> Vec<Option<ModelItem>> {
         let now_us = cluster.now_us();
         let replicas = cluster.replicas_of(node, &self.name);
-        let is_waited_for = |other: usize| !presence.may_be_given_up(now_us, node, other);
+
+        // A node can return after the others have consented to exclude it, and be the first whose copy is complete again.
+        let was_excluded = presence.may_be_excluded(now_us, node)
+            && cluster.shared(node).is_some_and(|shared| shared.partitions_emptied() > 0);
+        let is_waited_for =
+            |other: usize| if other == node { !was_excluded } else { !presence.may_be_given_up(now_us, node, other) };
 
         let watched = (0..cluster.size()).filter_map(|other| Some((other, self.copies[other].as_ref()?)));
         let available: Vec<_> =

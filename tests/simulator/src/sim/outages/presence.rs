@@ -3,6 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use memring_engine::state::Shared;
+use memring_protocol::level::majority;
 
 use super::plan::TIMEOUTS_MIN;
 use crate::sim::cluster::Cluster;
@@ -61,6 +62,12 @@ impl Presence {
     pub(super) fn may_be_given_up(&self, now_us: u64, viewer: usize, node: usize) -> bool {
         let absence = self.absence(now_us, viewer, node).filter(|_| viewer != node);
         absence.is_some_and(|absence| now_us - absence.since_us >= GIVEN_UP_AFTER_US)
+    }
+
+    /// Whether most nodes have that right, so that they may have agreed to continue without `node`.
+    pub(super) fn may_be_excluded(&self, now_us: u64, node: usize) -> bool {
+        let nodes = self.absences.len();
+        (0..nodes).filter(|viewer| self.may_be_given_up(now_us, *viewer, node)).count() >= majority(nodes)
     }
 
     /// Whether `node` is out of reach, or `viewer` may still think so.
