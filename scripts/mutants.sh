@@ -1054,6 +1054,10 @@ mutant suspects_not_probed sim/a_long_outage engine/src/cluster/membership/rings
   'live.contains(address) && alive.contains(address)' \
   'live.contains(address)'
 
+mutant wrong_token_replayed peer_requests/an_entry_with_a_wrong_token engine/src/worker/write/replay.rs \
+  'if KeyDigest::of(missed.key.as_bytes()) != missed.key.digest() {' \
+  'if false {'
+
 # Level one.
 mutant failed_takeover_wins level_one/a_failed_takeover engine/src/worker/write/unordered.rs \
   '{ held.promised() } else { held.established() }' \
