@@ -20,6 +20,7 @@
 //! stopped counting because this node was long cut off. If it stays uncovered, it re-founds the partition, unless a source
 //! has done so without it.
 
+mod last_entries;
 mod partition_map;
 mod progress;
 mod stream;
@@ -110,6 +111,7 @@ impl Recovery {
         if let Some(before) = before {
             progress.attempt = before.attempt;
             progress.refused = before.refused;
+            progress.last_entries = before.last_entries;
             progress.watched.clone_from(&before.watched);
             progress.claimed_by = before.claimed_by;
         } else {
@@ -427,8 +429,8 @@ impl Recovery {
         }
     }
 
-    /// Whether this is a saved or isolated copy that must be emptied, because too few sources will confirm
-    /// it. `single_copies` means that one replica alone may have acknowledged writes, so that all of them are needed.
+    /// Whether this copy must be emptied: too few sources will confirm it, or the others may have continued without it.
+    /// `single_copies` means that one replica alone may have acknowledged writes, so that all of them are needed.
     pub fn is_uncovered(
         &self,
         partition: Partition,
@@ -679,6 +681,28 @@ mod tests {
 
         recovery.on_consent(partition(), slot(1));
         assert_eq!(recovery.take_recovered(false, status).len(), 1);
+    }
+
+    #[test]
+    fn a_copy_whose_source_has_gone_is_either_waited_for_or_emptied() {
+        let orphan = |is_asked_before: bool| {
+            let mut recovery = recovery_of_three();
+            if is_asked_before {
+                assert_eq!(recovery.refuse_fetch(partition(), true), Refusal::Recovering);
+            }
+            recovery.on_source_gone(slot(1), |_| true);
+            recovery
+        };
+        assert!(orphan(true).is_uncovered(partition(), false, reachable));
+
+        let mut recovery = orphan(false);
+        assert_eq!(recovery.refuse_fetch(partition(), true), Refusal::Busy);
+        assert!(!recovery.is_uncovered(partition(), false, reachable));
+
+        recovery.give_way(partition());
+        assert!(recovery.is_uncovered(partition(), false, reachable));
+        recovery.restart(partition(), 3);
+        assert!(!recovery.is_uncovered(partition(), false, reachable));
     }
 
     #[test]

@@ -6,6 +6,7 @@ use memring_protocol::key::Token;
 use memring_protocol::version::{EvictionMark, Slot};
 use smallvec::SmallVec;
 
+use super::last_entries::LastEntries;
 use super::stream::FetchStream;
 use crate::cluster::quorum::Slots;
 use crate::cluster::saved_copies::SavedCopyQuorum;
@@ -89,6 +90,7 @@ pub(super) struct PartitionRecovery {
     pub(super) watched: Option<Arc<()>>,
     /// Covers the fetched entries that this node could not store.
     pub(super) refused: EvictionMark,
+    pub(super) last_entries: LastEntries,
     /// The stream with a fetch in flight.
     pub(super) claimed_by: Option<FetchStream>,
     /// The token below which the entries have been checked against the present vouchers, if any have.
@@ -119,6 +121,7 @@ impl PartitionRecovery {
 
         self.sources_needed = sources_needed;
         self.saved_quorum = None;
+        self.last_entries = LastEntries::default();
         self.checked_until = None;
         self.vouchers_needed = vouchers_needed;
         self.attempt = attempt;
@@ -131,6 +134,10 @@ impl PartitionRecovery {
     /// Whether this copy must be emptied, because too few sources have confirmed it and no other is expected to. An
     /// isolated copy is kept even then, unless a source has continued without it.
     pub(super) fn is_uncovered(&self, single_copies: bool, status_of: &impl Fn(Slot) -> SourceStatus) -> bool {
+        if self.last_entries.must_be_dropped() {
+            return true;
+        }
+
         let Some(quorum) = &self.saved_quorum else {
             return self.sources.iter().any(|source| source.is_rebuilt) && self.must_refound(status_of);
         };

@@ -35,6 +35,7 @@ impl LocalCopies {
                 self.forget_consents(calls);
             }
             if std::mem::take(&mut self.must_check_all) || statuses != self.last_statuses {
+                self.note_gone_sources(&statuses);
                 self.changed = Partition::all().collect();
                 self.fetched.clear();
                 self.last_statuses = statuses;
@@ -51,6 +52,19 @@ impl LocalCopies {
         }
         self.reported_epoch = epoch;
         Some(epoch)
+    }
+
+    /// Tells recovery which sources were reachable at the last check, and are not now.
+    fn note_gone_sources(&mut self, statuses: &LiteMap<Slot, SourceStatus>) {
+        let has_entries = |partition| {
+            let has_no_other_state = !self.saved.may_keep(partition) && !self.shared.roles.is_synced(partition);
+            has_no_other_state && self.shared.store.replication().digest(partition) != 0
+        };
+
+        let were_reachable = self.last_statuses.iter().filter(|(_, status)| **status == SourceStatus::Reachable);
+        for (slot, _) in were_reachable.filter(|(slot, _)| status_in(statuses)(**slot) != SourceStatus::Reachable) {
+            self.recovery.on_source_gone(*slot, has_entries);
+        }
     }
 
     /// Empties the copies that can no longer be confirmed, and finds the copies that enough sources have sent.

@@ -183,13 +183,13 @@ impl LocalCopies {
             .report(cause, format!("dropping the saved items of {} partitions: {reason}", partitions.len()));
     }
 
-    /// Empties a saved or isolated copy that too few replicas confirm.
+    /// Empties a copy that too few replicas confirm, or that they may have continued without.
     pub(super) fn discard(&mut self, partition: Partition) {
         let counters = &self.shared.telemetry.counters.control;
         if self.saved.is_verifying(partition) {
             self.log.on_dropped();
             counters.saved_partitions_dropped.increment();
-        } else {
+        } else if self.saved.history().is_isolated(partition) {
             counters.partitions_emptied.increment();
         }
 

@@ -88,6 +88,7 @@ impl LocalCopies {
     /// Lets a page count, now that its entries are in the store.
     pub(super) fn on_stored(&mut self, now: Now, received: ReceivedPage, refused: RefusedEntries) {
         let ReceivedPage { stream, mut page, fetch, tokens } = received;
+        self.give_way(stream.source, &page, &fetch);
         self.refuse_restarted_partitions(&mut page, &fetch);
 
         for (partition, mark) in refused {
@@ -181,6 +182,19 @@ impl LocalCopies {
             if !fetch.is_current(index, fetched.partition, &self.recovery) {
                 fetched.state = Err(Refusal::Busy);
                 page.entries.retain(|(key, _)| key.partition() != fetched.partition);
+            }
+        }
+    }
+
+    /// Of two replicas that may wait for each other, the one with the higher slot gives way.
+    fn give_way(&mut self, source: Slot, page: &FetchReply, fetch: &PendingFetch) {
+        if self.shared.topology().me() < Some(source) {
+            return;
+        }
+
+        for (index, fetched) in page.partitions.iter().enumerate() {
+            if fetched.state == Err(Refusal::Busy) && fetch.is_current(index, fetched.partition, &self.recovery) {
+                self.recovery.give_way(fetched.partition);
             }
         }
     }

@@ -28,10 +28,9 @@ impl LocalCopies {
         let (mut page, holes) = replica::answer_fetch(&self.shared, &self.shared.topology(), now.cluster, fetch, known);
 
         // `Recovering` would let the requester re-found the partition without our saved copy. `Busy` makes it retry.
-        for fetched in &mut page.partitions {
-            if fetched.state == Err(Refusal::Recovering) && self.saved.may_keep(fetched.partition) {
-                fetched.state = Err(Refusal::Busy);
-            }
+        for fetched in page.partitions.iter_mut().filter(|fetched| fetched.state == Err(Refusal::Recovering)) {
+            let may_keep = self.saved.may_keep(fetched.partition);
+            fetched.state = Err(if may_keep { Refusal::Busy } else { self.refuse_fetch(fetched.partition, true) });
         }
 
         self.pages.send(to, page, holes, effects);
@@ -49,6 +48,11 @@ impl LocalCopies {
         let DeltaRequest { epoch, saved, queries } = request;
         let mut admitted = AdmittedDelta { to, epoch, saved, copies: Vec::new() };
         admitted.copies = queries.iter().map(|(partition, _)| self.served_copy(&admitted, *partition)).collect();
+
+        for copy in admitted.copies.iter_mut().filter(|copy| copy.verdict == Err(Denial::Refused(Refusal::Recovering)))
+        {
+            copy.verdict = Err(Denial::Refused(self.refuse_fetch(copy.partition, saved.is_none())));
+        }
 
         let capacity = if self.jobs.is_full() { Err(Denial::Refused(Refusal::Busy)) } else { Ok(()) };
         let verdicts = admitted.copies.iter().map(|copy| copy.verdict.and(capacity)).collect();
@@ -73,6 +77,11 @@ impl LocalCopies {
         } else {
             effects.push(PendingPages::refuse(admitted.to, page));
         }
+    }
+
+    fn refuse_fetch(&mut self, partition: Partition, is_requester_empty: bool) -> Refusal {
+        self.changed.push(partition);
+        self.recovery.refuse_fetch(partition, is_requester_empty)
     }
 
     fn served_copy(&self, request: &AdmittedDelta, partition: Partition) -> ServedCopy {
