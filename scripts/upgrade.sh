@@ -25,7 +25,8 @@ build_release() {
   # With the time of now: cargo goes by it, and may have built a later release there.
   git archive "$commit" | tar -x --touch -C "$source"
   # One folder for all: releases share most dependencies. Less optimised, they build faster and behave the same.
-  CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_OPT_LEVEL=1 CARGO_TARGET_DIR="$target/releases/target" \
+  BUILD_MEMRING_COMMIT=$commit CARGO_TARGET_DIR="$target/releases/target" \
+    CARGO_PROFILE_RELEASE_LTO=off CARGO_PROFILE_RELEASE_OPT_LEVEL=1 \
     cargo build --release --locked --quiet --bin memring --manifest-path "$source/Cargo.toml"
   cp "$target/releases/target/release/memring" "$older"
 }
