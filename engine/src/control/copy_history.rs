@@ -48,10 +48,10 @@ impl CopyHistory {
         self.isolated.contains_key(&partition)
     }
 
-    /// Records that a copy counts, and was complete no earlier than `since`.
+    /// Records that a copy counts, and has been complete since then.
     pub(super) fn on_complete(&mut self, partition: Partition, since: UnixMillis) {
         self.isolated.remove(&partition);
-        self.complete_since[partition.index()] = self.complete_since(partition).max(since);
+        self.complete_since[partition.index()] = since;
     }
 
     /// Records that a copy takes part in a re-founding. If it is isolated, the other copies that do still confirm it.

@@ -240,7 +240,9 @@ impl SavedCopyTracker {
 
     /// Records that a copy that did not count is complete from now on. Returns whether it is a saved one.
     pub(super) fn on_complete(&mut self, now: UnixMillis, partition: Partition) -> bool {
-        let since = self.provenance(partition).map_or(now, |kept| kept.complete_since);
+        // A saved copy may have consented to a re-founding while it was verified.
+        let kept_since = |kept: Provenance| kept.complete_since.max(self.history.complete_since(partition));
+        let since = self.provenance(partition).map_or(now, kept_since);
         self.history.on_complete(partition, since);
 
         self.end_verifying(partition)
