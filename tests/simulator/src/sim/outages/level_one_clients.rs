@@ -282,7 +282,11 @@ impl LevelOneClients {
         let partition = key_of(&key.name).partition();
         let counts =
             |node: usize| cluster.shared(node).is_some_and(|shared| shared.synced_copy_id(partition).is_some());
-        let can_serve = |node: &usize| counts(*node) && !presence.may_seem_absent(now_us, command.node, *node);
+        let seems_absent = |node: usize| {
+            presence.may_seem_absent(now_us, command.node, node)
+                || presence.is_falsely_reported(cluster, command.node, node)
+        };
+        let can_serve = |node: &usize| counts(*node) && !seems_absent(*node);
         let unreachable = (0..key.writes.len()).filter(|write| !key.holders[*write].iter().any(can_serve)).collect();
 
         let (node, span_us) = (Some(command.node), command.start_us..now_us);

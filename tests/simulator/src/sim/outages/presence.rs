@@ -76,6 +76,16 @@ impl Presence {
         self.absence(now_us, viewer, node).is_some() || (is_degraded && viewer != node)
     }
 
+    /// Whether a node that has just returned has spread its old verdict on `node`, which must now join `viewer` again.
+    pub(super) fn is_falsely_reported(&self, cluster: &Cluster, viewer: usize, node: usize) -> bool {
+        let has_returned =
+            |other: usize| reaches(cluster, viewer, other) && self.absence(cluster.now_us(), viewer, other).is_some();
+
+        let slot = cluster.shared(node).and_then(|shared| shared.topology().me());
+        let is_down = cluster.shared(viewer).zip(slot).is_some_and(|(shared, slot)| !shared.topology().is_up(slot));
+        is_down && (0..cluster.size()).any(has_returned)
+    }
+
     fn absence(&self, now_us: u64, viewer: usize, node: usize) -> Option<Absence> {
         self.absences[viewer][node].filter(|absence| now_us - absence.until_us < NOTICED_WITHIN_US)
     }
