@@ -36,6 +36,30 @@ fn a_failed_takeover_does_not_put_an_earlier_write_above_a_later_one() {
 }
 
 #[test]
+fn a_restarted_replica_knows_the_term_of_a_partition_without_entries() {
+    let mut cluster = at_level_one();
+    let replicas = cluster.replicas_of(0, "key");
+    let (restarted, isolated) = (replicas[0], replicas[1]);
+
+    // This begins a term, and stores nothing.
+    assert_eq!(cluster.call(isolated, "touch key 0"), Some(Response::NotFound));
+    cluster.run_for(seconds(1));
+    cluster.crash(restarted);
+    cluster.start(restarted);
+    cluster.await_healthy(&ALL, seconds(60));
+
+    cluster.isolate(isolated);
+    cluster.run_for(seconds(2));
+    cluster.set(isolated, "key", "earlier");
+    cluster.run_for(seconds(1));
+    cluster.set(restarted, "key", "later");
+
+    cluster.network.heal();
+    cluster.await_equal(&ALL, seconds(60));
+    assert!(ALL.into_iter().all(|node| cluster.get(node, "key").as_deref() == Some("later")));
+}
+
+#[test]
 fn an_attempt_that_arrives_late_does_not_undo_the_clients_next_write() {
     let mut cluster = at_level_one();
     let replicas = cluster.replicas_of(0, "key");

@@ -31,7 +31,7 @@ use std::time::Duration;
 use litemap::LiteMap;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::message::{FetchedPartition, Refusal};
-use memring_protocol::version::{EvictionMark, Slot};
+use memring_protocol::version::{Ballot, EvictionMark, Slot};
 
 use self::partition_map::PartitionMap;
 pub use self::progress::{AttemptWatch, SourceStatus};
@@ -71,6 +71,8 @@ pub struct RecoveredPartition {
     pub vouchers: Vouchers,
     /// Covers what the sources have evicted, and what this node could not store.
     pub eviction_mark: EvictionMark,
+    /// The ballot of the latest term that the sources agree on. None of its entries may be left to show it.
+    pub established: Ballot,
     /// The first token whose entry has not been checked against them.
     pub unchecked_from: Token,
 }
@@ -396,6 +398,7 @@ impl Recovery {
         };
 
         source.transfer = fetched.cursor.map_or(Transfer::Finished, Transfer::Upto);
+        source.promised = state.promised;
         source.copy.eviction_mark = source.copy.eviction_mark.merge(state.eviction_mark);
 
         // Tokens matter only if the source has evicted: otherwise it vouches for every entry.
@@ -463,6 +466,7 @@ impl Recovery {
             sources: completion.finished_sources,
             eviction_mark: vouchers.eviction_mark().merge(progress.refused),
             vouchers,
+            established: progress.common_promise(),
             unchecked_from: progress.checked_until.unwrap_or(partition.first_token()),
         })
     }
@@ -507,7 +511,7 @@ impl Recovery {
 mod tests {
     use memring_protocol::limits::FETCH_PARTITIONS_MAX;
     use memring_protocol::message::PartitionState;
-    use memring_protocol::version::{Ballot, Stamp};
+    use memring_protocol::version::Stamp;
 
     use super::*;
     use crate::cluster::voucher::SourceCopy;
@@ -562,6 +566,7 @@ mod tests {
             sources,
             vouchers,
             eviction_mark: EvictionMark::NONE,
+            established: Ballot::NONE,
             unchecked_from: partition().first_token(),
         }
     }

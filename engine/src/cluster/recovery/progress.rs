@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use memring_protocol::key::Token;
-use memring_protocol::version::{EvictionMark, Slot};
+use memring_protocol::version::{Ballot, EvictionMark, Slot};
 use smallvec::SmallVec;
 
 use super::last_entries::LastEntries;
@@ -34,6 +34,7 @@ pub(super) struct RecoverySource {
     pub(super) request_at: Mono,
     /// What it has evicted and, if it has evicted anything, the tokens of the keys that it holds.
     pub(super) copy: SourceCopy,
+    pub(super) promised: Ballot,
     /// Whether its copy was rebuilt or re-founded after this node's isolated copy had stopped counting.
     pub(super) is_rebuilt: bool,
     /// Whether it has consented to a re-founding without the sources that are lost now.
@@ -48,6 +49,7 @@ impl RecoverySource {
             differing: None,
             request_at: Mono(0),
             copy: SourceCopy::default(),
+            promised: Ballot::NONE,
             is_rebuilt: false,
             has_consented: false,
         }
@@ -199,6 +201,11 @@ impl PartitionRecovery {
         self.saved_quorum.is_none()
             && self.finished_sources().count() < self.sources_needed
             && self.is_fetch_over(status_of)
+    }
+
+    /// The highest ballot that all finished sources have promised. A higher one may belong to a failed takeover.
+    pub(super) fn common_promise(&self) -> Ballot {
+        self.finished_sources().map(|source| source.promised).min().unwrap_or(Ballot::NONE)
     }
 
     pub(super) fn vouchers(&self, needed: usize) -> Vouchers {

@@ -146,6 +146,8 @@ impl LocalCopies {
                 self.log.on_kept();
             }
         }
+        // Otherwise this copy's writes at level one would lose to earlier ones. A higher promise is no error.
+        let _ = self.shared.store.replication().follow_term(partition, recovered.established);
         if recovered.excludes_lost {
             self.note_refounding(now, partition);
         }
