@@ -1053,7 +1053,9 @@ mutant shorter_timeouts_ignored_in_seeds sim/a_long_outage engine/src/control/pe
 mutant suspects_not_probed sim/a_long_outage engine/src/cluster/membership/rings.rs \
   'live.contains(address) && alive.contains(address)' \
   'live.contains(address)'
-
+mutant last_entries_return sim/a_long_outage engine/src/cluster/recovery/last_entries.rs \
+  'progress.source(slot).is_some() && has_entries(partition)' \
+  'false'
 mutant wrong_token_replayed peer_requests/an_entry_with_a_wrong_token engine/src/worker/write/replay.rs \
   'if KeyDigest::of(missed.key.as_bytes()) != missed.key.digest() {' \
   'if false {'
@@ -1065,6 +1067,9 @@ mutant failed_takeover_wins level_one/a_failed_takeover engine/src/worker/write/
 mutant failed_takeover_wins_in_seeds sim/a_long_outage engine/src/worker/write/unordered.rs \
   '{ held.promised() } else { held.established() }' \
   '{ held.promised() } else { held.promised() }'
+mutant recovery_forgets_term level_one/a_restarted_replica engine/src/cluster/recovery.rs \
+  'progress.common_promise()' \
+  'Ballot::NONE'
 mutant late_attempt_wins level_one/an_attempt_that_arrives_late engine/src/worker/write/attempt.rs \
   'Some(AttemptStamp { stamp: write.stamp, is_renewed: write.outdated_at == Some(to) })' \
   'None'

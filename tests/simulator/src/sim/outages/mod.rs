@@ -63,6 +63,9 @@ pub(super) const HEALS_WITHIN: Duration = seconds(180);
 /// How long the copies may differ after that. A crash loses hints, so some writes wait for the regular comparison.
 const CONVERGES_WITHIN: Duration = seconds(55);
 
+/// One of so many seeds has faults that follow each other. The number is even, so that memory is free in them.
+const CONSECUTIVE_EVERY: u64 = 8;
+
 /// The values of `-I`, and the size of the values that only the larger one allows.
 const ITEM_BYTES_MAX: [usize; 2] = [1024, 10 * 1024];
 const LARGE_VALUE_BYTES: usize = 2000;
@@ -105,14 +108,16 @@ struct OutageRun {
 /// Runs the cluster and the outage that `seed` chooses.
 pub fn run_outage(seed: u64) -> SimReport {
     let mut random = StdRng::seed_from_u64(seed ^ 0x6f75_7461_6765);
+    let has_consecutive_faults = seed % CONSECUTIVE_EVERY == 1;
     let variation = Variation {
         varies_item_size: random.random_bool(0.2),
-        varies_timeouts: random.random_bool(0.3),
+        varies_timeouts: random.random_bool(0.3) || has_consecutive_faults,
         has_released_node: random.random_bool(0.15),
     };
 
     let mut cluster = start_cluster(&mut random, seed, variation);
-    let plan = OutagePlan::random(&mut random, cluster.size());
+    let draw_plan = if has_consecutive_faults { OutagePlan::consecutive } else { OutagePlan::random };
+    let plan = draw_plan(&mut random, cluster.size());
     let mut run = OutageRun::new(&mut cluster, random, seed, variation);
 
     run.quorum.create_keys(&mut cluster);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use rand::RngExt;
 use rand::rngs::StdRng;
+use rand::seq::SliceRandom;
 
 use crate::sim::cluster::Cluster;
 use crate::sim::network::{Coverage, NetConditions};
@@ -91,6 +92,34 @@ impl OutagePlan {
             }
         }
         Self { faults, is_degraded: random.random_bool(0.15), retransmits: random.random_bool(0.7) }
+    }
+
+    /// Draws faults that begin when another ends, so that the copies differ when one is given up. Independent faults
+    /// seldom meet in this way.
+    pub fn consecutive(random: &mut StdRng, nodes: usize) -> Self {
+        use NodeFault::{Crash, Hang, Isolate, Split};
+
+        let mut order: Vec<usize> = (0..nodes).collect();
+        order.shuffle(random);
+        let fault = |place: usize, fault, during_ms| PlannedFault { node: order[place], fault, during_ms };
+
+        let turn_ms = random.random_range(1_500..4_000);
+        let soon_ms = turn_ms + random.random_range(100..1_500);
+
+        let faults = if nodes >= 5 && random.random_bool(0.7) {
+            // A minority with all replicas of some keys is removed.
+            let ends_ms = random.random_range(LASTS_MS[4].clone());
+            vec![fault(0, Split, 0..ends_ms), fault(1, Split, 0..ends_ms)]
+        } else if random.random_bool(0.25) {
+            // The source of a recovery is lost before the other one has returned.
+            vec![fault(0, Crash, 0..soon_ms), fault(1, Crash, 100..300), fault(2, Crash, turn_ms..soon_ms)]
+        } else {
+            // Of the two replicas with the latest writes, one returns empty and the other late.
+            let absence = if random.random_bool(0.7) { Isolate } else { Hang };
+            let ends_ms = turn_ms + random.random_range(12_000..17_000);
+            vec![fault(0, Isolate, 0..turn_ms), fault(1, Crash, turn_ms..soon_ms), fault(2, absence, turn_ms..ends_ms)]
+        };
+        Self { faults, is_degraded: random.random_bool(0.3), retransmits: random.random_bool(0.3) }
     }
 
     /// Runs the outage until its last fault has ended.
