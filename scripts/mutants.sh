@@ -1082,7 +1082,7 @@ mutant same_token_hides_write level_one/a_client_reads_a_value engine/src/worker
 mutant same_token_hides_write_in_seeds sim/a_long_outage engine/src/worker/write/own_copy.rs \
   'if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {' \
   'if chosen_token(mutation).is_some() { return true; } if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {'
-mutant delete_skips_absent_replica sim/a_long_outage engine/src/worker/write/unordered.rs \
+mutant delete_skips_absent_replica level_one/a_delete_that_finds_nothing engine/src/worker/write/unordered.rs \
   'if replicas.iter().any(|slot| !ctx.shared.peers.is_usable(ctx.topology, *slot)) {' \
   'if false {'
 mutant isolated_copy_writes_first sim/a_long_outage engine/src/worker/write/unordered.rs \

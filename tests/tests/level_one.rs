@@ -1,9 +1,13 @@
 //! The guarantees of level one: the later write wins, and a client reads its own writes.
 
+use std::time::Duration;
+
 use memring_engine::state::Settings;
+use memring_protocol::key::{Key, Partition};
 use memring_protocol::level::Level;
 use memring_protocol::text::Response;
-use memring_tests::sim::steps::{ALL, millis, seconds};
+use memring_protocol::version::Ballot;
+use memring_tests::sim::steps::{ALL, seconds};
 use memring_tests::sim::{Cluster, ClusterOptions};
 
 fn at_level_one() -> Cluster {
@@ -11,52 +15,74 @@ fn at_level_one() -> Cluster {
     Cluster::started(ClusterOptions { adjust, ..ClusterOptions::default() }, 1)
 }
 
+fn partition_of(key: &str) -> Partition {
+    Key::copy_from(key.as_bytes()).unwrap().partition()
+}
+
+fn promised(cluster: &Cluster, node: usize, key: &str) -> Ballot {
+    cluster.shared(node).unwrap().store.replication().promised(partition_of(key))
+}
+
+fn established(cluster: &Cluster, node: usize, key: &str) -> Ballot {
+    cluster.shared(node).unwrap().store.replication().established(partition_of(key))
+}
+
 #[test]
 fn a_failed_takeover_does_not_put_an_earlier_write_above_a_later_one() {
     let mut cluster = at_level_one();
-    let replicas = cluster.replicas_of(0, "key");
-    let (majority, isolated) = (replicas[0], replicas[1]);
-    cluster.set(majority, "key", "first");
-    cluster.run_for(seconds(1));
+    let keys: Vec<String> = (0..300).map(|number| format!("key-{number}")).collect();
 
-    // The takeover must begin before the node knows that it has no majority.
-    cluster.isolate(isolated);
-    cluster.run_for(millis(400));
-    for _ in 0..3 {
-        assert_ne!(cluster.call(isolated, "touch key 0"), Some(Response::Touched));
+    // Each touch begins a takeover, and the cut falls into some of them.
+    for key in &keys {
+        cluster.request_line(0, u64::MAX, &format!("touch {key} 0"));
+        cluster.run_for(Duration::from_micros(10));
     }
-    cluster.set(isolated, "key", "earlier");
+    cluster.isolate(0);
+    cluster.run_for(seconds(5));
 
+    let has_failed =
+        |key: &&String| [1, 2].iter().all(|other| promised(&cluster, 0, key) > promised(&cluster, *other, key));
+    let key = keys.iter().find(has_failed).expect("a takeover has failed");
+
+    cluster.set(0, key, "earlier");
     cluster.run_for(seconds(1));
-    cluster.set(majority, "key", "later");
+    cluster.set(1, key, "later");
 
     cluster.network.heal();
     cluster.await_equal(&ALL, seconds(60));
-    assert!(ALL.into_iter().all(|node| cluster.get(node, "key").as_deref() == Some("later")));
+    assert!(ALL.into_iter().all(|node| cluster.get(node, key).as_deref() == Some("later")));
 }
 
 #[test]
 fn a_restarted_replica_knows_the_term_of_a_partition_without_entries() {
     let mut cluster = at_level_one();
     let replicas = cluster.replicas_of(0, "key");
-    let (restarted, isolated) = (replicas[0], replicas[1]);
 
     // This begins a term, and stores nothing.
-    assert_eq!(cluster.call(isolated, "touch key 0"), Some(Response::NotFound));
-    cluster.run_for(seconds(1));
-    cluster.crash(restarted);
-    cluster.start(restarted);
-    cluster.await_healthy(&ALL, seconds(60));
+    assert_eq!(cluster.call(replicas[0], "touch key 0"), Some(Response::NotFound));
+    let term = established(&cluster, replicas[0], "key");
+    assert_ne!(term, Ballot::NONE);
 
-    cluster.isolate(isolated);
-    cluster.run_for(seconds(2));
-    cluster.set(isolated, "key", "earlier");
     cluster.run_for(seconds(1));
-    cluster.set(restarted, "key", "later");
+    cluster.crash(replicas[2]);
+    cluster.start(replicas[2]);
+    cluster.await_healthy(&ALL, seconds(60));
+    assert_eq!(established(&cluster, replicas[2], "key"), term);
+}
+
+#[test]
+fn a_delete_that_finds_nothing_removes_the_item_of_a_replica_that_is_away() {
+    let mut cluster = at_level_one();
+    cluster.isolate(0);
+    cluster.run_for(seconds(3));
+    cluster.set(0, "key", "earlier");
+
+    cluster.run_for(seconds(1));
+    assert_eq!(cluster.call(1, "delete key"), Some(Response::NotFound));
 
     cluster.network.heal();
     cluster.await_equal(&ALL, seconds(60));
-    assert!(ALL.into_iter().all(|node| cluster.get(node, "key").as_deref() == Some("later")));
+    assert!(ALL.into_iter().all(|node| !cluster.finds(node, "key")));
 }
 
 #[test]
