@@ -1071,10 +1071,10 @@ mutant recovery_forgets_term level_one/a_restarted_replica engine/src/cluster/re
   'progress.common_promise()' \
   'Ballot::NONE'
 mutant late_attempt_wins level_one/an_attempt_that_arrives_late engine/src/worker/write/attempt.rs \
-  'Some(AttemptStamp { stamp: write.stamp, is_renewed: write.outdated_at == Some(to) })' \
+  'Some(AttemptStamp { stamp: write.stamp, ballot, is_renewed: write.outdated_at == Some(to) })' \
   'None'
 mutant late_attempt_wins_in_seeds sim/a_long_outage engine/src/worker/write/attempt.rs \
-  'Some(AttemptStamp { stamp: write.stamp, is_renewed: write.outdated_at == Some(to) })' \
+  'Some(AttemptStamp { stamp: write.stamp, ballot, is_renewed: write.outdated_at == Some(to) })' \
   'None'
 mutant same_token_hides_write level_one/a_client_reads_a_value engine/src/worker/write/own_copy.rs \
   'if has_changed && write.absent_delete.is_none() && has_attempt_stamp() {' \

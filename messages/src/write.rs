@@ -57,6 +57,8 @@ pub struct WriteRequest {
 pub struct AttemptStamp {
     /// The coordinator's clock when it sent the attempt.
     pub stamp: Stamp,
+    /// The latest term that the coordinator's copy has seen. That copy gets the write too, and must not rank it higher.
+    pub ballot: Ballot,
     /// Whether the stamp is above that of the receiver's last [`Reply::Outdated`](crate::Reply::Outdated) for this write. A
     /// later version is then that of a concurrent write, which may overwrite this one.
     pub is_renewed: bool,

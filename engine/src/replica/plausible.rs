@@ -5,7 +5,7 @@
 //!
 //! A node that does not know the time yet has no ring, and rejects only the times that would exhaust its clock.
 
-use memring_messages::{AntiEntropyQuery, ReplicateRef, Reply, Request};
+use memring_messages::{AntiEntropyQuery, AttemptStamp, ReplicateRef, Reply, Request};
 use memring_protocol::entry::UnixMillis;
 use memring_protocol::flush::FlushState;
 use memring_protocol::message::{
@@ -103,7 +103,10 @@ fn is_request_within(horizon: Horizon, request: &Request) -> bool {
             proposals.iter().all(|(_, ballot)| horizon.ballot(*ballot))
         }
         Request::Touch(touch, _) => horizon.version(touch.to),
-        Request::Write(write) => horizon.ballot(write.above) && horizon.stamp(write.id.0) && write.stamp.is_none_or(|attempt| horizon.stamp(attempt.stamp)),
+        Request::Write(write) => {
+            let is_plausible = |attempt: AttemptStamp| horizon.stamp(attempt.stamp) && horizon.ballot(attempt.ballot);
+            horizon.ballot(write.above) && horizon.stamp(write.id.0) && write.stamp.is_none_or(is_plausible)
+        }
         Request::Control(ControlRequest::FlushCommit(flush)) => horizon.flush(*flush),
         Request::Control(ControlRequest::Ping(status)) => horizon.flush(status.flush),
         Request::Prefixes(request) => horizon.prefixes(&request.table),
@@ -119,7 +122,8 @@ fn is_request_within(horizon: Horizon, request: &Request) -> bool {
             };
             horizon.stamp(request.latest) && is_plausible
         }
-        Request::FlushState(_) | Request::LogFlush(_) | Request::Links(..) | Request::Refound(_) | Request::Timeouts => true,
+        Request::FlushState(_) | Request::LogFlush(_) | Request::Links(..) => true,
+        Request::Refound(_) | Request::Timeouts => true,
         Request::Control(ControlRequest::FlushProbe | ControlRequest::Ring { .. } | ControlRequest::Stats)
         // These versions are only compared, and not stored.
         | Request::Compare(_)

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! write    id; for a retry also 1, or 2 and the ballot and the stamp of the short write
-//!          at level one, with `Features::ATTEMPT_STAMPS`: the stamp and 3, or 4 if it is renewed
+//!          at level one, with `Features::ATTEMPT_STAMPS`: the stamp; 3, or 4 if it is renewed; a ballot
 //! lineage  id, stamp of the parent, 1 if that is exact or else 0
 //! ```
 
@@ -70,8 +70,10 @@ pub(super) fn to_lineage(extension: &Extension) -> Option<Lineage> {
 
 #[inline(always)]
 fn of_write(write: &WriteRequest, peer: Features) -> Extension {
-    if let Some(AttemptStamp { stamp, is_renewed }) = write.stamp.filter(|_| peer.supports(Features::ATTEMPT_STAMPS)) {
-        return Extension::new([stamp.0, if is_renewed { RENEWED } else { STAMPED }]);
+    if let Some(AttemptStamp { stamp, ballot, is_renewed }) =
+        write.stamp.filter(|_| peer.supports(Features::ATTEMPT_STAMPS))
+    {
+        return Extension::new([stamp.0, if is_renewed { RENEWED } else { STAMPED }, ballot.0]);
     }
     if write.id == WriteId::NONE || !peer.supports(Features::WRITE_IDS) {
         return Extension::NONE;
@@ -89,7 +91,7 @@ fn of_write(write: &WriteRequest, peer: Features) -> Extension {
 fn complete_write(write: &mut WriteRequest, extension: &Extension) {
     let [id, retry, ballot, stamp] = extension.numbers();
     if matches!(retry, STAMPED | RENEWED) {
-        write.stamp = Some(AttemptStamp { stamp: Stamp(id), is_renewed: retry == RENEWED });
+        write.stamp = Some(AttemptStamp { stamp: Stamp(id), ballot: Ballot(ballot), is_renewed: retry == RENEWED });
         return;
     }
 

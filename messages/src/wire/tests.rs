@@ -270,11 +270,12 @@ fn an_attempts_stamp_precedes_the_write_and_the_last_release_gets_none() {
     let with = |stamp| Message::Request(ID, Request::Write(WriteRequest { id: WriteId::NONE, stamp, ..plain.clone() }));
 
     for (is_renewed, code) in [(false, 3_u64), (true, 4)] {
-        let message = with(Some(AttemptStamp { stamp: Stamp(9), is_renewed }));
+        let message = with(Some(AttemptStamp { stamp: Stamp(9), ballot: Ballot(8), is_renewed }));
         assert_eq!(decode(&mut frame_for(Features::V0_5, &message)), Ok(Some(with(None))));
 
         let mut frame = frame_for(Features::CURRENT, &message);
-        assert!(frame[HEADER_BYTES..].starts_with(&[&[2][..], &9_u64.to_le_bytes(), &code.to_le_bytes()].concat()));
+        let numbers = [9, code, 8].map(u64::to_le_bytes).concat();
+        assert!(frame[HEADER_BYTES..].starts_with(&[&[3][..], &numbers].concat()));
         assert_eq!(decode(&mut frame), Ok(Some(message)));
     }
 }

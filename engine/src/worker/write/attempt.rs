@@ -79,11 +79,12 @@ pub(super) fn begin_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, destin
 /// Stamps a set or delete at level one that goes to another node. One with an id needs no stamp.
 #[inline]
 fn stamp_attempt<P>(ctx: &Context<'_>, write: &mut WriteOp<P>, to: Slot) -> Option<AttemptStamp> {
-    if !is_unordered(write) || write.id != WriteId::NONE || Some(to) == ctx.topology.me() {
+    if write.id != WriteId::NONE || Some(to) == ctx.topology.me() || !is_unordered(write) {
         return None;
     }
 
     // Repair takes the node in a stamp for the replica that has made the entry, and leaves it to that one to send.
     write.stamp = ctx.shared.clock.stamp(ctx.cluster_time(), to, Stamp::ZERO);
-    Some(AttemptStamp { stamp: write.stamp, is_renewed: write.outdated_at == Some(to) })
+    let ballot = ctx.shared.store.replication().established(write.key.partition());
+    Some(AttemptStamp { stamp: write.stamp, ballot, is_renewed: write.outdated_at == Some(to) })
 }

@@ -75,7 +75,8 @@ pub(super) fn apply_unordered(
 
     let decide = |held: &CurrentEntry<'_>| {
         let before = held.version().unwrap_or_default();
-        let ballot = unordered_ballot(ctx, &request.key, held);
+        let of_coordinator = request.stamp.map_or(Ballot::NONE, |attempt| attempt.ballot);
+        let ballot = unordered_ballot(ctx, &request.key, held).max(of_coordinator);
         if let Err(rejection) = check_attempt(ctx, request, held, ballot) {
             return (Keep, Err(rejection));
         }
@@ -178,7 +179,7 @@ fn check_attempt(
         return Err(Rejection::LaterTerm(ballot));
     }
 
-    let Some(AttemptStamp { stamp, is_renewed }) = request.stamp else { return Ok(()) };
+    let Some(AttemptStamp { stamp, is_renewed, .. }) = request.stamp else { return Ok(()) };
     let newest = held.version().map_or_else(|| held.eviction_mark().stamp, |version| version.stamp);
 
     // A version that was evicted here may never reach the other replicas, so it does not stand in for this write.
