@@ -269,7 +269,9 @@ impl<'a> OrderedWrite<'a, '_> {
     #[inline]
     fn run_one(&self, held: &CurrentEntry<'_>, mutation: &Mutation, item: Option<&Item>) -> WriteEffect {
         let Self { ctx, request, .. } = *self;
-        let (outcome, change) = mutate(mutation, item, held.seen(), value_bytes_max(ctx, request));
+        // The outcome of a plain set does not describe the old item.
+        let access = if is_blind(mutation) { AccessInfo::default() } else { held.seen() };
+        let (outcome, change) = mutate(mutation, item, access, value_bytes_max(ctx, request));
         ctx.tally.count_ordered(request.key.len(), mutation, item.map(|item| item.value.len()), &outcome);
         note_interest(held, mutation, item.is_some(), &outcome);
 

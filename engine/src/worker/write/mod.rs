@@ -523,17 +523,20 @@ impl<P> Writes<P> {
         }
     }
 
+    /// Ends the delete that has replaced a set, with the result of that set.
+    #[cold]
+    fn end_too_large(&mut self, write: WriteOp<P>, result: WriteResult) {
+        let mutation = *write.too_large.expect("the write has replaced a set");
+        let is_deleted = matches!(result, WriteResult::Done(_));
+
+        let result = if is_deleted { WriteResult::Done(MutationOutcome::TooLarge) } else { result };
+        self.ended.push_back(EndedWrite { key: write.key, mutation, parent: write.parent, result });
+    }
+
     /// Queues a write's result for its parent.
-    fn end(&mut self, mut write: WriteOp<P>, result: WriteResult) {
-        if let Some(mutation) = write.too_large.take() {
-            let is_deleted = matches!(result, WriteResult::Done(_));
-            let result = if is_deleted { WriteResult::Done(MutationOutcome::TooLarge) } else { result };
-            return self.ended.push_back(EndedWrite {
-                key: write.key,
-                mutation: *mutation,
-                parent: write.parent,
-                result,
-            });
+    fn end(&mut self, write: WriteOp<P>, result: WriteResult) {
+        if write.too_large.is_some() {
+            return self.end_too_large(write, result);
         }
 
         let result = match (write.mutations.one(), result) {
