@@ -125,8 +125,12 @@ pub fn run_any_configuration_through_outage(seed: u64) -> SimReport {
     let members = start_members(&mut cluster, &mut random);
     let plan = OutagePlan::random(&mut random, cluster.size());
 
+    // Hints pile up in a long outage, which is when a disk for them runs full.
+    cluster.disks.iter_mut().flatten().for_each(|disk| disk.fails = random.random_bool(0.4));
+
     let mut clients = configuration.clients(seed, OUTAGE_PAUSE);
     plan.run(&mut cluster, &mut clients);
+    cluster.disks.iter_mut().flatten().for_each(|disk| disk.fails = false);
 
     let log = format!("{plan:?}");
     let until_us = cluster.now_us() + HEALS_WITHIN.as_micros() as u64;
