@@ -45,6 +45,7 @@ impl LinkError {
 }
 
 /// What a link delivers to its thread.
+#[expect(clippy::large_enum_variant, reason = "a box would cost an allocation for each message")]
 pub(super) enum LinkEvent<'a> {
     Message(Message),
     /// A message that borrows from the read buffer.
