@@ -421,7 +421,7 @@ impl Control {
         if let Some(isolation) = self.peers.poll_isolation(now) {
             self.copies.isolate(now, &isolation);
         }
-        self.copies.set_may_be_removed(self.peers.may_be_removed());
+        self.copies.follow_removal(&self.peers);
 
         self.advance_inquiry(now, effects);
         self.copies.send_fetches(now, &mut self.calls, effects);

@@ -47,7 +47,7 @@ use self::refounding::PendingRefoundings;
 use super::calls::ControlCalls;
 use super::copy_log::CopyLog;
 use super::fetcher::Fetcher;
-use super::peers::Isolation;
+use super::peers::{Isolation, PeerMonitor};
 use super::saved_copies::SavedCopyTracker;
 use crate::cluster::quorum::Slots;
 use crate::cluster::recovery::{Recovery, SourceStatus};
@@ -353,8 +353,8 @@ impl LocalCopies {
         self.publish_synced_share();
     }
 
-    pub(super) fn set_may_be_removed(&mut self, may_be_removed: bool) {
-        self.may_be_removed = may_be_removed;
+    pub(super) fn follow_removal(&mut self, peers: &PeerMonitor) {
+        self.may_be_removed = peers.may_be_removed(self.may_be_removed);
     }
 
     /// Recovers all copies again, because they lack the writes that another process has acknowledged in this name.

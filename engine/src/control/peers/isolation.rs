@@ -135,8 +135,18 @@ impl PeerMonitor {
         }
     }
 
-    pub(in crate::control) fn may_be_removed(&self) -> bool {
-        matches!(self.isolation, Some(Isolation::MayBeRemoved { .. }))
+    /// Whether the others may have removed this node without its knowledge. Their ring config arrives after their pings.
+    pub(in crate::control) fn may_be_removed(&self, was_so: bool) -> bool {
+        matches!(self.isolation, Some(Isolation::MayBeRemoved { .. })) || (was_so && self.has_outdated_ring())
+    }
+
+    fn has_outdated_ring(&self) -> bool {
+        let topology = self.shared.topology();
+        let members = ring_members(&topology);
+
+        let in_contact = members.iter().filter(|member| topology.is_up(member.slot));
+        let mut reports = in_contact.filter_map(|member| self.shared.cluster.ping_report(&member.name));
+        reports.any(|report| report.epoch > topology.epoch())
     }
 
     fn ongoing_isolation(&self, now: Now) -> Option<Isolation> {
