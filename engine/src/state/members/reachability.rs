@@ -54,6 +54,10 @@ impl PeerHealth {
 
     pub(crate) fn is_partition_silent(&self, topology: &Topology, partition: Partition) -> bool {
         let replicas = topology.layout().map_or(&[][..], |layout| layout.replicas(partition));
+        if topology.me().is_some_and(|me| replicas.contains(&me) && topology.is_up(me)) {
+            return false;
+        }
+
         topology.has_lost(partition)
             || replicas.iter().all(|slot| Some(*slot) != topology.me() && self.is_silent(topology, *slot))
     }

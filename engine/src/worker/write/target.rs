@@ -42,6 +42,7 @@ fn last_resort<P>(ctx: &Context<'_>, write: &mut WriteOp<P>) -> Option<Destinati
     likely_leader(ctx, write)
 }
 
+#[inline(always)] // The cold caller would otherwise keep it out of each write.
 fn likely_leader<P>(ctx: &Context<'_>, write: &WriteOp<P>) -> Option<Destination> {
     let partition = write.key.partition();
     let replicas = ctx.topology.layout()?.replicas(partition);
