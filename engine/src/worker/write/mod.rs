@@ -51,6 +51,7 @@ pub(crate) use self::operation::{EndedWrite, WriteOp, WriteResult, WriteTarget};
 use self::operation::{after_doubt, extra_timeout, is_unordered, may_retry};
 use self::outcome::Outcome;
 use self::own_copy::OwnCopyFetch;
+use self::takeover::nominate;
 use self::target::{choose_destination, has_no_destination, lacks_replicas};
 use super::runtime::context::Context;
 use super::runtime::ops::{OpId, Ops};
@@ -74,6 +75,9 @@ const SAVED_RETRIES_MAX: u32 = 4096;
 
 /// After this many redirects in a row the write waits a little.
 const REDIRECTS_AT_ONCE: u8 = 4;
+
+/// After so many redirects, which take a quarter of a second, no change of leader explains them.
+const REDIRECTS_IN_CIRCLE: u8 = 64;
 
 /// How often a repeatable write is retried after the leader has reported it in doubt.
 const DOUBTS_MAX: u8 = 3;
@@ -369,6 +373,10 @@ impl<P> Writes<P> {
         let Some(write) = self.writes.get_mut(id) else { return };
         ctx.shared.roles.set_writer(write.key.partition(), holder);
         write.sent_to = None;
+
+        if write.redirects == REDIRECTS_IN_CIRCLE {
+            nominate(ctx, write.key.partition(), from);
+        }
 
         if ctx.shared.peers.is_usable(ctx.topology, holder) && !write.tried.contains(&holder) {
             write.takeover = false;

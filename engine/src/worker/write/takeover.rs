@@ -37,6 +37,20 @@ pub(crate) fn round_at(now: UnixMillis) -> u64 {
     now.0.saturating_sub(STAMP_EPOCH_UNIX_MS)
 }
 
+/// Makes a replica promise a new ballot of its own, so that it takes the partition over at its next write. Two replicas
+/// can otherwise name each other for ever, if one has lost its promise in a restart.
+#[cold]
+pub(super) fn nominate(ctx: &mut Context<'_>, partition: Partition, replica: Slot) {
+    let ballot = Ballot::NONE.above(round_at(ctx.cluster_time()), replica);
+    if Some(replica) == ctx.topology.me() {
+        return ctx.shared.store.replication().raise_promised(partition, ballot);
+    }
+
+    // No takeover of this node waits for the reply. If the request is lost, the next write repeats it.
+    let prepare = ControlRequest::Prepare { epoch: ctx.topology.epoch(), proposals: vec![(partition, ballot)] };
+    ctx.call(replica, Purpose::Prepare(partition, ballot), Request::Control(prepare));
+}
+
 /// A takeover that waits for promises. Its thread holds the partition's takeover claim.
 #[derive(Debug)]
 pub(crate) struct Takeover {
