@@ -8,7 +8,7 @@ use memring_engine::state::Settings;
 use memring_engine::worker::Worker;
 use memring_messages::{Message, Reply, Request};
 use memring_protocol::level::Level;
-use memring_protocol::message::WriteReply;
+use memring_protocol::message::{ControlRequest, WriteReply};
 use memring_protocol::text::{Command, Response};
 use memring_tests::sim::reconfiguration::{CHANGES, ORDERS, change_replicas, replace_all};
 use memring_tests::sim::seeds::{assert_coverage, env_number, run_seeds};
@@ -152,10 +152,18 @@ fn a_write_that_is_redirected_again_and_again_does_not_block_its_worker() {
 
     // More redirects than a byte can count.
     let mut redirects = 0;
+    let mut nominations = 0;
     while redirects < 300 {
         let at_last_pause = redirects;
         while let Some(effect) = effects.pop() {
-            let Effect::Send(peer, Message::Request(id, Request::Write(_))) = effect else { panic!("{effect:?}") };
+            let (peer, id) = match effect {
+                Effect::Send(peer, Message::Request(id, Request::Write(_))) => (peer, id),
+                Effect::Send(_, Message::Request(_, Request::Control(ControlRequest::Prepare { .. }))) => {
+                    nominations += 1;
+                    continue;
+                }
+                effect => panic!("{effect:?}"),
+            };
             worker.on_peer_reply(now, peer, id, Reply::Write(WriteReply::Redirect(leader_slot)), &mut effects);
             redirects += 1;
             assert!(redirects - at_last_pause <= 4, "no pause since redirect {at_last_pause}");
@@ -164,6 +172,8 @@ fn a_write_that_is_redirected_again_and_again_does_not_block_its_worker() {
         now.mono = now.mono.after(Duration::from_millis(1));
         worker.on_timer(now, &mut effects);
     }
+
+    assert_eq!(nominations, 1, "the write tries once to break the circle");
 }
 
 #[test]
