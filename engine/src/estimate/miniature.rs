@@ -207,11 +207,12 @@ impl Miniature {
 
     /// Records a use of a key, if it is resident.
     #[inline(always)]
-    pub(super) fn on_use(&self, keys: &mut KeyTable, id: KeyId, kind: UseKind) {
+    pub(super) fn on_use(&mut self, keys: &mut KeyTable, id: KeyId, kind: UseKind) {
         let place = keys[id].places[self.size];
         let Some(queue) = place.queue().filter(|_| place.frequency() < FREQUENCY_MAX) else { return };
 
-        let pool = &self.pools[self.pool_of(&keys[id])];
+        let pool = self.pool_of(&keys[id]);
+        let pool = &mut self.pools[pool];
         let list = &pool.lists[queue as usize];
         let ticks = u64::from(list.tick.wrapping_sub(place.tick));
         let ticks_of_oldest = u64::from(list.tick.wrapping_sub(keys[list.oldest].places[self.size].tick));
@@ -222,6 +223,7 @@ impl Miniature {
         };
 
         let item_use = ItemUse { queue, frequency: place.frequency(), position, kind };
+        pool.policy.count_demand(item_use);
         let frequency = pool.policy.frequency_after_use(item_use);
         keys[id].places[self.size].state += frequency - place.frequency();
     }

@@ -303,7 +303,7 @@ impl Simulation {
     /// Records a use in each miniature that holds the key.
     #[inline]
     fn record_use(&mut self, id: KeyId, kind: UseKind) {
-        for miniature in &self.miniatures {
+        for miniature in &mut self.miniatures {
             miniature.on_use(&mut self.keys, id, kind);
         }
     }

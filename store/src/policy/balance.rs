@@ -37,7 +37,9 @@ const WEIGHT_MAX: u64 = 32;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct QueueBalance {
     level: u64,
-    /// The small queue's share of the memory, which follows from the level.
+    /// The share that the small queue has whatever the level is.
+    reserved: u64,
+    /// The small queue's share of the memory, which follows from those two.
     share: u64,
     /// The part of the small queue by which it has grown.
     grown: u64,
@@ -47,7 +49,7 @@ pub(super) struct QueueBalance {
 
 impl QueueBalance {
     pub(super) const fn new() -> Self {
-        Self { level: SHARE_MIN, share: SHARE_MIN, grown: 0, evicted: [0; 2] }
+        Self { level: SHARE_MIN, reserved: SHARE_MIN, share: SHARE_MIN, grown: 0, evicted: [0; 2] }
     }
 
     /// Returns the bytes that the small queue may take of `total`.
@@ -80,7 +82,18 @@ impl QueueBalance {
             (ONE / items * (all + 2) / (self.evicted[usize::from(was_in_main)] + 1)).min(ONE / items * WEIGHT_MAX);
         self.level = if was_in_main { self.level.saturating_sub(FALL * weight) } else { self.level + RISE * weight };
         self.level = self.level.clamp(SHARE_MIN, LEVEL_MAX);
-        self.share = (self.level.saturating_sub(GROWS_FROM) * 4 / 3).max(SHARE_MIN);
+        self.update_share();
+    }
+
+    /// Gives the small queue at least `bytes` of `total`, until the next call.
+    pub(super) fn reserve(&mut self, bytes: usize, total: usize) {
+        let share = ((bytes.min(total) as u128) << ONE.ilog2()) / total.max(1) as u128;
+        self.reserved = (share as u64).clamp(SHARE_MIN, ONE - SHARE_MIN);
+        self.update_share();
+    }
+
+    fn update_share(&mut self) {
+        self.share = (self.level.saturating_sub(GROWS_FROM) * 4 / 3).max(self.reserved);
         self.grown = (self.share - SHARE_MIN) * ONE / self.share;
     }
 }

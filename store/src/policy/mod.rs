@@ -10,7 +10,7 @@
 //! |---|---|---|
 //! | for | items that clients store again after a miss | sessions, counters, locks: a miss is a loss |
 //! | resembles | S3-FIFO | memcached's segmented LRU |
-//! | small queue | a short probation, sized by `balance` | the whole *lifetime* of an unused item |
+//! | small queue | a short probation, sized by `balance` and `demand` | the whole *lifetime* of an unused item |
 //! | main queue | items that were used repeatedly | the time that uses have earned, in rounds (`pace`) |
 //! | frequency | counts uses | the rounds that the last use has earned (`lifetime`) |
 //!
@@ -26,6 +26,7 @@
 
 mod balance;
 mod choice;
+mod demand;
 mod first_reads;
 mod lifetime;
 mod losses;
@@ -38,6 +39,7 @@ use self::balance::QueueBalance;
 pub use self::balance::SMALL_QUEUE_DIVISOR;
 pub use self::choice::Eviction;
 pub use self::choice::PoolLayout;
+use self::demand::QueueDemand;
 use self::first_reads::FirstReads;
 use self::lifetime::Lifetimes;
 pub use self::lifetime::UseKind;
@@ -144,6 +146,7 @@ pub struct Policy {
     eviction: Eviction,
     mode: Mode,
     balance: QueueBalance,
+    demand: QueueDemand,
     sizes: SizeMix,
     losses: Losses,
     lifetimes: Lifetimes,
@@ -160,6 +163,7 @@ impl Policy {
             eviction,
             mode,
             balance: QueueBalance::new(),
+            demand: QueueDemand::new(),
             sizes: SizeMix::new(),
             losses: Losses::new(),
             lifetimes: Lifetimes::new(eviction),
@@ -231,11 +235,22 @@ impl Policy {
     /// Records a use, and returns the item's new frequency. It never falls.
     #[inline(always)]
     pub(crate) fn on_use(&mut self, item_use: ItemUse) -> u8 {
+        self.count_demand(item_use);
+
         let earned = self.frequency_after_use(item_use);
         let is_in_vain = self.mode == Mode::Recency
             && earned > item_use.frequency
             && self.first_reads.is_last_use(item_use.kind == UseKind::FirstRead);
         if is_in_vain { item_use.frequency } else { earned }
+    }
+
+    /// Counts a use for the sizes of the queues.
+    #[inline(always)]
+    pub fn count_demand(&mut self, item_use: ItemUse) {
+        let QueuePosition { age, fresh_len, .. } = item_use.position;
+        if self.mode == Mode::Frequency && fresh_len.is_none_or(|fresh_len| age >= fresh_len) {
+            self.demand.on_use(item_use.queue);
+        }
     }
 
     /// Returns what a use earns, without learning from it.
@@ -355,6 +370,9 @@ impl Policy {
     pub fn on_advance(&mut self, queue: QueueKind, bytes: usize, sizes: QueueSizes) {
         if !self.is_adaptive() {
             self.lifetimes.limit_protection(sizes);
+        } else if self.demand.on_advance(bytes, sizes) {
+            let reserved = self.demand.end_period(sizes);
+            self.balance.reserve(reserved, sizes.capacity.saturating_sub(sizes.light));
         }
         self.pace.on_advance(self.mode, queue, bytes, sizes, &self.lifetimes);
     }

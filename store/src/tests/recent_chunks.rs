@@ -44,8 +44,8 @@ fn fetch(store: &Store, stream: usize, step: usize) -> bool {
 
 /// Returns the percentage of the searched chunks that are found, for each period. A query is split into parts, which
 /// read the same chunks `reads` times in all.
-fn hit_percents(writer: Writer, reads: usize) -> Vec<usize> {
-    let config = StoreConfig { eviction: Eviction::Lru, ..StoreConfig::new(MEMORY, 1 << 20) };
+fn hit_percents(eviction: Eviction, writer: Writer, reads: usize) -> Vec<usize> {
+    let config = StoreConfig { eviction, ..StoreConfig::new(MEMORY, 1 << 20) };
     let mut store = Store::new(config);
     let mut random = SmallRng::seed_from_u64(1);
     let mut percents = Vec::new();
@@ -75,12 +75,15 @@ fn hit_percents(writer: Writer, reads: usize) -> Vec<usize> {
 }
 
 #[test]
-fn under_lru_recent_chunks_are_found_in_each_period_and_after_a_restart() {
-    for writer in [Writer::Ingester, Writer::Reader] {
-        for reads in [2, 3] {
-            let percents = hit_percents(writer, reads);
+fn recent_chunks_are_found_in_each_period_and_after_a_restart() {
+    for eviction in [Eviction::Lru, Eviction::Adaptive] {
+        for (writer, reads) in [(Writer::Ingester, 2), (Writer::Ingester, 3), (Writer::Reader, 2), (Writer::Reader, 3)]
+        {
+            let percents = hit_percents(eviction, writer, reads);
+            println!("{eviction:?}, {writer:?}, {reads} reads: {percents:?}");
+
             let is_close = |percent: &usize| *percent >= 100 - POINTS_BELOW_MAX;
-            assert!(percents.iter().all(is_close), "{writer:?}, {reads} reads: {percents:?}");
+            assert!(percents.iter().all(is_close), "{eviction:?}, {writer:?}, {reads} reads: {percents:?}");
         }
     }
 }

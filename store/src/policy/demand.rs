@@ -1,0 +1,62 @@
+//! Keeps the small queue from shrinking while its memory serves far more reads than that of the main queue.
+//!
+//! `balance` learns from misses, so it acts only after hits were lost, and again after each start. But if popularity
+//! follows age, the hits show it earlier: clients keep reading the small queue, and nobody reads the items that were
+//! promoted for such reads. Letting the main queue grow would then replace useful items by useless ones.
+
+use super::{QueueKind, QueueSizes};
+
+/// The queues are compared each time that the memory divided by this has left them.
+const PERIODS_PER_MEMORY: usize = 32;
+
+/// The small queue must have this many times the main queue's uses per byte. The store does not report the uses of
+/// items with the highest frequency, so the main queue has more than are counted.
+const ADVANTAGE_MIN: u128 = 8;
+
+/// Fewer uses of the small queue decide nothing.
+const SMALL_USES_MIN: u32 = 4;
+
+/// The uses of each queue in the present period.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QueueDemand {
+    small_uses: u32,
+    main_uses: u32,
+    /// The main queue's bytes when the period began. Items that entered it later had less time to be used.
+    main_bytes: usize,
+    /// The bytes that have left the queues.
+    advanced: usize,
+}
+
+impl QueueDemand {
+    pub(super) const fn new() -> Self {
+        Self { small_uses: 0, main_uses: 0, main_bytes: 0, advanced: 0 }
+    }
+
+    #[inline(always)]
+    pub(super) fn on_use(&mut self, queue: QueueKind) {
+        match queue {
+            QueueKind::Small => self.small_uses = self.small_uses.saturating_add(1),
+            QueueKind::Main => self.main_uses = self.main_uses.saturating_add(1),
+            QueueKind::Light => {}
+        }
+    }
+
+    /// Records that bytes have left a queue, and returns whether that ends a period.
+    #[inline(always)]
+    pub(super) fn on_advance(&mut self, bytes: usize, sizes: QueueSizes) -> bool {
+        self.advanced += bytes;
+        self.advanced >= sizes.capacity / PERIODS_PER_MEMORY
+    }
+
+    /// Returns the bytes that the small queue is entitled to in the next period, whatever its usual share is.
+    #[cold]
+    pub(super) fn end_period(&mut self, sizes: QueueSizes) -> usize {
+        let small_density = u128::from(self.small_uses) * self.main_bytes as u128;
+        let main_density = u128::from(self.main_uses) * sizes.small as u128;
+        let is_small_in_demand = self.small_uses >= SMALL_USES_MIN && small_density > ADVANTAGE_MIN * main_density;
+
+        *self = Self { main_bytes: sizes.main, ..Self::new() };
+
+        if is_small_in_demand { sizes.small + sizes.capacity / PERIODS_PER_MEMORY } else { 0 }
+    }
+}
