@@ -1,4 +1,4 @@
-//! The two caches that are compared: the store, and a plain LRU that holds as much as memcached does.
+//! The interface of the caches that are compared, the store behind it, and a plain LRU that holds as much as memcached.
 
 use std::collections::VecDeque;
 
@@ -88,7 +88,7 @@ impl Cache for Lru {
 }
 
 /// Returns the size of an item's slab class, with memcached's default growth factor of 1.25.
-fn memcached_bytes(value_len: usize) -> usize {
+pub(super) fn memcached_bytes(value_len: usize) -> usize {
     let mut classes = std::iter::successors(Some(96usize), |bytes| Some((bytes * 5 / 4).next_multiple_of(8)));
     classes.find(|bytes| *bytes >= MEMCACHED_HEADER_BYTES + KEY_BYTES + value_len).expect("the classes have no end")
 }

@@ -1,9 +1,11 @@
 //! Keys that an application comes back to survive about as long as in an LRU cache of memcached's capacity, or longer.
 
 mod lru;
+mod segmented;
 mod workload;
 
 use self::lru::Lru;
+use self::segmented::SegmentedLru;
 use self::workload::{JobEnding, Kind, Pattern, Reads, generate, run};
 use super::{adaptive_config_of, config_of};
 use crate::{Eviction, Store, StoreConfig};
@@ -14,28 +16,32 @@ const MEMORY: usize = 16 << 20;
 /// The points of hits that the store may be below LRU, in total and for each kind that is not refilled.
 const POINTS_BELOW_MAX: f64 = 1.0;
 
-/// The same for `lru` in generated mixes. Like memcached, it takes some time from unread items to protect those that were
-/// read twice, and docs/eviction.md allows it this much less than memcached.
-const SEGMENTED_POINTS_BELOW_MAX: f64 = 3.0;
-
 fn both_policies() -> [StoreConfig; 2] {
     [config_of(MEMORY), adaptive_config_of(MEMORY)]
 }
 
-/// Runs a mix on both caches. Returns a description if the store is worse.
+/// Runs a mix on the store and on a plain LRU. Returns a description if the store is worse.
 fn shortfall(config: StoreConfig, kinds: &[Kind]) -> Option<String> {
-    shortfall_beyond(POINTS_BELOW_MAX, config, kinds)
+    shortfall_from(run(kinds, &mut Lru::new(MEMORY)), config, kinds)
 }
 
-fn shortfall_beyond(points: f64, config: StoreConfig, kinds: &[Kind]) -> Option<String> {
-    let expected = run(kinds, &mut Lru::new(MEMORY));
+/// Like [`shortfall`], with the model that the policy claims to match. Like memcached, `lru` takes some time from unread
+/// items to protect those that were read twice.
+fn shortfall_from_model(config: StoreConfig, kinds: &[Kind]) -> Option<String> {
+    match config.eviction {
+        Eviction::Lru => shortfall_from(run(kinds, &mut SegmentedLru::new(MEMORY)), config, kinds),
+        Eviction::Adaptive | Eviction::ImpliedAdaptive => shortfall(config, kinds),
+    }
+}
+
+fn shortfall_from(expected: Vec<Reads>, config: StoreConfig, kinds: &[Kind]) -> Option<String> {
     let found = run(kinds, &mut Store::new(config));
 
     let total = |reads: &[Reads]| Reads {
         hits: reads.iter().map(|reads| reads.hits).sum(),
         all: reads.iter().map(|reads| reads.all).sum(),
     };
-    let is_worse = |found: Reads, expected: Reads| found.percent() < expected.percent() - points;
+    let is_worse = |found: Reads, expected: Reads| found.percent() < expected.percent() - POINTS_BELOW_MAX;
 
     let mut is_short = is_worse(total(&found), total(&expected));
     let mut description = format!("in total {:.1} % for {:.1}", total(&found).percent(), total(&expected).percent());
@@ -78,9 +84,8 @@ fn counters_survive_although_clients_create_them_again() {
 #[ignore = "slow: make test-all PARTS=sim"]
 fn nearly_all_mixes_that_run_for_long_hit_as_often_as_in_lru() {
     for config in both_policies() {
-        let points = if config.eviction == Eviction::Lru { SEGMENTED_POINTS_BELOW_MAX } else { POINTS_BELOW_MAX };
         let describe = |seed| {
-            shortfall_beyond(points, config, &generate(seed, MEMORY))
+            shortfall_from_model(config, &generate(seed, MEMORY))
                 .map(|description| format!("seed {seed}: {description}"))
         };
         let worse: Vec<String> = (0..100).filter_map(describe).collect();
