@@ -14,8 +14,8 @@ const VALUE_BYTES: Range<usize> = 1_000_000..5_000_000;
 /// How many times the memory is written.
 const TURNOVERS: usize = 5;
 
-/// What docs/sizing.md allows for the program itself.
-const PROGRAM_BYTES: usize = 22 * MB;
+/// What the program and its idle buffers may take beside the items.
+const PROGRAM_BYTES: usize = 15 * MB;
 
 /// Mappings for each GB, or part of one.
 const MAPPINGS_A_GB: usize = 200;

@@ -35,6 +35,9 @@ const THREAD_BYTES_MAX: usize = 4 << 20;
 /// What a few workers may keep together, but at most three quarters of the budget for idle buffers.
 const WORKERS_BYTES_MAX: usize = 32 << 20;
 
+/// A spare buffer of at least this size is freed when a larger one must be allocated.
+const LARGE_SPARE_BYTES: usize = 1 << 20;
+
 /// The sizes in the shared pool. Smaller buffers are not worth its lock.
 const SHARED_POOLED_BYTES: Range<usize> = 32 << 10..SHARED_BYTES_MAX / 4;
 
@@ -147,7 +150,11 @@ fn reuse_or_allocate(bytes: usize) -> Option<Vec<u8>> {
     }
 
     let capacity = bytes.next_multiple_of(PAGE_BYTES);
-    with_pool(capacity, |pool| pool.take(capacity)).flatten().or_else(|| allocate(capacity))
+    with_pool(capacity, |pool| pool.take(capacity)).flatten().or_else(|| {
+        // Otherwise a pool fills with buffers of megabytes that are too small for the next value.
+        drop(with_pool(capacity, |pool| pool.take_large_below(capacity)));
+        allocate(capacity)
+    })
 }
 
 fn allocate(bytes: usize) -> Option<Vec<u8>> {
@@ -244,6 +251,12 @@ impl Pool {
         (capacity < 2 * bytes).then(|| self.remove(self.count_below(capacity + 1) - 1))
     }
 
+    /// Takes the largest buffer with a capacity below `bytes`, if it has at least [`LARGE_SPARE_BYTES`].
+    fn take_large_below(&mut self, bytes: usize) -> Option<Vec<u8>> {
+        let at = self.count_below(bytes).checked_sub(1)?;
+        (self.spares[at].buffer.capacity() >= LARGE_SPARE_BYTES).then(|| self.remove(at))
+    }
+
     /// Adds a buffer, and returns the oldest buffers that no longer fit.
     fn put(&mut self, mut buffer: Vec<u8>) -> Vec<Vec<u8>> {
         buffer.clear();
@@ -319,6 +332,15 @@ mod tests {
 
         drop(exact_copy(&vec![7; 60 * PAGE_BYTES - 1]));
         assert_eq!(pooled_bytes(), 60 * PAGE_BYTES);
+    }
+
+    #[test]
+    fn a_new_buffer_replaces_a_large_one_that_is_too_small() {
+        for (spare, kept) in [(LARGE_SPARE_BYTES, 0), (POOLED_BYTES.end, POOLED_BYTES.end)] {
+            drop(share(Vec::with_capacity(spare)));
+            let _larger = buffer(2 * LARGE_SPARE_BYTES).expect("there is memory");
+            assert_eq!(pooled_bytes(), kept);
+        }
     }
 
     #[test]
