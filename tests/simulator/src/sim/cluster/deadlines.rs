@@ -1,6 +1,6 @@
 //! Asserts in every run that a node answers each admitted request within the time that docs/consistency.md promises,
-//! unless it exits. The time for which it is paused does not count, nor the time for which a pipelined request waits for
-//! earlier ones.
+//! unless it exits. The time for which it is paused does not count. A pipelined request has its own time from the last
+//! answer to the earlier ones that it follows, so its whole wait is at most the sum of their times and its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
