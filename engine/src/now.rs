@@ -43,15 +43,6 @@ impl Now {
     }
 }
 
-/// The readings of this machine's clocks that the monotonic clock does not provide.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct LocalClock {
-    /// The wall clock. It may be wrong, and somebody may correct it at any time.
-    pub wall: UnixMillis,
-    /// How long the machine has been suspended since this process started. The monotonic clock stood still then.
-    pub suspended: Duration,
-}
-
 /// Cluster time as this process computes it: its monotonic clock plus a base. It never runs backwards. If it is ahead,
 /// it runs at half speed until the cluster has caught up.
 ///

@@ -246,15 +246,6 @@ impl PeerClocks {
         Some((agreed as i64).saturating_sub(base as i64))
     }
 
-    /// Shifts all samples after this machine, and its monotonic clock, was suspended while the other clocks kept
-    /// running.
-    pub fn note_suspended(&mut self, millis: u64) {
-        for (_, sample) in &mut self.samples {
-            sample.base_ms = sample.base_ms.saturating_add(millis);
-            sample.wall_base_ms = sample.wall_base_ms.saturating_add(millis);
-        }
-    }
-
     /// The base of the time of a ring that is founded now, by wall clocks with this base.
     pub fn new_ring_base(&self, now: Mono, wall_base: u64) -> u64 {
         let others = self.fresh(now).map(|sample| sample.base_ms.saturating_sub(sample.wall_base_ms));
@@ -495,13 +486,5 @@ mod tests {
             let agreed = heard(others, true).wall_ahead(now, OWN, OWN.saturating_add_signed(own), members);
             assert_eq!(agreed, ahead, "{own} {others:?} of {members}");
         }
-    }
-
-    #[test]
-    fn what_was_heard_before_a_suspend_holds_after_it() {
-        let mut clocks = heard(&[0, 0], true);
-        clocks.note_suspended(HOUR_MS);
-        assert_eq!(clocks.follow(Mono(1_000_000), OWN + HOUR_MS), None);
-        assert_eq!(clocks.wall_ahead(Mono(1_000_000), OWN + HOUR_MS, OWN + HOUR_MS, 3), Some(0));
     }
 }

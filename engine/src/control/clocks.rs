@@ -19,7 +19,7 @@ use crate::cluster::membership::Membership;
 use crate::cluster::ring::RingConsensus;
 use crate::cluster::stop_time::{RING_TIME_MIN, RingClocks, StopTime, StopTimeError, check_not_ahead};
 use crate::effect::Effect;
-use crate::now::{LocalClock, Mono, Now};
+use crate::now::{Mono, Now};
 use crate::replica::plausible::AHEAD_MAX_MS;
 use crate::state::Shared;
 use crate::state::saved::SavedCopies;
@@ -216,12 +216,12 @@ impl TimeSync {
         self.held_config.as_ref().is_some_and(|held| now.mono.since(held.since) >= RING_CLOCK_TIMEOUT)
     }
 
-    /// Accounts for a wall clock that was set, and for a suspension of this machine.
-    pub(super) fn read_clock(&mut self, now: Now, shared: &Shared, reading: LocalClock, effects: &mut Vec<Effect>) {
+    /// Accounts for a wall clock that was set.
+    pub(super) fn read_clock(&mut self, now: Now, shared: &Shared, wall: UnixMillis) {
         let is_synchronized = self.is_synchronized();
         let (State::Sampling(clock) | State::Synchronized(clock)) = &mut self.state else { return };
 
-        clock.on_reading(now.mono, reading, &mut self.clocks, effects);
+        clock.on_reading(now.mono, wall);
         if is_synchronized {
             clock.publish_wall_clock(now.mono, &self.clocks, shared);
         }

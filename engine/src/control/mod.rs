@@ -76,7 +76,7 @@ use crate::cluster::membership::{JoinKind, JoinList, Membership, MembershipConfi
 use crate::cluster::restart::ClusterRestart;
 use crate::cluster::ring::{ConsensusConfig, RingConsensus};
 use crate::effect::{Effect, FinishedJob};
-use crate::now::{LocalClock, Mono, Now};
+use crate::now::{Mono, Now};
 use crate::state::saved::SavedCopies;
 use crate::state::{Settings, Shared};
 use crate::trace::{self, Tracer};
@@ -263,9 +263,9 @@ impl Control {
         }
     }
 
-    /// Passes a reading of this machine's own clocks to the time synchronization. Call it about once a second.
-    pub fn read_clock(&mut self, now: Now, clock: LocalClock, effects: &mut Vec<Effect>) {
-        self.time.read_clock(now, &self.shared, clock, effects);
+    /// Passes a reading of this machine's wall clock to the time synchronization. Call it about once a second.
+    pub fn read_clock(&mut self, now: Now, wall: UnixMillis) {
+        self.time.read_clock(now, &self.shared, wall);
     }
 
     /// Returns how many of the `open` client connections to close, because another member has clearly fewer. Call it

@@ -9,25 +9,18 @@
 //! | this machine's wall clock | the time of a new ring |
 //! | the clients' wall clock, which is the median of the members' | the Unix times in commands |
 
-use std::time::Duration;
-
 use memring_protocol::entry::{UnixMillis, WallOffset};
 
 use crate::cluster::clocks::{FOLLOW_ABOVE_MS, PeerClocks, SKEW_MAX_MS, SLEW_EVERY, slew_step};
 use crate::effect::Effect;
-use crate::now::{ClusterTime, LocalClock, Mono};
+use crate::now::{ClusterTime, Mono};
 use crate::state::Shared;
-
-/// The shortest suspension of the machine that counts.
-const SUSPENDED_MIN: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct NodeClock {
     time: ClusterTime,
     /// The base of this machine's wall clock.
     wall_base: u64,
-    /// The machine's suspensions that `time` has already made up for.
-    suspended: Duration,
     slewed_at: Mono,
     /// Whether the log shows that this machine's wall clock differs from the others'.
     has_warned: bool,
@@ -37,7 +30,7 @@ impl NodeClock {
     /// Creates the clocks of a starting node, whose wall clock shows `wall`.
     pub(super) fn new(now: Mono, wall: UnixMillis) -> Self {
         let wall_base = base_of(wall, now);
-        Self { time: ClusterTime::UNKNOWN, wall_base, suspended: Duration::ZERO, slewed_at: Mono(0), has_warned: false }
+        Self { time: ClusterTime::UNKNOWN, wall_base, slewed_at: Mono(0), has_warned: false }
     }
 
     pub(super) fn wall_base(&self) -> u64 {
@@ -83,26 +76,9 @@ impl NodeClock {
         }
     }
 
-    /// Accounts for a wall clock that was set, and for a suspension of this machine.
-    pub(super) fn on_reading(
-        &mut self,
-        now: Mono,
-        reading: LocalClock,
-        peers: &mut PeerClocks,
-        effects: &mut Vec<Effect>,
-    ) {
-        self.set_wall_base(base_of(reading.wall, now));
-
-        let suspended = reading.suspended.saturating_sub(self.suspended);
-        if suspended < SUSPENDED_MIN {
-            return;
-        }
-        self.suspended = reading.suspended;
-        tracing::info!("this machine was suspended for {:.1} s", suspended.as_secs_f64());
-
-        let millis = suspended.as_millis() as u64;
-        peers.note_suspended(millis);
-        self.set_time(self.time.moved_to(self.time.base(now).saturating_add(millis), now), effects);
+    /// Accounts for a wall clock that was set.
+    pub(super) fn on_reading(&mut self, now: Mono, wall: UnixMillis) {
+        self.set_wall_base(base_of(wall, now));
     }
 
     /// Publishes where the clients' wall clock stands. A small change is ignored, because it may be an error of

@@ -182,13 +182,13 @@ async fn receive_batch(udp: &SecureGossipSocket, buffer: &mut [u8]) -> Vec<(Sock
     batch
 }
 
-/// Passes readings of the system clocks to the engine for ever. It polls because the kernel does not report every
+/// Passes readings of the wall clock to the engine for ever. It polls because the kernel does not report every
 /// change on every system.
 async fn poll_clock(thread: Rc<ControlLoop>) {
     loop {
         tokio::time::sleep(CLOCK_READ_EVERY).await;
-        let own = thread.clock.read_system();
-        thread.call(|control, now, fx| control.read_clock(now, own, fx));
+        let wall = thread.clock.wall();
+        thread.call(|control, now, _| control.read_clock(now, wall));
     }
 }
 

@@ -7,18 +7,23 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use memring_engine::now::{ClusterTime, LocalClock, Mono, Now};
+use memring_engine::now::{ClusterTime, Mono, Now};
 use memring_protocol::entry::UnixMillis;
 use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
+
+/// It keeps running while the machine is suspended, so that the node wakes as from any other pause: it knows at once that
+/// its items have aged, and that the others may have continued without it. Elsewhere `CLOCK_BOOTTIME` does not exist.
+#[cfg(target_os = "linux")]
+const MONOTONIC_CLOCK: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+const MONOTONIC_CLOCK: ClockId = ClockId::Monotonic;
 
 /// The monotonic and cluster clocks of this process. Copies read the same time.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     /// The monotonic clock at the start, in microseconds.
     start_us: u64,
-    /// The machine's total suspended time at the start, in microseconds.
-    suspended_us: u64,
     wall_at_start: UnixMillis,
     /// Leaked, because it is needed as long as the process runs.
     cluster: &'static ClusterClock,
@@ -37,12 +42,7 @@ impl Clock {
     pub fn start() -> Self {
         let wall_at_start = UnixMillis(millis(wall()).max(1));
         let cluster = ClusterClock { steady_base: AtomicU64::new(0), slowed: Mutex::new(ClusterTime::UNKNOWN) };
-        Self {
-            start_us: monotonic_us(),
-            suspended_us: suspended_us(),
-            wall_at_start,
-            cluster: Box::leak(Box::new(cluster)),
-        }
+        Self { start_us: monotonic_us(), wall_at_start, cluster: Box::leak(Box::new(cluster)) }
     }
 
     #[inline]
@@ -79,10 +79,9 @@ impl Clock {
         u64::try_from(wall().as_micros()).unwrap_or(u64::MAX)
     }
 
-    /// Reads the wall clock and the suspended time, which the engine needs periodically.
-    pub(crate) fn read_system(&self) -> LocalClock {
-        let suspended = Duration::from_micros(suspended_us().saturating_sub(self.suspended_us));
-        LocalClock { wall: UnixMillis(millis(wall())), suspended }
+    /// Reads the wall clock, which the engine needs periodically.
+    pub(crate) fn wall(&self) -> UnixMillis {
+        UnixMillis(millis(wall()))
     }
 
     /// Returns the wall clock's reading at the start, which is the generation of this process.
@@ -105,11 +104,11 @@ impl Clock {
     }
 }
 
-/// The clock behind `std::time::Instant`, whose arithmetic costs three times what reading it does: a get reads it twice.
+/// Avoids `std::time::Instant`, whose arithmetic costs three times what reading the clock does: a get reads it twice.
 #[expect(clippy::disallowed_methods, reason = "this is the module that reads clocks")]
 #[inline]
 fn monotonic_us() -> u64 {
-    let now = clock_gettime(ClockId::Monotonic);
+    let now = clock_gettime(MONOTONIC_CLOCK);
     // It counts from the machine's start, and in 64 bits microseconds last for half a million years.
     now.tv_sec as u64 * 1_000_000 + now.tv_nsec as u64 / 1000
 }
@@ -118,21 +117,6 @@ fn monotonic_us() -> u64 {
 #[expect(clippy::disallowed_methods, reason = "this is the module that reads clocks")]
 fn wall() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
-}
-
-/// Returns how long the machine has been suspended since boot: the difference of the boot time and monotonic clocks. It
-/// never overestimates, since a delay between the two readings lowers it.
-#[cfg(target_os = "linux")]
-#[expect(clippy::disallowed_methods, reason = "this is the module that reads clocks")]
-fn suspended_us() -> u64 {
-    let with_suspends = clock_gettime(ClockId::Boottime);
-    (with_suspends.tv_sec as u64 * 1_000_000 + with_suspends.tv_nsec as u64 / 1000).saturating_sub(monotonic_us())
-}
-
-/// On other systems a suspension shows only in the wall clock.
-#[cfg(not(target_os = "linux"))]
-fn suspended_us() -> u64 {
-    0
 }
 
 fn millis(duration: Duration) -> u64 {
