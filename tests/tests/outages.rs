@@ -152,6 +152,50 @@ fn a_node_that_waits_longer_than_the_others_does_not_count_after_their_refoundin
 }
 
 #[test]
+fn what_an_isolated_node_has_fetched_before_a_refounding_does_not_count() {
+    for_seeds(2, |seed| {
+        let mut cluster = equal_nodes(seed);
+
+        // It fetches the copies of node 0, and waits for those of node 1.
+        cluster.network.split(&[2], &[1]);
+        cluster.restart_after(2, millis(100));
+        cluster.run_for(seconds(5));
+        assert!(!cluster.is_synced(2) && cluster.holds(2, "key-0"));
+
+        cluster.isolate(2);
+        [0, 1].into_iter().for_each(|node| cluster.restart_after(node, millis(100)));
+        cluster.run_for(2 * OUTAGE);
+        assert_eq!(cluster.get(0, "key-0"), None);
+
+        cluster.network.heal();
+        assert_reads(&mut cluster, &ALL, seconds(10), None);
+        assert_recovered(&mut cluster, None);
+    });
+}
+
+#[test]
+fn a_value_that_a_recovery_cannot_store_is_not_replaced_by_an_older_one() {
+    let with_limit = |bytes| NodeOptions { item_bytes_max: Some(bytes), ..options(TIMEOUTS) };
+    let mut cluster = filled_cluster(1, [10_000; 3].map(with_limit));
+
+    // Node 1 keeps the old values. It cannot fetch the new ones from node 0, nor later from node 2.
+    cluster.isolate(1);
+    cluster.run_for(seconds(2));
+    set_all(&mut cluster, 0, &"x".repeat(2000));
+    cluster.crash(2);
+    cluster.network.heal();
+    cluster.network.split(&[0], &[1]);
+
+    cluster.node_options[2] = Some(with_limit(1024));
+    cluster.start(2);
+    assert!(cluster.run_until(RECOVERS_WITHIN, |cluster| cluster.is_synced(2)));
+
+    cluster.crash(0);
+    cluster.run_for(seconds(2));
+    assert_reads(&mut cluster, &[1, 2], seconds(3), None);
+}
+
+#[test]
 fn a_set_that_only_some_replicas_find_too_large_removes_the_old_value() {
     let with_limit = |bytes| NodeOptions { item_bytes_max: Some(bytes), ..options(TIMEOUTS) };
     let mut cluster = filled_cluster(1, [10_000, 1024, 1024].map(with_limit));

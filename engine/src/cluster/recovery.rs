@@ -31,7 +31,7 @@ use std::time::Duration;
 use litemap::LiteMap;
 use memring_protocol::key::{Partition, Token};
 use memring_protocol::message::{FetchedPartition, Refusal};
-use memring_protocol::version::{Ballot, EvictionMark, Slot};
+use memring_protocol::version::{Ballot, EvictionMark, Slot, Version};
 
 use self::partition_map::PartitionMap;
 pub use self::progress::{AttemptWatch, SourceStatus};
@@ -112,7 +112,7 @@ impl Recovery {
         let before = self.pending.get(partition);
         if let Some(before) = before {
             progress.attempt = before.attempt;
-            progress.refused = before.refused;
+            progress.refused.clone_from(&before.refused);
             progress.last_entries = before.last_entries;
             progress.watched.clone_from(&before.watched);
             progress.claimed_by = before.claimed_by;
@@ -180,10 +180,10 @@ impl Recovery {
         }
     }
 
-    /// Records that this node could not store fetched entries up to this mark, so that they count as evicted.
-    pub fn on_refused(&mut self, partition: Partition, mark: EvictionMark) {
-        if let Some(progress) = self.pending.get_mut(partition) {
-            progress.refused = progress.refused.merge(mark);
+    /// Records that this node could not store a fetched entry, so that it counts as evicted.
+    pub fn on_refused(&mut self, token: Token, version: Version) {
+        if let Some(progress) = self.pending.get_mut(token.partition()) {
+            progress.refused.entry(token).and_modify(|newest| *newest = version.max(*newest)).or_insert(version);
         }
     }
 
@@ -464,7 +464,7 @@ impl Recovery {
             refounded: completion.is_refounded,
             excludes_lost: completion.excludes_lost,
             sources: completion.finished_sources,
-            eviction_mark: vouchers.eviction_mark().merge(progress.refused),
+            eviction_mark: vouchers.eviction_mark(),
             vouchers,
             established: progress.common_promise(),
             unchecked_from: progress.checked_until.unwrap_or(partition.first_token()),

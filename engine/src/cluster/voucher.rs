@@ -6,6 +6,8 @@
 //!
 //! The recovered copy vouches for its entries from then on, so it must not keep one that lacks this proof.
 
+use std::collections::BTreeMap;
+
 use memring_protocol::key::Token;
 use memring_protocol::level::majority;
 use memring_protocol::version::{EvictionMark, Version};
@@ -45,6 +47,8 @@ impl SourceCopy {
 pub struct Vouchers {
     needed: usize,
     copies: Vec<SourceCopy>,
+    /// What the copies have sent, but this node could not store.
+    refused: BTreeMap<Token, Version>,
 }
 
 impl Vouchers {
@@ -53,16 +57,26 @@ impl Vouchers {
         for copy in &mut copies {
             copy.tokens.sort_unstable();
         }
-        Self { needed: needed.min(copies.len()), copies }
+        Self { needed: needed.min(copies.len()), copies, refused: BTreeMap::new() }
     }
 
-    /// The mark that covers what any of the copies has evicted.
+    /// Adds the entries that this node could not store. Another source may have sent it an older version that fits.
+    pub fn with_refused(self, refused: BTreeMap<Token, Version>) -> Self {
+        Self { refused, ..self }
+    }
+
+    /// The mark that covers what any of the copies has evicted, and what this node could not store.
     pub fn eviction_mark(&self) -> EvictionMark {
-        self.copies.iter().map(|copy| copy.eviction_mark).fold(EvictionMark::NONE, EvictionMark::merge)
+        let evicted = self.copies.iter().map(|copy| copy.eviction_mark);
+        let refused = self.refused.values().copied().map(EvictionMark::of);
+        evicted.chain(refused).fold(EvictionMark::NONE, EvictionMark::merge)
     }
 
-    /// Whether enough copies vouch for `version`, the newest that any source sent for this token.
+    /// Whether enough copies vouch for `version`, the newest that this node has stored for this token.
     pub fn proves(&self, token: Token, version: Version) -> bool {
+        if self.refused.get(&token).is_some_and(|refused| *refused > version) {
+            return false;
+        }
         self.copies.iter().filter(|copy| copy.vouches_for(token, version)).count() >= self.needed
     }
 }

@@ -7,7 +7,7 @@ use memring_protocol::entry::{Entry, UnixMillis};
 use memring_protocol::key::{Key, Partition, Token};
 use memring_protocol::message::{DeltaQuery, FetchReply};
 use memring_protocol::popularity::PopularItems;
-use memring_protocol::version::{EvictionMark, Stamp};
+use memring_protocol::version::{Stamp, Version};
 use memring_protocol::witness::WitnessedValue;
 use memring_store::{MissingValue, RecoveredEntry};
 
@@ -43,8 +43,8 @@ pub(crate) enum JobOutput {
     Stored { refused: RefusedEntries },
 }
 
-/// For each partition, a mark that covers the fetched entries that this node could not store.
-pub(crate) type RefusedEntries = Vec<(Partition, EvictionMark)>;
+/// The fetched entries that this node could not store.
+pub(crate) type RefusedEntries = Vec<(Token, Version)>;
 
 /// The part of a page that goes into the store.
 #[derive(Clone, PartialEq, Debug)]
@@ -109,10 +109,7 @@ impl FetchedEntries {
             let Some((_, attempt)) = self.attempts.iter().find(|(watched, _)| *watched == partition) else { continue };
 
             let recovered: Vec<_> = entries.iter().map(|(key, entry)| self.recovered(key, entry, &stamps)).collect();
-            let mark = shared.store.replication().apply_recovered(now, &recovered, || attempt.is_current());
-            if mark != EvictionMark::NONE {
-                refused.push((partition, mark));
-            }
+            refused.extend(shared.store.replication().apply_recovered(now, &recovered, || attempt.is_current()));
         }
         refused
     }

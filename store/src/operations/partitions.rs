@@ -348,15 +348,16 @@ impl Replication<'_> {
     /// `is_wanted` runs under the shard's lock. So if a thread makes it false and then clears the partition, no entry
     /// stays behind.
     ///
-    /// Returns a mark that covers the entries that are too large or have found no memory. The caller must raise the
-    /// partition's mark to it before the copy counts. Doing so now would refuse the older entries that are yet to come.
+    /// Returns the entries that are too large or have found no memory. Before the copy counts, the caller must raise the
+    /// partition's mark to them, and remove older versions of their keys. Raising the mark now would refuse the older
+    /// entries of other keys that are yet to come.
     pub fn apply_recovered(
         self,
         now: UnixMillis,
         entries: &[RecoveredEntry<'_>],
         is_wanted: impl Fn() -> bool,
-    ) -> EvictionMark {
-        let mut refused = EvictionMark::NONE;
+    ) -> Vec<(Token, Version)> {
+        let mut refused = Vec::new();
         self.store.in_groups(now, entries, |shard, ctx, recovered| {
             if !is_wanted() {
                 return;
@@ -371,7 +372,7 @@ impl Replication<'_> {
 
             let outcome = shard.apply_recovered(ctx, &key, recovered.entry, popularity);
             if matches!(outcome, ApplyOutcome::TooLarge | ApplyOutcome::OutOfMemory) {
-                refused = refused.merge(EvictionMark::of(recovered.entry.version));
+                refused.push((key.digest().token(), recovered.entry.version));
             }
 
             // Raise the popularity now, because storing the rest of the page may evict the item.

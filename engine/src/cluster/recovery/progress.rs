@@ -1,9 +1,10 @@
 //! The progress of fetching one partition from its sources, and the rules by which its copy becomes complete.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 use memring_protocol::key::Token;
-use memring_protocol::version::{Ballot, EvictionMark, Slot};
+use memring_protocol::version::{Ballot, Slot, Version};
 use smallvec::SmallVec;
 
 use super::last_entries::LastEntries;
@@ -90,8 +91,8 @@ pub(super) struct PartitionRecovery {
     pub(super) attempt: u64,
     /// Dropped when the attempt ends, which each [`AttemptWatch`] sees.
     pub(super) watched: Option<Arc<()>>,
-    /// Covers the fetched entries that this node could not store.
-    pub(super) refused: EvictionMark,
+    /// The fetched entries that this node could not store.
+    pub(super) refused: BTreeMap<Token, Version>,
     pub(super) last_entries: LastEntries,
     /// The stream with a fetch in flight.
     pub(super) claimed_by: Option<FetchStream>,
@@ -210,7 +211,7 @@ impl PartitionRecovery {
 
     pub(super) fn vouchers(&self, needed: usize) -> Vouchers {
         let copies = self.finished_sources().map(|source| source.copy.clone()).collect();
-        Vouchers::new(needed, copies)
+        Vouchers::new(needed, copies).with_refused(self.refused.clone())
     }
 
     /// Whether a source with this status has more to send.

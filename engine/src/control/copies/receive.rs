@@ -91,8 +91,8 @@ impl LocalCopies {
         self.give_way(stream.source, &page, &fetch);
         self.refuse_restarted_partitions(&mut page, &fetch);
 
-        for (partition, mark) in refused {
-            self.recovery.on_refused(partition, mark);
+        for (token, version) in refused {
+            self.recovery.on_refused(token, version);
         }
 
         self.inherit_promises(&page);
